@@ -32,8 +32,8 @@ pub fn command() -> clap::Command {
     Cli::command()
 }
 
-/// Runs the subcommand of `matches`, which a subcommand of [`command`] has parsed.
-// Neither generic nor async: otherwise every crate that calls it would compile all commands again.
+/// Runs the subcommand in `matches`, which must have been parsed with the definition from [`command`].
+// This function is neither generic nor async, because every calling crate would then compile all commands again.
 pub fn run(matches: &ArgMatches, serve: Serve) -> ExitCode {
     let cli = Cli::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
     tributary_process::exit_on_closed_pipe();
@@ -46,8 +46,7 @@ pub fn run(matches: &ArgMatches, serve: Serve) -> ExitCode {
 #[command(
     name = "aggregator",
     version = tributary_daemon::fips::version(),
-    after_help = "\
-First steps:
+    after_help = "First steps:
   aggregator init --data-dir /var/lib/tributary-aggregator --host aggregator.example.gov
   export TRIBUTARY_AGGREGATOR_DIR=/var/lib/tributary-aggregator
   aggregator serve
@@ -55,8 +54,7 @@ First steps:
   aggregator doctor
   aggregator job submit job.toml
 
-On this machine commands call the running service through control.sock in the data directory; where
-none runs, they open the state themselves. People with a role work from their own machines:
+On this machine commands call the running service through control.sock in the data directory; if it is stopped, they open the database directly. People with a role work from their own machines:
   aggregator role token --role researcher --name ada
   aggregator connect --aggregator https://HOST:7443 --token-file TOKEN --identity ada
   aggregator job submit --identity ada job.toml"
@@ -98,11 +96,12 @@ enum Command {
     },
     /// List setup problems, each with the command that fixes it. Exit code 1 while any of them prevents work.
     Doctor(administration::doctor::Doctor),
-    /// Write an invitation file for each of many agencies and people.
+    /// Write invitation files for several agencies and users at once.
     ///
-    /// Agencies that are enrolled, and files that have not expired, are left as they are, so the command can be repeated.
+    /// Enrolled agencies and unexpired invitation files are skipped, so the command can be repeated.
     Invite(members::invite::Invite),
-    /// List the agencies' keys and, as the last line, the one fingerprint by which agencies pin them all.
+    /// List the agencies' public keys. The last line is the roster's fingerprint, with which an agency pins all of the
+    /// keys.
     Roster(members::invite::ShowRoster),
     /// Enrol agencies.
     #[command(alias = "enroll")]
@@ -122,16 +121,16 @@ enum Command {
     /// Replace the certificate authority while the service runs.
     #[command(subcommand)]
     Ca(administration::certificate::Ca),
-    /// Export the keys for further processes of a cluster.
+    /// Export the aggregator's keys for the other processes of a cluster.
     #[command(subcommand)]
     Keys(administration::keys::KeysCommand),
     /// Submit and monitor jobs.
     Job(WithTarget<research::job::JobCommand>),
     /// Export models, alone or as signed releases.
     Model(WithTarget<research::model::Model>),
-    /// Show whether a job's model is fair to groups of people, and write a job that repairs it.
+    /// Show a model's fairness metrics by group, and write a job that reduces the differences.
     Fairness(WithTarget<research::fairness::FairnessCommand>),
-    /// Show the provenance of a model or answer: its datasets, their terms of use and their approvals.
+    /// Show the provenance of a model or query result: its datasets, their terms of use and their approvals.
     Lineage(research::lineage::LineageArgs),
     /// Search the catalogue of the agencies' datasets.
     #[command(alias = "catalog")]
@@ -144,7 +143,7 @@ enum Command {
     /// Run an SQL query over a dataset at several agencies.
     ///
     /// Each agency aggregates its own rows. Only the sum over all agencies is unmasked, with noise that limits what it
-    /// reveals about any row. Each figure has a 95 % interval. Repeating an earlier query costs no privacy budget.
+    /// reveals about any row. Each estimate has a 95 % interval. Repeating an earlier query costs no privacy budget.
     #[command(after_help = research::query::EXAMPLES)]
     Query(research::query::Query),
     /// Fit a regression with standard errors: linear, logistic, Poisson or Cox.
@@ -152,9 +151,9 @@ enum Command {
     /// Write synthetic tables for preparing analyses.
     #[command(alias = "synthesise")]
     Synthesize(research::query::RemoteAnalysis<tributary_statistics::SynthesizeArgs>),
-    /// Describe groups in a Table 1, with standardised differences.
+    /// Summarise baseline characteristics by group ("Table 1"), with standardised differences.
     Table1(research::query::RemoteAnalysis<tributary_statistics::Table1Args>),
-    /// Estimate Kaplan-Meier curves by group, with bands and a log-rank test.
+    /// Estimate Kaplan-Meier curves by group, with confidence bands and a log-rank test.
     Survival(research::query::RemoteAnalysis<tributary_statistics::SurvivalArgs>),
     /// List notifications about your studies and jobs, and choose where they are mailed.
     Notifications(WithTarget<members::notifications::Notifications>),
@@ -166,13 +165,13 @@ enum Command {
     /// Manage notification targets: files, syslog, webhooks, mail and programs.
     #[command(subcommand)]
     Follow(tributary_daemon::notifications::Command<DataDirArg>),
-    /// Copy the state while the service runs, or restore a copy.
+    /// Back up the aggregator's state while the service runs, or restore a backup.
     #[command(subcommand)]
     Backup(administration::backup::Backup),
     /// Move the state to another database or object store, or check its objects.
     #[command(subcommand)]
     Store(administration::store::StoreCommand),
-    /// Print every setting of a file, its default and what it means, as Markdown.
+    /// Print the settings of a configuration or job file, with defaults and descriptions, as Markdown.
     Reference {
         /// The type of file to describe.
         #[arg(value_enum)]
@@ -197,13 +196,13 @@ enum Command {
 enum ReferenceFile {
     /// `aggregator.toml`.
     Aggregator,
-    /// A job, as a researcher writes it.
+    /// A researcher's job file.
     Job,
 }
 
 impl ReferenceFile {
     fn markdown(self) -> String {
-        // Depth of the headings of sections.
+        // Markdown heading level of the sections.
         const LEVEL: usize = 3;
         match self {
             Self::Aggregator => tributary_settings::reference::markdown::<

@@ -29,7 +29,7 @@ pub(super) struct TargetArgs {
     identity: Option<PathBuf>,
 }
 
-// The options behind `TargetArgs`, which also has to know where their values came from.
+// The raw options. `TargetArgs` wraps them because it must distinguish command-line values from environment variables.
 #[derive(clap::Args)]
 struct TargetOptions {
     /// Use the local aggregator with this data directory, made by `aggregator init`.
@@ -104,7 +104,7 @@ mod tests {
         let (data_dir, identity) = (Some(PathBuf::from("/srv/agg 1")), Some(PathBuf::from("ada")));
         let local = TargetArgs { data_dir: data_dir.clone(), identity: None };
         assert_eq!(local.to_cli_option(), "--data-dir '/srv/agg 1'");
-        // As in `open`, an identity comes first.
+        // As in `open`, an identity takes precedence.
         assert_eq!(TargetArgs { data_dir, identity }.to_cli_option(), "--identity ada");
     }
 }

@@ -21,7 +21,8 @@ use crate::unix_now;
 /// The actor name for actions that the service takes by itself.
 pub const SERVICE: &str = "service";
 
-/// Prefix of the name of the condition that an agency is disconnected. It is stored and read back: never reword it.
+/// Prefix of the key under which an agency's disconnection is marked as logged. It is stored and read back: never
+/// reword it.
 pub(crate) const AWAY_PREFIX: &str = "away ";
 
 /// An event in the audit log.
@@ -199,7 +200,7 @@ pub enum AuditEvent {
         /// The project's name.
         project: String,
     },
-    /// Every agency has accepted a job: it has its hash now.
+    /// Every agency accepted a job, which is now identified by its manifest hash.
     JobStarted {
         /// The job's identifier.
         job: String,
@@ -235,7 +236,7 @@ pub enum AuditEvent {
     AgencyAway {
         /// The agency.
         agency: String,
-        /// When that was first seen, RFC 3339.
+        /// The time at which the disconnection was first detected, in RFC 3339 format.
         since: String,
     },
     /// An agency that was logged as disconnected has reconnected.
@@ -273,48 +274,48 @@ pub enum AuditEvent {
         /// The new authority's fingerprint.
         authority: String,
     },
-    /// The old certificate authority is trusted no more.
+    /// The old certificate authority is no longer trusted.
     AuthorityRetired {
-        /// Fingerprint of the one that is left.
+        /// The remaining authority's fingerprint.
         authority: String,
     },
-    /// The secret keys were exported for further processes.
+    /// The secret keys were exported for other processes of a cluster.
     KeysExported,
     /// A backup was created.
     BackupMade {
         /// Whether the backup contains the secret keys.
         keys: bool,
-        /// The file of its base, if it is incremental.
+        /// For an incremental backup, the backup file that it builds on.
         #[serde(skip_serializing_if = "Option::is_none")]
         base: Option<String>,
         /// The jobs whose objects are incomplete in the backup.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         incomplete: Vec<String>,
     },
-    /// A move of the state began. The entry is in both the source and the copy.
+    /// `store copy` began to move the aggregator's state. The event is logged in both the source and the destination.
     StateCopyStarted {
         /// The destination database.
         to: String,
         /// The destination object store.
         objects: Option<String>,
     },
-    /// The state was moved here.
+    /// `store copy` finished moving the aggregator's state to this database.
     StateCopied {
         /// The source database.
         from: String,
         /// The destination database.
         to: String,
-        /// The folder of its objects.
+        /// The location of the destination object store.
         objects: Option<String>,
     },
-    /// An operator has accepted another object store, or none, as the state's.
+    /// An operator switched to another object store, or to none, with `store adopt`.
     ObjectStoreAdopted {
-        /// The folder of its objects.
+        /// The location of the new object store.
         objects: Option<String>,
         /// The number of objects missing from that store.
         lost: usize,
     },
-    /// A job's log, sums and model were moved out of the state.
+    /// A job's log, sums and model were moved to an archive folder.
     JobArchived {
         /// The job's identifier.
         job: String,
@@ -328,14 +329,14 @@ pub enum AuditEvent {
         /// The job's identifier.
         job: String,
     },
-    /// The state was restored from a copy.
+    /// The aggregator's state was restored from a backup.
     BackupRestored {
-        /// When the copy was made, Unix seconds.
+        /// The backup's creation time in Unix seconds.
         made_at: i64,
     },
     /// A moved state was reopened, without the changes made at its destination.
     StateReopened {
-        /// Where it had moved to.
+        /// The destination of the abandoned move.
         copy: String,
     },
 }
@@ -374,13 +375,13 @@ impl AuditEvent {
 #[derive(Clone)]
 pub struct Actor {
     identity: Arc<Identity>,
-    by: String,
+    name: String,
 }
 
 impl Actor {
     /// Creates an actor for an authenticated member or for the service itself.
-    pub fn new(identity: Arc<Identity>, by: impl Into<String>) -> Self {
-        Self { identity, by: by.into() }
+    pub fn new(identity: Arc<Identity>, actor_name: impl Into<String>) -> Self {
+        Self { identity, name: actor_name.into() }
     }
 
     /// Creates the actor for the user who runs a command on the aggregator's own machine.
@@ -388,19 +389,19 @@ impl Actor {
     /// # Errors
     /// If the directory has no readable signing key.
     pub fn local(dir: &DataDir) -> anyhow::Result<Self> {
-        let by = format!("local/{}", tributary_process::describe_account());
-        Ok(Self::new(Arc::new(dir.identity()?), by))
+        let actor_name = format!("local/{}", tributary_process::describe_account());
+        Ok(Self::new(Arc::new(dir.identity()?), actor_name))
     }
 
     /// Returns the actor's name in the audit log.
     pub fn name(&self) -> &str {
-        &self.by
+        &self.name
     }
 
     /// Appends an event to the audit log, unless its deduplication key shows that it is logged already.
     ///
     /// # Errors
-    /// If it cannot be made durable.
+    /// The event cannot be written to the database.
     pub async fn log_event(&self, store: &Store, event: AuditEvent) -> Result<(), StoreError> {
         let dedup_key = event.dedup_key();
         self.log_event_once(store, event, dedup_key).await.map(drop)
@@ -419,9 +420,9 @@ impl Actor {
         let mut body = serde_json::to_value(event).map_err(|_| CORRUPT)?;
         let fields = body.as_object_mut().ok_or(CORRUPT)?;
         let kind = fields.remove("what").ok_or(CORRUPT)?;
-        fields.insert("by".into(), self.by.clone().into());
+        fields.insert("by".into(), self.name.clone().into());
         let now = format_utc(unix_now());
-        let make = |last: Option<&str>| {
+        let build_entry = |last: Option<&str>| {
             is_appended = true;
             let last = last.map(serde_json::from_str::<Entry>).transpose().map_err(|_| CORRUPT)?;
             let head = last.as_ref().map_or_else(Head::default, |last| Head {
@@ -429,14 +430,14 @@ impl Actor {
                 hash: last.hash.clone(),
             });
             // A clock that was set back must not make the log look reordered.
-            let at = last.map_or(now.clone(), |last| last.at.max(now.clone()));
+            let timestamp = last.map_or(now.clone(), |last| last.at.max(now.clone()));
             let mut chain = Chain::resume(head);
             let sign = |bytes: &[u8]| self.identity.sign(bytes);
-            let entry = chain.append(&at, kind.as_str().unwrap_or_default(), body, sign);
+            let entry = chain.append(&timestamp, kind.as_str().unwrap_or_default(), body, sign);
             let entry = entry.map_err(|_| CORRUPT)?;
             Ok((entry.sequence, entry.to_line().map_err(|_| CORRUPT)?))
         };
-        store.append_audit_entry(dedup_key.as_ref(), make).await?;
+        store.append_audit_entry(dedup_key.as_ref(), build_entry).await?;
         Ok(is_appended)
     }
 }
@@ -451,13 +452,14 @@ pub fn verify_log(
     known_head: Option<&Head>,
 ) -> anyhow::Result<Head> {
     let text = lines.join("\n");
-    let mut found = known_head.is_none_or(|known_head| known_head.length == 0);
+    let mut has_known_head = known_head.is_none_or(|known_head| known_head.length == 0);
     let head = verify_lines(text.as_bytes(), &key.0, |entry| {
-        found |= known_head.is_some_and(|k| k.length == entry.sequence + 1 && k.hash == entry.hash);
+        has_known_head |=
+            known_head.is_some_and(|k| k.length == entry.sequence + 1 && k.hash == entry.hash);
     })
     .context("the aggregator's audit log")?;
     ensure!(
-        found,
+        has_known_head,
         "the aggregator's audit log does not contain the recorded head: entries are missing, or it was rewritten"
     );
     Ok(head)
@@ -478,8 +480,8 @@ mod tests {
         let file = dir.path().join("aggregator.db");
         let identity = Arc::new(Identity::generate().unwrap());
         drop(Store::open(&file).await.unwrap());
-        let write = |by: &'static str| {
-            let (actor, file) = (Actor::new(identity.clone(), by), file.clone());
+        let write = |actor_name: &'static str| {
+            let (actor, file) = (Actor::new(identity.clone(), actor_name), file.clone());
             async move {
                 let store = Store::open(&file).await.unwrap();
                 for n in 0..10 {

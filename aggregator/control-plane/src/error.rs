@@ -18,7 +18,7 @@ pub enum OperationError {
         field: &'static str,
         /// A description of the problem.
         problem: String,
-        /// The option of commands that sets it, if the message should name one.
+        /// The command-line option that sets the field, if the message should name one.
         option: Option<&'static str>,
     },
     /// The operation is not allowed now, or not for this caller.

@@ -26,7 +26,7 @@ pub mod submission;
 pub mod text;
 pub mod view;
 
-// The fixtures name this crate as the other crates that include them do.
+// Other crates include the test fixtures too, so the fixtures refer to this crate by its external name.
 #[cfg(test)]
 extern crate self as tributary_control_plane;
 

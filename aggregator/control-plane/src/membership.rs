@@ -1,7 +1,8 @@
-//! Ends access when membership ends: the credentials of a lost role, and the open jobs and studies of a lost role or project.
+//! Withdraws access when a user's membership ends. Losing a role invalidates its credentials, and losing a role or
+//! leaving a project ends the user's open work (unfinished jobs and studies).
 //!
-//! The checks compare the stored state with the settings and do not depend on an event. They therefore also repair what a
-//! crash, a concurrent submission or an earlier release has left behind.
+//! The checks compare the stored state with the `[sign_in]` settings and are not triggered by events. They therefore
+//! also repair inconsistencies left by a crash, a concurrent submission or an earlier release.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -52,10 +53,10 @@ pub async fn start(
     }))
 }
 
-/// The roles that the settings give an account, by what the provider said at its last sign-in.
+/// Returns the roles that the settings grant an account, based on the identity provider's claims at its last sign-in.
 ///
 /// # Errors
-/// From the store.
+/// The database query fails.
 pub async fn current_roles(
     store: &Store,
     settings: Option<&SignInConfig>,
@@ -68,15 +69,15 @@ pub async fn current_roles(
     Ok(settings.roles_of_person(&account.subject, &account.email, &groups))
 }
 
-/// Cancels the jobs and closes the studies of people who have lost their role or their place in the project. A failure is
+/// Cancels the jobs and closes the studies of people who have lost their role or their project membership. A failure is
 /// logged, and the next check tries again.
 pub async fn end_lost_work(store: &Store, settings: Option<&SignInConfig>, service: &Actor) {
     // The work is read before the membership, so that the work of a new member is never judged by an older member list.
-    let all = match open_work(store).await {
-        Ok(all) => all,
+    let work_by_member = match open_work(store).await {
+        Ok(work_by_member) => work_by_member,
         Err(error) => return tracing::warn!("membership will be checked again later: {error}"),
     };
-    for (member, work) in all {
+    for (member, work) in work_by_member {
         if let Err(error) = end_work_of(store, settings, &member, work, service).await {
             tracing::warn!(%member, "membership will be checked again later: {error}");
         }
@@ -84,11 +85,11 @@ pub async fn end_lost_work(store: &Store, settings: Option<&SignInConfig>, servi
 }
 
 async fn groups_of(store: &Store, account: &Account) -> Result<Vec<String>, StoreError> {
-    // Groups belong to the account, whichever role names it.
+    // Groups are stored per account, so any role works as the prefix of the member name.
     store.groups_of(&format!("{}/{}", Role::Researcher, account.name)).await
 }
 
-/// Ends certificates and sessions in roles that the settings no longer give.
+/// Invalidates the certificates and sessions of roles that the settings no longer grant.
 async fn end_lost_credentials(
     store: &Store,
     settings: Option<&SignInConfig>,
@@ -98,16 +99,20 @@ async fn end_lost_credentials(
         if let Some(settings) = settings.filter(|_| account.group_roles.is_empty()) {
             // Without the stored roles, renaming a group would later end the work of a person who last signed in
             // before an upgrade.
-            let roles = settings.roles_of(&groups_of(store, &account).await?);
+            let roles = settings.roles_of_groups(&groups_of(store, &account).await?);
             let roles: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
             store.fill_group_roles(&account.name, &roles).await?;
         }
         let roles = current_roles(store, settings, &account).await?;
-        for lost in Role::ALL.into_iter().filter(|role| !roles.contains(role)) {
-            let member = format!("{lost}/{}", account.name);
-            let end = PendingEvent::RoleEnd(member.clone(), unix_now());
+        for lost_role in Role::ALL.into_iter().filter(|role| !roles.contains(role)) {
+            let member = format!("{lost_role}/{}", account.name);
+            let dedup_key = PendingEvent::RoleEnd(member.clone(), unix_now());
             if service
-                .log_event_once(store, AuditEvent::RoleEnded { member: member.clone() }, Some(end))
+                .log_event_once(
+                    store,
+                    AuditEvent::RoleEnded { member: member.clone() },
+                    Some(dedup_key),
+                )
                 .await?
             {
                 tracing::warn!(%member, "[sign_in] no longer grants this role: its sessions and certificates end");
@@ -117,28 +122,32 @@ async fn end_lost_credentials(
     Ok(())
 }
 
-/// Open work by the person who submitted it. Work of the local operator, of projects and of revoked people has no such person.
+/// Returns the open jobs and studies, grouped by submitter. Work that belongs to the local operator, a project or a
+/// revoked user is omitted.
 async fn open_work(store: &Store) -> Result<BTreeMap<Member, Vec<OpenWork>>, StoreError> {
-    let person = |submitter: &str| {
+    let parse_user = |submitter: &str| {
         submitter.parse::<Member>().ok().filter(|member| member.agency().is_none())
     };
-    let (mut all, now) = (BTreeMap::<Member, Vec<OpenWork>>::new(), unix_now());
+    let (mut work_by_member, now) = (BTreeMap::<Member, Vec<OpenWork>>::new(), unix_now());
     for job in store.queue().await? {
-        if let Some(member) = person(&job.submitter) {
+        if let Some(member) = parse_user(&job.submitter) {
             let project = store.project_of(&job.id).await?;
-            all.entry(member).or_default().push(OpenWork { id: WorkId::Job(job.id), project });
+            work_by_member
+                .entry(member)
+                .or_default()
+                .push(OpenWork { id: WorkId::Job(job.id), project });
         }
     }
     for stored in store.studies().await? {
-        if let Some(member) = person(&stored.submitter).filter(|_| stored.ended_at.is_none())
+        if let Some(member) = parse_user(&stored.submitter).filter(|_| stored.ended_at.is_none())
             && let Ok(study) = Study::from_canonical(&stored.text)
             && !studies::is_over(&study, now)
         {
             let work = OpenWork { id: WorkId::Study(stored.hash), project: study.project };
-            all.entry(member).or_default().push(work);
+            work_by_member.entry(member).or_default().push(work);
         }
     }
-    Ok(all)
+    Ok(work_by_member)
 }
 
 async fn end_work_of(
@@ -151,8 +160,9 @@ async fn end_work_of(
     let has_lost_role = has_lost_role(store, settings, member).await?;
     let projects = View::for_member(store, Some(member)).projects().await?;
     for OpenWork { id, project } in work {
-        let lost_project =
-            project.filter(|name| !projects.iter().any(|(seen, _)| seen.name == *name));
+        let lost_project = project.filter(|name| {
+            !projects.iter().any(|(visible_project, _)| visible_project.name == *name)
+        });
         let cause = match lost_project {
             _ if has_lost_role => "the end of its submitter's role".to_owned(),
             Some(project) => format!("its submitter's leaving project {project}"),
@@ -169,12 +179,13 @@ async fn end_work_of(
                 }
             }
             WorkId::Study(hash) => {
-                let (study, end) = (hex::encode(hash), PendingEvent::StudyEnd(hash, unix_now()));
+                let (study, dedup_key) =
+                    (hex::encode(hash), PendingEvent::StudyEnd(hash, unix_now()));
                 if service
                     .log_event_once(
                         store,
                         AuditEvent::AccessEnded { study: study.clone() },
-                        Some(end),
+                        Some(dedup_key),
                     )
                     .await?
                 {
@@ -186,10 +197,11 @@ async fn end_work_of(
     Ok(())
 }
 
-/// Whether it is certain that a person holds neither the role in which they submitted work nor that of an operator.
+/// Returns true only if a user certainly holds neither the role in which they submitted work nor the operator role.
 ///
-/// A change of `issuer` or `roles` alone makes nothing certain: a group may have been renamed, and stored groups are old.
-/// Nor is anything certain about a person without a known address, whom an address in `people` may mean.
+/// A change of the `issuer` or `roles` settings alone is inconclusive, because a group may have been renamed and the
+/// stored groups may be stale. A user without a known email address is inconclusive too, because an address in the
+/// `people` setting may be theirs.
 async fn has_lost_role(
     store: &Store,
     settings: Option<&SignInConfig>,
@@ -203,11 +215,11 @@ async fn has_lost_role(
     let Some(settings) = settings.filter(|settings| settings.issuer == account.issuer) else {
         return Ok(false);
     };
-    let current = current_roles(store, Some(settings), &account).await?;
+    let granted_roles = current_roles(store, Some(settings), &account).await?;
     let may_hold = |role: Role| {
-        current.contains(&role)
+        granted_roles.contains(&role)
             || (account.email.is_empty() && settings.grants_by_email(role))
-            || account.group_roles.iter().any(|given| given == role.as_str())
+            || account.group_roles.iter().any(|granted| granted == role.as_str())
     };
     Ok(!may_hold(*role) && !may_hold(Role::Operator))
 }

@@ -1,6 +1,7 @@
 //! The project file that an operator writes, and the charters that are derived from it for agencies.
 //!
-//! Charters do not list members, because membership changes and agencies could not verify it.
+//! A charter is a study-shaped document for one dataset, which an agency approves to join the project. Charters do not
+//! list members, because membership changes and agencies could not verify it.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -35,7 +36,8 @@ pub struct Project {
     /// Agencies that are asked to join. Default: all that have the datasets.
     #[serde(default)]
     pub agencies: Vec<String>,
-    /// Whether the catalogue shows these datasets of these agencies to members alone, until the project is closed.
+    /// Whether the catalogue hides the project's datasets at its agencies from non-members, until the project is
+    /// closed.
     #[serde(default)]
     pub hide_datasets: bool,
     /// Maximum total epsilon that the project's jobs may spend on each dataset.
@@ -59,11 +61,11 @@ impl ProjectDefinition {
 }
 
 impl Project {
-    /// Parses and validates a project file. `asked` gives the creator and the date.
+    /// Parses and validates a project file. `creator` gives the creator and the date.
     ///
     /// # Errors
     /// With a description of the file's errors.
-    pub fn from_toml(text: &str, asked: &StudyRequester) -> Result<Self, String> {
+    pub fn from_toml(text: &str, creator: &StudyRequester) -> Result<Self, String> {
         let mut project: Self =
             tributary_settings::parse(text).map_err(|error| error.to_string())?;
         project.datasets.sort();
@@ -74,10 +76,10 @@ impl Project {
             ));
         }
         if !(1..=MAX_DATASETS).contains(&project.datasets.len()) {
-            return Err(format!("datasets: 1 to {MAX_DATASETS}"));
+            return Err(format!("datasets: 1 to {MAX_DATASETS} datasets are required"));
         }
         check_members(&project.members)?;
-        project.charters(asked)?;
+        project.charters(creator)?;
         Ok(project)
     }
 
@@ -96,7 +98,7 @@ impl Project {
     }
 
     /// Returns the canonical text of the charter that agencies are asked to approve, for each dataset.
-    pub fn charters(&self, asked: &StudyRequester) -> Result<Vec<String>, String> {
+    pub fn charters(&self, creator: &StudyRequester) -> Result<Vec<String>, String> {
         let charter = |dataset: &String| {
             let charter = Study {
                 title: self.title.clone(),
@@ -113,7 +115,7 @@ impl Project {
                 until: self.until.clone(),
                 project: Some(self.name.clone()),
                 charter: true,
-                asked: asked.clone(),
+                asked: creator.clone(),
             };
             let text = charter.to_canonical().map_err(|error| error.to_string())?;
             if text.len() > MAX_STUDY_BYTES {
@@ -145,8 +147,8 @@ pub(crate) fn check_members(members: &[String]) -> Result<(), String> {
         None => matches!(member.parse::<Member>(), Ok(Member::Person(..))),
     };
     match members.iter().find(|member| !is_valid(member)) {
-        Some(other) => Err(format!(
-            "members: {other:?} is neither a role and a name, as in researcher/ada, nor a group, as in {GROUP_PREFIX}cardiology"
+        Some(invalid_member) => Err(format!(
+            "members: {invalid_member:?} is neither a role and a name, as in researcher/ada, nor a group, as in {GROUP_PREFIX}cardiology"
         )),
         None => Ok(()),
     }

@@ -1,6 +1,7 @@
 //! Submitting a job or a study: the checks that span projects, studies and earlier jobs, and the write to the store.
 //!
-//! The caller's role has been checked before. What the caller may refer to follows from their [`View`].
+//! The caller's role has been checked before. The caller's [`View`] determines which jobs, studies and projects they
+//! may refer to.
 
 use rand_core::RngCore;
 use tributary_coordinator::Capacity;
@@ -27,8 +28,8 @@ const MAX_QUEUED_JOBS_PER_USER: usize = 100;
 /// Maximum number of refusals in one error message.
 pub const MAX_REFUSALS: usize = 20;
 
-/// Maximum number of warnings about possible refusals. The protocol carries only a few notes, and the plan has to be
-/// among them.
+/// Maximum number of warnings about possible refusals. The protocol carries only a few notes, and the note that
+/// summarises the job's plan has to be among them.
 const MAX_WARNINGS: usize = 3;
 
 /// Placeholder for an agency's record count while the real one is unknown.
@@ -85,7 +86,7 @@ pub async fn submit(
     }
     store.submit(&id, &spec.name, &text, submitter, unix_now(), from_job).await?;
     tracing::info!(job = %id, %submitter, "job submitted");
-    let epsilon = plan.epsilon().map_err(invalid)?.map(|planned| planned.epsilon);
+    let epsilon = plan.epsilon().map_err(invalid)?.map(|planned_epsilon| planned_epsilon.epsilon);
     let from_job = from_job.map(str::to_owned);
     actor.log_event(store, AuditEvent::JobSubmitted { job: id.clone(), epsilon, from_job }).await?;
     Ok(Submission { id, default_notes, notes })
@@ -106,15 +107,15 @@ pub async fn preview(
     let (mut resolved_spec, mut default_notes, mut notes) = (spec.clone(), Vec::new(), Vec::new());
     let versions = store.manifest_versions().await?;
     if spec.open.any() {
-        // A job that has no manifest is refused below.
+        // A parent job without a manifest is rejected below, by `check_can_continue`.
         if let Some(parent_job) = from_job
-            && let Ok(earlier) = predecessor::parse_manifest(&*find_by_id(view, parent_job).await?)
+            && let Ok(parent) = predecessor::parse_manifest(&*find_by_id(view, parent_job).await?)
         {
-            default_notes.extend(older_software::inherit(&mut resolved_spec, earlier.spec()));
+            default_notes.extend(older_software::inherit(&mut resolved_spec, parent.spec()));
         }
         default_notes.extend(older_software::limit_to_agencies(&mut resolved_spec, &versions));
         default_notes.extend(older_software::limit_evaluations(&mut resolved_spec, &versions));
-        let offered = view.offered().await?.into_iter();
+        let offered = view.offered_datasets().await?.into_iter();
         let offered = offered.map(|offer| (offer.agency, offer.dataset, offer.records));
         default_notes.extend(open_settings::choose_defaults(&mut resolved_spec, offered));
     }
@@ -138,10 +139,11 @@ pub async fn preview(
     }
     let mut refusals = Vec::new();
     let project_check = projects::check_job(view, spec).await;
-    for checked in [project_check, studies::check_job(store, spec, &plan.kinds(), submitter).await]
+    for check_result in
+        [project_check, studies::check_job(store, spec, &plan.kinds(), submitter).await]
     {
-        match checked {
-            Ok(more) => notes.extend(more),
+        match check_result {
+            Ok(check_notes) => notes.extend(check_notes),
             Err(error @ (OperationError::Unknown(_) | OperationError::Store(_))) => {
                 return Err(error);
             }
@@ -150,16 +152,18 @@ pub async fn preview(
     }
     let entries = catalogue::dataset_entries(view, &spec.dataset).await?;
     let findings = forecast::findings(spec, &plan, &entries, &allowances(view, spec).await?);
-    refusals.extend(forecast::lines(findings.iter().filter(|finding| finding.is_certain)));
-    let possible_refusals = forecast::lines(findings.iter().filter(|finding| !finding.is_certain));
+    refusals
+        .extend(forecast::format_findings(findings.iter().filter(|finding| finding.is_certain)));
+    let possible_refusals =
+        forecast::format_findings(findings.iter().filter(|finding| !finding.is_certain));
     notes.extend(
         possible_refusals
             .iter()
             .take(MAX_WARNINGS)
             .map(|possible_refusal| format!("warning: it may be refused {possible_refusal}")),
     );
-    let planned = plan.epsilon().map_err(invalid)?;
-    if let Some(epsilon) = &planned {
+    let planned_epsilon = plan.epsilon().map_err(invalid)?;
+    if let Some(epsilon) = &planned_epsilon {
         let unit = match spec.unit() {
             Unit::Record => "record",
             Unit::Person => "person",
@@ -176,19 +180,20 @@ pub async fn preview(
         ));
     }
     if let Some(warning) = spec.data.bounds_from.warning() {
-        // Two notes, because the protocol limits the length of each.
+        // Use two notes, because the protocol limits the length of each.
         notes.extend([format!("warning: {warning}"), format!("note: {}", BoundsFrom::REMEDY)]);
     }
     notes.extend(
         ResourceEstimate::from_plan(&plan, &spec.training, Capacity::default().uploads).to_note(),
     );
-    let known: Vec<String> = store.agencies().await?.into_iter().map(|a| a.name).collect();
-    let unknown = spec.agencies.iter().filter(|a| !known.contains(a));
-    let unknown: Vec<&str> = unknown.map(String::as_str).collect();
-    if !unknown.is_empty() {
+    let enrolled_agencies: Vec<String> =
+        store.agencies().await?.into_iter().map(|a| a.name).collect();
+    let unenrolled_agencies = spec.agencies.iter().filter(|a| !enrolled_agencies.contains(a));
+    let unenrolled_agencies: Vec<&str> = unenrolled_agencies.map(String::as_str).collect();
+    if !unenrolled_agencies.is_empty() {
         notes.push(format!(
             "note: not enrolled yet: {}; the job waits for them (`aggregator enrol token`)",
-            unknown.join(", ")
+            unenrolled_agencies.join(", ")
         ));
     }
     Ok(Preview { spec: resolved_spec, plan, default_notes, notes, refusals })
@@ -242,18 +247,21 @@ pub async fn request_study(
     submitter: &str,
     actor: &Actor,
 ) -> Result<studies::SubmittedStudy, OperationError> {
-    let at = unix_now();
-    let requester = StudyRequester { by: submitter.to_owned(), on: format_utc_date(at) };
+    let now = unix_now();
+    let requester = StudyRequester { by: submitter.to_owned(), on: format_utc_date(now) };
     let study = Study::from_toml(study_toml, requester).map_err(invalid)?;
     let view = &View::for_submitter(store, submitter);
-    let wanted_until = study.until.clone();
+    let requested_end_date = study.until.clone();
     let study = projects::check_study(view, study).await?;
-    let shortened = (study.until != wanted_until).then(|| {
-        format!("note: it ends with its project on {}, and not on {wanted_until}", study.until)
+    let end_date_note = (study.until != requested_end_date).then(|| {
+        format!(
+            "note: it ends with its project on {}, and not on {requested_end_date}",
+            study.until
+        )
     });
-    let mut requested = studies::add(view, study, submitter, at, actor).await?;
-    requested.submission_notes.extend(shortened);
-    Ok(requested)
+    let mut submitted_study = studies::store_study(view, study, submitter, now, actor).await?;
+    submitted_study.submission_notes.extend(end_date_note);
+    Ok(submitted_study)
 }
 
 /// Checks that a user may queue another job. The limit stops one user from filling the shared queue.
@@ -305,8 +313,8 @@ mod tests {
         let mut spec = JobSpec::from_toml(JOB).unwrap();
         spec.privacy.mode = PrivacyMode::Person;
         spec.data.person_column = Some("X1".to_owned());
-        let refused = submit(&store, &spec, None, LOCAL, &actor).await.unwrap_err().to_string();
-        assert!(refused.contains("X1 identifies persons, and x1 is read"), "{refused}");
+        let error = submit(&store, &spec, None, LOCAL, &actor).await.unwrap_err().to_string();
+        assert!(error.contains("X1 identifies persons, and x1 is read"), "{error}");
     }
 
     #[tokio::test]
@@ -316,8 +324,8 @@ mod tests {
         let actor = Actor::new(Arc::new(Identity::generate().unwrap()), "test");
         let mut spec = JobSpec::from_toml(JOB).unwrap();
         spec.name = "query-0123456789ab".to_owned();
-        let refused = submit(&store, &spec, None, "researcher/eve", &actor).await.unwrap_err();
-        assert!(refused.to_string().contains("choose another name"), "{refused}");
+        let error = submit(&store, &spec, None, "researcher/eve", &actor).await.unwrap_err();
+        assert!(error.to_string().contains("choose another name"), "{error}");
         spec.name = "query-of-mine".to_owned();
         submit(&store, &spec, None, "researcher/eve", &actor).await.unwrap();
 
@@ -325,11 +333,11 @@ mod tests {
             check_queue_quota(&store, "researcher/eve").await.unwrap();
             store.submit(&i.to_string(), "toy", JOB, "researcher/eve", 1, None).await.unwrap();
         }
-        let refused = check_queue_quota(&store, "researcher/eve").await.unwrap_err().to_string();
-        assert!(refused.contains("100 jobs of researcher/eve"), "{refused}");
+        let error = check_queue_quota(&store, "researcher/eve").await.unwrap_err().to_string();
+        assert!(error.contains("100 jobs of researcher/eve"), "{error}");
         check_queue_quota(&store, "researcher/ada").await.unwrap();
-        let over = Some((JobState::Failed, String::new()));
-        store.commit("1", &Commit { state: over, ..Commit::default() }).await.unwrap();
+        let failed_state = Some((JobState::Failed, String::new()));
+        store.commit("1", &Commit { state: failed_state, ..Commit::default() }).await.unwrap();
         check_queue_quota(&store, "researcher/eve").await.unwrap();
     }
 }

@@ -5,14 +5,14 @@ use tributary_job::spec::is_printable;
 
 /// Joins the first `limit` names with commas, as in `nih, cdc and 3 more`. Returns `None` for an empty list.
 pub fn join_truncated<T: AsRef<str>>(
-    all: impl IntoIterator<Item = T>,
+    names: impl IntoIterator<Item = T>,
     limit: usize,
 ) -> Option<String> {
-    let mut all = all.into_iter().map(|name| name.as_ref().to_owned());
-    let named = all.by_ref().take(limit).reduce(|named, next| format!("{named}, {next}"))?;
-    Some(match all.count() {
-        0 => named,
-        more => format!("{named} and {more} more"),
+    let mut names = names.into_iter().map(|name| name.as_ref().to_owned());
+    let joined = names.by_ref().take(limit).reduce(|joined, next| format!("{joined}, {next}"))?;
+    Some(match names.count() {
+        0 => joined,
+        omitted_count => format!("{joined} and {omitted_count} more"),
     })
 }
 
@@ -23,7 +23,7 @@ pub fn sanitize_json(value: &mut Value) {
         |text: &str| text.replace(|letter: char| letter != '\n' && !is_printable(letter), " ");
     match value {
         Value::String(string) => *string = text(string),
-        Value::Array(all) => all.iter_mut().for_each(sanitize_json),
+        Value::Array(items) => items.iter_mut().for_each(sanitize_json),
         Value::Object(fields) => {
             let cleaned = std::mem::take(fields).into_iter().map(|(name, mut value)| {
                 sanitize_json(&mut value);

@@ -33,7 +33,7 @@ enum Viewer {
     /// The service, or a user on its machine.
     Local,
     Member(Member),
-    /// A visitor who has not signed in.
+    /// A portal user who has not signed in.
     Anonymous,
 }
 
@@ -41,7 +41,7 @@ enum Viewer {
 struct ProjectVisibility {
     sees_all: bool,
     /// The projects of which the viewer is a member.
-    own: BTreeSet<String>,
+    member_projects: BTreeSet<String>,
     projects: Vec<StoredProject>,
 }
 
@@ -57,12 +57,12 @@ pub struct JobVisibility {
 pub struct HiddenDatasets {
     visible_projects: Vec<Project>,
     /// The projects that the viewer cannot see and that hide their datasets.
-    hiding: Vec<Project>,
+    hiding_projects: Vec<Project>,
 }
 
 impl View {
     /// Creates an unrestricted view, for the service itself and for users on its machine.
-    pub fn whole(store: &Store) -> Self {
+    pub fn unrestricted(store: &Store) -> Self {
         Self { store: store.clone(), viewer: Viewer::Local }
     }
 
@@ -76,13 +76,16 @@ impl View {
 
     /// Creates the view of an API caller. A caller who is not a member is local and sees everything.
     pub(crate) fn for_caller(store: &Store, member: Option<&Member>) -> Self {
-        member.map_or_else(|| Self::whole(store), |member| Self::for_member(store, Some(member)))
+        member.map_or_else(
+            || Self::unrestricted(store),
+            |member| Self::for_member(store, Some(member)),
+        )
     }
 
     /// Creates a user's view from the submitter name that is stored with jobs and studies.
     pub(crate) fn for_submitter(store: &Store, submitter: &str) -> Self {
         match submitter {
-            LOCAL => Self::whole(store),
+            LOCAL => Self::unrestricted(store),
             member => Self::for_member(store, member.parse().ok().as_ref()),
         }
     }
@@ -110,20 +113,20 @@ impl View {
 
     /// Returns all visible jobs, oldest first.
     pub(crate) async fn jobs(&self) -> Result<Vec<StoredJob>, StoreError> {
-        self.visible(self.store.jobs().await?).await
+        self.filter_visible_jobs(self.store.jobs().await?).await
     }
 
     /// Returns the visible jobs whose specifications contain `text`.
     pub async fn jobs_containing(&self, text: &str) -> Result<Vec<StoredJob>, StoreError> {
-        self.visible(self.store.search_jobs(text).await?).await
+        self.filter_visible_jobs(self.store.search_jobs(text).await?).await
     }
 
     /// Returns summaries of all visible jobs, newest first.
-    pub(crate) async fn listed(&self) -> Result<Vec<ListedJob>, StoreError> {
-        let (mut all, visibility) =
+    pub(crate) async fn job_summaries(&self) -> Result<Vec<ListedJob>, StoreError> {
+        let (mut jobs, visibility) =
             (self.store.list_jobs().await?, self.project_visibility().await?);
-        all.retain(|job| job.project.as_ref().is_none_or(|project| visibility.sees(project)));
-        Ok(all)
+        jobs.retain(|job| job.project.as_ref().is_none_or(|project| visibility.sees(project)));
+        Ok(jobs)
     }
 
     /// Loads the set of jobs hidden from the viewer.
@@ -150,11 +153,11 @@ impl View {
     }
 
     /// Returns the offered datasets, except those that a project hides.
-    pub(crate) async fn offered(&self) -> Result<Vec<OfferedDataset>, StoreError> {
-        let (mut all, hidden) =
+    pub(crate) async fn offered_datasets(&self) -> Result<Vec<OfferedDataset>, StoreError> {
+        let (mut offers, hidden) =
             (self.store.offered_datasets().await?, self.hidden_datasets().await?);
-        all.retain(|offer| !hidden.contains(&offer.agency, &offer.dataset));
-        Ok(all)
+        offers.retain(|offer| !hidden.contains(&offer.agency, &offer.dataset));
+        Ok(offers)
     }
 
     /// Returns the withdrawn datasets, except those that a project hides.
@@ -172,20 +175,21 @@ impl View {
             if visibility.sees(&stored.name) {
                 found.visible_projects.push(project);
             } else if project.hide_datasets {
-                found.hiding.push(project);
+                found.hiding_projects.push(project);
             }
         }
         Ok(found)
     }
 
-    /// All projects by name, each with whether the viewer is a member.
+    /// Returns the visible projects, ordered by name, each with whether the viewer is a member.
     pub(crate) async fn projects(&self) -> Result<Vec<(StoredProject, bool)>, StoreError> {
-        let ProjectVisibility { sees_all, own, projects } = self.project_visibility().await?;
-        let all = projects.into_iter().map(|project| {
-            let is_member = own.contains(&project.name);
+        let ProjectVisibility { sees_all, member_projects, projects } =
+            self.project_visibility().await?;
+        let with_membership = projects.into_iter().map(|project| {
+            let is_member = member_projects.contains(&project.name);
             (project, is_member)
         });
-        Ok(all.filter(|(_, is_member)| sees_all || *is_member).collect())
+        Ok(with_membership.filter(|(_, is_member)| sees_all || *is_member).collect())
     }
 
     /// The projects that the viewer does not see, closed ones included.
@@ -204,10 +208,10 @@ impl View {
         matches!(self.viewer, Viewer::Anonymous)
     }
 
-    async fn visible(&self, mut all: Vec<Job>) -> Result<Vec<StoredJob>, StoreError> {
+    async fn filter_visible_jobs(&self, mut jobs: Vec<Job>) -> Result<Vec<StoredJob>, StoreError> {
         let visibility = self.job_visibility().await?;
-        all.retain(|job| visibility.is_visible(&job.id));
-        Ok(all.into_iter().map(StoredJob::new).collect())
+        jobs.retain(|job| visibility.is_visible(&job.id));
+        Ok(jobs.into_iter().map(StoredJob::new).collect())
     }
 
     fn sees_all(&self) -> bool {
@@ -220,23 +224,28 @@ impl View {
 
     async fn project_visibility(&self) -> Result<ProjectVisibility, StoreError> {
         let (projects, sees_all) = (self.store.projects().await?, self.sees_all());
-        let mut names = Vec::new();
+        let mut viewer_names = Vec::new();
         if let Viewer::Member(member) = &self.viewer
             && !projects.is_empty()
         {
             let groups = self.store.groups_of(&member.to_string()).await?.into_iter();
-            names.extend(groups.map(|group| format!("{GROUP_PREFIX}{group}")));
-            names.push(member.to_string());
+            viewer_names.extend(groups.map(|group| format!("{GROUP_PREFIX}{group}")));
+            viewer_names.push(member.to_string());
         }
-        let is_own = |project: &&StoredProject| names.iter().any(|n| project.members.contains(n));
-        let own = projects.iter().filter(is_own).map(|project| project.name.clone()).collect();
-        Ok(ProjectVisibility { sees_all, own, projects })
+        let has_viewer_as_member =
+            |project: &&StoredProject| viewer_names.iter().any(|n| project.members.contains(n));
+        let member_projects = projects
+            .iter()
+            .filter(has_viewer_as_member)
+            .map(|project| project.name.clone())
+            .collect();
+        Ok(ProjectVisibility { sees_all, member_projects, projects })
     }
 }
 
 impl ProjectVisibility {
     fn sees(&self, project: &str) -> bool {
-        self.sees_all || self.own.contains(project)
+        self.sees_all || self.member_projects.contains(project)
     }
 }
 
@@ -244,12 +253,13 @@ impl HiddenDatasets {
     /// Whether an agency's dataset is hidden. A dataset in one of the viewer's own projects is always visible.
     pub fn contains(&self, agency: &str, dataset: &str) -> bool {
         let covers_dataset = |project: &Project| project.covers(agency, dataset);
-        self.hiding.iter().any(covers_dataset) && !self.visible_projects.iter().any(covers_dataset)
+        self.hiding_projects.iter().any(covers_dataset)
+            && !self.visible_projects.iter().any(covers_dataset)
     }
 
     /// Whether no project hides anything from the viewer.
     pub fn is_empty(&self) -> bool {
-        self.hiding.is_empty()
+        self.hiding_projects.is_empty()
     }
 }
 

@@ -1,16 +1,20 @@
-//! Chooses the kind of each attempt: as little noise as possible, without putting the job at risk.
+//! Chooses the kind of each attempt, to add as little noise as possible without risking the job's completion.
 //!
-//! A round is first tried with noise for its whole cohort. If that attempt fails, the retry tolerates dropouts, and so do
-//! the following rounds until enough of them in a row had none. That number doubles with each failure, so a job on an
-//! unreliable network loses few attempts and then runs with the noise for the fewest survivors.
+//! A round is first tried as a whole-cohort attempt, whose noise assumes that no agency drops out. If that attempt
+//! fails, the retry is dropout-tolerant, and so are the following rounds until enough consecutive rounds had no
+//! dropout. That number doubles with each failure, so a job on an unreliable network loses few attempts and then runs
+//! with noise calibrated for the minimum number of survivors.
+//!
+//! Where the plan charges privacy budget only once per round, a failed charged attempt is followed by an empty round,
+//! which leaves the model unchanged.
 //!
 //! Privacy does not depend on this choice: nodes check each attempt against the plan themselves.
 
 use serde::{Deserialize, Serialize};
 use tributary_job::{AttemptKind, AttemptPlan, Job, OperationPlan, PlanError};
 
-/// Rounds without a dropout that it takes to try the whole cohort again after the first failure.
-const FIRST_BACKOFF: u32 = 4;
+/// Dropout-free rounds required after the first failure before the next whole-cohort attempt.
+const INITIAL_BACKOFF_ROUNDS: u32 = 4;
 
 /// Minimum attempts per round for the first to be a whole-cohort attempt, so that two dropout-tolerant attempts remain.
 const MIN_ATTEMPTS: u16 = 3;
@@ -22,7 +26,7 @@ pub struct AttemptPolicy {
     /// Whether agencies may have been charged for the current round's only charged attempt. It is set when the attempt
     /// begins, so that it survives a crash.
     is_paid: bool,
-    /// Training rounds that stayed empty.
+    /// The number of empty training rounds so far.
     empty_rounds: u32,
     /// The number of consecutive empty rounds immediately before the current one.
     empty_in_a_row: u16,
@@ -40,7 +44,7 @@ pub struct NextAttempt<'a> {
     /// The attempt's number within the round, from 0.
     pub number: u16,
     /// The number of agencies that are invited.
-    pub cohort: usize,
+    pub cohort_size: usize,
     /// The number of possibly charged attempts so far, minus the number of certified rounds.
     pub repeated: u32,
 }
@@ -48,36 +52,36 @@ pub struct NextAttempt<'a> {
 /// Why no further attempt can begin.
 #[derive(Debug, thiserror::Error)]
 pub enum AttemptError {
-    /// The job has lost more paid attempts than its plan allows.
+    /// More charged attempts have failed than the job's plan allows.
     #[error(
         "all {0} spare attempts of the plan are spent: {0} training rounds stayed empty, and one more failed after \
          agencies had paid for it"
     )]
     SpareAttemptsSpent(u32),
-    /// This many paid attempts failed in a row.
+    /// This many consecutive charged attempts failed.
     #[error("training failed {0} times in a row after agencies had paid for the attempt")]
     FailsRepeatedly(u16),
-    /// The attempt cannot be derived.
+    /// The attempt's parameters cannot be derived from the plan.
     #[error(transparent)]
     Plan(#[from] PlanError),
 }
 
 impl AttemptPolicy {
-    /// Chooses an attempt and notes that it begins.
+    /// Chooses the next attempt and records that it has begun.
     ///
     /// # Errors
-    /// If the round could only stay empty, and no further round may.
+    /// Fails if the round would have to be empty and the plan allows no further empty round.
     pub fn begin(&mut self, job: &Job, next: NextAttempt<'_>) -> Result<AttemptPlan, AttemptError> {
         let plan = job.plan();
         if self.is_paid && self.empty_rounds >= plan.max_empty_rounds {
             return Err(AttemptError::SpareAttemptsSpent(plan.max_empty_rounds));
         }
-        // A persistent failure, such as an overflowing model, ends the job after as many empty rounds as a repeated
-        // round has attempts.
+        // A persistent failure, such as an overflowing model, ends the job once charged attempts have failed in
+        // `max_attempts` consecutive rounds.
         if self.is_paid && self.empty_in_a_row + 1 >= plan.max_attempts {
             return Err(AttemptError::FailsRepeatedly(self.empty_in_a_row + 1));
         }
-        let attempt = plan.attempt(next.operation, self.choose(job, next), next.cohort)?;
+        let attempt = plan.attempt(next.operation, self.choose(job, next), next.cohort_size)?;
         self.is_paid = plan.pays_once(next.operation);
         Ok(attempt)
     }
@@ -87,15 +91,17 @@ impl AttemptPolicy {
         if self.is_paid {
             return AttemptKind::Empty;
         }
-        // The second half of the spare attempts is kept for failures that a tolerant attempt would have, too.
-        let lost = self.empty_rounds.saturating_add(next.repeated);
-        let spare =
+        // Whole-cohort attempts may use only half of the spare attempts. The rest is reserved for failures that would
+        // also break a dropout-tolerant attempt.
+        let lost_attempts = self.empty_rounds.saturating_add(next.repeated);
+        let spare_attempts =
             if plan.max_empty_rounds > 0 { plan.max_empty_rounds } else { job.spare_attempts() };
-        let can_retry = plan.max_attempts >= MIN_ATTEMPTS && lost.saturating_mul(2) < spare;
-        let is_calm = next.number == 0 && self.calm_rounds_needed == 0;
+        let can_retry =
+            plan.max_attempts >= MIN_ATTEMPTS && lost_attempts.saturating_mul(2) < spare_attempts;
+        let is_first_try_without_backoff = next.number == 0 && self.calm_rounds_needed == 0;
         if can_retry
-            && is_calm
-            && plan.allows(next.operation, AttemptKind::WholeCohort, next.cohort)
+            && is_first_try_without_backoff
+            && plan.allows(next.operation, AttemptKind::WholeCohort, next.cohort_size)
         {
             AttemptKind::WholeCohort
         } else {
@@ -103,18 +109,19 @@ impl AttemptPolicy {
         }
     }
 
-    /// Notes a failed attempt. `granted` says whether agencies were allowed to upload, which is when they pay.
+    /// Records a failed attempt. `granted` is true if agencies were allowed to upload, which is when they charge their
+    /// privacy budgets.
     pub fn record_abort(&mut self, kind: AttemptKind, granted: bool) {
         if kind != AttemptKind::Empty && !granted {
             self.is_paid = false;
         }
         if kind == AttemptKind::WholeCohort {
-            self.backoff = self.backoff.saturating_mul(2).max(FIRST_BACKOFF);
+            self.backoff = self.backoff.saturating_mul(2).max(INITIAL_BACKOFF_ROUNDS);
             self.calm_rounds_needed = self.backoff;
         }
     }
 
-    /// Notes a certified round.
+    /// Records a certified round.
     pub fn record_certified(&mut self, kind: AttemptKind, had_dropouts: bool) {
         self.is_paid = false;
         let is_empty = kind == AttemptKind::Empty;
@@ -124,7 +131,7 @@ impl AttemptPolicy {
             if had_dropouts { self.backoff } else { self.calm_rounds_needed.saturating_sub(1) };
     }
 
-    /// Training rounds that stayed empty.
+    /// Returns the number of empty training rounds so far.
     #[must_use]
     pub fn empty_rounds(&self) -> u32 {
         self.empty_rounds

@@ -17,7 +17,8 @@ use tributary_wire::session::{
 
 use crate::event::{Effect, Event, Refusal, Resume};
 
-/// The prefix of an agency's report that it cannot read its data.
+/// The prefix of an agency's report that it cannot read its data. It means "technical problem at the agency"; the
+/// wording is frozen.
 const UNREADABLE_PREFIX: &str = "technical problem there";
 
 /// A job that cannot be offered.
@@ -31,7 +32,7 @@ pub struct Bridge {
     job: [u8; 32],
     offer: JobOffer,
     identity: Arc<Identity>,
-    /// The predecessor's state, which is kept until the first round is certified.
+    /// The state of the job whose model this job continues (the predecessor), kept until the first round is certified.
     start: Option<StateTransfer>,
 }
 
@@ -40,7 +41,7 @@ pub struct Bridge {
 struct StateTransfer {
     /// The hash of the job that produced the state.
     job: [u8; 32],
-    /// The round that it is the result of.
+    /// The round that produced the state.
     round: u32,
     state: Bytes,
     certificate: Vec<u8>,
@@ -59,7 +60,7 @@ impl Bridge {
     /// `round`.
     ///
     /// # Errors
-    /// If the two are too large for one offer.
+    /// Fails if the two manifests together exceed the size limit of an offer.
     pub fn with_predecessor(
         mut self,
         predecessor: &Job,
@@ -153,7 +154,7 @@ impl Bridge {
                         Some(detail) => detail.as_str(),
                         None => code.as_str(),
                     };
-                    let text = join(label, &text);
+                    let text = format_code_with_text(label, &text);
                     Event::Refused(node, refusal, RefusalReason { code: Some(code), detail, text })
                 }
             }),
@@ -162,7 +163,7 @@ impl Bridge {
                 let lacks_state =
                     matches!(r.code, ReportCode::StateMissing | ReportCode::StateMismatch);
                 let (round, attempt) = (r.round, r.attempt);
-                let text = join(r.code.as_str(), &r.text);
+                let text = format_code_with_text(r.code.as_str(), &r.text);
                 Some(Event::Reported { node, round, attempt, lacks_state, text })
             }
             FromNode::Computing(job) => (job == self.job).then_some(Event::Computing(node)),
@@ -226,7 +227,7 @@ impl StateTransfer {
     }
 }
 
-/// The job that a node's frame is about, if it is about one.
+/// Returns the hash of the job that a node's frame refers to, if any.
 pub fn job_of(frame: &FromNode) -> Option<[u8; 32]> {
     match frame {
         FromNode::JobReply(reply) => Some(reply.job),
@@ -252,7 +253,7 @@ pub fn frame_bytes(frame: &ToNode) -> usize {
     }
 }
 
-fn join(code: &str, text: &Text) -> String {
+fn format_code_with_text(code: &str, text: &Text) -> String {
     let text = text.to_string();
     if text.is_empty() { code.to_owned() } else { format!("{code}: {text}") }
 }
@@ -324,7 +325,11 @@ mod tests {
             let from = i * MAX_STATE_CHUNK_BYTES;
             assert_eq!((chunk.index as usize, chunk.count, chunk.round), (i, 3, 2));
             assert_eq!(chunk.certificate.is_some(), i == 0);
-            assert_eq!(chunk.data.as_ptr(), state[from..].as_ptr(), "a copy");
+            assert_eq!(
+                chunk.data.as_ptr(),
+                state[from..].as_ptr(),
+                "the chunk must share the state's buffer"
+            );
             assert_eq!(chunk.data.len(), MAX_STATE_CHUNK_BYTES.min(state.len() - from));
         }
     }

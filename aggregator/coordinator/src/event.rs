@@ -1,4 +1,5 @@
-//! The coordinator's input events and output effects.
+//! The coordinator's input events and output effects. The driver is the caller that feeds the events and carries out
+//! the effects: the daemon or the simulator.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use tributary_wire::reasons::{EndReason, RefusalReason};
 
 use crate::progress::Progress;
 
-/// Time as the driver sees it. Only differences of `millis` and the text of `unix` matter.
+/// The current time, supplied by the driver. `millis` is used only for durations, and `unix` only for timestamps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Now {
     /// Monotonic milliseconds.
@@ -53,32 +54,34 @@ pub struct Capacity {
     pub uploads: NonZeroUsize,
     /// More nodes may upload concurrently while their vectors total at most this many bytes, because each batch of
     /// uploads costs a round trip.
-    pub short_bytes: u64,
+    pub small_upload_bytes: u64,
 }
 
 impl Capacity {
     /// Returns the number of concurrent uploads for vectors of this size.
     pub fn concurrent_uploads(&self, bytes: u64) -> NonZeroUsize {
-        let fit = usize::try_from(self.short_bytes / bytes.max(1)).unwrap_or(usize::MAX);
-        NonZeroUsize::new(fit).map_or(self.uploads, |fit| fit.max(self.uploads))
+        let fitting_uploads =
+            usize::try_from(self.small_upload_bytes / bytes.max(1)).unwrap_or(usize::MAX);
+        NonZeroUsize::new(fitting_uploads)
+            .map_or(self.uploads, |fitting_uploads| fitting_uploads.max(self.uploads))
     }
 }
 
 impl Default for Capacity {
     fn default() -> Self {
-        Self { threads: NonZeroUsize::MIN, uploads: DEFAULT_UPLOADS, short_bytes: 4 << 20 }
+        Self { threads: NonZeroUsize::MIN, uploads: DEFAULT_UPLOADS, small_upload_bytes: 4 << 20 }
     }
 }
 
 /// The progress in this job that a node reports on connecting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Resume {
-    /// Secure rounds its state has applied; `None` if it does not know the job.
+    /// The number of rounds applied to the node's state; `None` if the node does not know the job.
     pub completed: Option<u32>,
-    /// The epoch whose keys it holds.
+    /// The key epoch whose keys the node holds.
     pub epoch: Option<u32>,
-    /// Context of an attempt whose masked vector it still has: the upload can resume where the
-    /// session broke.
+    /// The context hash of an attempt whose masked vector the node still holds, so that an interrupted upload can
+    /// resume.
     pub upload: Option<[u8; 32]>,
 }
 
@@ -114,13 +117,13 @@ pub enum Event {
     Reported {
         /// The node.
         node: NodeIndex,
-        /// Secure round.
+        /// The round number.
         round: u32,
-        /// Attempt.
+        /// The attempt number within the round.
         attempt: u16,
-        /// Whether its state is not the certified one.
+        /// Whether the node lacks the newest certified state.
         lacks_state: bool,
-        /// The reason, from the fixed list.
+        /// The node's report code, with its text.
         text: String,
     },
     /// The driver ends the job, with this text. The end is recorded as [`EndReason::Other`] here; the driver keeps its
@@ -155,9 +158,9 @@ pub struct DurableUpdate {
 pub struct CertifiedOutcome {
     /// The round.
     pub round: u32,
-    /// The published sum, packed lanes of the plan's width.
+    /// The published sum, as integers packed at the plan's bit width.
     pub sum: Blob,
-    /// The state after it, canonical bytes.
+    /// The canonical encoding of the state after the round.
     pub state: Blob,
     /// The result quorum's certificate.
     pub certificate: Vec<u8>,
@@ -166,7 +169,7 @@ pub struct CertifiedOutcome {
 /// An action for the driver. Effects must be carried out in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Effect {
-    /// Make durable, in one transaction. If that fails the driver stops.
+    /// Persist the update in one transaction. If that fails, the driver must stop.
     Persist(Box<DurableUpdate>),
     /// Offer the job to a node.
     Offer(NodeIndex),
@@ -176,14 +179,14 @@ pub enum Effect {
     State {
         /// The recipient.
         node: NodeIndex,
-        /// Rounds that the state has applied.
+        /// The number of rounds applied to the state.
         completed: u32,
         /// Canonical bytes of the state, shared by all nodes that get it.
         state: Bytes,
         /// Certificate that carries the state's hash.
         certificate: Vec<u8>,
     },
-    /// Send the state that the job starts from, which is another job's, to a node that may not have it.
+    /// Send the initial state, taken from the job that this job continues, to a node that may lack it.
     Start(NodeIndex),
     /// Tell a node why it is excluded from rounds.
     Idle(NodeIndex, String),
@@ -200,7 +203,7 @@ pub enum Effect {
         /// Certificate of the newest certified state, if there is one.
         certificate: Option<Vec<u8>>,
     },
-    /// The job is over for the driver too.
+    /// Tell the driver that the job has ended.
     Finished {
         /// Whether all rounds are certified.
         complete: bool,

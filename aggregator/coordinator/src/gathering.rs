@@ -30,8 +30,13 @@ struct AgencyDeclaration {
 impl Gathering {
     /// Starts gathering for a validated specification.
     pub fn new(spec: JobSpec) -> Self {
-        let needs_room = OnceLock::new();
-        Self { spec, declared: BTreeMap::new(), continues_job: false, needs_headroom: needs_room }
+        let needs_headroom = OnceLock::new();
+        Self {
+            spec,
+            declared: BTreeMap::new(),
+            continues_job: false,
+            needs_headroom: needs_headroom,
+        }
     }
 
     /// Marks the job as continuing another job's model. The caller must set the manifest's `start`.
@@ -66,16 +71,21 @@ impl Gathering {
             true => Version::minimum_for(&self.spec).max(Version::WITH_CONTINUATION),
             false => Version::minimum_for(&self.spec),
         };
-        let old = |declaration: &AgencyDeclaration| {
+        let is_outdated = |declaration: &AgencyDeclaration| {
             Version::new(declaration.max_version)
                 .is_none_or(|max_version| max_version < min_version)
         };
-        self.declared.iter().filter(|(_, p)| old(p)).map(|(agency, _)| agency.as_str()).collect()
+        self.declared
+            .iter()
+            .filter(|(_, p)| is_outdated(p))
+            .map(|(agency, _)| agency.as_str())
+            .collect()
     }
 
-    /// Whether an agency's software lacks the lane headroom for counts on which the model depends.
+    /// Returns whether the job needs lane headroom (extra range in the aggregated integers, so that large counts are
+    /// not truncated) and an agency's software lacks it.
     fn lacks_headroom(&self) -> bool {
-        let needs_room = || {
+        let needs_headroom = || {
             let declared = |agency: &String| Some(self.declared.get(agency)?.records);
             let declared: Option<Vec<u64>> = self.spec.agencies.iter().map(declared).collect();
             declared
@@ -84,7 +94,7 @@ impl Gathering {
         let is_old = |declaration: &AgencyDeclaration| {
             declaration.max_version < Version::WITH_HEADROOM.number()
         };
-        self.declared.values().any(is_old) && *self.needs_headroom.get_or_init(needs_room)
+        self.declared.values().any(is_old) && *self.needs_headroom.get_or_init(needs_headroom)
     }
 
     /// Describes what the outdated agencies' software would do, for the wait message.
@@ -132,9 +142,11 @@ impl Gathering {
             })
             .collect::<Option<Vec<_>>>()?;
         let declared: Vec<u64> = roster.iter().map(|entry| entry.declared_records).collect();
-        let known = self.declared.values().map(|p| p.max_version).fold(MANIFEST_VERSION, u32::min);
-        let version = Version::known_for(&self.spec, &declared, self.continues_job, known);
-        let version = Version::new(known).map_or(version, |known| version.min(known));
+        let common_version =
+            self.declared.values().map(|p| p.max_version).fold(MANIFEST_VERSION, u32::min);
+        let version = Version::known_for(&self.spec, &declared, self.continues_job, common_version);
+        let version = Version::new(common_version)
+            .map_or(version, |common_version| version.min(common_version));
         let secure_aggregation = self.spec.secure_aggregation.for_version(version);
         Some(Manifest {
             version: version.number(),
@@ -156,11 +168,15 @@ mod tests {
 
     /// Connects all agencies. The first supports manifest versions up to `max_version`.
     fn gathered(gathering: Gathering, max_version: u32) -> Gathering {
-        declaring(100, gathering, max_version)
+        gathered_with_records(100, gathering, max_version)
     }
 
     /// Connects all agencies, each declaring `records` records.
-    fn declaring(records: u64, mut gathering: Gathering, max_version: u32) -> Gathering {
+    fn gathered_with_records(
+        records: u64,
+        mut gathering: Gathering,
+        max_version: u32,
+    ) -> Gathering {
         for (i, agency) in gathering.spec().agencies.clone().iter().enumerate() {
             gathering.mark_present(agency, records, if i == 0 { max_version } else { 99 });
         }
@@ -175,23 +191,23 @@ mod tests {
     #[test]
     fn only_a_continuing_job_requires_manifest_version_4() {
         let spec = JobSpec::from_toml(JOB).unwrap();
-        let fresh = |max_version| gathered(Gathering::new(spec.clone()), max_version);
+        let new_job = |max_version| gathered(Gathering::new(spec.clone()), max_version);
         assert_eq!(
-            [0, 1, 2, 3, 4, 9].map(|max_version| version(&fresh(max_version))),
+            [0, 1, 2, 3, 4, 9].map(|max_version| version(&new_job(max_version))),
             [1, 1, 2, 3, 3, 3]
         );
         // The job specifies an epsilon, which needs less noise if all agencies support manifest version 11.
-        assert_eq!([10, 11].map(|max_version| version(&fresh(max_version))), [3, 11]);
-        assert!(fresh(3).outdated().is_empty());
-        let next =
+        assert_eq!([10, 11].map(|max_version| version(&new_job(max_version))), [3, 11]);
+        assert!(new_job(3).outdated().is_empty());
+        let continuing_job =
             |max_version| gathered(Gathering::new(spec.clone()).with_predecessor(), max_version);
-        assert_eq!(version(&next(4)), 4);
-        assert_eq!(next(3).outdated(), [spec.agencies[0].as_str()]);
-        assert!(next(3).outdated_consequence().contains("another job's model"));
-        assert!(next(4).outdated().is_empty());
+        assert_eq!(version(&continuing_job(4)), 4);
+        assert_eq!(continuing_job(3).outdated(), [spec.agencies[0].as_str()]);
+        assert!(continuing_job(3).outdated_consequence().contains("another job's model"));
+        assert!(continuing_job(4).outdated().is_empty());
     }
 
-    /// Older software compares groups, too, and explains a gap by its own formulas.
+    /// Older software also evaluates fairness, but computes attributions with different formulas.
     #[test]
     fn fairness_job_requires_manifest_version_7() {
         let mut spec = JobSpec::from_toml(JOB).unwrap();
@@ -200,9 +216,9 @@ mod tests {
             values: ["EWR", "JFK"].map(str::to_owned).to_vec(),
             edges: Vec::new(),
         }];
-        let comparing = |max_version| gathered(Gathering::new(spec.clone()), max_version);
-        assert_eq!([7, 8, 9].map(|max_version| version(&comparing(max_version))), [7, 8, 8]);
-        assert_eq!([6, 7].map(|max_version| comparing(max_version).outdated().len()), [1, 0]);
+        let fairness_job = |max_version| gathered(Gathering::new(spec.clone()), max_version);
+        assert_eq!([7, 8, 9].map(|max_version| version(&fairness_job(max_version))), [7, 8, 8]);
+        assert_eq!([6, 7].map(|max_version| fairness_job(max_version).outdated().len()), [1, 0]);
     }
 
     /// A job of a hundred agencies.
@@ -212,30 +228,38 @@ mod tests {
         spec
     }
 
-    /// With older software the job still runs, but its evaluation figures may be wrong, which is reported where it may
-    /// have happened.
+    /// With older software the job still runs, but its evaluation metrics may be wrong; reports flag the results that
+    /// may be affected.
     #[test]
     fn headroom_version_is_chosen_only_for_large_record_counts() {
         let text = JOB.replace("kind = \"numeric\"", "kind = \"numeric\"\nscaling = \"unit\"");
         let spec = with_hundred_agencies(&format!("{text}\n[evaluation]\n"));
-        let with =
-            |records, max_version| declaring(records, Gathering::new(spec.clone()), max_version);
-        assert_eq!([1000, 5_000_000].map(|records| version(&with(records, 9))), [3, 9]);
-        assert_eq!([2, 3, 8].map(|max_version| version(&with(5_000_000, max_version))), [2, 3, 3]);
-        assert!(with(5_000_000, 3).outdated().is_empty());
+        let gathering_with = |records, max_version| {
+            gathered_with_records(records, Gathering::new(spec.clone()), max_version)
+        };
+        assert_eq!([1000, 5_000_000].map(|records| version(&gathering_with(records, 9))), [3, 9]);
+        assert_eq!(
+            [2, 3, 8].map(|max_version| version(&gathering_with(5_000_000, max_version))),
+            [2, 3, 3]
+        );
+        assert!(gathering_with(5_000_000, 3).outdated().is_empty());
     }
 
     /// Standardising by truncated counts would make the columns useless, while the cost would still be charged.
     #[test]
     fn job_waits_for_an_agency_that_lacks_required_lane_headroom() {
         let spec = with_hundred_agencies(JOB);
-        let with =
-            |records, max_version| declaring(records, Gathering::new(spec.clone()), max_version);
-        let waiting = with(5_000_000, 8);
+        let gathering_with = |records, max_version| {
+            gathered_with_records(records, Gathering::new(spec.clone()), max_version)
+        };
+        let waiting = gathering_with(5_000_000, 8);
         assert_eq!(waiting.outdated(), ["a0"]);
         assert!(waiting.outdated_consequence().contains("no room"));
-        assert!(with(5_000_000, 9).outdated().is_empty() && with(1000, 3).outdated().is_empty());
+        assert!(
+            gathering_with(5_000_000, 9).outdated().is_empty()
+                && gathering_with(1000, 3).outdated().is_empty()
+        );
         // The agencies reconnect and declare smaller tables.
-        assert!(declaring(1000, waiting, 8).outdated().is_empty());
+        assert!(gathered_with_records(1000, waiting, 8).outdated().is_empty());
     }
 }

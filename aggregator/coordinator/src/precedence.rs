@@ -1,14 +1,14 @@
-//! The order in which training jobs reserve budget and memory at nodes, and what the driver does where nodes cannot
-//! follow it.
+//! The order in which training jobs reserve privacy budget and memory at nodes, and deadlock detection for nodes that
+//! ignore this order.
 //!
-//! Offers carry a rank, and a node makes a job that has not begun give way to one of a lower rank. Nodes of earlier
-//! releases ignore ranks, so jobs can still wait for each other there: [`find_deadlock`] names the one to end. This
+//! Offers carry a rank, and a node preempts a job that has not begun in favour of a job with a lower rank. Nodes of
+//! earlier releases ignore ranks, so jobs can still deadlock at them: [`find_deadlock`] selects the job to end. This
 //! module must stay independent of sessions, clocks and the store.
 
 use std::collections::BTreeSet;
 
-/// The rank of a job that was interrupted in its key agreement. Nodes that have answered cannot release it any more, so it has
-/// to go first at the others.
+/// The rank of a job whose key agreement was interrupted. Nodes that took part can no longer preempt the job, so it
+/// must have the highest priority at the other nodes.
 pub(crate) const FIRST_RANK: u64 = 0;
 
 /// Bits of a rank that hold the time of submission.
@@ -25,11 +25,11 @@ pub fn rank(place: i64, submitted_at: i64) -> u64 {
 /// The agencies at which a training job holds resources or waits for them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Claim {
-    /// Rank and hash. The lower one goes first.
+    /// The job's rank and hash. The job with the lower pair has priority.
     pub order: (u64, [u8; 32]),
     /// All of the job's agencies.
     pub agencies: Vec<String>,
-    /// Whether it is past the offer. Then it holds resources at all of its agencies until it ends.
+    /// Whether the job is past the offer stage, after which it holds resources at all its agencies until it ends.
     pub has_begun: bool,
     /// Agencies that have accepted the offer.
     pub accepted: Vec<String>,
@@ -38,13 +38,13 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// Whether this job's time to gather its agencies starts anew, because `other` may be what keeps them busy.
+    /// Returns whether this job's acceptance deadline restarts, because `other` may be keeping its agencies busy.
     ///
     /// A job never waits for a younger one that is blocked too, so no two jobs extend each other's deadline for ever.
     pub fn waits_for(&self, other: &Self) -> bool {
-        let shares = other.agencies.iter().any(|agency| self.agencies.contains(agency));
+        let shares_agency = other.agencies.iter().any(|agency| self.agencies.contains(agency));
         let goes_first = other.order < self.order || other.busy.is_empty();
-        other.order != self.order && shares && goes_first
+        other.order != self.order && shares_agency && goes_first
     }
 
     fn holds(&self, agency: &String) -> bool {
@@ -57,34 +57,35 @@ impl Claim {
 pub struct Deadlock {
     /// All jobs that cannot advance.
     pub blocked: BTreeSet<usize>,
-    /// The youngest of them that holds what an older one needs.
+    /// The youngest blocked job that holds an agency needed by an older one.
     pub younger: usize,
-    /// That older job.
+    /// The older job that needs the agency.
     pub older: usize,
     /// The agency at which the older job is blocked.
     pub agency: String,
 }
 
-/// Finds jobs that are blocked only by each other. Answers may be out of date, so the driver offers the blocked jobs
-/// again and ends the younger one only if the deadlock is still there afterwards.
+/// Finds jobs that are blocked only by each other. Nodes' replies may be out of date, so the caller offers the blocked
+/// jobs again and ends the younger one only if the deadlock is still there afterwards.
 pub fn find_deadlock(claims: &[Claim]) -> Option<Deadlock> {
-    let all = || claims.iter().enumerate();
+    let all_claims = || claims.iter().enumerate();
     let mut blocked: BTreeSet<usize> = (0..claims.len()).collect();
     // A job stays blocked while one of its busy agencies is held by blocked jobs alone.
     loop {
         let is_blocked = |(_, claim): &(usize, &Claim)| {
             claim.busy.iter().any(|agency| {
-                let mut holders = all().filter(|(_, other)| other.holds(agency)).peekable();
+                let mut holders = all_claims().filter(|(_, other)| other.holds(agency)).peekable();
                 holders.peek().is_some() && holders.all(|(index, _)| blocked.contains(&index))
             })
         };
-        let still: BTreeSet<usize> = all().filter(is_blocked).map(|(index, _)| index).collect();
-        if still == blocked {
+        let still_blocked: BTreeSet<usize> =
+            all_claims().filter(is_blocked).map(|(index, _)| index).collect();
+        if still_blocked == blocked {
             break;
         }
-        blocked = still;
+        blocked = still_blocked;
     }
-    let mut by_age: Vec<_> = all().filter(|(index, _)| blocked.contains(index)).collect();
+    let mut by_age: Vec<_> = all_claims().filter(|(index, _)| blocked.contains(index)).collect();
     by_age.sort_by_key(|(_, claim)| claim.order);
     while let Some((younger, holder)) = by_age.pop() {
         for &(older, claim) in &by_age {
@@ -100,7 +101,7 @@ pub fn find_deadlock(claims: &[Claim]) -> Option<Deadlock> {
 mod tests {
     use super::*;
 
-    /// Claims in the order of their age, each as the letters of the agencies that have accepted it and of those that are busy.
+    /// Builds claims, oldest first, from pairs of accepting and busy agencies. Each letter is an agency.
     fn claims(answers: &[(&str, &str)]) -> Vec<Claim> {
         let names = |letters: &str| letters.chars().map(String::from).collect();
         let claim = |(age, (accepted, busy)): (u64, &(&str, &str))| Claim {
@@ -124,13 +125,13 @@ mod tests {
         for (answers, younger) in [
             (&[("a", "bc"), ("bc", "a")][..], Some(1)),
             (&[("a", "b"), ("b", "c"), ("c", "a")], Some(2)),
-            // The youngest only waits for the two.
+            // The youngest job waits for the two deadlocked jobs, but is not part of their cycle.
             (&[("a", "b"), ("b", "a"), ("c", "ab")], Some(1)),
             // The younger job waits for a data steward, and has a deadline.
             (&[("a", "b"), ("b", "")], None),
             // A third job may be holding the capacity.
             (&[("b", ""), ("a", "b"), ("b", "a")], None),
-            // Busy for a reason of the node's own.
+            // Agency c is busy for a local reason, not because of these jobs.
             (&[("a", "c"), ("b", "c")], None),
         ] {
             let found = find_deadlock(&claims(answers));
@@ -143,8 +144,12 @@ mod tests {
 
     #[test]
     fn two_blocked_jobs_do_not_extend_each_others_deadline() {
-        let all = claims(&[("", "c"), ("", "c"), ("abc", "")]);
-        assert!(all[1].waits_for(&all[0]) && !all[0].waits_for(&all[1]));
-        assert!(all[0].waits_for(&all[2]) && !all[2].waits_for(&all[2]));
+        let all_claims = claims(&[("", "c"), ("", "c"), ("abc", "")]);
+        assert!(
+            all_claims[1].waits_for(&all_claims[0]) && !all_claims[0].waits_for(&all_claims[1])
+        );
+        assert!(
+            all_claims[0].waits_for(&all_claims[2]) && !all_claims[2].waits_for(&all_claims[2])
+        );
     }
 }

@@ -30,12 +30,13 @@ pub struct Progress {
     pub phase: JobPhase,
     /// The running step of the round's protocol, in words.
     pub step: String,
-    /// Why no round runs. `None` during a key agreement or a round, after the end, and in what older software stored.
+    /// Why no round runs. `None` during a key agreement or a round, after the end, and in progress stored by older
+    /// versions.
     #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
     pub pause: Option<PauseReason>,
-    /// Certified rounds.
+    /// The number of certified rounds.
     pub round: u32,
-    /// Rounds in all.
+    /// The total number of planned rounds.
     pub rounds: u32,
     /// Attempt of the running round, from 0.
     pub attempt: u16,
@@ -49,8 +50,8 @@ pub struct Progress {
     /// Agencies that are connected and take no part at the moment, each with the reason.
     #[serde(default)]
     pub sits_out: BTreeMap<String, String>,
-    /// Agencies that keep the job waiting because they take no part yet. `None` in what older software stored, which lists
-    /// them in `step` only.
+    /// Agencies that delay the job by deferring it. `None` in progress stored by older versions, which list them only
+    /// in `step`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deferrals: Option<Vec<AgencyRefusal>>,
     /// Survivors of the last certified round.

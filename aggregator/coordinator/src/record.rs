@@ -37,9 +37,9 @@ pub struct RoundEntry {
     pub survivors: Vec<String>,
     /// Invited agencies whose vectors are not in the sum.
     pub dropped: Vec<String>,
-    /// Context, hex.
+    /// The attempt's context hash, in hex.
     pub ctx: String,
-    /// Root over the published sum, hex.
+    /// The root hash of the published sum, in hex.
     pub sum_root: String,
     /// Hash of the state after the round, hex.
     pub state_hash: String,
@@ -49,10 +49,10 @@ pub struct RoundEntry {
     pub bytes_up: u64,
     /// Milliseconds from start to certificate.
     pub millis: u64,
-    /// Agencies that let a deadline pass.
+    /// Agencies that missed a deadline.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub late: Vec<String>,
-    /// Agencies that left or gave up after others may have charged for the attempt.
+    /// Agencies that disconnected or abandoned the attempt after others may have charged privacy budget for it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gone: Vec<String>,
 }
@@ -73,21 +73,21 @@ fn is_tolerant(kind: &AttemptKind) -> bool {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AbortEntry {
-    /// Secure round.
+    /// The round number.
     pub round: u32,
-    /// Attempt.
+    /// The attempt number within the round.
     pub attempt: u16,
     /// Agencies that were invited.
     pub cohort: Vec<String>,
-    /// Agencies that let a deadline pass.
+    /// Agencies that missed a deadline.
     pub late: Vec<String>,
-    /// Agencies that left or gave up after others may have charged for the attempt.
+    /// Agencies that disconnected or abandoned the attempt after others may have charged privacy budget for it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gone: Vec<String>,
     /// The reason for the abort.
     pub reason: String,
-    /// Whether no agency can have paid for it: it ended before the upload grant, or was empty. It is never set for
-    /// manifest versions up to 12.
+    /// True if no agency can have charged privacy budget, because the attempt ended before uploads were permitted or
+    /// belonged to an empty round. It is never set for manifest versions up to 12.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unpaid: bool,
 }
@@ -96,7 +96,7 @@ pub struct AbortEntry {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AgencyEntry {
-    /// Secure round.
+    /// The round number.
     pub round: u32,
     /// The agency.
     pub agency: String,

@@ -11,19 +11,19 @@ use crate::attempts::AttemptPolicy;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Snapshot {
-    /// Newest epoch number used.
+    /// The number of the newest key epoch.
     pub epoch: u32,
-    /// Its transcript, hex, once its keys are agreed.
+    /// The epoch's transcript hash in hex, once its keys are agreed.
     pub transcript: Option<String>,
-    /// Its joint coin, hex, once its keys are agreed.
+    /// The epoch's jointly generated random value (coin) in hex, once its keys are agreed.
     pub coin: Option<String>,
     /// Roster indices of the nodes that hold the epoch's keys.
     pub epoch_members: Vec<u16>,
-    /// Certified rounds.
+    /// The number of certified rounds.
     pub completed: u32,
     /// Next unused attempt number of the running round.
     pub next_attempt: u16,
-    /// Attempts of all rounds so far.
+    /// The number of attempts, over all rounds, that count towards the plan's limit.
     pub spent: u32,
     /// The head of the job log.
     pub head: Head,

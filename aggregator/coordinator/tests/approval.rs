@@ -24,8 +24,8 @@ fn with_one_deferring(why: &str) -> Federation {
     f.connect(4);
     assert_eq!(f.run(1), 1);
     // Discard the node's automatic acceptance, and send a deferral instead.
-    f.drop_answers();
-    f.event(deferral(4, why));
+    f.discard_queued_events();
+    f.queue_event(deferral(4, why));
     f.run(ALL_EVENTS);
     f
 }
@@ -36,18 +36,18 @@ fn a_job_waits_for_approval_and_begins_without_a_new_session() {
     let progress = f.coordinator.progress();
     assert_eq!(progress.waiting_for, ["e"]);
     assert!(progress.step.contains("e (not-approved)"), "{}", progress.step);
-    assert!(progress.missing.is_empty(), "its session is there");
-    assert!(progress.asked.is_empty(), "it has answered");
+    assert!(progress.missing.is_empty(), "the deferring agency is still connected");
+    assert!(progress.asked.is_empty(), "a deferral counts as a reply to the offer");
     f.advance_clock(TIMEOUTS.gather / 2);
     assert_eq!(f.finished, None);
-    let steps = f.durable_updates.len();
-    f.event(deferral(4, "not-approved"));
+    let update_count = f.durable_updates.len();
+    f.queue_event(deferral(4, "not-approved"));
     f.run(ALL_EVENTS);
-    assert_eq!(f.durable_updates.len(), steps, "saying it again is written nowhere");
-    f.event(Event::Accepted(NodeIndex(4)));
+    assert_eq!(f.durable_updates.len(), update_count, "a repeated deferral must not be persisted");
+    f.queue_event(Event::Accepted(NodeIndex(4)));
     f.run(ALL_EVENTS);
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
-    assert!(f.entries(KIND_AGENCY).is_empty(), "nobody is to blame for waiting");
+    assert!(f.entries(KIND_AGENCY).is_empty(), "a deferral must not be logged as an incident");
     for round in f.entries(KIND_ROUND) {
         assert_eq!(round["survivors"].as_array().map(Vec::len), Some(5));
     }
@@ -62,7 +62,7 @@ fn unanswered_agency_is_not_reported_as_missing() {
     f.run(ALL_EVENTS);
     f.connect(3);
     assert_eq!(f.run(1), 1);
-    f.drop_answers();
+    f.discard_queued_events();
     let progress = f.coordinator.progress();
     assert_eq!(
         (&progress.asked[..], &progress.missing[..]),
@@ -73,10 +73,10 @@ fn unanswered_agency_is_not_reported_as_missing() {
 #[test]
 fn busy_agency_is_not_reported_as_missing() {
     let mut f = with_one_deferring("not-approved");
-    f.event(Event::Refused(NodeIndex(4), Refusal::Busy, parse_refusal("busy: in job other")));
+    f.queue_event(Event::Refused(NodeIndex(4), Refusal::Busy, parse_refusal("busy: in job other")));
     f.run(ALL_EVENTS);
     let progress = f.coordinator.progress();
-    assert!(progress.missing.is_empty(), "its session is there");
+    assert!(progress.missing.is_empty(), "the busy agency is still connected");
     assert_eq!(progress.sits_out["e"], "busy: in job other");
     assert_eq!(progress.waiting_for, ["e"]);
     f.disconnect(4);
@@ -97,7 +97,7 @@ fn an_approval_that_does_not_come_ends_the_job_with_the_reason() {
 #[test]
 fn a_denial_ends_the_job_that_waits() {
     let mut f = with_one_deferring("not-approved");
-    f.event(Event::Refused(NodeIndex(4), Refusal::Final, parse_refusal("approval-refused")));
+    f.queue_event(Event::Refused(NodeIndex(4), Refusal::Final, parse_refusal("approval-refused")));
     f.run(ALL_EVENTS);
     let Some((false, reason)) = &f.finished else { panic!("{:?}", f.finished) };
     assert_eq!(reason, "e refuses the job: approval-refused");
@@ -108,11 +108,11 @@ fn agency_that_defers_mid_job_sits_out_and_rejoins() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
-    f.event(deferral(4, "outside-hours: until 2026-01-01T20:00:00Z"));
+    f.queue_event(deferral(4, "outside-hours: until 2026-01-01T20:00:00Z"));
     f.run_to_round(2);
     let rounds = f.entries(KIND_ROUND);
     assert_eq!(rounds[1]["survivors"].as_array().map(Vec::len), Some(4), "{}", rounds[1]);
-    f.event(Event::Accepted(NodeIndex(4)));
+    f.queue_event(Event::Accepted(NodeIndex(4)));
     f.run(ALL_EVENTS);
     for _ in 0..20 {
         f.advance_clock(TIMEOUTS.step);
@@ -127,12 +127,12 @@ fn too_many_refusals_end_a_waiting_job_immediately() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
-    (1..5).for_each(|i| f.event(deferral(i, "not-approved")));
+    (1..5).for_each(|i| f.queue_event(deferral(i, "not-approved")));
     f.run(ALL_EVENTS);
     assert_eq!(f.finished, None);
     let refused =
         |i| Event::Refused(NodeIndex(i), Refusal::Final, parse_refusal("approval-refused"));
-    (1..3).for_each(|i| f.event(refused(i)));
+    (1..3).for_each(|i| f.queue_event(refused(i)));
     f.run(ALL_EVENTS);
     let Some((false, reason)) = &f.finished else { panic!("{:?}", f.finished) };
     assert!(reason.contains("it refused the job: approval-refused"), "{reason}");
@@ -144,7 +144,7 @@ fn job_waits_when_too_many_agencies_defer() {
     f.connect_all();
     f.run_to_round(1);
     for i in [3, 4] {
-        f.event(deferral(i, "outside-hours"));
+        f.queue_event(deferral(i, "outside-hours"));
     }
     f.run(ALL_EVENTS);
     for _ in 0..5 {
@@ -153,10 +153,10 @@ fn job_waits_when_too_many_agencies_defer() {
     assert_eq!(f.finished, None);
     let step = f.coordinator.progress().step;
     assert!(step.contains("d (outside-hours), e (outside-hours)"), "{step}");
-    let named = f.notes.iter().any(|note| note.ends_with("agencies; waiting for d, e"));
-    assert!(named, "{:?}", f.notes);
+    let is_named = f.notes.iter().any(|note| note.ends_with("agencies; waiting for d, e"));
+    assert!(is_named, "{:?}", f.notes);
     for i in [3, 4] {
-        f.event(Event::Accepted(NodeIndex(i)));
+        f.queue_event(Event::Accepted(NodeIndex(i)));
     }
     f.run(ALL_EVENTS);
     for _ in 0..20 {

@@ -1,6 +1,6 @@
-//! Which kind of attempt the coordinator chooses after dropouts, lost uploads and its own restart.
+//! Tests of the attempt kind that the coordinator chooses after dropouts, lost uploads and its own restart.
 
-#![allow(clippy::unwrap_used, reason = "a test may stop")]
+#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
 use tributary_coordinator::record::{KIND_ABORT, KIND_END, KIND_ROUND};
 use tributary_secagg::NodeMessage;
@@ -15,7 +15,7 @@ fn is_ready(message: &NodeMessage) -> bool {
     matches!(message, NodeMessage::Ready(_))
 }
 
-fn connected(rounds: u32, lines: &str) -> Federation {
+fn connected_federation(rounds: u32, lines: &str) -> Federation {
     let mut f = Federation::with_noise(rounds, lines);
     f.connect_all();
     f
@@ -26,7 +26,7 @@ fn stall(f: &mut Federation, round: u32, message: fn(&NodeMessage) -> bool) {
     while f.coordinator.state().completed < round {
         if f.run(1) == 0 {
             f.now.millis += TIMEOUTS.step;
-            f.event(tributary_coordinator::Event::Tick);
+            f.queue_event(tributary_coordinator::Event::Tick);
         }
     }
     f.nodes[0].hold = Some(message);
@@ -36,13 +36,13 @@ fn stall(f: &mut Federation, round: u32, message: fn(&NodeMessage) -> bool) {
     f.nodes[0].hold = None;
 }
 
-/// The first agency's process restarts in a round, before it has sent this message.
+/// Restarts the first agency's node in a round, before it sends the selected message.
 fn restart_node_before(f: &mut Federation, round: u32, message: fn(&NodeMessage) -> bool) {
     stall(f, round, message);
     f.connect(0);
 }
 
-/// Finishes the job; one letter for each round: whole cohort, tolerant or empty.
+/// Finishes the job and returns one letter per round: `W` (whole cohort), `T` (dropout-tolerant) or `E` (empty).
 fn attempt_kinds(f: &mut Federation) -> String {
     for _ in 0..20 {
         f.advance_clock(TIMEOUTS.step);
@@ -55,46 +55,49 @@ fn attempt_kinds(f: &mut Federation) -> String {
     f.entries(KIND_ROUND).iter().map(letter).collect()
 }
 
-fn paid_attempts(f: &Federation) -> u64 {
+fn charged_attempts(f: &Federation) -> u64 {
     f.entries(KIND_END)[0]["attempts"].as_u64().unwrap()
 }
 
 #[test]
 fn without_dropouts_every_round_has_the_noise_of_its_whole_cohort() {
-    assert_eq!(attempt_kinds(&mut connected(6, "")), "WWWWWWW");
+    assert_eq!(attempt_kinds(&mut connected_federation(6, "")), "WWWWWWW");
     for lines in ["always_allow_dropouts = true", "max_attempts = 2"] {
-        assert_eq!(attempt_kinds(&mut connected(6, lines)), "TTTTTTT", "{lines}");
+        assert_eq!(attempt_kinds(&mut connected_federation(6, lines)), "TTTTTTT", "{lines}");
     }
 }
 
 #[test]
 fn a_dropout_before_the_grant_costs_nothing_and_makes_the_next_rounds_tolerant() {
-    let mut f = connected(8, "");
+    let mut f = connected_federation(8, "");
     restart_node_before(&mut f, 2, is_ready);
     assert_eq!(attempt_kinds(&mut f), "WWTTTTWWW");
-    assert_eq!((f.entries(KIND_ABORT)[0]["unpaid"].as_bool(), paid_attempts(&f)), (Some(true), 9));
+    assert_eq!(
+        (f.entries(KIND_ABORT)[0]["unpaid"].as_bool(), charged_attempts(&f)),
+        (Some(true), 9)
+    );
 }
 
 #[test]
-fn a_lost_upload_leaves_its_round_empty_and_is_not_paid_twice() {
-    let mut f = connected(8, "");
+fn a_lost_upload_leaves_its_round_empty_and_is_not_charged_twice() {
+    let mut f = connected_federation(8, "");
     restart_node_before(&mut f, 2, is_upload);
     assert_eq!(attempt_kinds(&mut f), "WWETTTWWW");
-    assert_eq!(paid_attempts(&f), 9);
+    assert_eq!(charged_attempts(&f), 9);
     let reason = "all rounds are certified; training rounds that stayed empty: 1";
     assert_eq!(f.finished, Some((true, reason.to_owned())));
 }
 
 #[test]
 fn with_reserved_spare_attempts_the_round_is_repeated() {
-    let mut f = connected(8, "reserve_spare_attempts = true");
+    let mut f = connected_federation(8, "reserve_spare_attempts = true");
     restart_node_before(&mut f, 2, is_upload);
-    assert_eq!((attempt_kinds(&mut f).as_str(), paid_attempts(&f)), ("WWTTTTWWW", 10));
+    assert_eq!((attempt_kinds(&mut f).as_str(), charged_attempts(&f)), ("WWTTTTWWW", 10));
 }
 
 #[test]
 fn each_failure_doubles_the_rounds_that_stay_tolerant() {
-    let mut f = connected(16, "");
+    let mut f = connected_federation(16, "");
     restart_node_before(&mut f, 1, is_ready);
     restart_node_before(&mut f, 6, is_ready);
     assert_eq!(attempt_kinds(&mut f), "WTTTTWTTTTTTTTWWW");
@@ -102,7 +105,7 @@ fn each_failure_doubles_the_rounds_that_stay_tolerant() {
 
 #[test]
 fn after_a_restart_the_interrupted_round_counts_as_paid_until_the_spare_attempts_are_spent() {
-    let mut f = connected(8, "");
+    let mut f = connected_federation(8, "");
     for round in [1, 3, 5, 7] {
         stall(&mut f, round, is_upload);
         f.restart();
@@ -115,7 +118,7 @@ fn after_a_restart_the_interrupted_round_counts_as_paid_until_the_spare_attempts
 
 #[test]
 fn a_failure_that_repeats_itself_ends_the_job_after_max_attempts() {
-    let mut f = connected(8, "");
+    let mut f = connected_federation(8, "");
     for round in 1..=3 {
         stall(&mut f, round, is_upload);
         f.restart();

@@ -1,4 +1,4 @@
-//! A job from offer to end, and what goes wrong on the way.
+//! Tests of a job's life cycle, with refusals, dropouts, restarts and cancellation.
 
 use crate::common;
 
@@ -60,11 +60,11 @@ fn an_agency_that_never_comes_is_named() {
 /// Whenever an agency disconnects, the round completes without it, and it rejoins a later one.
 #[test]
 fn disconnected_agency_misses_rounds_and_rejoins() {
-    let mut lost_in_a_round = 0;
-    for moment in 40..130 {
+    let mut runs_with_dropout = 0;
+    for event_count in 40..130 {
         let mut f = Federation::new();
         f.connect_all();
-        f.run(moment);
+        f.run(event_count);
         let before = f.coordinator.state().completed;
         if f.finished.is_some() || before == 4 {
             break;
@@ -74,20 +74,21 @@ fn disconnected_agency_misses_rounds_and_rejoins() {
         f.connect(3);
         f.run(ALL_EVENTS);
         f.advance_clock(TIMEOUTS.step);
-        assert_eq!(f.finished, Some((true, "all rounds are certified".into())), "{moment}");
+        assert_eq!(f.finished, Some((true, "all rounds are certified".into())), "{event_count}");
         let rounds = f.entries(KIND_ROUND);
-        let without = rounds.iter().filter(|r| names(&r["survivors"]).len() == 4).count();
-        lost_in_a_round += usize::from(without > 0);
-        assert!(without <= 2, "{moment}: {rounds:?}");
+        let rounds_with_dropout =
+            rounds.iter().filter(|r| names(&r["survivors"]).len() == 4).count();
+        runs_with_dropout += usize::from(rounds_with_dropout > 0);
+        assert!(rounds_with_dropout <= 2, "{event_count}: {rounds:?}");
     }
-    assert!(lost_in_a_round > 20, "{lost_in_a_round}");
+    assert!(runs_with_dropout > 20, "{runs_with_dropout}");
 }
 
 #[test]
 fn a_mute_agency_is_waited_for_once_per_step_and_left_out() {
     let mut f = Federation::new();
     f.connect_all();
-    // Past the key agreement.
+    // Run until the first round is certified.
     while f.coordinator.state().completed == 0 {
         assert!(f.run(1) > 0);
     }
@@ -120,14 +121,14 @@ fn too_few_agencies_are_waited_for_and_then_named() {
     assert_eq!(f.entries(KIND_END)[0]["complete"], false);
 }
 
-/// The coordinator is killed at every moment; the job resumes from what it had persisted, and no
+/// The coordinator is killed at many points of the job; the job resumes from what it had persisted, and no
 /// attempt number is ever used twice.
 #[test]
 fn restarted_coordinator_resumes_from_persisted_state() {
-    for moment in (5..150).step_by(3) {
+    for event_count in (5..150).step_by(3) {
         let mut f = Federation::new();
         f.connect_all();
-        f.run(moment);
+        f.run(event_count);
         if f.finished.is_some() {
             break;
         }
@@ -135,10 +136,10 @@ fn restarted_coordinator_resumes_from_persisted_state() {
         f.connect_all();
         f.run(ALL_EVENTS);
         f.advance_clock(TIMEOUTS.step);
-        assert_eq!(f.finished, Some((true, "all rounds are certified".into())), "{moment}");
+        assert_eq!(f.finished, Some((true, "all rounds are certified".into())), "{event_count}");
         let rounds = f.entries(KIND_ROUND);
         let numbers: Vec<_> = rounds.iter().map(|r| r["round"].as_u64().unwrap()).collect();
-        assert_eq!(numbers, [0, 1, 2, 3], "{moment}");
+        assert_eq!(numbers, [0, 1, 2, 3], "{event_count}");
         let lines: Vec<_> = f
             .durable_updates
             .iter()
@@ -157,7 +158,7 @@ fn malformed_frame_is_blamed_on_its_sender_and_aborts_nothing() {
     while f.coordinator.state().completed == 0 {
         assert!(f.run(1) > 0);
     }
-    f.event(Event::Secagg(NodeIndex(4), vec![0xff; 40].into()));
+    f.queue_event(Event::Secagg(NodeIndex(4), vec![0xff; 40].into()));
     f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.train);
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
@@ -174,12 +175,12 @@ fn a_cancelled_job_ends_at_once() {
     let mut f = Federation::new();
     f.connect_all();
     f.run(60);
-    f.event(Event::Cancelled("cancelled by the operator".into()));
+    f.queue_event(Event::Cancelled("cancelled by the operator".into()));
     f.run(ALL_EVENTS);
     assert_eq!(f.finished, Some((false, "cancelled by the operator".into())));
 }
 
-/// The pause before the next attempt, however long, serves only agencies that are still missing.
+/// The pause before the next attempt exists only to let agencies reconnect, so it ends once all have.
 #[test]
 fn rounds_resume_immediately_once_all_agencies_reconnect() {
     let mut f = Federation::new();
@@ -188,7 +189,7 @@ fn rounds_resume_immediately_once_all_agencies_reconnect() {
         assert!(f.run(1) > 0);
     }
     f.restart();
-    f.event(Event::Tick);
+    f.queue_event(Event::Tick);
     f.connect_all();
     f.run(ALL_EVENTS);
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
@@ -207,10 +208,10 @@ fn messages_without_progress_do_not_extend_a_deadline() {
     let before = f.coordinator.state().completed;
     for _ in 0..4 {
         let (node, text) = (NodeIndex(1), "still here".to_owned());
-        f.event(Event::Reported { node, round: 99, attempt: 0, lacks_state: false, text });
-        f.event(Event::Accepted(NodeIndex(1)));
+        f.queue_event(Event::Reported { node, round: 99, attempt: 0, lacks_state: false, text });
+        f.queue_event(Event::Accepted(NodeIndex(1)));
         f.advance_clock(TIMEOUTS.train / 2);
     }
     assert!(f.coordinator.state().completed > before);
-    assert!(f.entries(KIND_AGENCY).is_empty(), "and leaves nothing in the record");
+    assert!(f.entries(KIND_AGENCY).is_empty(), "stale reports must not appear in the job log");
 }

@@ -38,7 +38,7 @@ fn report(i: u16, round: u32, lacks_state: bool, text: &str) -> Event {
     Event::Reported { node: NodeIndex(i), round, attempt: 0, lacks_state, text: text.to_owned() }
 }
 
-fn unable(i: u16) -> Event {
+fn unreadable_data_refusal(i: u16) -> Event {
     let reason = "schema-mismatch: the dataset cannot be read now";
     Event::Refused(NodeIndex(i), Refusal::Unable, parse_refusal(reason))
 }
@@ -50,8 +50,8 @@ fn with_unreadable_data_at(mut f: Federation, nodes: &[u16]) -> Federation {
     f.run(ALL_EVENTS);
     nodes.iter().for_each(|i| f.connect(usize::from(*i)));
     assert_eq!(f.run(nodes.len()), nodes.len());
-    f.drop_answers();
-    nodes.iter().for_each(|i| f.event(unable(*i)));
+    f.discard_queued_events();
+    nodes.iter().for_each(|i| f.queue_event(unreadable_data_refusal(*i)));
     f.run(ALL_EVENTS);
     f
 }
@@ -82,24 +82,25 @@ fn job_fails_if_too_many_agencies_cannot_read_their_data() {
 /// Without noise, every agency refuses a cohort that is smaller than the roster.
 #[test]
 fn noiseless_job_requires_the_whole_roster() {
-    for f in [Federation::new(), Federation::newest()] {
+    for f in [Federation::new(), Federation::with_newest_version()] {
         let (complete, reason) = with_unreadable_data_at(f, &[2]).finished.unwrap();
         assert!(!complete && reason.starts_with("c refuses the job: schema-mismatch"), "{reason}");
     }
 }
 
-/// Its report may be about any attempt: a node without the state gets it before the next one.
+/// A node that reports a missing state receives it before the next attempt, even if the report refers to another
+/// attempt.
 #[test]
 fn a_missing_state_is_sent_again_whatever_attempt_the_report_names() {
-    for (lacks_state, sent) in [(true, 1), (false, 0)] {
+    for (lacks_state, expected_transfers) in [(true, 1), (false, 0)] {
         let mut f = in_round_one();
         f.restart();
         f.connect_all();
-        f.event(report(1, 7, lacks_state, "as the bridge has it"));
+        f.queue_event(report(1, 7, lacks_state, "as the bridge has it"));
         f.run(ALL_EVENTS);
         assert_done(&mut f);
-        assert_eq!(f.states.iter().filter(|(node, _)| node.0 == 1).count(), sent);
-        assert_eq!(f.states.len(), sent);
+        assert_eq!(f.states.iter().filter(|(node, _)| node.0 == 1).count(), expected_transfers);
+        assert_eq!(f.states.len(), expected_transfers);
         assert!(f.entries(KIND_AGENCY).is_empty(), "no entry for a late report");
     }
 }
@@ -110,9 +111,9 @@ fn nodes_that_missed_rounds_share_one_copy_of_the_state() {
     f.restart();
     f.connect_all();
     for i in [0, 1] {
-        f.event(report(i, 9, true, "state-missing"));
+        f.queue_event(report(i, 9, true, "state-missing"));
     }
-    // The reports come before the answers with which the next attempt begins.
+    // The reports are handled before the acceptances that start the next attempt.
     f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.step);
     assert_done(&mut f);
@@ -129,14 +130,14 @@ fn a_proven_fault_excludes_at_once_and_a_restart_does_not_change_that() {
     f.nodes[3].hold = f.nodes[2].hold;
     f.run(ALL_EVENTS);
     let Some(NodeMessage::ResultAck(ack)) = f.nodes[2].held.front().cloned() else {
-        unreachable!("it holds its answer")
+        unreachable!("the node must be holding back its ResultAck")
     };
-    f.release(2);
-    let mut other = ack;
-    other.state_hash = Digest([1; 32]);
-    let other = other.signed_by(f.identity_of(2));
-    f.nodes[2].held.push_back(NodeMessage::ResultAck(other));
-    f.release(2);
+    f.send_held_message(2);
+    let mut conflicting_ack = ack;
+    conflicting_ack.state_hash = Digest([1; 32]);
+    let conflicting_ack = conflicting_ack.signed_by(f.identity_of(2));
+    f.nodes[2].held.push_back(NodeMessage::ResultAck(conflicting_ack));
+    f.send_held_message(2);
     let incidents = f.entries(KIND_AGENCY);
     assert_eq!(incidents[0]["what"], "evicted");
     assert!(incidents[0]["evidence"].is_string());
@@ -154,23 +155,23 @@ fn a_proven_fault_excludes_at_once_and_a_restart_does_not_change_that() {
 #[test]
 fn three_faults_exclude_also_across_restarts() {
     let mut f = in_round_one();
-    let garbage = |f: &mut Federation| {
-        f.event(Event::Secagg(NodeIndex(4), vec![0xff; 40].into()));
+    let send_malformed_frame = |f: &mut Federation| {
+        f.queue_event(Event::Secagg(NodeIndex(4), vec![0xff; 40].into()));
     };
     let restart_and_reconnect = |f: &mut Federation| {
         f.restart();
         f.connect_all();
-        // After five sessions and five answers, the next attempt starts with all eligible agencies.
+        // After five connection events and five acceptances, the next attempt starts with all eligible agencies.
         f.run(10);
     };
     // Two faults in attempts that do not complete, and one in the next round.
-    garbage(&mut f);
+    send_malformed_frame(&mut f);
     f.run(10);
     restart_and_reconnect(&mut f);
-    garbage(&mut f);
+    send_malformed_frame(&mut f);
     f.run_to_round(2);
     restart_and_reconnect(&mut f);
-    garbage(&mut f);
+    send_malformed_frame(&mut f);
     f.run_to_round(3);
     let faults = f.entries(KIND_AGENCY).iter().filter(|e| e["what"] == "fault").count();
     assert_eq!(faults, 3);
@@ -186,15 +187,15 @@ fn three_faults_exclude_also_across_restarts() {
 fn refusal_from_a_disconnected_or_excluded_node_is_ignored() {
     let mut f = Federation::new();
     f.connect(0);
-    f.event(refusal(2));
+    f.queue_event(refusal(2));
     f.run(ALL_EVENTS);
     assert_eq!(f.finished, None);
     f.connect_all();
     f.run_to_round(1);
     // Nothing more is logged about an excluded agency.
-    f.event(refusal(2));
+    f.queue_event(refusal(2));
     f.connect(2);
-    f.event(refusal(2));
+    f.queue_event(refusal(2));
     f.run(ALL_EVENTS);
     assert_done(&mut f);
     assert_eq!(f.entries(KIND_AGENCY).len(), 1);
@@ -207,12 +208,12 @@ fn end_reason_lists_exclusions_when_too_few_agencies_remain() {
         let reason = "approval-refused: a data steward there has decided against it";
         Event::Refused(NodeIndex(i), Refusal::Final, parse_refusal(reason))
     };
-    f.drop_answers();
-    f.event(refused(1));
+    f.discard_queued_events();
+    f.queue_event(refused(1));
     f.run(1);
     let progress = f.coordinator.progress();
     assert!(!progress.waiting_for.contains(&"b".to_owned()) && progress.missing.is_empty());
-    f.event(refused(2));
+    f.queue_event(refused(2));
     for _ in 0..5 {
         f.advance_clock(TIMEOUTS.step);
     }
@@ -228,7 +229,7 @@ fn excluded_or_busy_agency_is_notified_of_the_jobs_end() {
     for refusal in [Refusal::Final, Refusal::Busy] {
         let mut f = in_round_one();
         let reason = "the stored state of this job cannot be resumed here";
-        f.event(Event::Refused(NodeIndex(2), refusal, parse_refusal(reason)));
+        f.queue_event(Event::Refused(NodeIndex(2), refusal, parse_refusal(reason)));
         f.run(ALL_EVENTS);
         // The agency is still connected, so it is not reported as missing.
         let progress = f.coordinator.progress();
@@ -247,12 +248,12 @@ fn excluded_or_busy_agency_is_notified_of_the_jobs_end() {
 fn malformed_frame_from_a_dropped_node_is_still_a_fault() {
     let mut f = in_round_one();
     f.nodes[0].mute = true;
-    f.event(report(3, 1, false, "training-failed"));
-    f.event(Event::Secagg(NodeIndex(3), vec![0xff; 40].into()));
+    f.queue_event(report(3, 1, false, "training-failed"));
+    f.queue_event(Event::Secagg(NodeIndex(3), vec![0xff; 40].into()));
     f.run(ALL_EVENTS);
     f.nodes[0].mute = false;
-    let what: Vec<_> = f.entries(KIND_AGENCY).iter().map(|e| e["what"].clone()).collect();
-    assert_eq!(what, ["report", "fault"]);
+    let incident_kinds: Vec<_> = f.entries(KIND_AGENCY).iter().map(|e| e["what"].clone()).collect();
+    assert_eq!(incident_kinds, ["report", "fault"]);
     f.advance_clock(TIMEOUTS.train);
     assert_done(&mut f);
 }

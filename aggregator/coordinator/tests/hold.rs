@@ -1,4 +1,4 @@
-//! A job that is held while another one has its turn.
+//! Tests of holding (pausing) a job between attempts while another job runs.
 
 use crate::common;
 
@@ -31,7 +31,7 @@ fn hold_lets_the_attempt_finish_and_postpones_the_next() {
     let step = f.coordinator.progress().step;
     assert!(step.contains("waits for its turn"), "{step}");
     f.release_hold();
-    assert!(!f.coordinator.is_idle(), "at once");
+    assert!(!f.coordinator.is_idle(), "the next attempt must start immediately");
     f.run(ALL_EVENTS);
     assert!(is_complete(&f), "{:?}", f.finished);
     let rounds = f.entries(KIND_ROUND);
@@ -46,9 +46,9 @@ fn hold_released_within_an_attempt_has_no_effect() {
     f.run_to_round(1);
     f.coordinator.hold();
     f.run(3);
-    let steps = f.durable_updates.len();
+    let update_count = f.durable_updates.len();
     f.release_hold();
-    assert_eq!(f.durable_updates.len(), steps);
+    assert_eq!(f.durable_updates.len(), update_count);
     f.run(ALL_EVENTS);
     assert!(is_complete(&f), "{:?}", f.finished);
 }
@@ -64,7 +64,7 @@ fn hold_postpones_the_key_agreement() {
     f.run(ALL_EVENTS);
     assert_eq!(f.coordinator.readiness(), TurnReadiness::Ready);
     f.advance_clock(TIMEOUTS.gather + 1);
-    assert_eq!(f.finished, None, "everybody has accepted in time");
+    assert_eq!(f.finished, None, "all agencies accepted before the deadline");
     f.release_hold();
     assert_eq!(f.coordinator.readiness(), TurnReadiness::Running);
     f.run(ALL_EVENTS);

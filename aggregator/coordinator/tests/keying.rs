@@ -16,10 +16,10 @@ fn names(value: &serde_json::Value) -> Vec<&str> {
 }
 
 /// Connects all agencies and stops in the middle of the first key agreement.
-fn in_keying() -> Federation {
+fn during_key_agreement() -> Federation {
     let mut f = Federation::new();
     f.connect_all();
-    // Five sessions, five answers to the offer, two hellos.
+    // Five connection events, five acceptances and two key agreement hellos.
     assert_eq!(f.run(12), 12);
     f
 }
@@ -32,13 +32,13 @@ fn assert_done(f: &mut Federation) {
 }
 
 fn send_malformed_frame(f: &mut Federation, i: u16) {
-    f.event(Event::Secagg(NodeIndex(i), vec![0xff; 40].into()));
+    f.queue_event(Event::Secagg(NodeIndex(i), vec![0xff; 40].into()));
 }
 
 #[test]
-fn an_agency_that_gives_way_as_the_key_agreement_starts_is_not_blamed() {
-    let mut f = in_keying();
-    f.event(Event::Refused(NodeIndex(3), Refusal::Busy, parse_refusal("busy: in job older")));
+fn preemption_at_the_start_of_key_agreement_is_not_an_incident() {
+    let mut f = during_key_agreement();
+    f.queue_event(Event::Refused(NodeIndex(3), Refusal::Busy, parse_refusal("busy: in job older")));
     f.run(ALL_EVENTS);
     assert!(f.coordinator.is_offered());
     f.connect(3);
@@ -50,11 +50,11 @@ fn an_agency_that_gives_way_as_the_key_agreement_starts_is_not_blamed() {
 
 #[test]
 fn an_agency_that_leaves_again_and_again_does_not_keep_the_others_from_beginning() {
-    let mut f = in_keying();
-    for times in 1..=3 {
+    let mut f = during_key_agreement();
+    for departures in 1..=3 {
         f.disconnect(3);
         f.connect(3);
-        while f.entries(KIND_AGENCY).len() < times
+        while f.entries(KIND_AGENCY).len() < departures
             || f.coordinator.progress().phase != JobPhase::Keying
         {
             assert!(f.run(1) > 0);
@@ -81,7 +81,7 @@ fn an_agency_that_leaves_again_and_again_does_not_keep_the_others_from_beginning
 
 #[test]
 fn fault_in_the_key_agreement_excludes_the_agency() {
-    let mut f = in_keying();
+    let mut f = during_key_agreement();
     send_malformed_frame(&mut f, 4);
     f.run(ALL_EVENTS);
     let incidents = f.entries(KIND_AGENCY);
@@ -89,14 +89,18 @@ fn fault_in_the_key_agreement_excludes_the_agency() {
         (incidents[0]["agency"].as_str(), incidents[0]["what"].as_str()),
         (Some("e"), Some("fault"))
     );
-    assert_eq!(incidents.len(), 1, "its session ends, which is not leaving");
+    assert_eq!(
+        incidents.len(),
+        1,
+        "closing a faulty node's session must not also be logged as a departure"
+    );
     // Another agency leaves. The new epoch starts without the cheating agency, which is also disconnected.
     f.disconnect(2);
     f.run(ALL_EVENTS);
     assert_eq!(f.coordinator.progress().waiting_for, ["c"]);
     f.connect(2);
     f.run(ALL_EVENTS);
-    // At once, and not when some deadline has passed.
+    // The job completes without waiting for any deadline.
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
     assert_eq!(f.entries(KIND_EPOCH)[0]["epoch"], 2);
     for round in f.entries(KIND_ROUND) {
@@ -135,7 +139,7 @@ fn key_agreement_stops_after_max_epochs() {
 
 #[test]
 fn key_agreement_is_not_retried_with_too_few_agencies() {
-    let mut f = in_keying();
+    let mut f = during_key_agreement();
     send_malformed_frame(&mut f, 3);
     send_malformed_frame(&mut f, 4);
     f.run(ALL_EVENTS);

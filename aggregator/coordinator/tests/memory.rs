@@ -6,7 +6,7 @@
 use tributary_coordinator::record::KIND_ROUND;
 use tributary_secagg::{CHUNK_LANES, NodeMessage};
 
-use crate::common::memory::{UNREADABLE, peak};
+use crate::common::memory::{UNREADABLE, take_peak_bytes};
 use crate::common::{Federation, TIMEOUTS};
 
 const ALL_EVENTS: usize = 100_000;
@@ -14,12 +14,12 @@ const ALL_EVENTS: usize = 100_000;
 #[test]
 fn peak_memory_of_a_round_is_the_sum_plus_a_few_chunks() {
     let mut f = Federation::with_hidden("[1200, 1200]");
-    let model = 4 * f.job.plan().layout.total();
+    let model_bytes = 4 * f.job.plan().layout.total();
     let main = f.job.plan().main();
-    let sum = main.lanes().packed_bytes(main.vector_len as usize);
+    let sum_bytes = main.lanes().packed_bytes(main.vector_len as usize);
     // Reset the peak, because the initial parameters are generated in memory.
-    peak();
-    assert!(peak() < model / 20, "they stay there");
+    take_peak_bytes();
+    assert!(take_peak_bytes() < model_bytes / 20, "the initial parameters must not stay in memory");
     f.connect_all();
     f.run_to_round(1);
     let is_end = |message: &NodeMessage| matches!(message, NodeMessage::MaskedDone(_));
@@ -28,7 +28,7 @@ fn peak_memory_of_a_round_is_the_sum_plus_a_few_chunks() {
     assert_eq!(f.nodes.iter().filter(|node| !node.held.is_empty()).count(), 4);
     for i in 0..4 {
         f.nodes[i].hold = None;
-        assert!(f.release(i));
+        assert!(f.send_held_message(i));
     }
     // All chunks of the last node have arrived, and must be subtracted from the sum again.
     assert!(!f.nodes[4].held.is_empty());
@@ -36,9 +36,15 @@ fn peak_memory_of_a_round_is_the_sum_plus_a_few_chunks() {
     f.advance_clock(TIMEOUTS.train);
     assert!(f.finished.clone().unwrap().0);
     assert_eq!(f.entries(KIND_ROUND)[1]["dropped"], serde_json::json!(["e"]));
-    let (peak, chunks) = (peak(), 10 * 4 * CHUNK_LANES);
-    assert!(sum < peak && peak < sum + chunks, "{peak} bytes for a sum of {sum}");
-    assert!(chunks < model / 2, "the bound would let a copy pass");
+    let (peak, chunk_allowance_bytes) = (take_peak_bytes(), 10 * 4 * CHUNK_LANES);
+    assert!(
+        sum_bytes < peak && peak < sum_bytes + chunk_allowance_bytes,
+        "{peak} bytes for a sum of {sum_bytes}"
+    );
+    assert!(
+        chunk_allowance_bytes < model_bytes / 2,
+        "the bound must be tight enough to detect a copy of the model"
+    );
 }
 
 #[test]

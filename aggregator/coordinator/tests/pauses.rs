@@ -1,5 +1,4 @@
-//! Sessions that break in the middle of an upload, agencies that are ahead of the aggregator, and
-//! a service that is asked to stop.
+//! Tests of interrupted uploads, of agencies whose state is newer than the aggregator's, and of graceful shutdown.
 
 #![allow(clippy::unwrap_used)]
 
@@ -29,8 +28,8 @@ fn in_the_middle_of_an_upload() -> Federation {
     f.run_to_round(1);
     f.nodes[0].hold = Some(is_upload);
     f.run(ALL_EVENTS);
-    assert!(f.release(0) && f.release(0));
-    assert_eq!(f.nodes[0].held.len(), 3, "two chunks and the end are left");
+    assert!(f.send_held_message(0) && f.send_held_message(0));
+    assert_eq!(f.nodes[0].held.len(), 3, "two chunks and the MaskedDone message remain");
     f
 }
 
@@ -40,36 +39,39 @@ fn upload_resumes_at_the_next_missing_chunk() {
     f.disconnect(0);
     f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.step / 4);
-    assert_eq!(f.entries(KIND_ROUND).len(), 1, "it is waited for");
+    assert_eq!(f.entries(KIND_ROUND).len(), 1, "the round must wait for the disconnected node");
     f.reconnect(0);
     f.run(ALL_EVENTS);
-    let left = f.nodes[0].held.iter().collect::<Vec<_>>();
-    assert!(matches!(left[0], NodeMessage::MaskedChunk(chunk) if chunk.index == 2), "{left:?}");
-    assert_eq!(left.len(), 3);
+    let remaining = f.nodes[0].held.iter().collect::<Vec<_>>();
+    assert!(
+        matches!(remaining[0], NodeMessage::MaskedChunk(chunk) if chunk.index == 2),
+        "{remaining:?}"
+    );
+    assert_eq!(remaining.len(), 3);
     f.nodes[0].hold = None;
-    while f.release(0) {}
+    while f.send_held_message(0) {}
     let rounds = f.entries(KIND_ROUND);
     assert_eq!(names(&rounds[1]["survivors"]), ["a", "b", "c", "d", "e"]);
     assert_eq!(rounds[1]["attempt"], 0);
-    assert!(rounds[1].get("gone").is_none(), "nobody left");
+    assert!(rounds[1].get("gone").is_none(), "a resumed upload is not a departure");
 }
 
 #[test]
 fn node_is_dropped_if_it_reconnects_late_or_lost_its_vector() {
-    for lost in [false, true] {
+    for lost_vector in [false, true] {
         let mut f = in_the_middle_of_an_upload();
         f.disconnect(0);
         f.run(ALL_EVENTS);
-        if lost {
+        if lost_vector {
             f.connect(0);
             f.run(ALL_EVENTS);
         } else {
             f.advance_clock(TIMEOUTS.step / 3);
         }
         let rounds = f.entries(KIND_ROUND);
-        assert!(rounds.len() > 1, "{lost}: the others go on");
-        assert_eq!(names(&rounds[1]["survivors"]), ["b", "c", "d", "e"], "{lost}");
-        assert_eq!(names(&rounds[1]["gone"]), ["a"], "{lost}");
+        assert!(rounds.len() > 1, "{lost_vector}: the other nodes must finish the round");
+        assert_eq!(names(&rounds[1]["survivors"]), ["b", "c", "d", "e"], "{lost_vector}");
+        assert_eq!(names(&rounds[1]["gone"]), ["a"], "{lost_vector}");
     }
 }
 
@@ -89,7 +91,7 @@ fn disconnect_outside_the_upload_drops_the_node_immediately() {
 
 #[test]
 fn up_to_c_agencies_ahead_sit_out_and_more_halt_the_job() {
-    // One of five may lie.
+    // The collusion bound C is 1, so one of the five agencies may lie about being ahead.
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
@@ -119,12 +121,12 @@ fn up_to_c_agencies_ahead_sit_out_and_more_halt_the_job() {
     f.run(ALL_EVENTS);
     f.advance_clock(10 * TIMEOUTS.rejoin);
     let reason = f.coordinator.progress().step;
-    for words in [
+    for expected in [
         "restored from a backup",
         "up to 5 certified rounds, here 1",
         "Agencies that are ahead: a, b",
     ] {
-        assert!(reason.contains(words), "{reason}");
+        assert!(reason.contains(expected), "{reason}");
     }
     // The job can resume from the latest state, so no agency is notified of an end.
     assert_eq!((f.finished.clone(), f.entries(KIND_END).len()), (None, 0));
@@ -147,9 +149,9 @@ fn a_service_that_is_asked_to_stop_ends_its_attempt_and_begins_no_other() {
     f.coordinator.drain();
     assert!(f.coordinator.in_attempt());
     f.nodes[0].hold = None;
-    while f.release(0) {}
+    while f.send_held_message(0) {}
     assert!(!f.coordinator.in_attempt());
-    assert_eq!(f.coordinator.state().completed, 2, "the attempt came to its end");
+    assert_eq!(f.coordinator.state().completed, 2, "the running attempt must finish");
     for _ in 0..10 {
         f.advance_clock(TIMEOUTS.rejoin);
     }
@@ -179,7 +181,7 @@ fn rejoin_wait_is_shortened_once_enough_agencies_are_back() {
 
 #[test]
 fn noiseless_job_waits_for_all_agencies_without_using_attempts() {
-    let mut f = Federation::newest();
+    let mut f = Federation::with_newest_version();
     f.connect_all();
     f.run_to_round(1);
     // More failures than a round allows when attempts are charged.
@@ -197,6 +199,6 @@ fn noiseless_job_waits_for_all_agencies_without_using_attempts() {
         f.advance_clock(TIMEOUTS.step);
     }
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
-    let whole = |r: &serde_json::Value| names(&r["survivors"]).len() == 5;
-    assert!(f.entries(KIND_ROUND).iter().all(whole));
+    let has_all_survivors = |r: &serde_json::Value| names(&r["survivors"]).len() == 5;
+    assert!(f.entries(KIND_ROUND).iter().all(has_all_survivors));
 }

@@ -4,13 +4,13 @@
 
 use crate::common::Federation;
 
-/// Round trips and durable steps from one certificate to the next.
+/// Returns the numbers of round trips and durable writes between two round certificates.
 fn cost(mut federation: Federation) -> (usize, usize) {
     federation.connect_all();
     federation.run_to_round(1);
     let (mut trips, before) = (0, federation.durable_updates.len());
     while federation.coordinator.state().completed < 2 {
-        federation.exchange();
+        federation.run_round_trip();
         trips += 1;
     }
     (trips, federation.durable_updates.len() - before)
@@ -19,9 +19,9 @@ fn cost(mut federation: Federation) -> (usize, usize) {
 #[test]
 fn a_short_round_takes_six_round_trips_and_one_durable_step() {
     assert_eq!(cost(Federation::new()), (6, 1));
-    let mut in_turns = Federation::new();
-    in_turns.set_uploads(2);
-    assert_eq!(cost(in_turns), (8, 1), "five uploads, two at a time");
+    let mut limited_uploads = Federation::new();
+    limited_uploads.set_uploads(2);
+    assert_eq!(cost(limited_uploads), (8, 1), "five uploads, two at a time");
 }
 
 #[test]

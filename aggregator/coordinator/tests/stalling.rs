@@ -21,8 +21,8 @@ fn names(value: &serde_json::Value) -> Vec<&str> {
     value.as_array().unwrap().iter().map(|v| v.as_str().unwrap()).collect()
 }
 
-fn hold(f: &mut Federation, nodes: &[usize], what: fn(&NodeMessage) -> bool) {
-    nodes.iter().for_each(|i| f.nodes[*i].hold = Some(what));
+fn hold_messages(f: &mut Federation, nodes: &[usize], is_held: fn(&NodeMessage) -> bool) {
+    nodes.iter().for_each(|i| f.nodes[*i].hold = Some(is_held));
 }
 
 fn clear_holds(f: &mut Federation) {
@@ -42,16 +42,16 @@ fn repeated_chunk_does_not_extend_the_deadline() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
-    hold(&mut f, &[0], is_upload);
+    hold_messages(&mut f, &[0], is_upload);
     f.run(ALL_EVENTS);
     let chunk = f.nodes[0].held[0].clone();
     for _ in 0..4 {
         f.nodes[0].held.push_front(chunk.clone());
-        f.release(0);
+        f.send_held_message(0);
         f.advance_clock(TIMEOUTS.train / 2);
     }
     let rounds = f.entries(KIND_ROUND);
-    assert!(rounds.len() > 1, "the round waits for a node that repeats itself");
+    assert!(rounds.len() > 1, "a repeated chunk must not keep the round open");
     assert_eq!(names(&rounds[1]["late"]), ["a"]);
     assert_eq!(names(&rounds[1]["dropped"]), ["a"]);
 }
@@ -60,7 +60,7 @@ fn repeated_chunk_does_not_extend_the_deadline() {
 #[test]
 fn query_is_retried_after_a_broken_upload() {
     let mut f = Federation::for_query();
-    hold(&mut f, &[0, 1, 2, 3, 4], is_upload);
+    hold_messages(&mut f, &[0, 1, 2, 3, 4], is_upload);
     f.connect_all();
     f.run(ALL_EVENTS);
     assert_eq!(f.coordinator.stage(), "uploading");
@@ -82,12 +82,12 @@ fn hard_deadline_grows_with_the_number_of_upload_batches() {
     f.set_uploads(1);
     f.connect_all();
     f.run_to_round(1);
-    hold(&mut f, &[0, 1, 2, 3, 4], is_upload);
+    hold_messages(&mut f, &[0, 1, 2, 3, 4], is_upload);
     f.run(ALL_EVENTS);
     let started = f.now.millis;
     while let Some(i) = (0..5).find(|i| !f.nodes[*i].held.is_empty()) {
         f.advance_clock(TIMEOUTS.train - 1);
-        f.release(i);
+        f.send_held_message(i);
     }
     assert!(f.now.millis - started > 20 * TIMEOUTS.train);
     let rounds = f.entries(KIND_ROUND);
@@ -102,7 +102,7 @@ fn only_nodes_with_an_upload_turn_count_as_late() {
     f.set_uploads(1);
     f.connect_all();
     f.run_to_round(1);
-    hold(&mut f, &[0, 1, 2, 3, 4], is_upload);
+    hold_messages(&mut f, &[0, 1, 2, 3, 4], is_upload);
     f.run(ALL_EVENTS);
     let turns = |f: &Federation| -> Vec<usize> {
         (0..5).filter(|i| !f.nodes[*i].held.is_empty()).collect()
@@ -113,7 +113,7 @@ fn only_nodes_with_an_upload_turn_count_as_late() {
     for _ in 0..8 {
         f.advance_clock(TIMEOUTS.step / 4);
     }
-    assert_eq!(turns(&f), [0, 1, 2], "an attempt has a bound on its memory");
+    assert_eq!(turns(&f), [0, 1, 2], "concurrent uploads must stay bounded");
     clear_holds(&mut f);
     f.advance_clock(TIMEOUTS.train);
     let aborts = f.entries(KIND_ABORT);
@@ -128,24 +128,27 @@ fn each_stalled_upload_admits_one_more_upload() {
     f.set_uploads(2);
     f.connect_all();
     f.run_to_round(1);
-    hold(&mut f, &[0, 1, 2, 3], is_upload);
+    hold_messages(&mut f, &[0, 1, 2, 3], is_upload);
     f.run(ALL_EVENTS);
     let step = TIMEOUTS.step / 4 - 1;
-    f.release(1);
+    f.send_held_message(1);
     f.advance_clock(step);
-    f.release(1);
-    assert!(f.nodes[2].held.is_empty(), "nobody has stalled yet");
+    f.send_held_message(1);
+    assert!(f.nodes[2].held.is_empty(), "no upload has stalled yet");
     f.advance_clock(step);
-    assert!(!f.nodes[2].held.is_empty(), "a stalls beside b");
+    assert!(
+        !f.nodes[2].held.is_empty(),
+        "node a's stall must admit node c while node b progresses"
+    );
     for _ in 0..4 {
-        f.release(1);
-        f.release(2);
+        f.send_held_message(1);
+        f.send_held_message(2);
         f.advance_clock(1);
     }
-    assert!(f.nodes[3].held.len() > 1, "b and c are done");
-    while f.release(3) || f.release(2) {}
+    assert!(f.nodes[3].held.len() > 1, "node d must get a turn once b and c have finished");
+    while f.send_held_message(3) || f.send_held_message(2) {}
     clear_holds(&mut f);
-    // The last one, e, had its turn after c; a is late.
+    // Node e uploaded after node c, so only node a is late.
     f.advance_clock(TIMEOUTS.train);
     assert_eq!(names(&f.entries(KIND_ROUND)[1]["late"]), ["a"]);
     assert_done(&mut f);
@@ -173,7 +176,7 @@ fn stragglers_get_one_step_after_a_quorum_has_signed() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
-    hold(&mut f, &[4], |m| matches!(m, NodeMessage::ResultAck(_)));
+    hold_messages(&mut f, &[4], |m| matches!(m, NodeMessage::ResultAck(_)));
     f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.step - 1);
     assert_eq!(f.coordinator.state().completed, 1);
@@ -188,11 +191,11 @@ fn stragglers_get_as_long_again_as_the_quorum_took() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
-    hold(&mut f, &[0, 1, 2, 3, 4], |m| matches!(m, NodeMessage::ResultAck(_)));
+    hold_messages(&mut f, &[0, 1, 2, 3, 4], |m| matches!(m, NodeMessage::ResultAck(_)));
     f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.step * 2);
     let quorum = usize::from(f.job.plan().thresholds.quorum);
-    (0..quorum).for_each(|i| assert!(f.release(i)));
+    (0..quorum).for_each(|i| assert!(f.send_held_message(i)));
     f.advance_clock(TIMEOUTS.step * 2 - 1);
     assert_eq!(f.coordinator.state().completed, 1);
     f.advance_clock(1);
@@ -206,15 +209,15 @@ fn training_timeout_applies_until_a_quorum_has_signed() {
     f.connect_all();
     f.run_to_round(1);
     let quorum = usize::from(f.job.plan().thresholds.quorum);
-    let acks = |m: &NodeMessage| matches!(m, NodeMessage::ResultAck(_));
-    hold(&mut f, &[0, 1, 2, 3, 4], acks);
+    let is_result_ack = |m: &NodeMessage| matches!(m, NodeMessage::ResultAck(_));
+    hold_messages(&mut f, &[0, 1, 2, 3, 4], is_result_ack);
     f.run(ALL_EVENTS);
     f.disconnect(4);
     f.run(ALL_EVENTS);
-    (0..quorum - 1).for_each(|i| assert!(f.release(i)));
+    (0..quorum - 1).for_each(|i| assert!(f.send_held_message(i)));
     f.advance_clock(TIMEOUTS.step * 2);
-    assert_eq!(f.coordinator.state().completed, 1, "it waits for the quorum");
-    assert!(f.release(quorum - 1));
+    assert_eq!(f.coordinator.state().completed, 1, "the round must wait for a quorum");
+    assert!(f.send_held_message(quorum - 1));
     f.advance_clock(TIMEOUTS.step);
     assert_eq!(f.coordinator.state().completed, 2);
 }
@@ -224,13 +227,13 @@ fn leaving_after_the_upload_grant_is_logged_and_suspends_the_node() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
-    hold(&mut f, &[0, 3], is_upload);
+    hold_messages(&mut f, &[0, 3], is_upload);
     f.run(ALL_EVENTS);
     f.disconnect(3);
     f.connect(3);
     f.run(ALL_EVENTS);
     f.nodes.iter_mut().for_each(|n| n.hold = None);
-    while f.release(0) {}
+    while f.send_held_message(0) {}
     assert_done(&mut f);
     let rounds = f.entries(KIND_ROUND);
     assert_eq!(names(&rounds[1]["gone"]), ["d"]);
@@ -272,31 +275,31 @@ fn one_stall_admits_only_one_extra_upload() {
     f.set_uploads(1);
     f.connect_all();
     f.run_to_round(1);
-    hold(&mut f, &[0, 1, 2], is_upload);
+    hold_messages(&mut f, &[0, 1, 2], is_upload);
     f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.step / 4);
     for _ in 0..4 {
-        f.release(1);
+        f.send_held_message(1);
         f.advance_clock(TIMEOUTS.step / 4 - 1);
     }
-    assert_eq!(f.nodes[1].held.len(), 1, "b had the turn beside a");
-    assert!(f.nodes[2].held.is_empty(), "a gave a turn twice");
+    assert_eq!(f.nodes[1].held.len(), 1, "node a's stall must admit node b");
+    assert!(f.nodes[2].held.is_empty(), "node a's stall must not admit a second upload");
 }
 
 #[test]
 fn a_node_that_is_still_computing_renews_the_deadline_up_to_a_limit() {
     // Elapsed time in halves of the training timeout, the node that reports progress, and whether the round continues
     // without node 0.
-    for (halves, computing, goes_on) in [(30, 0, false), (4, 1, true), (42, 0, true)] {
+    for (halves, computing, round_continues) in [(30, 0, false), (4, 1, true), (42, 0, true)] {
         let mut f = Federation::new();
         f.connect_all();
         f.run_to_round(1);
-        hold(&mut f, &[0], |message| !matches!(message, NodeMessage::RoundCommit(_)));
+        hold_messages(&mut f, &[0], |message| !matches!(message, NodeMessage::RoundCommit(_)));
         f.run(ALL_EVENTS);
         for _ in 0..halves {
-            f.event(Event::Computing(NodeIndex(computing)));
+            f.queue_event(Event::Computing(NodeIndex(computing)));
             f.advance_clock(TIMEOUTS.train / 2);
         }
-        assert_eq!(f.entries(KIND_ROUND).len() > 1, goes_on, "{halves} {computing}");
+        assert_eq!(f.entries(KIND_ROUND).len() > 1, round_continues, "{halves} {computing}");
     }
 }

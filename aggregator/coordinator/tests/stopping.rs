@@ -41,7 +41,7 @@ fn stagnant_metric_stops_the_job_early_at_all_parties() {
     assert!(nodes.into_iter().all(|state| f.job.plan().next(state).is_none()));
 }
 
-/// Whatever moment the aggregator dies at, what was certified is neither lost nor counted twice.
+/// A certified round is neither lost nor counted twice, whenever the aggregator crashes.
 #[test]
 fn a_crash_at_any_moment_leaves_the_same_history() {
     let events = {
@@ -49,10 +49,10 @@ fn a_crash_at_any_moment_leaves_the_same_history() {
         f.connect_all();
         (0..).find(|_| f.run(1) == 0).unwrap()
     };
-    for at in (5..events).step_by(11) {
+    for crash_after in (5..events).step_by(11) {
         let mut f = Federation::with_lines(EARLY_STOPPING);
         f.connect_all();
-        f.run(at);
+        f.run(crash_after);
         f.restart();
         f.connect_all();
         for _ in 0..20 {
@@ -65,7 +65,7 @@ fn a_crash_at_any_moment_leaves_the_same_history() {
     }
 }
 
-/// The last evaluation is certified and durable, and the aggregator dies before it notes the end.
+/// The last evaluation is certified and durable, and the aggregator crashes before it logs the job's end.
 #[test]
 fn a_crash_between_the_last_evaluation_and_the_end_starts_no_further_round() {
     let mut f = Federation::with_lines(EARLY_STOPPING);

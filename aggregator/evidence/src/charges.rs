@@ -1,7 +1,7 @@
 //! The privacy cost of the attempts in a job log: the charged releases by kind, and epsilon after each round.
 //!
-//! Every attempt that a node may have paid for is counted, even if no sum was unmasked. This module uses only the log's
-//! counts and the plan's releases, not states or models.
+//! Every attempt that a node may have charged privacy budget for is counted, even if no sum was unmasked. This module
+//! uses only the log's counts and the plan's releases, not states or models.
 
 use std::collections::BTreeMap;
 
@@ -10,19 +10,19 @@ use tributary_job::{Operation, Plan};
 
 use crate::record::JobLog;
 
-/// Charged attempts by kind of release; a kind that was never tried is left out.
+/// The number of charged attempts by operation (kind of round). Operations without attempts are omitted.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Charges(BTreeMap<Operation, u32>);
 
 impl Charges {
     /// Counts the attempts in a job log. An attempt that a crash left without an entry shows as a gap in the numbering.
-    pub fn from_log(record: &JobLog, plan: &Plan) -> Self {
+    pub fn from_log(log: &JobLog, plan: &Plan) -> Self {
         let mut charges = Self::default();
-        for (round, attempts) in (0..).zip(paid_attempts(record, plan)) {
+        for (round, attempts) in (0..).zip(charged_attempts(log, plan)) {
             charges.add(round, attempts, plan);
         }
-        let spent = record.end.as_ref().map_or(0, |end| end.attempts);
-        charges.add_for_kind(plan.main().operation, spent.saturating_sub(charges.total()));
+        let total_attempts = log.end.as_ref().map_or(0, |end| end.attempts);
+        charges.add_for_kind(plan.main().operation, total_attempts.saturating_sub(charges.total()));
         charges
     }
 
@@ -36,7 +36,7 @@ impl Charges {
         self.0.iter().map(|(kind, attempts)| (*kind, *attempts))
     }
 
-    /// Adds a round's attempts. Those after the last planned round count as the main kind.
+    /// Adds a round's attempts. Those after the last planned round count as the job's main operation.
     fn add(&mut self, round: u32, attempts: u32, plan: &Plan) {
         let operation = plan.operation(round).unwrap_or_else(|| plan.main());
         self.add_for_kind(operation.operation, attempts);
@@ -53,7 +53,7 @@ impl Charges {
         Operation::from_name(kind).and_then(|kind| self.0.get(&kind)).copied().unwrap_or(0)
     }
 
-    /// The privacy of these charges; `None` in mode `none`.
+    /// Returns the job's privacy accounting with these attempt counts, or `None` in privacy mode `none`.
     pub fn privacy(&self, plan: &Plan) -> Option<JobPrivacy> {
         plan.privacy.as_ref().map(|planned| planned.with_counts(|kind| self.count_by_name(kind)))
     }
@@ -64,25 +64,30 @@ impl Charges {
 /// It is evaluated at the delta that remains for the whole job, so that the last value matches the privacy statement.
 ///
 /// # Errors
-/// From the accountant.
-pub fn epsilon_by_round(record: &JobLog, plan: &Plan) -> Result<Vec<f64>, DpError> {
-    let Some(job) = Charges::from_log(record, plan).privacy(plan) else { return Ok(Vec::new()) };
+/// Fails if privacy accounting fails.
+pub fn epsilon_by_round(log: &JobLog, plan: &Plan) -> Result<Vec<f64>, DpError> {
+    let Some(job) = Charges::from_log(log, plan).privacy(plan) else { return Ok(Vec::new()) };
     let delta = job.guarantee(Adversary::Colluders)?.delta_terms.remaining;
-    by_round(plan, &job, delta, paid_attempts(record, plan).into_iter().take(record.rounds.len()))
+    cumulative_epsilons(
+        plan,
+        &job,
+        delta,
+        charged_attempts(log, plan).into_iter().take(log.rounds.len()),
+    )
 }
 
 /// Estimates epsilon after each round of a job that has not started, assuming no retries. It is approximate because it
 /// uses the whole delta.
 ///
 /// # Errors
-/// From the accountant.
+/// Fails if privacy accounting fails.
 pub fn planned_epsilon_by_round(plan: &Plan) -> Result<Vec<f64>, DpError> {
     let Some(job) = &plan.privacy else { return Ok(Vec::new()) };
-    by_round(plan, job, job.delta, (0..plan.rounds).map(|_| 1))
+    cumulative_epsilons(plan, job, job.delta, (0..plan.rounds).map(|_| 1))
 }
 
-/// Epsilon after each round, from the attempts of each.
-fn by_round(
+/// Returns the cumulative epsilon after each round, given each round's number of charged attempts.
+fn cumulative_epsilons(
     plan: &Plan,
     job: &JobPrivacy,
     delta: f64,
@@ -90,36 +95,36 @@ fn by_round(
 ) -> Result<Vec<f64>, DpError> {
     let running_epsilon = job.running_epsilon(delta)?;
     let mut charges = Charges::default();
-    let mut out = Vec::new();
+    let mut epsilons = Vec::new();
     for (round, attempts) in (0..).zip(attempts) {
         charges.add(round, attempts, plan);
-        out.push(running_epsilon.epsilon(|kind| charges.count_by_name(kind))?);
+        epsilons.push(running_epsilon.epsilon(|kind| charges.count_by_name(kind))?);
     }
-    Ok(out)
+    Ok(epsilons)
 }
 
-/// Counts the possibly paid attempts of each certified round and the next: the highest logged attempt number plus one,
-/// minus those logged as unpaid. The count is at most one where [`Plan::pays_once`] holds.
-fn paid_attempts(record: &JobLog, plan: &Plan) -> Vec<u32> {
-    let rounds = record.rounds.iter().map(|r| (r.entry.round, r.entry.attempt));
-    let aborts = record.aborts.iter().map(|a| (a.round, a.attempt));
-    let mut all = vec![0; record.rounds.len() + 1];
+/// Counts the possibly charged attempts of each certified round and the next: the highest logged attempt number plus
+/// one, minus those logged as unpaid. The count is at most one where [`Plan::pays_once`] holds.
+fn charged_attempts(log: &JobLog, plan: &Plan) -> Vec<u32> {
+    let rounds = log.rounds.iter().map(|r| (r.entry.round, r.entry.attempt));
+    let aborts = log.aborts.iter().map(|a| (a.round, a.attempt));
+    let mut counts = vec![0; log.rounds.len() + 1];
     for (round, attempt) in rounds.chain(aborts) {
-        if let Some(count) = all.get_mut(round as usize) {
+        if let Some(count) = counts.get_mut(round as usize) {
             *count = (u32::from(attempt) + 1).max(*count);
         }
     }
-    for abort in record.aborts.iter().filter(|abort| abort.unpaid) {
-        if let Some(attempts) = all.get_mut(abort.round as usize) {
+    for abort in log.aborts.iter().filter(|abort| abort.unpaid) {
+        if let Some(attempts) = counts.get_mut(abort.round as usize) {
             *attempts = attempts.saturating_sub(1);
         }
     }
-    for (round, attempts) in (0..).zip(&mut all) {
+    for (round, attempts) in (0..).zip(&mut counts) {
         if plan.operation(round).is_some_and(|operation| plan.pays_once(operation)) {
             *attempts = 1.min(*attempts);
         }
     }
-    all
+    counts
 }
 
 #[cfg(test)]
@@ -143,7 +148,7 @@ mod tests {
     }
 
     /// Builds a job log with these successful attempt numbers. All earlier attempts were aborted.
-    fn record(successful_attempts: &[u16], spent: Option<u32>) -> JobLog {
+    fn job_log(successful_attempts: &[u16], total_attempts: Option<u32>) -> JobLog {
         let entry = |(round, attempt): (usize, &u16)| RoundEntry {
             late: Vec::new(),
             gone: Vec::new(),
@@ -170,9 +175,9 @@ mod tests {
                 .map(|entry| CertifiedRound { entry, transcript: String::new() })
                 .collect(),
             aborts: Vec::new(),
-            agencies: Vec::new(),
+            incidents: Vec::new(),
             accusations: Vec::new(),
-            end: spent.map(end),
+            end: total_attempts.map(end),
             last_entry_at: String::new(),
             head: Head::default(),
         }
@@ -188,11 +193,11 @@ mod tests {
     #[test]
     fn every_attempt_counts() {
         let plan = plan();
-        let charges_of = |record: &JobLog| Charges::from_log(record, &plan);
-        assert_eq!(charges_of(&record(&[0, 0, 0], None)), charges(1, 2));
-        assert_eq!(charges_of(&record(&[1, 0, 2], None)), charges(2, 4));
-        assert_eq!(charges_of(&record(&[0, 0], Some(5))), charges(1, 4));
-        let mut open = record(&[0, 0], None);
+        let charges_of = |log: &JobLog| Charges::from_log(log, &plan);
+        assert_eq!(charges_of(&job_log(&[0, 0, 0], None)), charges(1, 2));
+        assert_eq!(charges_of(&job_log(&[1, 0, 2], None)), charges(2, 4));
+        assert_eq!(charges_of(&job_log(&[0, 0], Some(5))), charges(1, 4));
+        let mut unfinished_log = job_log(&[0, 0], None);
         let abort = |attempt| AbortEntry {
             gone: Vec::new(),
             round: 2,
@@ -202,15 +207,15 @@ mod tests {
             reason: String::new(),
             unpaid: false,
         };
-        open.aborts = vec![abort(0), abort(1)];
-        assert_eq!(charges_of(&open), charges(1, 3));
-        open.aborts[0].unpaid = true;
-        assert_eq!(charges_of(&open), charges(1, 2));
+        unfinished_log.aborts = vec![abort(0), abort(1)];
+        assert_eq!(charges_of(&unfinished_log), charges(1, 3));
+        unfinished_log.aborts[0].unpaid = true;
+        assert_eq!(charges_of(&unfinished_log), charges(1, 2));
     }
 
     #[test]
     fn a_training_round_counts_once_unless_spare_attempts_are_reserved() {
-        assert_eq!(Charges::from_log(&record(&[1, 0, 2], None), &plan_with(false)), charges(2, 2));
+        assert_eq!(Charges::from_log(&job_log(&[1, 0, 2], None), &plan_with(false)), charges(2, 2));
     }
 
     #[test]
@@ -224,11 +229,11 @@ mod tests {
     #[test]
     fn epsilon_is_monotonic_and_ends_at_the_privacy_statements_value() {
         let plan = plan();
-        let record = record(&[0; 12], None);
-        let curve = epsilon_by_round(&record, &plan).unwrap();
+        let log = job_log(&[0; 12], None);
+        let curve = epsilon_by_round(&log, &plan).unwrap();
         assert_eq!(curve.len(), 12);
         assert!(curve.windows(2).all(|w| w[0] <= w[1]) && curve[0] > 0.0);
-        let job = Charges::from_log(&record, &plan).privacy(&plan).unwrap();
+        let job = Charges::from_log(&log, &plan).privacy(&plan).unwrap();
         let stated = job.epsilon().unwrap().epsilon;
         assert!((curve[11] / stated - 1.0).abs() < 1e-9, "{} {stated}", curve[11]);
     }

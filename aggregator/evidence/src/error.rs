@@ -16,9 +16,9 @@ pub enum EvidenceError {
     /// No evidence was found.
     #[error("{path}: {problem}")]
     Missing {
-        /// Where it was looked for.
+        /// The path that was searched.
         path: PathBuf,
-        /// What is missing, and what to do.
+        /// The missing item and the remedy.
         problem: String,
     },
     /// Verification failed: the evidence is altered, incomplete or from another job.

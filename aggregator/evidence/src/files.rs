@@ -13,7 +13,7 @@ use crate::error::EvidenceError;
 /// Name of the manifest.
 pub const MANIFEST: &str = "manifest.json";
 /// Name of the job log.
-pub const RECORD: &str = "rounds.jsonl";
+pub const JOB_LOG_FILE: &str = "rounds.jsonl";
 /// Name of the folder of sums.
 pub const SUMS: &str = "sums";
 
@@ -66,8 +66,8 @@ impl RunDir {
     }
 
     /// Returns the path of the job log.
-    pub fn record(&self) -> PathBuf {
-        self.0.join(RECORD)
+    pub fn job_log_path(&self) -> PathBuf {
+        self.0.join(JOB_LOG_FILE)
     }
 
     /// Returns the path of a round's sum.
@@ -80,10 +80,10 @@ impl RunDir {
         self.0.join(MODELS).join(format!("{agency}.safetensors"))
     }
 
-    /// Bytes of the manifest.
+    /// Reads the canonical manifest.
     ///
     /// # Errors
-    /// From the file system.
+    /// Fails if the file cannot be read.
     pub fn read_manifest(&self) -> Result<String, EvidenceError> {
         let path = self.0.join(MANIFEST);
         std::fs::read_to_string(&path).map_err(EvidenceError::io(&path))
@@ -98,7 +98,7 @@ impl RunDir {
         }
     }
 
-    /// A round's lanes.
+    /// Reads a round's published sum as packed integers.
     ///
     /// # Errors
     /// If the file is missing.

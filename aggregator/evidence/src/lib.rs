@@ -13,6 +13,6 @@ mod sources;
 mod withdrawals;
 
 pub use error::EvidenceError;
-pub use files::{MANIFEST, MODELS, RECORD, RunDir, START, SUMS, StartFiles};
+pub use files::{JOB_LOG_FILE, MANIFEST, MODELS, RunDir, START, SUMS, StartFiles};
 pub use sources::{SOURCES, agencies_without_statement, sources};
 pub use withdrawals::{WITHDRAWALS, withdrawals};

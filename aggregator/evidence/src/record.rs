@@ -28,7 +28,7 @@ pub struct EpochEntry {
     pub epoch: u32,
     /// Transcript of the key agreement, hex.
     pub transcript: String,
-    /// Joint coin of the graph, hex; zero in the complete graph.
+    /// The jointly generated random value that selects the sparse masking graph, in hex; zero for the complete graph.
     pub coin: String,
 }
 
@@ -39,12 +39,12 @@ impl EpochEntry {
     }
 }
 
-/// An agency that is accused with evidence.
+/// An accusation, with proof, that an agency violated the protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Accusation {
     /// The agency.
     pub agency: String,
-    /// The evidence, hex.
+    /// The signed messages that prove the violation, in hex.
     pub evidence: String,
 }
 
@@ -56,9 +56,9 @@ pub struct EndEntry {
     pub complete: bool,
     /// Why the job ended.
     pub reason: String,
-    /// Certified rounds.
+    /// The number of certified rounds.
     pub rounds: u32,
-    /// Attempts of all rounds.
+    /// The total number of attempts over all rounds.
     pub attempts: u32,
 }
 
@@ -81,27 +81,27 @@ pub struct JobLog {
     /// Aborted attempts.
     pub aborts: Vec<AbortEntry>,
     /// Reports and faults of agencies.
-    pub agencies: Vec<AgencyEntry>,
+    pub incidents: Vec<AgencyEntry>,
     /// Accusations that come with evidence.
     pub accusations: Vec<Accusation>,
     /// The last entry, if the job is over.
     pub end: Option<EndEntry>,
-    /// When its last entry was made, by the aggregator's clock: RFC 3339.
+    /// The RFC 3339 timestamp of the last entry, by the aggregator's clock.
     pub last_entry_at: String,
     /// The head of the log.
     pub head: Head,
 }
 
 impl JobLog {
-    /// Training rounds that stayed empty because their paid attempt was lost.
+    /// Returns the number of training rounds that left the model unchanged because their only charged attempt failed.
     #[must_use]
     pub fn empty_rounds(&self) -> u32 {
         let empty = self.rounds.iter().filter(|r| r.entry.attempt_kind == AttemptKind::Empty);
         u32::try_from(empty.count()).unwrap_or(u32::MAX)
     }
 
-    /// By certified round, the agencies that were invited to one of its attempts and are not in its sum. Rounds without any
-    /// are left out.
+    /// Returns, for each certified round with dropouts, the agencies that were invited to one of its attempts but are
+    /// not in its sum.
     #[must_use]
     pub fn dropouts(&self) -> BTreeMap<u32, Vec<String>> {
         let mut dropouts: BTreeMap<u32, Vec<String>> = BTreeMap::new();
@@ -135,7 +135,7 @@ impl JobLog {
 /// An incremental reader of a growing job log, which verifies each line once.
 #[derive(Debug, Default)]
 pub struct JobLogReader {
-    record: JobLog,
+    log: JobLog,
     /// The epoch of the rounds that follow.
     epoch: Option<EpochEntry>,
 }
@@ -159,7 +159,7 @@ pub fn parse(
     manifest: &str,
     key: &[u8; 32],
 ) -> Result<JobLog, EvidenceError> {
-    Ok(JobLogReader::default().read_more(what, lines, manifest, key)?.record)
+    Ok(JobLogReader::default().read_more(what, lines, manifest, key)?.log)
 }
 
 /// Reads a job log using the manifest and key in its own first entry. This shows internal consistency, but is only as
@@ -183,8 +183,8 @@ pub fn read_self_described(path: &Path) -> Result<JobLog, EvidenceError> {
 impl JobLogReader {
     /// Returns the log as read so far.
     #[must_use]
-    pub fn record(&self) -> &JobLog {
-        &self.record
+    pub fn log(&self) -> &JobLog {
+        &self.log
     }
 
     /// Verifies and adds the next lines, as [`parse`] does.
@@ -201,24 +201,24 @@ impl JobLogReader {
         let refuse = |problem: String| EvidenceError::refused(what, problem);
         // A broken chain is reported in preference to an invalid entry.
         let mut added = Ok(());
-        let head = verify_lines_after(self.record.head.clone(), lines, key, |entry| {
+        let head = verify_lines_after(self.log.head.clone(), lines, key, |entry| {
             if added.is_ok() {
                 added = self.add_entry(entry, manifest);
             }
         });
-        self.record.head = head.map_err(|e| refuse(e.to_string()))?;
+        self.log.head = head.map_err(|e| refuse(e.to_string()))?;
         added.map_err(refuse)?;
-        if self.record.head.length == 0 { Err(refuse("is empty".into())) } else { Ok(self) }
+        if self.log.head.length == 0 { Err(refuse("is empty".into())) } else { Ok(self) }
     }
 
     fn add_entry(&mut self, entry: &Entry, manifest: &str) -> Result<(), String> {
-        let Self { record, epoch } = self;
+        let Self { log: record, epoch } = self;
         record.last_entry_at.clone_from(&entry.at);
         if entry.sequence == 0 {
             let recorded = canonical_json(&entry.body).map_err(|e| e.to_string())?;
             let other = "does not begin with this run's manifest: it is the log of another job";
-            let is_own = entry.kind == KIND_MANIFEST && recorded == manifest;
-            return if is_own { Ok(()) } else { Err(other.into()) };
+            let matches_manifest = entry.kind == KIND_MANIFEST && recorded == manifest;
+            return if matches_manifest { Ok(()) } else { Err(other.into()) };
         }
         if record.end.is_some() {
             return Err(format!("line {}: an entry after the end", entry.sequence + 1));
@@ -228,31 +228,31 @@ impl JobLogReader {
                 record.unmasked = true;
                 *epoch = Some(EpochEntry::none());
             }
-            KIND_EPOCH => *epoch = Some(body(entry)?),
+            KIND_EPOCH => *epoch = Some(parse_body(entry)?),
             KIND_ROUND => {
                 let transcript = epoch.as_ref().map(|epoch| epoch.transcript.clone());
                 let transcript = transcript.ok_or_else(|| {
                     format!("line {}: a round before any epoch", entry.sequence + 1)
                 })?;
-                record.rounds.push(CertifiedRound { entry: body(entry)?, transcript });
+                record.rounds.push(CertifiedRound { entry: parse_body(entry)?, transcript });
             }
-            KIND_ABORT => record.aborts.push(body(entry)?),
+            KIND_ABORT => record.aborts.push(parse_body(entry)?),
             KIND_AGENCY => {
-                let incident: AgencyEntry = body(entry)?;
+                let incident: AgencyEntry = parse_body(entry)?;
                 if let Some(evidence) = incident.evidence.clone() {
                     let agency = incident.agency.clone();
                     record.accusations.push(Accusation { agency, evidence });
                 }
-                record.agencies.push(incident);
+                record.incidents.push(incident);
             }
-            KIND_END => record.end = Some(body(entry)?),
+            KIND_END => record.end = Some(parse_body(entry)?),
             other => return Err(format!("line {}: unknown kind {other:?}", entry.sequence + 1)),
         }
         Ok(())
     }
 }
 
-fn body<T: DeserializeOwned>(entry: &Entry) -> Result<T, String> {
+fn parse_body<T: DeserializeOwned>(entry: &Entry) -> Result<T, String> {
     serde_json::from_value(entry.body.clone())
         .map_err(|e| format!("line {}: {}: {e}", entry.sequence + 1, entry.kind))
 }

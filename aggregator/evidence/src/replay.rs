@@ -25,7 +25,7 @@ pub struct Replay {
     /// The job.
     pub job: Job,
     /// The job log.
-    pub record: JobLog,
+    pub job_log: JobLog,
     /// The state after the last certified round.
     pub state: ModelState,
     /// Published sums of the evaluation rounds, packed lanes by round.
@@ -50,7 +50,7 @@ impl Replay {
     /// If the sum cannot be read.
     pub fn answer(&self, run: &RunDir) -> Result<Option<Answer>, EvidenceError> {
         let round = self
-            .record
+            .job_log
             .rounds
             .first()
             .filter(|_| self.job.spec().is_query() && !self.job.plan().is_analysis);
@@ -59,10 +59,10 @@ impl Replay {
         answer.map(Some).map_err(|error| EvidenceError::refused("the answer", error))
     }
 
-    /// The state as it is released: with the parameters that the job keeps.
+    /// Returns the final state with the parameters that the job selects for release.
     #[must_use]
     pub fn released(&self) -> ModelState {
-        ModelState { parameters: self.state.released().to_vec(), ..self.state.clone() }
+        ModelState { parameters: self.state.released_parameters().to_vec(), ..self.state.clone() }
     }
 
     /// The evaluation rounds, in order.
@@ -71,7 +71,7 @@ impl Replay {
         self.job.evaluation_points(self.sums())
     }
 
-    /// Rounds and sums of the evaluations.
+    /// Returns each evaluation round's number and published sum.
     pub fn sums(&self) -> impl Iterator<Item = (u32, &[u8])> {
         self.evaluations.iter().map(|(round, sum)| (*round, &sum[..]))
     }
@@ -80,7 +80,7 @@ impl Replay {
 /// Verifies a run and hands every state, the initial one included, to `visit` in order.
 ///
 /// # Errors
-/// [`EvidenceError::Refused`] at the first failed check; else what `visit` returns.
+/// [`EvidenceError::Refused`] at the first failed check; or any error from `visit`.
 pub fn replay<E: From<EvidenceError>>(
     run: &RunDir,
     visit: impl FnMut(&Plan, &ModelState) -> Result<(), E>,
@@ -111,7 +111,7 @@ pub fn replay_with<E: From<EvidenceError>>(
     let job = Job::from_canonical(run.read_manifest()?.trim_end())
         .map_err(|e| EvidenceError::refused(MANIFEST, e))?;
     let (plan, key) = (job.plan(), &job.roster().aggregator);
-    let record = record::read(&run.record(), job.text(), &key.0)?;
+    let record = record::read(&run.job_log_path(), job.text(), &key.0)?;
     if record.unmasked && !job.manifest().is_simulated() {
         let problem = "says that nothing was masked or certified, but the job is not a simulation";
         return Err(EvidenceError::refused("record", problem).into());
@@ -123,7 +123,7 @@ pub fn replay_with<E: From<EvidenceError>>(
     let indices = job.manifest().roster.iter().map(|entry| entry.agency.as_str()).zip(0..);
     let indices: BTreeMap<&str, u16> = indices.collect();
     for (number, round) in (1..).zip(&record.rounds) {
-        let step = Step { job: &job, indices: &indices, state: &state, round };
+        let step = RoundReplay { job: &job, indices: &indices, state: &state, round };
         let round_error = |problem: String| {
             EvidenceError::refused(format!("round {}", round.entry.round), problem)
         };
@@ -167,10 +167,10 @@ pub fn replay_with<E: From<EvidenceError>>(
             EvidenceError::refused(what, problem)
         })?;
     }
-    Ok(Replay { job, record, state, evaluations, remarks })
+    Ok(Replay { job, job_log: record, state, evaluations, remarks })
 }
 
-/// The state before the first round; the model of another job if the manifest names one and the evidence proves it.
+/// Returns the state before the first round. If the job continues another job, this is that job's verified model.
 fn first_state(run: &RunDir, job: &Job) -> Result<ModelState, EvidenceError> {
     let refuse = |error: StartError| EvidenceError::refused(START, error);
     let start = match &job.manifest().start {
@@ -187,8 +187,8 @@ fn first_state(run: &RunDir, job: &Job) -> Result<ModelState, EvidenceError> {
     job.first_state(start).map_err(refuse)
 }
 
-/// One certified round against the state before it.
-struct Step<'a> {
+/// One certified round with the state that precedes it.
+struct RoundReplay<'a> {
     job: &'a Job,
     /// Each agency's index in the roster.
     indices: &'a BTreeMap<&'a str, u16>,
@@ -196,17 +196,17 @@ struct Step<'a> {
     round: &'a CertifiedRound,
 }
 
-impl Step<'_> {
+impl RoundReplay<'_> {
     /// Verifies the round's certificate: a quorum of the roster signed exactly what the entry says, in the
     /// context that follows from plan, state, keys and cohort.
     fn verify_certificate(&self, previous: Digest) -> Result<ResultQc, String> {
         let entry = &self.round.entry;
         let operation = self.operation()?;
         let bytes = hex::decode(&entry.certificate).map_err(|e| format!("certificate: {e}"))?;
-        let qc = ResultQc::decode_verified(&bytes, self.job.roster());
-        let qc = qc.map_err(|e| format!("certificate: {e}"))?;
+        let certificate = ResultQc::decode_verified(&bytes, self.job.roster());
+        let certificate = certificate.map_err(|e| format!("certificate: {e}"))?;
         let (cohort, survivors) = self.members()?;
-        if qc.survivors != survivors {
+        if certificate.survivors != survivors {
             return Err("the job log names different survivors from the certificate".into());
         }
         let transcript = Digest::from_hex(&self.round.transcript).map_err(|e| e.to_string())?;
@@ -220,19 +220,19 @@ impl Step<'_> {
             params_hash: self.attempt()?.params_hash,
             previous,
         };
-        if qc.context != context(self.job.roster(), &transcript, &view, &cohort) {
+        if certificate.context != context(self.job.roster(), &transcript, &view, &cohort) {
             return Err("its context does not follow from plan, state and cohort".into());
         }
         for (what, stated, certified) in [
-            ("context", &entry.ctx, qc.context),
-            ("root of the sum", &entry.sum_root, qc.sum_root),
-            ("state hash", &entry.state_hash, qc.state_hash),
+            ("context", &entry.ctx, certificate.context),
+            ("root of the sum", &entry.sum_root, certificate.sum_root),
+            ("state hash", &entry.state_hash, certificate.state_hash),
         ] {
             if *stated != certified.to_string() {
                 return Err(format!("the job log's {what} is not the certified one"));
             }
         }
-        Ok(qc)
+        Ok(certificate)
     }
 
     /// Validates and returns the round's cohort and survivors.
@@ -255,15 +255,17 @@ impl Step<'_> {
         Ok((cohort, survivors))
     }
 
-    /// The state after the round, if the sum is the certified one and leads to the certified state.
-    fn apply_certified(&self, qc: &ResultQc, sum: &[u8]) -> Result<ModelState, String> {
+    /// Applies a round's sum, and checks that both the sum and the resulting state match the certificate.
+    fn apply_certified(&self, certificate: &ResultQc, sum: &[u8]) -> Result<ModelState, String> {
         let operation = self.operation()?;
         let lanes = self.lanes(sum)?;
-        if vector_root(VectorKind::Sum, &qc.context, operation.lanes(), &lanes) != qc.sum_root {
+        if vector_root(VectorKind::Sum, &certificate.context, operation.lanes(), &lanes)
+            != certificate.sum_root
+        {
             return Err("the sum is not the one that the agencies certified".into());
         }
         let next = self.apply_lanes(&lanes)?;
-        if next.hash(&self.job.hash()) != qc.state_hash {
+        if next.hash(&self.job.hash()) != certificate.state_hash {
             return Err("the sum leads to a state other than the certified one".into());
         }
         Ok(next)
@@ -295,7 +297,7 @@ impl Step<'_> {
         self.job.apply(self.state, &sum, self.round.entry.summands()).map_err(|e| e.to_string())
     }
 
-    /// The attempt that the entry names, if the plan allows it.
+    /// Returns the plan of the logged attempt, or an error if the job's plan does not allow it.
     fn attempt(&self) -> Result<AttemptPlan, String> {
         let entry = &self.round.entry;
         let attempt =
@@ -312,7 +314,7 @@ impl Step<'_> {
         if plan.stops_early(self.state) {
             return Err("the evaluations before it have ended the job".into());
         }
-        if plan.is_settled(self.state) {
+        if plan.is_ended_by_fairness_verdict(self.state) {
             return Err("the fairness verdict before it has ended the job".into());
         }
         let operation = plan.operation(self.round.entry.round);
@@ -332,7 +334,7 @@ impl Step<'_> {
     }
 }
 
-/// The evidence must prove, with the roster's keys alone, that just this agency broke the protocol.
+/// Checks, using only the roster's keys, that the evidence proves a protocol violation by the accused agency.
 fn check_accusation(job: &Job, accusation: &Accusation) -> Result<(), String> {
     let bytes = hex::decode(&accusation.evidence).map_err(|e| e.to_string())?;
     let limits = Limits::for_members(job.roster().size());

@@ -18,13 +18,13 @@ pub const SOURCES: &str = "sources.jsonl";
 /// Reads and verifies the source statements of a replayed run, in order.
 ///
 /// # Errors
-/// [`EvidenceError::Refused`] for a line that no agency of the job has signed for it, and where one is missing although
-/// every agency's software makes them.
+/// [`EvidenceError::Refused`] for a line that no agency of the job has signed for it, and for a missing statement if
+/// the manifest version requires one from every agency.
 pub fn sources(run: &RunDir, replay: &Replay) -> Result<Vec<SignedSource>, EvidenceError> {
     let sources = read(&replay.job, &run.read_optional(SOURCES)?)?;
     let requires_all = replay.job.manifest().version().is_ok_and(Version::supports_studies);
     // An unmasked simulation has no signed statements.
-    let requires_all = requires_all && !replay.record.unmasked;
+    let requires_all = requires_all && !replay.job_log.unmasked;
     match missing_from(&survivors(replay), &sources).first() {
         Some(agency) if requires_all => {
             let problem = format!("{agency} took part, and its statement is missing");
@@ -39,14 +39,14 @@ pub fn sources(run: &RunDir, replay: &Replay) -> Result<Vec<SignedSource>, Evide
 #[must_use]
 pub fn agencies_without_statement(replay: &Replay, sources: &[SignedSource]) -> Vec<String> {
     let survivors = survivors(replay);
-    let without = missing_from(&survivors, sources);
-    let all_missing = without.len() == survivors.len();
-    without.into_iter().filter(|_| !all_missing).map(str::to_owned).collect()
+    let missing = missing_from(&survivors, sources);
+    let all_missing = missing.len() == survivors.len();
+    missing.into_iter().filter(|_| !all_missing).map(str::to_owned).collect()
 }
 
 /// Agencies whose vectors are in a sum.
 fn survivors(replay: &Replay) -> BTreeSet<&str> {
-    let rounds = replay.record.rounds.iter();
+    let rounds = replay.job_log.rounds.iter();
     rounds.flat_map(|round| round.entry.survivors.iter().map(String::as_str)).collect()
 }
 

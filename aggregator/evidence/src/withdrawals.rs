@@ -8,10 +8,10 @@ use tributary_job::source::SignedWithdrawal;
 use crate::error::EvidenceError;
 use crate::files::RunDir;
 
-/// Name of the file; there is none where nothing was withdrawn.
+/// The file name. The file is absent if no dataset was withdrawn.
 pub const WITHDRAWALS: &str = "withdrawals.jsonl";
 
-/// The withdrawals in the evidence of this job.
+/// Reads and verifies the dataset withdrawals in a job's evidence.
 ///
 /// # Errors
 /// [`EvidenceError::Refused`] for a line that no agency of the job has signed about its dataset.

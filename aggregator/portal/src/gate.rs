@@ -1,5 +1,5 @@
-//! The middleware in front of all pages. It identifies the visitor, checks access and the CSRF token, and wraps the
-//! page's content in the site layout.
+//! The middleware in front of all pages. It identifies the visitor (the signed-in or anonymous user), checks access and
+//! the CSRF token, and wraps the page's content in the site layout.
 
 use std::sync::Arc;
 
@@ -62,8 +62,8 @@ async fn admit(visitor: &Visitor, request: Request) -> Result<Request, ErrorPage
             ),
         });
     }
-    // These requests have no session: a sign-in link carries its own secret, and the others come from a command or the
-    // provider.
+    // These requests have no session: a sign-in link carries its own secret, and the others come from the command line
+    // or the identity provider.
     let needs_no_session = matches!(
         path.as_deref(),
         Some(
@@ -105,7 +105,7 @@ fn apply_layout(visitor: &Visitor, address: &str, mut response: Response) -> Res
         site: SITE,
         sections: &sections,
         section: Page::section_of(&sections, address),
-        visitor: visitor.session.as_ref().map(|session| tributary_render::Visitor {
+        visitor: visitor.session.as_ref().map(|session| tributary_render::PageUser {
             name: &name,
             sign_out_url: SIGN_OUT_FORM_PATH,
             token: &session.form_token,

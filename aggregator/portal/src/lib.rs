@@ -1,6 +1,6 @@
 //! The portal: the aggregator's web interface to the operations that the commands offer.
 //!
-//! Every page calls the same control-plane functions as the gRPC service, and shows no more than its visitor could
+//! Every page calls the same control-plane functions as the gRPC service, and shows no more than the same user could
 //! request there. The portal has no pages that enrol or revoke members. `request/access.rs` defines who may see each
 //! page, `gate.rs` enforces that, and `pages/` has one file per page.
 
@@ -54,7 +54,7 @@ pub struct Portal {
     sessions: Sessions,
     /// Whether browsers reach the pages by TLS alone.
     is_secure: bool,
-    /// The organisation's sign-in, if there is one.
+    /// Single sign-on through the organisation's identity provider, if configured.
     organisation: Option<Arc<Organisation>>,
     public_catalogue: bool,
     /// The aggregator's address, for catalogue exports.
@@ -67,7 +67,7 @@ pub struct Portal {
     releases: Arc<Semaphore>,
     /// The verified logs of recently viewed jobs.
     job_logs: Arc<content::job_log_cache::JobLogCache>,
-    /// Tells the hub that a job was submitted, or access requested.
+    /// Wakes the server's hub, which manages node sessions, when a job or study is submitted.
     submitted: Arc<Notify>,
 }
 
@@ -81,7 +81,7 @@ impl PortalListener {
     /// Binds the portal's port.
     ///
     /// # Errors
-    /// If another program has it, or the certificate cannot be used.
+    /// Fails if the port is in use, or the certificate cannot be used.
     pub async fn bind(dir: &DataDir, settings: &PortalConfig) -> anyhow::Result<Self> {
         let tls = portal_tls(dir, settings)?;
         let listener = tributary_daemon::machine::listen("portal.listen", settings.listen).await?;
@@ -151,7 +151,7 @@ impl Portal {
     }
 }
 
-/// Builds the router. The gate refuses any route that is missing from the access rules.
+/// Builds the router. The access control middleware (`gate`) refuses any route that is missing from the access rules.
 fn router(portal: Arc<Portal>) -> Router {
     organisation::routes(portal.organisation.clone())
         .route(tributary_render::STYLE_PATH, get(style))
@@ -168,13 +168,13 @@ fn router(portal: Arc<Portal>) -> Router {
         .route("/catalogue/{agency}/{dataset}", get(pages::dataset::page))
         .route("/catalogue/{agency}/{dataset}/{format}", get(pages::dataset::file))
         .route("/data.json", get(pages::catalogue::export))
-        .route("/ask", get(pages::questions::ask::page).post(pages::questions::ask::ask))
-        .route("/answers/{job}", get(pages::questions::answer::page))
+        .route("/ask", get(pages::queries::ask::page).post(pages::queries::ask::submit))
+        .route("/answers/{job}", get(pages::queries::answer::page))
         .route(
             "/answers/{job}/again",
-            get(pages::questions::repeated::page).post(pages::questions::repeated::ask),
+            get(pages::queries::repeated::page).post(pages::queries::repeated::submit),
         )
-        .route("/answers/{job}/{file}", get(pages::questions::answer::file))
+        .route("/answers/{job}/{file}", get(pages::queries::answer::file))
         .route(training::FORM, get(training::form::page).post(training::form::posted))
         .route(training::FILE, get(training::file::page).post(training::file::check))
         .route(training::SUBMIT, get(training::file::page).post(training::file::submit))

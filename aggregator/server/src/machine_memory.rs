@@ -5,7 +5,7 @@ use std::path::Path;
 /// Returns the smallest of the installed memory and this process's cgroup limits, in bytes, or `None` if all are
 /// unknown.
 pub(crate) fn machine_memory() -> Option<u64> {
-    let found = limit_below(Path::new("/"));
+    let found = read_memory_limit(Path::new("/"));
     if found.is_none() {
         tracing::warn!(
             "the machine's memory is unknown, so jobs are admitted whatever their size: set `capacity.memory_mib`, or \
@@ -15,8 +15,9 @@ pub(crate) fn machine_memory() -> Option<u64> {
     found
 }
 
-/// Either source is enough, because a sandbox may hide the other.
-fn limit_below(root: &Path) -> Option<u64> {
+/// Reads the memory limit from the `proc` and cgroup files under `root`. Either source suffices, because a sandbox may
+/// hide the other.
+fn read_memory_limit(root: &Path) -> Option<u64> {
     let read = |path: &Path| std::fs::read_to_string(root.join(path)).unwrap_or_default();
     let installed = read("proc/meminfo".as_ref()).lines().find_map(|line| {
         let kibibytes = line.strip_prefix("MemTotal:")?.strip_suffix("kB")?;
@@ -50,7 +51,7 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, text).unwrap();
         }
-        limit_below(root.path())
+        read_memory_limit(root.path())
     }
 
     #[test]

@@ -19,7 +19,8 @@ use tributary_daemon::monitoring::MonitoringSource;
 use tributary_daemon::notifications::FollowMetrics;
 use tributary_wire::reasons::PauseReason;
 
-/// Time without a heartbeat after which the hub counts as stuck. It normally ticks several times a second.
+/// Time without a heartbeat after which the hub (the task that owns all sessions) counts as stuck. It normally ticks
+/// several times a second.
 const MAX_HUB_SILENCE: Duration = Duration::from_secs(120);
 
 /// The one label of a sample: its name and value.
@@ -34,7 +35,8 @@ fn outcome(complete: bool) -> Label {
 pub struct Metrics {
     set: MetricSet,
     started: Instant,
-    /// Milliseconds after `started` at which the hub was last seen working, plus one.
+    /// The time of the hub's last heartbeat in milliseconds after `started`, plus one, so that 0 means no heartbeat
+    /// yet.
     last_heartbeat: AtomicU64,
     /// The error that currently prevents writing the state, if any.
     disk_problem: Mutex<Option<String>>,
@@ -59,15 +61,15 @@ pub struct Metrics {
     jobs: Family<Label, Counter>,
     // Queries are measured separately: their identifiers would create unbounded series, and they take seconds where
     // training takes hours.
-    questions: Family<Label, Counter>,
-    question_seconds: Histogram,
+    queries_ended: Family<Label, Counter>,
+    query_seconds: Histogram,
     round_seconds: Histogram,
     phase_seconds: Family<Label, Histogram, fn() -> Histogram>,
     received: Counter,
     sent: Counter,
     not_after: Family<Label, Gauge>,
     resident: Gauge,
-    peak: Gauge,
+    peak_resident: Gauge,
     /// Metrics of the `[[follow]]` notification targets.
     pub follow: FollowMetrics,
 }
@@ -108,8 +110,8 @@ impl Metrics {
             certified: set.register("rounds_certified", "Rounds certified by a quorum"),
             failed: set.register("attempts_failed", "Attempts of rounds that failed"),
             jobs: set.register("jobs_ended", "Jobs that have ended, excluding queries"),
-            questions: set.register("questions_ended", "Queries that have ended"),
-            question_seconds: set.register_duration("question_duration", "Time from a query's offer to its end"),
+            queries_ended: set.register("questions_ended", "Queries that have ended"),
+            query_seconds: set.register_duration("question_duration", "Time from a query's offer to its end"),
             round_seconds: set.register_duration(
                 "round_duration",
                 "Time from the start of a round, or the end of the previous one, to its certificate",
@@ -129,17 +131,18 @@ impl Metrics {
                 Family::default(),
             ),
             resident: set.register_bytes("process_resident_memory", "Memory of this process in use"),
-            peak: set.register_bytes(
+            peak_resident: set.register_bytes(
                 "process_resident_memory_peak",
                 "Peak resident memory of this process",
             ),
             follow: FollowMetrics::new(&mut set),
             set,
         };
-        // A counter that first appears with 1 has not increased, as Prometheus sees it.
+        // Export the counters at 0, because Prometheus sees no increase in a series that first appears with the
+        // value 1.
         for outcome in [true, false].map(outcome) {
             new.jobs.get_or_create(&outcome).inc_by(0);
-            new.questions.get_or_create(&outcome).inc_by(0);
+            new.queries_ended.get_or_create(&outcome).inc_by(0);
         }
         new
     }
@@ -151,12 +154,12 @@ impl Metrics {
     }
 
     /// Sets or clears the error that prevents writing the state. Returns whether an outage began or ended.
-    pub fn disk(&self, problem: Option<&str>) -> bool {
+    pub fn set_disk_problem(&self, problem: Option<&str>) -> bool {
         replace_problem(&self.disk_problem, problem)
     }
 
     /// Sets or clears the object store's error. Returns whether an outage began or ended.
-    pub fn object_store(&self, problem: Option<&str>) -> bool {
+    pub fn set_object_store_problem(&self, problem: Option<&str>) -> bool {
         replace_problem(&self.object_store_problem, problem)
     }
 
@@ -256,8 +259,8 @@ impl Metrics {
 
     /// Records the end of a query and the time since its offer.
     pub fn query_ended(&self, complete: bool, duration: Duration) {
-        self.questions.get_or_create(&outcome(complete)).inc();
-        self.question_seconds.observe(duration.as_secs_f64());
+        self.queries_ended.get_or_create(&outcome(complete)).inc();
+        self.query_seconds.observe(duration.as_secs_f64());
     }
 
     /// Records the duration of one of the coordinator's phases.
@@ -265,25 +268,25 @@ impl Metrics {
         self.phase_seconds.get_or_create(&[("phase", phase)]).observe(duration.as_secs_f64());
     }
 
-    /// Bytes of frames from agencies.
+    /// Counts bytes of frames received from agencies.
     pub fn received(&self, bytes: usize) {
         self.received.inc_by(bytes as u64);
     }
 
-    /// Bytes of frames to agencies.
+    /// Counts bytes of frames sent to agencies.
     pub fn sent(&self, bytes: usize) {
         self.sent.inc_by(bytes as u64);
     }
 
     /// Records the expiry time of the `server` or `authority` certificate.
-    pub fn certificate(&self, certificate: &'static str, not_after: SystemTime) {
+    pub fn set_certificate_expiry(&self, certificate: &'static str, not_after: SystemTime) {
         let unix = not_after.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let unix = i64::try_from(unix).unwrap_or(i64::MAX);
         self.not_after.get_or_create(&[("certificate", certificate)]).set(unix);
     }
 }
 
-/// Returns whether a problem has begun or ended.
+/// Replaces the stored error, and returns whether an outage began or ended.
 fn replace_problem(known: &Mutex<Option<String>>, problem: Option<&str>) -> bool {
     let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
     std::mem::replace(&mut *known, problem.map(str::to_owned)).is_some() != problem.is_some()
@@ -294,7 +297,7 @@ impl MonitoringSource for Metrics {
         self.writable.set(self.write_problem().is_none().into());
         self.ready.set(MonitoringSource::ready(self).is_ok().into());
         self.resident.set(bytes_gauge_value(tributary_process::resident_bytes()));
-        self.peak.set(bytes_gauge_value(tributary_process::peak_resident_bytes()));
+        self.peak_resident.set(bytes_gauge_value(tributary_process::peak_resident_bytes()));
         self.set.encode_text()
     }
 
@@ -302,12 +305,14 @@ impl MonitoringSource for Metrics {
         if let Some(problem) = self.write_problem() {
             return Err(problem);
         }
-        let Some(seen) = self.last_heartbeat.load(Ordering::Relaxed).checked_sub(1) else {
+        let Some(heartbeat_millis) = self.last_heartbeat.load(Ordering::Relaxed).checked_sub(1)
+        else {
             return Err("the service is starting".into());
         };
-        let silent = self.started.elapsed().saturating_sub(Duration::from_millis(seen));
-        if silent > MAX_HUB_SILENCE {
-            return Err(format!("the hub has been silent for {} s", silent.as_secs()));
+        let since_heartbeat =
+            self.started.elapsed().saturating_sub(Duration::from_millis(heartbeat_millis));
+        if since_heartbeat > MAX_HUB_SILENCE {
+            return Err(format!("the hub has been silent for {} s", since_heartbeat.as_secs()));
         }
         Ok(())
     }
@@ -323,13 +328,18 @@ mod tests {
         assert!(metrics.ready().unwrap_err().contains("starting"));
         metrics.record_heartbeat();
         metrics.ready().unwrap();
-        assert!(metrics.disk(Some("no room")) && !metrics.disk(Some("no room at all")));
+        assert!(
+            metrics.set_disk_problem(Some("no room"))
+                && !metrics.set_disk_problem(Some("no room at all"))
+        );
         assert_eq!(metrics.ready().unwrap_err(), "no room at all");
         assert!(metrics.metrics().contains("tributary_aggregator_state_writable 0\n"));
         assert!(metrics.metrics().contains("tributary_aggregator_ready 0\n"));
-        assert!(metrics.object_store(Some("no answer")) && metrics.disk(None));
+        assert!(
+            metrics.set_object_store_problem(Some("no answer")) && metrics.set_disk_problem(None)
+        );
         assert_eq!(metrics.ready().unwrap_err(), "no answer");
-        assert!(metrics.object_store(None));
+        assert!(metrics.set_object_store_problem(None));
         metrics.ready().unwrap();
         metrics.session_opened("nih");
         metrics.session_opened("nasa");
@@ -348,7 +358,7 @@ mod tests {
         metrics.lost_objects(2);
         metrics.job_ended(true);
         metrics.query_ended(false, Duration::from_millis(1300));
-        metrics.certificate("server", UNIX_EPOCH + Duration::from_secs(1_900_000_000));
+        metrics.set_certificate_expiry("server", UNIX_EPOCH + Duration::from_secs(1_900_000_000));
         let text = metrics.metrics();
         for line in [
             "tributary_aggregator_ready 1",
@@ -372,8 +382,8 @@ mod tests {
         ] {
             assert!(text.lines().any(|l| l == line), "{line} is not in:\n{text}");
         }
-        assert!(!text.contains("\"turn\""), "a job has one reason");
-        assert!(!text.contains("a-1"), "a job that is over is gone");
+        assert!(!text.contains("\"turn\""), "only a job's latest pause reason is exported");
+        assert!(!text.contains("a-1"), "a removed job must have no series");
         metrics.remove_job("b-2");
         assert!(!metrics.metrics().contains("b-2"));
     }

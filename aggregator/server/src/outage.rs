@@ -1,6 +1,8 @@
-//! Background task that checks whether this process can store rounds, and reports an outage in the database and the metrics.
+//! Background task that checks whether this process can store rounds, and reports an outage in the database and the
+//! metrics.
 //!
-//! It runs beside the hub, because a frozen bucket keeps jobs waiting for minutes without an error.
+//! It runs independently of the hub (the task that schedules jobs), because an unresponsive object store keeps jobs
+//! waiting for minutes without an error.
 
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -25,30 +27,32 @@ const REPORT_RENEWAL: Duration = Duration::from_secs(5);
 
 /// Monitors storage until the future is dropped. `process` is empty with SQLite, which has a single process.
 pub(crate) async fn watch(writer: Writer, process: String) -> Infallible {
-    let (mut probed, mut probed_at) = (None, None::<Instant>);
+    let (mut probe_failure, mut probed_at) = (None, None::<Instant>);
     // `None` at first, so that the report of an earlier run of this process is withdrawn.
     let mut reported = None::<(Option<Outage>, Instant)>;
     loop {
-        let interval = if probed.is_some() {
+        let interval = if probe_failure.is_some() {
             PROBE_IN_OUTAGE
         } else if writer.metrics.has_training_jobs() {
             PROBE_WITH_JOBS
         } else {
             PROBE_WHEN_IDLE
         };
-        // A bucket may take a few bytes and refuse a model, so a job's failed write counts first.
-        let refused = writer.refused_write().map(|problem| (OutageKind::ObjectStore, problem));
-        if refused.is_none() && probed_at.is_none_or(|at| at.elapsed() >= interval) {
-            probed = probe(&writer).await;
+        // An object store may accept a small probe but reject a model, so a job's failed write takes precedence over
+        // the probe.
+        let write_failure =
+            writer.object_store_error().map(|problem| (OutageKind::ObjectStore, problem));
+        if write_failure.is_none() && probed_at.is_none_or(|at| at.elapsed() >= interval) {
+            probe_failure = probe(&writer).await;
             probed_at = Some(Instant::now());
         }
-        let outage = refused.or_else(|| probed.clone());
+        let outage = write_failure.or_else(|| probe_failure.clone());
         let outage =
             outage.map(|(kind, problem)| Outage { process: process.clone(), kind, problem });
         let object_store_outage =
             outage.as_ref().filter(|outage| outage.kind == OutageKind::ObjectStore);
         let problem = object_store_outage.map(|outage| outage.problem.as_str());
-        if writer.metrics.object_store(problem) {
+        if writer.metrics.set_object_store_problem(problem) {
             match problem {
                 Some(problem) => tracing::error!("{problem}"),
                 None => tracing::info!("the object store accepts writes again"),
@@ -73,7 +77,8 @@ pub(crate) async fn watch(writer: Writer, process: String) -> Infallible {
 
 async fn probe(writer: &Writer) -> Option<(OutageKind, String)> {
     let store = &writer.store;
-    // An SQLite database is on that disk, so every command detects the problem directly.
+    // Probe the local disk only with a database server. An SQLite database is on that disk, so every command detects
+    // the problem directly.
     if store.is_shared()
         && let Some(problem) = blocking(|| disk::find_write_problem(store.folder()))
     {

@@ -26,7 +26,8 @@ use crate::membership::MembershipService;
 use crate::metrics::Metrics;
 use crate::service::FederationService;
 
-/// Capacity of the queue from all sessions to the hub. Each session also has its own limit, to bound memory.
+/// Capacity of the queue from all sessions to the hub, the task that routes frames and schedules jobs. Each session
+/// also has its own limit, to bound memory.
 const HUB_QUEUE: usize = 256;
 
 /// Runs until SIGTERM or Ctrl-C.
@@ -57,13 +58,14 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     };
     let sign_in =
         tributary_control_plane::identity::sign_in::SignIn::from_config(&config, dir.path())?;
-    // Before the revocations are loaded and jobs resume.
-    let service = Actor::new(identity.clone(), SERVICE);
+    // End lapsed single sign-on access before revocations are loaded and jobs resume.
+    let service_actor = Actor::new(identity.clone(), SERVICE);
     let membership_check =
-        membership::start(store.clone(), config.sign_in.clone(), service.clone()).await?;
+        membership::start(store.clone(), config.sign_in.clone(), service_actor.clone()).await?;
     let gauges = metrics.clone();
-    let report_expiry = Box::new(move |name, not_after| gauges.certificate(name, not_after));
-    let (trust, watch) = Trust::start(&dir, &config, &store, report_expiry).await?;
+    let report_expiry =
+        Box::new(move |name, not_after| gauges.set_certificate_expiry(name, not_after));
+    let (trust, trust_watcher) = Trust::start(&dir, &config, &store, report_expiry).await?;
     let (to_hub, from_sessions) = mpsc::channel(HUB_QUEUE);
     let membership = MembershipService {
         store: store.clone(),
@@ -93,23 +95,24 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     };
     crate::sweeper::start(store.clone(), object_store_responded, metrics.clone()).await;
     let cluster = member.as_ref().map(|member| member.cluster.clone());
-    let others = cluster.clone().zip(member.as_ref().and_then(|member| member.relay.clone()));
+    let cluster_relay =
+        cluster.clone().zip(member.as_ref().and_then(|member| member.relay.clone()));
     let federation =
-        FederationService { hub: to_hub, next_id: Arc::default(), cluster_relay: others };
+        FederationService { hub: to_hub, next_id: Arc::default(), cluster_relay: cluster_relay };
     let mut signals = StopSignals::listen()?;
     // Spawn a task, so that Ctrl-C is handled from now on.
     let stop = tokio::spawn(async move { signals.next().await });
     ignore_hangups(
         "authorities, certificates and revocations are reloaded when saved, aggregator.toml only at startup",
     )?;
-    service
+    service_actor
         .log_event(&store, AuditEvent::ServiceStarted { version: env!("CARGO_PKG_VERSION") })
         .await?;
     let notices = tokio::spawn({
-        let all = (dir.clone(), config.clone(), store.clone(), identity.clone());
+        let dependencies = (dir.clone(), config.clone(), store.clone(), identity.clone());
         let (cluster, follow) = (cluster.clone(), metrics.follow.clone());
         let run = move || {
-            let (dir, config, store, identity) = all.clone();
+            let (dir, config, store, identity) = dependencies.clone();
             notices::run(dir, config, store, identity, follow.clone())
         };
         async move {
@@ -121,11 +124,18 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     });
     tracing::info!(listen = %config.listen, "aggregator serves");
     let pages = pages.map(|(listening, settings)| {
-        let (own, revocations) = (identity.clone(), trust.revocations());
+        let (portal_identity, revocations) = (identity.clone(), trust.revocations());
         let trust = trust.clone();
-        let portal = Portal::new(store.clone(), own, revocations, &config, settings, dir.clone())
-            .with_sign_in(sign_in, move || trust.authorities().serving().fingerprint())
-            .with_submissions(submitted.clone());
+        let portal = Portal::new(
+            store.clone(),
+            portal_identity,
+            revocations,
+            &config,
+            settings,
+            dir.clone(),
+        )
+        .with_sign_in(sign_in, move || trust.authorities().serving().fingerprint())
+        .with_submissions(submitted.clone());
         tracing::info!(address = %settings.address(&config.hosts), "web pages");
         tokio::spawn(listening.serve(portal))
     });
@@ -145,7 +155,8 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         ServerOptions { shutdown_grace: Duration::from_secs(1), ..ServerOptions::default() };
     let routes = with_control(routes(membership.clone(), federation.clone()), membership, control);
     let listen = async |listener| {
-        // Otherwise sessions last as long as the hub, which exits after draining.
+        // Stop listening when the cluster lease is lost. Otherwise sessions last as long as the hub, which exits after
+        // draining.
         let lease_lost = async {
             match &cluster {
                 Some(cluster) => cluster.wait_for_lease_loss().await,
@@ -169,12 +180,12 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     if let Some(member) = member {
         member.leave().await;
     }
-    watch.abort();
+    trust_watcher.abort();
     membership_check.abort();
     notices.abort();
     pages.iter().for_each(|pages| pages.abort());
     let stop_logged = match &outcome {
-        Ok(()) => service.log_event(&store, AuditEvent::ServiceStopped).await,
+        Ok(()) => service_actor.log_event(&store, AuditEvent::ServiceStopped).await,
         Err(_) => Ok(()),
     };
     store.close().await;

@@ -43,7 +43,7 @@ impl Federation for FederationService {
 
     async fn session(&self, request: Request<NodeFrames>) -> Result<Self::Frames, Status> {
         // A session is relayed at most once. The hub closes it if it does not belong to this process.
-        let (session, others) = match request.extensions().get::<RelayedSession>() {
+        let (session, cluster_relay) = match request.extensions().get::<RelayedSession>() {
             Some(relayed) => (relayed.clone(), None),
             None => {
                 let address =
@@ -54,7 +54,7 @@ impl Federation for FederationService {
                 )
             }
         };
-        if let Some((cluster, relay)) = others
+        if let Some((cluster, relay)) = cluster_relay
             && let Some(owner_process) = cluster.assigned_process(session.agency.as_str())
         {
             return relay_session(
@@ -91,8 +91,14 @@ impl Federation for FederationService {
         let (frames, outgoing) = frame_queue();
         let (keep, closed) = oneshot::channel();
         let (agency_name, to_node) = (agency.clone(), frames.clone());
-        let opened =
-            FromSession::Opened { id, agency: agency_name, address, hello, frames: to_node, keep };
+        let opened = FromSession::Opened {
+            id,
+            agency: agency_name,
+            address,
+            hello,
+            frames: to_node,
+            close_guard: keep,
+        };
         frames
             .try_send(welcome())
             .map_err(|_| Status::internal("the session's queue is closed"))?;
@@ -111,25 +117,26 @@ async fn relay_session(
     session: &RelayedSession,
     mut incoming: NodeFrames,
 ) -> Result<Frames, Status> {
-    let ((up, upwards), (down, downwards)) = (mpsc::channel(1), mpsc::channel(1));
+    let ((to_owner, owner_queue), (to_agency, agency_queue)) = (mpsc::channel(1), mpsc::channel(1));
     let sending = async move {
         while let Ok(Some(frame)) = incoming.message().await {
-            if up.send(frame).await.is_err() {
+            if to_owner.send(frame).await.is_err() {
                 break;
             }
         }
         // Keep relaying the other process's remaining frames.
-        drop(up);
+        drop(to_owner);
         std::future::pending::<()>().await;
     };
     let (relay, session) = (relay.clone(), session.clone());
     tokio::spawn(async move {
         let receiving = async {
             let mut frames = relay
-                .forward_session(&owner_process, &session, ReceiverStream::new(upwards))
+                .forward_session(&owner_process, &session, ReceiverStream::new(owner_queue))
                 .await?;
             while let Some(frame) = frames.message().await? {
-                down.send(Ok(frame))
+                to_agency
+                    .send(Ok(frame))
                     .await
                     .map_err(|_| Status::cancelled("the node has disconnected"))?;
             }
@@ -138,19 +145,19 @@ async fn relay_session(
         let ended: Result<(), Status> = tokio::select! {
             ended = receiving => ended,
             () = sending => Ok(()),
-            () = down.closed() => Ok(()),
+            () = to_agency.closed() => Ok(()),
             () = cluster.wait_for_departure(&owner_process) => Err(Status::unavailable("")),
         };
         if ended.is_err() {
             let status =
                 Status::unavailable("the process that has this agency's jobs does not answer");
-            let _ = down.send(Err(status)).await;
+            let _ = to_agency.send(Err(status)).await;
         }
     });
-    Ok(Box::pin(ReceiverStream::new(downwards)))
+    Ok(Box::pin(ReceiverStream::new(agency_queue)))
 }
 
-/// Hands a node's frames to the hub until either side is done.
+/// Forwards a node's frames to the hub until the node or the hub closes the session.
 async fn forward(
     id: u64,
     agency: String,
@@ -219,7 +226,7 @@ fn welcome() -> ToNode {
     })
 }
 
-/// A session that consists of a refusal.
+/// Returns a response stream whose only frame refuses the session.
 fn refusal_stream(code: SessionRefusalCode, text: &str) -> Frames {
     let frame = ToNode::Refused(Refused { code, text: Text::clipped(text) });
     Box::pin(tokio_stream::once(Ok(ServerFrame::from(frame))))

@@ -17,7 +17,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(3 * 3600);
 /// Interval between checks of lost objects.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long the start waits for the marker of a new object store. The first write tries again.
+/// How long startup waits to write the marker object that ties a new object store to this state. After a timeout, the
+/// first write retries it.
 const BIND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Validates that the configured object store, or its absence, matches the state. Returns whether the store responded.
@@ -38,8 +39,8 @@ pub async fn check_object_store(
     Ok(warning.is_none())
 }
 
-/// Ties the object store to the state, if there is one, and starts the background task. This comes after every check that
-/// can refuse the process, because it changes the state.
+/// Binds the object store, if there is one, to this aggregator's state and starts the background task. Call it after
+/// all startup checks, because it modifies the state.
 pub async fn start(store: Store, has_answered: bool, metrics: Arc<Metrics>) {
     if store.objects_location().is_none() {
         return;

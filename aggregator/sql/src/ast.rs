@@ -23,7 +23,7 @@ pub struct ParsedQuery {
 pub(crate) struct Output {
     pub(crate) name: String,
     pub(crate) value: Value,
-    pub(crate) at: Location,
+    pub(crate) location: Location,
 }
 
 /// A column reference, optionally with a date or time part.
@@ -31,15 +31,15 @@ pub(crate) struct Output {
 pub(crate) struct ColumnRef {
     pub(crate) text: String,
     pub(crate) part: Option<TimePart>,
-    pub(crate) at: Location,
+    pub(crate) location: Location,
 }
 
-/// A grouping key: a column, or `FLOOR(column / width) * times`.
+/// A grouping key: a column, or `FLOOR(column / width) * multiplier`.
 #[derive(Debug, Clone)]
 pub(crate) struct GroupKey {
     pub(crate) column: ColumnRef,
     pub(crate) width: Option<f64>,
-    pub(crate) times: f64,
+    pub(crate) multiplier: f64,
 }
 
 /// A condition on rows.
@@ -57,7 +57,7 @@ pub(crate) enum Condition {
 /// A literal with which a column is compared.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Constant {
-    /// A number and its source text, because a code may have more digits than `f64` can represent.
+    /// A number and its source text, because a category code may have more digits than `f64` can represent.
     Number(f64, String),
     Text(String),
     Boolean(bool),
@@ -117,7 +117,7 @@ impl ParsedQuery {
     /// Parses the condition of a `--where` option, as a query that counts the matching rows.
     ///
     /// # Errors
-    /// If the text is anything but one condition. In positions, the condition begins on line 2.
+    /// Fails unless the text is exactly one condition. Error locations count the condition's first line as line 2.
     pub fn from_condition(condition: &str) -> Result<Self, Refusal> {
         let query = Self::parse(&format!("SELECT COUNT(*) FROM t WHERE\n{condition}"))?;
         let Self { groups, having, order, limit, offset, .. } = &query;
@@ -195,7 +195,7 @@ impl Condition {
             Self::All(parts) | Self::Any(parts) => parts.iter().find_map(Self::location),
             Self::Not(part) => part.location(),
             Self::Compare(name, ..) | Self::Missing(name) | Self::BooleanColumn(name) => {
-                Some(name.at)
+                Some(name.location)
             }
         }
     }
@@ -228,11 +228,13 @@ impl Having {
     }
 
     /// Returns whether the condition and its operands are within the nesting limits.
-    pub(crate) fn is_shallow(&self, max_depth: usize) -> bool {
-        let Some(rest) = max_depth.checked_sub(1) else { return false };
+    pub(crate) fn is_within_depth(&self, max_depth: usize) -> bool {
+        let Some(remaining_depth) = max_depth.checked_sub(1) else { return false };
         match self {
-            Self::All(parts) | Self::Any(parts) => parts.iter().all(|part| part.is_shallow(rest)),
-            Self::Not(part) => part.is_shallow(rest),
+            Self::All(parts) | Self::Any(parts) => {
+                parts.iter().all(|part| part.is_within_depth(remaining_depth))
+            }
+            Self::Not(part) => part.is_within_depth(remaining_depth),
             Self::Compare(left, _, right) => {
                 left.depth() <= MAX_DEPTH && right.depth() <= MAX_DEPTH
             }

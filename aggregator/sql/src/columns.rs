@@ -8,7 +8,7 @@ use tributary_value::calendar::{Moment, parse_time_of_day};
 
 use crate::ast::ColumnRef;
 use crate::refusal::{Refusal, refuse};
-use crate::schema::{Days, Kind, Schema};
+use crate::schema::{Kind, Schema, TimeDomain};
 
 /// A column's name in the compiled query, and its type.
 pub(crate) type ResolvedColumn<'a> = (String, Cow<'a, Kind>);
@@ -16,30 +16,38 @@ pub(crate) type ResolvedColumn<'a> = (String, Cow<'a, Kind>);
 /// The columns used so far by the query being compiled.
 pub(crate) struct Columns<'a> {
     schema: &'a Schema,
-    pub(crate) read: BTreeMap<String, Column>,
-    /// Text columns used as text; `numbers` has those used as numbers.
-    texts: BTreeSet<String>,
-    numbers: BTreeSet<String>,
+    pub(crate) used_columns: BTreeMap<String, Column>,
+    /// The text columns that the query uses as text. `used_as_numbers` holds those that it uses as numbers.
+    used_as_text: BTreeSet<String>,
+    used_as_numbers: BTreeSet<String>,
 }
 
 impl<'a> Columns<'a> {
     pub(crate) fn new(schema: &'a Schema) -> Self {
-        Self { schema, read: BTreeMap::new(), texts: BTreeSet::new(), numbers: BTreeSet::new() }
+        Self {
+            schema,
+            used_columns: BTreeMap::new(),
+            used_as_text: BTreeSet::new(),
+            used_as_numbers: BTreeSet::new(),
+        }
     }
 
     /// Resolves a column or its date part, and adds it to the columns read.
     pub(crate) fn resolve(&mut self, name: &ColumnRef) -> Result<ResolvedColumn<'a>, Refusal> {
         let (column_name, kind) = self.schema.find(name)?;
-        let lacks_times = |days: &Days| TimePart::Unit(days.unit).is_date_part();
+        let is_date_only = |days: &TimeDomain| TimePart::Unit(days.unit).is_date_part();
         let days = match kind {
-            Kind::Days(days) | Kind::Text { days: Some(days), .. } => Some(days),
+            Kind::Time(days) | Kind::Text { days: Some(days), .. } => Some(days),
             _ => None,
         };
-        if name.part.is_some_and(|part| !part.is_date_part()) && days.is_some_and(lacks_times) {
-            return refuse(name.at, format!("{column_name} has dates only, without a time of day"));
+        if name.part.is_some_and(|part| !part.is_date_part()) && days.is_some_and(is_date_only) {
+            return refuse(
+                name.location,
+                format!("{column_name} has dates only, without a time of day"),
+            );
         }
         match (kind, name.part) {
-            (Kind::Days(days), part) => Ok(self.resolve_time_part(
+            (Kind::Time(days), part) => Ok(self.resolve_time_part(
                 column_name,
                 days,
                 part.unwrap_or(TimePart::Unit(days.unit)),
@@ -53,17 +61,17 @@ impl<'a> Columns<'a> {
                     && matches!(part, TimePart::Field(_))
                     && values.iter().any(|value| parse_time_of_day(value).is_some()) =>
             {
-                let at = |seconds| Moment { days: 0, seconds: Some(seconds) };
-                let (first, last) = (at(0), at(86_399));
-                let days = Days { first, last, unit: TimeUnit::Second, values: None };
+                let time_of_day = |seconds| Moment { days: 0, seconds: Some(seconds) };
+                let (first, last) = (time_of_day(0), time_of_day(86_399));
+                let days = TimeDomain { first, last, unit: TimeUnit::Second, values: None };
                 Ok(self.resolve_time_part(column_name, &days, part))
             }
             (_, Some(_)) => refuse(
-                name.at,
+                name.location,
                 format!("{column_name} is not known to hold dates, which this expression needs"),
             ),
             (kind, None) => {
-                self.read.entry(column_name.to_owned()).or_insert_with(|| match kind {
+                self.used_columns.entry(column_name.to_owned()).or_insert_with(|| match kind {
                     Kind::Number { min, max, .. } => Column::Number { min: *min, max: *max },
                     Kind::Boolean => {
                         Column::Text { values: ["false", "true"].map(str::to_owned).into() }
@@ -72,7 +80,7 @@ impl<'a> Columns<'a> {
                         Column::Text { values: values.clone().unwrap_or_default() }
                     }
                     // Handled by the first arm.
-                    Kind::Days(_) => Column::Text { values: Vec::new() },
+                    Kind::Time(_) => Column::Text { values: Vec::new() },
                 });
                 Ok((column_name.to_owned(), Cow::Borrowed(kind)))
             }
@@ -85,7 +93,7 @@ impl<'a> Columns<'a> {
         name: &ColumnRef,
         column_name: &str,
     ) -> Result<(), Refusal> {
-        self.texts.insert(column_name.to_owned());
+        self.used_as_text.insert(column_name.to_owned());
         self.check_single_use(name, column_name)
     }
 
@@ -96,8 +104,8 @@ impl<'a> Columns<'a> {
         column_name: &str,
         (min, max): (f64, f64),
     ) -> Result<(), Refusal> {
-        self.numbers.insert(column_name.to_owned());
-        self.read.insert(
+        self.used_as_numbers.insert(column_name.to_owned());
+        self.used_columns.insert(
             column_name.to_owned(),
             Column::Number { min, max: distinct_upper_bound(min, max) },
         );
@@ -106,17 +114,17 @@ impl<'a> Columns<'a> {
 
     /// Rejects a column that one query uses as both text and numbers.
     fn check_single_use(&self, name: &ColumnRef, column_name: &str) -> Result<(), Refusal> {
-        if self.texts.contains(column_name) && self.numbers.contains(column_name) {
+        if self.used_as_text.contains(column_name) && self.used_as_numbers.contains(column_name) {
             let problem = "is used as both numbers and text in one query: run two queries";
-            return refuse(name.at, format!("{} {problem}", name.text));
+            return refuse(name.location, format!("{} {problem}", name.text));
         }
         Ok(())
     }
 
     /// Adds a value to a text column's list of distinct values.
     pub(crate) fn add_value(&mut self, column_name: &str, value: &str) {
-        if let Some(Column::Text { values }) = self.read.get_mut(column_name)
-            && !values.iter().any(|known| known == value)
+        if let Some(Column::Text { values }) = self.used_columns.get_mut(column_name)
+            && !values.iter().any(|existing| existing == value)
         {
             values.push(value.to_owned());
         }
@@ -126,23 +134,23 @@ impl<'a> Columns<'a> {
     pub(crate) fn resolve_time_part(
         &mut self,
         column_name: &str,
-        days: &Days,
+        days: &TimeDomain,
         part: TimePart,
     ) -> ResolvedColumn<'a> {
         let (min, max) = part.bounds(days.first, days.last);
         let (min, max) = (min as f64, max as f64);
         let column = column_name.to_owned();
-        let read = Column::Time { column, part, min, max: distinct_upper_bound(min, max) };
+        let time_column = Column::Time { column, part, min, max: distinct_upper_bound(min, max) };
         // A date part gets a derived name, with primes appended if that name is taken.
         let mut name = if part == TimePart::Unit(days.unit) {
             column_name.to_owned()
         } else {
             derived_name(part, column_name)
         };
-        while self.read.get(&name).is_some_and(|known| *known != read) {
+        while self.used_columns.get(&name).is_some_and(|existing| *existing != time_column) {
             name.push('\'');
         }
-        self.read.insert(name.clone(), read);
+        self.used_columns.insert(name.clone(), time_column);
         let kind = match part {
             TimePart::Unit(unit) => {
                 let values = days.values.as_ref().map(|values| {
@@ -150,7 +158,7 @@ impl<'a> Columns<'a> {
                     values.dedup_by_key(|value| part.extract(*value));
                     values
                 });
-                Kind::Days(Days { unit, values, ..days.clone() })
+                Kind::Time(TimeDomain { unit, values, ..days.clone() })
             }
             TimePart::Field(_) => {
                 let values = (min as i64..=max as i64).map(|number| number as f64).collect();
@@ -161,7 +169,7 @@ impl<'a> Columns<'a> {
     }
 }
 
-/// An upper bound that differs from the lower one.
+/// Returns `max`, or `min + 1` if the range would otherwise have no width.
 fn distinct_upper_bound(min: f64, max: f64) -> f64 {
     if max > min { max } else { min + 1.0 }
 }

@@ -1,4 +1,7 @@
-//! Compiles a parsed query and a schema to the minimal set of sums that answers it.
+//! Compiles a parsed query and a schema to the minimal set of sums that answers the query.
+//!
+//! A *tally*, or table of sums, holds the per-group counts and sums under one filter. A *product* `[i, j]` denotes the
+//! sum of `x^i * y^j` over columns `x` and `y`. *Bands* are equal-width bins of a numeric column.
 
 use sqlparser::tokenizer::Location;
 use tributary_job::query::{
@@ -15,7 +18,7 @@ use crate::schema::{Kind, Schema};
 /// Number of histogram bins between a column's bounds for a quantile.
 const QUANTILE_BINS: f64 = 128.0;
 
-/// The sums behind a weighted sum or mean: of each column, and of their product.
+/// The exponent pairs that a weighted sum or mean needs: the sum of each column, and the sum of their product.
 const WEIGHTED_PRODUCTS: [[u8; 2]; 3] = [[1, 0], [0, 1], [1, 1]];
 
 /// Options for compiling a query.
@@ -27,7 +30,8 @@ pub struct Options {
     pub person: Option<Person>,
     /// Maximum groups per column, and maximum distinct values for a quantile. Agencies accept at most [`MAX_VALUES`].
     pub max_values: usize,
-    /// Whether a constant that no row can match gives a remark instead of an error. Set where queries cost no budget.
+    /// Whether a constant that no row can match gives a remark instead of an error. Callers set it for queries that
+    /// cost no privacy budget.
     pub allows_unknown_values: bool,
 }
 
@@ -70,33 +74,38 @@ impl ParsedQuery {
         let (columns, remarks) = (Columns::new(schema), Vec::new());
         let (groups, tables) = (Vec::new(), Vec::new());
         let mut builder = Builder { options, columns, remarks, groups, tables };
-        let filter = self.filter.as_ref().map(|filter| builder.filter(filter)).transpose()?;
-        for part in &self.groups {
-            let key = builder.key(part)?;
-            builder.groups.push((part, key));
+        let filter =
+            self.filter.as_ref().map(|filter| builder.compile_filter(filter)).transpose()?;
+        for group_key in &self.groups {
+            let key = builder.compile_group_key(group_key)?;
+            builder.groups.push((group_key, key));
         }
         let mut formulas = Vec::new();
         for output in &self.outputs {
-            let formula = builder.formula(&output.value, &formulas)?;
+            let formula = builder.compile_formula(&output.value, &formulas)?;
             formulas.push(formula);
         }
-        let having = self.having.as_ref().map(|having| builder.having(having, &formulas));
+        let having = self.having.as_ref().map(|having| builder.compile_having(having, &formulas));
         let having = having.transpose()?;
         let order = |order: &Order| {
-            let formula = builder.formula(&order.value, &formulas)?;
+            let formula = builder.compile_formula(&order.value, &formulas)?;
             let (descending, missing_first) = (order.descending, order.missing_first);
             Ok::<_, Refusal>(query::Order { formula, descending, missing_first })
         };
         let order = self.order.iter().map(order).collect::<Result<_, _>>()?;
         if builder.tables.is_empty() && builder.groups.is_empty() {
-            let at = self.outputs.first().map_or_else(Location::empty, |output| output.at);
-            return refuse(at, "the query has no aggregate: use COUNT(*), or AVG of a column");
+            let location =
+                self.outputs.first().map_or_else(Location::empty, |output| output.location);
+            return refuse(
+                location,
+                "the query has no aggregate: use COUNT(*), or AVG of a column",
+            );
         }
-        if let Some(at) = self.filter.as_ref().and_then(Condition::location)
+        if let Some(location) = self.filter.as_ref().and_then(Condition::location)
             && !options.allows_unknown_values
             && !query::is_possible(filter.as_ref())
         {
-            return refuse(at, "no row can meet all of these conditions");
+            return refuse(location, "no row can meet all of these conditions");
         }
         let names = self.outputs.iter().map(|output| output.name.clone());
         let outputs = names.zip(formulas).map(|(name, formula)| query::Output { name, formula });
@@ -118,15 +127,15 @@ impl<'a> Builder<'a> {
             // For one column, counting present values costs nothing beyond counting missing ones, and the two add up
             // to the row count. With several columns or a mean, counting rows directly is cheaper.
             match tally.moments.as_mut_slice() {
-                [only] if !tally.rows || only.products.is_empty() => {
+                [moments] if !tally.rows || moments.products.is_empty() => {
                     tally.rows = false;
-                    only.products.insert(0, [0, 0]);
+                    moments.products.insert(0, [0, 0]);
                 }
                 _ => tally.rows = true,
             }
         }
         QuerySpec {
-            columns: self.columns.read,
+            columns: self.columns.used_columns,
             filter,
             groups: self.groups.into_iter().map(|(_, key)| key).collect(),
             tables: self.tables,
@@ -149,7 +158,7 @@ impl<'a> Builder<'a> {
             Kind::Boolean => {
                 format!("{column} is true or false: count with COUNT(*) FILTER (WHERE {column})")
             }
-            Kind::Days(_) => format!(
+            Kind::Time(_) => format!(
                 "{column_name} holds dates, but numbers are needed: use EXTRACT(YEAR FROM {column_name}), or GROUP \
                  BY DATE_TRUNC('month', {column_name})"
             ),
@@ -157,15 +166,15 @@ impl<'a> Builder<'a> {
                 "{column} holds text, but numbers are needed: use COUNT({column}) or GROUP BY {column}"
             ),
         };
-        refuse(name.at, problem)
+        refuse(name.location, problem)
     }
 
     /// Compiles a grouping key.
-    fn key(&mut self, part: &GroupKey) -> Result<Key, Refusal> {
-        let (name, max_values) = (&part.column, self.options.max_values);
+    fn compile_group_key(&mut self, group_key: &GroupKey) -> Result<Key, Refusal> {
+        let (name, max_values) = (&group_key.column, self.options.max_values);
         let (column, kind) = self.columns.resolve(name)?;
         let column_name = &name.text;
-        let Some(width) = part.width else {
+        let Some(width) = group_key.width else {
             return match kind.as_ref() {
                 Kind::Boolean => Ok(Key::Values { column }),
                 Kind::Text { values: Some(values), .. } if values.len() <= max_values => {
@@ -175,16 +184,16 @@ impl<'a> Builder<'a> {
                     let problem = format!(
                         "{column} has more than {max_values} values, or none are listed: too many for groups"
                     );
-                    refuse(name.at, problem)
+                    refuse(name.location, problem)
                 }
-                Kind::Days(days) => match days.numbers(max_values) {
+                Kind::Time(days) => match days.unit_indices(max_values) {
                     Some(values) => Ok(Key::Numbers { column, values }),
                     None => {
                         let problem = format!(
                             "{column_name} has more than {max_values} periods: use wider ones, as in \
                              DATE_TRUNC('month', {column_name})"
                         );
-                        refuse(name.at, problem)
+                        refuse(name.location, problem)
                     }
                 },
                 Kind::Number { values: Some(values), .. } if values.len() <= max_values => {
@@ -198,117 +207,132 @@ impl<'a> Builder<'a> {
                         format!("FLOOR({column} / {width}) * {width}")
                     };
                     refuse(
-                        name.at,
-                        format!("{column} has too many numbers for groups: use {bands}"),
+                        name.location,
+                        format!("{column} has too many distinct values for GROUP BY: use {bands}"),
                     )
                 }
             };
         };
         let Kind::Number { min, max, .. } = kind.as_ref() else {
             return refuse(
-                name.at,
+                name.location,
                 format!("FLOOR needs numbers, which {column_name} does not hold"),
             );
         };
-        if !(width > 0.0 && part.times.is_finite()) {
-            return refuse(name.at, "bands need a width above 0");
+        if !(width > 0.0 && group_key.multiplier.is_finite()) {
+            return refuse(name.location, "bands need a width above 0");
         }
         // An extra bin at each end collects out-of-bounds values, which belong to no group.
         match bin_range(*min, *max, width).filter(|(_, count)| *count as usize + 2 <= max_values) {
             Some((first, count)) => {
                 let (first, count) = (first - 1, count + 2);
-                Ok(Key::Bands { column, width, first, count, times: part.times })
+                Ok(Key::Bands { column, width, first, count, times: group_key.multiplier })
             }
             None => {
                 let suggested_width = round_bin_width((max - min) / 20.0);
                 let problem = format!(
                     "more than {max_values} bands between {min} and {max}: make them wider, {suggested_width} for example"
                 );
-                refuse(name.at, problem)
+                refuse(name.location, problem)
             }
         }
     }
 
-    fn formula(&mut self, value: &Value, outputs: &[Formula]) -> Result<Formula, Refusal> {
+    fn compile_formula(&mut self, value: &Value, outputs: &[Formula]) -> Result<Formula, Refusal> {
         match value {
             Value::Number(number) => Ok(Formula::Number(*number)),
             Value::Output(index) => {
                 Ok(outputs.get(*index).cloned().unwrap_or(Formula::Number(0.0)))
             }
-            Value::GroupKey(part) => self.group(part),
+            Value::GroupKey(group_key) => self.resolve_group_key(group_key),
             Value::SquareRoot(operand) => {
-                Ok(Formula::Root(Box::new(self.formula(operand, outputs)?)))
+                Ok(Formula::Root(Box::new(self.compile_formula(operand, outputs)?)))
             }
-            Value::Binary(left, by, right) => {
-                let (left, right) = (self.formula(left, outputs)?, self.formula(right, outputs)?);
-                Ok(Formula::Combined { left: Box::new(left), by: *by, right: Box::new(right) })
+            Value::Binary(left, operator, right) => {
+                let (left, right) =
+                    (self.compile_formula(left, outputs)?, self.compile_formula(right, outputs)?);
+                Ok(Formula::Combined {
+                    left: Box::new(left),
+                    by: *operator,
+                    right: Box::new(right),
+                })
             }
-            Value::Aggregate(aggregate, filter, at) => {
-                let filter = filter.as_ref().map(|filter| self.filter(filter)).transpose()?;
-                self.aggregate(aggregate, filter, *at)
+            Value::Aggregate(aggregate, filter, location) => {
+                let filter =
+                    filter.as_ref().map(|filter| self.compile_filter(filter)).transpose()?;
+                self.compile_aggregate(aggregate, filter, *location)
             }
         }
     }
 
-    fn having(&mut self, having: &Having, outputs: &[Formula]) -> Result<query::Having, Refusal> {
+    fn compile_having(
+        &mut self,
+        having: &Having,
+        outputs: &[Formula],
+    ) -> Result<query::Having, Refusal> {
         Ok(match having {
-            Having::All(parts) => query::Having::All(self.havings(parts, outputs)?),
-            Having::Any(parts) => query::Having::Any(self.havings(parts, outputs)?),
-            Having::Not(part) => query::Having::Not(Box::new(self.having(part, outputs)?)),
-            Having::Compare(left, is, right) => {
-                let (left, right) = (self.formula(left, outputs)?, self.formula(right, outputs)?);
-                query::Having::Compare { left, is: *is, right }
+            Having::All(parts) => query::Having::All(self.compile_having_parts(parts, outputs)?),
+            Having::Any(parts) => query::Having::Any(self.compile_having_parts(parts, outputs)?),
+            Having::Not(part) => query::Having::Not(Box::new(self.compile_having(part, outputs)?)),
+            Having::Compare(left, comparison, right) => {
+                let (left, right) =
+                    (self.compile_formula(left, outputs)?, self.compile_formula(right, outputs)?);
+                query::Having::Compare { left, is: *comparison, right }
             }
-            Having::Missing(value) => query::Having::Missing(self.formula(value, outputs)?),
+            Having::Missing(value) => query::Having::Missing(self.compile_formula(value, outputs)?),
         })
     }
 
-    fn havings(
+    fn compile_having_parts(
         &mut self,
         parts: &[Having],
         outputs: &[Formula],
     ) -> Result<Vec<query::Having>, Refusal> {
-        parts.iter().map(|part| self.having(part, outputs)).collect()
+        parts.iter().map(|part| self.compile_having(part, outputs)).collect()
     }
 
     /// Resolves a column or binned column to its `GROUP BY` key.
-    fn group(&self, part: &GroupKey) -> Result<Formula, Refusal> {
-        let is = |group: &GroupKey| group.column.matches(&part.column) && group.width == part.width;
-        let Some((index, (group, _))) = (0..).zip(&self.groups).find(|(_, (group, _))| is(group))
+    fn resolve_group_key(&self, group_key: &GroupKey) -> Result<Formula, Refusal> {
+        let is_same_key = |group: &GroupKey| {
+            group.column.matches(&group_key.column) && group.width == group_key.width
+        };
+        let Some((index, (group, _))) =
+            (0..).zip(&self.groups).find(|(_, (group, _))| is_same_key(group))
         else {
-            let name = &part.column.text;
+            let name = &group_key.column.text;
             let problem = format!(
                 "{name}: single rows are never shown. Use an aggregate like AVG({name}), or GROUP BY {name}"
             );
-            return refuse(part.column.at, problem);
+            return refuse(group_key.column.location, problem);
         };
-        if group.times == part.times {
+        if group.multiplier == group_key.multiplier {
             return Ok(Formula::Group(index));
         }
-        let (left, right) = (Formula::Group(index), Formula::Number(part.times / group.times));
-        let by = query::Operator::Times;
-        Ok(Formula::Combined { left: Box::new(left), by, right: Box::new(right) })
+        let (left, right) =
+            (Formula::Group(index), Formula::Number(group_key.multiplier / group.multiplier));
+        let operator = query::Operator::Times;
+        Ok(Formula::Combined { left: Box::new(left), by: operator, right: Box::new(right) })
     }
 
     /// Returns the index of the table of sums with this filter, adding it if needed.
-    fn table(&mut self, filter: Option<Filter>) -> usize {
-        let plain =
+    fn table_index(&mut self, filter: Option<Filter>) -> usize {
+        let is_matching_tally =
             |tally: &Tally| tally.bands.is_none() && !tally.persons && tally.filter == filter;
-        if let Some(known) = self.tables.iter().position(plain) {
-            return known;
+        if let Some(existing) = self.tables.iter().position(is_matching_tally) {
+            return existing;
         }
         self.tables.push(Tally { filter, ..Tally::default() });
         self.tables.len() - 1
     }
 
-    /// Adds sums of products to the table with this condition.
+    /// Adds sums of products to the table with this filter, and returns the table's index.
     fn add_sums(
         &mut self,
         filter: Option<Filter>,
         columns: Vec<String>,
         products: &[[u8; 2]],
     ) -> u32 {
-        let table = self.table(filter);
+        let table = self.table_index(filter);
         if let Some(tally) = self.tables.get_mut(table) {
             let index = tally.moments.iter().position(|moments| moments.columns == columns);
             let index = index.unwrap_or_else(|| {
@@ -316,9 +340,10 @@ impl<'a> Builder<'a> {
                 tally.moments.len() - 1
             });
             if let Some(moments) = tally.moments.get_mut(index) {
-                let new = products.iter().filter(|product| !moments.products.contains(product));
-                let new: Vec<[u8; 2]> = new.copied().collect();
-                moments.products.extend(new);
+                let new_products =
+                    products.iter().filter(|product| !moments.products.contains(product));
+                let new_products: Vec<[u8; 2]> = new_products.copied().collect();
+                moments.products.extend(new_products);
             }
         }
         table as u32
@@ -326,23 +351,23 @@ impl<'a> Builder<'a> {
 
     /// Returns the index of a count-only table, adding it if needed.
     fn count_table(&mut self, tally: Tally) -> u32 {
-        let known = self.tables.iter().position(|known| *known == tally);
-        let index = known.unwrap_or_else(|| {
+        let existing = self.tables.iter().position(|existing| *existing == tally);
+        let index = existing.unwrap_or_else(|| {
             self.tables.push(tally);
             self.tables.len() - 1
         });
         index as u32
     }
 
-    fn aggregate(
+    fn compile_aggregate(
         &mut self,
         aggregate: &Aggregate,
         filter: Option<Filter>,
-        at: Location,
+        location: Location,
     ) -> Result<Formula, Refusal> {
         Ok(match aggregate {
             Aggregate::CountRows => {
-                let table = self.table(filter);
+                let table = self.table_index(filter);
                 self.tables.get_mut(table).into_iter().for_each(|tally| tally.rows = true);
                 Formula::Rows { table: table as u32 }
             }
@@ -350,8 +375,8 @@ impl<'a> Builder<'a> {
                 let person = self.options.person.as_ref();
                 if !person.is_some_and(|person| same_name(&person.column, &name.text)) {
                     let problem = "COUNT(DISTINCT ...) counts persons only, and only where the privacy unit is a person: other \
-                     values cannot be told apart across agencies";
-                    return refuse(at, problem);
+                     values cannot be deduplicated across agencies";
+                    return refuse(location, problem);
                 }
                 let tally = Tally { filter, persons: true, rows: true, ..Tally::default() };
                 Formula::Rows { table: self.count_table(tally) }
@@ -400,23 +425,23 @@ impl<'a> Builder<'a> {
             }
             Aggregate::WeightedMean(column, name) => {
                 let (column, weight) = (self.numeric_column(column)?, self.numeric_column(name)?);
-                let bounds = self.columns.read.get(&weight).and_then(query::Column::bounds);
+                let bounds = self.columns.used_columns.get(&weight).and_then(query::Column::bounds);
                 if bounds.is_some_and(|(min, _)| min < 0.0) {
                     let problem = format!(
                         "the bounds of {weight} allow negative weights: the weight is the second argument, or \
                          write SUM({weight} * {column}) / SUM({weight})"
                     );
-                    return refuse(name.at, problem);
+                    return refuse(name.location, problem);
                 }
                 let table =
                     self.add_sums(filter, sorted_pair(&column, &weight), &WEIGHTED_PRODUCTS);
                 Formula::WeightedMean { table, column, weight }
             }
-            Aggregate::Quantile(name, share) => {
+            Aggregate::Quantile(name, probability) => {
                 let column = self.numeric_column(name)?;
                 let bands = Some(self.quantile_key(name, column)?);
                 let tally = Tally { filter, bands, rows: true, ..Tally::default() };
-                Formula::Quantile { table: self.count_table(tally), at: *share }
+                Formula::Quantile { table: self.count_table(tally), at: *probability }
             }
         })
     }
@@ -427,11 +452,11 @@ impl<'a> Builder<'a> {
         let (min, max, values) = match kind.as_ref() {
             Kind::Number { min, max, values } => (min, max, values),
             Kind::Text { numbers: Some((min, max)), .. } => (min, max, &None),
-            Kind::Days(_) => {
+            Kind::Time(_) => {
                 let problem = "a quantile needs numbers: GROUP BY DATE_TRUNC('month', ...) shows the distribution of dates";
-                return refuse(name.at, problem);
+                return refuse(name.location, problem);
             }
-            _ => return refuse(name.at, "a quantile needs numbers"),
+            _ => return refuse(name.location, "a quantile needs numbers"),
         };
         let exact = self.options.max_values > MAX_VALUES;
         let is_within_limit = |values: &&Vec<f64>| {
@@ -443,7 +468,10 @@ impl<'a> Builder<'a> {
         let width = (max - min) / QUANTILE_BINS;
         match bin_range(*min, *max, width) {
             Some((first, count)) => Ok(Key::Bands { column, width, first, count, times: 1.0 }),
-            None => refuse(name.at, format!("the bounds of {column} are too close for a quantile")),
+            None => refuse(
+                name.location,
+                format!("the bounds of {column} are too close for a quantile"),
+            ),
         }
     }
 }
@@ -465,6 +493,6 @@ fn bin_range(min: f64, max: f64, width: f64) -> Option<(i64, u32)> {
 /// Rounds up to 1, 2 or 5 times a power of ten.
 fn round_bin_width(width: f64) -> f64 {
     let power = 10.0_f64.powf(width.log10().floor());
-    let near = [1.0, 2.0, 5.0, 10.0].into_iter().find(|step| step * power >= width);
-    near.unwrap_or(10.0) * power
+    let leading_digit = [1.0, 2.0, 5.0, 10.0].into_iter().find(|step| step * power >= width);
+    leading_digit.unwrap_or(10.0) * power
 }

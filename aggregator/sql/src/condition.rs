@@ -1,4 +1,4 @@
-//! Conditions, on rows in `WHERE` and `FILTER`, and on groups in `HAVING`.
+//! Parses conditions: row conditions in `WHERE` and `FILTER`, and group conditions in `HAVING`.
 
 use sqlparser::ast::{BinaryOperator, Expr, InTarget, UnaryOperator, Value as Literal};
 use tributary_job::query::Comparison;
@@ -6,18 +6,18 @@ use tributary_job::query::Comparison;
 use crate::ast::{Condition, Constant, Having};
 use crate::refusal::{Refusal, refuse};
 use crate::value::{
-    Scope, parse_column, start_location, unsupported_message, value, written_number,
+    Scope, parse_column, parse_number_with_text, parse_value, start_location, unsupported_message,
 };
 
-const NO_FUNCTION: &str =
+const FUNCTION_IN_CONDITION_MESSAGE: &str =
     "functions cannot be used here: conditions on groups go into HAVING, as COUNT(*) > 100 does";
 
 /// Flattens a chain of `AND` or `OR` of any length into its operands.
-fn flatten_chain<'a>(expr: &'a Expr, by: &BinaryOperator) -> Vec<&'a Expr> {
+fn flatten_chain<'a>(expr: &'a Expr, operator: &BinaryOperator) -> Vec<&'a Expr> {
     let (mut pending, mut parts) = (vec![expr], Vec::new());
     while let Some(expr) = pending.pop() {
         match expr {
-            Expr::BinaryOp { left, op, right } if op == by => {
+            Expr::BinaryOp { left, op, right } if op == operator => {
                 pending.extend([right.as_ref(), left.as_ref()]);
             }
             other => parts.push(other),
@@ -27,7 +27,7 @@ fn flatten_chain<'a>(expr: &'a Expr, by: &BinaryOperator) -> Vec<&'a Expr> {
 }
 
 /// Returns an operator's comparison and whether it is negated.
-fn comparison(op: &BinaryOperator) -> Option<(Comparison, bool)> {
+fn parse_comparison(op: &BinaryOperator) -> Option<(Comparison, bool)> {
     Some(match op {
         BinaryOperator::Eq => (Comparison::Equal, false),
         BinaryOperator::NotEq => (Comparison::Equal, true),
@@ -40,11 +40,11 @@ fn comparison(op: &BinaryOperator) -> Option<(Comparison, bool)> {
 }
 
 /// Parses a row condition.
-pub(crate) fn condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal> {
+pub(crate) fn parse_condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal> {
     let not = |condition: Condition| Condition::Not(Box::new(condition));
     let negate_if = |condition, negated: bool| if negated { not(condition) } else { condition };
-    let all = |op: &BinaryOperator| -> Result<Vec<Condition>, Refusal> {
-        flatten_chain(expr, op).into_iter().map(|part| condition(part, scope)).collect()
+    let parse_operands = |op: &BinaryOperator| -> Result<Vec<Condition>, Refusal> {
+        flatten_chain(expr, op).into_iter().map(|part| parse_condition(part, scope)).collect()
     };
     let column_operand =
         |expr: &Expr| parse_column(expr, scope).ok_or_else(|| invalid_operand(expr));
@@ -66,14 +66,18 @@ pub(crate) fn condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal
         Ok::<_, Refusal>(Condition::All(vec![relation, not(Condition::Missing(name))]))
     };
     match expr {
-        Expr::Nested(inner) => condition(inner, scope),
+        Expr::Nested(inner) => parse_condition(inner, scope),
         Expr::IsNotDistinctFrom(column, value) => null_safe_equal(column, value),
         Expr::IsDistinctFrom(column, value) => Ok(not(null_safe_equal(column, value)?)),
-        Expr::BinaryOp { op: op @ BinaryOperator::And, .. } => Ok(Condition::All(all(op)?)),
-        Expr::BinaryOp { op: op @ BinaryOperator::Or, .. } => Ok(Condition::Any(all(op)?)),
-        Expr::UnaryOp { op: UnaryOperator::Not, expr } => Ok(not(condition(expr, scope)?)),
+        Expr::BinaryOp { op: op @ BinaryOperator::And, .. } => {
+            Ok(Condition::All(parse_operands(op)?))
+        }
+        Expr::BinaryOp { op: op @ BinaryOperator::Or, .. } => {
+            Ok(Condition::Any(parse_operands(op)?))
+        }
+        Expr::UnaryOp { op: UnaryOperator::Not, expr } => Ok(not(parse_condition(expr, scope)?)),
         Expr::BinaryOp { left, op, right } => {
-            let Some((relation, negated)) = comparison(op) else {
+            let Some((relation, negated)) = parse_comparison(op) else {
                 let problem =
                     format!("{op} is not supported here: use =, <>, <, <=, >, >=, IN or BETWEEN");
                 return refuse(start_location(expr), problem);
@@ -89,7 +93,7 @@ pub(crate) fn condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal
                         "columns are compared with constants; did you mean '{}', in single quotation marks?",
                         other.text
                     );
-                    return refuse(other.at, problem);
+                    return refuse(other.location, problem);
                 }
                 (None, None) => return Err(invalid_operand(left)),
             };
@@ -128,7 +132,7 @@ pub(crate) fn condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal
         Expr::Identifier(_) | Expr::CompoundIdentifier(_) => {
             Ok(Condition::BooleanColumn(column_operand(expr)?))
         }
-        Expr::Function(_) => refuse(start_location(expr), NO_FUNCTION),
+        Expr::Function(_) => refuse(start_location(expr), FUNCTION_IN_CONDITION_MESSAGE),
         other => refuse(start_location(other), unsupported_message(other)),
     }
 }
@@ -137,9 +141,9 @@ pub(crate) fn condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal
 fn invalid_operand(expr: &Expr) -> Refusal {
     let problem = match expr {
         Expr::BinaryOp { .. } | Expr::UnaryOp { .. } | Expr::Value(_) => {
-            "conditions compare a column by itself with a constant, as in x > 5".to_owned()
+            "conditions compare a plain column with a constant, as in x > 5".to_owned()
         }
-        Expr::Function(_) => NO_FUNCTION.to_owned(),
+        Expr::Function(_) => FUNCTION_IN_CONDITION_MESSAGE.to_owned(),
         other => unsupported_message(other),
     };
     let at = start_location(expr);
@@ -147,12 +151,12 @@ fn invalid_operand(expr: &Expr) -> Refusal {
 }
 
 fn parse_constant(expr: &Expr) -> Result<Constant, Refusal> {
-    if let Some((number, text)) = written_number(expr) {
+    if let Some((number, text)) = parse_number_with_text(expr) {
         return Ok(Constant::Number(number, text));
     }
     let literal = match expr {
         Expr::Nested(inner) => return parse_constant(inner),
-        // Programs write '2013-02-10'::DATE.
+        // SQL generated by client programs often casts literals, as in `'2013-02-10'::DATE`.
         Expr::Cast { expr: inner, .. } => match parse_constant(inner) {
             Ok(text @ Constant::Text(_)) => return Ok(text),
             _ => return Err(invalid_operand(expr)),
@@ -176,40 +180,40 @@ fn parse_constant(expr: &Expr) -> Result<Constant, Refusal> {
 }
 
 /// Parses a `HAVING` condition.
-pub(crate) fn having(expr: &Expr, scope: &Scope) -> Result<Having, Refusal> {
+pub(crate) fn parse_having(expr: &Expr, scope: &Scope) -> Result<Having, Refusal> {
     let not = |having: Having| Having::Not(Box::new(having));
     let negate_if = |having, negated: bool| if negated { not(having) } else { having };
-    let all = |op: &BinaryOperator| -> Result<Vec<Having>, Refusal> {
-        flatten_chain(expr, op).into_iter().map(|part| having(part, scope)).collect()
+    let parse_operands = |op: &BinaryOperator| -> Result<Vec<Having>, Refusal> {
+        flatten_chain(expr, op).into_iter().map(|part| parse_having(part, scope)).collect()
     };
     match expr {
-        Expr::Nested(inner) => having(inner, scope),
-        Expr::BinaryOp { op: op @ BinaryOperator::And, .. } => Ok(Having::All(all(op)?)),
-        Expr::BinaryOp { op: op @ BinaryOperator::Or, .. } => Ok(Having::Any(all(op)?)),
-        Expr::UnaryOp { op: UnaryOperator::Not, expr } => Ok(not(having(expr, scope)?)),
+        Expr::Nested(inner) => parse_having(inner, scope),
+        Expr::BinaryOp { op: op @ BinaryOperator::And, .. } => Ok(Having::All(parse_operands(op)?)),
+        Expr::BinaryOp { op: op @ BinaryOperator::Or, .. } => Ok(Having::Any(parse_operands(op)?)),
+        Expr::UnaryOp { op: UnaryOperator::Not, expr } => Ok(not(parse_having(expr, scope)?)),
         Expr::BinaryOp { left, op, right } => {
-            let Some((relation, negated)) = comparison(op) else {
+            let Some((relation, negated)) = parse_comparison(op) else {
                 return refuse(
                     start_location(expr),
                     format!("{op} is not a comparison: use =, <>, <, <=, > or >="),
                 );
             };
-            let (left, right) = (value(left, scope)?, value(right, scope)?);
+            let (left, right) = (parse_value(left, scope)?, parse_value(right, scope)?);
             Ok(negate_if(Having::Compare(Box::new(left), relation, Box::new(right)), negated))
         }
         Expr::Between { expr, negated, low, high } => {
-            let compared = |relation: Comparison, end: &Expr| {
-                let (value, end) = (value(expr, scope)?, value(end, scope)?);
-                Ok::<_, Refusal>(Having::Compare(Box::new(value), relation, Box::new(end)))
+            let compare_with = |relation: Comparison, bound: &Expr| {
+                let (value, bound) = (parse_value(expr, scope)?, parse_value(bound, scope)?);
+                Ok::<_, Refusal>(Having::Compare(Box::new(value), relation, Box::new(bound)))
             };
-            let low = compared(Comparison::GreaterOrEqual, low)?;
-            let high = compared(Comparison::LessOrEqual, high)?;
+            let low = compare_with(Comparison::GreaterOrEqual, low)?;
+            let high = compare_with(Comparison::LessOrEqual, high)?;
             Ok(negate_if(Having::All(vec![low, high]), *negated))
         }
-        Expr::IsNull(inner) => Ok(Having::Missing(value(inner, scope)?)),
-        Expr::IsNotNull(inner) => Ok(not(Having::Missing(value(inner, scope)?))),
+        Expr::IsNull(inner) => Ok(Having::Missing(parse_value(inner, scope)?)),
+        Expr::IsNotNull(inner) => Ok(not(Having::Missing(parse_value(inner, scope)?))),
         other => {
-            let problem = "HAVING compares numbers of the answer, as in COUNT(*) > 100; conditions on rows go into WHERE";
+            let problem = "HAVING compares aggregates, as in COUNT(*) > 100; conditions on rows go into WHERE";
             refuse(start_location(other), problem)
         }
     }

@@ -9,7 +9,7 @@ use tributary_job::Plan;
 /// Delta of a query and of the reference budget.
 pub const DELTA: f64 = 1e-6;
 
-/// Epsilon of the reference budget.
+/// Epsilon of the reference budget, a typical privacy budget as a fraction of which costs are displayed.
 const REFERENCE_EPSILON: f64 = 4.0;
 
 /// The privacy cost of one query.
@@ -22,10 +22,10 @@ pub struct Cost {
 }
 
 impl Cost {
-    /// Computes the cost of one release.
+    /// Computes the cost of one release (one invocation of the privacy mechanism).
     ///
     /// # Errors
-    /// From the accountant.
+    /// Returns any error of the privacy accountant.
     pub fn from_release(release: &Release) -> Result<Self, DpError> {
         let epsilon = JobPrivacy::new("query", release.clone(), 1, DELTA).epsilon()?;
         let share = match AccountTerms::new(REFERENCE_EPSILON, DELTA) {
@@ -35,19 +35,20 @@ impl Cost {
         Ok(Self { epsilon: epsilon.epsilon, budget_share: share })
     }
 
-    /// Returns the cost of a query's one attempt, or of all rounds of an analysis; `None` without noise.
+    /// Returns the cost of a query's single attempt, or of all rounds of an analysis. Returns `None` if the plan adds
+    /// no noise.
     ///
     /// # Errors
-    /// From the accountant.
+    /// Returns any error of the privacy accountant.
     pub fn from_plan(plan: &Plan) -> Result<Option<Self>, DpError> {
         let Some(release) = plan.main().release() else { return Ok(None) };
-        let one = Self::from_release(release)?;
+        let release_cost = Self::from_release(release)?;
         let Some(privacy) = plan.privacy.as_ref().filter(|_| plan.is_analysis) else {
-            return Ok(Some(one));
+            return Ok(Some(release_cost));
         };
         Ok(Some(Self {
             epsilon: privacy.epsilon()?.epsilon,
-            budget_share: one.budget_share * f64::from(plan.rounds),
+            budget_share: release_cost.budget_share * f64::from(plan.rounds),
         }))
     }
 }
@@ -58,7 +59,7 @@ impl fmt::Display for Cost {
         let percent = 100.0 * share;
         let digits = if percent < 10.0 { 2 } else { 0 };
         write!(f, "{percent:.digits$} % of a budget of epsilon {REFERENCE_EPSILON} ")?;
-        write!(f, "(epsilon {epsilon:.2} at delta {DELTA:e}, asked once)")
+        write!(f, "(epsilon {epsilon:.2} at delta {DELTA:e}, if run once)")
     }
 }
 
@@ -92,10 +93,13 @@ mod tests {
             };
             Cost::from_release(&Release::derive(&parameters).unwrap()).unwrap()
         };
-        let usual = cost(20.0);
-        assert!((usual.budget_share - 0.0036).abs() < 1e-5, "{usual:?}");
-        assert!((usual.epsilon - 0.21).abs() < 0.01, "{usual:?}");
-        assert!((cost(10.0).budget_share / usual.budget_share - 4.0).abs() < 1e-6);
-        assert!(usual.to_string().starts_with("0.36 % of a budget of epsilon 4"), "{usual}");
+        let default_cost = cost(20.0);
+        assert!((default_cost.budget_share - 0.0036).abs() < 1e-5, "{default_cost:?}");
+        assert!((default_cost.epsilon - 0.21).abs() < 0.01, "{default_cost:?}");
+        assert!((cost(10.0).budget_share / default_cost.budget_share - 4.0).abs() < 1e-6);
+        assert!(
+            default_cost.to_string().starts_with("0.36 % of a budget of epsilon 4"),
+            "{default_cost}"
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! Compiles row conditions to the filters that nodes evaluate.
 //!
-//! SQL has three-valued logic: an incomparable cell such as `K` is neither above 6 nor at most 6. Value lists are
-//! two-valued, so each condition carries an explicit negation where that differs from its complement.
+//! SQL has three-valued logic: an incomparable cell such as `K` (kindergarten) in a column of school grades is neither
+//! above 6 nor at most 6. Value lists are two-valued, so each condition carries an explicit negation where that differs
+//! from its complement.
 
 use std::collections::BTreeMap;
 
@@ -13,38 +14,38 @@ use crate::compile::Builder;
 use crate::refusal::{Refusal, refuse};
 use crate::schema::Kind;
 
-/// A condition, and its opposite where some rows meet neither of them.
+/// A filter, with an explicit negation if some rows match neither the filter nor its negation.
 struct FilterPair {
     positive: Filter,
     negation: Option<Filter>,
 }
 
 impl FilterPair {
-    fn opposite(&self) -> Filter {
+    fn negated(&self) -> Filter {
         self.negation.clone().unwrap_or_else(|| Filter::Not(Box::new(self.positive.clone())))
     }
 }
 
 impl From<Filter> for FilterPair {
-    fn from(is: Filter) -> Self {
-        Self { positive: is, negation: None }
+    fn from(positive: Filter) -> Self {
+        Self { positive: positive, negation: None }
     }
 }
 
 impl Builder<'_> {
     /// Compiles a row condition.
-    pub(crate) fn filter(&mut self, condition: &Condition) -> Result<Filter, Refusal> {
-        self.filter_pair(condition).map(|both| both.positive)
+    pub(crate) fn compile_filter(&mut self, condition: &Condition) -> Result<Filter, Refusal> {
+        self.filter_pair(condition).map(|pair| pair.positive)
     }
 
     fn filter_pair(&mut self, condition: &Condition) -> Result<FilterPair, Refusal> {
         Ok(match condition {
-            Condition::All(parts) => self.combine(parts, Filter::All, any)?,
-            Condition::Any(parts) => self.combine(parts, any, Filter::All)?,
+            Condition::All(parts) => self.combine(parts, Filter::All, disjunction)?,
+            Condition::Any(parts) => self.combine(parts, disjunction, Filter::All)?,
             Condition::Not(part) => {
                 let part = self.filter_pair(part)?;
                 FilterPair {
-                    positive: part.opposite(),
+                    positive: part.negated(),
                     negation: part.negation.map(|_| part.positive),
                 }
             }
@@ -56,29 +57,31 @@ impl Builder<'_> {
                 if *kind != Kind::Boolean {
                     let problem =
                         format!("{column} is not a boolean: compare it, as in {column} > 5");
-                    return refuse(name.at, problem);
+                    return refuse(name.location, problem);
                 }
                 Filter::In { column, values: vec!["true".to_owned()] }.into()
             }
-            Condition::Compare(name, is, constant) => self.compare(name, *is, constant)?,
+            Condition::Compare(name, comparison, constant) => {
+                self.compare(name, *comparison, constant)?
+            }
         })
     }
 
-    /// Combines conditions with `by`, and their negations with `opposites_by`.
+    /// Combines conditions with `combine_filters`, and their negations with `combine_negations`.
     fn combine(
         &mut self,
         parts: &[Condition],
-        by: fn(Vec<Filter>) -> Filter,
-        opposites_by: fn(Vec<Filter>) -> Filter,
+        combine_filters: fn(Vec<Filter>) -> Filter,
+        combine_negations: fn(Vec<Filter>) -> Filter,
     ) -> Result<FilterPair, Refusal> {
         let parts =
             parts.iter().map(|part| self.filter_pair(part)).collect::<Result<Vec<_>, _>>()?;
         let has_incomparable_rows = parts.iter().any(|part| part.negation.is_some());
-        let is_not = has_incomparable_rows
-            .then(|| opposites_by(parts.iter().map(FilterPair::opposite).collect()));
+        let negation = has_incomparable_rows
+            .then(|| combine_negations(parts.iter().map(FilterPair::negated).collect()));
         Ok(FilterPair {
-            positive: by(parts.into_iter().map(|part| part.positive).collect()),
-            negation: is_not,
+            positive: combine_filters(parts.into_iter().map(|part| part.positive).collect()),
+            negation: negation,
         })
     }
 
@@ -89,34 +92,38 @@ impl Builder<'_> {
         is: Comparison,
         constant: &Constant,
     ) -> Result<FilterPair, Refusal> {
-        let CompiledComparison { filter: is, opposite: is_not, remark } =
+        let CompiledComparison { filter: is, negated_filter: negation, remark } =
             compare(&mut self.columns, name, is, constant)?;
         let remark = match remark {
-            Some(Remark::Unknown(problem)) if !self.options.allows_unknown_values => {
-                return refuse(name.at, problem);
+            Some(Remark::LikelyMistake(problem)) if !self.options.allows_unknown_values => {
+                return refuse(name.location, problem);
             }
-            Some(Remark::Unknown(text) | Remark::Note(text)) => text,
-            None => return Ok(FilterPair { positive: is, negation: is_not }),
+            Some(Remark::LikelyMistake(text) | Remark::Note(text)) => text,
+            None => return Ok(FilterPair { positive: is, negation: negation }),
         };
         if !self.remarks.contains(&remark) {
             self.remarks.push(remark);
         }
-        Ok(FilterPair { positive: is, negation: is_not })
+        Ok(FilterPair { positive: is, negation: negation })
     }
 }
 
 /// Builds a disjunction, merging value lists on the same column.
-fn any(parts: Vec<Filter>) -> Filter {
-    let (mut all, mut listed): (Vec<Filter>, BTreeMap<String, Vec<String>>) = Default::default();
+fn disjunction(parts: Vec<Filter>) -> Filter {
+    let (mut alternatives, mut values_by_column): (Vec<Filter>, BTreeMap<String, Vec<String>>) =
+        Default::default();
     for part in parts {
         match part {
-            Filter::In { column, values } => listed.entry(column).or_default().extend(values),
-            other => all.push(other),
+            Filter::In { column, values } => {
+                values_by_column.entry(column).or_default().extend(values)
+            }
+            other => alternatives.push(other),
         }
     }
-    all.extend(listed.into_iter().map(|(column, values)| Filter::In { column, values }));
-    match <[Filter; 1]>::try_from(all) {
-        Ok([one]) => one,
-        Err(all) => Filter::Any(all),
+    alternatives
+        .extend(values_by_column.into_iter().map(|(column, values)| Filter::In { column, values }));
+    match <[Filter; 1]>::try_from(alternatives) {
+        Ok([only_filter]) => only_filter,
+        Err(alternatives) => Filter::Any(alternatives),
     }
 }

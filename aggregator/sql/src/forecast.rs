@@ -17,7 +17,7 @@ const Z_95: f64 = 1.96;
 pub struct Forecast {
     /// A description of the query and of the data that leaves each agency.
     pub description: Vec<String>,
-    /// The cost.
+    /// The privacy cost to each agency.
     pub cost: Cost,
     /// The example group sizes, in rows.
     pub group_sizes: [f64; 3],
@@ -28,10 +28,10 @@ pub struct Forecast {
 }
 
 impl Forecast {
-    /// Computes the forecast for a query with one release over `agencies` agencies.
+    /// Computes the forecast for a query that makes one noisy release at each of `agencies` agencies.
     ///
     /// # Errors
-    /// From the accountant.
+    /// Returns any error of the privacy accountant.
     pub fn new(spec: &QuerySpec, release: &Release, agencies: usize) -> Result<Self, DpError> {
         let (accuracy, spec) = (
             Accuracy::from_release(release, agencies),
@@ -39,10 +39,11 @@ impl Forecast {
         );
         let widths = EXAMPLE_GROUP_SIZES
             .map(|rows| spec.expected_margins(rows, accuracy).unwrap_or_default());
-        let column_widths =
-            |column: usize| widths.each_ref().map(|all| all.get(column).copied().flatten());
+        let column_widths = |column: usize| {
+            widths.each_ref().map(|half_widths| half_widths.get(column).copied().flatten())
+        };
         let names = spec.answer.columns.iter().enumerate();
-        let widths = names.map(|(at, output)| (output.name.clone(), column_widths(at)));
+        let widths = names.map(|(index, output)| (output.name.clone(), column_widths(index)));
         Ok(Self {
             description: spec.describe_query(),
             cost: Cost::from_release(release)?,

@@ -7,7 +7,8 @@
 //! Agencies receive the compiled query and never SQL, so no node links the parser. This crate has no access to records
 //! or agencies. Every input yields either a query or a [`Refusal`].
 //!
-//! [`Forecast`] predicts a query's cost, and [`show`] formats its answer, for real and simulated agencies alike.
+//! [`Forecast`] predicts a query's privacy cost, and [`show`] formats its answer, for real and simulated agencies
+//! alike.
 
 mod ast;
 mod columns;
@@ -32,7 +33,7 @@ pub use compile::Options;
 pub use cost::{Cost, DELTA};
 pub use forecast::Forecast;
 pub use refusal::Refusal;
-pub use schema::{Days, Kind, Schema};
+pub use schema::{Kind, Schema, TimeDomain};
 
 #[cfg(test)]
 mod tests;

@@ -9,18 +9,18 @@ use tributary_value::number::MAX_EXACT_INTEGER;
 
 use crate::ast::{ColumnRef, Constant};
 use crate::columns::Columns;
-use crate::compare::{CompiledComparison, Remark, compare_date, number};
+use crate::compare::{CompiledComparison, Remark, compare_date, constant_as_number};
 use crate::refusal::{Refusal, refuse};
 use crate::schema::Kind;
 
 /// Maximum values listed in a note.
 const MAX_LISTED_VALUES: usize = 3;
 
-/// The name of the comparison type, for messages.
-type Order = &'static str;
+/// The plural noun for the type as which values are compared, such as "numbers", for messages.
+type ComparedType = &'static str;
 
 /// Compiles a range comparison on a text column.
-pub(crate) fn range(
+pub(crate) fn compile_text_range(
     columns: &mut Columns<'_>,
     name: &ColumnRef,
     column: String,
@@ -29,31 +29,31 @@ pub(crate) fn range(
     constant: &Constant,
 ) -> Result<CompiledComparison, Refusal> {
     let Kind::Text { values, numbers, days } = kind else {
-        return refuse(name.at, format!("{} does not hold text", name.text));
+        return refuse(name.location, format!("{} does not hold text", name.text));
     };
     let column_name = &name.text;
     let text = match constant {
         Constant::Text(text) | Constant::Number(_, text) => text,
-        Constant::Boolean(_) => return refuse(name.at, format!("{column_name} holds text")),
+        Constant::Boolean(_) => return refuse(name.location, format!("{column_name} holds text")),
     };
     if let (Some(days), Constant::Text(text)) = (days, constant) {
         let part = TimePart::Unit(days.unit);
         let (column, _) = columns.resolve_time_part(column_name, days, part);
         return compare_date(name, column, days, is, text);
     }
-    // `'9'` is a number in a column of numbers, and a code in a column of codes.
+    // The literal `'9'` is compared numerically, unless the column holds numeric codes such as `007`.
     let are_codes = values.iter().flatten().any(|value| is_numeric_code(value));
     let is_number =
         matches!(constant, Constant::Number(..)) || (!are_codes && !is_numeric_code(text));
-    let as_number = number(constant).filter(|_| is_number);
+    let as_number = constant_as_number(constant).filter(|_| is_number);
     let Some(values) = values else {
         return match (as_number, numbers) {
-            (Some(to), Some(bounds)) => {
+            (Some(operand), Some(bounds)) => {
                 columns.use_as_numbers(name, &column, *bounds)?;
-                Ok(Filter::Compare { column, is, to }.into())
+                Ok(Filter::Compare { column, is, to: operand }.into())
             }
             _ => refuse(
-                name.at,
+                name.location,
                 format!(
                     "{column_name} has too many values for a range: name some, as in {column_name} IN ('a', 'b')"
                 ),
@@ -61,7 +61,8 @@ pub(crate) fn range(
         };
     };
     let is_numeric_literal = matches!(constant, Constant::Number(..));
-    let Some((order, within)) = classify_values(values, is, (text, as_number, is_numeric_literal))
+    let Some((compared_type, in_range)) =
+        classify_values(values, is, (text, as_number, is_numeric_literal))
     else {
         let problem = match constant {
             Constant::Number(..) => {
@@ -74,81 +75,86 @@ pub(crate) fn range(
                 values.first().map_or("", String::as_str)
             ),
         };
-        return refuse(name.at, problem);
+        return refuse(name.location, problem);
     };
     columns.use_as_text(name, &column)?;
-    let chosen = |wanted: bool| {
-        let chosen = values.iter().zip(&within).filter(move |(_, is)| **is == Some(wanted));
+    let select_values = |wanted: bool| {
+        let select_values =
+            values.iter().zip(&in_range).filter(move |(_, is)| **is == Some(wanted));
         Filter::In {
             column: column.clone(),
-            values: chosen.map(|(value, _)| value.clone()).collect(),
+            values: select_values.map(|(value, _)| value.clone()).collect(),
         }
     };
     let incomparable: Vec<&str> = values
         .iter()
-        .zip(&within)
+        .zip(&in_range)
         .filter(|(_, is)| is.is_none())
         .map(|(value, _)| value.as_str())
         .collect();
     let remark = (!incomparable.is_empty()).then(|| {
-        let named = incomparable.iter().take(MAX_LISTED_VALUES).map(|value| format!("'{value}'"));
+        let examples =
+            incomparable.iter().take(MAX_LISTED_VALUES).map(|value| format!("'{value}'"));
         let more = if incomparable.len() > MAX_LISTED_VALUES { " and others" } else { "" };
-        let named = named.collect::<Vec<_>>().join(", ");
+        let examples = examples.collect::<Vec<_>>().join(", ");
         Remark::Note(format!(
-            "values of {column_name} that are not {order} match no range: {named}{more}"
+            "values of {column_name} that are not {compared_type} match no range: {examples}{more}"
         ))
     });
     let (filter, opposite) =
-        (chosen(true), Some(chosen(false)).filter(|_| !incomparable.is_empty()));
-    let any_in_range = within.contains(&Some(true));
-    let compared = CompiledComparison { filter, opposite, remark };
-    Ok(compared.warn_unless(any_in_range, || format!("no value of {column_name} is in this range")))
+        (select_values(true), Some(select_values(false)).filter(|_| !incomparable.is_empty()));
+    let any_in_range = in_range.contains(&Some(true));
+    let compiled = CompiledComparison { filter, negated_filter: opposite, remark };
+    Ok(compiled.warn_unless(any_in_range, || format!("no value of {column_name} is in this range")))
 }
 
 /// Returns the comparison type and whether each value is in the range, with `None` for incomparable values. The
 /// constant is given as its text, its numeric value, and whether it was a numeric literal.
 fn classify_values(
     values: &[String],
-    is: Comparison,
+    comparison: Comparison,
     (text, as_number, is_numeric_literal): (&str, Option<f64>, bool),
-) -> Option<(Order, Vec<Option<bool>>)> {
+) -> Option<(ComparedType, Vec<Option<bool>>)> {
     let classify_with = |compare_value: &dyn Fn(&str) -> Option<std::cmp::Ordering>| {
         let holds = |value: &String| {
-            compare_value(value).map(|order| is.holds(f64::from(order as i8), 0.0))
+            compare_value(value).map(|order| comparison.holds(f64::from(order as i8), 0.0))
         };
-        let within: Vec<Option<bool>> = values.iter().map(holds).collect();
-        within.iter().any(Option::is_some).then_some(within)
+        let in_range: Vec<Option<bool>> = values.iter().map(holds).collect();
+        in_range.iter().any(Option::is_some).then_some(in_range)
     };
     // Compare as integers where `f64` would lose precision.
     let parse_integer =
         |value: &str| value.parse().ok().or_else(|| Some(exact_number(value)? as i128));
-    if let Some(to) =
-        as_number.filter(|to| to.abs() >= MAX_EXACT_INTEGER).and_then(|_| parse_integer(text))
-        && let Some(within) = classify_with(&|value| Some(parse_integer(value)?.cmp(&to)))
+    if let Some(operand) = as_number
+        .filter(|operand| operand.abs() >= MAX_EXACT_INTEGER)
+        .and_then(|_| parse_integer(text))
+        && let Some(in_range) = classify_with(&|value| Some(parse_integer(value)?.cmp(&operand)))
     {
-        return Some(("numbers", within));
+        return Some(("numbers", in_range));
     }
-    if let Some(to) = as_number
-        && let Some(within) = classify_with(&|value| exact_number(value)?.partial_cmp(&to))
+    if let Some(operand) = as_number
+        && let Some(in_range) = classify_with(&|value| exact_number(value)?.partial_cmp(&operand))
     {
-        return Some(("numbers", within));
+        return Some(("numbers", in_range));
     }
-    if let Some(to) = matching::parse_moment(text)
-        && let Some(within) = classify_with(&|value| Some(matching::parse_moment(value)?.cmp(&to)))
+    if let Some(operand) = matching::parse_moment(text)
+        && let Some(in_range) =
+            classify_with(&|value| Some(matching::parse_moment(value)?.cmp(&operand)))
     {
-        return Some(("days", within));
+        return Some(("days", in_range));
     }
-    if let Some(to) = parse_time_of_day(text)
-        && let Some(within) = classify_with(&|value| Some(parse_time_of_day(value)?.cmp(&to)))
+    if let Some(operand) = parse_time_of_day(text)
+        && let Some(in_range) =
+            classify_with(&|value| Some(parse_time_of_day(value)?.cmp(&operand)))
     {
-        return Some(("times", within));
+        return Some(("times", in_range));
     }
     // `2013-02` and `2013-W06` sort lexicographically; `10. 2.` does not.
     let has_year = |value: &String| value.bytes().take(4).filter(u8::is_ascii_digit).count() == 4;
     let is_lexicographic = matching::parse_moment(text).is_none() || values.iter().all(has_year);
-    let (text, by_fold) =
+    let (text, compare_case_folded) =
         (fold(text), |value: &str, text: &str| Some(fold(value).as_str().cmp(text)));
     let lexicographic =
-        || ("texts", classify_with(&|value| by_fold(value, &text)).unwrap_or_default());
+        || ("texts", classify_with(&|value| compare_case_folded(value, &text)).unwrap_or_default());
     (!is_numeric_literal && is_lexicographic).then(lexicographic)
 }

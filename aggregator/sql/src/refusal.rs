@@ -9,7 +9,7 @@ use sqlparser::tokenizer::Location;
 pub struct Refusal {
     /// Line, 1-based; 0 if the error concerns the whole query.
     pub line: u64,
-    /// Character of the line, 1-based.
+    /// Character position within the line, 1-based.
     pub column: u64,
     /// The problem and its remedy.
     pub problem: String,

@@ -1,11 +1,12 @@
-//! An answer or a forecast as one JSON object with its cost, for programs such as the Python package.
+//! Serialises an answer or a forecast, with its privacy cost, as one JSON object for programs such as the Python
+//! package.
 
 use serde_json::{Value, json};
 use tributary_job::query::{Answer, AnswerValue};
 
 use crate::{Cost, DELTA, Forecast, show};
 
-/// An answer with what a program needs besides its rows.
+/// A query's answer with its metadata.
 #[derive(Debug, Clone)]
 pub struct Report<'a> {
     /// The answer.
@@ -16,12 +17,13 @@ pub struct Report<'a> {
     pub agencies: usize,
     /// The query's job identifier; `None` for local files.
     pub job: Option<&'a str>,
-    /// Warnings about all figures.
+    /// Warnings that apply to the whole answer.
     pub warnings: &'a [String],
 }
 
 impl Report<'_> {
-    /// The JSON object. Rows are arrays, so that two columns may have one name and an empty answer still has columns.
+    /// Returns the report as a JSON object. Rows are arrays, so that two columns may share a name and an empty answer
+    /// still lists its columns.
     pub fn to_json(&self) -> Value {
         let answer = self.answer;
         let mut columns = Vec::new();
@@ -50,7 +52,7 @@ impl Report<'_> {
     }
 }
 
-/// Returns the `--plan` output: the released sums, the cost, and each figure's interval half-width by group size.
+/// Returns the `--plan` output: the released sums, the cost, and each statistic's interval half-width by group size.
 pub fn forecast(forecast: &Forecast) -> Value {
     let widths = forecast.widths.iter().flat_map(|(figure, widths)| {
         let by_size = forecast.group_sizes.iter().zip(widths);

@@ -26,21 +26,21 @@ pub enum Kind {
     /// `true` and `false`.
     Boolean,
     /// Dates or timestamps.
-    Days(Days),
-    /// Texts.
+    Time(TimeDomain),
+    /// Text, such as category labels.
     Text {
         /// All possible values, if listed.
         values: Option<Vec<String>>,
         /// Bounds of the numeric values, if non-numeric cells may count as missing.
         numbers: Option<(f64, f64)>,
         /// The range of the date values, if other cells may count as missing.
-        days: Option<Days>,
+        days: Option<TimeDomain>,
     },
 }
 
 /// The public domain of a date or timestamp column.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Days {
+pub struct TimeDomain {
     /// The earliest value.
     pub first: Moment,
     /// The latest value.
@@ -51,9 +51,10 @@ pub struct Days {
     pub values: Option<Vec<Moment>>,
 }
 
-impl Days {
-    /// Returns all possible values as unit numbers, or `None` if there are more than `max_values`.
-    pub(crate) fn numbers(&self, max_values: usize) -> Option<Vec<f64>> {
+impl TimeDomain {
+    /// Returns all possible values, each as the index of its time unit (such as a day number), or `None` if there are
+    /// more than `max_values`.
+    pub(crate) fn unit_indices(&self, max_values: usize) -> Option<Vec<f64>> {
         let part = TimePart::Unit(self.unit);
         let (first, last) = part.bounds(self.first, self.last);
         let number = |number: i64| number as f64;
@@ -61,8 +62,9 @@ impl Days {
         if let Some(values) = listed {
             return Some(values.iter().map(|value| number(part.extract(*value))).collect());
         }
-        let few = usize::try_from(last.checked_sub(first)?).is_ok_and(|more| more < max_values);
-        few.then(|| (first..=last).map(number).collect())
+        let is_within_limit =
+            usize::try_from(last.checked_sub(first)?).is_ok_and(|span| span < max_values);
+        is_within_limit.then(|| (first..=last).map(number).collect())
     }
 }
 
@@ -86,24 +88,25 @@ impl Schema {
 
     /// Finds a column by its exact name, or else by a unique case-insensitive match.
     pub(crate) fn find(&self, name: &ColumnRef) -> Result<(&str, &Kind), Refusal> {
-        let exact = self.0.iter().find(|(known, _)| *known == name.text);
-        let mut alike = self.0.iter().filter(|(known, _)| same_name(known, &name.text));
-        match (exact, alike.next(), alike.next()) {
+        let exact = self.0.iter().find(|(column_name, _)| *column_name == name.text);
+        let mut case_insensitive_matches =
+            self.0.iter().filter(|(column_name, _)| same_name(column_name, &name.text));
+        match (exact, case_insensitive_matches.next(), case_insensitive_matches.next()) {
             (Some((name, kind)), ..) | (None, Some((name, kind)), None) => {
                 Ok((name.as_str(), kind))
             }
             (None, Some(_), Some(_)) => {
                 let problem =
                     format!("two columns are called {}: write it as it is in the table", name.text);
-                refuse(name.at, problem)
+                refuse(name.location, problem)
             }
             (None, None, _) => {
                 let suggestion =
-                    nearest(&name.text, self.0.iter().map(|(known, _)| known.as_str()));
+                    nearest(&name.text, self.0.iter().map(|(column_name, _)| column_name.as_str()));
                 let suggestion = suggestion
                     .map(|suggestion| format!("; did you mean {suggestion}?"))
                     .unwrap_or_default();
-                refuse(name.at, format!("there is no column {}{suggestion}", name.text))
+                refuse(name.location, format!("there is no column {}{suggestion}", name.text))
             }
         }
     }

@@ -9,12 +9,12 @@ use sqlparser::tokenizer::Location;
 use tributary_job::query::{MAX_DEPTH, MAX_OUTPUTS};
 
 use crate::ast::{GroupKey, Order, Output, ParsedQuery, Value, same_name};
-use crate::condition::{condition, having};
+use crate::condition::{parse_condition, parse_having};
 use crate::refusal::{Refusal, refuse};
-use crate::text::{Text, run_on_parser_thread};
-use crate::value::{Scope, parse_group_key, parse_number, start_location, value};
+use crate::text::{SqlText, run_on_parser_thread};
+use crate::value::{Scope, parse_group_key, parse_number, parse_value, start_location};
 
-/// Only agencies can combine tables.
+/// The error message for joins, which only an agency can perform, on its own tables.
 const NO_JOIN: &str = "JOIN: records of two tables cannot be matched across agencies. Each agency can join its own \
                        tables before registering the dataset, using a mapping or a SELECT in PostgreSQL";
 
@@ -27,7 +27,7 @@ impl ParsedQuery {
     /// If the SQL is invalid or unsupported. The error has the location and a remedy.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
         run_on_parser_thread(|| {
-            let text = Text::tokenize(text)?;
+            let text = SqlText::tokenize(text)?;
             let statements = text.statements()?;
             match statements.as_slice() {
                 [Statement::Query(query)] => parse_query(query, &text),
@@ -42,7 +42,7 @@ impl ParsedQuery {
     }
 }
 
-fn parse_query(query: &Query, text: &Text<'_>) -> Result<ParsedQuery, Refusal> {
+fn parse_query(query: &Query, text: &SqlText<'_>) -> Result<ParsedQuery, Refusal> {
     if query.with.is_some() {
         return refuse(
             text.keyword_location(Keyword::WITH),
@@ -74,15 +74,20 @@ fn parse_query(query: &Query, text: &Text<'_>) -> Result<ParsedQuery, Refusal> {
             );
         }
     };
-    let (table, tables) = parse_table(select)?;
-    let table_scope = Scope { tables: tables.clone(), outputs: Vec::new() };
-    let outputs = parse_outputs(select, &table_scope, &text.outputs())?;
+    let (table, table_names) = parse_table(select)?;
+    let table_scope = Scope { table_names: table_names.clone(), outputs: Vec::new() };
+    let outputs = parse_outputs(select, &table_scope, &text.output_texts())?;
     check_clauses(select, text)?;
-    let named = outputs.iter().enumerate().map(|(at, output)| (output.name.clone(), at));
-    let output_scope = Scope { tables, outputs: named.collect() };
-    let filter =
-        select.selection.as_ref().map(|filter| condition(filter, &table_scope)).transpose()?;
-    let having = select.having.as_ref().map(|filter| having(filter, &output_scope)).transpose()?;
+    let output_indices =
+        outputs.iter().enumerate().map(|(index, output)| (output.name.clone(), index));
+    let output_scope = Scope { table_names, outputs: output_indices.collect() };
+    let filter = select
+        .selection
+        .as_ref()
+        .map(|filter| parse_condition(filter, &table_scope))
+        .transpose()?;
+    let having =
+        select.having.as_ref().map(|filter| parse_having(filter, &output_scope)).transpose()?;
     let (limit, offset) = parse_limit(query)?;
     let parsed_query = ParsedQuery {
         groups: parse_group_by(select, &outputs, &output_scope)?,
@@ -114,13 +119,13 @@ fn parse_table(select: &Select) -> Result<(String, Vec<String>), Refusal> {
     match &from.relation {
         TableFactor::Table { name, alias, args: None, sample: None, version: None, .. } => {
             let [part] = name.0.as_slice() else {
-                return refuse(at, "a table has one name, without a schema before it");
+                return refuse(at, "a table name cannot be qualified with a schema");
             };
             let Some(ident) = part.as_ident() else {
                 return refuse(at, "a table's name is needed");
             };
             if alias.as_ref().is_some_and(|alias| !alias.columns.is_empty()) {
-                return refuse(at, "columns keep the names that they have in the table");
+                return refuse(at, "a table alias cannot rename columns");
             }
             let alias = alias.as_ref().map(|alias| alias.name.value.clone());
             let name = ident.value.clone();
@@ -135,7 +140,7 @@ fn parse_table(select: &Select) -> Result<(String, Vec<String>), Refusal> {
 }
 
 /// Rejects unsupported clauses of other SQL dialects.
-fn check_clauses(select: &Select, text: &Text<'_>) -> Result<(), Refusal> {
+fn check_clauses(select: &Select, text: &SqlText<'_>) -> Result<(), Refusal> {
     match &select.distinct {
         None | Some(Distinct::All) => {}
         Some(_) => {
@@ -178,7 +183,7 @@ fn parse_outputs(
         );
     }
     let mut outputs: Vec<Output> = Vec::new();
-    for (number, item) in select.projection.iter().enumerate() {
+    for (index, item) in select.projection.iter().enumerate() {
         let (expr, alias) = match item {
             SelectItem::UnnamedExpr(expr) => (expr, None),
             SelectItem::ExprWithAlias { expr, alias } => (expr, Some(alias)),
@@ -195,10 +200,9 @@ fn parse_outputs(
         };
         let name = match alias.or(table_column) {
             Some(name) => name.value.clone(),
-            None => source_texts
-                .get(number)
-                .cloned()
-                .unwrap_or_else(|| format!("column {}", number + 1)),
+            None => {
+                source_texts.get(index).cloned().unwrap_or_else(|| format!("column {}", index + 1))
+            }
         };
         // CSV and JSON output add columns for the interval bounds.
         let with_interval =
@@ -210,7 +214,7 @@ fn parse_outputs(
         if taken {
             return refuse(at, format!("two columns are called {name}: name one of them with AS"));
         }
-        outputs.push(Output { name, value: value(expr, scope)?, at });
+        outputs.push(Output { name, value: parse_value(expr, scope)?, location: at });
     }
     Ok(outputs)
 }
@@ -220,7 +224,7 @@ fn parse_group_by(
     outputs: &[Output],
     scope: &Scope,
 ) -> Result<Vec<GroupKey>, Refusal> {
-    let parts = |output: &Output| match &output.value {
+    let group_key_of = |output: &Output| match &output.value {
         Value::GroupKey(part) => Some(part.clone()),
         _ => None,
     };
@@ -234,11 +238,11 @@ fn parse_group_by(
             "GROUP BY takes a list of columns and nothing else",
         );
     }
-    let Some(exprs) = exprs else { return Ok(outputs.iter().filter_map(parts).collect()) };
+    let Some(exprs) = exprs else { return Ok(outputs.iter().filter_map(group_key_of).collect()) };
     let group = |expr: &Expr| {
         let at = start_location(expr);
         if let Some(number) = parse_number(expr) {
-            return match output_by_ordinal(number, outputs).and_then(parts) {
+            return match output_by_ordinal(number, outputs).and_then(group_key_of) {
                 Some(part) => Ok(part),
                 None => refuse(
                     at,
@@ -249,18 +253,18 @@ fn parse_group_by(
             };
         }
         let table_key = parse_group_key(expr, scope);
-        // A name may be a table column or an output alias. The alias wins, unless it bands or takes a date part
+        // A name may be a table column or an output alias. The alias wins, unless it bins or takes a date part
         // of a column with the same name. That case is rejected, because DuckDB would group by the column.
-        let named = match expr {
+        let aliased = match expr {
             Expr::Identifier(name) => {
                 outputs.iter().find(|output| same_name(&output.name, &name.value))
             }
             _ => None,
         };
-        match (named.and_then(parts), table_key) {
-            (Some(named), Some(table_column))
-                if (named.width.is_some() || named.column.part.is_some())
-                    && same_name(&named.column.text, &table_column.column.text) =>
+        match (aliased.and_then(group_key_of), table_key) {
+            (Some(aliased), Some(table_column))
+                if (aliased.width.is_some() || aliased.column.part.is_some())
+                    && same_name(&aliased.column.text, &table_column.column.text) =>
             {
                 let problem = format!(
                     "{} is both a column and an alias: use its position, as in GROUP BY 1",
@@ -268,7 +272,7 @@ fn parse_group_by(
                 );
                 refuse(at, problem)
             }
-            (Some(named), _) => Ok(named),
+            (Some(aliased), _) => Ok(aliased),
             (None, Some(table_column)) => Ok(table_column),
             (None, None) => refuse(at, "group by a column, or by bands of one: FLOOR(x / 15) * 15"),
         }
@@ -276,10 +280,10 @@ fn parse_group_by(
     exprs.iter().map(group).collect()
 }
 
-/// The column of the answer with this number, 1-based.
+/// Returns the output column at this 1-based position.
 fn output_by_ordinal(number: f64, outputs: &[Output]) -> Option<&Output> {
-    let place = (number.fract() == 0.0 && number >= 1.0).then_some(number as usize)?;
-    outputs.get(place - 1)
+    let position = (number.fract() == 0.0 && number >= 1.0).then_some(number as usize)?;
+    outputs.get(position - 1)
 }
 
 fn parse_order_by(query: &Query, outputs: &[Output], scope: &Scope) -> Result<Vec<Order>, Refusal> {
@@ -305,7 +309,7 @@ fn parse_order_by(query: &Query, outputs: &[Output], scope: &Scope) -> Result<Ve
                     );
                 }
             },
-            None => value(expr, scope)?,
+            None => parse_value(expr, scope)?,
         };
         let descending = options.sort == Some(OrderBySort::Desc);
         Ok(Order { value, descending, missing_first: options.nulls_first == Some(true) })
@@ -314,15 +318,17 @@ fn parse_order_by(query: &Query, outputs: &[Output], scope: &Scope) -> Result<Ve
 }
 
 fn parse_limit(query: &Query) -> Result<(Option<u64>, u64), Refusal> {
-    let whole = |expr: &Expr| match parse_number(expr).filter(|n| *n >= 0.0 && n.fract() == 0.0) {
-        Some(number) => Ok(number as u64),
-        None => refuse(start_location(expr), "LIMIT and OFFSET need a whole number"),
-    };
+    let parse_whole_number =
+        |expr: &Expr| match parse_number(expr).filter(|n| *n >= 0.0 && n.fract() == 0.0) {
+            Some(number) => Ok(number as u64),
+            None => refuse(start_location(expr), "LIMIT and OFFSET need a whole number"),
+        };
     match &query.limit_clause {
         None => Ok((None, 0)),
         Some(LimitClause::LimitOffset { limit, offset, limit_by }) if limit_by.is_empty() => {
-            let limit = limit.as_ref().map(whole).transpose()?;
-            let offset = offset.as_ref().map(|offset| whole(&offset.value)).transpose()?;
+            let limit = limit.as_ref().map(parse_whole_number).transpose()?;
+            let offset =
+                offset.as_ref().map(|offset| parse_whole_number(&offset.value)).transpose()?;
             Ok((limit, offset.unwrap_or(0)))
         }
         Some(_) => refuse(Location::empty(), "write LIMIT 10 OFFSET 20"),
@@ -333,10 +339,10 @@ fn parse_limit(query: &Query) -> Result<(Option<u64>, u64), Refusal> {
 fn check_depth(parsed_query: &ParsedQuery) -> Result<(), Refusal> {
     let order_values = parsed_query.order.iter().map(|order| &order.value);
     let mut values = parsed_query.outputs.iter().map(|output| &output.value).chain(order_values);
-    let shallow = values.all(|value| value.depth() <= MAX_DEPTH)
+    let is_within_depth = values.all(|value| value.depth() <= MAX_DEPTH)
         && parsed_query.filter.iter().all(|filter| filter.depth() <= MAX_DEPTH)
-        && parsed_query.having.iter().all(|having| having.is_shallow(MAX_DEPTH));
-    if shallow {
+        && parsed_query.having.iter().all(|having| having.is_within_depth(MAX_DEPTH));
+    if is_within_depth {
         Ok(())
     } else {
         refuse(

@@ -46,29 +46,33 @@ pub fn table(answer: &Answer) -> String {
 /// Formats an answer and its intervals as table cells.
 pub fn cells(answer: &Answer) -> Cells {
     let intervals: Vec<bool> =
-        (0..answer.columns.len()).map(|at| has_interval(answer, at)).collect();
+        (0..answer.columns.len()).map(|index| has_interval(answer, index)).collect();
     // Text is left-aligned and numbers are right-aligned.
     let mut columns = Vec::new();
-    for (at, name) in answer.columns.iter().enumerate() {
+    for (index, name) in answer.columns.iter().enumerate() {
         let is_text = answer
             .rows
             .iter()
-            .any(|row| matches!(row.get(at), Some(AnswerValue::Group(label)) if is_text(label)));
+            .any(|row| matches!(row.get(index), Some(AnswerValue::Group(label)) if is_text(label)));
         columns.push(Heading { text: name.clone(), is_text, interval_of: None });
-        if intervals.get(at) == Some(&true) {
-            let words = "95 % interval".to_owned();
-            columns.push(Heading { text: words, is_text: true, interval_of: Some(name.clone()) });
+        if intervals.get(index) == Some(&true) {
+            let heading_text = "95 % interval".to_owned();
+            columns.push(Heading {
+                text: heading_text,
+                is_text: true,
+                interval_of: Some(name.clone()),
+            });
         }
     }
     let row = |row: &Vec<AnswerValue>| {
         let mut cells = Vec::new();
-        for (shown, interval) in row.iter().zip(&intervals) {
-            match shown {
+        for (answer_value, interval) in row.iter().zip(&intervals) {
+            match answer_value {
                 AnswerValue::Group(label) => cells.push(format_label(label)),
                 AnswerValue::Figure(figure) => {
-                    let (value, within) = format_figure(figure);
+                    let (value, interval_text) = format_figure(figure);
                     cells.push(value);
-                    cells.extend(interval.then_some(within));
+                    cells.extend(interval.then_some(interval_text));
                 }
             }
         }
@@ -86,9 +90,10 @@ pub fn forecast(forecast: &Forecast) -> String {
 
 /// Formats the predicted interval widths as table cells.
 pub fn widths(forecast: &Forecast) -> Cells {
-    let heading = |words, is_text| Heading { text: words, is_text, interval_of: None };
+    let heading =
+        |heading_text, is_text| Heading { text: heading_text, is_text, interval_of: None };
     let rows = forecast.group_sizes.map(|rows| format!("{} rows", format_thousands(rows)));
-    let rows = rows.into_iter().map(|words| heading(words, false));
+    let rows = rows.into_iter().map(|heading_text| heading(heading_text, false));
     let columns = [heading("in a group of".to_owned(), true)].into_iter().chain(rows).collect();
     let width = |width: &Option<f64>| match width {
         Some(width) => {
@@ -103,7 +108,7 @@ pub fn widths(forecast: &Forecast) -> Cells {
     Cells { columns, rows: forecast.widths.iter().map(row).collect() }
 }
 
-/// Comma-separated values: each column, and where it has intervals `NAME_low` and `NAME_high`.
+/// Formats an answer as CSV. A column with intervals is followed by the columns `NAME_low` and `NAME_high`.
 pub fn csv(answer: &Answer) -> String {
     let cell = |value: Value| match value {
         Value::Null => String::new(),
@@ -115,7 +120,8 @@ pub fn csv(answer: &Answer) -> String {
     write_csv(once(names).chain(rows))
 }
 
-/// Comma-separated values of any rows. A cell that is no number is written so that no spreadsheet runs it as a formula.
+/// Formats arbitrary rows as CSV. Non-numeric cells are escaped, so that a spreadsheet does not evaluate them as
+/// formulas.
 pub fn csv_rows(rows: &[Vec<String>]) -> String {
     let cell = |text: &String| {
         if text.parse::<f64>().is_ok() { text.clone() } else { escape_formula(text) }
@@ -134,8 +140,8 @@ fn write_csv(rows: impl Iterator<Item = Vec<String>>) -> String {
 /// warnings are added to each object as `warnings`, unless a column has that name.
 pub fn json(answer: &Answer, warnings: &[String]) -> String {
     let names = columns(answer);
-    let warns = !warnings.is_empty() && names.iter().all(|name| name != WARNINGS);
-    let warnings = warns.then(|| format!("\"{WARNINGS}\": {}", Value::from(warnings)));
+    let has_warnings_field = !warnings.is_empty() && names.iter().all(|name| name != WARNINGS);
+    let warnings = has_warnings_field.then(|| format!("\"{WARNINGS}\": {}", Value::from(warnings)));
     let row = |row: &Vec<AnswerValue>| {
         let values = values(answer, row);
         let fields = names.iter().zip(values);
@@ -149,9 +155,9 @@ pub fn json(answer: &Answer, warnings: &[String]) -> String {
 /// Returns the column names of CSV and JSON output.
 fn columns(answer: &Answer) -> Vec<String> {
     let mut names = Vec::new();
-    for (at, name) in answer.columns.iter().enumerate() {
+    for (index, name) in answer.columns.iter().enumerate() {
         names.push(name.clone());
-        if has_interval(answer, at) {
+        if has_interval(answer, index) {
             names.extend([format!("{name}_low"), format!("{name}_high")]);
         }
     }
@@ -161,8 +167,8 @@ fn columns(answer: &Answer) -> Vec<String> {
 /// Returns a group's values, one for each CSV or JSON column.
 pub(crate) fn values(answer: &Answer, row: &[AnswerValue]) -> Vec<Value> {
     let mut values = Vec::new();
-    for (at, shown) in row.iter().enumerate() {
-        match shown {
+    for (index, answer_value) in row.iter().enumerate() {
+        match answer_value {
             AnswerValue::Group(Label::Text(text)) => values.push(Value::from(text.as_str())),
             AnswerValue::Group(Label::Truth(truth)) => values.push(Value::from(*truth)),
             AnswerValue::Group(Label::Number(number)) => values.push(rounded_number(*number, None)),
@@ -173,7 +179,7 @@ pub(crate) fn values(answer: &Answer, row: &[AnswerValue]) -> Vec<Value> {
                     value.map_or(Value::Null, |value| rounded_number(value, *within))
                 };
                 values.push(number(*value));
-                if has_interval(answer, at) {
+                if has_interval(answer, index) {
                     values.extend([number(within.map(|w| w.0)), number(within.map(|w| w.1))]);
                 }
             }
@@ -183,20 +189,20 @@ pub(crate) fn values(answer: &Answer, row: &[AnswerValue]) -> Vec<Value> {
 }
 
 pub(crate) fn has_interval(answer: &Answer, column: usize) -> bool {
-    let within = |row: &Vec<AnswerValue>| {
+    let row_has_interval = |row: &Vec<AnswerValue>| {
         matches!(row.get(column), Some(AnswerValue::Figure(Figure { within: Some(_), .. })))
     };
-    answer.rows.iter().any(within)
+    answer.rows.iter().any(row_has_interval)
 }
 
 /// Rounds away insignificant digits: those far below the interval's width, or floating-point error.
-fn rounded_number(value: f64, within: Option<(f64, f64)>) -> Value {
-    let text = match within {
+fn rounded_number(value: f64, interval: Option<(f64, f64)>) -> Value {
+    let text = match interval {
         Some((low, high)) => format!("{value:.*}", decimals((high - low) / 2.0) + 2),
         None => format!("{value:.*e}", DIGITS - 1),
     };
     let value = text.parse::<f64>().unwrap_or(value) + 0.0;
-    // Whole numbers are written as such.
+    // Emit whole numbers as integers while `f64` represents them exactly (below about 2^53).
     if value.fract() == 0.0 && value.abs() < 9e15 {
         Value::from(value as i64)
     } else {
@@ -228,13 +234,13 @@ pub fn format_figure(figure: &Figure) -> (String, String) {
                 let is_zero = !text.contains(|digit: char| matches!(digit, '1'..='9'));
                 format_thousands(if is_zero { text.trim_start_matches('-') } else { &text })
             };
-            let between = if low < 0.0 { "to" } else { "-" };
-            (number(value), format!("{} {between} {}", number(low), number(high)))
+            let separator = if low < 0.0 { "to" } else { "-" };
+            (number(value), format!("{} {separator} {}", number(low), number(high)))
         }
     }
 }
 
-/// A number with all digits that it has.
+/// Formats a value that has no interval, removing only floating-point error.
 fn format_exact(value: f64) -> String {
     format_thousands(rounded_number(value, None))
 }
@@ -248,7 +254,7 @@ pub fn format_label(label: &Label) -> String {
     match label {
         Label::Text(text) => text.clone(),
         Label::Truth(truth) => truth.to_string(),
-        // A year or a code: 2018, and not 2,018.
+        // A numeric label may be a year or a code, so it gets no thousands separator: 2018, not 2,018.
         Label::Number(number) => rounded_number(*number, None).to_string(),
         Label::Missing => "(missing)".to_owned(),
         Label::Others => OTHERS.to_owned(),
@@ -260,7 +266,8 @@ impl Cells {
     fn aligned(&self) -> String {
         let names = self.columns.iter().map(|column| column.text.clone()).collect();
         let lines: Vec<Vec<String>> = once(names).chain(self.rows.iter().cloned()).collect();
-        let is_number = |at: usize| self.columns.get(at).is_some_and(|column| !column.is_text);
+        let is_number =
+            |index: usize| self.columns.get(index).is_some_and(|column| !column.is_text);
         align_columns(&lines, is_number).into_iter().map(|line| line + "\n").collect()
     }
 }
@@ -305,7 +312,7 @@ JFK               41,210  41,138 - 41,282           9.4  9.2 - 9.6
         let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
         assert_eq!(words(&text), words(expected), "{text}");
         let ends: Vec<usize> = text.lines().take(3).map(|line| line.find("  ").unwrap()).collect();
-        assert_eq!(ends, [4, 3, 4], "texts stand on the left:\n{text}");
+        assert_eq!(ends, [4, 3, 4], "text is left-aligned:\n{text}");
     }
 
     #[test]
@@ -321,9 +328,9 @@ JFK               41,210  41,138 - 41,282           9.4  9.2 - 9.6
         assert_eq!(lines[2], "'=1+1,300,228,372,-0.01,-2,2");
         assert_eq!(lines[3], "(other),,0,1110,,,");
         let warnings = ["temp is not in one \"unit\"".to_owned()];
-        let warned: Value = serde_json::from_str(&json(&answer, &warnings)).unwrap();
-        assert_eq!(warned[1]["warnings"], serde_json::json!(warnings));
-        assert_eq!(warned[1]["n"], 300);
+        let with_warnings: Value = serde_json::from_str(&json(&answer, &warnings)).unwrap();
+        assert_eq!(with_warnings[1]["warnings"], serde_json::json!(warnings));
+        assert_eq!(with_warnings[1]["n"], 300);
         let json: Value = serde_json::from_str(&json(&answer, &[])).unwrap();
         assert_eq!(json[0].get("warnings"), None);
         assert_eq!((&json[0]["n"], &json[1]["port"]), (&Value::from(41_210), &Value::from("=1+1")));

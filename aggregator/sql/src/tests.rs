@@ -18,8 +18,8 @@ fn schema() -> Schema {
             ("distance", number(0.0, 5000.0)),
             ("month", Kind::Number { min: 1.0, max: 3.0, values: Some(vec![1.0, 2.0, 3.0]) }),
             ("Cancelled", Kind::Boolean),
-            ("day", Kind::Days(days("2013-01-01", "2013-12-31", TimeUnit::Day))),
-            ("landed", Kind::Days(days("2013-01-01", "2014-01-01", TimeUnit::Second))),
+            ("day", Kind::Time(days("2013-01-01", "2013-12-31", TimeUnit::Day))),
+            ("landed", Kind::Time(days("2013-01-01", "2014-01-01", TimeUnit::Second))),
             ("grade", Kind::texts(texts(&["1", "10", "12", "2", "9", "K"]))),
             ("fips", Kind::texts(texts(&["01001", "1001", "06037"]))),
         ]
@@ -27,9 +27,9 @@ fn schema() -> Schema {
     )
 }
 
-fn days(first: &str, last: &str, unit: TimeUnit) -> Days {
+fn days(first: &str, last: &str, unit: TimeUnit) -> TimeDomain {
     let [first, last] = [first, last].map(|text| Moment::parse(text).unwrap());
-    Days { first, last, unit, values: None }
+    TimeDomain { first, last, unit, values: None }
 }
 
 fn try_compile(text: &str) -> Result<QuerySpec, Refusal> {
@@ -45,7 +45,7 @@ fn compile_valid(text: &str) -> QuerySpec {
     spec
 }
 
-/// Returns one row's squared norm and the number of sums per group.
+/// Returns the squared norm of one row's contribution, and the number of sums per group.
 fn norm_and_width(text: &str) -> (u64, usize) {
     let spec = QuerySpec { person: None, ..compile_valid(text) };
     (spec.norm_squared(Version::NEWEST), spec.layout().unwrap().width)
@@ -74,7 +74,7 @@ fn query_compiles_to_the_minimal_sums_and_norm() {
         let text = format!("SELECT {columns} FROM flights");
         assert_eq!(norm_and_width(&text), (norm, width), "{text}");
     }
-    // A median uses histogram bands, unless the column lists only a few values.
+    // A median uses histogram bins, unless the column lists only a few values.
     assert_eq!(norm_and_width("SELECT MEDIAN(dep_delay) FROM flights"), (1, 130));
     assert_eq!(
         norm_and_width(
@@ -85,7 +85,7 @@ fn query_compiles_to_the_minimal_sums_and_norm() {
 }
 
 #[test]
-fn weighted_figures_are_found_in_every_clause() {
+fn weighted_aggregates_are_detected_in_every_clause() {
     for (rest, is_weighted) in [
         ("CORR(month, distance) FROM f", false),
         ("1 + SUM(month * distance) FROM f", true),
@@ -101,7 +101,7 @@ fn weighted_figures_are_found_in_every_clause() {
 }
 
 #[test]
-fn columns_are_named_as_they_are_typed() {
+fn output_columns_are_named_after_their_source_text() {
     let text = "SELECT origin, COUNT( * ), AVG(dep_delay) AS late, \"month\",\n 1 + COUNT(*) FROM flights GROUP BY 1, 4";
     let spec = compile_valid(text);
     let names: Vec<&str> = spec.answer.columns.iter().map(|output| output.name.as_str()).collect();
@@ -112,7 +112,7 @@ fn columns_are_named_as_they_are_typed() {
 
 #[test]
 fn case_quoting_and_comments_do_not_change_the_query() {
-    let plain = compile_valid(
+    let reference_query = compile_valid(
         "SELECT origin AS o, COUNT(*) AS n FROM flights WHERE cancelled GROUP BY origin ORDER BY n DESC",
     );
     for text in [
@@ -120,7 +120,7 @@ fn case_quoting_and_comments_do_not_change_the_query() {
         "/* who */ SELECT f.origin AS o, COUNT(*) n -- how many\nFROM flights AS f WHERE f.cancelled = TRUE GROUP BY ALL ORDER BY COUNT(*) DESC;;",
         "SELECT \"origin\" AS o, COUNT() AS n FROM \"flights\" WHERE (\"cancelled\") GROUP BY 1 ORDER BY n DESC NULLS LAST",
     ] {
-        assert_eq!(compile_valid(text), plain, "{text}");
+        assert_eq!(compile_valid(text), reference_query, "{text}");
     }
 }
 
@@ -139,7 +139,7 @@ fn conditions_compile_to_the_expected_filters() {
         let spec = compile_valid(&format!("SELECT COUNT(*) FROM flights WHERE {text}"));
         spec.describe_condition(spec.filter.as_ref().unwrap())
     };
-    for (text, words) in [
+    for (text, description) in [
         (
             "dep_delay > 15 AND distance <= 1e3",
             "dep_delay is above 15 and distance is at most 1000",
@@ -191,7 +191,7 @@ fn conditions_compile_to_the_expected_filters() {
         ("landed < '2013-02-09'", "landed is below 2013-02-09 00:00:00"),
         ("landed::DATE = '2013-02-09'", "the day of landed is 2013-02-09"),
     ] {
-        assert_eq!(filter(text), words, "{text}");
+        assert_eq!(filter(text), description, "{text}");
     }
     // An unlisted constant is added to the values that the query distinguishes.
     let spec = compile_valid("SELECT COUNT(*) FROM flights WHERE tail IN ('N1', 'N2')");
@@ -227,9 +227,10 @@ fn dates_and_date_parts_are_grouping_keys() {
 
 #[test]
 fn surprising_comparisons_produce_remarks() {
-    let remarks = |text: &str, takes_unknown| {
+    let remarks = |text: &str, allows_unknown_values| {
         let parsed = ParsedQuery::parse(&format!("SELECT COUNT(*) FROM f WHERE {text}")).unwrap();
-        let options = Options { allows_unknown_values: takes_unknown, ..Options::default() };
+        let options =
+            Options { allows_unknown_values: allows_unknown_values, ..Options::default() };
         parsed.compile_with_remarks(&schema(), &options).unwrap().1
     };
     let notes = remarks("landed BETWEEN '2013-02-01' AND '2013-02-28'", false);
@@ -237,7 +238,7 @@ fn surprising_comparisons_produce_remarks() {
     assert!(remarks("landed >= '2013-02-01' AND landed < '2013-03-01'", false).is_empty());
     let notes = remarks("grade > 9", false);
     assert!(notes.len() == 1 && notes[0].ends_with("match no range: 'K'"), "{notes:?}");
-    // If the query costs no budget, an unknown constant is counted instead of refused.
+    // If the query costs no privacy budget, a constant that no row can match gives a remark instead of an error.
     let notes = remarks("date_trunc('month', day) = '2013-02-09'", true);
     assert!(notes[0].contains("never '2013-02-09', which lies within '2013-02-01'"), "{notes:?}");
     let notes = remarks("origin = 'JKF' OR origin = 'JKF'", true);
@@ -253,7 +254,7 @@ fn groups_are_values_numbers_or_bands() {
     let months = Key::Numbers { column: "month".into(), values: vec![1.0, 2.0, 3.0] };
     assert_eq!(spec.groups, [bands, Key::Values { column: "origin".into() }, months]);
     assert_eq!(spec.answer.columns[0].formula, Formula::Group(0));
-    // An expression over a band's lower edge needs no grouping key of its own.
+    // An expression over a bin's lower edge needs no grouping key of its own.
     let spec = compile_valid(
         "SELECT FLOOR(distance / 500) * 500 + 250, COUNT(*) FROM f GROUP BY FLOOR(distance / 500)",
     );
@@ -261,15 +262,19 @@ fn groups_are_values_numbers_or_bands() {
     let spec = compile_valid(
         "SELECT origin, COUNT(*) FILTER (WHERE cancelled) FROM f GROUP BY origin HAVING AVG(dep_delay) > 3",
     );
-    assert_eq!(spec.tables.len(), 2, "the second says which groups there are");
+    assert_eq!(spec.tables.len(), 2, "the second, unfiltered table determines which groups exist");
 }
 
 #[test]
 fn count_distinct_requires_person_level_privacy() {
     let spec = compile_valid("SELECT COUNT(DISTINCT Pilot), COUNT(*) FROM flights");
-    assert_eq!(spec.norm_squared(Version::NEWEST), 4 + 16, "a person counts once, as 2");
+    assert_eq!(
+        spec.norm_squared(Version::NEWEST),
+        4 + 16,
+        "a person is counted once with weight 2, and has up to 4 rows"
+    );
     let parsed = ParsedQuery::parse("SELECT COUNT(DISTINCT pilot) FROM flights").unwrap();
-    assert!(parsed.columns().is_empty(), "nothing needs to be known of them");
+    assert!(parsed.columns().is_empty(), "the schema need not describe the person column");
     let error = parsed.compile(&schema(), &Options::default()).unwrap_err().to_string();
     assert!(error.contains("where the privacy unit is a person"), "{error}");
 }
@@ -287,7 +292,7 @@ fn unsupported_sql_is_refused_with_a_remedy() {
             "line 3, column 6: JOIN: records of two tables",
         ),
         ("SELECT COUNT(*) FROM f, g", "line 1, column 25: JOIN"),
-        ("SELECT AVG(distance) FROM f AS g(distance, month)", "columns keep the names"),
+        ("SELECT AVG(distance) FROM f AS g(distance, month)", "cannot rename columns"),
         ("SELECT * FROM f", "SELECT *: single rows are never shown"),
         (
             "SELECT COUNT(*) FROM f WHERE origin = 'JKF'",
@@ -329,7 +334,7 @@ fn unsupported_sql_is_refused_with_a_remedy() {
         ("SELECT COUNT(*) FROM f WHERE year(origin) = 5", "origin is not known to hold dates"),
         ("SELECT landed, COUNT(*) FROM f GROUP BY 1", "DATE_TRUNC('month', landed)"),
         ("SELECT EXTRACT(CENTURY FROM day), COUNT(*) FROM f GROUP BY 1", "EXTRACT takes YEAR"),
-        ("SELECT COUNT(*) FROM f WHERE distance = 9007199254740993", "cannot be told apart"),
+        ("SELECT COUNT(*) FROM f WHERE distance = 9007199254740993", "cannot be compared exactly"),
         ("SELECT interval, COUNT(*) FROM f GROUP BY 1", "\"interval\" in quotation marks"),
         ("SELECT origin FROM f", "line 1, column 8: origin: single rows are never shown"),
         ("SELECT origin, COUNT(*) FROM f", "or GROUP BY origin"),
@@ -351,7 +356,7 @@ fn unsupported_sql_is_refused_with_a_remedy() {
             "text patterns are not supported: name the values",
         ),
         ("SELECT SUM(CASE WHEN cancelled THEN 1 END) FROM f", "FILTER (WHERE x > 5)"),
-        ("SELECT AVG(dep_delay * 2) FROM f", "AVG takes a column alone"),
+        ("SELECT AVG(dep_delay * 2) FROM f", "AVG takes a plain column"),
         ("SELECT SUM(distance * distance) FROM f", "two different columns"),
         ("SELECT WEIGHTED_AVG(distance, dep_delay) FROM f", "negative weights"),
         ("SELECT AVG(origin) FROM f", "origin holds text"),
@@ -396,12 +401,15 @@ fn unsupported_sql_is_refused_with_a_remedy() {
 
 #[test]
 fn long_or_deep_queries_compile_or_fail_without_crashing() {
-    let many = |part: &str, times: usize| {
-        format!("SELECT COUNT(*) FROM f WHERE {}", vec![part; times].join(" AND "))
+    let and_chain = |part: &str, count: usize| {
+        format!("SELECT COUNT(*) FROM f WHERE {}", vec![part; count].join(" AND "))
     };
-    assert!(try_compile(&many("distance > 5", 300)).is_ok(), "a chain is no depth");
+    assert!(
+        try_compile(&and_chain("distance > 5", 300)).is_ok(),
+        "a chain of AND does not count as nesting"
+    );
     for text in [
-        many("distance > 5", 5000),
+        and_chain("distance > 5", 5000),
         format!("SELECT {}COUNT(*){} FROM f", "(".repeat(5000), ")".repeat(5000)),
         format!("SELECT COUNT(*){} FROM f", " + COUNT(*)".repeat(300)),
         format!("SELECT COUNT(*) FROM f WHERE distance{} IS NULL", " IS NULL".repeat(900)),

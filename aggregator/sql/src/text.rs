@@ -35,7 +35,7 @@ const AMBIGUOUS_KEYWORDS: [Keyword; 13] = [
 ];
 
 /// SQL text and its tokens, without whitespace and comments.
-pub(crate) struct Text<'a> {
+pub(crate) struct SqlText<'a> {
     source: &'a str,
     tokens: Vec<TokenWithSpan>,
 }
@@ -44,22 +44,22 @@ pub(crate) struct Text<'a> {
 pub(crate) fn run_on_parser_thread<T: Send>(
     work: impl FnOnce() -> Result<T, Refusal> + Send,
 ) -> Result<T, Refusal> {
-    let nowhere = Location::empty();
+    let no_location = Location::empty();
     std::thread::scope(|scope| {
         let worker =
             std::thread::Builder::new().stack_size(PARSER_STACK_BYTES).spawn_scoped(scope, work);
         match worker {
-            Ok(worker) => {
-                worker.join().unwrap_or_else(|_| refuse(nowhere, "this cannot be read as SQL"))
-            }
+            Ok(worker) => worker
+                .join()
+                .unwrap_or_else(|_| refuse(no_location, "the query cannot be parsed as SQL")),
             Err(error) => {
-                refuse(nowhere, format!("no thread could be started to read the text: {error}"))
+                refuse(no_location, format!("cannot start the SQL parser's thread: {error}"))
             }
         }
     })
 }
 
-impl<'a> Text<'a> {
+impl<'a> SqlText<'a> {
     /// Tokenises `source` and checks the size limits.
     pub(crate) fn tokenize(source: &'a str) -> Result<Self, Refusal> {
         if source.len() > MAX_QUERY_BYTES {
@@ -71,11 +71,11 @@ impl<'a> Text<'a> {
         let tokens = Tokenizer::new(&DuckDbDialect, source).tokenize_with_location();
         let mut tokens = tokens.or_else(|error| refuse(error.location, error.message))?;
         tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
-        let in_lists = |token: &&TokenWithSpan| {
+        let is_list_token = |token: &&TokenWithSpan| {
             matches!(token.token, Token::Comma | Token::Number(..) | Token::SingleQuotedString(_))
         };
-        if tokens.len() - tokens.iter().filter(in_lists).count() > MAX_TOKENS {
-            let problem = format!("more than {MAX_TOKENS} words: shorten the query");
+        if tokens.len() - tokens.iter().filter(is_list_token).count() > MAX_TOKENS {
+            let problem = format!("more than {MAX_TOKENS} tokens: shorten the query");
             return refuse(Location::empty(), problem);
         }
         Ok(Self { source, tokens })
@@ -86,9 +86,9 @@ impl<'a> Text<'a> {
         let parser = Parser::new(&DuckDbDialect).try_with_sql(self.source);
         parser.and_then(|mut parser| parser.parse_statements()).or_else(|error| match error {
             ParserError::TokenizerError(text) | ParserError::ParserError(text) => {
-                let (problem, at) = split_location(&text);
+                let (problem, location) = split_location(&text);
                 let problem = self.keyword_hint().unwrap_or(problem);
-                refuse(at.unwrap_or_else(|| self.end()), problem)
+                refuse(location.unwrap_or_else(|| self.end_location()), problem)
             }
             ParserError::RecursionLimitExceeded => {
                 refuse(Location::empty(), "too many levels of brackets: simplify the query")
@@ -125,17 +125,17 @@ impl<'a> Text<'a> {
 
     /// Returns the location of a keyword's first occurrence.
     pub(crate) fn keyword_location(&self, keyword: Keyword) -> Location {
-        let is = |token: &&TokenWithSpan| is_keyword(&token.token, keyword);
-        self.tokens.iter().find(is).map_or_else(Location::empty, |token| token.span.start)
+        let is_match = |token: &&TokenWithSpan| is_keyword(&token.token, keyword);
+        self.tokens.iter().find(is_match).map_or_else(Location::empty, |token| token.span.start)
     }
 
-    fn end(&self) -> Location {
+    fn end_location(&self) -> Location {
         self.tokens.last().map_or_else(Location::empty, |token| token.span.end)
     }
 
-    /// The columns between `SELECT` and `FROM` as they are written, in one line each.
-    pub(crate) fn outputs(&self) -> Vec<String> {
-        let (mut depth, mut parts, mut inside) = (0_i64, Vec::new(), false);
+    /// Returns the source text of each output expression between `SELECT` and `FROM`, collapsed to one line.
+    pub(crate) fn output_texts(&self) -> Vec<String> {
+        let (mut depth, mut parts, mut in_select_list) = (0_i64, Vec::new(), false);
         let mut part: Option<(Location, Location)> = None;
         for TokenWithSpan { token, span } in &self.tokens {
             match token {
@@ -143,33 +143,34 @@ impl<'a> Text<'a> {
                 Token::RParen => depth -= 1,
                 _ => {}
             }
-            let ends = depth == 0 && (*token == Token::Comma || is_keyword(token, Keyword::FROM));
-            if inside && ends {
-                parts.extend(part.take().map(|(start, end)| self.between(start, end)));
+            let ends_expression =
+                depth == 0 && (*token == Token::Comma || is_keyword(token, Keyword::FROM));
+            if in_select_list && ends_expression {
+                parts.extend(part.take().map(|(start, end)| self.source_between(start, end)));
                 if *token != Token::Comma {
                     return parts;
                 }
-            } else if inside {
+            } else if in_select_list {
                 part = Some((part.map_or(span.start, |(start, _)| start), span.end));
             }
-            inside |= depth == 0 && is_keyword(token, Keyword::SELECT);
+            in_select_list |= depth == 0 && is_keyword(token, Keyword::SELECT);
         }
-        parts.extend(part.map(|(start, end)| self.between(start, end)));
+        parts.extend(part.map(|(start, end)| self.source_between(start, end)));
         parts
     }
 
-    fn between(&self, start: Location, end: Location) -> String {
-        let (mut at, mut text) = (Location::new(1, 1), String::new());
-        for letter in self.source.chars() {
-            if at >= end {
+    fn source_between(&self, start: Location, end: Location) -> String {
+        let (mut location, mut text) = (Location::new(1, 1), String::new());
+        for character in self.source.chars() {
+            if location >= end {
                 break;
             }
-            if at >= start {
-                text.push(letter);
+            if location >= start {
+                text.push(character);
             }
-            at = match letter {
-                '\n' => Location::new(at.line + 1, 1),
-                _ => Location::new(at.line, at.column + 1),
+            location = match character {
+                '\n' => Location::new(location.line + 1, 1),
+                _ => Location::new(location.line, location.column + 1),
             };
         }
         text.split_whitespace().collect::<Vec<_>>().join(" ")
@@ -184,12 +185,12 @@ fn is_keyword(token: &Token, keyword: Keyword) -> bool {
 fn split_location(text: &str) -> (String, Option<Location>) {
     const LINE: &str = " at Line: ";
     const COLUMN: &str = ", Column: ";
-    let whole = || (text.to_owned(), None);
-    let Some((problem, place)) = text.rsplit_once(LINE) else { return whole() };
-    let numbers = place.split_once(COLUMN);
+    let without_location = || (text.to_owned(), None);
+    let Some((problem, location_text)) = text.rsplit_once(LINE) else { return without_location() };
+    let numbers = location_text.split_once(COLUMN);
     let numbers =
         numbers.and_then(|(line, column)| Some((line.parse().ok()?, column.parse().ok()?)));
-    numbers.map_or_else(whole, |(line, column)| {
+    numbers.map_or_else(without_location, |(line, column)| {
         (problem.to_owned(), Some(Location::new(line, column)))
     })
 }
@@ -202,17 +203,23 @@ mod tests {
     fn output_expressions_keep_their_source_text() {
         let text = "-- first\nSELECT origin, /* all */ COUNT( * )  AS n,\n  AVG(a ,b) + 1 -- mean\n FROM t";
         assert_eq!(
-            Text::tokenize(text).unwrap().outputs(),
+            SqlText::tokenize(text).unwrap().output_texts(),
             ["origin", "COUNT( * ) AS n", "AVG(a ,b) + 1"]
         );
-        assert_eq!(Text::tokenize("SELECT (1, 2), 'é,'").unwrap().outputs(), ["(1, 2)", "'é,'"]);
-        assert!(Text::tokenize("").unwrap().outputs().is_empty());
+        assert_eq!(
+            SqlText::tokenize("SELECT (1, 2), 'é,'").unwrap().output_texts(),
+            ["(1, 2)", "'é,'"]
+        );
+        assert!(SqlText::tokenize("").unwrap().output_texts().is_empty());
     }
 
     #[test]
     fn parser_message_splits_into_problem_and_location() {
-        let (problem, at) = split_location("Expected: x, found: y at Line: 3, Column: 14");
-        assert_eq!((problem.as_str(), at), ("Expected: x, found: y", Some(Location::new(3, 14))));
+        let (problem, location) = split_location("Expected: x, found: y at Line: 3, Column: 14");
+        assert_eq!(
+            (problem.as_str(), location),
+            ("Expected: x, found: y", Some(Location::new(3, 14)))
+        );
         assert_eq!(split_location("no place"), ("no place".to_owned(), None));
         assert_eq!(split_location(" at Line: x, Column: 1").1, None);
     }

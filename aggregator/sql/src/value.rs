@@ -15,7 +15,7 @@ use crate::time;
 /// The names that an expression can refer to.
 pub(crate) struct Scope {
     /// The table's name and alias.
-    pub(crate) tables: Vec<String>,
+    pub(crate) table_names: Vec<String>,
     /// Names and indices of the output columns; empty in clauses that cannot refer to them.
     pub(crate) outputs: Vec<(String, usize)>,
 }
@@ -66,11 +66,13 @@ pub(crate) fn parse_column(expr: &Expr, scope: &Scope) -> Option<ColumnRef> {
     match expr {
         Expr::Nested(inner) => parse_column(inner, scope),
         Expr::Identifier(name) => {
-            Some(ColumnRef { text: name.value.clone(), part, at: name.span.start })
+            Some(ColumnRef { text: name.value.clone(), part, location: name.span.start })
         }
         Expr::CompoundIdentifier(names) => match names.as_slice() {
-            [table, name] if scope.tables.iter().any(|known| same_name(known, &table.value)) => {
-                Some(ColumnRef { text: name.value.clone(), part, at: table.span.start })
+            [table, name]
+                if scope.table_names.iter().any(|known| same_name(known, &table.value)) =>
+            {
+                Some(ColumnRef { text: name.value.clone(), part, location: table.span.start })
             }
             _ => None,
         },
@@ -79,7 +81,7 @@ pub(crate) fn parse_column(expr: &Expr, scope: &Scope) -> Option<ColumnRef> {
 }
 
 /// Parses a numeric literal and returns it with its source text.
-pub(crate) fn written_number(expr: &Expr) -> Option<(f64, String)> {
+pub(crate) fn parse_number_with_text(expr: &Expr) -> Option<(f64, String)> {
     let value = parse_number(expr)?;
     let text = match expr {
         Expr::Value(literal) => literal.value.to_string(),
@@ -112,36 +114,40 @@ pub(crate) fn parse_group_key(expr: &Expr, scope: &Scope) -> Option<GroupKey> {
     match expr {
         Expr::Nested(inner) => parse_group_key(inner, scope),
         Expr::Floor { expr, field: CeilFloorKind::DateTimeField(DateTimeField::NoDateTime) } => {
-            let (operand, width) = match unnested(expr) {
+            let (operand, width) = match strip_parentheses(expr) {
                 Expr::BinaryOp { left, op: BinaryOperator::Divide, right } => {
                     (left.as_ref(), parse_number(right)?)
                 }
                 other => (other, 1.0),
             };
-            Some(GroupKey { column: parse_column(operand, scope)?, width: Some(width), times: 1.0 })
+            Some(GroupKey {
+                column: parse_column(operand, scope)?,
+                width: Some(width),
+                multiplier: 1.0,
+            })
         }
         Expr::BinaryOp { left, op: BinaryOperator::Multiply, right } => {
-            let (operand, times) = match (parse_number(left), parse_number(right)) {
-                (None, Some(times)) => (left, times),
-                (Some(times), None) => (right, times),
+            let (operand, multiplier) = match (parse_number(left), parse_number(right)) {
+                (None, Some(multiplier)) => (left, multiplier),
+                (Some(multiplier), None) => (right, multiplier),
                 _ => return None,
             };
-            let bands = parse_group_key(operand, scope).filter(|part| part.width.is_some())?;
-            Some(GroupKey { times: bands.times * times, ..bands })
+            let binned_key = parse_group_key(operand, scope).filter(|part| part.width.is_some())?;
+            Some(GroupKey { multiplier: binned_key.multiplier * multiplier, ..binned_key })
         }
-        _ => Some(GroupKey { column: parse_column(expr, scope)?, width: None, times: 1.0 }),
+        _ => Some(GroupKey { column: parse_column(expr, scope)?, width: None, multiplier: 1.0 }),
     }
 }
 
-fn unnested(expr: &Expr) -> &Expr {
+fn strip_parentheses(expr: &Expr) -> &Expr {
     match expr {
-        Expr::Nested(inner) => unnested(inner),
+        Expr::Nested(inner) => strip_parentheses(inner),
         other => other,
     }
 }
 
 /// Parses a result expression.
-pub(crate) fn value(expr: &Expr, scope: &Scope) -> Result<Value, Refusal> {
+pub(crate) fn parse_value(expr: &Expr, scope: &Scope) -> Result<Value, Refusal> {
     if let Some(number) = parse_number(expr) {
         return Ok(Value::Number(number));
     }
@@ -156,11 +162,11 @@ pub(crate) fn value(expr: &Expr, scope: &Scope) -> Result<Value, Refusal> {
     }
     match expr {
         Expr::Nested(inner) | Expr::UnaryOp { op: UnaryOperator::Plus, expr: inner } => {
-            value(inner, scope)
+            parse_value(inner, scope)
         }
         Expr::UnaryOp { op: UnaryOperator::Minus, expr } => {
             let zero = Box::new(Value::Number(0.0));
-            Ok(Value::Binary(zero, Operator::Minus, Box::new(value(expr, scope)?)))
+            Ok(Value::Binary(zero, Operator::Minus, Box::new(parse_value(expr, scope)?)))
         }
         Expr::BinaryOp { left, op, right } => {
             let operator = match op {
@@ -173,7 +179,7 @@ pub(crate) fn value(expr: &Expr, scope: &Scope) -> Result<Value, Refusal> {
                     return refuse(start_location(expr), problem);
                 }
             };
-            let (left, right) = (value(left, scope)?, value(right, scope)?);
+            let (left, right) = (parse_value(left, scope)?, parse_value(right, scope)?);
             Ok(Value::Binary(Box::new(left), operator, Box::new(right)))
         }
         Expr::Function(function) => parse_aggregate(function, scope),
@@ -191,14 +197,14 @@ pub(crate) fn unsupported_message(expr: &Expr) -> String {
             "CASE: count or sum with a condition, as in COUNT(*) FILTER (WHERE x > 5)"
         }
         Expr::Cast { .. } | Expr::Convert { .. } => {
-            "conversions: columns are numbers, dates, text or booleans already, and 1 / 2 is 0.5"
+            "type conversions are not needed: columns are already numbers, dates, text or booleans, and 1 / 2 is 0.5"
         }
         Expr::Like { .. } | Expr::ILike { .. } | Expr::SimilarTo { .. } | Expr::RLike { .. } => {
             "text patterns are not supported: name the values, as in x IN ('a', 'b')"
         }
         Expr::Extract { .. } => time::SUPPORTED_PARTS,
         Expr::Ceil { .. } | Expr::Floor { .. } => {
-            "write FLOOR of a column, or of a column over a number: FLOOR(x / 15) * 15"
+            "write FLOOR of a column, or of a column divided by a number: FLOOR(x / 15) * 15"
         }
         Expr::Value(_) | Expr::TypedString(_) => {
             "a constant that is not a number cannot be used here; conditions on a column go into WHERE"
@@ -214,56 +220,56 @@ pub(crate) fn unsupported_message(expr: &Expr) -> String {
     text.to_owned()
 }
 
-/// The arguments of a function, `*` left out.
+/// Returns a function's arguments, omitting `*`.
 fn arguments(function: &Function) -> Result<Vec<&Expr>, Refusal> {
-    let at = function.name.span().start;
+    let location = function.name.span().start;
     let FunctionArguments::List(list) = &function.args else {
-        return refuse(at, "a function needs its arguments in brackets");
+        return refuse(location, "a function needs its arguments in brackets");
     };
     if !list.clauses.is_empty() || function.null_treatment.is_some() || function.uses_odbc_syntax {
         let problem =
             "clauses within an aggregate are not supported; conditions go into FILTER (WHERE ...)";
-        return refuse(at, problem);
+        return refuse(location, problem);
     }
     let each = list.args.iter().filter_map(|argument| match argument {
         FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(Ok(expr)),
         FunctionArg::Unnamed(FunctionArgExpr::Wildcard) => None,
-        _ => Some(refuse(at, "a condition within an aggregate goes into FILTER (WHERE ...)")),
+        _ => Some(refuse(location, "a condition within an aggregate goes into FILTER (WHERE ...)")),
     });
     each.collect()
 }
 
 fn parse_aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal> {
-    let at = function.name.span().start;
+    let location = function.name.span().start;
     let name = function.name.to_string().to_uppercase();
     if function.over.is_some() {
         let problem = format!("{name} OVER: window functions show single rows. Use GROUP BY");
-        return refuse(at, problem);
+        return refuse(location, problem);
     }
     let arguments = arguments(function)?;
     let distinct = matches!(&function.args, FunctionArguments::List(list)
         if list.duplicate_treatment == Some(DuplicateTreatment::Distinct));
     if name == "SQRT" {
         let (&[operand], None) = (arguments.as_slice(), &function.filter) else {
-            return refuse(at, "SQRT has one argument, and no FILTER of its own");
+            return refuse(location, "SQRT has one argument, and no FILTER of its own");
         };
-        return Ok(Value::SquareRoot(Box::new(value(operand, scope)?)));
+        return Ok(Value::SquareRoot(Box::new(parse_value(operand, scope)?)));
     }
     let argument = |index: usize| match arguments.get(index) {
         Some(expr) => parse_column(expr, scope).ok_or_else(|| non_column_argument(&name, expr)),
-        None => refuse(at, format!("{name} needs a column")),
+        None => refuse(location, format!("{name} needs a column")),
     };
-    let expected = match name.as_str() {
+    let expected_arguments = match name.as_str() {
         "COUNT" => arguments.len().min(1),
         "CORR" | "REGR_SLOPE" | "QUANTILE_CONT" | "WEIGHTED_AVG" | "WAVG" => 2,
         _ => 1,
     };
-    let found = match name.as_str() {
+    let aggregate = match name.as_str() {
         "COUNT" if distinct => Aggregate::CountPersons(argument(0)?),
         _ if distinct => {
             return refuse(
-                at,
-                format!("{name}(DISTINCT ...): values cannot be told apart across agencies"),
+                location,
+                format!("{name}(DISTINCT ...): values cannot be deduplicated across agencies"),
             );
         }
         "COUNT" => match arguments.first() {
@@ -286,37 +292,46 @@ fn parse_aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal>
         "MEDIAN" => Aggregate::Quantile(argument(0)?, 0.5),
         "QUANTILE_CONT" => Aggregate::Quantile(
             argument(0)?,
-            parse_quantile_level(at, &name, arguments.get(1).copied())?,
+            parse_quantile_level(location, &name, arguments.get(1).copied())?,
         ),
         "PERCENTILE_CONT" => {
-            let level = parse_quantile_level(at, &name, arguments.first().copied())?;
+            let level = parse_quantile_level(location, &name, arguments.first().copied())?;
             let (name, descending) = parse_within_group(function, scope)?;
             Aggregate::Quantile(name, if descending { 1.0 - level } else { level })
         }
-        _ => return refuse(at, unknown_function_message(&name, arguments.first().copied(), scope)),
+        _ => {
+            return refuse(
+                location,
+                unknown_function_message(&name, arguments.first().copied(), scope),
+            );
+        }
     };
-    if arguments.len() != expected
+    if arguments.len() != expected_arguments
         || (name != "PERCENTILE_CONT" && !function.within_group.is_empty())
     {
-        let word = if expected == 1 { "argument" } else { "arguments" };
-        return refuse(at, format!("{name} has {expected} {word} and no WITHIN GROUP"));
+        let word = if expected_arguments == 1 { "argument" } else { "arguments" };
+        return refuse(
+            location,
+            format!("{name} has {expected_arguments} {word} and no WITHIN GROUP"),
+        );
     }
     if let Aggregate::Correlation(x, y)
     | Aggregate::Slope(x, y)
     | Aggregate::WeightedSum(x, y)
-    | Aggregate::WeightedMean(x, y) = &found
+    | Aggregate::WeightedMean(x, y) = &aggregate
         && same_name(&x.text, &y.text)
     {
-        return refuse(y.at, format!("{name} needs two different columns"));
+        return refuse(y.location, format!("{name} needs two different columns"));
     }
-    let filter = function.filter.as_ref().map(|filter| condition::condition(filter, scope));
-    let value = Value::Aggregate(found, filter.transpose()?, at);
+    let filter = function.filter.as_ref().map(|filter| condition::parse_condition(filter, scope));
+    let value = Value::Aggregate(aggregate, filter.transpose()?, location);
     Ok(if name.starts_with("STDDEV") { Value::SquareRoot(Box::new(value)) } else { value })
 }
 
 /// Returns the two columns of a product, if the expression is one.
 fn factors(expr: &Expr, scope: &Scope) -> Option<(ColumnRef, ColumnRef)> {
-    let Expr::BinaryOp { left, op: BinaryOperator::Multiply, right } = unnested(expr) else {
+    let Expr::BinaryOp { left, op: BinaryOperator::Multiply, right } = strip_parentheses(expr)
+    else {
         return None;
     };
     parse_column(left, scope).zip(parse_column(right, scope))
@@ -326,8 +341,8 @@ fn factors(expr: &Expr, scope: &Scope) -> Option<(ColumnRef, ColumnRef)> {
 fn non_column_argument(name: &str, expr: &Expr) -> Refusal {
     let problem = match expr {
         Expr::BinaryOp { .. } | Expr::UnaryOp { .. } | Expr::Function(_) => format!(
-            "{name} takes a column alone: compute with its result, as in {name}(x) * 2, or let agencies make the \
-             column in their mappings"
+            "{name} takes a plain column: apply arithmetic to its result, as in {name}(x) * 2, or ask the agencies \
+             to derive the column in their mappings"
         ),
         other => unsupported_message(other),
     };
@@ -336,20 +351,25 @@ fn non_column_argument(name: &str, expr: &Expr) -> Refusal {
 }
 
 /// Parses a quantile level between 0 and 1.
-fn parse_quantile_level(at: Location, name: &str, expr: Option<&Expr>) -> Result<f64, Refusal> {
-    match expr.and_then(parse_number).filter(|share| (0.0..=1.0).contains(share)) {
-        Some(share) => Ok(share),
-        None => {
-            refuse(at, format!("{name} needs a fraction between 0 and 1, as in {name}(0.9 ...)"))
-        }
+fn parse_quantile_level(
+    location: Location,
+    name: &str,
+    expr: Option<&Expr>,
+) -> Result<f64, Refusal> {
+    match expr.and_then(parse_number).filter(|level| (0.0..=1.0).contains(level)) {
+        Some(level) => Ok(level),
+        None => refuse(
+            location,
+            format!("{name} needs a fraction between 0 and 1, as in {name}(0.9 ...)"),
+        ),
     }
 }
 
 /// Parses `WITHIN GROUP (ORDER BY column)`, and returns the column and whether the order is descending.
 fn parse_within_group(function: &Function, scope: &Scope) -> Result<(ColumnRef, bool), Refusal> {
     let [order] = &function.within_group[..] else {
-        let at = function.name.span().start;
-        return refuse(at, "write PERCENTILE_CONT(0.9) WITHIN GROUP (ORDER BY column)");
+        let location = function.name.span().start;
+        return refuse(location, "write PERCENTILE_CONT(0.9) WITHIN GROUP (ORDER BY column)");
     };
     let name = parse_column(&order.expr, scope)
         .ok_or_else(|| non_column_argument("PERCENTILE_CONT", &order.expr))?;
@@ -361,7 +381,7 @@ fn unknown_function_message(name: &str, argument: Option<&Expr>, scope: &Scope) 
     let operand = argument
         .and_then(|expr| parse_column(expr, scope))
         .map_or("x".to_owned(), |name| name.text);
-    let quantile = |share| format!("PERCENTILE_CONT({share}) WITHIN GROUP (ORDER BY {operand})");
+    let quantile = |level| format!("PERCENTILE_CONT({level}) WITHIN GROUP (ORDER BY {operand})");
     match name {
         "MIN" => format!("MIN shows a single record. Use {}", quantile("0.01")),
         "MAX" => format!("MAX shows a single record. Use {}", quantile("0.99")),
@@ -373,13 +393,15 @@ fn unknown_function_message(name: &str, argument: Option<&Expr>, scope: &Scope) 
             format!("{name} shows a single record. Use {}", quantile("0.5"))
         }
         "APPROX_COUNT_DISTINCT" => {
-            "values cannot be told apart across agencies; COUNT(DISTINCT ...) counts persons"
+            "values cannot be deduplicated across agencies; COUNT(DISTINCT ...) counts persons"
                 .to_owned()
         }
         "DATE_TRUNC" | "DATE_PART" | "DATETRUNC" | "DATEPART" | "STRFTIME" | "MONTHNAME"
         | "DAYNAME" | "DATE_DIFF" | "DATEDIFF" | "AGE" => time::SUPPORTED_PARTS.to_owned(),
         "ROUND" | "TRUNC" | "FORMAT" => {
-            format!("{name}: leave it out. Figures are as exact as the intervals beside them")
+            format!(
+                "{name}: leave it out. Results are already rounded to the precision of their intervals"
+            )
         }
         _ => format!(
             "there is no function {name}: COUNT, SUM, AVG, WEIGHTED_AVG, VARIANCE, STDDEV, CORR, REGR_SLOPE, \

@@ -1,4 +1,5 @@
-//! The report of any analysis, for readers who have its sums and not the command that asked for it.
+//! Builds the default report of any analysis from its published sums, for callers that lack the original command's
+//! options.
 
 use tributary_analyses::Analysis;
 
@@ -8,7 +9,7 @@ impl Outcome {
     /// Computes the report with default options, without writing files. The portal and `verify` use it.
     ///
     /// # Errors
-    /// If the sums have no result, for example because of separation.
+    /// Fails if no estimate exists, for example because of complete separation in a logistic regression.
     pub fn report(&self) -> anyhow::Result<Report> {
         match &self.analysis {
             Analysis::Marginals(marginals) => crate::synthetic::summary(marginals, self),

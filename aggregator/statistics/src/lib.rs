@@ -1,5 +1,5 @@
 //! The researcher's side of statistical analyses: it compiles a command's options into an analysis, and turns the
-//! published sums into tables, figures and files.
+//! published sums into tables, plots and files.
 //!
 //! The same code serves local files and real federations. It never sees a record, and is independent of jobs, keys and
 //! the network.

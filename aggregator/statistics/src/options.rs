@@ -15,20 +15,23 @@ const DEFAULT_EPSILON: f64 = 1.0;
 #[derive(Debug, Clone, clap::Args)]
 #[group(id = "analysis-options")]
 pub struct Options {
-    /// The privacy cost of the whole analysis at delta 1e-6, or `none` for exact results that protect nothing [default: 1].
+    /// The privacy cost of the whole analysis at delta 1e-6, or `none` for exact results without privacy protection
+    /// [default: 1].
     #[arg(long, value_name = "E", allow_negative_numbers = true)]
     pub epsilon: Option<Epsilon>,
     /// Use only the rows that meet this SQL condition, such as "age >= 18 AND sex = 'female'".
     #[arg(long = "where", value_name = "CONDITION")]
     pub condition: Option<String>,
-    /// The column with the person identifier. Persons then are the unit of privacy and of standard errors.
+    /// The column with the person identifier. The person then becomes the privacy unit, and standard errors are
+    /// clustered by person.
     #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
     /// Maximum number of rows per person, sampled at random [default: 1, or all with --epsilon none].
     #[arg(long, value_name = "N", requires = "person",
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_RECORDS_PER_PERSON)))]
     pub records_per_person: Option<u32>,
-    /// Only show what leaves an agency, what it costs, and how precise the result will be.
+    /// Show the data that would leave each agency, the privacy cost and the expected precision, without running the
+    /// analysis.
     #[arg(long)]
     pub plan: bool,
     /// The output format.
@@ -57,13 +60,13 @@ pub enum OutputFormat {
 }
 
 impl Options {
-    /// Returns the privacy cost that was asked for; `None` for exact results.
+    /// Returns the requested epsilon, or `None` for exact results.
     pub fn epsilon(&self) -> Option<f64> {
         self.epsilon.map_or(Some(DEFAULT_EPSILON), |epsilon| epsilon.0)
     }
 
-    /// Returns the person that is the privacy unit, if any.
-    pub fn unit(&self) -> Option<Person> {
+    /// Returns the person-level privacy unit, or `None` for record-level privacy.
+    pub fn privacy_unit(&self) -> Option<Person> {
         let records = match self.epsilon() {
             Some(_) => self.records_per_person.unwrap_or(1),
             None => u32::MAX,

@@ -8,7 +8,7 @@ use tributary_render::Section;
 pub struct Outcome {
     /// The requested analysis.
     pub analysis: Analysis,
-    /// Its public context.
+    /// The analysis's public inputs, such as the column definitions and the agencies.
     pub context: Context,
     /// One sum for each round.
     pub sums: Vec<PublishedSum>,
@@ -19,7 +19,7 @@ pub struct Outcome {
 pub struct Forecast {
     /// The planned analysis.
     pub analysis: Analysis,
-    /// Its public context.
+    /// The analysis's public inputs, such as the column definitions and the agencies.
     pub context: Context,
     /// The standard deviation of the noise in each value of each round's sum, if all agencies take part.
     pub noise: f64,
@@ -30,7 +30,7 @@ pub struct Forecast {
 /// A result in every output format. The caller adds the privacy cost and the job's identifier.
 #[derive(Debug, Clone, Default)]
 pub struct Report {
-    /// The result for people, on a terminal or a page.
+    /// The human-readable result, for a terminal or a web page.
     pub sections: Vec<Section>,
     /// The fields of the object that `--format json` prints.
     pub json: serde_json::Map<String, serde_json::Value>,

@@ -11,18 +11,18 @@ use tributary_sql::{Cost, DELTA, show};
 
 use crate::{AnalysisQuestion, Forecast, OutputFormat, Report, Schema};
 
-/// A report with the facts about its run.
+/// A report with the metadata of its run.
 #[derive(Debug, Clone)]
 pub struct AnalysisOutput {
     /// The result, or the plan.
     pub report: Report,
     /// The agencies that took part.
     pub agencies: Vec<String>,
-    /// The cost to each agency; `None` if there was no noise, or no round.
+    /// The privacy cost to each agency; `None` if no noise was added or no round was run.
     pub cost: Option<Cost>,
     /// The job's identifier; `None` for local files.
     pub job: Option<String>,
-    /// The last line of the output for people.
+    /// The last line of the human-readable output.
     pub footer: String,
 }
 
@@ -42,20 +42,20 @@ impl AnalysisOutput {
     /// results on local files.
     ///
     /// # Errors
-    /// From the request or the accountant.
+    /// Returns any error of the request's forecast or of the privacy accountant.
     pub fn from_plan(
-        question: &AnalysisQuestion<'_>,
+        analysis_request: &AnalysisQuestion<'_>,
         schema: &Schema,
         query: &QuerySpec,
         plan: Option<&Plan>,
     ) -> anyhow::Result<Self> {
         let agencies: Vec<String> = schema.agencies.iter().map(|(name, _)| name.clone()).collect();
         let (analysis, context) =
-            query.analysis_at(&agencies).context("the question is no analysis")?;
+            query.analysis_at(&agencies).context("the query is not an analysis")?;
         let noise = plan.map_or(0.0, |plan| plan.main().noise_in_units(agencies.len()));
         let rows = schema.agencies.iter().map(|(_, rows)| rows).sum();
         let forecast = Forecast { analysis: analysis.clone(), context, noise, rows };
-        let mut report = question.request.forecast(schema, &forecast)?;
+        let mut report = analysis_request.request.forecast(schema, &forecast)?;
         let cost = plan.map(Cost::from_plan).transpose()?.flatten();
         let cost_line = match cost {
             Some(cost) => format!(
@@ -68,14 +68,15 @@ impl AnalysisOutput {
         report.json.insert("releases".to_owned(), json!(released));
         report.sections.insert(0, Section::new("What leaves each agency").paragraphs(released));
         report.sections.insert(0, Section::new("Cost").paragraph(cost_line));
-        let footer = format!("{} agencies. Nothing was asked or spent.", agencies.len());
+        let footer =
+            format!("{} agencies. Nothing was run, and no budget was spent.", agencies.len());
         Ok(Self { report, agencies, cost, job: None, footer })
     }
 
     /// Returns the object that `--format json` prints.
     pub fn to_json(&self) -> Value {
         let mut object = self.report.json.clone();
-        let shared = [
+        let common_fields = [
             ("epsilon", json!(self.cost.map(|cost| cost.epsilon))),
             ("delta", json!(self.cost.map(|_| DELTA))),
             ("budget_share", json!(self.cost.map(|cost| cost.budget_share))),
@@ -84,7 +85,7 @@ impl AnalysisOutput {
             ("warnings", json!(self.report.warnings)),
             ("svg", json!(self.report.figure.as_ref().map(|figure| &figure.svg))),
         ];
-        for (key, value) in shared {
+        for (key, value) in common_fields {
             object.entry(key).or_insert(value);
         }
         Value::Object(object)
@@ -93,7 +94,7 @@ impl AnalysisOutput {
     /// Prints the result to the standard output and the warnings to the standard error stream, and writes the plot.
     ///
     /// # Errors
-    /// If the plot cannot be written. The result has been printed by then, so nothing that was paid for is lost.
+    /// If the plot cannot be written. The result has been printed by then, so the spent privacy budget is not wasted.
     pub fn print(&self, format: OutputFormat, svg: Option<&Path>) -> anyhow::Result<()> {
         let Self { report, footer, .. } = self;
         report.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));

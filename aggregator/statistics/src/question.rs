@@ -7,13 +7,13 @@ use tributary_sql::{Kind, ParsedQuery, Refusal};
 
 use crate::{ColumnInfo, ColumnKind, Options, Request, Schema};
 
-/// The most distinct numbers that [`ColumnKind::Number`] lists.
+/// Maximum number of distinct values that [`ColumnKind::Number`] lists.
 const MAX_LISTED_NUMBERS: usize = 100;
 
-/// The noise multiplier of a query until it is calibrated for its epsilon, which needs the job's plan.
+/// A placeholder noise multiplier. The caller calibrates it to the requested epsilon once the job's plan is known.
 const UNCALIBRATED_NOISE: f64 = 20.0;
 
-/// A request with the shared options, checked as far as that is possible without the dataset.
+/// An analysis request with the shared options, validated as far as possible without the dataset.
 pub struct AnalysisQuestion<'a> {
     /// The command's own options.
     pub request: &'a dyn Request,
@@ -27,7 +27,7 @@ impl<'a> AnalysisQuestion<'a> {
     /// Parses the request's formula and the condition.
     ///
     /// # Errors
-    /// If one of them is malformed.
+    /// Fails if the formula or the condition is malformed.
     pub fn new(request: &'a dyn Request, options: &'a Options) -> anyhow::Result<Self> {
         options.check()?;
         ensure!(
@@ -56,7 +56,7 @@ impl<'a> AnalysisQuestion<'a> {
         names
     }
 
-    /// Returns the columns in the request's terms, and a note about those that it cannot use.
+    /// Converts the SQL schema to the analysis schema, and returns it with a note that lists any unusable columns.
     ///
     /// # Errors
     /// If the request names a column that is unknown or unusable.
@@ -118,11 +118,11 @@ impl<'a> AnalysisQuestion<'a> {
         schema: &Schema,
     ) -> anyhow::Result<(QuerySpec, Vec<String>)> {
         let analysis = self.request.compile(schema)?;
-        let filtered = self.condition.as_ref().map(|condition| {
+        let compiled_condition = self.condition.as_ref().map(|condition| {
             condition.compile_with_remarks(columns, &tributary_sql::Options::default())
         });
         let (mut query_columns, filter, remarks) =
-            match filtered.transpose().map_err(locate_in_condition).context("--where")? {
+            match compiled_condition.transpose().map_err(locate_in_condition).context("--where")? {
                 Some((count_query, remarks)) => (count_query.columns, count_query.filter, remarks),
                 None => Default::default(),
             };
@@ -131,7 +131,7 @@ impl<'a> AnalysisQuestion<'a> {
             if let Some(known) =
                 query_columns.insert(name.clone(), column.clone()).filter(|known| *known != column)
             {
-                check_same_reading(&name, &known, &column)?;
+                check_compatible_definitions(&name, &known, &column)?;
             }
         }
         let query = QuerySpec {
@@ -140,7 +140,7 @@ impl<'a> AnalysisQuestion<'a> {
             groups: Vec::new(),
             tables: Vec::new(),
             answer: Selection::default(),
-            person: self.options.unit(),
+            person: self.options.privacy_unit(),
             noise_multiplier: if schema.is_exact { 0.0 } else { UNCALIBRATED_NOISE },
             analysis: Some(analysis),
         };
@@ -153,23 +153,28 @@ impl<'a> AnalysisQuestion<'a> {
 pub fn unknown_column<'a>(
     dataset: &str,
     name: &str,
-    known: impl Iterator<Item = &'a str> + Clone,
+    column_names: impl Iterator<Item = &'a str> + Clone,
 ) -> anyhow::Error {
-    match nearest(name, known.clone()) {
+    match nearest(name, column_names.clone()) {
         Some(suggestion) => anyhow!("{dataset} has no column {name}; did you mean {suggestion}?"),
         None => anyhow!(
             "{dataset} has no column {name}; its columns are: {}",
-            known.collect::<Vec<_>>().join(", ")
+            column_names.collect::<Vec<_>>().join(", ")
         ),
     }
 }
 
-/// Refuses a column that the condition reads differently from the analysis, since a query reads each column in one way.
-fn check_same_reading(name: &str, condition: &Column, analysis: &Column) -> anyhow::Result<()> {
+/// Rejects a column that the condition and the analysis would parse differently, because a query has one definition per
+/// column.
+fn check_compatible_definitions(
+    name: &str,
+    condition: &Column,
+    analysis: &Column,
+) -> anyhow::Result<()> {
     match (condition, analysis) {
         (Column::Number { .. }, Column::Number { .. }) => Ok(()),
-        (Column::Text { values: asked }, Column::Text { values })
-            if asked.iter().all(|value| values.contains(value)) =>
+        (Column::Text { values: condition_values }, Column::Text { values })
+            if condition_values.iter().all(|value| values.contains(value)) =>
         {
             Ok(())
         }
@@ -195,7 +200,7 @@ fn column_kind(kind: &Kind, max_listed: usize) -> Option<ColumnKind> {
         Kind::Boolean => {
             Some(ColumnKind::Category { values: vec!["false".to_owned(), "true".to_owned()] })
         }
-        Kind::Days(days) => {
+        Kind::Time(days) => {
             let (min, max) = TimePart::Unit(TimeUnit::Day).bounds(days.first, days.last);
             Some(ColumnKind::Date { min: min as f64, max: max.max(min + 1) as f64 })
         }

@@ -4,7 +4,7 @@ use tributary_analyses::Analysis;
 
 use crate::{Forecast, Outcome, Report};
 
-/// The public description of a dataset: from the agencies' cards, or derived from local files.
+/// The public description of a dataset: from the agencies' dataset cards, or derived from local files.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Schema {
     /// The dataset's name.
@@ -17,7 +17,7 @@ pub struct Schema {
     pub person_column: Option<String>,
     /// Whether the analysis will run without noise.
     pub is_exact: bool,
-    /// Whether the bounds and values were read from local files, and not from cards.
+    /// Whether the bounds and values were read from local files, rather than from dataset cards.
     pub is_local: bool,
     /// The `--seed` of a run on local files.
     pub seed: Option<u64>,
@@ -28,7 +28,7 @@ pub struct Schema {
 pub struct ColumnInfo {
     /// The column's name.
     pub name: String,
-    /// Its type and public range.
+    /// The column's type and public range.
     pub kind: ColumnKind,
 }
 
@@ -43,7 +43,8 @@ pub enum ColumnKind {
         max: f64,
         /// Whether all values are whole numbers. This is known only for local files.
         is_whole: Option<bool>,
-        /// The distinct values in ascending order, if there are at most 100: those in local files, or the codes that cards list.
+        /// The distinct values in ascending order, if there are at most 100: those in local files, or the codes that
+        /// dataset cards list.
         values: Option<Vec<f64>>,
     },
     /// Dates, as days since 1970-01-01.
@@ -53,9 +54,9 @@ pub enum ColumnKind {
         /// The last day.
         max: f64,
     },
-    /// Texts from a public list. A column of truth values lists `false` and `true`.
+    /// Categories from a public list. A boolean column lists `false` and `true`.
     Category {
-        /// The list.
+        /// The category labels.
         values: Vec<String>,
     },
 }
@@ -83,7 +84,7 @@ pub trait Request: Sync {
     /// Returns the name of the dataset.
     fn dataset(&self) -> &str;
 
-    /// Checks what can be checked without the dataset, such as the syntax of a formula, and returns the names of the
+    /// Runs the checks that need no dataset, such as the syntax of a formula, and returns the names of the
     /// columns that are needed; `None` stands for all columns.
     ///
     /// # Errors
@@ -93,7 +94,7 @@ pub trait Request: Sync {
     /// Compiles the options into the analysis that the agencies run.
     ///
     /// # Errors
-    /// For every mistake that the schema shows, before any privacy budget is spent.
+    /// Fails on every mistake that can be detected from the schema, before any privacy budget is spent.
     fn compile(&self, schema: &Schema) -> anyhow::Result<Analysis>;
 
     /// Whether the schema must keep lists of more than 100 numeric codes, which are otherwise reduced to their bounds.
@@ -122,7 +123,8 @@ pub trait Request: Sync {
         Ok(None)
     }
 
-    /// Describes the expected precision, for `--plan`. The caller adds the cost and what leaves the agencies.
+    /// Describes the expected precision, for `--plan`. The caller adds the privacy cost and a description of the data
+    /// that leaves the agencies.
     ///
     /// # Errors
     /// If the analysis is not of this request's kind.
@@ -131,6 +133,7 @@ pub trait Request: Sync {
     /// Computes the result from the published sums, and writes the request's files, if it has any.
     ///
     /// # Errors
-    /// If the sums have no result, for example because of separation, or a file cannot be written.
+    /// Fails if no estimate exists, for example because of complete separation in a logistic regression, or if a file
+    /// cannot be written.
     fn finish(&self, schema: &Schema, outcome: &Outcome) -> anyhow::Result<Report>;
 }

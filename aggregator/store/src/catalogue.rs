@@ -11,15 +11,15 @@ use crate::sql::{array, map_rows, query, query_as, query_scalar};
 /// A dataset as its node advertises it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Offer {
-    /// The dataset.
+    /// The dataset's name.
     pub dataset: String,
     /// The declared number of records.
     pub records: u64,
-    /// Hash of its card, if it has one.
+    /// Hash of the dataset card, if there is one.
     pub card: Option<[u8; 32]>,
 }
 
-/// A card with its agency's signature.
+/// A dataset card with its agency's signature.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignedCard {
     /// The card's JSON text.
@@ -33,7 +33,7 @@ pub struct SignedCard {
 pub struct OfferedDataset {
     /// The agency.
     pub agency: String,
-    /// Ed25519 key of the agency's protocol messages.
+    /// The Ed25519 public key that verifies the agency's protocol messages.
     pub signing_key: [u8; 32],
     /// The dataset's name.
     pub dataset: String,
@@ -85,7 +85,7 @@ impl Store {
         Ok(missing)
     }
 
-    /// Records the newest manifest version that an agency's node knows.
+    /// Records the newest manifest version that an agency's node supports.
     pub async fn put_manifest_version(&self, agency: &str, version: u32) -> Result<(), StoreError> {
         let update = "UPDATE agency SET manifest_version = $1 WHERE name = $2";
         query(update).bind(i64::from(version)).bind(agency).execute(&self.pool).await?;
@@ -97,11 +97,11 @@ impl Store {
         let select = "SELECT name, manifest_version FROM agency \
                       WHERE manifest_version IS NOT NULL AND revoked_at IS NULL";
         let rows = query_as::<(String, i64)>(select).fetch_all(&self.pool).await?;
-        let read = |(agency, version)| (agency, u32::try_from(version).unwrap_or(0));
-        Ok(rows.into_iter().map(read).collect())
+        let parse_row = |(agency, version)| (agency, u32::try_from(version).unwrap_or(0));
+        Ok(rows.into_iter().map(parse_row).collect())
     }
 
-    /// Replaces the limits that an agency publishes; `None` removes them.
+    /// Replaces the policy limits that an agency publishes, as JSON. `None` removes them.
     pub async fn put_limits(&self, agency: &str, limits: Option<&str>) -> Result<(), StoreError> {
         let statement = match limits {
             Some(limits) => query(
@@ -115,7 +115,7 @@ impl Store {
         statement.execute(&self.pool).await.map(drop)
     }
 
-    /// The published limits, by agency.
+    /// Returns the published policy limits, by agency.
     pub async fn limits(&self) -> Result<BTreeMap<String, String>, StoreError> {
         let select = query_as::<(String, String)>("SELECT agency, limits FROM agency_limits");
         Ok(select.fetch_all(&self.pool).await?.into_iter().collect())
@@ -131,7 +131,7 @@ impl Store {
     ) -> Result<bool, StoreError> {
         let update = "UPDATE offer SET card = $1, signature = $2 \
                       WHERE agency = $3 AND dataset = $4 AND hash = $5 AND card IS NULL";
-        let done = query(update)
+        let result = query(update)
             .bind(&card.text)
             .bind(card.signature)
             .bind(agency)
@@ -139,7 +139,7 @@ impl Store {
             .bind(hash)
             .execute(&self.pool)
             .await?;
-        Ok(done.rows_affected() > 0)
+        Ok(result.rows_affected() > 0)
     }
 
     /// Returns a dataset's card, if stored.

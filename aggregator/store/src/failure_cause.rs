@@ -3,17 +3,17 @@
 /// The cause of a store failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FailureCause {
-    /// No room is left on the disk.
+    /// The disk is full.
     Full,
     /// The folder cannot be written to: a read-only file system, or permissions.
     ReadOnly,
-    /// The disk, or what it depends on, fails.
+    /// An input/output error occurred on the underlying storage.
     Io,
-    /// Another program has held the file for too long.
+    /// Another program has held a database lock for too long.
     Busy,
-    /// The server does not answer, or has ended the connection.
+    /// The database server does not respond, or has closed the connection.
     Unreachable,
-    /// The server rejects this user, or its certificate is not trusted.
+    /// The database server rejects this user, or the server's certificate is not trusted.
     Refused,
     /// The file is damaged or was not written by this software.
     Damaged,
@@ -42,7 +42,7 @@ impl FailureCause {
         }
     }
 
-    /// Whether the same operation can succeed later, without anything being restored.
+    /// Returns whether a later retry can succeed without restoring a backup.
     #[must_use]
     pub fn is_temporary(self) -> bool {
         !matches!(self, Self::Damaged | Self::Operation)
@@ -82,7 +82,7 @@ impl FailureCause {
                 "Check `database`, `password_file`, `ca` and `client_cert` under [store], and that the user owns the database"
             }
             Self::Damaged => {
-                "Keep it, and restore a backup into a new one (`aggregator backup restore`)"
+                "Keep this database, and restore a backup into a new one (`aggregator backup restore`)"
             }
             Self::Operation => "Nothing was changed",
         }

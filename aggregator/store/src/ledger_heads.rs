@@ -1,6 +1,6 @@
-//! The last reported head of each agency's budget ledger.
+//! Stores the last reported head of each agency's privacy budget ledger, in the `book` table.
 //!
-//! Marks are opaque here: only the agency can interpret them.
+//! A head is an entry count and a *mark*, a digest of the last entry that only the agency can interpret.
 
 use std::collections::BTreeMap;
 
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn latest_ledger_head_replaces_only_its_own_agencys() {
+    async fn new_ledger_head_replaces_only_that_agencys_head() {
         crate::testing::on_sqlite_and_postgres(async |store| {
             let head = |agency: &str, entries| StoredLedgerHead {
                 agency: agency.to_owned(),

@@ -1,4 +1,6 @@
-//! Rows and errors of the store, free of any database's types.
+//! The store's row and error types.
+//!
+//! A *member* is an agency or a user. A user's member name includes the role, as in `researcher/ada`.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -7,10 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::failure_cause::FailureCause;
 
-/// Valid certificates that one member may have at a time.
+/// Maximum number of valid certificates that one member may hold at a time.
 pub const MAX_VALID_CERTIFICATES: i64 = 16;
 
-/// An agency's source statement for a job.
+/// An agency's source statement: its signed declaration of the dataset that it uses in a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredSource {
     /// The agency.
@@ -22,24 +24,24 @@ pub struct StoredSource {
 /// An enrolled agency.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Agency {
-    /// Name.
+    /// The agency's name.
     pub name: String,
-    /// Ed25519 key of its protocol messages.
+    /// The Ed25519 public key that verifies the agency's protocol messages.
     pub signing_key: [u8; 32],
-    /// When it enrolled last, Unix seconds.
+    /// Time of the latest enrolment, in Unix seconds.
     pub enrolled_at: i64,
-    /// When it was revoked, if it was.
+    /// Time of revocation in Unix seconds, if the agency is revoked.
     pub revoked_at: Option<i64>,
 }
 
 /// A person with a role.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Person {
-    /// Role and name, `researcher/ada`.
+    /// The role and name, as in `researcher/ada`.
     pub member: String,
-    /// When the person enrolled last, Unix seconds.
+    /// Time of the latest enrolment, in Unix seconds.
     pub enrolled_at: i64,
-    /// When the person was revoked, if so.
+    /// Time of revocation in Unix seconds, if the person is revoked.
     pub revoked_at: Option<i64>,
 }
 
@@ -52,9 +54,9 @@ pub struct NewCertificate {
     pub serial: String,
     /// SHA-256 over the public key.
     pub key: [u8; 32],
-    /// Fingerprint of the authority, or the word `foreign`.
+    /// Fingerprint of the issuing certificate authority, or `foreign` for an agency's own authority.
     pub issuer: String,
-    /// Serial number of the certificate with which it was renewed.
+    /// Serial number of the certificate that authenticated this certificate's renewal request.
     pub renewed_from: Option<String>,
     /// Expiry time, in Unix seconds.
     pub ends_at: i64,
@@ -67,7 +69,7 @@ pub struct Certificate {
     pub certificate: NewCertificate,
     /// When it was issued or first seen, in Unix seconds.
     pub issued_at: i64,
-    /// When it was revoked, if it was.
+    /// Time of revocation in Unix seconds, if the certificate is revoked.
     pub revoked_at: Option<i64>,
 }
 
@@ -99,13 +101,13 @@ pub struct RevokedIdentities {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum JobState {
-    /// Submitted; waits for its agencies or for an earlier job.
+    /// The job is submitted, and waits for its agencies or for an earlier job.
     Waiting,
-    /// Its manifest is fixed and rounds run.
+    /// The job has started: its manifest is fixed and its rounds run. Queries use this state too.
     Training,
     /// All rounds are certified.
     Done,
-    /// Stopped; the reason says why.
+    /// The job ended before completion, for the stored reason.
     Failed,
 }
 
@@ -126,7 +128,7 @@ pub struct Job {
     pub from_job: Option<String>,
     /// The lifecycle state.
     pub state: JobState,
-    /// Why it failed, or what is waited for.
+    /// The reason why the job failed or is waiting.
     pub reason: String,
     /// The typed form of `reason`, as JSON; `None` if older software wrote the row.
     pub reason_code: Option<String>,
@@ -140,14 +142,14 @@ pub struct Job {
     pub archive: Option<String>,
 }
 
-/// A certified state as stored.
+/// A model state that a quorum of agencies has signed, as stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertifiedState<V = Vec<u8>> {
     /// The round that produced the state.
     pub round: u32,
     /// The serialised state.
     pub bytes: V,
-    /// The certificate that carries its hash.
+    /// The round certificate, which contains the state's hash.
     pub certificate: Vec<u8>,
 }
 
@@ -155,7 +157,8 @@ pub struct CertifiedState<V = Vec<u8>> {
 /// values.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Commit<V = Vec<u8>> {
-    /// Stored only while the job is in this term: see [`Store::claim_job`](crate::Store::claim_job).
+    /// The writer's ownership term (fencing token). The commit succeeds only while the job is in this term: see
+    /// [`Store::claim_job`](crate::Store::claim_job).
     pub term: Option<i64>,
     /// New state and reason.
     pub state: Option<(JobState, String)>,
@@ -169,7 +172,7 @@ pub struct Commit<V = Vec<u8>> {
     pub snapshot: Option<Vec<u8>>,
     /// Job log entries to append, as sequence number and line. An existing sequence number is an error.
     pub log_entries: Vec<(u64, String)>,
-    /// A published sum.
+    /// A round's number and its published sum.
     pub sum: Option<(u32, V)>,
     /// The newest certified state.
     pub certified: Option<CertifiedState<V>>,
@@ -180,7 +183,7 @@ pub struct Commit<V = Vec<u8>> {
 impl<V> Default for Commit<V> {
     fn default() -> Self {
         let (state, reason_code, progress, manifest, snapshot) = Default::default();
-        let (record, sum, certified, sources) = Default::default();
+        let (log_entries, sum, certified, sources) = Default::default();
         Self {
             term: None,
             state,
@@ -188,7 +191,7 @@ impl<V> Default for Commit<V> {
             progress,
             manifest,
             snapshot,
-            log_entries: record,
+            log_entries: log_entries,
             sum,
             certified,
             sources,
@@ -199,7 +202,7 @@ impl<V> Default for Commit<V> {
 /// The reason why an enrolment token is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TokenRefusal {
-    /// Never issued here, or void since the member was revoked.
+    /// This aggregator never issued the token, or the token's member has been revoked.
     #[error(
         "the token is unknown to this aggregator, or void because its member was revoked; ask the operator for a new one"
     )]
@@ -238,7 +241,7 @@ pub enum CertificateRefusal {
     TooMany,
 }
 
-/// The database refused or failed.
+/// An error of the database or the object store.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// No such job.
@@ -282,22 +285,22 @@ pub enum StoreError {
         /// The server's or operating system's message.
         error: String,
     },
-    /// A step of a job that another process has taken since.
+    /// A write to a job that another process has since claimed.
     #[error("job {0} belongs to another process now: this process stores nothing for it")]
     NotOwner(String),
-    /// A row with that key is there already.
+    /// A row with the same key already exists.
     #[error("state database: {0}. Nothing was changed")]
     Duplicate(String),
     /// The PostgreSQL database is empty, or a copy into it did not finish.
     #[error(
-        "{0} holds no state: check `database` under [store]. `aggregator store copy` moves a state there, `aggregator \
-         backup restore` brings one back"
+        "{0} holds no state: check `database` under [store]. `aggregator store copy` copies an existing state into \
+         it, and `aggregator backup restore` restores a backup"
     )]
     NoState(String),
     /// The PostgreSQL database belongs to another signing key.
     #[error(
         "{0} holds the state of another federation: its signing key is not the one in this data directory. Give each \
-         federation a database of its own, and every process of one the same keys"
+         federation a database of its own, and give all processes of a federation the same keys"
     )]
     OtherFederation(String),
     /// An object store or network error.
@@ -313,7 +316,7 @@ pub enum StoreError {
     /// A referenced object is missing or changed. Jobs that need it wait until it is restored.
     #[error(
         "object {object} {fault}. It is not used: restore it from an earlier version or a copy of the object store. \
-         `aggregator store check` lists all that are lost"
+         `aggregator store check` lists all lost objects"
     )]
     BadObject {
         /// The object's location.

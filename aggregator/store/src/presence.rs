@@ -1,4 +1,4 @@
-//! The connected agencies and their processes, for commands and other processes to read.
+//! Records which agencies are connected to which aggregator process, for commands and other processes to read.
 //!
 //! With SQLite the rows are valid only while the service runs, which the caller must check.
 

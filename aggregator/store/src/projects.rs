@@ -18,9 +18,9 @@ pub struct StoredProject {
     pub name: String,
     /// The project's definition, which never changes.
     pub text: String,
-    /// People and groups, in order.
+    /// The member users and groups, sorted.
     pub members: Vec<String>,
-    /// When it was closed, Unix seconds, if it was.
+    /// Time of closure in Unix seconds, if the project is closed.
     pub closed_at: Option<i64>,
 }
 
@@ -61,7 +61,7 @@ impl Store {
         Ok(())
     }
 
-    /// Closes a project; false if there is none, or if it is closed.
+    /// Closes a project. Returns false if it does not exist or is already closed.
     pub async fn close_project(&self, name: &str, at: i64) -> Result<bool, StoreError> {
         let update = "UPDATE project SET closed_at = $1 WHERE name = $2 AND closed_at IS NULL";
         Ok(query(update).bind(at).bind(name).execute(&self.pool).await?.rows_affected() > 0)
@@ -78,16 +78,17 @@ impl Store {
         let project = |(name, text, closed_at): (String, String, Option<i64>)| {
             (name.clone(), StoredProject { name, text, members: Vec::new(), closed_at })
         };
-        let mut all: BTreeMap<String, StoredProject> = rows.into_iter().map(project).collect();
+        let mut projects_by_name: BTreeMap<String, StoredProject> =
+            rows.into_iter().map(project).collect();
         let select = "SELECT project, member FROM project_member";
         let mut members: Vec<(String, String)> = query_as(select).fetch_all(&self.pool).await?;
         members.sort();
         for (project, member) in members {
-            if let Some(project) = all.get_mut(&project) {
+            if let Some(project) = projects_by_name.get_mut(&project) {
                 project.members.push(member);
             }
         }
-        Ok(all.into_values().collect())
+        Ok(projects_by_name.into_values().collect())
     }
 
     /// Assigns a job to a project, before the job is submitted.

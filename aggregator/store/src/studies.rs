@@ -6,7 +6,7 @@ use crate::Store;
 use crate::model::StoreError;
 use crate::sql::{array, map_rows, query, query_as};
 
-/// Ends the study `$2` at the time `$1`, unless it has ended.
+/// The statement that ends the study `$2` at the time `$1`, unless it has already ended.
 pub(crate) const CLOSE_STUDY: &str =
     "UPDATE study SET ended_at = $1 WHERE hash = $2 AND ended_at IS NULL";
 
@@ -21,7 +21,7 @@ pub struct StoredStudy {
     pub submitter: String,
     /// Time of the request, in Unix seconds.
     pub at: i64,
-    /// When it ended before its last day, Unix seconds, if it did.
+    /// The time in Unix seconds at which the study was ended early, if it was.
     pub ended_at: Option<i64>,
 }
 
@@ -46,14 +46,14 @@ impl Store {
         let insert = "INSERT INTO study (hash, text, submitter, at) SELECT $1, $2, $3, $4
              WHERE NOT EXISTS (SELECT 1 FROM person WHERE member = $3 AND revoked_at IS NOT NULL)
              ON CONFLICT DO NOTHING";
-        let done = query(insert)
+        let result = query(insert)
             .bind(study.hash)
             .bind(&study.text)
             .bind(&study.submitter)
             .bind(study.at)
             .execute(&self.pool)
             .await?;
-        Ok(done.rows_affected() > 0)
+        Ok(result.rows_affected() > 0)
     }
 
     /// Returns two change counters that are cheap to poll. The first grows with each new study, and one of them changes
@@ -64,7 +64,8 @@ impl Store {
         count.fetch_one(&self.pool).await
     }
 
-    /// Deletes studies that ended early, with their answers. The newest study is always kept.
+    /// Deletes studies that ended early, with their answers. The newest study is always kept, so that its row
+    /// identifier is not reused.
     pub async fn delete_ended_studies(&self, studies: &[[u8; 32]]) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
         for study in studies {
@@ -81,7 +82,7 @@ impl Store {
         Ok(())
     }
 
-    /// Ends a study before its last day; false if there is none, or if it has ended.
+    /// Ends a study before its end date. Returns false if it does not exist or has already ended.
     pub async fn close_study(&self, study: &[u8; 32], at: i64) -> Result<bool, StoreError> {
         let update = query(CLOSE_STUDY).bind(at).bind(study);
         Ok(update.execute(&self.pool).await?.rows_affected() > 0)
@@ -106,7 +107,7 @@ impl Store {
              SELECT hash, $1, $2, $3, $4, $6 FROM study WHERE hash = $5
              ON CONFLICT (study, agency) DO UPDATE SET answer = excluded.answer, until = excluded.until,
                  at = excluded.at, message = excluded.message, noted = 0, notified = 0";
-        let done = query(insert)
+        let result = query(insert)
             .bind(&answer.agency)
             .bind(&answer.answer)
             .bind(answer.until)
@@ -115,7 +116,7 @@ impl Store {
             .bind(&answer.message)
             .execute(&self.pool)
             .await?;
-        Ok(done.rows_affected() > 0)
+        Ok(result.rows_affected() > 0)
     }
 
     /// Returns the answers to a study, ordered by agency.

@@ -15,7 +15,7 @@ pub(crate) async fn on_sqlite_and_postgres(test: impl AsyncFn(Store)) {
     test(Store::create(&database(&postgres), dir.path(), &KEY).await.unwrap()).await;
 }
 
-/// A new, empty database.
+/// Creates an empty PostgreSQL database.
 pub(crate) fn database(postgres: &Postgres) -> Server {
     Server::parse(&postgres.new_database().unwrap()).unwrap()
 }

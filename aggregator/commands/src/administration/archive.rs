@@ -1,4 +1,5 @@
-//! `aggregator job archive` and `unarchive`: move finished jobs out of the state into folders of evidence, and back.
+//! `aggregator job archive` and `unarchive`: move finished jobs from the database and object store into evidence
+//! folders, and back.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -26,16 +27,17 @@ pub struct Archive {
         conflicts_with = "older_than"
     )]
     jobs: Vec<String>,
-    /// All finished jobs that were submitted at least this many days ago.
+    /// Archive all finished jobs that were submitted at least this many days ago.
     #[arg(long, value_name = "DAYS")]
     older_than: Option<u32>,
-    /// The archive. Each job gets a folder in it.
+    /// The archive directory. Each job is written to its own subdirectory.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
     /// List the jobs and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Also archive a job whose evidence does not verify, as after the loss of an object. It cannot be brought back.
+    /// Also archive a job whose evidence fails verification, for example because a stored object is lost. Such a job
+    /// cannot be unarchived.
     #[arg(long)]
     allow_incomplete: bool,
 }
@@ -44,17 +46,17 @@ pub struct Archive {
 pub struct Unarchive {
     /// The job's identifier, or a prefix of its hash.
     job: String,
-    /// The archive or the job's folder in it, if that has moved.
+    /// The archive directory, or the job's folder in it. Needed only if the archive has moved.
     #[arg(long, value_name = "DIR")]
     from: Option<PathBuf>,
 }
 
 impl Archive {
     pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
-        let (store, actor) = open(target).await?;
+        let (store, actor) = open_store(target).await?;
         let (mut archived, mut failed) = (BTreeSet::new(), 0);
         for id in self.select(&store).await? {
-            let job = job_names::find_by_id(&View::whole(&store), &id).await?;
+            let job = job_names::find_by_id(&View::unrestricted(&store), &id).await?;
             if self.older_than.is_some() && archive::check_archivable(&job).is_err() {
                 continue;
             }
@@ -71,7 +73,7 @@ impl Archive {
             match self.archive_one(&store, &job, &actor).await {
                 Ok(()) => drop(archived.insert(id)),
                 Err(error) => {
-                    eprintln!("{id} stays: {error:#}");
+                    eprintln!("{id} is not archived: {error:#}");
                     failed += 1;
                 }
             }
@@ -97,14 +99,16 @@ impl Archive {
 
     /// Returns the selected jobs, newest first, so that each precedes the job whose model it continues.
     async fn select(&self, store: &Store) -> anyhow::Result<Vec<String>> {
-        let mut named = BTreeSet::new();
+        let mut requested_ids = BTreeSet::new();
         for name in &self.jobs {
-            named.insert(job_names::resolve_job(&View::whole(store), name).await?.id.clone());
+            requested_ids
+                .insert(job_names::resolve_job(&View::unrestricted(store), name).await?.id.clone());
         }
-        let latest = self.older_than.map(|days| unix_now() - i64::from(days) * SECONDS_PER_DAY);
+        let cutoff_time =
+            self.older_than.map(|days| unix_now() - i64::from(days) * SECONDS_PER_DAY);
         let mut jobs = store.list_jobs().await?;
         jobs.retain(|job| {
-            named.contains(&job.id) || latest.is_some_and(|at| job.submitted_at <= at)
+            requested_ids.contains(&job.id) || cutoff_time.is_some_and(|at| job.submitted_at <= at)
         });
         Ok(jobs.into_iter().map(|job| job.id).collect())
     }
@@ -120,17 +124,18 @@ impl Archive {
             println!("{}", job.id);
             return Ok(());
         }
-        let done = archive::archive(store, job, &self.out, self.allow_incomplete, actor).await?;
-        let defect = done.defect.map(|defect| format!("  INCOMPLETE: {defect}"));
-        println!("{}  {}{}", job.id, done.folder.display(), defect.unwrap_or_default());
+        let archived_job =
+            archive::archive(store, job, &self.out, self.allow_incomplete, actor).await?;
+        let defect = archived_job.defect.map(|defect| format!("  INCOMPLETE: {defect}"));
+        println!("{}  {}{}", job.id, archived_job.folder.display(), defect.unwrap_or_default());
         Ok(())
     }
 }
 
 impl Unarchive {
     pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
-        let (store, actor) = open(target).await?;
-        let job = job_names::resolve_job(&View::whole(&store), &self.job).await?;
+        let (store, actor) = open_store(target).await?;
+        let job = job_names::resolve_job(&View::unrestricted(&store), &self.job).await?;
         archive::unarchive(&store, &job, self.from.as_deref(), &actor).await?;
         store.close().await;
         println!("job {} is restored from the archive", job.id);
@@ -138,7 +143,7 @@ impl Unarchive {
     }
 }
 
-async fn open(target: &TargetArgs) -> anyhow::Result<(Store, Actor)> {
+async fn open_store(target: &TargetArgs) -> anyhow::Result<(Store, Actor)> {
     let dir: DataDir = target
         .local_data_dir()?
         .context("this command runs on the aggregator's machine: give --data-dir")?;

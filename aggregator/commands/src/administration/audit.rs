@@ -37,11 +37,12 @@ pub enum Audit {
         /// directory.
         #[arg(long, value_name = "HEX", requires = "file")]
         key: Option<String>,
-        /// Also check that the log contains this head, printed by an earlier run. This is the only way to detect a
-        /// truncated log.
+        /// Also check that the log contains this head (entry count and last hash), printed by an earlier run. This is
+        /// the only way to detect a truncated log.
         #[arg(long, value_name = "LENGTH:HASH")]
         head: Option<String>,
-        /// Succeed although the file has entries that a restore of a backup has dropped. They are listed either way.
+        /// Succeed even if the file has entries that were lost when a backup was restored. Lost entries are always
+        /// listed.
         #[arg(long, requires = "file")]
         accept_restores: bool,
     },
@@ -67,7 +68,7 @@ impl Audit {
                 let mut check = AuditLogCheck { file, key, head };
                 let stored_log = match split_restored_branches(&check, stored_log.as_ref()) {
                     Some((key, branches)) => {
-                        report_lost(&branches, accept_restores)?;
+                        report_lost_entries(&branches, accept_restores)?;
                         check.file = None;
                         Some(LocalAuditLog { key, lines: branches.current })
                     }
@@ -81,8 +82,8 @@ impl Audit {
     }
 }
 
-/// Splits the file, followed by the stored audit log, into branches if backup restores explain why the file is not a
-/// prefix of that log. Otherwise returns `None`, and the ordinary check reports any problem.
+/// Splits the file, followed by the stored audit log, into current and lost entries if backup restores explain why the
+/// file is not a prefix of that log. Otherwise returns `None`, and the ordinary check reports any problem.
 fn split_restored_branches(
     check: &AuditLogCheck,
     stored_log: Option<&LocalAuditLog>,
@@ -105,7 +106,7 @@ fn split_restored_branches(
         .then_some((key, branches))
 }
 
-fn report_lost(branches: &Branches, is_accepted: bool) -> anyhow::Result<()> {
+fn report_lost_entries(branches: &Branches, is_accepted: bool) -> anyhow::Result<()> {
     let count = branches.lost.len();
     if count == 0 {
         return Ok(());

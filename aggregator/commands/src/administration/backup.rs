@@ -1,4 +1,7 @@
-//! `aggregator backup`: copy the state while the service runs, or restore a copy.
+//! The `aggregator backup` command, which creates, verifies and restores backups of the aggregator's state (its
+//! database and stored objects).
+//!
+//! An incremental backup holds only the changes since an earlier backup, which is called its base.
 
 use std::path::{Path, PathBuf};
 
@@ -18,11 +21,11 @@ use tributary_store::{BackupIndex, JobState};
 use super::format_count;
 use crate::DataDirArg;
 
-/// Copy the state while the service runs, or restore a copy.
+/// Back up the aggregator's state while the service runs, or restore a backup.
 #[derive(Debug, Subcommand)]
 pub enum Backup {
-    /// Write state, configuration and the authority's certificate into one file, with hashes. The
-    /// service may run meanwhile.
+    /// Write the state, the configuration and the CA certificate into one file, with checksums. The service may keep
+    /// running.
     Create {
         #[command(flatten)]
         dir: DataDirArg,
@@ -32,19 +35,20 @@ pub enum Backup {
         /// Include the secret keys. Anyone with such a file can act as the aggregator, so protect it like the keys.
         #[arg(long)]
         with_keys: bool,
-        /// Write only what has changed since this backup, or since the newest one in this folder. Where that is not
-        /// possible, a full backup is made and the reason is printed.
+        /// Make an incremental backup of the changes since this backup, or since the newest one in this folder. Where
+        /// that is not possible, a full backup is made and the reason is printed.
         #[arg(long, value_name = "FILE|DIR")]
         base: Option<PathBuf>,
     },
-    /// Check every hash of a backup and of its bases, and list the files that a restore of it needs.
+    /// Verify the checksums of a backup and of the earlier backups that it builds on, and list the files needed to
+    /// restore it.
     Verify {
         /// The backup.
         file: PathBuf,
     },
-    /// Restore a backup into a directory that has no database, or whose settings name an empty one. The service must not run.
+    /// Restore a backup into a data directory whose database is missing or empty. The service must be stopped.
     Restore {
-        /// The backup. The bases of an incremental one are looked for in its folder.
+        /// The backup file. For an incremental backup, its base backups are searched for in the same folder.
         file: PathBuf,
         #[command(flatten)]
         dir: DataDirArg,
@@ -67,8 +71,13 @@ impl Backup {
     }
 }
 
-async fn create(dir: &DataDir, out: &Path, base: Option<&Path>, keys: bool) -> anyhow::Result<()> {
-    let created = backup::create(dir, (out, base), keys, unix_now()).await?;
+async fn create(
+    dir: &DataDir,
+    out: &Path,
+    base: Option<&Path>,
+    with_keys: bool,
+) -> anyhow::Result<()> {
+    let created = backup::create(dir, (out, base), with_keys, unix_now()).await?;
     let bytes: u64 = created.contents.files.values().map(|item| item.bytes).sum();
     println!("{}: {} files, {bytes} bytes", out.display(), created.contents.files.len());
     let base = created.base.map(|base| base.display().to_string());
@@ -78,10 +87,11 @@ async fn create(dir: &DataDir, out: &Path, base: Option<&Path>, keys: bool) -> a
     if let Some(why) = created.why_full {
         println!("this is a full backup: {why}");
     }
-    if !keys {
+    if !with_keys {
         println!(
-            "without ca-key.pem and signing-key.hex: keep a copy of them in your secret store, and copy ca-key.pem \
-             again whenever the certificate authority is rotated. Add release-key.pem once a release has been signed"
+            "the backup omits ca-key.pem and signing-key.hex: keep a copy of them in your secret store, and copy \
+             ca-key.pem again whenever the certificate authority is rotated. Add release-key.pem once a release has \
+             been signed"
         );
         if backup::was_made_during_rotation(&created.contents) {
             println!(
@@ -92,11 +102,11 @@ async fn create(dir: &DataDir, out: &Path, base: Option<&Path>, keys: bool) -> a
     warn_of_incomplete_jobs(&created.index);
     let incomplete = created.index.incomplete_jobs().map(|(job, _)| job.to_owned()).collect();
     let store = dir.store().await?;
-    let recorded = Actor::local(dir)?
-        .log_event(&store, AuditEvent::BackupMade { keys, base, incomplete })
+    let audit_result = Actor::local(dir)?
+        .log_event(&store, AuditEvent::BackupMade { keys: with_keys, base, incomplete })
         .await;
     store.close().await;
-    recorded.context("the backup is complete, but the audit log has no entry for it")
+    audit_result.context("the backup is complete, but the audit log has no entry for it")
 }
 
 fn verify(file: &Path) -> anyhow::Result<()> {
@@ -106,7 +116,7 @@ fn verify(file: &Path) -> anyhow::Result<()> {
     }
     println!("all hashes match; a restore needs the files above");
     if let Some((newest, bases)) = chain.split_last() {
-        for base in bases.iter().filter(|base| !base.is_beside(newest)) {
+        for base in bases.iter().filter(|base| !base.is_in_same_folder(newest)) {
             eprintln!(
                 "warning: the base {} is outside the folder of {}. That folder alone cannot be restored: copy the \
                  base into it",
@@ -143,7 +153,7 @@ async fn restore(file: &Path, dir: &DataDirArg, keys: Option<PathBuf>) -> anyhow
     let event = AuditEvent::BackupRestored { made_at: contents.made_at };
     Actor::local(&dir)?.log_event(&store, event).await?;
     let agencies = store.agencies().await?;
-    let (jobs, lost) = (store.jobs().await?, store.lost_objects().await?);
+    let (jobs, lost_objects) = (store.jobs().await?, store.lost_objects().await?);
     store.close().await;
     println!("{} is restored to its state at the time of the backup", dir.path().display());
     println!(
@@ -161,7 +171,7 @@ async fn restore(file: &Path, dir: &DataDirArg, keys: Option<PathBuf>) -> anyhow
     if authorities.next().is_some() {
         println_hint!("  the certificate authority is being rotated: see `aggregator ca status`");
     }
-    super::store::describe_lost_objects(&lost).for_each(|line| println_hint!("  {line}"));
+    super::store::describe_lost_objects(&lost_objects).for_each(|line| println_hint!("  {line}"));
     for job in jobs.iter().filter(|job| job.state == JobState::Training) {
         let status = JobStatus::from_job(&StoredJob::new(job.clone()));
         println!(

@@ -41,12 +41,12 @@ pub enum CertificateCommand {
 /// Replace the certificate authority while the service runs.
 #[derive(Debug, Subcommand)]
 pub enum Ca {
-    /// Show the authorities, and which members do not trust or use the newest yet.
+    /// Show the certificate authorities, and the members that do not yet trust or use the new one.
     Status {
         #[command(flatten)]
         dir: DataDirArg,
     },
-    /// Create the authority that is to replace the present one. Both are trusted until `retire`.
+    /// Create a new certificate authority to replace the current one. Both are trusted until `retire`.
     Rotate {
         #[command(flatten)]
         dir: DataDirArg,
@@ -54,7 +54,7 @@ pub enum Ca {
         #[arg(long, default_value = "tributary")]
         name: String,
     },
-    /// Trust the newest authority alone, and delete the old one's key.
+    /// Stop trusting the old certificate authority, and delete its key.
     Retire {
         #[command(flatten)]
         dir: DataDirArg,
@@ -71,36 +71,36 @@ impl CertificateCommand {
             Self::List { dir, all } => {
                 let store = dir.open()?.store().await?;
                 let now = unix_now();
-                for c in store.certificates().await? {
-                    if all || c.certificate.ends_at >= now {
-                        println!("{}", format_certificate(&c, now));
+                for entry in store.certificates().await? {
+                    if all || entry.certificate.ends_at >= now {
+                        println!("{}", format_certificate(&entry, now));
                     }
                 }
                 Ok(())
             }
             Self::Revoke { target, serial: text } => {
-                let list = "`aggregator certificate list` shows them";
+                let list_hint = "`aggregator certificate list` shows them";
                 let serial = Serial::new(&text)
-                    .with_context(|| format!("{text:?} is not a serial number; {list}"))?;
+                    .with_context(|| format!("{text:?} is not a serial number; {list_hint}"))?;
                 revoke(&target, Revoke::Certificate(serial)).await
             }
         }
     }
 }
 
-fn format_certificate(c: &Certificate, now: i64) -> String {
-    let state = match c.revoked_at {
+fn format_certificate(entry: &Certificate, now: i64) -> String {
+    let state = match entry.revoked_at {
         Some(_) => "revoked",
-        None if c.certificate.ends_at < now => "ended",
+        None if entry.certificate.ends_at < now => "ended",
         None => "valid",
     };
-    let certificate = &c.certificate;
-    let from =
+    let certificate = &entry.certificate;
+    let renewal_note =
         certificate.renewed_from.as_ref().map_or(String::new(), |s| format!("  renewed from {s}"));
     let issuer = certificate.issuer.get(..16).unwrap_or(&certificate.issuer);
     let until = format_utc(certificate.ends_at);
     format!(
-        "{:<40} {state:<8} {:<24} until {until}  by {issuer}{from}",
+        "{:<40} {state:<8} {:<24} until {until}  by {issuer}{renewal_note}",
         certificate.serial, certificate.member
     )
 }
@@ -124,8 +124,8 @@ impl Ca {
             Self::Retire { dir, force } => {
                 let dir = dir.open()?;
                 let store = dir.store().await?;
-                let loaded = Authorities::load(&dir)?;
-                let unready = match loaded.next() {
+                let authorities = Authorities::load(&dir)?;
+                let unready = match authorities.next() {
                     Some(next) => unready_members(&store, &next.fingerprint().to_string()).await?,
                     None => Vec::new(),
                 };
@@ -145,7 +145,7 @@ impl Ca {
                 let now = authorities::retire(&dir)?;
                 let event = AuditEvent::AuthorityRetired { authority: now.to_string() };
                 Actor::local(&dir)?.log_event(&store, event).await?;
-                println!("authority {now} is the only one from now on");
+                println!("authority {now} is now the only trusted certificate authority");
                 let locked_out = unready.iter().filter(|(_, why)| why.locks_out());
                 let locked_out: Vec<_> = locked_out.map(|(member, _)| member.as_str()).collect();
                 if !locked_out.is_empty() {
@@ -158,20 +158,20 @@ impl Ca {
 }
 
 async fn status(dir: &DataDir) -> anyhow::Result<()> {
-    let loaded = Authorities::load(dir)?;
-    let end = |ca: &tributary_transport::CertificateAuthority| {
+    let authorities = Authorities::load(dir)?;
+    let format_expiry = |ca: &tributary_transport::CertificateAuthority| {
         tributary_transport::pki::certificate::utc(ca.not_after())
     };
-    let serving = loaded.serving();
-    println!("authority {}, until {}", serving.fingerprint(), end(serving));
-    let Some(next) = loaded.next() else {
+    let serving = authorities.serving();
+    println!("authority {}, until {}", serving.fingerprint(), format_expiry(serving));
+    let Some(next) = authorities.next() else {
         println_hint!("no rotation is in progress; `aggregator ca rotate` starts one");
         return Ok(());
     };
     println!(
         "next authority {}, until {}; it issues new certificates",
         next.fingerprint(),
-        end(next)
+        format_expiry(next)
     );
     let unready = unready_members(&dir.store().await?, &next.fingerprint().to_string()).await?;
     for (member, why) in &unready {
@@ -214,12 +214,13 @@ impl std::fmt::Display for MissingPrerequisite {
     }
 }
 
-/// Returns the members that are not known to be ready for the authority `next` alone, each with the reason.
+/// Returns the members that may be unable to connect once only the certificate authority with fingerprint `next` is
+/// trusted, each with the reason. A member is an agency or, if its name contains a slash, a user (`role/name`).
 async fn unready_members(
     store: &Store,
     next: &str,
 ) -> anyhow::Result<Vec<(String, MissingPrerequisite)>> {
-    let (certificates, trusting) =
+    let (certificates, trust_confirmations) =
         (store.certificates().await?, store.trusted_authorities().await?);
     let now = unix_now();
     let mut members: Vec<String> = Vec::new();
@@ -228,17 +229,21 @@ async fn unready_members(
     let persons = store.persons().await?;
     members.extend(persons.into_iter().filter(|p| p.revoked_at.is_none()).map(|p| p.member));
     // Users who sign in only through portal links need no certificate.
-    let has_any = |member: &str| certificates.iter().any(|c| c.certificate.member == member);
-    members.retain(|member| !member.contains('/') || has_any(member));
+    let has_certificate =
+        |member: &str| certificates.iter().any(|entry| entry.certificate.member == member);
+    members.retain(|member| !member.contains('/') || has_certificate(member));
     let check = |member: String| {
-        let valid = |c: &&Certificate| {
-            c.certificate.member == member && c.revoked_at.is_none() && c.certificate.ends_at >= now
+        let valid = |entry: &&Certificate| {
+            entry.certificate.member == member
+                && entry.revoked_at.is_none()
+                && entry.certificate.ends_at >= now
         };
-        let newest = certificates.iter().find(valid).map(|c| c.certificate.issuer.as_str());
-        let trusts_next = trusting
+        let newest_issuer =
+            certificates.iter().find(valid).map(|entry| entry.certificate.issuer.as_str());
+        let trusts_next = trust_confirmations
             .iter()
             .any(|t| t.member == member && t.authorities.split(' ').any(|a| a == next));
-        let why = match newest {
+        let why = match newest_issuer {
             None => MissingPrerequisite::Certificate,
             Some("foreign") if !trusts_next => MissingPrerequisite::Authority,
             Some(issuer) if issuer != next && issuer != "foreign" => {

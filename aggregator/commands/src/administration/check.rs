@@ -32,20 +32,21 @@ pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
     Ok(warnings)
 }
 
-/// As [`check`], without the organisation's sign-in.
+/// Runs the checks of [`check`] except the connection to the single sign-on provider.
 pub(super) fn check_machine(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
-    let (database, is_file) = (dir.database(), config.store.database.is_none());
+    let (database, uses_sqlite) = (dir.database(), config.store.database.is_none());
     ensure!(
-        !is_file || database.exists(),
+        !uses_sqlite || database.exists(),
         "{} is missing: restore it, or the newest backup with `aggregator backup restore`",
         database.display()
     );
     if let Some(why) = probe_write_error(dir.path()) {
         bail!("{} must be writable by the service: {why}", dir.path().display());
     }
-    if is_file {
-        let open = OpenOptions::new().read(true).write(true).open(&database);
-        open.with_context(|| format!("{} must be writable by the service", database.display()))?;
+    if uses_sqlite {
+        let open_result = OpenOptions::new().read(true).write(true).open(&database);
+        open_result
+            .with_context(|| format!("{} must be writable by the service", database.display()))?;
     }
     if let Some(portal) = &config.portal {
         portal_tls(dir, portal)?;
@@ -88,8 +89,8 @@ pub(super) fn check_machine(dir: &DataDir, config: &Config) -> anyhow::Result<Ve
     Ok(warnings)
 }
 
-/// Checks the database and the object store, that they belong together, and that the settings fit those of the other
-/// processes. Returns warnings.
+/// Checks the database and the object store, that they belong together, and that the settings are compatible with those
+/// of the other cluster processes. Returns warnings.
 ///
 /// # Errors
 /// If either store is unusable or the settings conflict.
@@ -115,7 +116,7 @@ pub async fn check_stores(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<
         let data_dir = dir.path().canonicalize()?;
         if config.cluster.is_some() && Path::new(&objects.location()).starts_with(data_dir) {
             warnings.push(
-                "store.objects is inside the data directory: all processes need one shared folder, and a copy will not do"
+                "store.objects is inside the data directory: all processes need one shared folder, not separate copies"
                     .to_owned(),
             );
         }
@@ -134,7 +135,7 @@ pub fn is_address_in_use(address: SocketAddr) -> bool {
     TcpListener::bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
 }
 
-/// Tests that the service could bind `address`. Returns a warning if this user may not try.
+/// Tests that the service could bind `address`. Returns a warning if this user lacks permission to bind it.
 fn check_port(key: &str, address: SocketAddr) -> anyhow::Result<Option<String>> {
     match TcpListener::bind(address) {
         Ok(_) => Ok(None),
@@ -157,13 +158,13 @@ fn check_file_permissions(dir: &DataDir) -> anyhow::Result<Vec<String>> {
     for FilePermissions { path, mode, user, directory_owner: owner } in
         file_modes::list_permissions(dir.path(), &[])?
     {
-        let shown = path.display();
+        let path_text = path.display();
         if mode & 0o002 != 0 {
-            warnings.push(format!("{shown} is world-writable: chmod o-w"));
+            warnings.push(format!("{path_text} is world-writable: chmod o-w"));
         }
         if user != owner {
             warnings.push(format!(
-                "{shown} belongs to user {user}, the directory to {owner}: the service may be unable to write it. \
+                "{path_text} belongs to user {user}, the directory to {owner}: the service may be unable to write it. \
                  Run commands as its user, and chown the file"
             ));
         }
@@ -175,7 +176,7 @@ fn check_file_permissions(dir: &DataDir) -> anyhow::Result<Vec<String>> {
 mod tests {
     use super::*;
 
-    /// A directory with an empty database, and a configuration for a port.
+    /// Creates a data directory with an empty database, and a configuration that listens on `port`.
     fn directory(port: u16) -> (tempfile::TempDir, DataDir, Config) {
         let folder = tempfile::tempdir().unwrap();
         let dir = DataDir::new_unchecked(folder.path());
@@ -202,8 +203,8 @@ mod tests {
         #[cfg(unix)]
         {
             use std::os::unix::fs::PermissionsExt;
-            let open = std::fs::Permissions::from_mode(0o666);
-            std::fs::set_permissions(dir.database(), open).unwrap();
+            let world_writable = std::fs::Permissions::from_mode(0o666);
+            std::fs::set_permissions(dir.database(), world_writable).unwrap();
             let warnings = check(&dir, &config).unwrap().join("\n");
             assert!(warnings.contains("aggregator.db is world-writable"), "{warnings}");
         }

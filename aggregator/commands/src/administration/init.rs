@@ -30,12 +30,12 @@ pub struct Init {
     /// Name of the federation, shown in its certificates.
     #[arg(long, default_value = "tributary")]
     name: String,
-    /// Take all of aggregator.toml from this file. A directory that is set up already gets these settings and stays
-    /// as it is otherwise, so the command can run before every start.
+    /// Copy this file to aggregator.toml. If the directory is already initialised, only its settings are replaced, so
+    /// the command can run before every start.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["listen", "hosts"])]
     settings: Option<PathBuf>,
-    /// Set up a further process of a cluster, with the keys that `aggregator keys export` has written to this file. A
-    /// directory that is set up already keeps its keys.
+    /// Initialise an additional cluster process with the keys in this file, written by `aggregator keys export`. A
+    /// directory that is already initialised keeps its keys.
     #[arg(long, value_name = "FILE", requires = "settings")]
     keys: Option<PathBuf>,
     /// Add a section `[cluster]` with this `address` to the settings, so that all processes can share one file.
@@ -100,8 +100,9 @@ impl Init {
         if !ip.is_unspecified() && !hosts.contains(&ip.to_string()) {
             hosts.push(ip.to_string());
         }
-        let given = format!("listen = \"{}\"\nhosts = {}", self.listen, toml::Value::from(hosts));
-        let config = Config::parse(&given).map_err(anyhow::Error::msg);
+        let minimal_settings =
+            format!("listen = \"{}\"\nhosts = {}", self.listen, toml::Value::from(hosts));
+        let config = Config::parse(&minimal_settings).map_err(anyhow::Error::msg);
         let config = config.context("use --host to specify the host name that nodes connect to")?;
         // Write the defaults too, so that operators see the available settings.
         Ok(toml::to_string(&config)?)
@@ -116,7 +117,7 @@ impl Init {
         let settings = Config::parse(text).map_err(anyhow::Error::msg)?.store;
         dir.new_store(&settings).await?.close().await;
         tributary_files::save(&dir.config_file(), text.as_bytes(), false)?;
-        // The CA's key last: its presence is what makes the directory complete.
+        // Write the CA's key last, because its presence marks the directory as initialised.
         authorities::create(&dir, &self.name, SystemTime::now())?;
         println!("made {}", dir.path().display());
         println!("signing key {}", identity.verifying_key().fingerprint());
@@ -151,7 +152,7 @@ mod tests {
         let first = crate::init_data_dir(&path_of("first")).await;
         crate::init_data_dir(&path_of("foreign")).await;
         authorities::rotate(&first, "next", SystemTime::now()).unwrap();
-        let document = KeyBundle::from_dir(&first).unwrap().to_json().unwrap();
+        let key_bundle_json = KeyBundle::from_dir(&first).unwrap().to_json().unwrap();
         let settings = "listen = '127.0.0.1:7443'\nhosts = ['a']\n[store]\ndatabase = 'postgres://u@localhost/d'";
         std::fs::write(path_of("settings"), settings).unwrap();
         let init = async |name: &str, keys: &str, options: &str| {
@@ -163,33 +164,38 @@ mod tests {
             ];
             let paths =
                 paths.iter().flat_map(|(option, path)| [OsStr::new(option), path.as_os_str()]);
-            let words = ["init"].into_iter().chain(options.split_whitespace()).map(OsStr::new);
-            InitCli::parse_from(words.chain(paths))
+            let arguments = ["init"].into_iter().chain(options.split_whitespace()).map(OsStr::new);
+            InitCli::parse_from(arguments.chain(paths))
                 .init
                 .run()
                 .await
                 .map_err(|error| format!("{error:#}"))
         };
         let address = "--cluster-address second:7444";
-        assert!(init("second", &document, "").await.unwrap_err().contains("--cluster-address"));
-        let error = init("second", &document[..200], address).await.unwrap_err();
+        assert!(
+            init("second", &key_bundle_json, "").await.unwrap_err().contains("--cluster-address")
+        );
+        let error = init("second", &key_bundle_json[..200], address).await.unwrap_err();
         assert!(error.contains("keys export") && !path_of("second").exists(), "{error}");
-        let whole: serde_json::Value = serde_json::from_str(&document).unwrap();
-        for name in whole["files"].as_object().unwrap().keys() {
-            let mut damaged = whole.clone();
+        let intact_bundle: serde_json::Value = serde_json::from_str(&key_bundle_json).unwrap();
+        for name in intact_bundle["files"].as_object().unwrap().keys() {
+            let mut damaged = intact_bundle.clone();
             damaged["files"][name] = "00".into();
             let error = init("second", &damaged.to_string(), address).await.unwrap_err();
             assert!(error.contains("is damaged") && !path_of("second").exists(), "{name}: {error}");
         }
         assert!(
-            init("foreign", &document, address).await.unwrap_err().contains("another federation")
+            init("foreign", &key_bundle_json, address)
+                .await
+                .unwrap_err()
+                .contains("another federation")
         );
         for _ in 0..2 {
-            init("second", &document, address).await.unwrap();
+            init("second", &key_bundle_json, address).await.unwrap();
         }
         let second = DataDir::open(&path_of("second")).unwrap();
         assert_eq!(second.config().unwrap().cluster.unwrap().address, "second:7444");
-        assert!(KeyBundle::from_dir(&second).unwrap().to_json().unwrap() == document);
+        assert!(KeyBundle::from_dir(&second).unwrap().to_json().unwrap() == key_bundle_json);
         assert!(authorities::Authorities::load(&second).unwrap().next().is_some());
     }
 }

@@ -1,4 +1,4 @@
-//! `aggregator keys`: hands the keys to further processes of a cluster.
+//! The `aggregator keys` command, which exports the secret keys for the other processes of a cluster.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
@@ -10,14 +10,14 @@ use tributary_control_plane::identity::key_bundle::KeyBundle;
 
 use crate::DataDirArg;
 
-/// Export the keys for further processes of a cluster.
+/// Export the aggregator's keys for the other processes of a cluster.
 #[derive(Debug, Subcommand)]
 pub enum KeysCommand {
     /// Write all secret keys as one document, for `init --keys`. Its holder can act as the aggregator.
     Export {
         #[command(flatten)]
         dir: DataDirArg,
-        /// The file to create, which only its owner can read; else standard output, unless that is a terminal.
+        /// The file to create, readable only by its owner. Default: standard output, which must not be a terminal.
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
     },

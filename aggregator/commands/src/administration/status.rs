@@ -35,41 +35,42 @@ struct Overview {
     /// All local and remote processes that use the database server, each with its jobs.
     processes: Vec<(Process, Vec<String>)>,
     agencies: Vec<Agency>,
-    /// Members that cannot connect with any certificate that is known here.
+    /// Members whose recorded certificates have all expired or been revoked.
     locked_out_members: BTreeSet<String>,
-    /// Agencies whose nodes refuse to connect until the agency intervenes, with the time at which that began.
+    /// Agencies whose nodes refuse to connect because their budget ledger is outdated, each with the time at which that
+    /// began.
     refusing_since: BTreeMap<String, i64>,
     /// The connected agencies. Empty if no service is running.
     connected: Vec<ConnectedAgency>,
-    /// Why the state cannot be written, and what to do.
+    /// The reason why the aggregator's state cannot be written, with the remedy.
     problem: Option<String>,
     /// Storage outages that the running processes report.
     outages: Vec<Outage>,
-    /// Lost objects, including those of retired jobs.
-    lost: Vec<LostObject>,
+    /// Objects that are missing or corrupted in the object store, including those of retired jobs.
+    lost_objects: Vec<LostObject>,
     jobs: Vec<JobStatus>,
     /// The number of older finished jobs that were not loaded.
-    omitted: usize,
+    omitted_jobs: usize,
 }
 
 /// Prints the status, then fails if the service is not running or cannot write its state.
 pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let service = running::find_service(dir)?;
     let store = dir.store().await?;
-    let (jobs, omitted) = jobs(&View::whole(&store), json).await?;
+    let (jobs, omitted) = jobs(&View::unrestricted(&store), json).await?;
     let processes = processes(&store).await?;
-    let is_served = service.is_some() || !processes.is_empty();
-    let connected = if is_served { store.connected().await? } else { Vec::new() };
+    let is_service_running = service.is_some() || !processes.is_empty();
+    let connected = if is_service_running { store.connected().await? } else { Vec::new() };
     let config = dir.config()?;
     let agencies = store.agencies().await?;
     let locked_out = locked_out_members(&store.certificates().await?, unix_now());
     // The user who runs this command may have fewer permissions than the service.
     let problem =
         disk::find_write_problem(dir.path()).filter(|problem| problem.cause != DiskCause::Denied);
-    let outages = if is_served { store.outages().await? } else { Vec::new() };
+    let outages = if is_service_running { store.outages().await? } else { Vec::new() };
     let problem = match problem {
         Some(problem) => Some(problem.to_string()),
-        None if is_served => store_problem(&store, &outages).await,
+        None if is_service_running => store_problem(&store, &outages).await,
         None => None,
     };
     let refusing_since = store.outdated_ledgers().await?;
@@ -85,9 +86,9 @@ pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
         connected,
         problem,
         outages,
-        lost: store.lost_objects().await?,
+        lost_objects: store.lost_objects().await?,
         jobs,
-        omitted,
+        omitted_jobs: omitted,
     };
     if json {
         println!("{}", overview.to_json());
@@ -99,22 +100,22 @@ pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
         let sections = overview.sections(&key.to_string(), release_key.as_deref());
         print!("{}", tributary_process::hints::spell(&format_sections(&sections)));
     }
-    if is_served {
+    if is_service_running {
         return match overview.problem {
             Some(problem) => {
-                bail!("{problem}. Jobs are stalled until then, and resume automatically")
+                bail!("{problem}. Jobs are stalled until this is fixed, and resume automatically")
             }
             None => Ok(()),
         };
     }
     let listen = overview.config.listen;
-    let port = if check::is_address_in_use(listen) {
+    let port_note = if check::is_address_in_use(listen) {
         format!(", and another program uses {listen}")
     } else {
         String::new()
     };
     bail!(
-        "the service is not running{port}: no agency can connect and no job can run. `aggregator serve`, or your \
+        "the service is not running{port_note}: no agency can connect and no job can run. `aggregator serve`, or your \
          service manager, starts it"
     )
 }
@@ -146,12 +147,12 @@ async fn jobs(view: &View, all: bool) -> anyhow::Result<(Vec<JobStatus>, usize)>
         return Ok((jobs, 0));
     }
     let listed = job_list::list_jobs(view).await?;
-    let (finished, open): (Vec<_>, Vec<_>) = listed
+    let (finished, unfinished): (Vec<_>, Vec<_>) = listed
         .iter()
         .filter(|job| !job.retired)
         .partition(|job| matches!(job.state, JobState::Done | JobState::Failed));
     let shown: Vec<_> =
-        open.iter().chain(finished.iter().take(MAX_FINISHED_JOBS)).rev().copied().collect();
+        unfinished.iter().chain(finished.iter().take(MAX_FINISHED_JOBS)).rev().copied().collect();
     let jobs = job_list::with_statuses(view, &shown).await?.into_iter().map(|(status, _)| status);
     Ok((jobs.collect(), finished.len().saturating_sub(MAX_FINISHED_JOBS)))
 }
@@ -161,9 +162,10 @@ async fn processes(store: &Store) -> anyhow::Result<Vec<(Process, Vec<String>)>>
     if !store.is_shared() {
         return Ok(Vec::new());
     }
-    let owned = store.owners().await?;
+    let job_owners = store.owners().await?;
     let with_jobs = |process: Process| {
-        let process_jobs = owned.iter().filter(|job| job.owner.as_ref() == Some(&process.name));
+        let process_jobs =
+            job_owners.iter().filter(|job| job.owner.as_ref() == Some(&process.name));
         let process_jobs = process_jobs.map(|job| job.job.clone()).collect();
         (process, process_jobs)
     };
@@ -171,8 +173,8 @@ async fn processes(store: &Store) -> anyhow::Result<Vec<(Process, Vec<String>)>>
 }
 
 impl Overview {
-    /// Whether any process serves, here or elsewhere.
-    fn is_served(&self) -> bool {
+    /// Whether an aggregator process is running, on this machine or elsewhere in the cluster.
+    fn is_service_running(&self) -> bool {
         self.service.is_some() || !self.processes.is_empty()
     }
 
@@ -218,7 +220,7 @@ impl Overview {
             "service": self.service,
             "processes": self.processes.iter().map(process).collect::<Vec<_>>(),
             "listen": self.config.listen,
-            "store": {"database": self.store_locations.0, "objects": self.store_locations.1, "lost_objects": self.lost.len()},
+            "store": {"database": self.store_locations.0, "objects": self.store_locations.1, "lost_objects": self.lost_objects.len()},
             "portal": self.portal(),
             "agencies": self.agencies.iter().map(agency).collect::<Vec<_>>(),
             "jobs": self.jobs,
@@ -229,7 +231,7 @@ impl Overview {
         let state = match (&self.service, &self.problem) {
             (Some(_), None) => "serving",
             (Some(_), Some(_)) => "cannot write its state",
-            (None, _) if self.is_served() => "not running on this machine",
+            (None, _) if self.is_service_running() => "not running on this machine",
             (None, _) => "not running",
         };
         let since = |Service { process, since, .. }: &Service| {
@@ -255,19 +257,22 @@ impl Overview {
             .paragraphs(release_key.map(|key| format!("release key {key}")));
 
         let is_finished = |job: &&JobStatus| matches!(job.state, JobState::Done | JobState::Failed);
-        let earlier = self.omitted;
-        let runs = self.jobs.iter().any(|job| job.state == JobState::Training);
+        let omitted_count = self.omitted_jobs;
+        let has_running_job = self.jobs.iter().any(|job| job.state == JobState::Training);
         let jobs = Section::new("Jobs")
-            .paragraphs((self.is_served() && !runs).then_some("no job is running"))
+            .paragraphs(
+                (self.is_service_running() && !has_running_job).then_some("no job is running"),
+            )
             .warn(self.jobs.iter().filter(|job| is_damaged(job)).map(|job| {
                 format!(
                     "job {} cannot continue, because stored data that it needs is damaged",
                     job.id
                 )
             }))
-            .warn(store::describe_lost_objects(&self.lost).take(MAX_FINISHED_JOBS))
+            .warn(store::describe_lost_objects(&self.lost_objects).take(MAX_FINISHED_JOBS))
             .paragraphs(
-                (earlier > 0).then(|| format!("{earlier} earlier jobs: `aggregator job list`")),
+                (omitted_count > 0)
+                    .then(|| format!("{omitted_count} earlier jobs: `aggregator job list`")),
             );
         let newest = self.jobs.iter().filter(is_finished);
         let shown = newest.chain(self.jobs.iter().filter(|job| !is_finished(job)));
@@ -282,7 +287,7 @@ impl Overview {
         let enrolled = || self.agencies.iter().filter(|a| a.revoked_at.is_none());
         let section =
             Section::new("Agencies").paragraph(format!("{} agencies enrolled", enrolled().count()));
-        if !self.is_served() {
+        if !self.is_service_running() {
             return section;
         }
         let row = |c: &ConnectedAgency| [c.agency.clone(), format_utc(c.since), c.software.clone()];
@@ -350,17 +355,17 @@ mod tests {
             refusing_since: BTreeMap::new(),
             problem: None,
             outages: Vec::new(),
-            lost: Vec::new(),
+            lost_objects: Vec::new(),
             jobs: Vec::new(),
-            omitted: 0,
+            omitted_jobs: 0,
         }
     }
 
     #[test]
-    fn status_reports_service_and_agencies_in_released_wording() {
+    fn status_reports_service_and_agencies_in_backward_compatible_wording() {
         let listen = "127.0.0.1:7443".parse().unwrap();
-        let runs = overview(Some(Service { process: 7, since: 0, listen }));
-        let text = runs.to_text("KEY", None);
+        let running_overview = overview(Some(Service { process: 7, since: 0, listen }));
+        let text = running_overview.to_text("KEY", None);
         for expected in [
             "aggregator at 127.0.0.1:7443: serving\n",
             "running since 1970-01-01T00:00:00Z as process 7",
@@ -383,26 +388,26 @@ mod tests {
             revoked_at,
         };
         // An older expired certificate is ignored, but a valid one counts.
-        let known = [
+        let certificates = [
             certificate("nasa", 99, Some(5)),
             certificate("nasa", 9, None),
             certificate("nih", 99, Some(5)),
             certificate("nih", 99, None),
         ];
         let with_locked_out = Overview {
-            locked_out_members: locked_out_members(&known, 10),
-            ..overview(runs.service.clone())
+            locked_out_members: locked_out_members(&certificates, 10),
+            ..overview(running_overview.service.clone())
         };
         let text = with_locked_out.to_text("KEY", None);
         assert!(text.contains("not connected: nasa (no valid certificate known)\n"), "{text}");
         assert!(!text.contains("nih ("), "{text}");
         let refusing_since = [("nasa".to_owned(), 60)].into();
-        let text =
-            Overview { refusing_since, ..overview(runs.service.clone()) }.to_text("KEY", None);
+        let text = Overview { refusing_since, ..overview(running_overview.service.clone()) }
+            .to_text("KEY", None);
         assert!(text.contains(
             "not connected: nasa (its node has refused to connect since 1970-01-01T00:01:00Z"
         ));
-        let json = runs.to_json();
+        let json = running_overview.to_json();
         assert_eq!(
             (json["serving"].as_bool(), json["service"]["process"].as_u64()),
             (Some(true), Some(7))
@@ -412,7 +417,7 @@ mod tests {
         assert_eq!(json["portal"], serde_json::Value::Null);
 
         let problem = Some("there is no room left in /x".to_owned());
-        let disk_full = Overview { problem, ..overview(runs.service.clone()) };
+        let disk_full = Overview { problem, ..overview(running_overview.service.clone()) };
         let text = disk_full.to_text("KEY", None);
         assert!(
             text.starts_with("aggregator at 127.0.0.1:7443: cannot write its state\n"),

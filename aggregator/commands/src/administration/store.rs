@@ -1,4 +1,5 @@
-//! `aggregator store`: move the state to another database or object store, and check its objects.
+//! The `aggregator store` command, which moves the aggregator's state to another database or object store, or checks
+//! its objects. Objects are the models and round sums that are stored outside the database.
 
 use std::path::{Path, PathBuf};
 
@@ -39,15 +40,16 @@ pub enum StoreCommand {
         #[command(flatten)]
         dir: DataDirArg,
     },
-    /// Read every object of the state and list those that are missing or changed. Exit code 1 if there are any.
+    /// Verify every model and sum in the object store, and list those that are missing or changed. Exit code 1 if there
+    /// are any.
     Check {
         #[command(flatten)]
         dir: DataDirArg,
     },
-    /// Accept the object store that aggregator.toml names as the state's, whatever it lacks. The service must not run.
+    /// Switch to the object store configured in aggregator.toml, even if it lacks objects. The service must be stopped.
     ///
-    /// This is for a store that is permanently lost. Objects that the new one lacks are recorded as lost, and the
-    /// earlier store is refused from then on. To keep the objects, use `store copy` or restore a backup instead.
+    /// Use this if the previous object store is permanently lost. Missing objects are recorded as lost, and the
+    /// previous store is rejected from then on. To keep the objects, use `store copy` or restore a backup instead.
     Adopt {
         #[command(flatten)]
         dir: DataDirArg,
@@ -79,7 +81,7 @@ async fn copy(dir: &DataDir, to: &Path) -> anyhow::Result<()> {
     let source = dir.store().await?;
     let copied = async {
         source.check_objects().await?;
-        // Logged first, so that the source keeps the entry and a copy that fails halfway leaves one too.
+        // Log the start before copying, so that the source's audit log has the event even if the copy fails halfway.
         let to = match settings.server(dir.path())? {
             Some(server) => server.to_string(),
             None => dir.database().display().to_string(),
@@ -87,37 +89,39 @@ async fn copy(dir: &DataDir, to: &Path) -> anyhow::Result<()> {
         let objects = settings.objects.clone();
         actor.log_event(&source, AuditEvent::StateCopyStarted { to, objects }).await?;
         if is_same_file {
-            let (copied, old) = dir.rewrite_file(&source, &settings).await?;
-            return Ok((copied, old.display().to_string()));
+            let (copied, old_location) = dir.rewrite_file(&source, &settings).await?;
+            return Ok((copied, old_location.display().to_string()));
         }
         anyhow::Ok((dir.copy_state(&source, &settings).await?, source.name()))
     };
     let copied = copied.await;
     source.close().await;
-    let (copied, from) = copied?;
+    let (copied, source_name) = copied?;
     println!("copied to {}", copied.database);
     println!("  {} rows of {} tables", copied.rows, copied.tables);
     let location =
         copied.objects.as_ref().map(|location| format!(", in {location}")).unwrap_or_default();
     println!("  {} models and sums, {} bytes{location}", copied.values, copied.bytes);
-    println!(
-        "  all data was read back and verified, including the heads of {} logs",
-        copied.records
-    );
+    println!("  all data was read back and verified, including the heads of {} logs", copied.logs);
     println_hint!(
         "next: aggregator init --data-dir {} --settings {}",
         quoted(dir.path()),
         quoted(to)
     );
-    let old: Vec<_> = [from.clone()].into_iter().chain(source.objects_location()).collect();
-    println!("the old state is marked as moved; archive it afterwards: {}", old.join(" and "));
+    let old_location: Vec<_> =
+        [source_name.clone()].into_iter().chain(source.objects_location()).collect();
+    println!(
+        "the old state is marked as moved; archive it afterwards: {}",
+        old_location.join(" and ")
+    );
     let target = dir.store_with(&settings).await?;
     describe_lost_objects(&target.lost_objects().await?)
         .for_each(|line| eprintln_hint!("warning: {line}"));
-    let event = AuditEvent::StateCopied { from, to: copied.database, objects: copied.objects };
-    let recorded = actor.log_event(&target, event).await;
+    let event =
+        AuditEvent::StateCopied { from: source_name, to: copied.database, objects: copied.objects };
+    let audit_result = actor.log_event(&target, event).await;
     target.close().await;
-    recorded.context("the copy is complete, but the audit log records only its start")
+    audit_result.context("the copy is complete, but the audit log records only its start")
 }
 
 async fn check(dir: &DataDir) -> anyhow::Result<()> {
@@ -195,7 +199,7 @@ async fn adopt(dir: &DataDir) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A sentence for each job that has lost objects. `lost` is ordered by job.
+/// Returns a warning for each job that has lost objects. `lost` is ordered by job.
 pub(super) fn describe_lost_objects(lost: &[LostObject]) -> impl Iterator<Item = String> {
     lost.chunk_by(|one, next| one.job == next.job).filter_map(|objects| {
         let (job, count) = (&objects.first()?.job, format_count(objects.len(), "lost object"));

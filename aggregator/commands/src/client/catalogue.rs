@@ -1,4 +1,4 @@
-//! Client calls for the catalogue, studies and lineage.
+//! Client calls for the dataset catalogue, studies (data access requests) and lineage (provenance).
 
 use anyhow::{Context as _, ensure};
 use tributary_control_plane::catalogue::Entry;
@@ -61,7 +61,7 @@ impl Client {
         let accepted = AccessRequested::try_from(reply.into_inner())?;
         let hash = hex::encode(accepted.study);
         let stored = self.studies().await?.into_iter().find(|study| study.hash == hash);
-        let is_same = stored.is_some_and(|stored| {
+        let matches_file = stored.is_some_and(|stored| {
             let expected = Study::from_toml(study_toml, stored.study.asked.clone());
             let expected = expected.map(|expected| {
                 if expected.project.is_some() && expected.agencies.is_empty() {
@@ -75,7 +75,7 @@ impl Client {
                 && expected.is_ok_and(|expected| expected == stored.study)
         });
         ensure!(
-            is_same,
+            matches_file,
             "the study that the aggregator stored differs from this file: tell the agencies"
         );
         Ok((hash, accepted.notes.into_iter().map(Text::into_string).collect()))
@@ -87,7 +87,7 @@ impl Client {
     /// If the call fails.
     pub async fn close_study(&mut self, hash: &str) -> anyhow::Result<Vec<String>> {
         let mut study = [0; 32];
-        hex::decode_to_slice(hash, &mut study).context("the hash of a study")?;
+        hex::decode_to_slice(hash, &mut study).context("invalid study hash")?;
         let reply = self.client.close_study(v1::CloseStudyRequest::from(CloseStudy { study }));
         let reply = reply.await.map_err(explain_unsupported("cannot close studies"))?;
         let notes = AccessRequested::try_from(reply.into_inner())?.notes;
@@ -111,8 +111,8 @@ impl Client {
     /// # Errors
     /// If the call fails, or the prefix does not match exactly one study.
     pub async fn study(&mut self, hash: &str) -> anyhow::Result<StudyStatus> {
-        let all = self.studies().await?;
-        Ok(studies::find_by_prefix(all, hash, |study| study.hash.clone())?)
+        let all_studies = self.studies().await?;
+        Ok(studies::find_by_prefix(all_studies, hash, |study| study.hash.clone())?)
     }
 
     /// Returns the privacy budget that a study's jobs have used, or `None` if the aggregator is too old to report it.
@@ -130,7 +130,7 @@ impl Client {
         Ok(reports.iter().find_map(|report| serde_json::from_str(&report.spending_json).ok()))
     }
 
-    /// Returns the lineage of a model or answer, or the uses of a dataset, as one JSON object.
+    /// Returns the lineage of a model or query result, or the uses of a dataset, as one JSON object.
     ///
     /// # Errors
     /// If the call fails.

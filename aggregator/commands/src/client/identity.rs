@@ -14,15 +14,15 @@ use super::portal_sign_in::PortalClient;
 /// The settings file that marks a folder as an identity.
 pub const IDENTITY_FILE: &str = "identity.toml";
 
-/// `identity.toml`.
+/// The contents of `identity.toml`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Settings {
-    /// `https://host:port`.
+    /// The aggregator's address, `https://host:port`.
     pub aggregator: String,
-    /// Role and name.
+    /// The user's role and name, as in `researcher/ada`.
     pub member: String,
-    /// The aggregator's signing key, hex: evidence is signed with it.
+    /// The aggregator's public signing key in hex, which verifies job evidence.
     pub aggregator_key: String,
     /// The address of the portal, if the identity was obtained there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -45,16 +45,16 @@ impl Settings {
             return format!("{error}. With the token: `aggregator connect` into a new folder");
         };
         let is_revoked = matches!(error, TransportError::Revoked { .. });
-        let what = if is_revoked { "is revoked" } else { "has expired" };
+        let certificate_state = if is_revoked { "is revoked" } else { "has expired" };
         format!(
-            "the certificate of {} {what}. Sign in again: aggregator connect --portal {portal} --identity {}",
+            "the certificate of {} {certificate_state}. Sign in again: aggregator connect --portal {portal} --identity {}",
             self.member,
             quoted(folder)
         )
     }
 }
 
-/// Enrols a person by a token, and makes the folder.
+/// Enrols a user with a one-time token, and creates the identity folder.
 ///
 /// # Errors
 /// If the folder is in use, or the aggregator refuses.
@@ -116,7 +116,7 @@ pub async fn connect_by_portal(
 }
 
 async fn enrol(aggregator: &str, token: &str) -> anyhow::Result<Enrolment> {
-    let token = Invitation::token_in(token)?;
+    let token = Invitation::extract_token(token)?;
     if let Member::Agency(agency) = token.member() {
         bail!("this token is for the node of agency {agency}: use it with `agency-node enrol`");
     }

@@ -25,8 +25,8 @@ impl Client {
     ) -> anyhow::Result<(String, Vec<String>)> {
         let (mut resolved_spec, mut notes) = (spec.clone(), Vec::new());
         if spec.open.any() {
-            // An older aggregator cannot choose the settings that were left open, and runs the job with the values
-            // chosen here.
+            // An older aggregator cannot choose defaults for the settings that the job file omits (`open`), and runs
+            // the job with the values chosen here.
             notes.extend(older_software::limit_to_older_aggregator(&mut resolved_spec));
             let search = CatalogueSearch::Words(Text::clipped(&spec.dataset));
             let offered = self.catalogue(search).await?.into_iter().map(|offer| {
@@ -106,7 +106,7 @@ impl Client {
         Ok(JobStatus::from_remote_json(&reply.into_inner().json)?)
     }
 
-    /// Ends a job.
+    /// Cancels a job.
     ///
     /// # Errors
     /// If the call fails.
@@ -115,7 +115,7 @@ impl Client {
         Ok(())
     }
 
-    /// Changes a job's queue position, or whether it is held or retired.
+    /// Changes a job's queue position, or whether it is held (paused) or retired (hidden from lists).
     ///
     /// # Errors
     /// If the call fails.

@@ -23,16 +23,24 @@ async fn local_client_works_with_and_without_a_running_service() {
         let mut client = Client::open_local(dir.clone()).await.unwrap();
         let (job, notes) = client.submit(&spec, None).await.unwrap();
         assert_eq!(client.status(&job).await.unwrap().submitter, "local");
-        (client.is_served().unwrap(), notes.iter().any(|note| note.contains("until the service")))
+        (
+            client.is_service_running().unwrap(),
+            notes.iter().any(|note| note.contains("until the service")),
+        )
     };
     assert_eq!(submit().await, (false, true));
 
-    // The reported service status shows whether the command or the running service handled the call.
+    // `control` reports that no service is running, so that note in a reply shows that the call went through the
+    // socket.
     let control = ControlService::standalone(&dir).await.unwrap();
     let _running = ServiceLock::acquire(&dir, "127.0.0.1:7443".parse().unwrap()).unwrap();
-    assert_eq!(submit().await, (true, false), "it has no socket: the command opens the state");
+    assert_eq!(
+        submit().await,
+        (true, false),
+        "without a control socket, the command opens the database itself"
+    );
     assert!(matches!(control.location, ServiceLocation::NotRunning));
-    for _ in ["first", "after one that left its socket behind"] {
+    for _ in ["first", "restart with a stale socket file"] {
         let serving = tokio::spawn(ControlSocket::bind(&dir).unwrap().serve(control.clone()));
         let socket = std::fs::metadata(path.join("control.sock")).unwrap();
         assert_eq!(socket.permissions().mode() & 0o777, 0o600);
@@ -43,7 +51,7 @@ async fn local_client_works_with_and_without_a_running_service() {
     }
 
     let audit_log = control.store.audit_log().await.unwrap();
-    let by = format!("\"by\":\"local/{}\"", tributary_process::describe_account());
+    let actor_field = format!("\"by\":\"local/{}\"", tributary_process::describe_account());
     let submitted = audit_log.iter().filter(|line| line.contains("job-submitted"));
-    assert_eq!(submitted.filter(|line| line.contains(&by)).count(), 6);
+    assert_eq!(submitted.filter(|line| line.contains(&actor_field)).count(), 6);
 }

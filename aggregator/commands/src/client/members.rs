@@ -38,9 +38,12 @@ impl Client {
     ///
     /// # Errors
     /// If the call fails.
-    pub async fn revoke(&mut self, what: Revoke) -> anyhow::Result<RevocationReply> {
-        let reply =
-            self.client.revoke(v1::RevokeRequest::from(what)).await.map_err(status_to_error)?;
+    pub async fn revoke(&mut self, revocation: Revoke) -> anyhow::Result<RevocationReply> {
+        let reply = self
+            .client
+            .revoke(v1::RevokeRequest::from(revocation))
+            .await
+            .map_err(status_to_error)?;
         Ok(reply.into_inner().try_into()?)
     }
 

@@ -58,10 +58,11 @@ pub struct Client {
 }
 
 impl Client {
-    /// Reaches the service that runs on a data directory, or opens its state in this process.
+    /// Connects to the service that runs on a data directory or, if none is running, opens the database in this
+    /// process.
     ///
     /// # Errors
-    /// If neither can be done.
+    /// The service is unreachable and the data directory cannot be opened.
     pub async fn open_local(dir: DataDir) -> anyhow::Result<Self> {
         #[cfg(unix)]
         let running = local::connect_to_socket(&dir).await;
@@ -80,11 +81,12 @@ impl Client {
         })
     }
 
-    /// Whether a service runs that could carry a job out.
+    /// Returns whether the aggregator service is running, so that submitted jobs can execute. Always true for a remote
+    /// aggregator.
     ///
     /// # Errors
     /// If the data directory's lock cannot be inspected.
-    pub fn is_served(&self) -> anyhow::Result<bool> {
+    pub fn is_service_running(&self) -> anyhow::Result<bool> {
         self.local_dir.as_ref().map_or(Ok(true), |dir| Ok(running::find_service(dir)?.is_some()))
     }
 
@@ -97,8 +99,9 @@ impl Client {
         let (file, settings) = (folder.join(IDENTITY_FILE), Settings::load(folder)?);
         let credentials = NodeCredentials::load(folder)?;
         let options = ClientOptions::for_endpoint(&settings.aggregator, None)?;
-        let open = tributary_transport::connect(&settings.aggregator, &credentials, &options).await;
-        let channel = open.map_err(|error| match error {
+        let connection =
+            tributary_transport::connect(&settings.aggregator, &credentials, &options).await;
+        let channel = connection.map_err(|error| match error {
             TransportError::OwnCertificateExpired { .. } | TransportError::Revoked { .. } => {
                 anyhow::anyhow!("{}", settings.reconnect_advice(folder, &error))
             }
@@ -132,7 +135,7 @@ async fn refresh_credentials(
     let is_due =
         extends_validity && credentials.renewal_due().is_ok_and(|due| SystemTime::now() >= due);
     // The refresh call may fail, for example if the aggregator cannot write its state. The next command retries it.
-    let refreshed = renew::refresh(channel.clone(), &credentials).await.ok();
+    let refreshed = renew::fetch_credential_status(channel.clone(), &credentials).await.ok();
     let folder_name = folder.display();
     let (new_credentials, failure_note) =
         if is_due || refreshed.as_ref().is_some_and(|it| it.renew_now) {
@@ -157,11 +160,11 @@ async fn refresh_credentials(
 }
 
 async fn collect_stream<T>(mut stream: Streaming<T>) -> anyhow::Result<Vec<T>> {
-    let mut all = Vec::new();
+    let mut messages = Vec::new();
     while let Some(next) = stream.message().await.map_err(status_to_error)? {
-        all.push(next);
+        messages.push(next);
     }
-    Ok(all)
+    Ok(messages)
 }
 
 fn job_request(job: &str) -> anyhow::Result<v1::JobRequest> {
@@ -179,7 +182,8 @@ fn status_to_error(status: Status) -> anyhow::Error {
             )
         }
         None => {
-            // A refused job has a heading, a line for each reason, and a count of the rest.
+            // The message for a refused job has a heading, up to MAX_REFUSALS reasons, and a line that counts the
+            // omitted reasons.
             let lines = status.message().lines().take(MAX_REFUSALS + 2);
             let lines: Vec<String> = lines.map(|line| Text::clipped(line).into_string()).collect();
             anyhow::anyhow!("the aggregator says: {}", lines.join("\n  "))
@@ -218,9 +222,9 @@ mod tests {
     #[test]
     fn only_unimplemented_status_is_explained_as_an_older_aggregator() {
         let error_text = |status| explain_unsupported("knows no studies")(status).to_string();
-        let older =
+        let message =
             error_text(Status::unimplemented("there is no such call; which side is newer?"));
-        assert!(older.contains("knows no studies: its software is older"), "{older}");
+        assert!(message.contains("knows no studies: its software is older"), "{message}");
         assert!(error_text(Status::not_found("no job toy-1")).contains("no job toy-1"));
     }
 }

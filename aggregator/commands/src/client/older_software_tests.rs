@@ -1,4 +1,5 @@
-//! Job files without newer settings, submitted through the client to an aggregator that knows older agencies and jobs.
+//! Tests that job files which omit newer settings get defaults compatible with older nodes, aggregators and earlier
+//! jobs. The version numbers 11 to 13 are manifest versions.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +37,7 @@ struct Aggregator {
 }
 
 impl Aggregator {
-    /// An aggregator at which `north` is enrolled and has not connected yet.
+    /// Creates an aggregator at which the agency `north` is enrolled but has not connected yet.
     async fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a");
@@ -63,7 +64,7 @@ impl Aggregator {
     }
 
     /// Stores a job that has ended with a certified round.
-    async fn finish(&self, id: &str, spec: &JobSpec) {
+    async fn store_finished_job(&self, id: &str, spec: &JobSpec) {
         let text = spec.to_full_toml().unwrap();
         self.store.submit(id, "toy", &text, "local", 1, None).await.unwrap();
         let commit = Commit {
@@ -105,7 +106,7 @@ async fn defaults_follow_the_oldest_agency_that_has_connected() {
 }
 
 #[tokio::test]
-async fn evaluations_use_the_whole_budget_only_where_every_agency_charges_them_apart() {
+async fn evaluations_use_the_whole_budget_only_if_every_agency_accounts_for_them_separately() {
     let mut aggregator = Aggregator::new().await;
     // A file that sets the clip norm has no calibration rounds, and runs with any software.
     let job = job_with_defaults(NETWORK, &format!("{PRIVATE}\nclip_norm = 1.0\n[evaluation]"));
@@ -116,20 +117,26 @@ async fn evaluations_use_the_whole_budget_only_where_every_agency_charges_them_a
     assert!(notes.contains("north") && notes.contains("share the budget with training"), "{notes}");
 
     let mut versions: BTreeMap<_, _> = job.agencies.iter().map(|name| (name.clone(), 12)).collect();
-    let mut limited = job.clone();
-    assert_eq!((limit_evaluations(&mut limited, &versions), &limited), (None, &job));
+    let mut compatible_job = job.clone();
+    assert_eq!((limit_evaluations(&mut compatible_job, &versions), &compatible_job), (None, &job));
     versions.insert("north".to_owned(), 11);
-    assert!(limit_evaluations(&mut limited, &versions).is_some());
-    assert_eq!(noise(&limited), noise(&queued));
+    assert!(limit_evaluations(&mut compatible_job, &versions).is_some());
+    assert_eq!(noise(&compatible_job), noise(&queued));
 }
 
 #[test]
 fn defaults_are_kept_if_method_is_explicit_or_older_agency_is_absent() {
-    let named = job_with_defaults(&format!("{TREES}\nmethod = \"centred\""), PRIVATE);
-    for (job, older) in [(named, "north"), (job_with_defaults(TREES, PRIVATE), "elsewhere")] {
-        let mut limited = job.clone();
-        assert_eq!(limit_to_agencies(&mut limited, &[(older.to_owned(), 12)].into()), None);
-        assert!(limited.with_resolved_defaults(&[1000; 5]).training.calibration_rounds > 0);
+    let with_explicit_method =
+        job_with_defaults(&format!("{TREES}\nmethod = \"centred\""), PRIVATE);
+    for (job, older_agency) in
+        [(with_explicit_method, "north"), (job_with_defaults(TREES, PRIVATE), "elsewhere")]
+    {
+        let mut compatible_job = job.clone();
+        assert_eq!(
+            limit_to_agencies(&mut compatible_job, &[(older_agency.to_owned(), 12)].into()),
+            None
+        );
+        assert!(compatible_job.with_resolved_defaults(&[1000; 5]).training.calibration_rounds > 0);
     }
 }
 
@@ -154,7 +161,7 @@ async fn job_resolved_for_version_12_omits_newer_keys_and_is_queued_unchanged() 
         for key in ["method", "histogram_bins", "calibration_rounds", "bounds_from"] {
             assert!(!text.contains(key), "{text}");
         }
-        // An older client sends such a text.
+        // An older client sends a fully resolved job file like this one.
         let (queued, _) = aggregator.submit(&JobSpec::from_toml(&text).unwrap(), None).await;
         assert_eq!(queued, job);
         assert!(Version::minimum_for(&queued) <= Version::TWELVE);
@@ -173,17 +180,22 @@ async fn continued_trees_keep_the_method_of_the_earlier_job() {
         let mut earlier = job_with_defaults(TREES, privacy);
         earlier.limit_defaults_to(version);
         let earlier = earlier.with_resolved_defaults(&[100; 5]);
-        aggregator.finish(id, &earlier).await;
+        aggregator.store_finished_job(id, &earlier).await;
         let total = 2 * earlier.model.family().forest().unwrap().trees;
         let next = job_with_defaults(&format!("{TREES}\ntrees = {total}"), privacy);
         let (queued, notes) = aggregator.submit(&next, Some(id)).await;
         assert_eq!(method(&queued), expected);
         assert_eq!(notes.contains("a model of an older kind"), version == 12, "{notes}");
         if expected == Method::Centred {
-            let named =
+            let with_explicit_method =
                 job_with_defaults(&format!("{TREES}\ntrees = 9000\nmethod = \"random\""), privacy);
-            let refused = aggregator.client.submit(&named, Some(id)).await.unwrap_err().to_string();
-            assert!(refused.contains("set model.method = \"centred\""), "{refused}");
+            let error = aggregator
+                .client
+                .submit(&with_explicit_method, Some(id))
+                .await
+                .unwrap_err()
+                .to_string();
+            assert!(error.contains("set model.method = \"centred\""), "{error}");
         }
     }
 }

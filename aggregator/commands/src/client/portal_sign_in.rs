@@ -63,8 +63,8 @@ impl PortalClient {
         // Validate the code, because it is remote input that is printed to a terminal.
         let code =
             Code::parse(&authorisation.code).context("the portal has sent an invalid code")?;
-        let valid = Duration::from_secs(authorisation.valid_seconds.into()).min(MAX_WAIT);
-        let (minutes, end) = (valid.as_secs() / 60, Instant::now() + valid);
+        let validity = Duration::from_secs(authorisation.valid_seconds.into()).min(MAX_WAIT);
+        let (minutes, deadline) = (validity.as_secs() / 60, Instant::now() + validity);
         eprintln!(
             "within {minutes} minutes, open {}{} and type this code:",
             self.address,
@@ -72,7 +72,7 @@ impl PortalClient {
         );
         println!("{}", code.as_str());
         let mut last_error = None;
-        while Instant::now() < end {
+        while Instant::now() < deadline {
             std::thread::sleep(POLL_INTERVAL);
             match self.post_form(codes::POLL_PATH, ("secret", &authorisation.secret)) {
                 Ok(PollResponse::Waiting) => last_error = None,
@@ -85,7 +85,7 @@ impl PortalClient {
                     ensure!(is_printable_ascii, "the portal has sent an invalid address");
                     return Ok(EnrolmentGrant { token: Zeroizing::new(token), aggregator });
                 }
-                // The code outlasts a restart of the service.
+                // Keep polling, because the code stays valid across a restart of the service.
                 Err(error) => {
                     if last_error.is_none() {
                         eprintln!("note: still waiting: {error:#}");
@@ -100,13 +100,13 @@ impl PortalClient {
     fn post_form<T: DeserializeOwned>(&self, path: &str, field: (&str, &str)) -> anyhow::Result<T> {
         let portal = &self.address;
         let url = parse_secure_url(&format!("{portal}{path}")).map_err(anyhow::Error::msg)?;
-        let answer = self.client.post(&url, &[field], None).map_err(|why| {
+        let response = self.client.post(&url, &[field], None).map_err(|why| {
             anyhow!(
                 "{portal}: {why}. Is it the address of the portal? Specify your organisation's certificate authority \
                  with --ca-file, and a proxy with HTTPS_PROXY"
             )
         })?;
-        match (answer.status, serde_json::from_slice(&answer.body)) {
+        match (response.status, serde_json::from_slice(&response.body)) {
             (200, Ok(body)) => Ok(body),
             (status @ 500.., _) => bail!("{portal} returned status {status}: try again later"),
             _ => bail!(

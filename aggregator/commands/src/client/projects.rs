@@ -24,7 +24,7 @@ impl Client {
             .collect()
     }
 
-    /// Selects a project as [`projects::choose`] does, and prints the choice if the user named none.
+    /// Selects a project as [`projects::choose_project`] does, and prints the choice if the user named none.
     ///
     /// # Errors
     /// If the call fails, or the project is unknown or ambiguous.
@@ -34,8 +34,9 @@ impl Client {
         dataset: &str,
         agencies: &[String],
     ) -> anyhow::Result<Option<ProjectStatus>> {
-        let all = self.projects().await?;
-        let chosen = projects::choose(&all, requested_name, dataset, agencies)?;
+        let visible_projects = self.projects().await?;
+        let chosen =
+            projects::choose_project(&visible_projects, requested_name, dataset, agencies)?;
         if let Some(project) = chosen.filter(|_| requested_name.is_none()) {
             note_default_project(project);
         }
@@ -48,10 +49,10 @@ impl Client {
     /// If the call fails.
     pub async fn change_project(&mut self, change: ProjectChange) -> anyhow::Result<Vec<String>> {
         let reply = self.client.change_project(v1::ChangeProjectRequest::from(change)).await;
-        let done = ProjectChanged::try_from(
+        let change_result = ProjectChanged::try_from(
             reply.map_err(explain_unsupported("does not support projects"))?.into_inner(),
         )?;
-        Ok(done.notes.into_iter().map(Text::into_string).collect())
+        Ok(change_result.notes.into_iter().map(Text::into_string).collect())
     }
 }
 

@@ -10,7 +10,7 @@ use tributary_wire::v1;
 use super::{Client, explain_unsupported, job_request, status_to_error};
 
 impl Client {
-    /// A job's model and its card.
+    /// Downloads a job's model and model card.
     ///
     /// # Errors
     /// If the call fails.
@@ -20,7 +20,7 @@ impl Client {
         ))
     }
 
-    /// A job's signed release.
+    /// Downloads a job's signed release: the model with its provenance and a signature.
     ///
     /// # Errors
     /// If the call fails.
@@ -45,7 +45,7 @@ impl Client {
         Ok(())
     }
 
-    /// A job's evidence.
+    /// Downloads a job's evidence: its manifest, job log and round sums.
     ///
     /// # Errors
     /// If the call fails.
@@ -61,8 +61,8 @@ impl Client {
 }
 
 fn receiver(stream: Streaming<v1::FileChunk>) -> FileReceiver {
-    let read = |piece: Result<v1::FileChunk, Status>| -> anyhow::Result<FileChunk> {
-        Ok(FileChunk::try_from(piece.map_err(status_to_error)?)?)
+    let parse_chunk = |chunk: Result<v1::FileChunk, Status>| -> anyhow::Result<FileChunk> {
+        Ok(FileChunk::try_from(chunk.map_err(status_to_error)?)?)
     };
-    FileReceiver::new(stream.map(read))
+    FileReceiver::new(stream.map(parse_chunk))
 }

@@ -1,4 +1,5 @@
-//! `aggregator invite` and `roster`: an invitation file for each of many members, and the list that agencies pin.
+//! The `aggregator invite` command, which writes invitation files, and the `aggregator roster` command, which lists the
+//! public keys that agencies verify and pin.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -25,7 +26,7 @@ pub(crate) struct Invite {
     /// The agencies' names: 1 to 63 of a-z, 0-9 and -.
     #[arg(value_name = "AGENCY", group = "members", value_delimiter = ',')]
     agencies: Vec<String>,
-    /// A file with more agencies, one in each line. Lines that begin with # are left out.
+    /// A file with more agency names, one per line. Lines that begin with # are ignored.
     #[arg(long, value_name = "FILE", group = "members")]
     from: Option<PathBuf>,
     /// Invite this researcher too. May be given several times.
@@ -40,11 +41,11 @@ pub(crate) struct Invite {
     /// How long the invitations may be used, at least 1.
     #[arg(long, default_value_t = 72, value_name = "HOURS")]
     valid_hours: u32,
-    /// The address at which members reach the aggregator, https://HOST:PORT, if it is not the first of its hosts with the
-    /// port that it listens on.
+    /// The address at which members reach the aggregator, https://HOST:PORT. Default: the first of its configured
+    /// hosts, with its listening port.
     #[arg(long, value_name = "URL")]
     address: Option<String>,
-    /// Write a new invitation also for an agency that is enrolled, and in place of a file that has not expired.
+    /// Write a new invitation even if the agency is already enrolled or its invitation file has not expired.
     #[arg(long)]
     again: bool,
 }
@@ -58,7 +59,7 @@ pub(crate) struct ShowRoster {
 
 impl Invite {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
-        admission::check_hours(self.valid_hours)?;
+        admission::check_token_validity(self.valid_hours)?;
         let members = self.members().context("no invitation was written")?;
         let mut client = self.target.open().await?;
         let aggregator = self.address.clone().unwrap_or_else(|| client.aggregator.clone());
@@ -66,15 +67,15 @@ impl Invite {
         let enrolled = client.agencies().await?.into_iter().filter(|agency| !agency.revoked);
         let enrolled: BTreeSet<AgencyName> = enrolled.map(|agency| agency.agency).collect();
         tributary_files::create_folder(&self.out)?;
-        let mut written = 0;
+        let mut written_count = 0;
         for (member, path) in members {
             if !self.again && member.agency().is_some_and(|agency| enrolled.contains(agency)) {
                 println!("{member} is already enrolled; use --again to invite it anyway");
                 continue;
             }
-            let earlier = earlier_token(&path, &member)?;
+            let existing_token = earlier_token(&path, &member)?;
             if !self.again
-                && earlier.is_some_and(|token| token.check_expiry(SystemTime::now()).is_ok())
+                && existing_token.is_some_and(|token| token.check_expiry(SystemTime::now()).is_ok())
             {
                 println!("{} is kept; --again writes a new one", path.display());
                 continue;
@@ -91,9 +92,9 @@ impl Invite {
             };
             tributary_files::save(&path, invitation.to_text(command).as_bytes(), true)?;
             println!("{}", path.display());
-            written += 1;
+            written_count += 1;
         }
-        if written > 0 {
+        if written_count > 0 {
             println_hint!(
                 "Each new invitation works once, within {} hours, at {aggregator}. Deliver them securely. An agency \
                  runs `agency-node setup` with its file, and a person `aggregator connect --invitation`.",
@@ -103,14 +104,21 @@ impl Invite {
         Ok(())
     }
 
-    /// All members with their files. Every name is checked before the first token is issued.
+    /// Returns each invited member with the path of its invitation file. All names are validated before any token is
+    /// issued.
     fn members(&self) -> anyhow::Result<Vec<(Member, PathBuf)>> {
-        let listed =
+        let names_from_file =
             self.from.as_deref().map(tributary_files::read_text).transpose()?.unwrap_or_default();
-        let listed =
-            listed.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-        let agencies =
-            self.agencies.iter().map(String::as_str).chain(listed).map(|name| (None, name));
+        let names_from_file = names_from_file
+            .lines()
+            .map(str::trim)
+            .filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let agencies = self
+            .agencies
+            .iter()
+            .map(String::as_str)
+            .chain(names_from_file)
+            .map(|name| (None, name));
         let people = [(Role::Researcher, &self.researcher), (Role::Auditor, &self.auditor)];
         let people = people
             .iter()
@@ -130,7 +138,8 @@ impl Invite {
     }
 }
 
-/// The token of the member's earlier invitation in this file. Any other file is never replaced.
+/// Returns the token of the member's existing invitation at `path`. Fails if the file holds anything else, so that it
+/// is not overwritten.
 fn earlier_token(path: &Path, member: &Member) -> anyhow::Result<Option<EnrolmentToken>> {
     if !path.exists() {
         return Ok(None);

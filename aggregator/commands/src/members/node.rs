@@ -45,14 +45,14 @@ impl Enrol {
     }
 }
 
-/// Prints a token as the last line.
+/// Issues an enrolment token and prints it as the last line.
 pub(crate) async fn print_new_token(
     target: &TargetArgs,
     member: Member,
     valid_hours: u32,
 ) -> anyhow::Result<()> {
     let name = member.to_string();
-    admission::check_hours(valid_hours)?;
+    admission::check_token_validity(valid_hours)?;
     let IssuedToken { token, notes } =
         target.open().await?.issue_token(member, valid_hours).await?;
     notes.iter().for_each(|note| eprintln_hint!("note: {note}"));
@@ -79,12 +79,12 @@ impl Node {
 }
 
 /// Revokes a member or a certificate, and prints the result.
-pub(crate) async fn revoke(target: &TargetArgs, what: Revoke) -> anyhow::Result<()> {
-    let name = match &what {
+pub(crate) async fn revoke(target: &TargetArgs, revocation: Revoke) -> anyhow::Result<()> {
+    let name = match &revocation {
         Revoke::Member { member, .. } => member.to_string(),
         Revoke::Certificate(serial) => format!("certificate {serial}"),
     };
-    let RevocationReply { certificates, notes } = target.open().await?.revoke(what).await?;
+    let RevocationReply { certificates, notes } = target.open().await?.revoke(revocation).await?;
     println!("{name} is revoked; certificates refused from now on: {certificates}");
     notes.iter().for_each(|note| println_hint!("{note}"));
     Ok(())

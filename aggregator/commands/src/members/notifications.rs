@@ -1,4 +1,5 @@
-//! `aggregator notifications`: what has happened to your own studies and jobs, and where that is mailed.
+//! The `aggregator notifications` command, which lists the events of a user's studies and jobs, and configures their
+//! email delivery.
 
 use clap::Subcommand;
 use tributary_process::println_hint;
@@ -8,16 +9,16 @@ use tributary_wire::control::MailChange;
 use crate::output;
 use crate::target::TargetArgs;
 
-/// See what has happened to your studies and jobs, and choose where that is mailed.
+/// List notifications about your studies and jobs, and choose where they are mailed.
 #[derive(Debug, Subcommand)]
 pub enum Notifications {
     /// List your notifications, the newest first, and show your mail settings.
     List {
-        /// As JSON.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Get mail at this address. A code is sent there, which `confirm` takes.
+    /// Receive notifications at this email address. A code is sent to it; pass that code to `confirm`.
     Address {
         /// The address, such as ada@example.gov.
         address: String,

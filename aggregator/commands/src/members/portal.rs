@@ -58,15 +58,15 @@ impl Portal {
 pub(crate) async fn create_link(
     dir: &DataDir,
     member: &Member,
-    valid: Duration,
+    validity: Duration,
 ) -> anyhow::Result<Zeroizing<String>> {
     let (config, store, actor) = (dir.config()?, dir.store().await?, Actor::local(dir)?);
     people::check_not_provider_account(&store, member).await?;
     let address = config.portal.as_ref().map(|portal| portal.address(&config.hosts));
-    let link = links::issue_link(&store, address.as_deref(), member, valid, &actor).await?.link;
+    let link = links::issue_link(&store, address.as_deref(), member, validity, &actor).await?.link;
     let name = member.to_string();
-    let known = store.persons().await?;
-    if known.iter().any(|person| person.member == name && person.revoked_at.is_some()) {
+    let users = store.persons().await?;
+    if users.iter().any(|person| person.member == name && person.revoked_at.is_some()) {
         eprintln!(
             "note: {name} was revoked, and is admitted again, without the earlier studies and jobs"
         );

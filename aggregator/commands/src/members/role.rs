@@ -31,7 +31,8 @@ pub enum RoleCommand {
     Token {
         #[command(flatten)]
         target: TargetArgs,
-        /// operator, researcher or auditor. Operators only from the aggregator's own machine.
+        /// The role: operator, researcher or auditor. Operator tokens can be issued only on the aggregator's own
+        /// machine.
         #[arg(long)]
         role: String,
         /// The person's name: 1 to 63 of a-z, 0-9 and -.
@@ -61,7 +62,8 @@ pub enum RoleCommand {
     Describe {
         #[command(flatten)]
         dir: DataDirArg,
-        /// Role and name, as in researcher/ada; or `local` for what is requested from this machine, such as a project.
+        /// Role and name, as in researcher/ada; or `local` for requests made on the aggregator's machine, such as a
+        /// project.
         member: String,
         /// The person's full name.
         #[arg(long, value_name = "TEXT", group = "fields")]
@@ -153,17 +155,24 @@ impl RoleCommand {
                     if let Some(account) =
                         accounts.get(name).filter(|_| person.revoked_at.is_none())
                     {
-                        let held =
+                        let granted =
                             membership::current_roles(&store, settings.as_ref(), account).await?;
-                        if !held.iter().any(|held| held.as_str() == role) {
+                        if !granted.iter().any(|granted| granted.as_str() == role) {
                             state = "ended";
                         }
                     }
                     let account_details = accounts.get(name).map(|account| {
-                        let Account { display_name: shown, subject, issuer, signed_in_at, .. } =
-                            account;
+                        let Account {
+                            display_name: display_name,
+                            subject,
+                            issuer,
+                            signed_in_at,
+                            ..
+                        } = account;
                         let day = format_utc_date(*signed_in_at);
-                        format!("  {shown:?}, subject {subject} of {issuer}, last seen {day}")
+                        format!(
+                            "  {display_name:?}, subject {subject} of {issuer}, last seen {day}"
+                        )
                     });
                     println!(
                         "{:<32} {state}{}",

@@ -55,7 +55,7 @@ pub enum Catalogue {
 pub enum Format {
     /// Human-readable text.
     Text,
-    /// The card as it was signed, with its signature.
+    /// The dataset card as it was signed, with its signature.
     Json,
     /// DCAT-US 3.0.
     DcatUs,
@@ -75,62 +75,67 @@ impl Catalogue {
         match self {
             Self::Search { words, json } => {
                 let words = words.join(" ");
-                let fits = words.chars().count() <= MAX_TEXT_CHARS;
-                ensure!(fits, "the search text must be at most {MAX_TEXT_CHARS} characters");
+                let is_within_limit = words.chars().count() <= MAX_TEXT_CHARS;
+                ensure!(
+                    is_within_limit,
+                    "the search text must be at most {MAX_TEXT_CHARS} characters"
+                );
                 let mut client = target.open().await?;
-                let found =
+                let entries =
                     client.find_datasets(CatalogueSearch::Words(Text::clipped(&words))).await?;
                 if json {
-                    let all: Vec<Value> = found.iter().map(Entry::to_json).collect();
-                    println!("{}", serde_json::to_string_pretty(&all)?);
-                } else if found.is_empty() {
+                    let json_entries: Vec<Value> = entries.iter().map(Entry::to_json).collect();
+                    println!("{}", serde_json::to_string_pretty(&json_entries)?);
+                } else if entries.is_empty() {
                     println_hint!("{}", text::no_results_message(&words));
                 } else {
                     let studies = own_studies(&mut client).await;
                     print!(
                         "{}",
-                        tributary_process::hints::spell(&format_sections(&text::list(
-                            &found, &words, &studies
+                        tributary_process::hints::spell(&format_sections(&text::search_sections(
+                            &entries, &words, &studies
                         )))
                     );
                 }
                 Ok(())
             }
             Self::Show { dataset, format } => {
-                let wanted = CatalogueSearch::parse_dataset(&dataset);
-                let wanted = wanted.context("give agency and dataset, as in nih/flights")?;
+                let search = CatalogueSearch::parse_dataset(&dataset);
+                let search = search.context("give agency and dataset, as in nih/flights")?;
                 let mut client = target.open().await?;
-                let (found, service) =
-                    (client.find_datasets(wanted).await?, client.aggregator.clone());
-                let entry = found.first().context("the aggregator found nothing")?;
+                let (entries, aggregator_address) =
+                    (client.find_datasets(search).await?, client.aggregator.clone());
+                let entry = entries.first().context("the aggregator found no such dataset")?;
                 let card = || {
                     let no_card_message =
                         "the agency has published no dataset card, which this format requires";
                     entry.card.as_ref().context(no_card_message)
                 };
-                let shown = match format {
+                let document = match format {
                     Format::Text => {
                         let access = text::describe_access(entry, &own_studies(&mut client).await);
-                        let card = text::card(entry).facts(access.map(|access| ("you", access)));
+                        let card =
+                            text::card_section(entry).facts(access.map(|access| ("you", access)));
                         print!("{}", tributary_process::hints::spell(&format_sections(&[card])));
                         return Ok(());
                     }
                     Format::Json => entry.to_json(),
-                    Format::DcatUs => dcat::dataset(entry, card()?, &service),
+                    Format::DcatUs => dcat::dataset(entry, card()?, &aggregator_address),
                     Format::Croissant => croissant::dataset(entry, card()?),
                 };
-                println!("{}", serde_json::to_string_pretty(&shown)?);
+                println!("{}", serde_json::to_string_pretty(&document)?);
                 Ok(())
             }
             Self::Export { format: CatalogueFormat::DcatUs, out } => {
                 let mut client = target.open().await?;
-                let found = client.find_datasets(CatalogueSearch::Words(Text::default())).await?;
-                let service = client.aggregator.clone();
-                let catalog = serde_json::to_string_pretty(&dcat::catalog(&found, &service))?;
+                let entries = client.find_datasets(CatalogueSearch::Words(Text::default())).await?;
+                let aggregator_address = client.aggregator.clone();
+                let catalog =
+                    serde_json::to_string_pretty(&dcat::catalog(&entries, &aggregator_address))?;
                 tributary_files::save(&out, catalog.as_bytes(), false)?;
                 let without_card: Vec<String> =
-                    found.iter().filter(|entry| entry.card.is_none()).map(Entry::name).collect();
-                println!("{}: {} datasets", out.display(), found.len() - without_card.len());
+                    entries.iter().filter(|entry| entry.card.is_none()).map(Entry::name).collect();
+                println!("{}: {} datasets", out.display(), entries.len() - without_card.len());
                 if !without_card.is_empty() {
                     println!("left out, because they have no card: {}", without_card.join(", "));
                 }

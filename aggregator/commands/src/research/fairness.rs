@@ -16,11 +16,11 @@ use tributary_store::JobState;
 
 use crate::target::TargetArgs;
 
-/// Show whether a job's model is fair to groups of people, and write a job that repairs it.
+/// Show a model's fairness metrics by group, and write a job that reduces the differences.
 #[derive(Debug, Subcommand)]
 pub enum FairnessCommand {
-    /// Show each criterion of the job's fairness gate, the metrics of every group, and the attribution to agencies if
-    /// the job requested it.
+    /// Show each criterion of the job's fairness gate (its limits on differences between groups), the metrics of every
+    /// group and, if the job requested it, each agency's estimated influence on the differences.
     Show {
         /// The job's identifier, or a prefix of its hash (8 digits or more).
         job: String,
@@ -33,7 +33,7 @@ pub enum FairnessCommand {
     Repair {
         /// The job's identifier, or a prefix of its hash (8 digits or more).
         job: String,
-        /// The new file; without it the job is printed.
+        /// The job file to create. Default: standard output.
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
     },
@@ -50,13 +50,13 @@ impl FairnessCommand {
     pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         match self {
             Self::Show { job, json } => {
-                let found = JobFairness::fetch(target, &job).await?;
+                let results = JobFairness::fetch(target, &job).await?;
                 if json {
-                    println!("{}", serde_json::to_string_pretty(&found.json)?);
+                    println!("{}", serde_json::to_string_pretty(&results.json)?);
                     return Ok(());
                 }
-                print!("{}", found.fairness);
-                if let Some(advice) = blocked_model_advice(&job, &found.fairness) {
+                print!("{}", results.fairness);
+                if let Some(advice) = blocked_model_advice(&job, &results.fairness) {
                     println_hint!("\n{advice}");
                 }
                 Ok(())
@@ -89,9 +89,9 @@ impl JobFairness {
             status.fairness.is_some() || status.lost_objects.is_empty(),
             "job {job} has lost objects: ask an operator to run `aggregator store check`"
         );
-        let is_over = matches!(status.state, JobState::Done | JobState::Failed);
+        let is_finished = matches!(status.state, JobState::Done | JobState::Failed);
         ensure!(
-            is_over,
+            is_finished,
             "job {job} is {}: it compares groups once its model is trained, if its file has [fairness]",
             status.state
         );
@@ -125,8 +125,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("job.toml");
         write_new(&path, "one").unwrap();
-        let refused = write_new(&path, "two").unwrap_err().to_string();
-        assert!(refused.contains("name a new file"), "{refused}");
+        let error = write_new(&path, "two").unwrap_err().to_string();
+        assert!(error.contains("name a new file"), "{error}");
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "one");
     }
 }

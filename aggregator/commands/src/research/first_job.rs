@@ -1,4 +1,5 @@
-//! `aggregator job new`: its options, and the calls that give [`drafting`] the cards, the project and the study.
+//! The `aggregator job new` command. It fetches the dataset cards, project and study from which [`drafting`] generates
+//! a job file.
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tributary_control_plane::planning::drafting::{self, DraftRequest, Scope, Tuning};
@@ -26,7 +27,8 @@ pub struct JobOptions {
     /// With --duration, the value of the target that means that the event happened.
     #[arg(long, value_name = "VALUE", requires = "duration", allow_hyphen_values = true)]
     pub event: Option<String>,
-    /// The class whose probability is predicted [default: the one that means yes, or else the second on the cards].
+    /// The class whose probability is predicted [default: the one that means yes, or else the second on the dataset
+    /// cards].
     #[arg(long, value_name = "VALUE", conflicts_with = "event", allow_hyphen_values = true)]
     pub positive: Option<String>,
     /// The type of the target, if its bounds or values are ambiguous.
@@ -57,7 +59,8 @@ pub struct JobOptions {
 /// The options of a job that tunes a pretrained language model.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct TuningOptions {
-    /// Tune this pretrained language model on the texts of the target: a name on the Hugging Face hub, or a folder.
+    /// Fine-tune this pretrained language model on the text in the target column: a name on the Hugging Face hub, or a
+    /// folder.
     #[arg(long, value_name = "MODEL", conflicts_with_all = ["duration", "positive", "kind", "exposure", "ignore", "family"])]
     pub base: Option<String>,
     /// With --base, the target holds answers to this prompt, which has columns in braces: "Summarize: {report}".
@@ -66,7 +69,7 @@ pub struct TuningOptions {
     /// With --base, the target holds conversations [default: if it is called "messages"].
     #[arg(long, requires = "base", conflicts_with = "prompt")]
     pub conversations: bool,
-    /// With --base, the tokens of a record [default: 256, or 512 for conversations].
+    /// With --base, the maximum number of tokens per record [default: 256, or 512 for conversations].
     #[arg(long, value_name = "TOKENS", requires = "base")]
     pub context: Option<u32>,
 }
@@ -125,16 +128,17 @@ pub(super) async fn run(
         is_study_implied,
         spending: spending.as_ref(),
     };
-    let written = drafting::write(request, &scope, &mut |question| {
+    let draft = drafting::write(request, &scope, &mut |question| {
         tributary_process::prompt::choose(&question.text, &question.choices)
     });
-    let (text, notes) = written.map_err(anyhow::Error::msg)?;
+    let (text, notes) = draft.map_err(anyhow::Error::msg)?;
     notes.iter().for_each(|note| eprintln_hint!("{note}"));
     print!("{text}");
     Ok(())
 }
 
-/// The caller's newest open study of a dataset that covers training. An aggregator that knows no studies has none.
+/// Returns the caller's newest open study that allows training on `dataset`, or `None` if there is none or the
+/// aggregator does not support studies.
 async fn newest_own_study(client: &mut Client, dataset: &str) -> Option<StudyStatus> {
     client.studies().await.ok()?.into_iter().find(|status| {
         !status.is_over

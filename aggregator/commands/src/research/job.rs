@@ -1,4 +1,4 @@
-//! `aggregator job`: submit, list, status, cancel, export, and the order of the queue.
+//! The `aggregator job` command, which drafts, submits, lists, cancels and exports jobs, and reorders the queue.
 
 use std::path::PathBuf;
 
@@ -21,9 +21,11 @@ const DEFAULT_LIST_LIMIT: usize = 50;
 /// Submit and monitor jobs.
 #[derive(Debug, Subcommand)]
 pub enum JobCommand {
-    /// Print a job file that predicts a column of a dataset, with the bounds and values that agencies publish.
+    /// Print a job file for a model that predicts a column of a dataset, using the bounds and categories that agencies
+    /// publish.
     ///
-    /// Names the agencies whose cards describe the column, and keeps within the limits that they publish. Change what you like, and submit it.
+    /// The job includes the agencies whose dataset cards describe the column, and respects their published policy
+    /// limits. Edit it as needed, then submit it.
     #[command(
         after_help = "Example:\n  aggregator job new flights --target late > job.toml\n  aggregator job submit job.toml"
     )]
@@ -31,8 +33,8 @@ pub enum JobCommand {
         #[command(flatten)]
         options: Box<JobOptions>,
         /// Write the job for this study (its hash, or a prefix of it), within its agencies, columns and remaining
-        /// epsilon. By default the job names no study but keeps within the epsilon of your newest one; `none` disables
-        /// that.
+        /// epsilon. By default the job names no study but keeps within the epsilon of your newest study; `none`
+        /// disables that.
         #[arg(long)]
         study: Option<String>,
         /// Write the job for this project and its agencies, or `none`. Default: your only project that has the dataset.
@@ -41,9 +43,10 @@ pub enum JobCommand {
     },
     /// Check a job file and queue it. Prints the job's identifier as the last line.
     ///
-    /// A job that published limits, its study or its project would refuse is not queued, and all reasons are named.
+    /// A job that violates the agencies' published limits, its study or its project is rejected, and all reasons are
+    /// listed.
     Submit {
-        /// The job, TOML.
+        /// The job file, in TOML.
         #[arg(value_name = "JOB.toml")]
         job: PathBuf,
         /// Override the file's number of training rounds.
@@ -72,7 +75,7 @@ pub enum JobCommand {
         #[arg(long, default_value = "", hide_default_value = true)]
         dataset: String,
         /// Only jobs in this state; `open` means waiting or running.
-        #[arg(long, default_value = "", hide_default_value = true, value_parser = state)]
+        #[arg(long, default_value = "", hide_default_value = true, value_parser = parse_state_filter)]
         state: String,
         /// Only jobs of this person: a name, or role and name as in researcher/ada.
         #[arg(long, default_value = "", hide_default_value = true, value_name = "PERSON")]
@@ -80,7 +83,7 @@ pub enum JobCommand {
         /// Maximum number of jobs to list. Default: 50, or unlimited with --json or --all.
         #[arg(long, value_name = "NUMBER")]
         limit: Option<usize>,
-        /// Include retired jobs.
+        /// Include jobs that were hidden with `job retire`.
         #[arg(long)]
         all: bool,
         /// Print JSON.
@@ -106,10 +109,11 @@ pub enum JobCommand {
     First(JobArg),
     /// Hide a finished job from lists. Its model and evidence are kept.
     Retire(JobArg),
-    /// Move the evidence of finished jobs into a folder, and remove their logs, sums and models from the state.
+    /// Move the evidence of finished jobs into a folder, and remove their logs, sums and models from the aggregator's
+    /// storage.
     ///
-    /// Each job's evidence is verified before anything is removed. Its status and lineage stay. Runs on the
-    /// aggregator's machine, also while the service does.
+    /// Each job's evidence is verified before anything is removed. Its status and lineage are kept. Run this command on
+    /// the aggregator's machine; the service may keep running.
     Archive(archive::Archive),
     /// Bring an archived job back from its evidence.
     Unarchive(archive::Unarchive),
@@ -150,9 +154,10 @@ impl JobCommand {
                         (Some(study.hash), project_name.or(study.study.project));
                 }
                 if let Some(parent_job) = &mut from_job {
-                    // The aggregator takes only the identifier here.
-                    let earlier = client.status(parent_job).await?;
-                    (*parent_job, project_name) = (earlier.id, project_name.or(earlier.project));
+                    // Resolve a hash prefix, because the submit call accepts only a job identifier.
+                    let parent_status = client.status(parent_job).await?;
+                    (*parent_job, project_name) =
+                        (parent_status.id, project_name.or(parent_status.project));
                 }
                 let project =
                     client.choose_project(project_name.as_deref(), &spec.dataset, &spec.agencies);
@@ -168,10 +173,10 @@ impl JobCommand {
                 let filter = JobFilter { words: words.join(" "), dataset, state, by, retired: all };
                 let max_jobs =
                     limit.unwrap_or(if json || all { usize::MAX } else { DEFAULT_LIST_LIMIT });
-                let found = target.open().await?.find_jobs(&filter, max_jobs).await?;
-                output::print_list(json, &found.jobs, |job| job_list::format_entry(job) + "\n")?;
-                if let Some(next) = list_hint(&found, &filter).filter(|_| !json) {
-                    eprintln_hint!("{next}");
+                let matches = target.open().await?.find_jobs(&filter, max_jobs).await?;
+                output::print_list(json, &matches.jobs, |job| job_list::format_entry(job) + "\n")?;
+                if let Some(hint) = list_hint(&matches, &filter).filter(|_| !json) {
+                    eprintln_hint!("{hint}");
                 }
                 Ok(())
             }
@@ -200,8 +205,8 @@ impl JobCommand {
 }
 
 /// Returns a hint if the job list is empty or truncated.
-fn list_hint(found: &JobMatches, filter: &JobFilter) -> Option<String> {
-    let JobMatches { jobs, matching, total } = found;
+fn list_hint(matches: &JobMatches, filter: &JobFilter) -> Option<String> {
+    let JobMatches { jobs, matching, total } = matches;
     Some(match (jobs.is_empty(), total) {
         (true, 0) => {
             "there is no job yet: `aggregator query` runs a query, `aggregator job submit` trains a model".to_owned()
@@ -216,7 +221,7 @@ fn list_hint(found: &JobMatches, filter: &JobFilter) -> Option<String> {
 }
 
 /// Validates the value of `--state`.
-fn state(text: &str) -> Result<String, String> {
+fn parse_state_filter(text: &str) -> Result<String, String> {
     let words = STATES.map(|(word, _)| word);
     let is_valid = text.is_empty() || words.iter().any(|word| word.eq_ignore_ascii_case(text));
     is_valid.then(|| text.to_owned()).ok_or_else(|| format!("one of {}", words.join(", ")))

@@ -1,4 +1,4 @@
-//! The `aggregator lineage` command, which shows the provenance of a model or answer, or the uses of a dataset.
+//! The `aggregator lineage` command, which shows the provenance of a model or query result, or the uses of a dataset.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use tributary_wire::control::{CatalogueSearch, JobName, LineageSubject};
 
 use crate::target::TargetArgs;
 
-/// Show the provenance of a model or answer, or the uses of a dataset.
+/// Show the provenance of a model or query result, or the uses of a dataset.
 #[derive(Debug, Args)]
 pub struct LineageArgs {
     #[command(flatten)]
@@ -21,8 +21,8 @@ pub struct LineageArgs {
     /// The file of an exported model, or a job's identifier or hash.
     #[arg(value_name = "MODEL|JOB", required_unless_present = "dataset")]
     what: Option<String>,
-    /// Show instead the models and answers that used this dataset, and their recipients. Give agency and name, as in
-    /// nih/flights.
+    /// Show instead the models and query results that used this dataset, and their recipients. Give agency and name, as
+    /// in nih/flights.
     #[arg(long, value_name = "AGENCY/NAME", conflicts_with = "what")]
     dataset: Option<String>,
     /// Print JSON.
@@ -32,37 +32,38 @@ pub struct LineageArgs {
 
 impl LineageArgs {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
-        let Self { target, what, dataset, json } = self;
-        let file = what.as_deref().map(Path::new).filter(|path| path.is_file());
-        let subject = match (&what, dataset) {
+        let Self { target, what: model_or_job, dataset, json } = self;
+        let file = model_or_job.as_deref().map(Path::new).filter(|path| path.is_file());
+        let subject = match (&model_or_job, dataset) {
             (_, Some(dataset)) => match CatalogueSearch::parse_dataset(&dataset) {
                 Ok(CatalogueSearch::Dataset(agency, dataset)) => {
                     LineageSubject::Dataset(agency, dataset)
                 }
                 _ => bail!("give agency and dataset, as in nih/flights"),
             },
-            (Some(what), None) => match file {
+            (Some(model_or_job), None) => match file {
                 Some(file) => LineageSubject::JobHash(read_job_hash(file)?),
-                None => parse_job_reference(what)?,
+                None => parse_job_reference(model_or_job)?,
             },
             (None, None) => bail!("name a model's file or a job"),
         };
         let is_dataset = matches!(subject, LineageSubject::Dataset(..));
-        let mut found: Value = serde_json::from_str(&target.open().await?.lineage(subject).await?)?;
-        sanitize_json(&mut found);
+        let mut lineage_json: Value =
+            serde_json::from_str(&target.open().await?.lineage(subject).await?)?;
+        sanitize_json(&mut lineage_json);
         if json {
-            println!("{}", serde_json::to_string_pretty(&found)?);
+            println!("{}", serde_json::to_string_pretty(&lineage_json)?);
         } else if is_dataset {
-            print!("{}", text::format_uses(&serde_json::from_value::<DatasetUses>(found)?));
+            print!("{}", text::format_uses(&serde_json::from_value::<DatasetUses>(lineage_json)?));
         } else {
-            let origin: LineageReport = serde_json::from_value(found)?;
-            print!("{}", text::format_lineage(&origin));
+            let report: LineageReport = serde_json::from_value(lineage_json)?;
+            print!("{}", text::format_lineage(&report));
             if let Some(file) = file {
                 let content = std::fs::read(file);
                 let content = content.with_context(|| format!("reading {}", file.display()))?;
                 let hash = sha256(&content);
-                let known = origin.given.iter().any(|given| given.sha256 == hash);
-                let verdict = if known {
+                let matches_export = report.given.iter().any(|export| export.sha256 == hash);
+                let verdict = if matches_export {
                     "is as it was given out"
                 } else {
                     "is NOT among the exported files: it was changed, or predates the logging of exports"
@@ -75,28 +76,29 @@ impl LineageArgs {
 }
 
 /// Parses a job's hash or identifier.
-fn parse_job_reference(what: &str) -> anyhow::Result<LineageSubject> {
+fn parse_job_reference(model_or_job: &str) -> anyhow::Result<LineageSubject> {
     let mut hash = [0; 32];
-    if hex::decode_to_slice(what, &mut hash).is_ok() {
+    if hex::decode_to_slice(model_or_job, &mut hash).is_ok() {
         return Ok(LineageSubject::JobHash(hash));
     }
-    let job = JobName::parse("job", what.to_owned());
+    let job = JobName::parse("job", model_or_job.to_owned());
     Ok(LineageSubject::Job(
-        job.with_context(|| format!("{what} is neither a file nor a job's name"))?,
+        job.with_context(|| format!("{model_or_job} is neither a file nor a job's name"))?,
     ))
 }
 
-/// Hash of the job that a model file names.
+/// Reads the job hash from a model file's metadata.
 fn read_job_hash(file: &Path) -> anyhow::Result<[u8; 32]> {
-    let shown = file.display();
+    let path_text = file.display();
     // The error's message already includes its cause.
-    let described = read_description(file)
-        .map_err(|error| anyhow!("{shown} is not the file of an exported model ({error})"))?;
-    let job = described.job.with_context(|| {
-        format!("{shown} names no job: it is a baseline, not an exported model")
+    let description = read_description(file)
+        .map_err(|error| anyhow!("{path_text} is not the file of an exported model ({error})"))?;
+    let job = description.job.with_context(|| {
+        format!("{path_text} names no job: it is a baseline, not an exported model")
     })?;
     let mut hash = [0; 32];
-    hex::decode_to_slice(&job, &mut hash).with_context(|| format!("{shown}: the job's hash"))?;
+    hex::decode_to_slice(&job, &mut hash)
+        .with_context(|| format!("{path_text}: the job's hash"))?;
     Ok(hash)
 }
 
@@ -118,8 +120,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let table = dir.path().join("table.csv");
         std::fs::write(&table, "age,stay,returned\n1,2,yes\n").unwrap();
-        let verdict = format!("{:#}", read_job_hash(&table).unwrap_err());
-        assert!(verdict.contains("table.csv is not the file of an exported model"), "{verdict}");
-        assert_eq!(verdict.matches("too large").count(), 1, "{verdict}");
+        let message = format!("{:#}", read_job_hash(&table).unwrap_err());
+        assert!(message.contains("table.csv is not the file of an exported model"), "{message}");
+        assert_eq!(message.matches("too large").count(), 1, "{message}");
     }
 }

@@ -14,8 +14,8 @@ use crate::target::TargetArgs;
 pub enum Model {
     /// Export a job's model as safetensors, with its model card and the files that other software needs to load it.
     ///
-    /// The provenance is in the file's metadata. The model is that of the newest certified state, or of the best
-    /// evaluation if the job keeps that one.
+    /// The provenance is in the file's metadata. The model comes from the latest round that the agencies certified, or
+    /// from the best evaluation if the job keeps that one.
     Export {
         /// The job's identifier, or a prefix of its hash (8 digits or more).
         job: String,
@@ -28,7 +28,7 @@ pub enum Model {
     Release {
         /// The job's identifier, or a prefix of its hash (8 digits or more).
         job: String,
-        /// The folder, which must not have files in it.
+        /// The output folder, which must be empty or not exist yet.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
     },
@@ -39,7 +39,7 @@ pub enum Model {
     Waive {
         /// The job's identifier, or a prefix of its hash (8 digits or more).
         job: String,
-        /// Why the model may be exported all the same: one line of at most 256 characters.
+        /// The justification for the waiver: one line of at most 256 characters.
         #[arg(long, value_name = "TEXT")]
         reason: String,
     },
@@ -96,9 +96,11 @@ mod tests {
         for valid_path in [dir.path().join("model.safetensors"), "model.safetensors".into()] {
             check_output_path(&valid_path).unwrap();
         }
-        for (out, words) in [("none/model.safetensors", "no such folder"), ("", "name a file")] {
+        for (out, expected_text) in
+            [("none/model.safetensors", "no such folder"), ("", "name a file")]
+        {
             let message = check_output_path(&dir.path().join(out)).unwrap_err().to_string();
-            assert!(message.contains(words), "{message}");
+            assert!(message.contains(expected_text), "{message}");
         }
     }
 }

@@ -22,17 +22,17 @@ use crate::target::TargetArgs;
 const EXAMPLE: &str = include_str!("../../../../deploy/config/project.toml");
 
 /// The template's end date, which is replaced by a date half a year ahead.
-const EXAMPLE_DAY: &str = "2027-06-30";
+const TEMPLATE_END_DATE: &str = "2027-06-30";
 
 /// Create and manage projects.
 #[derive(Debug, Subcommand)]
 pub enum ProjectCommand {
     /// Create a project, and ask its agencies to join. For operators.
     Create {
-        /// The project, TOML; `--new` prints one to fill in.
+        /// The project file, in TOML. `--new` prints a template.
         #[arg(value_name = "PROJECT.toml", required_unless_present = "new")]
         file: Option<PathBuf>,
-        /// Print a file to fill in. Nothing is sent.
+        /// Print a project file template. Nothing is sent.
         #[arg(long, conflicts_with = "file")]
         new: bool,
     },
@@ -52,7 +52,7 @@ pub enum ProjectCommand {
     },
     /// Add members, who see all that the project has done so far. For operators.
     Add(Members),
-    /// Remove members, who see nothing of the project from then on. Their open jobs and studies in it end. For operators.
+    /// Remove members. They lose access to the project, and their open jobs and studies in it end. For operators.
     Remove(Members),
     /// Close a project permanently, which ends its jobs and studies. Members can still see its results. For operators.
     Close {
@@ -91,15 +91,15 @@ impl ProjectCommand {
                 );
             }
             Self::List { json } => {
-                let all = target.open().await?.projects().await?;
-                output::print_list(json, &all, |project| project.to_line() + "\n")?;
-                if all.is_empty() && !json {
+                let visible_projects = target.open().await?.projects().await?;
+                output::print_list(json, &visible_projects, |project| project.to_line() + "\n")?;
+                if visible_projects.is_empty() && !json {
                     eprintln!("no projects: an operator can create one and add its members");
                 }
             }
             Self::Show { project, json } => {
-                let all = target.open().await?.projects().await?;
-                let status = projects::find_by_name(&all, &project)?;
+                let visible_projects = target.open().await?.projects().await?;
+                let status = projects::find_by_name(&visible_projects, &project)?;
                 output::print_item(json, status, &status.sections())?;
             }
             Self::Add(members) => members.change(target, true).await?,
@@ -114,13 +114,14 @@ impl ProjectCommand {
 }
 
 impl Members {
-    async fn change(self, target: &TargetArgs, adds: bool) -> anyhow::Result<()> {
-        let named: Vec<Text> = self.members.iter().map(Text::clipped).collect();
-        let (add, remove) = if adds { (named, Vec::new()) } else { (Vec::new(), named) };
+    async fn change(self, target: &TargetArgs, is_addition: bool) -> anyhow::Result<()> {
+        let member_names: Vec<Text> = self.members.iter().map(Text::clipped).collect();
+        let (add, remove) =
+            if is_addition { (member_names, Vec::new()) } else { (Vec::new(), member_names) };
         let project = Text::clipped(&self.project);
         change(target, ProjectChange::Members { project, add, remove }).await?;
-        let word = if adds { "added to" } else { "removed from" };
-        println!("{word} project {}: {}", self.project, self.members.join(", "));
+        let action = if is_addition { "added to" } else { "removed from" };
+        println!("{action} project {}: {}", self.project, self.members.join(", "));
         Ok(())
     }
 }
@@ -132,7 +133,7 @@ async fn change(target: &TargetArgs, change: ProjectChange) -> anyhow::Result<()
 }
 
 fn example() -> String {
-    EXAMPLE.replace(EXAMPLE_DAY, &default_end_date())
+    EXAMPLE.replace(TEMPLATE_END_DATE, &default_end_date())
 }
 
 #[cfg(test)]
@@ -142,10 +143,13 @@ mod tests {
     #[test]
     fn template_is_a_valid_project_with_a_future_end_date() {
         let requester = StudyRequester { by: LOCAL.to_owned(), on: format_utc_date(unix_now()) };
-        let whole = example().replace("# agencies =", "agencies =").replace("# hide", "hide");
-        let project = Project::from_toml(&whole, &requester).unwrap();
+        let uncommented_template =
+            example().replace("# agencies =", "agencies =").replace("# hide", "hide");
+        let project = Project::from_toml(&uncommented_template, &requester).unwrap();
         assert!(
-            EXAMPLE.contains(EXAMPLE_DAY) && project.until > requester.on && project.hide_datasets
+            EXAMPLE.contains(TEMPLATE_END_DATE)
+                && project.until > requester.on
+                && project.hide_datasets
         );
     }
 }

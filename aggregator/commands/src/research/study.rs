@@ -20,7 +20,7 @@ use crate::target::TargetArgs;
 const EXAMPLE: &str = include_str!("../../../../deploy/config/study.toml");
 
 /// The template's end date, which is replaced by a date half a year ahead.
-const EXAMPLE_DAY: &str = "2027-06-30";
+const TEMPLATE_END_DATE: &str = "2027-06-30";
 
 /// Ask agencies for access to a dataset, and track their decisions.
 #[derive(Debug, Subcommand)]
@@ -29,10 +29,10 @@ pub enum StudyCommand {
     ///
     /// A data steward at each agency decides on it once. Jobs and queries then name the study, with `--study`.
     Request {
-        /// The study, TOML; `--new` prints one to fill in.
+        /// The study file, in TOML. `--new` prints a template.
         #[arg(value_name = "STUDY.toml", required_unless_present = "new")]
         file: Option<PathBuf>,
-        /// Print a file to fill in. Nothing is sent.
+        /// Print a study file template. Nothing is sent.
         #[arg(long, conflicts_with = "file")]
         new: bool,
         /// The study's project, or `none`. Default: the project in the file, or your only matching project.
@@ -118,14 +118,14 @@ async fn request(target: &TargetArgs, file: &Path, project: Option<String>) -> a
 fn read_study(file: &Path) -> anyhow::Result<Study> {
     let text = tributary_files::read_text(file).context("reading the study")?;
     let requester = StudyRequester { by: LOCAL.to_owned(), on: format_utc_date(unix_now()) };
-    let shown = file.display();
+    let path_text = file.display();
     Study::from_toml(&text, requester).map_err(|error| {
-        anyhow!("{shown}: {error}\n`aggregator study request --new` prints a study to fill in")
+        anyhow!("{path_text}: {error}\n`aggregator study request --new` prints a study to fill in")
     })
 }
 
 fn example() -> String {
-    EXAMPLE.replace(EXAMPLE_DAY, &default_end_date())
+    EXAMPLE.replace(TEMPLATE_END_DATE, &default_end_date())
 }
 
 #[cfg(test)]
@@ -137,7 +137,7 @@ mod tests {
         let requester =
             StudyRequester { by: "researcher/ada".to_owned(), on: format_utc_date(unix_now()) };
         let study = Study::from_toml(&example(), requester).unwrap();
-        assert!(EXAMPLE.contains(EXAMPLE_DAY) && study.until > study.asked.on);
+        assert!(EXAMPLE.contains(TEMPLATE_END_DATE) && study.until > study.asked.on);
     }
 
     #[test]
@@ -148,12 +148,13 @@ mod tests {
             std::fs::write(&file, content).unwrap();
             read_study(&file).map_err(|error| format!("{error:#}"))
         };
-        // As editors on Windows write it.
+        // Windows editors write a byte order mark and CRLF line endings.
         let with_bom = format!("\u{feff}{}", example().replace('\n', "\r\n"));
         assert!(read_content(with_bom.as_bytes()).is_ok());
-        let table = read_content(b"title,purpose,dataset\nReturns,Find out,visits\n").unwrap_err();
-        assert!(table.contains("line 1") && table.contains("--new"), "{table}");
-        let spreadsheet = read_content(b"PK\x03\x04\xff").unwrap_err();
-        assert!(spreadsheet.contains("is not UTF-8 text"), "{spreadsheet}");
+        let csv_error =
+            read_content(b"title,purpose,dataset\nReturns,Find out,visits\n").unwrap_err();
+        assert!(csv_error.contains("line 1") && csv_error.contains("--new"), "{csv_error}");
+        let spreadsheet_error = read_content(b"PK\x03\x04\xff").unwrap_err();
+        assert!(spreadsheet_error.contains("is not UTF-8 text"), "{spreadsheet_error}");
     }
 }

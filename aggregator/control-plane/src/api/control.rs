@@ -48,13 +48,13 @@ type Reply<T> = Result<Response<T>, Status>;
 pub struct ControlService {
     /// The data directory.
     pub dir: DataDir,
-    /// The state.
+    /// The aggregator's database and object store.
     pub store: Store,
     /// The portal's base URL, if a portal is configured.
     pub portal: Option<String>,
     /// The key that signs the audit log.
     pub identity: Arc<Identity>,
-    /// Whether a service runs that carries out jobs.
+    /// The location of the service that runs jobs, if one is running.
     pub location: ServiceLocation,
 }
 
@@ -65,7 +65,7 @@ pub enum ServiceLocation {
     InProcess {
         /// The certificates and members that the service accepts.
         trust: Arc<Trust>,
-        /// Tells the hub that a job was submitted, or access requested.
+        /// Wakes the scheduler when a job or study is submitted.
         submitted: Arc<Notify>,
     },
     /// The service runs in another process, which polls the store.
@@ -137,11 +137,14 @@ impl Control for ControlService {
             _ => queue::initial_status(&self.view(&caller), &accepted.id).await.unwrap_or_default(),
         });
         let job = JobName::parse("submitted.job", accepted.id).map_err(malformed)?;
-        let clip = |notes: &[String]| notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
+        let truncate_notes =
+            |notes: &[String]| notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
         let (default_notes, notes) = match parsed.open_job_toml {
-            Some(_) => (Some(clip(&accepted.default_notes)), clip(&accepted.notes)),
-            // An older client reads only one list.
-            None => (None, clip(&[accepted.default_notes, accepted.notes].concat())),
+            Some(_) => {
+                (Some(truncate_notes(&accepted.default_notes)), truncate_notes(&accepted.notes))
+            }
+            // An older client does not read `default_notes`, so merge both lists into `notes`.
+            None => (None, truncate_notes(&[accepted.default_notes, accepted.notes].concat())),
         };
         Ok(Response::new(SubmissionReply { job, notes, default_notes }.into()))
     }
@@ -205,8 +208,8 @@ impl Control for ControlService {
     }
 
     async fn revoke(&self, request: Request<v1::RevokeRequest>) -> Reply<v1::RevokeReply> {
-        let (caller, what): (_, Revoke) = parse_request(request)?;
-        let revoked = admission::revoke(&self.store, &what, &self.actor(&caller)).await?;
+        let (caller, revocation): (_, Revoke) = parse_request(request)?;
+        let revoked = admission::revoke(&self.store, &revocation, &self.actor(&caller)).await?;
         tracing::info!(%caller, "a member or certificate was revoked");
         if let ServiceLocation::InProcess { trust, .. } = &self.location {
             trust.refresh(&self.store).await;
@@ -251,11 +254,12 @@ impl Control for ControlService {
         request: Request<v1::JobRequest>,
     ) -> Reply<Self::FetchReleaseStream> {
         let (caller, job) = self.authorise_results(request).await?;
-        let (to, identity, key) =
+        let (recipient, identity, key) =
             (caller.submitter(), self.identity.clone(), self.dir.release_key());
-        let files = crate::models::signed_release::files(&self.store, &job, &to, &key, identity)
-            .await
-            .map_err(export_error)?;
+        let files =
+            crate::models::signed_release::files(&self.store, &job, &recipient, &key, identity)
+                .await
+                .map_err(export_error)?;
         self.log_event(&caller, AuditEvent::ModelExported { job: job.id.clone() }).await?;
         Ok(stream_files(files))
     }
@@ -307,8 +311,8 @@ impl Control for ControlService {
         &self,
         request: Request<v1::CatalogueRequest>,
     ) -> Reply<Self::SearchCatalogueStream> {
-        let (caller, wanted) = parse_request(request)?;
-        let found = catalogue::find(&self.view(&caller), &wanted).await?;
+        let (caller, search) = parse_request(request)?;
+        let found = catalogue::find(&self.view(&caller), &search).await?;
         Ok(stream_items(found.into_iter().map(|entry| entry.report.into()).collect()))
     }
 
@@ -341,16 +345,17 @@ impl Control for ControlService {
         request: Request<v1::ListStudiesRequest>,
     ) -> Reply<Self::ListStudiesStream> {
         let view = self.view(&Caller::from_request(&request)?);
-        let (wanted, mut all) = (hex::encode(request.into_inner().spending_of), Vec::new());
+        let (spending_study_hash, mut items) =
+            (hex::encode(request.into_inner().spending_of), Vec::new());
         for status in studies::all(&view).await? {
             let mut report = v1::StudyReport { json: json(&status)?, ..Default::default() };
-            if status.hash == wanted {
-                let spending = Spending::for_study(&view, &wanted).await;
+            if status.hash == spending_study_hash {
+                let spending = Spending::for_study(&view, &spending_study_hash).await;
                 report.spending_json = json(&spending.map_err(OperationError::from)?)?;
             }
-            all.push(report);
+            items.push(report);
         }
-        Ok(stream_items(all))
+        Ok(stream_items(items))
     }
 
     async fn notifications(
@@ -427,14 +432,16 @@ impl From<OperationError> for Status {
             OperationError::Refused(_) => Self::failed_precondition(text),
             OperationError::Store(_) => {
                 tracing::error!("{text}");
-                Self::unavailable("the aggregator cannot use its state; try again later")
+                Self::unavailable(
+                    "the aggregator cannot access its database or object store; try again later",
+                )
             }
         }
     }
 }
 
 fn data_dir_error(error: anyhow::Error) -> Status {
-    Status::unavailable(format!("the aggregator's own files: {error:#}"))
+    Status::unavailable(format!("cannot read the aggregator's data directory: {error:#}"))
 }
 
 fn malformed(error: impl Display) -> Status {
@@ -448,7 +455,8 @@ fn parse_request<M, T: TryFrom<M, Error: Display>>(
     Ok((Caller::from_request(&request)?, T::try_from(request.into_inner()).map_err(malformed)?))
 }
 
-/// Replaces the store's own message, which has the object's path and is longer than a client shows.
+/// The message for a missing or corrupted model or sum. It replaces the store's message, which contains the object's
+/// path and is longer than a client displays.
 const LOST_OBJECT: &str =
     "a stored object of this job is lost: ask an operator to run `aggregator store check`";
 
@@ -461,8 +469,8 @@ fn export_error(error: anyhow::Error) -> Status {
     Status::failed_precondition(format!("{error:#}"))
 }
 
-fn json(it: &impl Serialize) -> Result<String, Status> {
-    serde_json::to_string(it).map_err(|e| Status::internal(e.to_string()))
+fn json(value: &impl Serialize) -> Result<String, Status> {
+    serde_json::to_string(value).map_err(|e| Status::internal(e.to_string()))
 }
 
 fn job_report(status: &JobStatus) -> Result<serde_json::Value, Status> {
@@ -471,20 +479,20 @@ fn job_report(status: &JobStatus) -> Result<serde_json::Value, Status> {
 
 /// Streams each item as JSON in a separate message.
 fn stream_reports<M: Send + 'static>(
-    all: &[impl Serialize],
+    items: &[impl Serialize],
     report: fn(String) -> M,
 ) -> Reply<ReplyStream<M>> {
-    Ok(stream_items(all.iter().map(|one| json(one).map(report)).collect::<Result<_, _>>()?))
+    Ok(stream_items(items.iter().map(|item| json(item).map(report)).collect::<Result<_, _>>()?))
 }
 
-fn stream_items<T: Send + 'static>(all: Vec<T>) -> Response<ReplyStream<T>> {
-    Response::new(Box::pin(tokio_stream::iter(all).map(Ok)))
+fn stream_items<T: Send + 'static>(items: Vec<T>) -> Response<ReplyStream<T>> {
+    Response::new(Box::pin(tokio_stream::iter(items).map(Ok)))
 }
 
 /// Streams files in chunks, at the pace of the connection.
 fn stream_files(files: FileSender) -> Response<ReplyStream<v1::FileChunk>> {
-    let send = |piece: anyhow::Result<FileChunk>| -> Result<v1::FileChunk, Status> {
-        piece.map(v1::FileChunk::from).map_err(|error| {
+    let send = |chunk: anyhow::Result<FileChunk>| -> Result<v1::FileChunk, Status> {
+        chunk.map(v1::FileChunk::from).map_err(|error| {
             tracing::error!("a download failed: {error:#}");
             match error.downcast_ref() {
                 Some(tributary_store::StoreError::BadObject { .. }) => {

@@ -27,18 +27,20 @@ pub async fn connect_in_process(dir: &DataDir) -> anyhow::Result<Channel> {
     let (client_end, server_end) = tokio::io::duplex(PIPE_BYTES);
     let service = control_server(control, attach_account);
     let incoming = tokio_stream::once(std::io::Result::Ok(server_end));
-    // Ends with the command.
+    // The server task ends when the command exits.
     tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
     let mut client_end: Option<DuplexStream> = Some(client_end);
     let connect = service_fn(move |_| {
         let pipe = client_end.take().map(TokioIo::new);
-        async { pipe.ok_or_else(|| std::io::Error::other("the state was closed")) }
+        async {
+            pipe.ok_or_else(|| std::io::Error::other("the in-process control service was closed"))
+        }
     });
     Ok(endpoint().connect_with_connector(connect).await?)
 }
 
 /// Adds the caller's account to the request's extensions.
-#[expect(clippy::unnecessary_wraps, reason = "an interceptor may refuse")]
+#[expect(clippy::unnecessary_wraps, reason = "tonic requires an interceptor to return a Result")]
 fn attach_account(mut request: Request<()>) -> Result<Request<()>, Status> {
     let account = LocalAccount::from_request(&request);
     request.extensions_mut().insert(account);
@@ -67,7 +69,7 @@ mod socket {
     /// The socket inside the data directory.
     const FILE: &str = "control.sock";
 
-    /// The socket of a service.
+    /// The control socket on which a running service accepts local commands.
     pub struct ControlSocket(UnixListener);
 
     impl ControlSocket {
@@ -100,7 +102,7 @@ mod socket {
             let incoming = UnixListenerStream::new(self.0);
             let serving = Server::builder().add_service(service).serve_with_incoming(incoming);
             if let Err(error) = serving.await {
-                tracing::warn!(%error, "commands on this machine open the state directly from now on");
+                tracing::warn!(%error, "the control socket failed; local commands will open the database directly");
             }
         }
     }

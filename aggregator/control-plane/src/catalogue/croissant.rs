@@ -45,7 +45,8 @@ const CONTEXT_TERMS: [&str; 29] = [
 pub fn dataset(entry: &Entry, card: &DatasetCard) -> Value {
     let (agency, name, facts) = (entry.report.agency.as_str(), entry.name(), &card.facts);
     let address = format!("node://{name}");
-    let table = format!("{} records, which stay at the agency.", entry.report.declared_records);
+    let table_description =
+        format!("{} records, which stay at the agency.", entry.report.declared_records);
     let mut out = Map::new();
     let mut put = |field: &str, value: Value| out.insert(field.to_owned(), value);
     put("@context", context());
@@ -70,7 +71,7 @@ pub fn dataset(entry: &Entry, card: &DatasetCard) -> Value {
             "@type": "cr:FileObject",
             "@id": "table",
             "name": "table",
-            "description": table,
+            "description": table_description,
             "contentUrl": address,
             // Jobs see a table, regardless of the agency's storage format.
             "encodingFormat": "text/csv",
@@ -104,8 +105,9 @@ pub fn dataset(entry: &Entry, card: &DatasetCard) -> Value {
 }
 
 fn field(name: &str, column: &ColumnCard) -> Value {
-    let about = [column.about.clone(), column.describe_range()];
-    let about: Vec<String> = about.into_iter().filter(|text| !text.is_empty()).collect();
+    let description_parts = [column.about.clone(), column.describe_range()];
+    let description_parts: Vec<String> =
+        description_parts.into_iter().filter(|text| !text.is_empty()).collect();
     let kind = match (&column.number, &column.date) {
         (Some(_), _) => "sc:Float",
         (None, Some(date)) if date.time => "sc:DateTime",
@@ -116,7 +118,7 @@ fn field(name: &str, column: &ColumnCard) -> Value {
         "@type": "cr:Field",
         "@id": format!("records/{}", escaped(name)),
         "name": name,
-        "description": if about.is_empty() { name.to_owned() } else { about.join("; ") },
+        "description": if description_parts.is_empty() { name.to_owned() } else { description_parts.join("; ") },
         "dataType": kind,
         "source": {"fileObject": {"@id": "table"}, "extract": {"column": name}},
     })
@@ -134,9 +136,10 @@ fn escaped(name: &str) -> String {
 }
 
 fn context() -> Value {
-    let own = CONTEXT_TERMS.iter().map(|word| ((*word).to_owned(), json!(format!("cr:{word}"))));
-    let mut context: Map<String, Value> = own.collect();
-    for (word, value) in [
+    let namespace_terms =
+        CONTEXT_TERMS.iter().map(|term| ((*term).to_owned(), json!(format!("cr:{term}"))));
+    let mut context: Map<String, Value> = namespace_terms.collect();
+    for (term, value) in [
         ("@language", json!("en")),
         ("@vocab", json!("https://schema.org/")),
         ("sc", json!("https://schema.org/")),
@@ -150,7 +153,7 @@ fn context() -> Value {
         ("name", json!({"@container": "@language"})),
         ("description", json!({"@container": "@language"})),
     ] {
-        context.insert(word.to_owned(), value);
+        context.insert(term.to_owned(), value);
     }
     Value::Object(context)
 }

@@ -16,13 +16,13 @@ const ACCESS_NOTE: &str = "The records stay at the agency. Jobs over them run th
 
 /// A catalogue of all datasets that have a card. `service` is the aggregator's address.
 pub fn catalog(entries: &[Entry], service: &str) -> Value {
-    let described = |entry: &Entry| Some(dataset(entry, entry.card.as_ref()?, service));
+    let describe_entry = |entry: &Entry| Some(dataset(entry, entry.card.as_ref()?, service));
     json!({
         "@type": "Catalog",
         "title": "Datasets of a Tributary federation",
         "description": ACCESS_NOTE,
         "conformsTo": {"@type": "Standard", "title": "DCAT-US 3.0"},
-        "dataset": entries.iter().filter_map(described).collect::<Vec<_>>(),
+        "dataset": entries.iter().filter_map(describe_entry).collect::<Vec<_>>(),
     })
 }
 
@@ -74,14 +74,14 @@ fn period(days: &[String]) -> Value {
 
 fn distribution(entry: &Entry, card: &DatasetCard, contact: &Value, service: &str) -> Value {
     let agency = entry.report.agency.as_str();
-    let uses = card.terms.uses().into_iter().map(|one| {
+    let uses = card.terms.uses().into_iter().map(|data_use| {
         json!({
             "@type": "UseRestriction",
-            "restrictionStatus": if one.code == "NRES" { "Unrestricted" } else { PARTLY_RESTRICTED },
+            "restrictionStatus": if data_use.code == "NRES" { "Unrestricted" } else { PARTLY_RESTRICTED },
             "specificRestriction": {
                 "@type": "Concept",
-                "prefLabel": one.words,
-                "notation": [one.term],
+                "prefLabel": data_use.words,
+                "notation": [data_use.term],
                 "inScheme": {"@type": "ConceptScheme", "title": "GA4GH Data Use Ontology"},
             },
         })

@@ -1,7 +1,8 @@
-//! Published limits in the catalogue: their visibility to each reader, and their text form.
+//! The policy limits that agencies publish in the catalogue: their visibility to each user, and their text form.
 //!
-//! A remaining budget falls with every job that is charged to it, so it would reveal when another project works and how
-//! much. It is therefore withheld from a reader if a project hidden from them may use the same budget.
+//! A dataset's remaining privacy budget falls with every job, so it would reveal when another project runs jobs and how
+//! much it spends. The remaining budget is therefore withheld from a user if a project hidden from them may use the
+//! same budget.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,7 @@ pub fn normalise(json: &[u8]) -> Option<String> {
 }
 
 impl VisibleLimits {
-    /// Only users with a role see limits, even if the catalogue is public.
+    /// Loads the limits for a view. Only users with a role see limits, even if the catalogue is public.
     pub(super) async fn read(view: &View) -> Result<Self, StoreError> {
         if view.is_anonymous() {
             return Ok(Self::default());
@@ -39,18 +40,18 @@ impl VisibleLimits {
     }
 
     /// The limits of one dataset as JSON.
-    pub(super) fn of_dataset(&self, agency: &str, dataset: &str) -> Option<Vec<u8>> {
+    pub(super) fn json_for_dataset(&self, agency: &str, dataset: &str) -> Option<Vec<u8>> {
         let mut limits = self.published.get(agency)?.get(dataset)?.clone();
         if let Some(Budget { remaining, .. }) = &mut limits.budget {
             let is_shared = remaining.is_some_and(|remaining| remaining.is_shared);
-            let may_pay = |project: &Project| {
+            let may_use_budget = |project: &Project| {
                 let mut datasets = project.datasets.iter();
                 datasets.any(|project_dataset| {
                     (is_shared || project_dataset == dataset)
                         && project.covers(agency, project_dataset)
                 })
             };
-            if self.unseen_projects.iter().any(may_pay) {
+            if self.unseen_projects.iter().any(may_use_budget) {
                 *remaining = None;
             }
         }
@@ -58,7 +59,7 @@ impl VisibleLimits {
     }
 }
 
-/// The limits as labelled lines for people.
+/// Formats the limits as pairs of a label and a human-readable line.
 pub fn describe_limits(limits: &Limits) -> Vec<(&'static str, String)> {
     let mut lines = vec![("limits", summary(limits))];
     if !limits.allows_dataset {
@@ -83,13 +84,15 @@ pub fn describe_limits(limits: &Limits) -> Vec<(&'static str, String)> {
     let (colluders, percent) = (limits.min_colluders, limits.min_corrupt_fraction * 100.0);
     lines.push(("colluders", format!("at least {colluders}, and {percent:.0} % of the agencies")));
     if let Some(Budget { epsilon, delta, .. }) = limits.budget {
-        let year = limits.max_epsilon_per_year;
+        let epsilon_per_year = limits.max_epsilon_per_year;
         lines.push((
             "budget",
-            format!("epsilon {epsilon} at delta {delta:e}, at most {year} a year"),
+            format!("epsilon {epsilon} at delta {delta:e}, at most {epsilon_per_year} a year"),
         ));
     }
-    lines.extend(remaining(limits).map(|left| ("remaining", left)));
+    lines.extend(
+        describe_remaining_budget(limits).map(|remaining_budget| ("remaining", remaining_budget)),
+    );
     lines
 }
 
@@ -106,15 +109,15 @@ pub fn summary(limits: &Limits) -> String {
 }
 
 /// Describes the remaining budget, if it is visible to the reader.
-pub fn remaining(limits: &Limits) -> Option<String> {
+pub fn describe_remaining_budget(limits: &Limits) -> Option<String> {
     let budget = limits.budget?;
-    let left = budget.remaining?;
-    let mut text = format!("{:.1} % of the budget", left.share * 100.0);
-    if let Some(epsilon) = budget.epsilon_of_share(left.share) {
+    let remaining_budget = budget.remaining?;
+    let mut text = format!("{:.1} % of the budget", remaining_budget.share * 100.0);
+    if let Some(epsilon) = budget.epsilon_of_share(remaining_budget.share) {
         text += &format!(", enough for one job of about epsilon {epsilon:.2}");
     }
-    if left.unreserved_share < left.share {
-        let reserved = (left.share - left.unreserved_share) * 100.0;
+    if remaining_budget.unreserved_share < remaining_budget.share {
+        let reserved = (remaining_budget.share - remaining_budget.unreserved_share) * 100.0;
         text += &format!("; running jobs have reserved {reserved:.1} %");
     }
     Some(text)

@@ -24,7 +24,7 @@ use crate::error::OperationError;
 use crate::view::View;
 
 /// Limits concurrent searches. Each reads every card, and must leave processor time for running rounds.
-static SEARCHES: Semaphore = Semaphore::const_new(2);
+static SEARCH_PERMITS: Semaphore = Semaphore::const_new(2);
 
 /// A dataset that an agency has on offer.
 #[derive(Debug, Clone, PartialEq)]
@@ -41,22 +41,22 @@ pub struct Entry {
 /// [`OperationError::Unknown`] for a dataset that is not on offer.
 pub async fn find(view: &View, criteria: &CatalogueSearch) -> Result<Vec<Entry>, OperationError> {
     // The semaphore is never closed, so this cannot fail.
-    let _permit = SEARCHES.acquire().await;
-    let mut all = view.offered().await?;
-    let entry = entry_reader(view).await?;
+    let _permit = SEARCH_PERMITS.acquire().await;
+    let mut offers = view.offered_datasets().await?;
+    let entry = entry_builder(view).await?;
     match criteria {
         CatalogueSearch::Words(words) => {
             let words = words.clone();
             let search = move || {
-                let entries: Vec<Entry> = all.into_iter().filter_map(entry).collect();
+                let entries: Vec<Entry> = offers.into_iter().filter_map(entry).collect();
                 search::rank_entries(entries, words.as_str())
             };
             let found = tokio::task::spawn_blocking(search).await;
             found.map_err(|error| OperationError::Refused(error.to_string()))
         }
         CatalogueSearch::Dataset(agency, dataset) => {
-            all.retain(|o| o.agency == agency.as_str() && o.dataset == dataset.as_str());
-            let entries: Vec<Entry> = all.into_iter().filter_map(entry).collect();
+            offers.retain(|o| o.agency == agency.as_str() && o.dataset == dataset.as_str());
+            let entries: Vec<Entry> = offers.into_iter().filter_map(entry).collect();
             if entries.is_empty() {
                 return Err(OperationError::Unknown(format!(
                     "{agency} does not offer a dataset {dataset}; `aggregator catalogue search` lists the available datasets"
@@ -80,32 +80,34 @@ pub async fn all(view: &View) -> Result<Vec<Entry>, OperationError> {
 /// # Errors
 /// From the store.
 pub async fn dataset_entries(view: &View, dataset: &str) -> Result<Vec<Entry>, OperationError> {
-    let offered = view.offered().await?.into_iter().filter(|offer| offer.dataset == dataset);
-    Ok(offered.filter_map(entry_reader(view).await?).collect())
+    let offered =
+        view.offered_datasets().await?.into_iter().filter(|offer| offer.dataset == dataset);
+    Ok(offered.filter_map(entry_builder(view).await?).collect())
 }
 
-/// Returns a function that adds its agency's presence and limits to an offer.
-async fn entry_reader(
+/// Returns a function that converts an offered dataset to a catalogue entry, adding the agency's connection state and
+/// published policy limits.
+async fn entry_builder(
     view: &View,
 ) -> Result<impl Fn(OfferedDataset) -> Option<Entry> + use<>, OperationError> {
     let connected = view.store().connected().await?.into_iter().map(|connected| connected.agency);
     let connected: BTreeSet<String> = connected.collect();
     let limits = VisibleLimits::read(view).await?;
     Ok(move |offered: OfferedDataset| {
-        let away = !connected.contains(&offered.agency);
-        entry(offered, away, &limits)
+        let is_disconnected = !connected.contains(&offered.agency);
+        entry(offered, is_disconnected, &limits)
     })
 }
 
-fn entry(offered: OfferedDataset, away: bool, limits: &VisibleLimits) -> Option<Entry> {
+fn entry(offered: OfferedDataset, is_disconnected: bool, limits: &VisibleLimits) -> Option<Entry> {
     Some(Entry::from_report(CatalogueEntry {
-        limits: limits.of_dataset(&offered.agency, &offered.dataset),
+        limits: limits.json_for_dataset(&offered.agency, &offered.dataset),
         agency: offered.agency.parse().ok()?,
         dataset: offered.dataset.parse().ok()?,
         declared_records: offered.records,
         signing_key: offered.signing_key,
         card: offered.card.map(|card| (card.text.into_bytes(), card.signature)),
-        away,
+        away: is_disconnected,
     }))
 }
 
@@ -121,7 +123,7 @@ impl Entry {
         Self { report, card }
     }
 
-    /// The limits that its agency publishes, if any.
+    /// Returns the policy limits that the agency publishes for this dataset, if any.
     pub fn limits(&self) -> Option<Limits> {
         Limits::from_json(self.report.limits.as_deref()?)
     }

@@ -9,7 +9,7 @@ use crate::fixtures::catalogue::*;
 use crate::fixtures::studies::approved;
 use crate::studies::{StudyStatus, catalogue_text as text};
 
-/// An entry with a card of this text, or with none.
+/// Creates a catalogue entry with a signed dataset card parsed from `text`, or without a card.
 fn entry(agency: &str, dataset: &str, text: Option<&str>) -> Entry {
     let key = Identity::generate().unwrap();
     Entry::from_report(CatalogueEntry {
@@ -26,9 +26,9 @@ fn entry(agency: &str, dataset: &str, text: Option<&str>) -> Entry {
 #[test]
 fn dataset_search_matches_only_that_agency_and_dataset() {
     let entry = entry("cdc", "flights", None);
-    let wanted = |name: &str| CatalogueSearch::parse_dataset(name).unwrap();
-    assert!(entry.matches(&wanted("cdc/flights")));
-    assert!(!entry.matches(&wanted("va/flights")) && !entry.matches(&wanted("cdc/trains")));
+    let search_for = |name: &str| CatalogueSearch::parse_dataset(name).unwrap();
+    assert!(entry.matches(&search_for("cdc/flights")));
+    assert!(!entry.matches(&search_for("va/flights")) && !entry.matches(&search_for("cdc/trains")));
 }
 
 fn names(entries: Vec<Entry>) -> Vec<String> {
@@ -55,40 +55,46 @@ fn search_ranks_title_above_keyword_column_and_description() {
     };
     let found = |words: &str| names(search::rank_entries(entries(), words));
     assert_eq!(found("delay"), ["title/d", "keyword/d", "column/d", "text/d"]);
-    assert_eq!(found("DELAY train"), ["title/d", "column/d", "text/d"], "all words");
-    assert_eq!(found("elay"), [""; 0], "from the beginning of a word");
+    assert_eq!(
+        found("DELAY train"),
+        ["title/d", "column/d", "text/d"],
+        "an entry must match all search terms"
+    );
+    assert_eq!(found("elay"), [""; 0], "a search term must match the beginning of a word");
     assert_eq!(found("none"), ["none/d"], "a dataset without a card is found by name");
     assert_eq!(found(" ").len(), 5, "a blank search returns all entries");
 }
 
 #[test]
 fn listing_and_card_show_agencies_terms_and_columns() {
-    let both = [entry("cdc", "flights", Some(CARD)), entry("va", "flights", None)];
-    let shown = tributary_render::format_sections(&text::list(&both, "delay", &[]));
+    let entries = [entry("cdc", "flights", Some(CARD)), entry("va", "flights", None)];
+    let output = tributary_render::format_sections(&text::search_sections(&entries, "delay", &[]));
     for line in [
         "flights  2 agencies, 52,000 records: Departures of 2013\n",
         "  agencies  cdc, va\n",
         "  terms     general research use; no commercial use (cdc)\n",
         "  columns   dep_delay (min, -30 to 180)\n",
     ] {
-        assert!(shown.contains(line), "{line}{shown}");
+        assert!(output.contains(line), "{line}{output}");
     }
     // One agency's dataset is never shown under another agency's title.
     let other = CARD.replace("Departures of 2013", "Flights of Virginia");
-    let differ = [entry("cdc", "flights", Some(CARD)), entry("va", "flights", Some(&other))];
-    let shown = tributary_render::format_sections(&text::list(&differ, "", &[]));
+    let differing_entries =
+        [entry("cdc", "flights", Some(CARD)), entry("va", "flights", Some(&other))];
+    let output =
+        tributary_render::format_sections(&text::search_sections(&differing_entries, "", &[]));
     for line in [
         "flights  2 agencies, 52,000 records\n",
         "  title     Departures of 2013 (cdc)\n",
         "  title     Flights of Virginia (va)\n",
     ] {
-        assert!(shown.contains(line), "{line}{shown}");
+        assert!(output.contains(line), "{line}{output}");
     }
     assert!(
         text::no_results_message(" ").contains("offers a dataset yet")
             && text::no_results_message("a").contains("fewer words")
     );
-    let shown = text::card(&both[0]).to_string();
+    let output = text::card_section(&entries[0]).to_string();
     for line in [
         "cdc/flights: Departures of 2013\n",
         "  period     2013-01-01 to 2013-12-31\n",
@@ -96,10 +102,10 @@ fn listing_and_card_show_agencies_terms_and_columns() {
         "  dep_delay         min, -30 to 180  Minutes late at departure\n",
         "version 3 of 2026-12-01, signed with ",
     ] {
-        assert!(shown.contains(line), "{line}{shown}");
+        assert!(output.contains(line), "{line}{output}");
     }
     assert!(
-        text::card(&both[1])
+        text::card_section(&entries[1])
             .to_string()
             .contains("26,000 records declared; the agency has published no card")
     );
@@ -107,30 +113,39 @@ fn listing_and_card_show_agencies_terms_and_columns() {
 
 #[test]
 fn a_reader_sees_own_studies_beside_the_datasets() {
-    let (entry, own) = (entry("cdc", "flights", Some(CARD)), [approved(&["cdc", "va"])]);
-    let access = |own: &[StudyStatus]| text::describe_access(&entry, own);
-    assert!(access(&[]).unwrap().starts_with("no study yet"), "its terms have a condition");
-    assert_eq!(access(&own).unwrap(), "study 777777777777: approved until 2096-10-02 07:06 UTC");
-    let shown =
-        tributary_render::format_sections(&text::list(std::slice::from_ref(&entry), "", &own));
+    let (entry, own_studies) = (entry("cdc", "flights", Some(CARD)), [approved(&["cdc", "va"])]);
+    let access = |own_studies: &[StudyStatus]| text::describe_access(&entry, own_studies);
+    assert!(
+        access(&[]).unwrap().starts_with("no study yet"),
+        "the terms of use have a condition, so a study is needed"
+    );
+    assert_eq!(
+        access(&own_studies).unwrap(),
+        "study 777777777777: approved until 2096-10-02 07:06 UTC"
+    );
+    let output = tributary_render::format_sections(&text::search_sections(
+        std::slice::from_ref(&entry),
+        "",
+        &own_studies,
+    ));
     let line = "  you       study 777777777777: approved by 2 of 3; ends 2999-01-01\n";
-    assert!(shown.contains(line), "{shown}");
+    assert!(output.contains(line), "{output}");
 }
 
 #[test]
 fn card_is_valid_only_with_its_agencys_signature() {
     let (key, other) = (Identity::generate().unwrap(), Identity::generate().unwrap());
     let (text, signature) = published_card(&key, "nih", "flights");
-    let (about, public) = (("nih", "flights"), key.verifying_key());
-    assert!(verify_card(about, &public, &text, &signature).is_ok());
-    assert!(verify_card(about, &other.verifying_key(), &text, &signature).is_err());
+    let (dataset_id, public_key) = (("nih", "flights"), key.verifying_key());
+    assert!(verify_card(dataset_id, &public_key, &text, &signature).is_ok());
+    assert!(verify_card(dataset_id, &other.verifying_key(), &text, &signature).is_err());
     assert!(
-        verify_card(("va", "flights"), &public, &text, &signature)
+        verify_card(("va", "flights"), &public_key, &text, &signature)
             .unwrap_err()
             .contains("nih/flights")
     );
     let changed = String::from_utf8(text).unwrap().replace("2013", "2014").into_bytes();
-    assert!(verify_card(about, &public, &changed, &signature).is_err());
+    assert!(verify_card(dataset_id, &public_key, &changed, &signature).is_err());
     let mut report = entry("nih", "flights", Some(CARD)).report;
     report.card = Some((changed, signature));
     let forged = Entry::from_report(report);
@@ -150,23 +165,25 @@ async fn search_finds_only_offered_datasets() {
     assert!(store.put_card("nih", "flights", &hash, &card).await.unwrap());
     let words = |words: &str| CatalogueSearch::Words(tributary_wire::Text::clipped(words));
     assert_eq!(
-        names(find(&View::whole(&store), &words("")).await.unwrap()),
+        names(find(&View::unrestricted(&store), &words("")).await.unwrap()),
         ["nih/flights", "nih/toys"]
     );
     assert_eq!(
-        names(find(&View::whole(&store), &words("airports")).await.unwrap()),
+        names(find(&View::unrestricted(&store), &words("airports")).await.unwrap()),
         ["nih/flights"]
     );
-    let toys = find(&View::whole(&store), &CatalogueSearch::parse_dataset("nih/toys").unwrap())
-        .await
-        .unwrap();
+    let toys =
+        find(&View::unrestricted(&store), &CatalogueSearch::parse_dataset("nih/toys").unwrap())
+            .await
+            .unwrap();
     assert!(toys.len() == 1 && toys[0].card.is_none() && toys[0].report.away);
     let session = ConnectedAgency { agency: "nih".into(), since: 1, software: "0.1.0".into() };
     store.change_connected("", &[session], None).await.unwrap();
-    assert!(!find(&View::whole(&store), &words("toys")).await.unwrap()[0].report.away);
-    let unknown = find(&View::whole(&store), &CatalogueSearch::parse_dataset("va/toys").unwrap())
-        .await
-        .unwrap_err();
+    assert!(!find(&View::unrestricted(&store), &words("toys")).await.unwrap()[0].report.away);
+    let unknown =
+        find(&View::unrestricted(&store), &CatalogueSearch::parse_dataset("va/toys").unwrap())
+            .await
+            .unwrap_err();
     assert!(
         matches!(&unknown, OperationError::Unknown(text) if text.contains("va does not offer a dataset"))
     );
@@ -174,22 +191,26 @@ async fn search_finds_only_offered_datasets() {
 
 #[test]
 fn dcat_and_croissant_exports_have_the_required_fields() {
-    let both = [entry("nih", "flights", Some(CARD)), entry("va", "flights", None)];
-    let catalog = dcat::catalog(&both, "https://aggregator.example:7443");
+    let entries = [entry("nih", "flights", Some(CARD)), entry("va", "flights", None)];
+    let catalog = dcat::catalog(&entries, "https://aggregator.example:7443");
     let datasets = catalog["dataset"].as_array().unwrap();
-    assert_eq!(datasets.len(), 1, "one without a card has no contact");
-    let one = &datasets[0];
-    assert_eq!(one["contactPoint"]["hasEmail"], "mailto:data@nih.example");
-    assert_eq!(one["identifier"]["notation"], "nih/flights");
-    assert_eq!(one["temporal"][0]["endDate"], "2013-12-31");
-    let distribution = &one["distribution"][0];
+    assert_eq!(
+        datasets.len(),
+        1,
+        "a dataset without a card is omitted, because DCAT requires a contact"
+    );
+    let dcat_dataset = &datasets[0];
+    assert_eq!(dcat_dataset["contactPoint"]["hasEmail"], "mailto:data@nih.example");
+    assert_eq!(dcat_dataset["identifier"]["notation"], "nih/flights");
+    assert_eq!(dcat_dataset["temporal"][0]["endDate"], "2013-12-31");
+    let distribution = &dcat_dataset["distribution"][0];
     assert_eq!(distribution["cuiRestriction"]["cuiBannerMarking"], "CUI//SP-PRVCY");
     let commercial = &distribution["useRestriction"][1]["specificRestriction"];
     assert_eq!(commercial["notation"][0], "DUO:0000046");
     assert!(distribution["accessService"][0]["endpointURL"].is_array());
 
-    let card = both[0].card.as_ref().unwrap();
-    let croissant = croissant::dataset(&both[0], card);
+    let card = entries[0].card.as_ref().unwrap();
+    let croissant = croissant::dataset(&entries[0], card);
     assert_eq!(croissant["conformsTo"], "http://mlcommons.org/croissant/1.1");
     assert_eq!(croissant["rai:dataLimitations"], "One city.");
     let fields = croissant["recordSet"][0]["field"].as_array().unwrap();

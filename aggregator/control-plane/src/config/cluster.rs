@@ -1,11 +1,11 @@
-//! `[cluster]` of `aggregator.toml`.
+//! The `[cluster]` section of `aggregator.toml`, for running several aggregator processes on one database.
 
 use std::net::SocketAddr;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// One of several processes on one database.
+/// The settings of one process in a cluster whose processes share a PostgreSQL database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterConfig {
@@ -28,10 +28,10 @@ impl ClusterConfig {
         let (host, port) = self.address.rsplit_once(':').unwrap_or_default();
         let is_wildcard =
             self.address.parse::<SocketAddr>().is_ok_and(|endpoint| endpoint.ip().is_unspecified());
-        let is_host = |c: char| c.is_ascii_alphanumeric() || "-._:[]".contains(c);
+        let is_host_char = |c: char| c.is_ascii_alphanumeric() || "-._:[]".contains(c);
         if is_wildcard
             || host.is_empty()
-            || !host.chars().all(is_host)
+            || !host.chars().all(is_host_char)
             || port.parse().unwrap_or(0_u16) == 0
         {
             return Err(format!(

@@ -38,7 +38,7 @@ impl FromStr for Lifetime {
             )
         };
         let unit = text.chars().last().ok_or_else(error)?;
-        let factor = match unit {
+        let seconds_per_unit = match unit {
             's' => 1,
             'm' => 60,
             'h' => 3600,
@@ -46,7 +46,7 @@ impl FromStr for Lifetime {
             _ => return Err(error()),
         };
         let number: u64 = text.trim_end_matches(unit).parse().map_err(|_| error())?;
-        let time = Duration::from_secs(number.checked_mul(factor).ok_or_else(error)?);
+        let time = Duration::from_secs(number.checked_mul(seconds_per_unit).ok_or_else(error)?);
         if (MIN_LIFETIME..=MAX_LIFETIME).contains(&time) { Ok(Self(time)) } else { Err(error()) }
     }
 }
@@ -54,9 +54,9 @@ impl FromStr for Lifetime {
 impl fmt::Display for Lifetime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.0.as_secs();
-        for (unit, factor) in [('d', 24 * 3600), ('h', 3600), ('m', 60)] {
-            if seconds.is_multiple_of(factor) {
-                return write!(f, "{}{unit}", seconds / factor);
+        for (unit, seconds_per_unit) in [('d', 24 * 3600), ('h', 3600), ('m', 60)] {
+            if seconds.is_multiple_of(seconds_per_unit) {
+                return write!(f, "{}{unit}", seconds / seconds_per_unit);
             }
         }
         write!(f, "{seconds}s")
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lifetimes_read_back_and_mistakes_are_named() {
+    fn lifetimes_round_trip_and_invalid_values_are_rejected() {
         for text in ["30d", "36h", "15s", "90m", "825d"] {
             assert_eq!(text.parse::<Lifetime>().unwrap().to_string(), text);
         }

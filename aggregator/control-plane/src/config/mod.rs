@@ -1,4 +1,4 @@
-//! `aggregator.toml`. Unknown fields are refused.
+//! The aggregator's configuration file, `aggregator.toml`. Unknown fields are rejected.
 
 mod cluster;
 pub mod lifetime;
@@ -33,21 +33,21 @@ pub use store::{ObjectEncryption, StoreConfig};
 /// File name inside the data directory.
 pub const FILE: &str = "aggregator.toml";
 
-/// `aggregator.toml`.
+/// The aggregator's settings, in `aggregator.toml`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// The one address that nodes connect to.
+    /// The address on which the service listens for nodes.
     pub listen: SocketAddr,
     /// DNS names and IP addresses at which nodes reach the service. They are listed in its certificate.
     pub hosts: Vec<String>,
     /// Log lines as JSON.
     #[serde(default)]
     pub log_json: bool,
-    /// Whether the daemon refuses to start unless its cryptography is a module in FIPS mode.
+    /// Whether the daemon refuses to start unless its cryptographic module runs in FIPS mode.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub require_fips: bool,
-    /// Address of the listener for metrics and health; there is none if it is left out.
+    /// Listen address for metrics and health checks. They are disabled if this is omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<SocketAddr>,
     /// Validity of the members' and the service's certificates, from `"10s"` to `"825d"`. It applies to certificates
@@ -55,7 +55,7 @@ pub struct Config {
     /// of it.
     #[serde(default = "default_lifetime")]
     pub certificate_lifetime: Lifetime,
-    /// The location of the state. Default: `aggregator.db` in the data directory.
+    /// The aggregator's database and object store. Default: `aggregator.db` in the data directory.
     #[serde(default, skip_serializing_if = "StoreConfig::is_default")]
     pub store: StoreConfig,
     /// Settings for running several processes on one PostgreSQL database. Omit them for a single process.
@@ -77,7 +77,7 @@ pub struct Config {
     /// notifications.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mail: Option<MailerConfig>,
-    /// Agencies whose certificates come from an authority of their own.
+    /// Agencies whose certificates are issued by their own certificate authority.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pki: Vec<PkiConfig>,
     /// The portal, the web interface for users with a role. It is disabled if this is omitted.
@@ -89,7 +89,7 @@ pub struct Config {
     pub sign_in: Option<SignInConfig>,
 }
 
-/// An agency with an authority of its own. Paths are relative to the data directory.
+/// An agency with its own certificate authority. Paths are relative to the data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PkiConfig {
@@ -97,10 +97,10 @@ pub struct PkiConfig {
     pub agency: String,
     /// Certificate of the authority, PEM.
     pub authority: PathBuf,
-    /// The name that the node's certificate must carry: `URI:...` or `DNS:...`.
+    /// The subject alternative name that the node's certificate must carry: `URI:...` or `DNS:...`.
     pub name: String,
-    /// The authority's revocation list, PEM; read again when the file changes. With a list that has
-    /// expired the agency is refused.
+    /// The authority's certificate revocation list, in PEM. It is reloaded when the file changes. If the list has
+    /// expired, the agency's connections are refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crl: Option<PathBuf>,
 }
@@ -113,7 +113,7 @@ pub struct CapacityConfig {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jobs: Option<NonZeroUsize>,
     /// Memory for all training jobs, in MiB. Default: three quarters of the machine's or container's memory. A job
-    /// waits until its estimate fits beside the running jobs, and always starts if it is the only one.
+    /// waits until its estimated memory fits beside the running jobs, and always starts if it is the only one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_mib: Option<NonZeroU64>,
     /// Threads for unmasking and hashing. Default: the number of cores.
@@ -146,13 +146,14 @@ pub struct TimeoutConfig {
     pub gather_seconds: u32,
     /// Time for one step of the protocol without training.
     pub step_seconds: u32,
-    /// Time for a step in which nodes train, upload or fetch the sum. Each new chunk of an upload restarts it, up to
-    /// twenty times for every `uploads` agencies. So does a node that is still training, up to twenty times. Once a
-    /// quorum has confirmed the new state, the other agencies get the same time again, and at least `step_seconds`.
+    /// Timeout for a step in which nodes train, upload or fetch the sum. Each new chunk of an upload resets the
+    /// timeout, up to twenty times for every `uploads` agencies. A node that is still training also resets it, up to
+    /// twenty times. Once a quorum has confirmed the new state, the other agencies get the same time again, and at
+    /// least `step_seconds`.
     pub train_seconds: u32,
     /// Time for enough agencies to reconnect.
     pub rejoin_seconds: u32,
-    /// Time for the running attempt to finish at shutdown; 0 stops at once. Keep it below the service unit's
+    /// Time for the current attempt of a round to finish at shutdown; 0 stops at once. Keep it below the service unit's
     /// `TimeoutStopSec`.
     pub drain_seconds: u32,
 }
@@ -220,9 +221,14 @@ impl Config {
             Mailer::new(mail, Path::new(""), sender)
                 .map_err(|problem| format!("mail: {problem}"))?;
         }
-        let t = config.timeouts;
-        let all = [t.gather_seconds, t.step_seconds, t.train_seconds, t.rejoin_seconds];
-        if all.contains(&0) {
+        let timeouts = config.timeouts;
+        let timeout_values = [
+            timeouts.gather_seconds,
+            timeouts.step_seconds,
+            timeouts.train_seconds,
+            timeouts.rejoin_seconds,
+        ];
+        if timeout_values.contains(&0) {
             return Err("timeouts: each must be at least 1 second".into());
         }
         Ok(config)
@@ -234,7 +240,7 @@ impl Config {
     }
 }
 
-/// The address of the first of these hosts.
+/// Returns the HTTPS URL of the first host with the given port.
 fn https_url(hosts: &[String], port: u16) -> String {
     let host = hosts.first().map_or("localhost", String::as_str);
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
@@ -259,11 +265,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sample_parses_and_mistakes_are_named() {
+    fn sample_config_parses_and_errors_name_the_invalid_setting() {
         let sample = include_str!("../../../../deploy/config/aggregator.toml");
         Config::parse(sample).unwrap();
-        let extra = format!("{sample}\nlisten_on = \"x\"\n");
-        assert!(Config::parse(&extra).is_err());
+        let with_unknown_field = format!("{sample}\nlisten_on = \"x\"\n");
+        assert!(Config::parse(&with_unknown_field).is_err());
         let misspelt = sample.replace("step_seconds", "step_secnds");
         let misspelt = Config::parse(&misspelt).unwrap_err();
         let expected =
@@ -271,8 +277,8 @@ mod tests {
         assert_eq!(misspelt, expected);
         let metrics = sample.replace("# metrics =", "metrics =");
         assert!(Config::parse(&metrics).unwrap().metrics.unwrap().ip().is_loopback());
-        let same = metrics.replace("127.0.0.1:9443", "0.0.0.0:7443");
-        assert!(Config::parse(&same).unwrap_err().contains("must differ from listen"));
+        let with_same_address = metrics.replace("127.0.0.1:9443", "0.0.0.0:7443");
+        assert!(Config::parse(&with_same_address).unwrap_err().contains("must differ from listen"));
         assert!(Config::parse(&sample.replace("uploads = 4", "uploads = 0")).is_err());
         assert!(Config::parse(&sample.replace("step_seconds = 30", "step_seconds = 0")).is_err());
         let lifetime = sample.replace("\"30d\"", "\"30 days\"");
@@ -283,8 +289,8 @@ mod tests {
         assert_eq!(Config::parse(&pki).unwrap().pki.len(), 1);
         let wildcard = pki.replace("URI:spiffe://nih.example/tributary-node", "DNS:*.nih.example");
         assert!(Config::parse(&wildcard).unwrap_err().contains("URI:spiffe"));
-        let twice =
+        let with_duplicate_agency =
             format!("{pki}\n[[pki]]\nagency = \"nih\"\nauthority = \"x\"\nname = \"DNS:x\"\n");
-        assert!(Config::parse(&twice).unwrap_err().contains("twice"));
+        assert!(Config::parse(&with_duplicate_agency).unwrap_err().contains("twice"));
     }
 }

@@ -25,7 +25,7 @@ pub const NOTICE_KINDS: [&str; 14] = [
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct NoticesConfig {
-    /// Seconds that a job waits: in the queue, for agencies to accept it, or for enough of them to come back.
+    /// Seconds that a job waits: in the queue, for agencies to accept it, or for enough of them to reconnect.
     pub waits_seconds: u32,
     /// Seconds that an agency is disconnected.
     pub away_seconds: u32,

@@ -1,6 +1,7 @@
-//! The object store that `[store]` names, with what the environment adds: the usual variables of S3 clients.
+//! Builds the object store from the `[store]` settings and the standard environment variables of S3 clients.
 //!
-//! A cloud's metadata service is never asked for credentials: where neither a key nor a role is given, that is an error.
+//! Credentials are never requested from a cloud's instance metadata service. Configuring neither an access key nor a
+//! role is an error.
 
 use std::path::Path;
 
@@ -23,21 +24,28 @@ impl StoreConfig {
     pub fn object_store(&self, data_dir: &Path) -> anyhow::Result<Option<Objects>> {
         let environment = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let Some(location) = &self.objects else { return Ok(None) };
-        if !self.names_bucket() {
+        if !self.uses_s3_bucket() {
             return Ok(Some(Objects::folder(data_dir.join(location))));
         }
         let bucket = |access| Objects::bucket(location, access).map_err(anyhow::Error::msg);
-        self.access(data_dir, &environment).and_then(bucket).map(Some).context("store.objects")
+        self.bucket_access(data_dir, &environment)
+            .and_then(bucket)
+            .map(Some)
+            .context("store.objects")
     }
 
     pub(super) fn check_objects(&self) -> Result<(), String> {
         let has_role = self.objects_role_arn.is_some()
             || self.objects_token_file.is_some()
             || self.objects_sts_endpoint.is_some();
-        let for_bucket = has_role
+        let has_bucket_settings = has_role
             || self.encryption().is_some()
-            || [&self.objects_endpoint, &self.objects_region].iter().any(|set| set.is_some())
-            || [&self.objects_credentials_file, &self.objects_ca].iter().any(|set| set.is_some());
+            || [&self.objects_endpoint, &self.objects_region]
+                .iter()
+                .any(|setting| setting.is_some())
+            || [&self.objects_credentials_file, &self.objects_ca]
+                .iter()
+                .any(|setting| setting.is_some());
         if has_role && self.objects_credentials_file.is_some() {
             return Err(
                 "store: set either objects_credentials_file or the role settings, not both".into(),
@@ -47,28 +55,28 @@ impl StoreConfig {
             return Err("store: objects_kms_key needs objects_encryption = \"aws:kms\"".into());
         }
         match &self.objects {
-            _ if self.names_bucket() => Ok(()),
+            _ if self.uses_s3_bucket() => Ok(()),
             Some(location) if location.is_empty() || location.contains("://") => {
                 Err("store.objects: must be s3://BUCKET/PREFIX, or a folder".into())
             }
-            _ if for_bucket => {
+            _ if has_bucket_settings => {
                 Err("store: the objects_* settings require a bucket in `objects`".into())
             }
             _ => Ok(()),
         }
     }
 
-    fn names_bucket(&self) -> bool {
+    fn uses_s3_bucket(&self) -> bool {
         self.objects.as_ref().is_some_and(|location| location.starts_with("s3://"))
     }
 
-    fn access(
+    fn bucket_access(
         &self,
         data_dir: &Path,
         environment: Environment<'_>,
     ) -> anyhow::Result<BucketAccess> {
-        let setting_or_env = |set: &Option<String>, variables: [&str; 2]| {
-            set.clone().or_else(|| variables.into_iter().find_map(environment))
+        let setting_or_env = |setting: &Option<String>, variables: [&str; 2]| {
+            setting.clone().or_else(|| variables.into_iter().find_map(environment))
         };
         let region = setting_or_env(&self.objects_region, ["AWS_REGION", "AWS_DEFAULT_REGION"]);
         let region = region.unwrap_or_else(|| "us-east-1".to_owned());
@@ -84,7 +92,8 @@ impl StoreConfig {
         })
     }
 
-    /// Settings come before variables, and among those an access key before a role, as in Amazon's SDKs.
+    /// Selects the bucket's credentials. Settings take precedence over environment variables, and among the variables
+    /// an access key takes precedence over a role, as in Amazon's SDKs.
     fn credentials(
         &self,
         data_dir: &Path,
@@ -95,8 +104,9 @@ impl StoreConfig {
         if let Some(file) = &self.objects_credentials_file {
             return Ok(CredentialSource::File(data_dir.join(file)));
         }
-        let names_role = self.objects_role_arn.is_some() || self.objects_token_file.is_some();
-        if let Some(key) = Credentials::from_lookup(environment).filter(|_| !names_role) {
+        let has_role_settings =
+            self.objects_role_arn.is_some() || self.objects_token_file.is_some();
+        if let Some(key) = Credentials::from_lookup(environment).filter(|_| !has_role_settings) {
             return Ok(key.into());
         }
         let role_arn = self.objects_role_arn.clone().or_else(|| environment("AWS_ROLE_ARN"));
@@ -109,24 +119,24 @@ impl StoreConfig {
         )?;
         let session_name = environment("AWS_ROLE_SESSION_NAME");
         let session_name = session_name.unwrap_or_else(|| "tributary-aggregator".to_owned());
-        let named =
+        let configured_endpoint =
             self.objects_sts_endpoint.clone().or_else(|| environment("AWS_ENDPOINT_URL_STS"));
-        let endpoint =
-            named.map_or_else(|| self.default_token_service(bucket_endpoint, region), Ok)?;
+        let endpoint = configured_endpoint
+            .map_or_else(|| self.default_token_service(bucket_endpoint, region), Ok)?;
         let identity = WebIdentity { endpoint, role_arn, session_name, token_file };
         Ok(CredentialSource::WebIdentity(identity))
     }
 
-    /// Returns the default STS endpoint. Servers other than Amazon's provide it at the bucket's address, and their
-    /// tokens must not be sent to Amazon. Conversely, a token from the environment may have been issued for Amazon, and
-    /// must not be sent to those servers.
+    /// Returns the default security token service (STS) endpoint. Servers other than Amazon's provide it at the
+    /// bucket's address, and their tokens must not be sent to Amazon. Conversely, a token from the environment may have
+    /// been issued for Amazon, and must not be sent to those servers.
     fn default_token_service(
         &self,
         bucket_endpoint: Option<&str>,
         region: &str,
     ) -> anyhow::Result<String> {
         let is_amazon = |url: &str| url.trim_end_matches('/').ends_with(".amazonaws.com");
-        let Some(other) = bucket_endpoint.filter(|url| !is_amazon(url)) else {
+        let Some(custom_endpoint) = bucket_endpoint.filter(|url| !is_amazon(url)) else {
             return Ok(format!("https://sts.{region}.amazonaws.com"));
         };
         anyhow::ensure!(
@@ -134,7 +144,7 @@ impl StoreConfig {
             "the bucket is not Amazon's, and the token of AWS_WEB_IDENTITY_TOKEN_FILE may be meant for another service: \
              name its token service with `objects_sts_endpoint`, or give the bucket other credentials"
         );
-        Ok(other.to_owned())
+        Ok(custom_endpoint.to_owned())
     }
 
     fn encryption(&self) -> Option<Encryption> {
@@ -159,10 +169,10 @@ mod tests {
     #[test]
     fn settings_override_the_environment_and_credentials_are_required() {
         let dir = tempfile::tempdir().unwrap();
-        let error = settings("").access(dir.path(), &|_| None).unwrap_err().to_string();
+        let error = settings("").bucket_access(dir.path(), &|_| None).unwrap_err().to_string();
         assert!(error.contains("no credentials") && error.contains("AWS_ACCESS_KEY_ID"), "{error}");
         let variables = |name: &str| Some(name.to_lowercase());
-        let access = settings("").access(dir.path(), &variables).unwrap();
+        let access = settings("").bucket_access(dir.path(), &variables).unwrap();
         assert_eq!(access.region, "aws_region");
         assert!(!format!("{access:?}").contains("aws_secret_access_key"));
         assert!(
@@ -170,7 +180,7 @@ mod tests {
         );
 
         let configured = settings("objects_region = 'here'\nobjects_credentials_file = 'key'");
-        let access = configured.access(dir.path(), &variables).unwrap();
+        let access = configured.bucket_access(dir.path(), &variables).unwrap();
         assert_eq!(access.region, "here");
         assert!(
             matches!(access.credentials, CredentialSource::File(configured) if configured == dir.path().join("key"))
@@ -186,7 +196,8 @@ mod tests {
         };
         let fips = "objects_endpoint = 'https://s3-fips.us-gov-west-1.amazonaws.com'\nobjects_region = 'us-gov-west-1'";
         let other = "objects_endpoint = 'https://s3.example.gov'";
-        let error = settings(other).access(Path::new(""), &variables).unwrap_err().to_string();
+        let error =
+            settings(other).bucket_access(Path::new(""), &variables).unwrap_err().to_string();
         assert!(error.contains("objects_sts_endpoint"), "{error}");
         for (text, expected) in [
             ("", "https://sts.us-east-1.amazonaws.com"),
@@ -197,7 +208,8 @@ mod tests {
                 "https://sts.example.gov",
             ),
         ] {
-            let found = settings(text).access(Path::new(""), &variables).unwrap().credentials;
+            let found =
+                settings(text).bucket_access(Path::new(""), &variables).unwrap().credentials;
             assert!(
                 matches!(&found, CredentialSource::WebIdentity(configured) if configured.endpoint == expected && configured.role_arn == "aws_role_arn"),
                 "{found:?}"

@@ -26,7 +26,7 @@ pub struct PortalConfig {
     /// `listen`. It is required behind a proxy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
-    /// Whether visitors may browse the catalogue without signing in.
+    /// Whether the catalogue can be browsed without signing in.
     #[serde(default)]
     pub public_catalogue: bool,
 }
@@ -49,8 +49,8 @@ impl PortalConfig {
                 "portal.listen: must differ from the addresses for nodes and metrics".into()
             );
         }
-        let files = (certificate.is_some(), key.is_some());
-        check_site(*listen, files, address.as_deref())
+        let has_tls_files = (certificate.is_some(), key.is_some());
+        check_site(*listen, has_tls_files, address.as_deref())
             .map_err(|problem| format!("portal.{problem}"))
     }
 }
@@ -75,8 +75,8 @@ mod tests {
     fn base_url_follows_listen_tls_and_proxy_settings() {
         assert_eq!(address("listen = \"127.0.0.1:8443\""), "http://127.0.0.1:8443");
         let tls = "certificate = \"portal.pem\"\nkey = \"portal.key\"\n";
-        let open = address(&format!("listen = \"0.0.0.0:8443\"\n{tls}"));
-        assert_eq!(open, "https://aggregator.example.gov:8443");
+        let public_url = address(&format!("listen = \"0.0.0.0:8443\"\n{tls}"));
+        assert_eq!(public_url, "https://aggregator.example.gov:8443");
         let proxy = "listen = \"127.0.0.1:8443\"\naddress = \"https://portal.example.gov\"";
         assert_eq!(address(proxy), "https://portal.example.gov");
     }

@@ -1,7 +1,8 @@
 //! The settings that all processes of a cluster must share.
 //!
-//! Any process may get any job, visitor or notification, so a difference would make the outcome depend on which one does.
-//! A setting is shared unless it is listed here. Processes compare digests, because some values are secret.
+//! Any process may handle any job, portal request or notification, so differing settings would make the outcome depend
+//! on the process. A setting is shared unless it is listed in `PER_MACHINE`. Processes compare digests, because some
+//! values are secret.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -11,7 +12,7 @@ use tributary_model_files::provenance::sha256;
 
 use super::Config;
 
-/// Keys and sections that describe one machine. So does every key that ends in `_file`.
+/// Keys and sections that may differ between machines. Every key that ends in `_file` may differ too.
 const PER_MACHINE: [&str; 22] = [
     "mail.ca",
     "listen",
@@ -82,18 +83,18 @@ impl SharedSettings {
     /// Returns the reason, if any, why the process `name` cannot join `processes`, which are pairs of name and
     /// [`Self::to_json`] output.
     pub fn conflict(&self, name: &str, processes: &[(String, String)]) -> Option<String> {
-        processes.iter().filter(|(other, _)| other != name).find_map(|(other, json)| {
+        processes.iter().filter(|(other_process, _)| other_process != name).find_map(|(other_process, json)| {
             let other_digests: BTreeMap<String, String> = serde_json::from_str(json).ok()?;
             let differs = |key: &&str| match (self.0.get(*key), other_digests.get(*key)) {
                 // Not every process has to serve the portal.
                 (None, _) | (_, None) if key.starts_with("portal.") => false,
-                (own, their) => own != their,
+                (local_digest, other_digest) => local_digest != other_digest,
             };
             let keys = self.0.keys().chain(other_digests.keys()).map(String::as_str);
             let keys = Vec::from_iter(keys.filter(differs).collect::<BTreeSet<_>>());
             (!keys.is_empty()).then(|| {
                 format!(
-                    "these settings differ from those of the running process {other}: {}. Give all processes the same \
+                    "these settings differ from those of the running process {other_process}: {}. Give all processes the same \
                      values; to change one, stop all processes first",
                     keys.join(", ")
                 )

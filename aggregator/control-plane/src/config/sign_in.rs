@@ -29,7 +29,7 @@ pub struct SignInConfig {
     /// only by the service's user. It is read at each sign-in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_key_file: Option<PathBuf>,
-    /// The `kid` under which the provider knows that key, if it has several.
+    /// The key ID (`kid`) of `client_key_file` at the provider, if the client has several keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_key_id: Option<String>,
     /// PEM file of certificate authorities to trust for the provider, in addition to the system's.
@@ -50,7 +50,7 @@ pub struct SignInConfig {
     /// same browser, and none otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prompt: Option<String>,
-    /// How signing out reaches a provider that has an `end_session_endpoint`.
+    /// The method for ending the user's session at a provider that has an `end_session_endpoint`.
     #[serde(default)]
     pub sign_out: SignOutMethod,
     /// The claim that lists a user's groups. Use dots for a nested claim, as in `realm_access.roles`.
@@ -67,8 +67,8 @@ pub struct SignInConfig {
     /// The role that each group gives: `operator`, `researcher` or `auditor`. A person without a role cannot sign in.
     #[serde(default)]
     pub roles: BTreeMap<String, String>,
-    /// Roles of single people, by an email address that the provider has verified or by their subject. A subject that
-    /// contains `@` needs the prefix `sub:`.
+    /// Roles of individual users, by an email address that the provider has verified or by their subject. A subject
+    /// that contains `@` needs the prefix `sub:`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub people: BTreeMap<String, String>,
     /// The authentication method, such as `mfa`, that the `amr` claim must list for a user to sign in as an operator.
@@ -126,12 +126,12 @@ impl SignInConfig {
     }
 
     /// Returns the roles that these groups grant, most privileged first.
-    pub fn roles_of(&self, groups: &[String]) -> Vec<Role> {
+    pub fn roles_of_groups(&self, groups: &[String]) -> Vec<Role> {
         let granted: Vec<&String> =
             groups.iter().filter_map(|group| self.roles.get(group)).collect();
         Role::ALL
             .into_iter()
-            .filter(|role| granted.iter().any(|one| *one == role.as_str()))
+            .filter(|role| granted.iter().any(|granted_role| *granted_role == role.as_str()))
             .collect()
     }
 
@@ -143,7 +143,7 @@ impl SignInConfig {
                 .iter()
                 .any(|(key, granted)| names_person(key, subject, email) && granted == role.as_str())
         };
-        let by_groups = self.roles_of(groups);
+        let by_groups = self.roles_of_groups(groups);
         Role::ALL.into_iter().filter(|role| by_groups.contains(role) || is_assigned(role)).collect()
     }
 
@@ -201,14 +201,14 @@ impl SignInConfig {
 mod tests {
     use crate::config::Config;
 
-    const GOOD: &str = "listen = \"0.0.0.0:7443\"\nhosts = [\"a.example\"]\n\
+    const VALID_CONFIG: &str = "listen = \"0.0.0.0:7443\"\nhosts = [\"a.example\"]\n\
                         [portal]\nlisten = \"127.0.0.1:8443\"\n\
                         [sign_in]\nissuer = \"https://login.example\"\nclient = \"t\"\n\
                         roles = { ops = \"operator\" }\n";
 
     #[test]
-    fn mistakes_in_the_section_are_named() {
-        assert_eq!(Config::parse(GOOD).unwrap().sign_in.unwrap().certificate_hours, 12);
+    fn sign_in_errors_name_the_invalid_setting() {
+        assert_eq!(Config::parse(VALID_CONFIG).unwrap().sign_in.unwrap().certificate_hours, 12);
         for (from, to, expected) in [
             ("[portal]\nlisten = \"127.0.0.1:8443\"\n", "", "add a section [portal]"),
             ("https://login", "http://login", "sign_in.issuer: must use https"),
@@ -225,7 +225,7 @@ mod tests {
             ("client", "client_key_file = \"k\"\nclient_secret_file = \"s\"\nclient", "either"),
             ("client", "people = { ada = \"admin\" }\nclient", "people: ada: a role is one of"),
         ] {
-            let error = Config::parse(&GOOD.replace(from, to)).unwrap_err();
+            let error = Config::parse(&VALID_CONFIG.replace(from, to)).unwrap_err();
             assert!(error.contains(expected), "{to}: {error}");
         }
     }

@@ -1,4 +1,4 @@
-//! `[store]`: where the state is kept.
+//! The `[store]` section, which configures the aggregator's database and its object store for models and round sums.
 
 use std::path::{Path, PathBuf};
 
@@ -6,17 +6,17 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_store::Server;
 
-/// Where the state is kept. Paths are relative to the data directory.
+/// The aggregator's database and object store. Paths are relative to the data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct StoreConfig {
-    /// A PostgreSQL database, `postgres://USER@HOST:5432/DATABASE`, with `?host=/FOLDER` for a socket; the file
-    /// `aggregator.db` if it is left out. A server on another machine is reached by TLS, and its certificate is checked.
-    /// Of several hosts, separated by commas, the one that accepts writes is used.
+    /// The PostgreSQL URL, `postgres://USER@HOST:5432/DATABASE`, with `?host=/FOLDER` for a Unix socket. Default: the
+    /// SQLite file `aggregator.db`. Connections to another machine use TLS with certificate verification. If several
+    /// hosts are given, separated by commas, the one that accepts writes is used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub database: Option<String>,
-    /// A file with that user's password: of mode 0600, or 0440 from systemd or Kubernetes. It is read again when the
-    /// server refuses a connection.
+    /// A file with the database user's password. It must have mode 0600, or 0440 from systemd or Kubernetes. It is read
+    /// again when the server refuses a connection.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password_file: Option<PathBuf>,
     /// PEM certificate of the authority that issued the database's certificate. Default: the system's authorities.
@@ -41,7 +41,7 @@ pub struct StoreConfig {
     pub objects_region: Option<String>,
     /// A file, protected like `password_file`, with the lines `aws_access_key_id = ..` and
     /// `aws_secret_access_key = ..`, and `aws_session_token = ..` if there is one. It is read for each request. Without
-    /// it or a role, the variables of these names in capitals apply.
+    /// it or a role, the upper-case environment variables of the same names apply.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_credentials_file: Option<PathBuf>,
     /// PEM certificate of the authority that issued the bucket server's certificate. The system's authorities are
@@ -52,37 +52,37 @@ pub struct StoreConfig {
     /// access key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_role_arn: Option<String>,
-    /// A file with the OpenID Connect token for that role. Default: `AWS_WEB_IDENTITY_TOKEN_FILE`.
+    /// A file with the OpenID Connect token for `objects_role_arn`. Default: `AWS_WEB_IDENTITY_TOKEN_FILE`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_token_file: Option<PathBuf>,
-    /// The token service for that role. Default: `AWS_ENDPOINT_URL_STS`, else Amazon's STS for the region if the bucket
-    /// is Amazon's, or the bucket's server if `objects_token_file` is set.
+    /// The security token service (STS) for `objects_role_arn`. Default: `AWS_ENDPOINT_URL_STS`, else Amazon's STS for
+    /// the region if the bucket is Amazon's, or the bucket's server if `objects_token_file` is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_sts_endpoint: Option<String>,
     /// The server-side encryption that each write requests; `aws:kms` if a key is named, else the bucket's default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_encryption: Option<ObjectEncryption>,
-    /// The KMS key for that encryption: its ID, ARN or alias.
+    /// The KMS key for server-side encryption: its ID, ARN or alias.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_kms_key: Option<String>,
 }
 
-/// Server-side encryption, by the values of S3's header.
+/// The server-side encryption method, named as in S3's `x-amz-server-side-encryption` header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ObjectEncryption {
-    /// SSE-S3, with keys of the server.
+    /// SSE-S3, with keys managed by the storage server.
     #[serde(rename = "AES256")]
     S3,
-    /// SSE-KMS.
+    /// SSE-KMS, with a key from the key management service.
     #[serde(rename = "aws:kms")]
     Kms,
-    /// DSSE-KMS, with two layers.
+    /// DSSE-KMS, with two layers of encryption.
     #[serde(rename = "aws:kms:dsse")]
     DualKms,
 }
 
 impl StoreConfig {
-    /// Whether nothing is set: one file, and no server.
+    /// Whether all settings have their defaults, which keep everything in one SQLite file.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }

@@ -118,9 +118,9 @@ impl DataDir {
     /// As [`Config::load`].
     pub fn store_settings(&self) -> anyhow::Result<StoreConfig> {
         let has_no_store_section = match std::fs::read_to_string(self.config_file()) {
-            Ok(text) => !text
-                .lines()
-                .any(|line| line.split('#').next().is_some_and(|set| set.contains("store"))),
+            Ok(text) => !text.lines().any(|line| {
+                line.split('#').next().is_some_and(|setting_text| setting_text.contains("store"))
+            }),
             Err(error) => error.kind() == std::io::ErrorKind::NotFound,
         };
         Ok(if has_no_store_section { StoreConfig::default() } else { self.config()?.store })
@@ -140,7 +140,7 @@ impl DataDir {
     /// As [`Self::store`].
     pub async fn store_with(&self, settings: &StoreConfig) -> anyhow::Result<Store> {
         let store = self.open_database(settings).await?;
-        // Most commands need no object, and so no credentials.
+        // Defer object store errors until first use, because most commands read no objects and need no credentials.
         let objects = settings.object_store(self.path()).unwrap_or_else(|why| {
             settings
                 .objects
@@ -151,7 +151,7 @@ impl DataDir {
         Ok(store.with_objects(objects).await?)
     }
 
-    /// Copies a state to where these settings keep it.
+    /// Copies all data of the store `from` to the database and object store that `to` configures.
     ///
     /// # Errors
     /// As [`Store::copy_to`].
@@ -164,8 +164,8 @@ impl DataDir {
         Ok(from.copy_to(&destination, to.object_store(self.path())?, &key).await?)
     }
 
-    /// Copies the state in `aggregator.db` to a new file with another object store, or none, and gives that file the name.
-    /// Closes `from`, and returns the new name of its file too.
+    /// Rewrites `aggregator.db` for another object store, or for none, by copying it to a new file that then replaces
+    /// it. Closes `from`, and returns a summary and the path to which the old file was renamed.
     ///
     /// # Errors
     /// As [`Store::copy_to`], and from the file system.
@@ -175,26 +175,33 @@ impl DataDir {
         to: &StoreConfig,
     ) -> anyhow::Result<(CopySummary, PathBuf)> {
         let (path, key) = (self.database(), self.identity()?.verifying_key().0);
-        let new = with_suffix(&path, ".new");
-        let destination = Destination::File(new.clone());
+        let new_path = with_suffix(&path, ".new");
+        let destination = Destination::File(new_path.clone());
         let copied = from.copy_to(&destination, to.object_store(self.path())?, &key).await?;
         from.close().await;
         let names = (1..).map(|number| with_suffix(&path, &format!(".moved-{number}")));
-        let old = names.take(1000).find(|old| !old.exists()).context("too many old databases")?;
+        let old_path = names
+            .take(1000)
+            .find(|old_path| !old_path.exists())
+            .context("too many old databases")?;
         let swap = || {
-            for end in ["-wal", "-shm", ""] {
-                if_exists(std::fs::rename(with_suffix(&path, end), with_suffix(&old, end)))?;
+            for suffix in ["-wal", "-shm", ""] {
+                if_exists(std::fs::rename(
+                    with_suffix(&path, suffix),
+                    with_suffix(&old_path, suffix),
+                ))?;
             }
-            std::fs::rename(&new, &path)?;
+            std::fs::rename(&new_path, &path)?;
             tributary_files::sync_folder(self.path())
         };
         swap().with_context(|| {
-            format!("the copy is complete: rename {} to {}", new.display(), path.display())
+            format!("the copy is complete: rename {} to {}", new_path.display(), path.display())
         })?;
-        Ok((CopySummary { database: path.display().to_string(), ..copied }, old))
+        Ok((CopySummary { database: path.display().to_string(), ..copied }, old_path))
     }
 
-    /// Lets the state that the settings name be opened again after it has moved; returns where it had moved to.
+    /// Clears the marker that `store copy` left in the configured database, so that it can be opened again. Returns the
+    /// destination of that copy, or `None` if there was no marker.
     ///
     /// # Errors
     /// If it is missing, and as [`Store::reopen`].

@@ -43,8 +43,8 @@ impl ServiceLock {
     pub fn acquire(dir: &DataDir, listen: SocketAddr) -> anyhow::Result<Self> {
         let path = path(dir);
         let service = Service { process: std::process::id(), since: unix_now(), listen };
-        let taken = Lock::acquire(&path, MAX_ATTEMPTS, &serde_json::to_vec(&service)?);
-        match taken.with_context(|| format!("lock file {}", path.display()))? {
+        let lock_result = Lock::acquire(&path, MAX_ATTEMPTS, &serde_json::to_vec(&service)?);
+        match lock_result.with_context(|| format!("lock file {}", path.display()))? {
             Some(lock) => Ok(Self { _lock: lock }),
             None => {
                 bail!(
@@ -90,15 +90,15 @@ pub fn cluster_warnings(processes: &[Process]) -> Vec<String> {
     };
     let mut warnings = Vec::new();
     for Process { name, authority, release_key, .. } in processes {
-        let first = &oldest.name;
+        let oldest_name = &oldest.name;
         if *authority != oldest.authority {
             warnings.push(format!(
-                "{name} and {first} trust different authorities: copy the files ca*.pem from where they were changed last"
+                "{name} and {oldest_name} trust different authorities: copy the files ca*.pem from where they were changed last"
             ));
         }
         if *release_key != oldest.release_key {
             warnings.push(format!(
-                "{name} and {first} differ in release-key.pem: copy the published one to both"
+                "{name} and {oldest_name} differ in release-key.pem: copy the published one to both"
             ));
         }
     }
@@ -116,12 +116,16 @@ mod tests {
         let listen: SocketAddr = "127.0.0.1:7443".parse().unwrap();
         assert_eq!(find_service(&dir).unwrap(), None);
         let running = ServiceLock::acquire(&dir, listen).unwrap();
-        let seen = find_service(&dir).unwrap().unwrap();
-        assert_eq!((seen.process, seen.listen), (std::process::id(), listen));
-        let second = ServiceLock::acquire(&dir, listen).unwrap_err().to_string();
-        assert!(second.contains("another `aggregator serve`"), "{second}");
+        let service = find_service(&dir).unwrap().unwrap();
+        assert_eq!((service.process, service.listen), (std::process::id(), listen));
+        let second_lock_error = ServiceLock::acquire(&dir, listen).unwrap_err().to_string();
+        assert!(second_lock_error.contains("another `aggregator serve`"), "{second_lock_error}");
         drop(running);
-        assert_eq!(find_service(&dir).unwrap(), None, "the file is there, and nobody holds it");
+        assert_eq!(
+            find_service(&dir).unwrap(),
+            None,
+            "an existing lock file without a holder means that no service is running"
+        );
         ServiceLock::acquire(&dir, listen).unwrap();
     }
 }

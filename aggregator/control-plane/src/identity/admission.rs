@@ -30,7 +30,7 @@ const SHORT_HASH_DIGITS: usize = 12;
 ///
 /// # Errors
 /// [`OperationError::Invalid`].
-pub fn check_hours(valid_hours: u32) -> Result<(), OperationError> {
+pub fn check_token_validity(valid_hours: u32) -> Result<(), OperationError> {
     if valid_hours == 0 {
         let problem = "a token that is valid for 0 hours cannot be used: --valid-hours 1 or more";
         return Err(OperationError::Invalid(problem.to_owned()));
@@ -49,7 +49,7 @@ pub async fn issue_token(
     valid_hours: u32,
     actor: &Actor,
 ) -> Result<EnrolmentToken, OperationError> {
-    check_hours(valid_hours)?;
+    check_token_validity(valid_hours)?;
     people::check_not_provider_account(store, member).await?;
     let seconds = u64::from(valid_hours) * 3600;
     let expires = SystemTime::now() + Duration::from_secs(seconds);
@@ -87,8 +87,9 @@ pub async fn name_reuse_warnings(
             ]
         }
         Member::Person(..) => {
-            let known = store.persons().await?.into_iter().find(|person| person.member == name);
-            match known {
+            let existing_user =
+                store.persons().await?.into_iter().find(|person| person.member == name);
+            match existing_user {
                 None => Vec::new(),
                 Some(Person { revoked_at: Some(at), .. }) => vec![format!(
                     "another user had the name {name} until {}. This token's user starts afresh, without the earlier \
@@ -118,48 +119,49 @@ pub async fn name_reuse_warnings(
 /// [`OperationError::Unknown`].
 pub async fn revoke(
     store: &Store,
-    what: &Revoke,
+    revocation: &Revoke,
     actor: &Actor,
 ) -> Result<RevocationReply, OperationError> {
-    let mut revoked = revoke_one(store, what, actor).await?;
-    let Revoke::Member { member, keep_jobs } = what else { return Ok(revoked) };
-    for other in store.roles_in_use(&member.to_string()).await? {
-        let Ok(member) = other.parse() else { continue };
-        let more =
+    let mut revoked = revoke_one(store, revocation, actor).await?;
+    let Revoke::Member { member, keep_jobs } = revocation else { return Ok(revoked) };
+    for other_role in store.roles_in_use(&member.to_string()).await? {
+        let Ok(member) = other_role.parse() else { continue };
+        let other_revocation =
             revoke_one(store, &Revoke::Member { member, keep_jobs: *keep_jobs }, actor).await?;
-        revoked.certificates = revoked.certificates.saturating_add(more.certificates);
+        revoked.certificates = revoked.certificates.saturating_add(other_revocation.certificates);
         revoked
             .notes
-            .push(Text::clipped(format!("{other} is the same person, and is also revoked")));
-        revoked.notes.extend(more.notes);
+            .push(Text::clipped(format!("{other_role} is the same person, and is also revoked")));
+        revoked.notes.extend(other_revocation.notes);
     }
     Ok(revoked)
 }
 
 async fn revoke_one(
     store: &Store,
-    what: &Revoke,
+    revocation: &Revoke,
     actor: &Actor,
 ) -> Result<RevocationReply, OperationError> {
     let now = unix_now();
-    let (target, certificates, notes) = match what {
+    let (target, certificates, notes) = match revocation {
         Revoke::Member { member, keep_jobs } => {
             let name = member.to_string();
             let why = format!("{name}, who had submitted it, has no access any more");
             let code = reasons::encode(&EndReason::Other).unwrap_or_default();
             let end_jobs = (!keep_jobs).then_some((why.as_str(), code.as_str()));
             let Some(affected) = store.revoke(&name, end_jobs, now).await? else {
-                let (kind, list) = match member {
+                let (kind, list_command) = match member {
                     Member::Agency(_) => ("agency", "node list"),
                     Member::Person(..) => ("person", "role list"),
                 };
-                let problem = format!("no {kind} {name}; `aggregator {list}` shows them");
+                let problem = format!("no {kind} {name}; `aggregator {list_command}` shows them");
                 return Err(OperationError::Unknown(problem));
             };
             tracing::info!(%member, "revoked");
-            let all = store.certificates().await?;
-            let own = all.iter().filter(|c| c.certificate.member == name);
-            let count = own.filter(|c| c.certificate.ends_at > now).count() as u64;
+            let all_certificates = store.certificates().await?;
+            let member_certificates =
+                all_certificates.iter().filter(|c| c.certificate.member == name);
+            let count = member_certificates.filter(|c| c.certificate.ends_at > now).count() as u64;
             log_ended_work(store, &affected, *keep_jobs, actor).await?;
             (name, count, describe_affected_work(&affected, *keep_jobs))
         }
@@ -202,13 +204,13 @@ fn describe_affected_work(affected: &OrphanedWork, keep_jobs: bool) -> Vec<Text>
         _ => id.clone(),
     };
     let study = |hash: &[u8; 32]| format!("{:.SHORT_HASH_DIGITS$}", hex::encode(hash));
-    let (fate, next) = if keep_jobs {
+    let (outcome, hint) = if keep_jobs {
         ("go on", "`aggregator job cancel` ends one")
     } else {
         ("have ended", "`aggregator job submit --from-job` continues from a model")
     };
     let jobs = join_truncated(affected.jobs.iter().map(job), MAX_NAMES_PER_NOTE);
-    let jobs = jobs.map(|jobs| format!("jobs that {fate}: {jobs}; {next}"));
+    let jobs = jobs.map(|jobs| format!("jobs that {outcome}: {jobs}; {hint}"));
     let studies = join_truncated(affected.studies.iter().map(study), MAX_NAMES_PER_NOTE);
     let studies = studies.map(|studies| format!("studies that have ended: {studies}"));
     jobs.iter().chain(&studies).map(Text::clipped).collect()
@@ -263,12 +265,13 @@ mod tests {
         let study =
             submission::request_study(&store, STUDY, name, &actor).await.unwrap().hash.to_string();
         let toy = include_str!("../../../../simulations/scenarios/toy-job.toml");
-        let plain = JobSpec::from_toml(toy).unwrap();
-        let own = submit(&store, &plain, None, name, &actor).await.unwrap().id;
-        let what = Revoke::Member { member: ada.clone(), keep_jobs: false };
-        let notes = join_notes(&revoke(&store, &what, &actor).await.unwrap().notes);
-        assert!(notes.contains(&own) && notes.contains(&study[..SHORT_HASH_DIGITS]), "{notes}");
-        let status = queue::status(&crate::view::View::whole(&store), &own).await.unwrap();
+        let spec_without_study = JobSpec::from_toml(toy).unwrap();
+        let job_id = submit(&store, &spec_without_study, None, name, &actor).await.unwrap().id;
+        let revocation = Revoke::Member { member: ada.clone(), keep_jobs: false };
+        let notes = join_notes(&revoke(&store, &revocation, &actor).await.unwrap().notes);
+        assert!(notes.contains(&job_id) && notes.contains(&study[..SHORT_HASH_DIGITS]), "{notes}");
+        let status =
+            queue::status(&crate::view::View::unrestricted(&store), &job_id).await.unwrap();
         assert!(status.reason.contains("researcher/ada, who had submitted it"), "{status:?}");
         let audit_log = store.audit_log().await.unwrap().join("\n");
         assert!(
@@ -279,16 +282,20 @@ mod tests {
         let notes = join_notes(&name_reuse_warnings(&store, &ada).await.unwrap());
         assert!(notes.contains("starts afresh"), "{notes}");
         store.admit_person(name, unix_now()).await.unwrap();
-        let shown = studies::status(&crate::view::View::whole(&store), &study).await.unwrap();
-        assert!(shown.is_over && shown.summary().contains("with its requester's access"));
+        let study_status =
+            studies::status(&crate::view::View::unrestricted(&store), &study).await.unwrap();
+        assert!(
+            study_status.is_over
+                && study_status.summary().contains("when its requester lost access")
+        );
         let to_message = |problem: OperationError| problem.to_string();
-        let mut spec_with_study = plain.clone();
+        let mut spec_with_study = spec_without_study.clone();
         spec_with_study.study = Some(study.clone());
         let kinds = [Operation::Training];
         let refused =
             studies::check_job(&store, &spec_with_study, &kinds, name).await.map_err(to_message);
         assert!(refused.unwrap_err().contains("ended on"));
-        let refused = cancel(&store, &own, name, Some(&ada), &actor).await.map_err(to_message);
+        let refused = cancel(&store, &job_id, name, Some(&ada), &actor).await.map_err(to_message);
         assert!(refused.unwrap_err().contains("was submitted by researcher/ada (revoked "));
         // The same text on the same day gives the same study.
         let refused =
@@ -296,9 +303,9 @@ mod tests {
         assert!(refused.unwrap_err().contains("change the title"));
 
         // An operator can keep the revoked member's jobs running.
-        let next = submit(&store, &plain, None, name, &actor).await.unwrap().id;
-        let what = Revoke::Member { member: ada, keep_jobs: true };
-        let notes = join_notes(&revoke(&store, &what, &actor).await.unwrap().notes);
+        let next = submit(&store, &spec_without_study, None, name, &actor).await.unwrap().id;
+        let revocation = Revoke::Member { member: ada, keep_jobs: true };
+        let notes = join_notes(&revoke(&store, &revocation, &actor).await.unwrap().notes);
         assert!(notes.contains("jobs that go on") && notes.contains(&next), "{notes}");
         assert_eq!(store.job_state(&next).await.unwrap().unwrap().0, JobState::Waiting);
     }

@@ -17,8 +17,8 @@ pub async fn all(store: &Store) -> Result<Vec<AgencyReport>, OperationError> {
     let now = unix_now();
     certificates.retain(|c| c.revoked_at.is_none() && c.certificate.ends_at >= now);
     let report = |agency: tributary_store::Agency| {
-        let mut own = certificates.iter().map(|c| &c.certificate);
-        let newest = own
+        let mut valid_certificates = certificates.iter().map(|c| &c.certificate);
+        let newest = valid_certificates
             .find(|c| c.member == agency.name)
             .and_then(|c| Some((Serial::new(&c.serial)?, u64::try_from(c.ends_at).unwrap_or(0))));
         Some(AgencyReport {
@@ -65,10 +65,10 @@ mod tests {
         let line = async || agency_line(&all(&store).await.unwrap()[0]);
         assert!(line().await.contains("certificate 4a0f until 2096-10-02"));
         assert_eq!(store.revoke_certificate("4a0f", 2).await.unwrap(), 1);
-        let shown = line().await;
+        let output = line().await;
         assert!(
-            shown.contains("enrolled") && shown.ends_with("no valid certificate known"),
-            "{shown}"
+            output.contains("enrolled") && output.ends_with("no valid certificate known"),
+            "{output}"
         );
     }
 }

@@ -1,10 +1,9 @@
-//! The federation's certificate authorities in the data directory: one, or two while one replaces the
-//! other.
+//! The federation's certificate authorities in the data directory: normally one, and two during a rotation.
 //!
-//! A rotation has two steps. [`rotate`] makes the next authority: from then on members get their certificates from it,
-//! both are trusted, and every member learns of the next one over its authenticated connection. The service itself
-//! still presents a certificate of the old one, which all members trust. [`retire`] makes the next one the only one.
-//! Each step is one change of files, so that a crash leaves the state before or after it.
+//! A rotation has two steps. [`rotate`] creates the new authority, which issues members' certificates from then on.
+//! Both authorities are trusted, and every member receives the new one over its authenticated connection. The service
+//! still presents a certificate from the old authority, which all members trust. [`retire`] then removes the old
+//! authority. Each step changes the files atomically, so a crash leaves the state either before or after the step.
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
@@ -19,11 +18,13 @@ use crate::data_dir::DataDir;
 /// How long an authority is valid.
 pub const VALIDITY: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
-const CURRENT: Files = Files { group: "ca", certificate: "ca.pem", key: "ca-key.pem" };
-const NEXT: Files = Files { group: "ca-next", certificate: "ca-next.pem", key: "ca-next-key.pem" };
+const CURRENT: AuthorityFiles =
+    AuthorityFiles { group: "ca", certificate: "ca.pem", key: "ca-key.pem" };
+const NEXT: AuthorityFiles =
+    AuthorityFiles { group: "ca-next", certificate: "ca-next.pem", key: "ca-next-key.pem" };
 
 /// The file names of one authority.
-struct Files {
+struct AuthorityFiles {
     group: &'static str,
     certificate: &'static str,
     key: &'static str,
@@ -76,7 +77,7 @@ impl Authorities {
     }
 }
 
-/// Makes the first authority of a data directory; its key comes last.
+/// Creates the first certificate authority of a data directory. The key file is written last.
 ///
 /// # Errors
 /// From the file system or the cryptographic library.
@@ -86,10 +87,10 @@ pub fn create(dir: &DataDir, name: &str, now: SystemTime) -> anyhow::Result<Cert
     Ok(ca)
 }
 
-/// Makes the authority that is to replace the present one.
+/// Starts a rotation by creating the new certificate authority, and returns its fingerprint.
 ///
 /// # Errors
-/// If there is one already, or from the file system.
+/// A rotation is already in progress, or a file cannot be written.
 pub fn rotate(dir: &DataDir, name: &str, now: SystemTime) -> anyhow::Result<Fingerprint> {
     if let Some(next) = Authorities::load(dir)?.next {
         bail!(
@@ -119,7 +120,7 @@ pub fn retire(dir: &DataDir) -> anyhow::Result<Fingerprint> {
     Ok(next.fingerprint())
 }
 
-impl Files {
+impl AuthorityFiles {
     fn load(
         &self,
         dir: &DataDir,
@@ -139,7 +140,7 @@ impl Files {
     fn save(&self, dir: &DataDir, ca: &CertificateAuthority, key: &str) -> anyhow::Result<()> {
         let pem = ca.certificate_pem().as_bytes();
         let entries = [
-            // The key last: its presence is what makes a data directory.
+            // Write the key last, because its presence marks the data directory as initialised.
             Entry { name: self.certificate, content: pem, secret: false },
             Entry { name: self.key, content: key.as_bytes(), secret: true },
         ];
@@ -170,15 +171,15 @@ mod tests {
     #[test]
     fn rotate_then_retire_replaces_the_authority() {
         let (_root, dir, first) = directory();
-        let at_first = Authorities::load(&dir).unwrap();
-        assert_eq!(at_first.issuing().fingerprint(), first);
+        let before_rotation = Authorities::load(&dir).unwrap();
+        assert_eq!(before_rotation.issuing().fingerprint(), first);
         assert!(retire(&dir).unwrap_err().to_string().contains("ca rotate"));
 
         let second = rotate(&dir, "test", SystemTime::now()).unwrap();
-        let both = Authorities::load(&dir).unwrap();
-        assert_eq!(both.serving().fingerprint(), first);
-        assert_eq!(both.issuing().fingerprint(), second);
-        let trusted = both.trusted_pem();
+        let during_rotation = Authorities::load(&dir).unwrap();
+        assert_eq!(during_rotation.serving().fingerprint(), first);
+        assert_eq!(during_rotation.issuing().fingerprint(), second);
+        let trusted = during_rotation.trusted_pem();
         let trusted = tributary_transport::pki::credentials::authority_fingerprints(&trusted);
         assert_eq!(trusted.unwrap(), [first, second]);
         assert!(
@@ -186,9 +187,9 @@ mod tests {
         );
 
         assert_eq!(retire(&dir).unwrap(), second);
-        let after = Authorities::load(&dir).unwrap();
-        assert_eq!(after.serving().fingerprint(), second);
-        assert!(after.next().is_none() && !dir.path().join("ca-next-key.pem").exists());
+        let after_retirement = Authorities::load(&dir).unwrap();
+        assert_eq!(after_retirement.serving().fingerprint(), second);
+        assert!(after_retirement.next().is_none() && !dir.path().join("ca-next-key.pem").exists());
         rotate(&dir, "test", SystemTime::now()).unwrap();
     }
 
@@ -198,15 +199,15 @@ mod tests {
         let second = rotate(&dir, "test", SystemTime::now()).unwrap();
         let (next, key) = NEXT.load(&dir).unwrap().unwrap();
         let path = |name: &str| dir.path().join(name);
-        // Killed after one of the two new files was written: nothing has changed.
+        // Simulate a crash after one of the two new files was written. The old authority must stay in use.
         std::fs::write(path("ca.pem.new"), next.certificate_pem()).unwrap();
         assert_eq!(Authorities::load(&dir).unwrap().serving().fingerprint(), first);
-        // Killed after the change, before the leftovers were removed.
+        // Simulate a crash after the switch, before the `ca-next` files were removed.
         CURRENT.save(&dir, &next, &key).unwrap();
-        let after = Authorities::load(&dir).unwrap();
-        assert_eq!(after.serving().fingerprint(), second);
-        assert!(after.next().is_none());
+        let after_retirement = Authorities::load(&dir).unwrap();
+        assert_eq!(after_retirement.serving().fingerprint(), second);
+        assert!(after_retirement.next().is_none());
         assert!(retire(&dir).is_err());
-        assert!(!path("ca-next.pem").exists(), "the leftovers are gone");
+        assert!(!path("ca-next.pem").exists(), "the stale ca-next files were removed");
     }
 }

@@ -56,24 +56,25 @@ impl KeyBundle {
         Ok(bundle)
     }
 
-    /// Parses the document and every key in it, so that a damaged key is found before any is written. Errors
-    /// repeat nothing of it.
+    /// Parses the JSON document and every key in it, so that a damaged key is detected before any is written. Error
+    /// messages never quote the document, because it is secret.
     ///
     /// # Errors
-    /// If it is no complete bundle of this version.
+    /// The text is not a complete bundle in this format version.
     pub fn parse(text: &str) -> anyhow::Result<Self> {
-        const EXPECTED: &str = "it is not the complete output of `aggregator keys export`";
-        let bundle: Self = serde_json::from_str(text).ok().context(EXPECTED)?;
+        const INCOMPLETE_MESSAGE: &str =
+            "it is not the complete output of `aggregator keys export`";
+        let bundle: Self = serde_json::from_str(text).ok().context(INCOMPLETE_MESSAGE)?;
         ensure!(bundle.version == VERSION, "it was exported by another version; export it again");
         let mut required = FILES.iter().filter(|(.., is_required)| *is_required);
-        ensure!(required.all(|(name, ..)| bundle.files.contains_key(*name)), EXPECTED);
+        ensure!(required.all(|(name, ..)| bundle.files.contains_key(*name)), INCOMPLETE_MESSAGE);
         if let Some(key) = bundle.malformed_key() {
             bail!("its {key} is damaged; run `aggregator keys export` again");
         }
         Ok(bundle)
     }
 
-    /// The name of the first key that cannot be parsed.
+    /// Returns the name of the first key that cannot be parsed.
     fn malformed_key(&self) -> Option<&'static str> {
         let [signing, release, next, next_key, ca, ca_key] =
             FILES.map(|(name, ..)| self.files.get(name).map_or("", String::as_str));

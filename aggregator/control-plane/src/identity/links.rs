@@ -19,19 +19,20 @@ pub const IMMEDIATE_VALIDITY: Duration = Duration::from_secs(60);
 /// Validity of a link that an operator passes to another user.
 pub const HANDOVER_VALIDITY: Duration = Duration::from_secs(3600);
 
-/// Serialises redemptions. Unauthenticated visitors can attempt them, and each writes to the store that rounds also
-/// use.
+/// Allows one link redemption at a time. Unauthenticated requests can attempt redemptions, and each writes to the store
+/// that rounds also use.
 static REDEMPTIONS: Semaphore = Semaphore::const_new(1);
 
-/// Makes a link that signs its first visitor in as this member. `address` is that of the portal, if there is one.
+/// Creates a single-use link that signs a browser in as `member`. `address` is the portal's base URL, if a portal is
+/// configured.
 ///
 /// # Errors
-/// [`OperationError::Refused`] without a portal, or if there is no randomness.
+/// [`OperationError::Refused`] if there is no portal or the random generator fails.
 pub async fn issue_link(
     store: &Store,
     address: Option<&str>,
     member: &Member,
-    valid: Duration,
+    validity: Duration,
     actor: &Actor,
 ) -> Result<PortalLink, OperationError> {
     let address = address.ok_or_else(|| {
@@ -40,11 +41,11 @@ pub async fn issue_link(
     })?;
     let secret = Secret::generate().map_err(OperationError::Refused)?;
     let (now, member) = (unix_now(), member.to_string());
-    let seconds = i64::try_from(valid.as_secs()).unwrap_or(i64::MAX);
+    let seconds = i64::try_from(validity.as_secs()).unwrap_or(i64::MAX);
     store.put_link(&hash(secret.reveal()), &member, now.saturating_add(seconds), now).await?;
     tracing::info!(%member, "a portal sign-in link was issued");
     actor
-        .log_event(store, AuditEvent::LinkIssued { member, valid_seconds: valid.as_secs() })
+        .log_event(store, AuditEvent::LinkIssued { member, valid_seconds: validity.as_secs() })
         .await?;
     Ok(PortalLink { link: Zeroizing::new(format!("{address}/enter/{}", secret.reveal())) })
 }

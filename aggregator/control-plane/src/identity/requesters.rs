@@ -23,8 +23,8 @@ pub struct Description {
     pub email: Option<String>,
 }
 
-/// Builds a member's requester record from the entries of `known` that describe them.
-pub fn requester(member: &str, known: &[PersonDetails]) -> Requester {
+/// Builds a member's requester record from the entries of `all_details` that describe them.
+pub fn requester(member: &str, all_details: &[PersonDetails]) -> Requester {
     let for_wire = |details: &PersonDetails| session::PersonDetails {
         provider: Text::clipped(if details.source == OPERATOR { "" } else { &details.source }),
         full_name: Text::clipped(&details.full_name),
@@ -32,7 +32,7 @@ pub fn requester(member: &str, known: &[PersonDetails]) -> Requester {
         email: Text::clipped(&details.email),
     };
     let matching =
-        known.iter().filter(|details| details.describes(member)).take(MAX_PERSON_DETAILS);
+        all_details.iter().filter(|details| details.describes(member)).take(MAX_PERSON_DETAILS);
     Requester { member: Text::clipped(member), details: matching.map(for_wire).collect() }
 }
 
@@ -45,10 +45,12 @@ pub async fn job_requester(store: &Store, job: &str) -> Result<Option<Requester>
     Ok(Some(requester(&submitter, &store.details_of(&submitter).await?)))
 }
 
-/// Stores what an operator says about a member or about `local`, and returns the whole entry.
+/// Stores the contact details that an operator entered for a member, or for `local` (requests from the aggregator's
+/// machine), and returns the updated entry.
 ///
 /// # Errors
-/// [`OperationError::Invalid`] for a text that cannot be shown, [`OperationError::Unknown`] for a member without access.
+/// [`OperationError::Invalid`] for an unprintable, overlong or malformed value, and [`OperationError::Unknown`] for a
+/// member without access.
 pub async fn describe(
     store: &Store,
     member: &str,
@@ -56,22 +58,25 @@ pub async fn describe(
     actor: &Actor,
 ) -> Result<PersonDetails, OperationError> {
     let persons = store.persons().await?;
-    let has_access = persons.iter().any(|one| one.member == member && one.revoked_at.is_none());
+    let has_access =
+        persons.iter().any(|entry| entry.member == member && entry.revoked_at.is_none());
     if !has_access && member != LOCAL {
         return Err(OperationError::Unknown(format!(
             "{member} has no access here. Describe a person after they have connected or signed in (`aggregator role \
              list`), or describe `{LOCAL}`, the name of requests from this machine"
         )));
     }
-    let earlier = store.details_of(member).await?.into_iter().find(|one| one.source == OPERATOR);
-    let earlier = earlier.unwrap_or_default();
+    let previous_details =
+        store.details_of(member).await?.into_iter().find(|entry| entry.source == OPERATOR);
+    let previous_details = previous_details.unwrap_or_default();
     let details = PersonDetails {
         subject: member.to_owned(),
         source: OPERATOR.to_owned(),
-        full_name: validate_line("--full-name", change.full_name)?.unwrap_or(earlier.full_name),
+        full_name: validate_line("--full-name", change.full_name)?
+            .unwrap_or(previous_details.full_name),
         organisation: validate_line("--organisation", change.organisation)?
-            .unwrap_or(earlier.organisation),
-        email: validate_line("--email", change.email)?.unwrap_or(earlier.email),
+            .unwrap_or(previous_details.organisation),
+        email: validate_line("--email", change.email)?.unwrap_or(previous_details.email),
     };
     if !details.email.is_empty() && !is_email_address(&details.email) {
         return Err(OperationError::Invalid(
@@ -124,8 +129,8 @@ mod tests {
             let error = describe(&store, LOCAL, bad, &actor).await.unwrap_err();
             assert!(matches!(error, OperationError::Invalid(_)), "{error}");
         }
-        let stranger = describe(&store, "researcher/ada", name("Ada"), &actor).await;
-        assert!(matches!(stranger, Err(OperationError::Unknown(_))));
+        let unknown_member_result = describe(&store, "researcher/ada", name("Ada"), &actor).await;
+        assert!(matches!(unknown_member_result, Err(OperationError::Unknown(_))));
 
         store.submit("j", "toy", "", LOCAL, 1, None).await.unwrap();
         let details = job_requester(&store, "j").await.unwrap().unwrap().details;

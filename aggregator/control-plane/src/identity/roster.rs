@@ -1,4 +1,4 @@
-//! The roster that the aggregator shows to nodes and to its operators.
+//! The roster (the list of agencies with their public signing keys) that the aggregator shows to nodes and operators.
 
 use std::collections::BTreeMap;
 

@@ -23,7 +23,8 @@ use crate::identity::authorities::Authorities;
 /// Interval between polls for changes made by commands.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Callback that receives when a certificate (`server` or `authority`) expires, at the start and after each change.
+/// Callback that receives a certificate's kind (`server` or `authority`) and expiry time, at startup and after each
+/// change.
 pub type ReportExpiry = Box<dyn Fn(&'static str, SystemTime) + Send + Sync>;
 
 /// The trust state, shared by the gRPC services and the polling task.
@@ -35,14 +36,14 @@ pub struct Trust {
     tls: Arc<ServerTls>,
     report_expiry: ReportExpiry,
     /// Limits warnings to one per minute, because every poll fails during a database outage.
-    outage: LogThrottle,
+    outage_log_throttle: LogThrottle,
 }
 
 /// The service's current certificate, with the state of the watched files at the last reload.
 struct ServerCertificateState {
     credentials: ServerCredentials,
     authority: Fingerprint,
-    due: SystemTime,
+    renewal_due: SystemTime,
     files: FileStamps,
     /// The earliest expiry among the revocation lists of agencies' own authorities.
     first_crl_expiry: Option<SystemTime>,
@@ -86,15 +87,15 @@ impl Trust {
             revocations,
             tls: Arc::new(tls),
             report_expiry,
-            outage: LogThrottle::new(1, Duration::from_secs(60)),
+            outage_log_throttle: LogThrottle::new(1, Duration::from_secs(60)),
         });
         trust.report_expiries(&current)?;
         // Use a separate task, so that a file on a hung mount cannot delay a revocation.
-        let (revocation_set, polled_store) = (trust.clone(), store.clone());
+        let (polling_trust, polled_store) = (trust.clone(), store.clone());
         tokio::spawn(async move {
             loop {
                 tokio::time::sleep(POLL_INTERVAL).await;
-                revocation_set.refresh(&polled_store).await;
+                polling_trust.refresh(&polled_store).await;
             }
         });
         let task = tokio::spawn(trust.clone().watch(current));
@@ -131,8 +132,8 @@ impl Trust {
                 }
             }
             // Keep the last known set, so that an error never readmits a revoked member.
-            Err(_) if self.outage.admit_line(Instant::now()).is_none() => {}
-            Err(error) => tracing::warn!(%error, "looking for revocations"),
+            Err(_) if self.outage_log_throttle.admit_line(Instant::now()).is_none() => {}
+            Err(error) => tracing::warn!(%error, "cannot reload the revocation list"),
         }
     }
 
@@ -141,20 +142,20 @@ impl Trust {
             tokio::time::sleep(POLL_INTERVAL).await;
             let files = read_file_stamps(&self.dir, &self.config);
             let now = SystemTime::now();
-            let due = now >= current.due;
+            let renewal_due = now >= current.renewal_due;
             let crl_expired = current.first_crl_expiry.is_some_and(|end| now >= end);
-            if files == current.files && !due && !crl_expired {
+            if files == current.files && !renewal_due && !crl_expired {
                 continue;
             }
-            match self.reload(&current, files.clone(), due) {
-                Ok(fresh) => current = fresh,
+            match self.reload(&current, files.clone(), renewal_due) {
+                Ok(new_state) => current = new_state,
                 Err(error) => {
                     tracing::error!("the service continues with the old certificates: {error:#}");
                     // Retry only after the next file change, or in a minute if a renewal is due.
                     current.files = files;
                     current.first_crl_expiry = None;
-                    if due {
-                        current.due = SystemTime::now() + Duration::from_secs(60);
+                    if renewal_due {
+                        current.renewal_due = SystemTime::now() + Duration::from_secs(60);
                     }
                 }
             }
@@ -173,12 +174,12 @@ impl Trust {
         &self,
         current: &ServerCertificateState,
         files: FileStamps,
-        due: bool,
+        renewal_due: bool,
     ) -> anyhow::Result<ServerCertificateState> {
         let authorities = Authorities::load(&self.dir)?;
         let clients = load_client_trust(&authorities, &self.dir, &self.config)?;
         clients.log_refused();
-        let mut fresh = if due || authorities.serving().fingerprint() != current.authority {
+        let mut fresh = if renewal_due || authorities.serving().fingerprint() != current.authority {
             issue_server_certificate(&authorities, &self.config, files)?
         } else {
             let ServerCredentials { chain_pem, key_pem } = &current.credentials;
@@ -210,11 +211,11 @@ fn issue_server_certificate(
     let lifetime = config.certificate_lifetime.duration();
     let ca = authorities.serving();
     let credentials = ca.issue_server(&hosts, lifetime, SystemTime::now())?;
-    let due = credentials.renewal_due()?;
+    let renewal_due = credentials.renewal_due()?;
     Ok(ServerCertificateState {
         credentials,
         authority: ca.fingerprint(),
-        due,
+        renewal_due,
         files,
         first_crl_expiry: None,
     })
@@ -322,24 +323,24 @@ fn read_file_stamps(dir: &DataDir, config: &Config) -> FileStamps {
 }
 
 async fn revocation_set(store: &Store) -> anyhow::Result<RevocationSet> {
-    let refused = store.revoked_identities(crate::unix_now()).await?;
-    let at = |seconds: i64| {
+    let revoked = store.revoked_identities(crate::unix_now()).await?;
+    let to_time = |seconds: i64| {
         SystemTime::UNIX_EPOCH + Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
     };
     let member = |text: &String| text.parse::<Member>().ok();
     Ok(RevocationSet {
-        members: refused.members.iter().filter_map(member).collect(),
-        keys: refused.keys.into_iter().collect(),
-        enrolled: refused
+        members: revoked.members.iter().filter_map(member).collect(),
+        keys: revoked.keys.into_iter().collect(),
+        enrolled: revoked
             .enrolled
             .iter()
-            .filter_map(|(text, seconds)| Some((member(text)?, at(*seconds))))
+            .filter_map(|(text, seconds)| Some((member(text)?, to_time(*seconds))))
             .collect(),
         // Include the second of the revocation, because the order of events within it is unknown.
-        signed_out: refused
+        signed_out: revoked
             .signed_out
             .iter()
-            .filter_map(|(text, seconds)| Some((member(text)?, at(seconds.saturating_add(1)))))
+            .filter_map(|(text, seconds)| Some((member(text)?, to_time(seconds.saturating_add(1)))))
             .collect(),
     })
 }

@@ -1,4 +1,4 @@
-//! The summary that the state keeps of a job whose log, sums and model were archived.
+//! The summary that the database keeps of a job whose log, sums and model were archived.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ pub struct ArchiveSummary {
     pub folder: String,
     /// The head of the job log; `None` if the job never started or its evidence did not verify.
     pub head: Option<Head>,
-    /// The certified rounds behind its model or answer.
+    /// The number of certified rounds that produced the job's model or query result.
     pub rounds: u32,
     /// For each agency, the inclusive ranges of consecutive rounds in which it took part.
     pub attendance: BTreeMap<String, Vec<(u32, u32)>>,
@@ -34,24 +34,24 @@ impl ArchiveSummary {
         summary.map_err(|_| StoreError::Corrupt("job.archive"))
     }
 
-    /// Turns ascending round numbers into runs, as [`Self::attendance`] has them.
-    pub fn runs(rounds: &[u32]) -> Vec<(u32, u32)> {
-        let runs = rounds.chunk_by(|round, next| round.checked_add(1) == Some(*next));
-        runs.filter_map(|run| Some((*run.first()?, *run.last()?))).collect()
+    /// Compresses ascending round numbers into the inclusive ranges of [`Self::attendance`].
+    pub fn compress_to_ranges(rounds: &[u32]) -> Vec<(u32, u32)> {
+        let ranges = rounds.chunk_by(|round, next| round.checked_add(1) == Some(*next));
+        ranges.filter_map(|run| Some((*run.first()?, *run.last()?))).collect()
     }
 
     /// The rounds in which each agency took part.
     pub fn rounds_by_agency(&self) -> BTreeMap<String, Vec<u32>> {
-        let rounds = |runs: &[(u32, u32)]| runs.iter().flat_map(|&(a, b)| a..=b).collect();
-        self.attendance.iter().map(|(agency, runs)| (agency.clone(), rounds(runs))).collect()
+        let rounds = |ranges: &[(u32, u32)]| ranges.iter().flat_map(|&(a, b)| a..=b).collect();
+        self.attendance.iter().map(|(agency, ranges)| (agency.clone(), rounds(ranges))).collect()
     }
 }
 
-/// Refuses a job whose log, sums and model are in an archive.
+/// Checks that a job's log, sums and model have not been archived.
 ///
 /// # Errors
-/// [`OperationError::Refused`] with the way to get them back.
-pub fn require_data(job: &Job) -> Result<(), OperationError> {
+/// [`OperationError::Refused`], with the command that restores the job.
+pub fn check_not_archived(job: &Job) -> Result<(), OperationError> {
     let Some(summary) = ArchiveSummary::from_job(job)? else { return Ok(()) };
     Err(OperationError::Refused(format!(
         "job {id} was archived on {}: an operator has its evidence, and can restore it with `aggregator job \

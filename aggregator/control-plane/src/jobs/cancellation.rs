@@ -1,4 +1,4 @@
-//! Cancelling a job that waits or runs.
+//! Cancels a waiting or running job.
 
 use tributary_store::{Commit, JobState, Store};
 use tributary_transport::Member;
@@ -11,8 +11,8 @@ use crate::jobs::reasons;
 use crate::jobs::status::JobStatus;
 use crate::view::View;
 
-/// Cancels a waiting or running job. `cancelled_by` appears in the reason. If `required_owner` is set, the job must
-/// belong to that member.
+/// Cancels a waiting or running job. `who` names the user or cause in the job's end reason. If `required_owner` is set,
+/// the job must belong to that member.
 ///
 /// # Errors
 /// [`OperationError::Refused`] if the job has ended or belongs to another user.
@@ -69,23 +69,26 @@ mod tests {
         }
         store.submit("toy-4", "toy", JOB, LOCAL, 1, None).await.unwrap();
         let hash = |text: &[u8]| tributary_job::JobHash::from_canonical(text).to_string();
-        let (one, two) = (hash(b"one"), hash(b"two"));
-        for name in ["toy-1", &one, &one[..12], &one[..8].to_uppercase()] {
+        let (unique_hash, shared_hash) = (hash(b"one"), hash(b"two"));
+        for name in ["toy-1", &unique_hash, &unique_hash[..12], &unique_hash[..8].to_uppercase()] {
             assert_eq!(
-                resolve_job(&View::whole(&store), name).await.unwrap().id,
+                resolve_job(&View::unrestricted(&store), name).await.unwrap().id,
                 "toy-1",
                 "{name}"
             );
         }
-        for (name, words) in
-            [(&one[..7], "no job"), ("toy-", "no job"), (&two[..12], "give more digits")]
-        {
-            let refused = resolve_job(&View::whole(&store), name).await.unwrap_err().to_string();
-            assert!(refused.contains(words), "{refused}");
+        for (name, expected_text) in [
+            (&unique_hash[..7], "no job"),
+            ("toy-", "no job"),
+            (&shared_hash[..12], "give more digits"),
+        ] {
+            let error =
+                resolve_job(&View::unrestricted(&store), name).await.unwrap_err().to_string();
+            assert!(error.contains(expected_text), "{error}");
         }
 
         let actor = Actor::new(Arc::new(Identity::generate().unwrap()), "test");
-        cancel(&store, &one[..12], "ada", None, &actor).await.unwrap();
+        cancel(&store, &unique_hash[..12], "ada", None, &actor).await.unwrap();
         assert_eq!(store.job("toy-1").await.unwrap().unwrap().state, JobState::Failed);
     }
 }

@@ -1,4 +1,7 @@
 //! Lists and filters jobs, for both the command line and the portal.
+//!
+//! A job's topic is its dataset and purpose. Topics are cached in the database, so that a listing need not parse every
+//! job file. A retired job is a finished job that is hidden from lists by default.
 
 use std::cell::LazyCell;
 
@@ -84,14 +87,17 @@ impl JobFilter {
     }
 
     fn matches_fields(&self, job: &FilterFields<'_>) -> bool {
-        let same = |wanted: &str, text: &str| wanted.trim().eq_ignore_ascii_case(text);
+        let equals_ignoring_case =
+            |criterion: &str, text: &str| criterion.trim().eq_ignore_ascii_case(text);
         let member = member_of(job.submitter);
         let name = member.split_once('/').map_or(member, |(_, name)| name);
         let text = LazyCell::new(|| job.texts.join("\n").to_lowercase());
-        let states = STATES.iter().find(|(word, _)| same(&self.state, word));
+        let states = STATES.iter().find(|(word, _)| equals_ignoring_case(&self.state, word));
         (self.retired || !job.retired)
-            && (self.dataset.trim().is_empty() || same(&self.dataset, job.dataset))
-            && (self.by.trim().is_empty() || same(&self.by, member) || same(&self.by, name))
+            && (self.dataset.trim().is_empty() || equals_ignoring_case(&self.dataset, job.dataset))
+            && (self.by.trim().is_empty()
+                || equals_ignoring_case(&self.by, member)
+                || equals_ignoring_case(&self.by, name))
             && states.is_none_or(|(_, states)| states.contains(&job.state))
             && self.words.to_lowercase().split_whitespace().all(|word| text.contains(word))
     }
@@ -119,8 +125,9 @@ pub async fn list_jobs(view: &View) -> Result<Vec<ListedJob>, StoreError> {
             break;
         }
     }
-    let mut jobs = view.listed().await?;
-    // A stored topic is never replaced, and a job that was unreadable then may be readable after an update.
+    let mut jobs = view.job_summaries().await?;
+    // Recompute empty topics. A stored topic is never replaced, but a job file that could not be parsed when it was
+    // stored may be readable after a software update.
     let without_dataset = jobs.iter_mut().filter(|job| job.topic.dataset.is_empty());
     for job in without_dataset.take(TOPIC_BATCH_SIZE as usize) {
         if let Some(row) = store.job(&job.id).await? {
@@ -136,15 +143,16 @@ pub async fn list_jobs(view: &View) -> Result<Vec<ListedJob>, StoreError> {
 /// From the store.
 pub async fn find(
     view: &View,
-    all: &[ListedJob],
+    all_jobs: &[ListedJob],
     filter: &JobFilter,
     skip: usize,
     limit: usize,
 ) -> Result<JobMatches, StoreError> {
-    let total = all.iter().filter(|job| filter.retired || !job.retired).count();
-    let matching: Vec<&ListedJob> = all.iter().filter(|job| filter.matches_listed(job)).collect();
-    let shown: Vec<&ListedJob> = matching.iter().copied().skip(skip).take(limit).collect();
-    let jobs = with_statuses(view, &shown).await?.into_iter();
+    let total = all_jobs.iter().filter(|job| filter.retired || !job.retired).count();
+    let matching: Vec<&ListedJob> =
+        all_jobs.iter().filter(|job| filter.matches_listed(job)).collect();
+    let page: Vec<&ListedJob> = matching.iter().copied().skip(skip).take(limit).collect();
+    let jobs = with_statuses(view, &page).await?.into_iter();
     Ok(JobMatches {
         jobs: jobs.map(|(status, _)| status).collect(),
         matching: matching.len(),
@@ -186,12 +194,13 @@ pub fn format_entry(job: &JobStatus) -> String {
         out += &format!("  project {project}");
     }
     let why = if job.state == JobState::Done { "" } else { job.reason.as_str() };
-    let before = if job.before.is_empty() {
+    let jobs_ahead = if job.before.is_empty() {
         String::new()
     } else {
         format!("before it: {}", job.before.join(", "))
     };
-    for text in [job.purpose.as_str(), why, &before].into_iter().filter(|text| !text.is_empty()) {
+    for text in [job.purpose.as_str(), why, &jobs_ahead].into_iter().filter(|text| !text.is_empty())
+    {
         out += &format!("\n{:18}{text}", "");
     }
     out
@@ -208,10 +217,13 @@ mod tests {
     const TOY: &str = include_str!("../../../../simulations/scenarios/toy-job.toml");
 
     async fn ids(store: &Store, filter: &JobFilter) -> Vec<String> {
-        let view = View::whole(store);
+        let view = View::unrestricted(store);
         let found =
             find(&view, &list_jobs(&view).await.unwrap(), filter, 0, usize::MAX).await.unwrap();
-        assert!(found.jobs.iter().all(|job| filter.matches(job)), "both see the same");
+        assert!(
+            found.jobs.iter().all(|job| filter.matches(job)),
+            "the filter must agree on summaries and statuses"
+        );
         found.jobs.into_iter().map(|job| job.id).collect()
     }
 
@@ -247,11 +259,11 @@ mod tests {
         ] {
             assert_eq!(ids(&store, &filter).await, expected, "{filter:?}");
         }
-        let view = View::whole(&store);
-        let second =
+        let view = View::unrestricted(&store);
+        let second_page =
             find(&view, &list_jobs(&view).await.unwrap(), &no_filter(), 1, 1).await.unwrap();
-        assert_eq!((second.jobs.len(), second.matching, second.total), (1, 4, 4));
-        let text = format_entry(&second.jobs[0]);
+        assert_eq!((second_page.jobs.len(), second_page.matching, second_page.total), (1, 4, 4));
+        let text = format_entry(&second_page.jobs[0]);
         assert!(
             text.starts_with("2027-01-16 08:00  toy-3  toy  done  stays  operator/bob\n"),
             "{text}"

@@ -15,9 +15,9 @@ const MIN_HASH_DIGITS: usize = 8;
 /// # Errors
 /// [`OperationError::Unknown`].
 pub async fn find_by_id(view: &View, id: &str) -> Result<StoredJob, OperationError> {
-    let unknown =
+    let unknown_job_error =
         || OperationError::Unknown(format!("no job {id}; `aggregator job list` shows them"));
-    view.job(id).await?.ok_or_else(unknown)
+    view.job(id).await?.ok_or_else(unknown_job_error)
 }
 
 /// Returns the job with this identifier or hash prefix. Agencies identify jobs by hash.
@@ -26,16 +26,16 @@ pub async fn find_by_id(view: &View, id: &str) -> Result<StoredJob, OperationErr
 /// [`OperationError::Unknown`], or [`OperationError::Invalid`] if the prefix is ambiguous.
 pub async fn resolve_job(view: &View, name: &str) -> Result<StoredJob, OperationError> {
     let is_hash = name.len() >= MIN_HASH_DIGITS && name.bytes().all(|b| b.is_ascii_hexdigit());
-    let unknown = match find_by_id(view, name).await {
-        Err(unknown @ OperationError::Unknown(_)) if is_hash => unknown,
+    let unknown_job_error = match find_by_id(view, name).await {
+        Err(unknown_job_error @ OperationError::Unknown(_)) if is_hash => unknown_job_error,
         other => return other,
     };
-    let wanted = name.to_ascii_lowercase();
-    let has_prefix = |job: &StoredJob| hash_of(job).is_some_and(|hash| hash.starts_with(&wanted));
+    let prefix = name.to_ascii_lowercase();
+    let has_prefix = |job: &StoredJob| hash_of(job).is_some_and(|hash| hash.starts_with(&prefix));
     let mut found = view.jobs().await?.into_iter().filter(has_prefix);
     match (found.next(), found.next()) {
         (Some(job), None) => Ok(job),
-        (None, _) => Err(unknown),
+        (None, _) => Err(unknown_job_error),
         (Some(_), Some(_)) => {
             let problem = format!("the hashes of several jobs begin with {name}: give more digits");
             Err(OperationError::Invalid(problem))
@@ -43,7 +43,7 @@ pub async fn resolve_job(view: &View, name: &str) -> Result<StoredJob, Operation
     }
 }
 
-/// The hash by which agencies know a job, hex; none before it begins.
+/// Returns the manifest hash by which agencies identify a job, in hex, or `None` if the job has no manifest yet.
 pub fn hash_of(job: &Job) -> Option<String> {
     job.manifest.as_deref().map(|text| JobHash::from_canonical(text.as_bytes()).to_string())
 }

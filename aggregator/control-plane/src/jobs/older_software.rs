@@ -10,22 +10,26 @@ use tributary_job::{JobSpec, Manifest, Version};
 use crate::jobs::StoredJob;
 use crate::jobs::open_settings::short_list;
 
-/// Limits the defaults to what the job's agencies know. An agency without an entry in `versions` has not connected yet
-/// and counts as new.
+/// Limits the defaults to those that all of the job's agencies support. `versions` maps each agency to its newest
+/// manifest version. An agency without an entry has not connected yet and is assumed to be up to date.
 pub fn limit_to_agencies(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Option<String> {
-    let needed = Version::minimum_for(spec).number();
-    let known = spec.agencies.iter().filter_map(|name| Some((name.as_str(), *versions.get(name)?)));
-    let (older, versions): (Vec<&str>, Vec<u32>) =
-        known.filter(|(_, version)| *version < needed).unzip();
-    let mut limited = spec.clone();
-    limited.limit_defaults_to(versions.into_iter().min()?);
+    let required_version = Version::minimum_for(spec).number();
+    let known_versions =
+        spec.agencies.iter().filter_map(|name| Some((name.as_str(), *versions.get(name)?)));
+    let (older_agencies, versions): (Vec<&str>, Vec<u32>) =
+        known_versions.filter(|(_, version)| *version < required_version).unzip();
+    let mut limited_spec = spec.clone();
+    limited_spec.limit_defaults_to(versions.into_iter().min()?);
     // If the file itself needs the newer version, the job waits for the upgrade and can keep its defaults.
-    if Version::minimum_for(&limited).number() == needed {
+    if Version::minimum_for(&limited_spec).number() == required_version {
         return None;
     }
-    let note =
-        loss_note(&format!("the software of {} is older", short_list(&older)), spec, &limited);
-    *spec = limited;
+    let note = downgrade_note(
+        &format!("the software of {} is older", short_list(&older_agencies)),
+        spec,
+        &limited_spec,
+    );
+    *spec = limited_spec;
     note
 }
 
@@ -33,33 +37,35 @@ pub fn limit_to_agencies(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -
 /// evaluations and of training add up. A job that needs no newer version does not wait for an upgrade, so here an agency
 /// that has not connected yet counts as old.
 pub fn limit_evaluations(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Option<String> {
-    let is_new = |name: &&str| versions.get(*name).is_some_and(|v| *v >= Version::TWELVE.number());
+    let supports_version_12 =
+        |name: &&str| versions.get(*name).is_some_and(|v| *v >= Version::TWELVE.number());
     let agencies = spec.agencies.iter().map(String::as_str);
-    let older: Vec<&str> = agencies.filter(|name| !is_new(name)).collect();
-    if older.is_empty() || Version::minimum_for(spec) >= Version::TWELVE {
+    let older_agencies: Vec<&str> = agencies.filter(|name| !supports_version_12(name)).collect();
+    if older_agencies.is_empty() || Version::minimum_for(spec) >= Version::TWELVE {
         return None;
     }
-    let (before, older) = (spec.clone(), short_list(&older));
+    let (before, older_agencies) = (spec.clone(), short_list(&older_agencies));
     spec.assume_sequential_composition();
     (*spec != before).then(|| {
         format!(
-            "note: the software of {older} is older or has not connected yet, so evaluations share the budget with training \
+            "note: the software of {older_agencies} is older or has not connected yet, so evaluations share the budget with training \
              and have more noise"
         )
     })
 }
 
-/// Charges a job for dropouts and spare attempts in advance if one of its agencies supports only that accounting, so
-/// that the plan shown to the submitter is the one that runs.
+/// Charges a job for dropouts and spare attempts (retries of failed rounds) in advance if one of its agencies supports
+/// only that accounting, so that the plan shown to the submitter is the one that runs.
 pub fn limit_attempts(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) {
-    let mut known = spec.agencies.iter().filter_map(|name| versions.get(name));
+    let mut known_versions = spec.agencies.iter().filter_map(|name| versions.get(name));
     let needs_upgrade = Version::minimum_for(spec).adapts_attempts();
-    if !needs_upgrade && known.any(|version| *version < Version::THIRTEEN.number()) {
+    if !needs_upgrade && known_versions.any(|version| *version < Version::THIRTEEN.number()) {
         spec.secure_aggregation.keep_attempts_of_version_12();
     }
 }
 
-/// A job's file without the settings that its manifest version does not know, so that older clients can read it.
+/// Returns a job's file without the settings that its manifest version does not support, so that older clients can read
+/// it.
 pub fn specification_as_run(job: &StoredJob) -> String {
     let as_run = || {
         let manifest = Manifest::from_canonical(job.manifest.as_ref()?).ok()?;
@@ -77,27 +83,27 @@ pub fn limit_to_older_aggregator(spec: &mut JobSpec) -> Option<String> {
     spec.limit_defaults_to(Version::TWELVE.number());
     // An older aggregator does not report the versions that it and its agencies support.
     spec.assume_sequential_composition();
-    loss_note("the aggregator's software is older", &before, spec)
+    downgrade_note("the aggregator's software is older", &before, spec)
 }
 
 /// Copies the omitted tree settings from the job that is continued.
-pub fn inherit(spec: &mut JobSpec, earlier: &JobSpec) -> Option<String> {
+pub fn inherit(spec: &mut JobSpec, parent_spec: &JobSpec) -> Option<String> {
     let before = spec.clone();
-    spec.inherit_defaults_from(earlier);
-    loss_note("it continues a model of an older kind", &before, spec)
+    spec.inherit_defaults_from(parent_spec);
+    downgrade_note("it continues a model of an older kind", &before, spec)
 }
 
-fn loss_note(reason: &str, before: &JobSpec, after: &JobSpec) -> Option<String> {
+fn downgrade_note(reason: &str, before: &JobSpec, after: &JobSpec) -> Option<String> {
     let method = |spec: &JobSpec| spec.model.family().forest().map(|trees| trees.method);
     let changes_method = method(before) != method(after);
     let drops_calibration =
         before.training.calibration_rounds > 0 && after.training.calibration_rounds == 0;
     let trees = "grows trees with model.method = \"random\", which are usually less accurate";
-    let loss = match (changes_method, drops_calibration) {
+    let consequence = match (changes_method, drops_calibration) {
         (true, true) => format!("{trees}, and does not recalibrate its predictions"),
         (true, false) => trees.to_owned(),
         (false, true) => "does not recalibrate its predictions".to_owned(),
         (false, false) => return None,
     };
-    Some(format!("note: {reason}, so the job {loss}"))
+    Some(format!("note: {reason}, so the job {consequence}"))
 }

@@ -1,4 +1,5 @@
-//! Chooses the settings that a job file leaves open, at submission, from the agencies' declared record counts.
+//! Chooses the settings that a job file omits (its "open" settings), at submission, from the agencies' declared record
+//! counts.
 //!
 //! The result has explicit values, so a client and an aggregator of different versions agree on them.
 
@@ -13,7 +14,7 @@ pub type DeclaredCount = (String, String, u64);
 /// Maximum length of a list of agencies in a note, which the protocol cuts off at 256 characters.
 const MAX_LIST_CHARS: usize = 80;
 
-/// The names that fit into a note, at least one, and the number of the others.
+/// Joins as many names as fit into a note, at least one, and appends the number of omitted names.
 pub fn short_list(names: &[&str]) -> String {
     let mut chars = 0;
     let fits = |name: &&&str| {
@@ -24,7 +25,7 @@ pub fn short_list(names: &[&str]) -> String {
     let (shown, others) = names.split_at(count);
     match others.len() {
         0 => shown.join(", "),
-        more => format!("{} and {more} more", shown.join(", ")),
+        omitted_count => format!("{} and {omitted_count} more", shown.join(", ")),
     }
 }
 
@@ -39,33 +40,34 @@ pub fn choose_defaults(
     let counts = offered.into_iter().filter(|(_, dataset, _)| *dataset == spec.dataset);
     let counts: BTreeMap<String, u64> =
         counts.map(|(agency, _, records)| (agency, records)).collect();
-    let known: Vec<u64> =
+    let known_counts: Vec<u64> =
         spec.agencies.iter().filter_map(|name| counts.get(name).copied()).collect();
-    let sum = known.iter().fold(0u64, |sum, records| sum.saturating_add(*records));
-    let mean_records = sum.checked_div(known.len() as u64).unwrap_or(PLACEHOLDER_RECORDS);
-    let declared: Vec<u64> = spec
+    let sum = known_counts.iter().fold(0u64, |sum, records| sum.saturating_add(*records));
+    let mean_records = sum.checked_div(known_counts.len() as u64).unwrap_or(PLACEHOLDER_RECORDS);
+    let declared_records: Vec<u64> = spec
         .agencies
         .iter()
         .map(|name| counts.get(name).copied().unwrap_or(mean_records))
         .collect();
-    let unknown: Vec<&str> = spec
+    let agencies_without_count: Vec<&str> = spec
         .agencies
         .iter()
         .filter(|name| !counts.contains_key(*name))
         .map(String::as_str)
         .collect();
-    let assumed = (!unknown.is_empty()).then(|| {
+    let assumption_note = (!agencies_without_count.is_empty()).then(|| {
         format!(
             "note: {} {} not offered {:?} yet: {mean_records} records each are assumed for the settings that the job omits",
-            short_list(&unknown),
-            if unknown.len() == 1 { "has" } else { "have" },
+            short_list(&agencies_without_count),
+            if agencies_without_count.len() == 1 { "has" } else { "have" },
             spec.dataset
         )
     });
-    let chosen = spec.resolve_defaults(&declared);
+    let choice_note = spec.resolve_defaults(&declared_records);
     // Mention the assumed counts only if a choice depended on them.
-    let chosen = chosen.map(|chosen| [assumed, Some(format!("note: {chosen}"))]);
-    chosen.into_iter().flatten().flatten().collect()
+    let choice_note =
+        choice_note.map(|choice_note| [assumption_note, Some(format!("note: {choice_note}"))]);
+    choice_note.into_iter().flatten().flatten().collect()
 }
 
 #[cfg(test)]
@@ -92,19 +94,19 @@ mod tests {
             assert!(!job.open.any());
             (job, notes.join("\n"))
         };
-        let all =
+        let offers_from_all =
             |records| agencies.iter().map(|a| offer(a, &dataset, records)).collect::<Vec<_>>();
-        let (few, notes) = choose(all(200));
+        let (small_data_job, notes) = choose(offers_from_all(200));
         assert!(notes.contains("rounds = ") && !notes.contains("assumed"), "{notes}");
-        assert_eq!(few, spec.with_resolved_defaults(&[200; 5]));
+        assert_eq!(small_data_job, spec.with_resolved_defaults(&[200; 5]));
         // A single declared count is assumed for all agencies, and counts of other datasets are ignored.
-        let (same, notes) = choose(vec![offer(&agencies[0], &dataset, 200)]);
+        let (single_offer_job, notes) = choose(vec![offer(&agencies[0], &dataset, 200)]);
         assert!(notes.contains("200 records each are assumed"), "{notes}");
-        assert_eq!(same, few);
-        let (none, notes) = choose(vec![offer(&agencies[0], "other", 200)]);
+        assert_eq!(single_offer_job, small_data_job);
+        let (no_offer_job, notes) = choose(vec![offer(&agencies[0], "other", 200)]);
         assert!(notes.contains("10000 records each are assumed"), "{notes}");
-        assert_eq!(none, spec.with_resolved_defaults(&[PLACEHOLDER_RECORDS; 5]));
-        assert_ne!(none, few);
+        assert_eq!(no_offer_job, spec.with_resolved_defaults(&[PLACEHOLDER_RECORDS; 5]));
+        assert_ne!(no_offer_job, small_data_job);
     }
 
     #[test]

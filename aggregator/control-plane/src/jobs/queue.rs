@@ -1,5 +1,5 @@
 //! Queue positions, and the operations that hold, resume, prioritise and retire jobs. Local and remote calls share this
-//! code, and their role is checked before they reach it.
+//! code, and the caller's role is checked before they reach it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -27,7 +27,8 @@ pub struct QueuePositions {
     lost: BTreeMap<String, Vec<String>>,
     /// Jobs that cannot store a round now, with the cause.
     stalled: BTreeMap<String, String>,
-    /// Agencies whose nodes refuse to connect until the agency intervenes, with the time at which that began.
+    /// Agencies whose nodes refuse to connect because their budget ledger is outdated, with the time at which that
+    /// began.
     refusing_since: BTreeMap<String, i64>,
     visibility: JobVisibility,
 }
@@ -49,9 +50,9 @@ impl QueuePositions {
         queue.retain(|queued| visibility.is_visible(&queued.id));
         let mut lost = BTreeMap::<_, Vec<_>>::new();
         for object in store.lost_objects().await? {
-            let (what, values) = (object.value(), lost.entry(object.job).or_default());
-            if values.last() != Some(&what) {
-                values.push(what);
+            let (value_name, values) = (object.value(), lost.entry(object.job).or_default());
+            if values.last() != Some(&value_name) {
+                values.push(value_name);
             }
         }
         Ok(Self { queue, retired, lost, stalled, refusing_since, visibility })
@@ -141,9 +142,10 @@ pub async fn initial_status(view: &View, id: &str) -> Result<Vec<String>, Operat
             Some((JobState::Waiting, reason)) => {
                 let reason = view.job_visibility().await?.redact(&reason);
                 let mut notes = vec![format!("note: the job is waiting: {reason}")];
-                let before = status(view, id).await?.before;
-                if !before.is_empty() {
-                    notes.push(format!("note: ahead of it in the queue: {}", before.join(", ")));
+                let jobs_ahead = status(view, id).await?.before;
+                if !jobs_ahead.is_empty() {
+                    notes
+                        .push(format!("note: ahead of it in the queue: {}", jobs_ahead.join(", ")));
                 }
                 return Ok(notes);
             }
@@ -179,13 +181,13 @@ pub async fn arrange_job(
             return Err(OperationError::Refused(problem.to_owned()));
         }
     }
-    let done = match arrangement {
+    let is_applied = match arrangement {
         Arrangement::Hold => store.hold(id, true).await?,
         Arrangement::Release => store.hold(id, false).await?,
         Arrangement::First => store.put_first(id).await?,
         Arrangement::Retire => store.retire(id, unix_now()).await?,
     };
-    if !done {
+    if !is_applied {
         let requirement = match arrangement {
             Arrangement::Retire => {
                 "only a job that has ended can be retired (`aggregator job cancel` ends one)"
@@ -200,7 +202,7 @@ pub async fn arrange_job(
     } else {
         describe_arrangement(arrangement)
     };
-    tracing::info!(job = %id, how, "job arranged");
+    tracing::info!(job = %id, how, "job's queue state changed");
     Ok(actor.log_event(store, AuditEvent::JobArranged { job: job.id.clone(), how }).await?)
 }
 
@@ -233,34 +235,42 @@ mod tests {
         let training = Some((JobState::Training, String::new()));
         store.commit("a", &Commit { state: training, ..Commit::default() }).await.unwrap();
         let actor = Actor::new(Arc::new(Identity::generate().unwrap()), "test");
-        let before = async |id: &str| status(&View::whole(&store), id).await.unwrap().before;
-        assert_eq!(before("c").await, ["a", "b"]);
-        assert!(before("a").await.is_empty(), "it runs");
+        let jobs_ahead =
+            async |id: &str| status(&View::unrestricted(&store), id).await.unwrap().before;
+        assert_eq!(jobs_ahead("c").await, ["a", "b"]);
+        assert!(jobs_ahead("a").await.is_empty(), "a running job has no jobs ahead of it");
 
         let ada: Member = "researcher/ada".parse().unwrap();
         let arrange_as_ada =
             async |id: &str, how| arrange_job(&store, id, how, Some(&ada), &actor).await;
         arrange_as_ada("b", Arrangement::Hold).await.unwrap();
-        let refused = arrange_as_ada("c", Arrangement::Hold).await.unwrap_err().to_string();
-        assert!(refused.contains("researcher/bob"), "{refused}");
-        let refused = arrange_as_ada("b", Arrangement::First).await.unwrap_err().to_string();
-        assert!(refused.contains("operator"), "{refused}");
-        assert!(status(&View::whole(&store), "b").await.unwrap().held);
-        assert_eq!(before("c").await, ["a"]);
+        let error = arrange_as_ada("c", Arrangement::Hold).await.unwrap_err().to_string();
+        assert!(error.contains("researcher/bob"), "{error}");
+        let error = arrange_as_ada("b", Arrangement::First).await.unwrap_err().to_string();
+        assert!(error.contains("operator"), "{error}");
+        assert!(status(&View::unrestricted(&store), "b").await.unwrap().held);
+        assert_eq!(jobs_ahead("c").await, ["a"]);
 
         let arrange_as_operator =
             async |id: &str, how| arrange_job(&store, id, how, None, &actor).await;
         arrange_as_operator("b", Arrangement::Release).await.unwrap();
         arrange_as_operator("c", Arrangement::First).await.unwrap();
-        assert_eq!(before("b").await, ["a", "c"]);
-        let refused = arrange_as_operator("a", Arrangement::Hold).await.unwrap_err().to_string();
-        assert!(refused.contains("a is training"), "{refused}");
-        assert!(arrange_as_operator("c", Arrangement::Retire).await.is_err(), "it is not over");
-        let over = Some((JobState::Done, String::new()));
-        store.commit("a", &Commit { state: over, ..Commit::default() }).await.unwrap();
+        assert_eq!(jobs_ahead("b").await, ["a", "c"]);
+        let error = arrange_as_operator("a", Arrangement::Hold).await.unwrap_err().to_string();
+        assert!(error.contains("a is training"), "{error}");
+        assert!(
+            arrange_as_operator("c", Arrangement::Retire).await.is_err(),
+            "an unfinished job cannot be retired"
+        );
+        let done_state = Some((JobState::Done, String::new()));
+        store.commit("a", &Commit { state: done_state, ..Commit::default() }).await.unwrap();
         arrange_as_operator("a", Arrangement::Retire).await.unwrap();
-        let retired: Vec<_> =
-            statuses(&View::whole(&store)).await.unwrap().iter().map(|s| s.retired).collect();
+        let retired: Vec<_> = statuses(&View::unrestricted(&store))
+            .await
+            .unwrap()
+            .iter()
+            .map(|s| s.retired)
+            .collect();
         assert_eq!(retired, [true, false, false]);
     }
 
@@ -277,11 +287,12 @@ mod tests {
         let (process, problem) = (String::new(), "s3://secret-place: refused".to_owned());
         let outage = Outage { process, kind: OutageKind::ObjectStore, problem };
         store.report_outage(&outage, Duration::from_secs(600)).await.unwrap();
-        let JobStatus { step, pause_reason, .. } = status(&View::whole(&store), "a").await.unwrap();
+        let JobStatus { step, pause_reason, .. } =
+            status(&View::unrestricted(&store), "a").await.unwrap();
         assert_eq!(pause_reason, Some(PauseReason::StoreUnavailable));
         assert!(step.starts_with("stands still") && step.contains("object store"), "{step}");
         assert!(!step.contains("secret-place"), "{step}");
         store.end_outage("").await.unwrap();
-        assert_eq!(status(&View::whole(&store), "a").await.unwrap().step, "");
+        assert_eq!(status(&View::unrestricted(&store), "a").await.unwrap().step, "");
     }
 }

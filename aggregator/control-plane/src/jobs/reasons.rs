@@ -1,22 +1,23 @@
-//! A job's typed reason as the store keeps it: JSON beside the sentence, absent in rows of older software.
+//! Encodes and decodes the machine-readable reason why a job waits or has ended. It is stored as JSON beside the
+//! human-readable message, and is absent in rows written by older software.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tributary_wire::reasons::{EndReason, released};
 
-/// A [`WaitReason`](tributary_wire::reasons::WaitReason) or an [`EndReason`] for the column `reason_code`.
+/// Encodes a [`WaitReason`](tributary_wire::reasons::WaitReason) or an [`EndReason`] for the column `reason_code`.
 pub fn encode(reason: &impl Serialize) -> Option<String> {
     serde_json::to_string(reason).ok()
 }
 
-/// The reason in the column `reason_code`; `None` if there is none of this type.
+/// Decodes the column `reason_code`. Returns `None` if it is empty or does not hold a reason of type `T`.
 pub fn decode<T: DeserializeOwned>(code: Option<&str>) -> Option<T> {
     serde_json::from_str(code?).ok()
 }
 
-/// The sentence about a job's end for signed job logs. They have no field for a code, so their readers recognise a
-/// cancellation by the released wording.
-pub fn record_text(text: String, code: Option<&str>) -> String {
+/// Returns the end-of-job message for the signed job log. Log entries have no field for a reason code, so a
+/// cancellation keeps the legacy wording by which readers of the log recognise it.
+pub fn job_log_text(text: String, code: Option<&str>) -> String {
     match decode(code) {
         Some(reason @ EndReason::Cancelled) => released::end_text(&reason, &text),
         _ => text,

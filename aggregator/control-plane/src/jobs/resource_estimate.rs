@@ -1,4 +1,4 @@
-//! Estimates a job's memory and disk use at the aggregator from public numbers, to inform the submitter of a large
+//! Estimates a job's memory and disk use at the aggregator from its plan, to inform the submitter of a large
 //! model.
 
 use std::num::NonZeroUsize;
@@ -12,9 +12,9 @@ const NOTE_THRESHOLD_BYTES: u64 = 1 << 30;
 /// Peak resource use, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ResourceEstimate {
-    /// Memory.
+    /// Peak memory.
     pub memory: u64,
-    /// Disk for the newest state and the sums of all rounds, with the log of the database and the scratch files.
+    /// Disk for the newest state and the sums of all rounds, plus the database's write-ahead log and the scratch files.
     pub disk: u64,
 }
 
@@ -24,16 +24,20 @@ impl ResourceEstimate {
     /// A round holds the packed sum, and the encoded state while an agency fetches it. The peak is usually at a
     /// restart, which holds both the encoded and the decoded state.
     pub fn from_plan(plan: &Plan, training: &TrainingSpec, uploads: NonZeroUsize) -> Self {
-        let (main, state) = (plan.main(), plan.state_bytes(training).1 as u64);
-        let packed = main.lanes().packed_bytes(main.vector_len as usize) as u64;
+        let (main_operation, state_bytes) = (plan.main(), plan.state_bytes(training).1 as u64);
+        let packed_sum_bytes =
+            main_operation.lanes().packed_bytes(main_operation.vector_len as usize) as u64;
         // Compact encoding inverts the rotation of the whole sum in 64-bit values.
-        let rotation_buffer = main.rotation_key.map_or(0, |_| 8 * u64::from(main.vector_len));
-        let memory = state + state.max(packed + rotation_buffer);
-        // The state before and after a round, and the unfinished uploads.
-        let scratch = packed.saturating_mul(uploads.get() as u64).saturating_add(2 * state);
+        let rotation_buffer =
+            main_operation.rotation_key.map_or(0, |_| 8 * u64::from(main_operation.vector_len));
+        let memory = state_bytes + state_bytes.max(packed_sum_bytes + rotation_buffer);
+        // Scratch files hold the model state before and after a round, and the unfinished uploads.
+        let scratch_bytes =
+            packed_sum_bytes.saturating_mul(uploads.get() as u64).saturating_add(2 * state_bytes);
         // A round is written to the write-ahead log first, and then to the database.
-        let stored = 2 * (state + packed) + packed.saturating_mul(plan.rounds.into());
-        let disk = stored.saturating_add(scratch);
+        let stored_bytes = 2 * (state_bytes + packed_sum_bytes)
+            + packed_sum_bytes.saturating_mul(plan.rounds.into());
+        let disk = stored_bytes.saturating_add(scratch_bytes);
         Self { memory, disk }
     }
 
@@ -83,22 +87,27 @@ mod tests {
     #[test]
     fn guide_matches_the_estimate_for_the_largest_model() {
         let guide = include_str!("../../../../docs/central/jobs.md");
-        let (plain, adam) =
+        let (default_optimiser, adam) =
             (bytes_per_parameter("", 4), bytes_per_parameter("optimiser = \"adam\"", 4));
-        let words = format!("| memory at a restart | {} bytes ({} with Adam", plain.0, adam.0);
-        assert!(guide.contains(&words), "{words}");
+        let text =
+            format!("| memory at a restart | {} bytes ({} with Adam", default_optimiser.0, adam.0);
+        assert!(guide.contains(&text), "{text}");
         // The guide's disk figure includes 8 bytes for two copies of the sum on its way into the database. It lists
         // the 4 bytes per upload separately.
-        let words = format!("| disk | {} bytes ({} with Adam", plain.1 + 8, adam.1 + 8);
-        assert!(guide.contains(&words), "{words}");
-        assert_eq!(bytes_per_parameter("", 12), plain, "uploads take disk alone");
+        let text = format!("| disk | {} bytes ({} with Adam", default_optimiser.1 + 8, adam.1 + 8);
+        assert!(guide.contains(&text), "{text}");
+        assert_eq!(
+            bytes_per_parameter("", 12),
+            default_optimiser,
+            "concurrent uploads need disk space but no memory"
+        );
     }
 
     #[test]
     fn only_large_jobs_get_a_resource_note() {
         let estimate = |memory, disk| ResourceEstimate { memory, disk }.to_note();
         assert_eq!(estimate(1 << 20, 1 << 29), None);
-        let words = estimate(11_800_000_000, 5_000_000_000).unwrap();
-        assert!(words.contains("11.8 GB of memory") && words.contains("5.0 GB of disk"), "{words}");
+        let text = estimate(11_800_000_000, 5_000_000_000).unwrap();
+        assert!(text.contains("11.8 GB of memory") && text.contains("5.0 GB of disk"), "{text}");
     }
 }

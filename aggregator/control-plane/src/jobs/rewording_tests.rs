@@ -1,4 +1,5 @@
-//! Rewording a job's sentences changes nothing that a program does: here, at a newer client and at a released one.
+//! Tests that rewording a job's status messages does not change the behaviour of the aggregator, a current client or an
+//! older client.
 
 use std::time::Duration;
 
@@ -13,11 +14,11 @@ use super::status::JobStatus;
 use crate::jobs::StoredJob;
 use crate::query::{ProgressMessages, WaitOutcome};
 
-/// Stands for every reworded sentence.
+/// An arbitrary text that replaces any status message.
 const REWORDED: &str = "Ganz andere Worte";
 
-/// The status of a job after one step, read back from the store.
-async fn stored(commit: Commit) -> JobStatus {
+/// Applies one commit to a new job, and returns its status as read back from the store.
+async fn status_after_commit(commit: Commit) -> JobStatus {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
     store.submit("a", "toy", "spec", "local", 1, None).await.unwrap();
@@ -27,20 +28,22 @@ async fn stored(commit: Commit) -> JobStatus {
 
 /// Returns a status as parsed by a client that lacks the `unknown` fields.
 fn read_without(status: &JobStatus, unknown: &[&str]) -> JobStatus {
-    let mut sent = status.to_wire().unwrap();
-    sent.as_object_mut().unwrap().retain(|name, _| !unknown.contains(&name.as_str()));
-    JobStatus::from_remote_json(&sent.to_string()).unwrap()
+    let mut wire_json = status.to_wire().unwrap();
+    wire_json.as_object_mut().unwrap().retain(|name, _| !unknown.contains(&name.as_str()));
+    JobStatus::from_remote_json(&wire_json.to_string()).unwrap()
 }
 
-/// A status at the aggregator, at today's client, and at a released client, which has only the sentences.
-fn readers(status: JobStatus) -> [JobStatus; 3] {
-    let new = ["wait_reason", "end_reason", "deferrals", "stalled", "reason_text", "step_text"];
-    let (current, released) = (read_without(&status, &[]), read_without(&status, &new));
+/// Returns a status as seen by the aggregator, by a current client, and by an older client that reads only the message
+/// texts.
+fn status_per_reader(status: JobStatus) -> [JobStatus; 3] {
+    let newer_fields =
+        ["wait_reason", "end_reason", "deferrals", "stalled", "reason_text", "step_text"];
+    let (current, legacy) = (read_without(&status, &[]), read_without(&status, &newer_fields));
     assert_eq!((&current.reason, &current.step), (&status.reason, &status.step));
-    [status, current, released]
+    [status, current, legacy]
 }
 
-/// Returns the query driver's next action, without any displayed text.
+/// Returns the next action of the query driver (the code that submits and awaits queries), without any displayed text.
 fn decision(status: &JobStatus) -> String {
     match WaitOutcome::from_status(status, true) {
         Ok(Some(WaitOutcome::Refused(refused))) => {
@@ -91,17 +94,22 @@ async fn query_driver_decides_alike_for_legacy_and_reworded_reasons() {
     ] {
         let row =
             |text: &str| Commit { state: Some((state, text.to_owned())), ..Commit::default() };
-        let old = stored(row(sentence)).await;
+        let legacy_status = status_after_commit(row(sentence)).await;
         assert_eq!(
-            old.to_wire().unwrap()["reason"],
+            legacy_status.to_wire().unwrap()["reason"],
             sentence,
-            "today's sentences are sent as they are"
+            "legacy messages are sent unchanged"
         );
-        let expected = decision(&old);
-        for status in readers(stored(Commit { reason_code, ..row(REWORDED) }).await) {
+        let expected = decision(&legacy_status);
+        for status in
+            status_per_reader(status_after_commit(Commit { reason_code, ..row(REWORDED) }).await)
+        {
             assert_eq!(decision(&status), expected, "{sentence}");
         }
-        assert!(!decisions.contains(&expected), "every case has a decision of its own: {expected}");
+        assert!(
+            !decisions.contains(&expected),
+            "every case must lead to a distinct decision: {expected}"
+        );
         decisions.push(expected);
     }
 }
@@ -110,26 +118,31 @@ async fn query_driver_decides_alike_for_legacy_and_reworded_reasons() {
 async fn reason_code_overrides_the_reason_text() {
     let state = Some((JobState::Failed, "ua refuses the job: budget-spent".to_owned()));
     let reason_code = reasons::encode(&EndReason::Other);
-    let status = stored(Commit { state, reason_code, ..Commit::default() }).await;
-    assert!(WaitOutcome::from_status(&status, true).is_err(), "no agency is left out");
+    let status = status_after_commit(Commit { state, reason_code, ..Commit::default() }).await;
+    assert!(
+        WaitOutcome::from_status(&status, true).is_err(),
+        "the reason code is not a refusal, so the query fails instead of omitting the agency"
+    );
 }
 
 #[tokio::test]
-async fn a_reworded_step_still_names_who_waits_for_a_steward() {
+async fn reworded_progress_message_still_identifies_agencies_awaiting_approval() {
     let deferrals = Some(vec![refusal(RefusalCode::NotApproved, None)]);
     let progress = Progress { step: REWORDED.to_owned(), deferrals, ..Progress::default() };
     let progress = Some(serde_json::to_string(&progress).unwrap());
     let state = Some((JobState::Training, String::new()));
-    for status in readers(stored(Commit { state, progress, ..Commit::default() }).await) {
+    for status in status_per_reader(
+        status_after_commit(Commit { state, progress, ..Commit::default() }).await,
+    ) {
         let lines = ProgressMessages::default().new_lines(&status, Duration::ZERO);
-        assert!(lines[0].starts_with("ua waits for a person"), "{lines:?}");
+        assert!(lines[0].starts_with("ua waits for approval"), "{lines:?}");
     }
 }
 
 #[test]
 fn reworded_cancellation_is_recognised_in_the_job_log() {
     let code = reasons::encode(&EndReason::Cancelled);
-    let text = |text: &str| reasons::record_text(text.to_owned(), code.as_deref());
+    let text = |text: &str| reasons::job_log_text(text.to_owned(), code.as_deref());
     assert_eq!(text("cancelled by ada"), "cancelled by ada");
     assert_eq!(released::parse_failure(&text(REWORDED)), EndReason::Cancelled);
 }
@@ -137,11 +150,12 @@ fn reworded_cancellation_is_recognised_in_the_job_log() {
 #[tokio::test]
 async fn unknown_reason_codes_are_tolerated() {
     let state = Some((JobState::Failed, REWORDED.to_owned()));
-    let mut sent = stored(Commit { state, ..Commit::default() }).await.to_wire().unwrap();
-    sent["end_reason"] = json!({"code": "eclipse", "minutes": 7});
-    sent["wait_reason"] = Value::from("eclipse");
-    sent["deferrals"] = json!([{"agency": "ua", "refusal": "eclipse", "text": "it is dark"}]);
-    let status = JobStatus::from_remote_json(&sent.to_string()).unwrap();
+    let mut wire_json =
+        status_after_commit(Commit { state, ..Commit::default() }).await.to_wire().unwrap();
+    wire_json["end_reason"] = json!({"code": "eclipse", "minutes": 7});
+    wire_json["wait_reason"] = Value::from("eclipse");
+    wire_json["deferrals"] = json!([{"agency": "ua", "refusal": "eclipse", "text": "it is dark"}]);
+    let status = JobStatus::from_remote_json(&wire_json.to_string()).unwrap();
     assert_eq!((&status.wait_reason, &status.end_reason), (&None, &Some(EndReason::Other)));
     assert_eq!(
         ProgressMessages::default().new_lines(&status, Duration::ZERO),

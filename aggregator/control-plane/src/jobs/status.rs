@@ -18,14 +18,15 @@ use crate::jobs::job_names::hash_of;
 use crate::jobs::{StoredJob, reasons};
 use crate::text::sanitize_json;
 
-/// Digits of a job's hash that agencies' nodes show.
-const SHOWN_DIGITS: usize = 12;
+/// Number of hex digits of a job's hash that are displayed, the same as on agencies' nodes.
+const SHORT_HASH_DIGITS: usize = 12;
 
-/// Maximum number of lost values in the text form of a status.
-const SHOWN_LOST: usize = 3;
+/// Maximum number of lost objects (models or sums) in the text form of a status.
+const MAX_LOST_OBJECTS_SHOWN: usize = 3;
 
-/// The fields that released clients parse, each with the field to which [`JobStatus::to_wire`] may move its sentence.
-const MOVED_TEXTS: [(&str, &str); 2] = [("reason", "reason_text"), ("step", "step_text")];
+/// The text fields whose wording older clients parse, each with the field in which [`JobStatus::to_wire`] sends the
+/// current wording if it differs.
+const LEGACY_TEXT_FIELDS: [(&str, &str); 2] = [("reason", "reason_text"), ("step", "step_text")];
 
 /// A job, as `job status --json` prints it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -37,16 +38,16 @@ pub struct JobStatus {
     pub hash: Option<String>,
     /// The name from the job file.
     pub name: String,
-    /// The dataset that it uses.
+    /// The job's dataset.
     #[serde(default)]
     pub dataset: String,
-    /// The project that it belongs to.
+    /// The job's project, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
     /// The query or the job's purpose, as written by its author.
     #[serde(default)]
     pub purpose: String,
-    /// When it was submitted, as in `2026-12-22T14:03:00Z`.
+    /// The submission time, as in `2026-12-22T14:03:00Z`.
     #[serde(default)]
     pub submitted_at: String,
     /// The submitter's role and name, or `local` for the aggregator's own machine.
@@ -61,16 +62,16 @@ pub struct JobStatus {
     /// The reason why a started job is not running a round.
     #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
     pub pause_reason: Option<PauseReason>,
-    /// Why it ended, if it is done or has failed.
+    /// The reason why the job ended, if it is done or has failed.
     #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
     pub end_reason: Option<EndReason>,
-    /// Certified rounds.
+    /// Number of rounds that the agencies have certified so far.
     pub round: u32,
-    /// Rounds in all; 0 before the manifest is fixed.
+    /// Total number of planned rounds, or 0 before the job has a manifest.
     pub rounds: u32,
-    /// Attempt of the running round.
+    /// The attempt number of the current round, which increases when the round is retried.
     pub attempt: u16,
-    /// The running step in words.
+    /// A human-readable description of the current protocol step.
     pub step: String,
     /// The agencies that have deferred the job, for example until a steward approves it.
     #[serde(default)]
@@ -80,22 +81,22 @@ pub struct JobStatus {
     pub stalled: bool,
     /// Agencies that the current step is waiting for.
     pub waiting_for: Vec<String>,
-    /// Agencies without a session.
+    /// Agencies that are not connected.
     pub missing: Vec<String>,
     /// Agencies that are connected and take no part at the moment, each with the reason.
     pub sits_out: BTreeMap<String, String>,
-    /// Survivors of the last certified round.
+    /// Agencies whose contributions are in the sum of the last certified round.
     pub survivors_last: Vec<String>,
-    /// Agencies that have the offer and have not answered.
+    /// Agencies that were offered the job and have not responded yet.
     #[serde(default)]
     pub asked: Vec<String>,
-    /// The jobs ahead of a waiting job, running jobs first. Jobs that lack an agency do not block it.
+    /// The jobs ahead of a waiting job, running jobs first. Jobs that are waiting for an absent agency do not block it.
     #[serde(default)]
     pub before: Vec<String>,
     /// Whether the job is on hold.
     #[serde(default)]
     pub held: bool,
-    /// Whether the job is retired.
+    /// Whether the job is retired, which hides it from lists by default.
     #[serde(default)]
     pub retired: bool,
     /// When the job's log, sums and model were moved to an archive, if they were.
@@ -124,7 +125,7 @@ impl JobStatus {
         Self::with_topic(job, job.topic())
     }
 
-    /// Builds the status from a row whose topic is known already.
+    /// Builds the status from a row whose topic (dataset and purpose) is known already.
     pub fn with_topic(job: &Job, topic: Topic) -> Self {
         let progress: Progress = serde_json::from_str(&job.progress).unwrap_or_default();
         let code = job.reason_code.as_deref();
@@ -173,7 +174,8 @@ impl JobStatus {
         status.with_reason_of_state()
     }
 
-    /// Keeps the typed reason that fits the state, and derives it from the sentence where older software gave none.
+    /// Keeps only the reason code that applies to the job's state. If older software stored no code, it is parsed from
+    /// the `reason` text.
     fn with_reason_of_state(self) -> Self {
         let (wait_reason, end_reason) = match self.state {
             JobState::Waiting => {
@@ -194,15 +196,20 @@ impl JobStatus {
             Some(EndReason::Refused(refusal)) => Some(refusal),
             _ => None,
         };
-        let refusals = self.deferrals.iter_mut().chain(refusal).map(|one| &mut one.reason.text);
+        let refusals = self
+            .deferrals
+            .iter_mut()
+            .chain(refusal)
+            .map(|agency_refusal| &mut agency_refusal.reason.text);
         [&mut self.reason, &mut self.step]
             .into_iter()
             .chain(self.sits_out.values_mut())
             .chain(refusals)
     }
 
-    /// The status as it is sent to clients. Released ones branch on the wording of `reason` and `step`: where they would
-    /// misread a sentence, that field has the released wording and the sentence moves to a field of its own.
+    /// Serialises the status for clients. Older clients parse the wording of `reason` and `step`. Where they would
+    /// misread the current wording, those fields carry the legacy wording, and the current text is sent in
+    /// `reason_text` or `step_text`.
     ///
     /// # Errors
     /// If it cannot be serialised.
@@ -215,13 +222,16 @@ impl JobStatus {
         let step = released::step_text(&self.deferrals, &self.step);
         let mut status = serde_json::to_value(self)?;
         if let Some(fields) = status.as_object_mut() {
-            for ((name, moved), text) in
-                MOVED_TEXTS.into_iter().zip([reason, step].map(Value::from))
+            for ((name, current_text_field), text) in
+                LEGACY_TEXT_FIELDS.into_iter().zip([reason, step].map(Value::from))
             {
                 let original_text = fields
                     .insert(name.to_owned(), text.clone())
                     .filter(|original_text| *original_text != text);
-                fields.extend(original_text.map(|original_text| (moved.to_owned(), original_text)));
+                fields.extend(
+                    original_text
+                        .map(|original_text| (current_text_field.to_owned(), original_text)),
+                );
             }
         }
         Ok(status)
@@ -240,7 +250,7 @@ impl JobStatus {
 
     /// Marks the job as stalled by the aggregator, and clears the stale lists of agencies that it was waiting for.
     pub fn mark_stalled(&mut self, why: &str) {
-        // A damaged job does not resume when the store is back.
+        // Keep the pause reason of a damaged job, because it will not resume when the store recovers.
         if self.pause_reason == Some(PauseReason::Damaged) {
             return;
         }
@@ -265,46 +275,49 @@ impl JobStatus {
             text.replace(|letter: char| letter.is_control() && !"\n\t".contains(letter), " ")
         });
         sanitize_json(&mut status);
-        let mut read =
+        let mut parsed =
             Self { specification: file, ..Self::deserialize(&status)? }.with_reason_of_state();
-        // An older aggregator has these only in the step's sentence.
+        // An older aggregator reports deferrals and stalls only in the text of `step`.
         if status.get("deferrals").is_none() {
-            read.deferrals = released::parse_deferrals(&read.step);
-            read.stalled = released::parse_stalled(&read.step);
+            parsed.deferrals = released::parse_deferrals(&parsed.step);
+            parsed.stalled = released::parse_stalled(&parsed.step);
         }
-        for ((_, moved), text) in MOVED_TEXTS.into_iter().zip([&mut read.reason, &mut read.step]) {
-            if let Some(original_text) = status.get(moved).and_then(Value::as_str) {
+        for ((_, current_text_field), text) in
+            LEGACY_TEXT_FIELDS.into_iter().zip([&mut parsed.reason, &mut parsed.step])
+        {
+            if let Some(original_text) = status.get(current_text_field).and_then(Value::as_str) {
                 original_text.clone_into(text);
             }
         }
-        Ok(read)
+        Ok(parsed)
     }
 
-    /// As much of the hash as data stewards see; empty before the job begins.
+    /// Returns the hash prefix that data stewards see, or an empty string before the job starts.
     pub fn short_hash(&self) -> String {
-        self.hash.iter().flat_map(|hash| hash.chars().take(SHOWN_DIGITS)).collect()
+        self.hash.iter().flat_map(|hash| hash.chars().take(SHORT_HASH_DIGITS)).collect()
     }
 
-    /// Whether a person has cancelled it. Its `state` is `failed` all the same, as released programs know no other.
+    /// Returns whether the job was cancelled. Its `state` is still `failed`, because older software has no cancelled
+    /// state.
     pub fn is_cancelled(&self) -> bool {
         self.end_reason == Some(EndReason::Cancelled)
     }
 
-    /// Its state in one word, for people.
+    /// Returns the job's state as one word for display.
     pub fn state_word(&self) -> String {
         if self.is_cancelled() { "cancelled".to_owned() } else { self.state.to_string() }
     }
 
     /// Describes the state, the progress, and whether the job is held or retired.
     pub fn describe_state(&self) -> String {
-        let mut words = self.state_word();
+        let mut description = self.state_word();
         if self.rounds > 0 {
-            words += &format!(", round {} of {}", self.round, self.rounds);
+            description += &format!(", round {} of {}", self.round, self.rounds);
         }
-        for (mark, word) in [(self.held, ", held back"), (self.retired, ", retired")] {
-            words += if mark { word } else { "" };
+        for (is_set, suffix) in [(self.held, ", held back"), (self.retired, ", retired")] {
+            description += if is_set { suffix } else { "" };
         }
-        words
+        description
     }
 
     /// Formats the job's line in lists.
@@ -313,8 +326,8 @@ impl JobStatus {
         if self.rounds > 0 {
             out += &format!("  round {} of {}", self.round, self.rounds);
         }
-        for (mark, word) in [(self.held, "  held"), (self.retired, "  retired")] {
-            out += if mark { word } else { "" };
+        for (is_set, suffix) in [(self.held, "  held"), (self.retired, "  retired")] {
+            out += if is_set { suffix } else { "" };
         }
         out
     }
@@ -356,9 +369,10 @@ impl JobStatus {
         }
     }
 
-    /// The first few of its lost values, with what to do; empty if there are none.
+    /// Lists the job's first few lost objects with the remedy. Returns an empty string if there are none.
     fn describe_lost_objects(&self) -> String {
-        let (shown, others) = self.lost_objects.split_at(self.lost_objects.len().min(SHOWN_LOST));
+        let (shown, others) =
+            self.lost_objects.split_at(self.lost_objects.len().min(MAX_LOST_OBJECTS_SHOWN));
         let others =
             if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
         if shown.is_empty() {
@@ -367,10 +381,11 @@ impl JobStatus {
         format!("{}{others}: ask an operator to run `aggregator store check`", shown.join(", "))
     }
 
-    /// Whether the model passes its gate; empty where groups are not compared.
+    /// Summarises whether the model passed its fairness gate. Returns an empty string if the job has no fairness
+    /// results.
     fn describe_fairness(&self) -> String {
-        let Some(found) = &self.fairness else { return String::new() };
-        format!("{} (`aggregator fairness show {}`)", Fairness::summarise_json(found), self.id)
+        let Some(results) = &self.fairness else { return String::new() };
+        format!("{} (`aggregator fairness show {}`)", Fairness::summarise_json(results), self.id)
     }
 }
 
@@ -379,7 +394,7 @@ pub(crate) fn describe_write_failure(cause: &str) -> String {
     format!("the aggregator cannot write its state, {cause}")
 }
 
-/// Explains that a node refuses to connect because its budget ledger is behind the agency's last known head.
+/// Explains that a node refuses to connect because its budget ledger is behind the agency's last known ledger entry.
 pub fn describe_stale_ledger(since: i64) -> String {
     format!(
         "its node has refused to connect since {}, because its budget ledger is out of date; the agency must act \
@@ -392,14 +407,14 @@ pub fn describe_stale_ledger(since: i64) -> String {
 mod tests {
     use super::*;
 
-    /// What an aggregator of version 0.1.0 sends.
-    const OLDER: &str = r#"{"id":"toy-1","name":"toy","submitter":"local","state":"waiting",
+    /// A status as sent by an aggregator of version 0.1.0.
+    const LEGACY_STATUS_JSON: &str = r#"{"id":"toy-1","name":"toy","submitter":"local","state":"waiting",
         "reason":"waiting for agencies with dataset toy: nih","round":0,"rounds":0,"attempt":0,"step":"",
         "waiting_for":[],"missing":[],"sits_out":{},"survivors_last":[]}"#;
 
     #[test]
     fn older_status_parses_and_queue_position_is_shown() {
-        let mut status: JobStatus = serde_json::from_str(OLDER).unwrap();
+        let mut status: JobStatus = serde_json::from_str(LEGACY_STATUS_JSON).unwrap();
         assert_eq!(status.section().to_string().lines().next(), Some("toy-1  toy  waiting"));
         assert!(!status.section().to_string().contains("before it"));
         assert!(!status.section().to_string().contains("continues"));
@@ -422,7 +437,7 @@ mod tests {
     #[test]
     fn cancelled_job_is_cancelled_in_text_and_failed_in_json() {
         let ended = |reason: &str| {
-            let json = OLDER.replace(r#""waiting""#, r#""failed""#);
+            let json = LEGACY_STATUS_JSON.replace(r#""waiting""#, r#""failed""#);
             JobStatus::from_remote_json(&json.replace("waiting for agencies", reason)).unwrap()
         };
         let cancelled = ended("cancelled by ada");
@@ -433,16 +448,17 @@ mod tests {
 
     #[test]
     fn remote_status_is_stripped_of_control_characters() {
-        let status = OLDER
+        let status = LEGACY_STATUS_JSON
             .replace("toy: nih", r"toy: \u001b[2Jnih\u202e")
             .replace(r#""sits_out":{}"#, r#""sits_out":{"va\u0007":"late\r"}"#);
         let status = JobStatus::from_remote_json(&status).unwrap();
         assert_eq!(status.reason, "waiting for agencies with dataset toy:  [2Jnih ");
         assert_eq!(status.sits_out["va "], "late ");
-        assert_eq!(JobStatus::from_remote_json(OLDER).unwrap().id, "toy-1");
+        assert_eq!(JobStatus::from_remote_json(LEGACY_STATUS_JSON).unwrap().id, "toy-1");
         // The job file is preserved exactly, because changing a character in a value would name a different group.
         let file = r#""specification":"a = \"\u0645\u200c\"\n\u001b","id""#;
-        let status = JobStatus::from_remote_json(&OLDER.replacen("\"id\"", file, 1)).unwrap();
+        let status =
+            JobStatus::from_remote_json(&LEGACY_STATUS_JSON.replacen("\"id\"", file, 1)).unwrap();
         assert_eq!(status.specification.unwrap(), "a = \"\u{645}\u{200c}\"\n ");
     }
 }

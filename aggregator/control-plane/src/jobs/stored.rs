@@ -8,7 +8,7 @@ use tributary_store::{Job, Store, StoreError, Topic};
 
 use crate::error::OperationError;
 
-/// What lists show as the purpose of a damaged job.
+/// The purpose that lists show for a damaged job, whose specification cannot be parsed.
 const UNKNOWN_PURPOSE: &str = "unknown: the stored job cannot be read";
 
 /// A job from the store. It dereferences to its row.
@@ -123,7 +123,7 @@ mod tests {
     #[tokio::test]
     async fn a_damaged_job_is_listed_as_damaged_and_can_be_cancelled() {
         let (_dir, store) = store().await;
-        let listed = queue::statuses(&View::whole(&store)).await.unwrap();
+        let listed = queue::statuses(&View::unrestricted(&store)).await.unwrap();
         assert_eq!(listed.len(), 2);
         assert_eq!((&*listed[0].id, &*listed[0].dataset), ("good", "toy"));
         assert_eq!((&*listed[1].id, &*listed[1].purpose), ("damaged", UNKNOWN_PURPOSE));
@@ -136,25 +136,25 @@ mod tests {
     #[tokio::test]
     async fn another_researcher_gets_no_results_of_a_job_whose_study_is_unknown() {
         let (_dir, store) = store().await;
-        let check = async |id, who: &str| {
-            let job = job_names::find_by_id(&View::whole(&store), id).await.unwrap();
-            check_results(&store, &job, &who.parse().unwrap()).await
+        let check = async |id, member: &str| {
+            let job = job_names::find_by_id(&View::unrestricted(&store), id).await.unwrap();
+            check_results(&store, &job, &member.parse().unwrap()).await
         };
         check("good", EVE).await.unwrap();
         check("damaged", ADA).await.unwrap();
-        let refused = check("damaged", EVE).await.unwrap_err().to_string();
-        assert!(refused.contains("file of job damaged cannot be read"), "{refused}");
+        let error = check("damaged", EVE).await.unwrap_err().to_string();
+        assert!(error.contains("file of job damaged cannot be read"), "{error}");
     }
 
     #[tokio::test]
     async fn the_manifest_replaces_a_damaged_file() {
         let (_dir, store) = store().await;
-        let before = queue::statuses(&View::whole(&store)).await.unwrap();
+        let before = queue::statuses(&View::unrestricted(&store)).await.unwrap();
         assert_eq!(before[1].purpose, UNKNOWN_PURPOSE);
         let spec = JobSpec::from_toml(JOB).unwrap();
-        let begun = Commit { manifest: Some(manifest(spec.clone())), ..Commit::default() };
-        store.commit("damaged", &begun).await.unwrap();
-        let view = View::whole(&store);
+        let start_commit = Commit { manifest: Some(manifest(spec.clone())), ..Commit::default() };
+        store.commit("damaged", &start_commit).await.unwrap();
+        let view = View::unrestricted(&store);
         let job = job_names::find_by_id(&view, "damaged").await.unwrap();
         assert_eq!(job.spec().unwrap().agencies, spec.agencies);
         assert_eq!(queue::statuses(&view).await.unwrap()[1].dataset, "toy");

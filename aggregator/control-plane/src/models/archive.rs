@@ -1,8 +1,8 @@
-//! Moves the log, sums and model of a finished job into a folder of evidence, and back.
+//! Archives the log, sums and model of a finished job to an evidence folder, and restores them.
 //!
-//! The folder is what `aggregator job export` writes, plus `job.json`. It is verified as an auditor would verify it
-//! before anything is removed. The model is not stored, because replaying the sums rebuilds it byte for byte. Only
-//! evidence that does not verify gets a copy of the last certified state.
+//! The folder holds the output of `aggregator job export`, plus `job.json`. It is verified as an auditor would verify
+//! it before anything is removed from the store. The model is not written, because replaying the sums rebuilds it byte
+//! for byte. Only evidence that fails verification gets a copy of the last certified model state.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use tributary_daemon::data_dir::archive::StagingFolder;
 use tributary_evidence::replay::Replay;
-use tributary_evidence::{EvidenceError, RECORD, RunDir};
+use tributary_evidence::{EvidenceError, JOB_LOG_FILE, RunDir};
 use tributary_ledger::Head;
 use tributary_store::{CertifiedState, Commit, JobState, Store, StoreError};
 
 use crate::audit::{Actor, AuditEvent};
-use crate::jobs::archived::{ArchiveSummary, require_data};
+use crate::jobs::archived::{ArchiveSummary, check_not_archived};
 use crate::jobs::status::JobStatus;
 use crate::jobs::{StoredJob, job_names};
 use crate::models::transfer::file_receiver::FileReceiver;
@@ -25,26 +25,26 @@ use crate::unix_now;
 use crate::view::View;
 
 /// The job's status and its file, for people who look through an archive.
-const DESCRIPTION: &str = "job.json";
+const DESCRIPTION_FILE: &str = "job.json";
 
 /// The folder with the last certified state of a job whose evidence cannot rebuild it.
-const LAST_STATE: &str = "last-state";
+const LAST_STATE_FOLDER: &str = "last-state";
 
 /// A job that was archived.
 #[derive(Debug)]
 pub struct ArchivedJob {
     /// The folder of its evidence.
     pub folder: PathBuf,
-    /// Why that evidence does not verify, if it was allowed not to.
+    /// The reason why the evidence fails verification. Set only if incomplete evidence was allowed.
     pub defect: Option<String>,
 }
 
-/// Writes a job's evidence into a folder of its name in `out`, verifies it, and removes the job's data from the state.
-/// With `allow_incomplete`, lost sums are left out and evidence that does not verify is archived too.
+/// Writes a job's evidence into a subfolder of `out` named after the job, verifies it, and removes the job's data from
+/// the store. With `allow_incomplete`, lost sums are omitted and evidence that fails verification is archived too.
 ///
 /// # Errors
-/// If the job is open, archived or needed by another job, if its evidence cannot be written or does not verify, or if it
-/// would replace better evidence. Then the state keeps it.
+/// The job is unfinished, already archived or needed by another job; its evidence cannot be written or fails
+/// verification; or it would overwrite more complete evidence. The job's data then stays in the store.
 pub async fn archive(
     store: &Store,
     job: &StoredJob,
@@ -60,7 +60,7 @@ pub async fn archive(
     );
     let folder = std::path::absolute(out.join(&job.id))?;
     tributary_files::create_folder(&folder)?;
-    let record_length = store.job_log_length(&job.id).await?;
+    let job_log_length = store.job_log_length(&job.id).await?;
     check_archived_job_log(store, job, &folder).await?;
     let mut summary = ArchiveSummary {
         at: unix_now(),
@@ -77,18 +77,19 @@ pub async fn archive(
         }
         let attendance = lineage::attendance_to_archive(store, job).await;
         let (rounds, by_agency) = attendance.context("its lineage could not be kept")?;
-        let runs =
-            |(agency, agency_rounds): (_, Vec<u32>)| (agency, ArchiveSummary::runs(&agency_rounds));
+        let runs = |(agency, agency_rounds): (_, Vec<u32>)| {
+            (agency, ArchiveSummary::compress_to_ranges(&agency_rounds))
+        };
         (summary.rounds, summary.attendance) = (rounds, by_agency.into_iter().map(runs).collect());
     }
     let status =
         JobStatus { specification: Some(job.specification.clone()), ..JobStatus::from_job(job) };
-    fs::write(folder.join(DESCRIPTION), serde_json::to_vec_pretty(&status)?)
+    fs::write(folder.join(DESCRIPTION_FILE), serde_json::to_vec_pretty(&status)?)
         .and_then(|()| sync_tree(&folder))
         .and_then(|()| tributary_files::sync_folder(out))
         .with_context(|| format!("writing {}", folder.display()))?;
     let json = serde_json::to_string(&summary)?;
-    let is_removed = store.archive_job(&job.id, record_length, &json, summary.at).await?;
+    let is_removed = store.archive_job(&job.id, job_log_length, &json, summary.at).await?;
     ensure!(is_removed, "it changed while it was being archived: try again");
     let head = summary.head.map(|head| format!("{}:{}", head.length, head.hash));
     let event = AuditEvent::JobArchived { job: job.id.clone(), folder: summary.folder, head };
@@ -102,10 +103,11 @@ pub async fn archive(
 /// With the reason why the job cannot be archived.
 pub fn check_archivable(job: &StoredJob) -> anyhow::Result<()> {
     ensure!(job.archive.is_none(), "it is already archived");
-    let is_over = matches!(job.state, JobState::Done | JobState::Failed);
-    ensure!(is_over, "it is {}: wait for it to end, or cancel it", job.state);
-    let is_name = Path::new(&job.id).file_name().is_some_and(|name| name == job.id.as_str());
-    ensure!(is_name, "its identifier cannot be the name of a folder");
+    let is_finished = matches!(job.state, JobState::Done | JobState::Failed);
+    ensure!(is_finished, "it is {}: wait for it to end, or cancel it", job.state);
+    let is_valid_folder_name =
+        Path::new(&job.id).file_name().is_some_and(|name| name == job.id.as_str());
+    ensure!(is_valid_folder_name, "its identifier cannot be the name of a folder");
     Ok(())
 }
 
@@ -122,9 +124,9 @@ pub async fn unarchive(
     let id = &job.id;
     let summary = ArchiveSummary::from_job(job)?;
     let summary = summary.with_context(|| format!("job {id} is not archived"))?;
-    if let Some(earlier) = &job.from_job {
-        let earlier = job_names::find_by_id(&View::whole(store), earlier).await?;
-        require_data(&earlier)
+    if let Some(parent_job) = &job.from_job {
+        let parent_job = job_names::find_by_id(&View::unrestricted(store), parent_job).await?;
+        check_not_archived(&parent_job)
             .context("the job whose model it continues must be restored first")?;
     }
     if let Some(manifest) = &job.manifest {
@@ -134,41 +136,43 @@ pub async fn unarchive(
             Some(folder) => folder.to_owned(),
             None => summary.folder.into(),
         };
-        let run = RunDir::find(&folder).context("name the archive's folder with --from")?;
-        let replay = replay(run.clone()).await?;
+        let evidence_dir =
+            RunDir::find(&folder).context("name the archive's folder with --from")?;
+        let replay = replay(evidence_dir.clone()).await?;
         ensure!(
-            replay.job.text() == manifest && replay.record.head == head,
+            replay.job.text() == manifest && replay.job_log.head == head,
             "{} is not the archived evidence of job {id}",
             folder.display()
         );
         ensure!(store.begin_unarchive(id).await?, "job {id} is not archived");
-        for round in replay.record.rounds.iter().map(|round| round.entry.round) {
-            let sum = Some((round, run.read_sum(round)?));
+        for round in replay.job_log.rounds.iter().map(|round| round.entry.round) {
+            let sum = Some((round, evidence_dir.read_sum(round)?));
             store.commit(id, &Commit { sum, ..Commit::default() }).await?;
         }
-        let lines = tributary_files::read_text(&run.record())?;
-        let record = (0..).zip(lines.lines().map(str::to_owned)).collect();
+        let lines = tributary_files::read_text(&evidence_dir.job_log_path())?;
+        let job_log = (0..).zip(lines.lines().map(str::to_owned)).collect();
         let certified = final_state(&replay)?;
-        store.commit(id, &Commit { log_entries: record, certified, ..Commit::default() }).await?;
+        store.commit(id, &Commit { log_entries: job_log, certified, ..Commit::default() }).await?;
     }
     store.finish_unarchive(id).await?;
     Ok(actor.log_event(store, AuditEvent::JobUnarchived { job: id.clone() }).await?)
 }
 
-/// Refuses a folder whose job log has entries that the state lacks, as after the restore of an older backup.
+/// Refuses a folder whose job log has entries that the store lacks, as after the restore of an older backup.
 async fn check_archived_job_log(
     store: &Store,
     job: &StoredJob,
     folder: &Path,
 ) -> anyhow::Result<()> {
-    let path = folder.join(RECORD);
-    let earlier = tributary_files::if_exists(fs::read(&path));
-    let Some(earlier) = earlier.with_context(|| format!("reading {}", path.display()))? else {
+    let path = folder.join(JOB_LOG_FILE);
+    let archived_log = tributary_files::if_exists(fs::read(&path));
+    let Some(archived_log) = archived_log.with_context(|| format!("reading {}", path.display()))?
+    else {
         return Ok(());
     };
-    let record = store.job_log(&job.id).await?.join("\n") + "\n";
+    let job_log = store.job_log(&job.id).await?.join("\n") + "\n";
     ensure!(
-        record.as_bytes().starts_with(&earlier),
+        job_log.as_bytes().starts_with(&archived_log),
         "{} has entries that this state lacks, as after the restore of an older backup: keep that folder, and name \
          another archive with --out",
         path.display()
@@ -202,13 +206,14 @@ async fn place_evidence(
              another archive with --out",
             folder.display()
         );
-        save_last_state(store, job, &staged.join(LAST_STATE)).await?;
+        save_last_state(store, job, &staged.join(LAST_STATE_FOLDER)).await?;
     }
     move_tree(staged, folder).with_context(|| format!("writing {}", folder.display()))?;
-    Ok(outcome.map(|replay| replay.record.head))
+    Ok(outcome.map(|replay| replay.job_log.head))
 }
 
-/// Separates a defect of a job's data, the inner error, from a failure to read it, after which another try may succeed.
+/// Classifies an error. A permanent defect in the job's data becomes the inner error, and a temporary read failure,
+/// which a retry may fix, stays the outer error.
 fn split_defect<T>(result: anyhow::Result<T>) -> anyhow::Result<Result<T, String>> {
     let error = match result {
         Ok(value) => return Ok(Ok(value)),
@@ -270,13 +275,13 @@ async fn verify(store: &Store, job: &StoredJob, folder: &Path) -> anyhow::Result
     Ok(replay)
 }
 
-async fn replay(run: RunDir) -> anyhow::Result<Replay> {
-    Ok(tokio::task::spawn_blocking(move || Replay::verify(&run)).await??)
+async fn replay(evidence_dir: RunDir) -> anyhow::Result<Replay> {
+    Ok(tokio::task::spawn_blocking(move || Replay::verify(&evidence_dir)).await??)
 }
 
 /// The state after the last certified round, as the store keeps it.
 fn final_state(replay: &Replay) -> anyhow::Result<Option<CertifiedState>> {
-    let Some(last) = replay.record.rounds.last() else { return Ok(None) };
+    let Some(last) = replay.job_log.rounds.last() else { return Ok(None) };
     let (round, certificate) = (last.entry.round, hex::decode(&last.entry.certificate)?);
     Ok(Some(CertifiedState { round, bytes: replay.state.encode(), certificate }))
 }
@@ -295,7 +300,7 @@ fn move_tree(from: &Path, to: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Makes every file below a folder durable. The state's copy is deleted next.
+/// Flushes every file below a folder to disk, because the store's copy is deleted next.
 fn sync_tree(folder: &Path) -> std::io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;

@@ -8,7 +8,7 @@ use tributary_job::{Job, JobSpec, Manifest, Predecessor, Start, StartError, Star
 use tributary_store::{JobState, Store};
 
 use crate::error::OperationError;
-use crate::jobs::archived::require_data;
+use crate::jobs::archived::check_not_archived;
 use crate::jobs::{StoredJob, job_names};
 use crate::models::fairness;
 use crate::view::View;
@@ -16,16 +16,16 @@ use crate::view::View;
 /// The subfolder of a job's evidence that holds its predecessor's files.
 const FOLDER: &str = "start";
 
-/// A job that is over, with a certified state.
+/// A finished job with its last certified model state.
 #[derive(Debug, Clone)]
 pub struct StoredPredecessor {
     /// The job.
     pub job: Job,
-    /// The round that the state is the result of.
+    /// The round that produced the state.
     pub round: u32,
-    /// The state, canonical bytes.
+    /// The model state in its canonical encoding.
     pub state: Bytes,
-    /// The certificate of the state's hash.
+    /// The round certificate: a quorum of agencies' signatures on the state's hash.
     pub certificate: Vec<u8>,
 }
 
@@ -42,10 +42,10 @@ pub async fn check_can_continue(
     if store.summed_rounds(id).await?.is_empty() {
         return Err(no_model_error(id));
     }
-    let other = parse_manifest(&job)?;
-    check_continuation(other.manifest(), spec)
+    let predecessor = parse_manifest(&job)?;
+    check_continuation(predecessor.manifest(), spec)
         .map_err(|e| OperationError::Refused(e.to_string()))?;
-    fairness::gate::check_continuation(store, id, &other, spec).await
+    fairness::gate::check_continuation(store, id, &predecessor, spec).await
 }
 
 impl StoredPredecessor {
@@ -94,8 +94,8 @@ pub fn path(name: &str) -> String {
 }
 
 async fn load_finished_job(store: &Store, id: &str) -> Result<StoredJob, OperationError> {
-    let job = job_names::find_by_id(&View::whole(store), id).await?;
-    require_data(&job)?;
+    let job = job_names::find_by_id(&View::unrestricted(store), id).await?;
+    check_not_archived(&job)?;
     if matches!(job.state, JobState::Done | JobState::Failed) {
         return Ok(job);
     }
@@ -130,25 +130,26 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         let spec = JobSpec::from_toml(JOB).unwrap();
-        let refused = async |id: &str, spec: &JobSpec| {
+        let refusal_message = async |id: &str, spec: &JobSpec| {
             check_can_continue(&store, id, spec).await.unwrap_err().to_string()
         };
-        assert!(refused("old", &spec).await.contains("no job old"));
+        assert!(refusal_message("old", &spec).await.contains("no job old"));
         store.submit("old", "toy", JOB, "local", 1, None).await.unwrap();
-        assert!(refused("old", &spec).await.contains("is waiting"));
+        assert!(refusal_message("old", &spec).await.contains("is waiting"));
         let state = |state| Some((state, String::new()));
-        let begun = Commit {
+        let start_commit = Commit {
             state: state(JobState::Training),
             manifest: Some(manifest(spec.clone())),
             ..Commit::default()
         };
-        store.commit("old", &begun).await.unwrap();
-        assert!(refused("old", &spec).await.contains("job cancel"));
+        store.commit("old", &start_commit).await.unwrap();
+        assert!(refusal_message("old", &spec).await.contains("job cancel"));
         let failed = Commit { state: state(JobState::Failed), ..Commit::default() };
         store.commit("old", &failed).await.unwrap();
-        assert!(refused("old", &spec).await.contains("no certified round"));
-        let none = StoredPredecessor::load(&store, "old").await.unwrap_err().to_string();
-        assert!(none.contains("no certified round"), "{none}");
+        assert!(refusal_message("old", &spec).await.contains("no certified round"));
+        let no_model_message =
+            StoredPredecessor::load(&store, "old").await.unwrap_err().to_string();
+        assert!(no_model_message.contains("no certified round"), "{no_model_message}");
         let certified = Some(CertifiedState { round: 4, bytes: vec![1, 2], certificate: vec![3] });
         let round = Commit { sum: Some((4, vec![0])), certified, ..Commit::default() };
         store.commit("old", &round).await.unwrap();
@@ -158,15 +159,15 @@ mod tests {
         other.agencies.truncate(3);
         check_can_continue(&store, "old", &other).await.unwrap();
         other.data.features.pop();
-        assert!(refused("old", &other).await.contains("data.features must be as in job"));
+        assert!(refusal_message("old", &other).await.contains("data.features must be as in job"));
 
-        let found = StoredPredecessor::load(&store, "old").await.unwrap();
-        assert_eq!((found.round, &found.state[..]), (4, &[1, 2][..]));
-        assert!(found.start().is_err(), "that is not a certificate");
+        let predecessor = StoredPredecessor::load(&store, "old").await.unwrap();
+        assert_eq!((predecessor.round, &predecessor.state[..]), (4, &[1, 2][..]));
+        assert!(predecessor.start().is_err(), "the stored bytes are not a valid round certificate");
         let [(manifest, text), certificate] = documents(&store, "old").await.unwrap();
         assert_eq!(
             (manifest.as_str(), text),
-            ("start/manifest.json", found.job.text().as_bytes().to_vec())
+            ("start/manifest.json", predecessor.job.text().as_bytes().to_vec())
         );
         assert_eq!(certificate, ("start/certificate.bin".to_owned(), vec![3]));
     }

@@ -1,4 +1,4 @@
-//! The published sums of a job's evaluation and fairness rounds, and the partial state that they determine.
+//! The published sums of a job's evaluation and fairness rounds, and the partial model state that they determine.
 
 use tributary_job::evaluation::Keep;
 use tributary_job::model::history::{Best, Evaluations};
@@ -32,13 +32,14 @@ pub fn state_without_parameters(
     }
 }
 
-/// Published sums (round and packed lanes) as the state carries them: in integer units.
+/// Decodes published sums, given as round number and bit-packed modular integers, into the signed fixed-point values
+/// that the model state stores.
 pub fn decode_sums(plan: &Plan, sums: &[(u32, Vec<u8>)]) -> Vec<Vec<i64>> {
-    let units = |(round, sum): &(u32, Vec<u8>)| {
+    let decode = |(round, sum): &(u32, Vec<u8>)| {
         let operation = plan.operation(*round)?;
         Some(operation.from_lanes(&operation.unpack(sum)?))
     };
-    sums.iter().filter_map(units).collect()
+    sums.iter().filter_map(decode).collect()
 }
 
 /// Published sums of a job's evaluation rounds so far.

@@ -1,4 +1,5 @@
-//! Finds expiring certificates of members, the authority and the portal. The service renews its own.
+//! Finds expiring certificates of members, the certificate authority and the portal. The service's own TLS certificate
+//! is not covered, because it is renewed automatically.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,7 +25,7 @@ const MAX_SIGN_IN_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
 pub enum Holder {
     /// An agency, or a person as role and name.
     Member(String),
-    /// The portal.
+    /// The portal. Its display text, "the web pages", is part of a stored deduplication key: never reword it.
     Portal,
     /// The federation's certificate authority.
     Authority,
@@ -60,10 +61,10 @@ pub(super) async fn expiry_events(
     store: &Store,
     now: i64,
 ) -> Result<Vec<AuditEvent>, StoreError> {
-    let due = in_use(dir, config, store, now).await?.into_iter().filter(|one| one.is_due);
+    let due = in_use(dir, config, store, now).await?.into_iter().filter(|expiry| expiry.is_due);
     let entry = |Expiry { holder, ends, .. }| AuditEvent::CertificateEnds {
         whose: holder.to_string(),
-        ends: utc(time(ends)),
+        ends: utc(from_unix_seconds(ends)),
     };
     Ok(due.map(entry).collect())
 }
@@ -80,41 +81,47 @@ pub async fn in_use(
     now: i64,
 ) -> Result<Vec<Expiry>, StoreError> {
     let valid = store.valid_certificates(now).await?.into_iter();
-    let mut newest: BTreeMap<String, (SystemTime, SystemTime)> =
-        valid.map(|(member, begins, ends)| (member, (time(begins), time(ends)))).collect();
-    newest.retain(|member, (begins, ends)| {
+    let mut validity_by_member: BTreeMap<String, (SystemTime, SystemTime)> = valid
+        .map(|(member, begins, ends)| {
+            (member, (from_unix_seconds(begins), from_unix_seconds(ends)))
+        })
+        .collect();
+    validity_by_member.retain(|member, (begins, ends)| {
         !member.contains('/')
-            || ends.duration_since(*begins).is_ok_and(|life| life > MAX_SIGN_IN_LIFETIME)
+            || ends.duration_since(*begins).is_ok_and(|lifetime| lifetime > MAX_SIGN_IN_LIFETIME)
     });
     let portal_certificate = config.portal.as_ref().and_then(|portal| portal.certificate.as_ref());
     let portal_certificate = portal_certificate
         .and_then(|file| parse_validity(&std::fs::read_to_string(dir.path().join(file)).ok()?));
     let portal_certificate =
         portal_certificate.map(|valid| (Holder::Portal, (valid.not_before, valid.not_after)));
-    let members = newest.into_iter().map(|(member, valid)| (Holder::Member(member), valid));
+    let members =
+        validity_by_member.into_iter().map(|(member, valid)| (Holder::Member(member), valid));
     let mut all: Vec<Expiry> = members
         .chain(portal_certificate)
         .map(|(holder, (begins, ends))| Expiry {
             holder,
-            ends: unix(ends),
-            is_due: expires_soon(begins, ends, time(now)),
-            is_old: unix(ends) - now < (unix(ends) - unix(begins)) / 3,
+            ends: to_unix_seconds(ends),
+            is_due: expires_soon(begins, ends, from_unix_seconds(now)),
+            is_old: to_unix_seconds(ends) - now
+                < (to_unix_seconds(ends) - to_unix_seconds(begins)) / 3,
         })
         .collect();
     let authority = Authorities::load(dir).ok().map(|all| all.serving().not_after());
     all.extend(authority.map(|ends| {
-        let is_due = ends.duration_since(time(now)).unwrap_or_default() < AUTHORITY_WARNING_PERIOD;
-        Expiry { holder: Holder::Authority, ends: unix(ends), is_due, is_old: is_due }
+        let is_due = ends.duration_since(from_unix_seconds(now)).unwrap_or_default()
+            < AUTHORITY_WARNING_PERIOD;
+        Expiry { holder: Holder::Authority, ends: to_unix_seconds(ends), is_due, is_old: is_due }
     }));
     Ok(all)
 }
 
-fn time(unix: i64) -> SystemTime {
-    let since = Duration::from_secs(u64::try_from(unix).unwrap_or(0));
+fn from_unix_seconds(unix_seconds: i64) -> SystemTime {
+    let since = Duration::from_secs(u64::try_from(unix_seconds).unwrap_or(0));
     UNIX_EPOCH.checked_add(since).unwrap_or(UNIX_EPOCH)
 }
 
-fn unix(time: SystemTime) -> i64 {
+fn to_unix_seconds(time: SystemTime) -> i64 {
     let seconds = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     i64::try_from(seconds).unwrap_or(i64::MAX)
 }

@@ -1,10 +1,10 @@
 //! The background task that appends audit events derived from the state, and sends the audit log to the `[[follow]]`
 //! targets.
 //!
-//! It depends on the store but not on the hub, and never delays a round.
+//! It depends on the store but not on the code that runs rounds, and never delays a round.
 
 pub mod certificates;
-pub mod meaning;
+pub mod event_mapping;
 mod watch;
 
 use std::collections::BTreeMap;
@@ -36,7 +36,8 @@ pub async fn run(
     identity: Arc<Identity>,
     metrics: FollowMetrics,
 ) -> Infallible {
-    // Start the follower first, so that a new target receives the events detected now.
+    // Start the follower (the task that sends audit events to the targets) first, so that a new target receives the
+    // events detected now.
     let _follower = loop {
         match start(&dir, &config, &store, &metrics).await {
             Ok(follower) => break follower,
@@ -46,7 +47,7 @@ pub async fn run(
         }
         tokio::time::sleep(RETRY_DELAY).await;
     };
-    // The settings were checked when they were read.
+    // Errors can be ignored, because the mail settings were validated when they were loaded.
     let mailer = mailer(&dir, &config).unwrap_or_default();
     let watch =
         EventWatcher::new(dir, config.clone(), store.clone(), Actor::new(identity, SERVICE));
@@ -105,7 +106,7 @@ impl Source for AuditLogSource {
     }
 
     fn summarize(entry: &Entry) -> EventSummary {
-        meaning::describe_event(entry)
+        event_mapping::describe_event(entry)
     }
 }
 

@@ -16,7 +16,7 @@ struct Fixture {
     store: Store,
     service: Actor,
     /// The number of audit log entries read so far.
-    read: u64,
+    entries_read: u64,
 }
 
 impl Fixture {
@@ -24,11 +24,11 @@ impl Fixture {
         let folder = tempfile::tempdir().unwrap();
         let store = Store::open(&folder.path().join("a.db")).await.unwrap();
         let service = Actor::new(Arc::new(Identity::generate().unwrap()), SERVICE);
-        Self { folder, store, service, read: 0 }
+        Self { folder, store, service, entries_read: 0 }
     }
 
     /// Creates a watcher without history, as after a restart.
-    fn watch(&self) -> EventWatcher {
+    fn new_watcher(&self) -> EventWatcher {
         let config = Config::parse("listen = \"127.0.0.1:7443\"\nhosts = [\"here\"]\n").unwrap();
         EventWatcher::new(
             DataDir::new_unchecked(self.folder.path()),
@@ -38,7 +38,7 @@ impl Fixture {
         )
     }
 
-    async fn job(&self, id: &str, state: JobState, reason: &str) {
+    async fn add_job(&self, id: &str, state: JobState, reason: &str) {
         self.store.submit(id, "toy", "", "local", 1, None).await.unwrap();
         let state = Some((state, reason.to_owned()));
         self.store.commit(id, &Commit { state, ..Commit::default() }).await.unwrap();
@@ -66,13 +66,13 @@ impl Fixture {
             .unwrap();
     }
 
-    /// Kind and text of the entries since the last call.
+    /// Returns the notification kind and text of each audit event appended since the last call.
     async fn new_notifications(&mut self) -> Vec<String> {
-        let lines = self.store.audit_entries_from(self.read, 100).await.unwrap();
-        self.read = self.store.audit_log_length().await.unwrap();
+        let lines = self.store.audit_entries_from(self.entries_read, 100).await.unwrap();
+        self.entries_read = self.store.audit_log_length().await.unwrap();
         let describe_line = |line: &String| {
             let EventSummary { kind, text } =
-                meaning::describe_event(&serde_json::from_str(line).unwrap());
+                event_mapping::describe_event(&serde_json::from_str(line).unwrap());
             assert!(NOTICE_KINDS.contains(&kind.unwrap()));
             format!("{}: {text}", kind.unwrap())
         };
@@ -83,10 +83,10 @@ impl Fixture {
 #[tokio::test]
 async fn unlogged_events_are_appended_exactly_once() {
     let mut fixture = Fixture::new().await;
-    fixture.job("a", JobState::Done, "").await;
-    fixture.job("b", JobState::Failed, "no quorum").await;
-    fixture.job("c", JobState::Failed, "cancelled by ada").await;
-    fixture.job("d", JobState::Training, "").await;
+    fixture.add_job("a", JobState::Done, "").await;
+    fixture.add_job("b", JobState::Failed, "no quorum").await;
+    fixture.add_job("c", JobState::Failed, "cancelled by ada").await;
+    fixture.add_job("d", JobState::Training, "").await;
     let store = fixture.store.clone();
     let (text, submitter) = (String::new(), "local".to_owned());
     store
@@ -112,10 +112,10 @@ async fn unlogged_events_are_appended_exactly_once() {
         .unwrap();
     let ended =
         |job: &str| AuditEvent::JobEnded { job: job.into(), complete: true, reason: String::new() };
-    // The hub logs one event before the watcher does, and another after it.
+    // The service logs one job's end before the watchers detect it, and another after they have logged it.
     fixture.service.log_event(&store, ended("a")).await.unwrap();
-    let (one, other) = (fixture.watch(), fixture.watch());
-    tokio::try_join!(one.log_events(), other.log_events()).unwrap();
+    let (first_watcher, second_watcher) = (fixture.new_watcher(), fixture.new_watcher());
+    tokio::try_join!(first_watcher.log_events(), second_watcher.log_events()).unwrap();
     fixture.service.log_event(&store, ended("b")).await.unwrap();
     let notifications = fixture.new_notifications().await;
     assert_eq!(
@@ -133,7 +133,7 @@ async fn unlogged_events_are_appended_exactly_once() {
         "{notifications:?}"
     );
     answer("nih", "refused").await;
-    one.log_events().await.unwrap();
+    first_watcher.log_events().await.unwrap();
     let notifications = fixture.new_notifications().await;
     assert!(
         notifications.len() == 1 && notifications[0].starts_with("study-declined: nih"),
@@ -147,45 +147,49 @@ async fn conditions_are_logged_once_and_only_after_their_delay() {
     fixture.enrol("nih", 1, 30 * DAY).await;
     fixture.enrol("nasa", 2, 365 * DAY).await;
     fixture.enrol("researcher/ada", 3, 7 * DAY).await;
-    fixture.job("a", JobState::Waiting, "not connected: nih").await;
-    fixture.job("held", JobState::Waiting, "").await;
+    fixture.add_job("a", JobState::Waiting, "not connected: nih").await;
+    fixture.add_job("held", JobState::Waiting, "").await;
     fixture.store.hold("held", true).await.unwrap();
     let start = Instant::now();
-    let poll = async |watch: &mut EventWatcher, seconds: i64| {
+    let poll = async |watcher: &mut EventWatcher, seconds: i64| {
         let now = start + Duration::from_secs(seconds.unsigned_abs());
-        watch.log_conditions(now, seconds).await.unwrap();
+        watcher.log_conditions(now, seconds).await.unwrap();
     };
-    let mut watch = fixture.watch();
-    poll(&mut watch, 0).await;
+    let mut watcher = fixture.new_watcher();
+    poll(&mut watcher, 0).await;
     fixture.connect(&["nasa"]).await;
-    poll(&mut watch, 299).await;
+    poll(&mut watcher, 299).await;
     assert_eq!(fixture.new_notifications().await, [""; 0]);
     fixture.connect(&[]).await;
-    poll(&mut watch, 300).await;
+    poll(&mut watcher, 300).await;
     assert_eq!(fixture.new_notifications().await, ["waits: job a waits: not connected: nih"]);
-    poll(&mut watch, 600).await;
+    poll(&mut watcher, 600).await;
     assert_eq!(
         fixture.new_notifications().await,
         ["agency-away: nih has been disconnected since 1970-01-01T00:00:00Z"]
     );
     fixture.connect(&["nasa"]).await;
-    let mut watch = fixture.watch();
-    poll(&mut watch, 700).await;
-    poll(&mut watch, 6 * DAY).await;
+    let mut watcher = fixture.new_watcher();
+    poll(&mut watcher, 700).await;
+    poll(&mut watcher, 6 * DAY).await;
     assert_eq!(
         fixture.new_notifications().await,
         [""; 0],
-        "nothing twice, and nothing of a certificate for days"
+        "no event repeats after a restart, and a short-lived user certificate causes no warning"
     );
     fixture.connect(&["nasa", "nih"]).await;
-    poll(&mut watch, 24 * DAY).await;
-    poll(&mut watch, 25 * DAY).await;
-    let ends = "certificate-ends: the certificate of nih expires at 1970-01-31T00:00:00Z";
-    assert_eq!(fixture.new_notifications().await, [ends, "agency-back: nih has reconnected"]);
+    poll(&mut watcher, 24 * DAY).await;
+    poll(&mut watcher, 25 * DAY).await;
+    let expiry_notification =
+        "certificate-ends: the certificate of nih expires at 1970-01-31T00:00:00Z";
+    assert_eq!(
+        fixture.new_notifications().await,
+        [expiry_notification, "agency-back: nih has reconnected"]
+    );
     // Finished jobs are no longer tracked.
     let state = Some((JobState::Done, String::new()));
     fixture.store.commit("a", &Commit { state, ..Commit::default() }).await.unwrap();
-    poll(&mut watch, 31 * DAY).await;
+    poll(&mut watcher, 31 * DAY).await;
     assert!(fixture.store.active_conditions().await.unwrap().is_empty());
 }
 
@@ -196,9 +200,10 @@ async fn wait_event_requires_no_progress_and_gives_the_cause() {
     use tributary_wire::reasons::PauseReason;
 
     let mut fixture = Fixture::new().await;
-    fixture.job("a", JobState::Training, "").await;
-    let (store, mut watch, mut now) = (fixture.store.clone(), fixture.watch(), Instant::now());
-    // Looks three times, ten minutes apart, while the job has these rounds.
+    fixture.add_job("a", JobState::Training, "").await;
+    let (store, mut watcher, mut now) =
+        (fixture.store.clone(), fixture.new_watcher(), Instant::now());
+    // Polls three times, ten minutes apart, with the job at the given round each time.
     let mut poll = async |pause: PauseReason, rounds: [u32; 3]| {
         for round in rounds {
             let (phase, pause) = (JobPhase::Waiting, Some(pause.clone()));
@@ -206,7 +211,7 @@ async fn wait_event_requires_no_progress_and_gives_the_cause() {
             let progress = serde_json::to_string(&progress).ok();
             store.commit("a", &Commit { progress, ..Commit::default() }).await.unwrap();
             now += Duration::from_secs(600);
-            watch.log_conditions(now, 0).await.unwrap();
+            watcher.log_conditions(now, 0).await.unwrap();
         }
     };
     let too_few = PauseReason::TooFewAgencies { agencies: Vec::new() };

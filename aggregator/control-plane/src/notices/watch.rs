@@ -1,5 +1,5 @@
-//! Detects events that the audit log lacks: changes without an entry, for example after a crash, and conditions that
-//! have lasted long enough.
+//! Detects events that the audit log lacks: changes without an entry, for example after a crash, and conditions (a
+//! waiting job, a disconnected agency or an expiring certificate) that have lasted long enough.
 //!
 //! Only the start times of conditions are kept in memory, so after a restart agencies get the full delay to reconnect.
 
@@ -34,25 +34,32 @@ pub(super) struct EventWatcher {
     store: Store,
     service: Actor,
     /// The current conditions, each with its event and time when first observed.
-    seen: BTreeMap<String, (AuditEvent, Instant)>,
+    observed_conditions: BTreeMap<String, (AuditEvent, Instant)>,
     /// Certified rounds of each open job at the last check.
     rounds: BTreeMap<String, u32>,
 }
 
 impl EventWatcher {
     pub(super) fn new(dir: DataDir, config: Config, store: Store, service: Actor) -> Self {
-        Self { dir, config, store, service, seen: BTreeMap::new(), rounds: BTreeMap::new() }
+        Self {
+            dir,
+            config,
+            store,
+            service,
+            observed_conditions: BTreeMap::new(),
+            rounds: BTreeMap::new(),
+        }
     }
 
     pub(super) async fn run(mut self) -> Infallible {
-        let times = self.config.notices;
-        let every =
-            (times.waits_seconds.min(times.away_seconds) / 4).min(MAX_CHECK_INTERVAL_SECONDS);
-        let (mut due, mut has_failed) = (Instant::now(), false);
+        let delays = self.config.notices;
+        let check_interval_seconds =
+            (delays.waits_seconds.min(delays.away_seconds) / 4).min(MAX_CHECK_INTERVAL_SECONDS);
+        let (mut next_check, mut has_failed) = (Instant::now(), false);
         loop {
             let (mut result, now) = (self.log_events().await, Instant::now());
-            if result.is_ok() && now >= due {
-                due = now + Duration::from_secs(every.into());
+            if result.is_ok() && now >= next_check {
+                next_check = now + Duration::from_secs(check_interval_seconds.into());
                 result = self.log_conditions(now, unix_now()).await;
             }
             if let (Err(error), false) = (&result, has_failed) {
@@ -69,7 +76,7 @@ impl EventWatcher {
         for JobStateRow { id, state, reason, reason_code, .. } in
             self.store.unlogged_job_ends().await?
         {
-            let reason = reasons::record_text(reason, reason_code.as_deref());
+            let reason = reasons::job_log_text(reason, reason_code.as_deref());
             events.push(AuditEvent::JobEnded {
                 job: id,
                 complete: state == JobState::Done,
@@ -100,42 +107,47 @@ impl EventWatcher {
     ) -> Result<(), StoreError> {
         let connected = self.store.connected().await?.into_iter();
         let connected: BTreeSet<String> = connected.map(|session| session.agency).collect();
-        let mut current =
+        let mut current_conditions =
             certificates::expiry_events(&self.dir, &self.config, &self.store, unix).await?;
         for agency in self.store.agencies().await? {
             if agency.revoked_at.is_none() && !connected.contains(&agency.name) {
-                current
+                current_conditions
                     .push(AuditEvent::AgencyAway { agency: agency.name, since: format_utc(unix) });
             }
         }
-        current.extend(self.waiting_jobs().await?);
-        let mut ended = self.store.active_conditions().await?;
-        let (mut seen, mut due) = (BTreeMap::new(), Vec::new());
-        for event in current {
+        current_conditions.extend(self.waiting_jobs().await?);
+        let mut ended_conditions = self.store.active_conditions().await?;
+        let (mut observed_conditions, mut due_events) = (BTreeMap::new(), Vec::new());
+        for event in current_conditions {
             let Some(PendingEvent::ConditionStart(subject)) = event.dedup_key() else { continue };
-            if ended.remove(&subject) {
+            if ended_conditions.remove(&subject) {
                 continue;
             }
-            let (first, since) = self.seen.remove(&subject).unwrap_or_else(|| (event.clone(), now));
+            let (first_event, since) =
+                self.observed_conditions.remove(&subject).unwrap_or_else(|| (event.clone(), now));
             // Log a job's current wait reason, but an agency's original disconnection time.
             let (seconds, to_log) = match event {
                 AuditEvent::JobWaits { .. } => (self.config.notices.waits_seconds, event),
-                AuditEvent::AgencyAway { .. } => (self.config.notices.away_seconds, first.clone()),
+                AuditEvent::AgencyAway { .. } => {
+                    (self.config.notices.away_seconds, first_event.clone())
+                }
                 _ => (0, event),
             };
             if now.saturating_duration_since(since).as_secs() >= u64::from(seconds) {
-                due.push(to_log);
+                due_events.push(to_log);
             }
-            seen.insert(subject, (first, since));
+            observed_conditions.insert(subject, (first_event, since));
         }
-        self.seen = seen;
-        for subject in ended {
+        self.observed_conditions = observed_conditions;
+        for subject in ended_conditions {
             match subject.strip_prefix(AWAY_PREFIX).filter(|agency| connected.contains(*agency)) {
-                Some(agency) => due.push(AuditEvent::AgencyBack { agency: agency.to_owned() }),
+                Some(agency) => {
+                    due_events.push(AuditEvent::AgencyBack { agency: agency.to_owned() })
+                }
                 None => self.store.skip_event(&PendingEvent::ConditionEnd(subject.clone())).await?,
             }
         }
-        for event in due {
+        for event in due_events {
             self.service.log_event(&self.store, event).await?;
         }
         Ok(())
@@ -145,12 +157,13 @@ impl EventWatcher {
     /// count as waiting.
     async fn waiting_jobs(&mut self) -> Result<Vec<AuditEvent>, StoreError> {
         let (jobs, stalled) = (self.store.unheld_jobs().await?, self.store.stalled_jobs().await?);
-        let (before, mut events) = (std::mem::take(&mut self.rounds), Vec::new());
+        let (previous_rounds, mut events) = (std::mem::take(&mut self.rounds), Vec::new());
         for job in jobs {
             let progress: Option<Progress> = serde_json::from_str(&job.progress).ok();
             let round = progress.as_ref().map_or(0, |progress| progress.round);
             self.rounds.insert(job.id.clone(), round);
-            if before.get(&job.id).is_none_or(|before| *before == round) {
+            if previous_rounds.get(&job.id).is_none_or(|previous_rounds| *previous_rounds == round)
+            {
                 let cause = stalled.get(&job.id);
                 events.extend(wait_event(job, progress, cause));
             }
@@ -170,15 +183,19 @@ fn wait_event(
     }
     let progress = progress?;
     let stage = if progress.phase == JobPhase::Offering { "offer" } else { "rounds" };
-    let at_aggregator = |reason| Some(AuditEvent::JobWaits { job: job.id.clone(), stage, reason });
+    let aggregator_wait_event =
+        |reason| Some(AuditEvent::JobWaits { job: job.id.clone(), stage, reason });
     let why = match (&progress.pause, stalled) {
         (Some(PauseReason::Damaged | PauseReason::Halted), _)
-        | (Some(PauseReason::StoreUnavailable), None) => return at_aggregator(progress.step),
-        (_, Some(cause)) => return at_aggregator(describe_write_failure(cause)),
+        | (Some(PauseReason::StoreUnavailable), None) => {
+            return aggregator_wait_event(progress.step);
+        }
+        (_, Some(cause)) => return aggregator_wait_event(describe_write_failure(cause)),
         (Some(PauseReason::NotAccepted { .. }), _) => "agencies have yet to accept it",
         (Some(PauseReason::AgenciesBusy { .. }), _) => "agencies are busy with other jobs",
         (Some(PauseReason::TooFewAgencies { .. }), _) => "too few agencies take part",
-        // These pauses end automatically. If the job that holds the turn stalls, the event is logged for that job.
+        // These pauses end automatically. `Turn` means waiting for another job's round; if that job stalls, the event
+        // is logged for it instead.
         (Some(PauseReason::Turn | PauseReason::NextAttempt | PauseReason::Handover) | None, _) => {
             return None;
         }

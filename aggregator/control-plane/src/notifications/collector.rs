@@ -1,4 +1,5 @@
-//! Turns ends of jobs and agencies' decisions into notifications, in the words that their owner sees elsewhere.
+//! Creates user notifications from job completions and from agencies' decisions on studies, with the same wording as
+//! the status commands.
 
 use tributary_store::notifications::{Event, Notification};
 use tributary_store::{JobState, Store, StoreError};
@@ -15,7 +16,7 @@ use crate::view::View;
 /// A query that finishes within this many seconds is not mailed, because its author is still waiting for it.
 const QUICK_QUERY_SECONDS: i64 = 60;
 
-/// The answers that decide a study.
+/// The agency responses that decide a study: approval, refusal, or a conflict with the dataset's terms of use.
 const DECISIONS: [StudyAnswer; 3] =
     [StudyAnswer::Approved, StudyAnswer::Refused, StudyAnswer::Terms];
 
@@ -24,19 +25,19 @@ pub(super) async fn collect(store: &Store, config: &Config) -> Result<(), StoreE
     for event in store.unnotified_events().await? {
         let (Event::JobEnded { submitter, .. } | Event::StudyAnswered { submitter, .. }) = &event;
         let view = View::for_submitter(store, submitter);
-        let found = match &event {
+        let draft = match &event {
             _ if !has_access(store, config, submitter).await? => None,
             Event::JobEnded { job, .. } => job_notification(&view, job).await?,
             Event::StudyAnswered { study, agency, answer, .. } => {
                 study_notification(&view, &hex::encode(study), agency, answer).await?
             }
         };
-        let notification = found.map(|found| {
+        let notification = draft.map(|draft| {
             let at = unix_now();
-            let parts = [found.subject.as_bytes(), found.text.as_bytes(), &at.to_be_bytes()];
+            let parts = [draft.subject.as_bytes(), draft.text.as_bytes(), &at.to_be_bytes()];
             let id = tributary_secagg::hash("tributary/notification/v1", &parts).to_string();
-            let mail_due = found.mail_due && config.mail.is_some();
-            Notification { id, member: recipient(submitter).to_owned(), at, mail_due, ..found }
+            let mail_due = draft.mail_due && config.mail.is_some();
+            Notification { id, member: recipient(submitter).to_owned(), at, mail_due, ..draft }
         });
         store.notify(&event, notification.as_ref()).await?;
     }
@@ -45,8 +46,8 @@ pub(super) async fn collect(store: &Store, config: &Config) -> Result<(), StoreE
 
 async fn job_notification(view: &View, id: &str) -> Result<Option<Notification>, StoreError> {
     let Some(job) = view.job(id).await? else { return Ok(None) };
-    let (status, is_question) = (JobStatus::from_job(&job), job.is_known_query());
-    let noun = if is_question { "question" } else { "job" };
+    let (status, is_query) = (JobStatus::from_job(&job), job.is_known_query());
+    let noun = if is_query { "question" } else { "job" };
     // A reason may name a job of another project.
     let reason = view.job_visibility().await?.redact(&status.reason);
     let (kind, outcome) = match status.state {
@@ -60,7 +61,7 @@ async fn job_notification(view: &View, id: &str) -> Result<Option<Notification>,
         project: view.store().project_of(id).await?.unwrap_or_default(),
         text: format!("Your {noun} {id} {outcome}"),
         dataset: status.dataset,
-        mail_due: !is_question || unix_now() - job.submitted_at > QUICK_QUERY_SECONDS,
+        mail_due: !is_query || unix_now() - job.submitted_at > QUICK_QUERY_SECONDS,
         ..Notification::default()
     }))
 }
@@ -80,15 +81,15 @@ async fn study_notification(
         // The study has ended, is hidden by project isolation, or is a project's charter.
         _ => return Ok(None),
     };
-    let Some(own) = status.agencies.iter().find(|one| one.agency == agency) else {
+    let Some(agency_decision) = status.agencies.iter().find(|one| one.agency == agency) else {
         return Ok(None);
     };
-    let kind = match own.standing {
+    let kind = match agency_decision.standing {
         ApprovalState::Approved => "study-approved",
         ApprovalState::Refused | ApprovalState::Terms => "study-refused",
         _ => return Ok(None),
     };
-    let (short, title) = (status.short_hash(), &status.study.title);
+    let (short_hash, title) = (status.short_hash(), &status.study.title);
     Ok(Some(Notification {
         kind: kind.to_owned(),
         subject: hash.to_owned(),
@@ -96,8 +97,8 @@ async fn study_notification(
         agency: agency.to_owned(),
         dataset: status.study.dataset.clone(),
         text: format!(
-            "Your study {short} at {agency}: {}. The study: {title} ({})",
-            own.describe(),
+            "Your study {short_hash} at {agency}: {}. The study: {title} ({})",
+            agency_decision.describe(),
             status.summary()
         ),
         mail_due: true,

@@ -10,12 +10,13 @@ use tributary_store::notifications::Notification;
 use tributary_value::calendar::{SECONDS_PER_DAY, format_utc};
 
 use super::inbox::{CODE_SECONDS, code_hash, mail_status};
-use super::{has_access, visible};
+use super::{has_access, visible_notifications};
 use crate::config::Config;
 use crate::unix_now;
 
-/// The pause between two mails of notifications to one person. What happens meanwhile goes into one message.
-const PAUSE: Duration = Duration::from_secs(10);
+/// Minimum interval between notification emails to one user. Notifications that arrive meanwhile are combined into one
+/// message.
+const MIN_MAIL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The pause after the server was unavailable or deferred a message.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
@@ -23,7 +24,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// Seconds after which a notification that could not be mailed stays only in the list.
 const GIVE_UP_SECONDS: i64 = 3 * SECONDS_PER_DAY;
 
-/// Random bytes of a confirmation code: too many to guess, so wrong codes need no counter.
+/// Number of random bytes in a confirmation code. Guessing is infeasible, so failed attempts need no rate limit.
 const CODE_BYTES: usize = 10;
 
 /// Sends the mail that is due.
@@ -31,7 +32,7 @@ pub(super) struct Delivery<'a> {
     store: &'a Store,
     config: &'a Config,
     mailer: Mailer,
-    /// The people who get no mail before this time.
+    /// For each user whose mail is paused, the time at which sending may resume.
     pub(super) paused: BTreeMap<String, Instant>,
 }
 
@@ -86,12 +87,19 @@ impl<'a> Delivery<'a> {
     }
 
     async fn send_notifications(&mut self, member: &str) -> anyhow::Result<()> {
-        let due = self.store.notifications(member).await?.into_iter().filter(|one| one.mail_due);
-        let due: Vec<String> = due.map(|one| one.id).collect();
-        let mut mailed = visible(self.store, member).await?;
-        mailed.retain(|one| due.contains(&one.id) && unix_now() - one.at < GIVE_UP_SECONDS);
+        let due = self
+            .store
+            .notifications(member)
+            .await?
+            .into_iter()
+            .filter(|notification| notification.mail_due);
+        let due: Vec<String> = due.map(|notification| notification.id).collect();
+        let mut to_mail = visible_notifications(self.store, member).await?;
+        to_mail.retain(|notification| {
+            due.contains(&notification.id) && unix_now() - notification.at < GIVE_UP_SECONDS
+        });
         let status = mail_status(self.store, true, member).await?;
-        if let Some(address) = status.address.filter(|_| status.wants_mail && !mailed.is_empty())
+        if let Some(address) = status.address.filter(|_| status.wants_mail && !to_mail.is_empty())
             && has_access(self.store, self.config, member).await?
         {
             let paragraph = |Notification { id, at, kind, text, .. }| Paragraph {
@@ -100,12 +108,12 @@ impl<'a> Delivery<'a> {
                 kind,
                 text,
             };
-            let paragraphs = mailed.into_iter().rev().map(paragraph).collect();
-            let sent = self.send(member, &address, paragraphs, self.footer()).await?;
-            if matches!(sent, Err(MailError::Temporary(_))) {
+            let paragraphs = to_mail.into_iter().rev().map(paragraph).collect();
+            let send_result = self.send(member, &address, paragraphs, self.footer()).await?;
+            if matches!(send_result, Err(MailError::Temporary(_))) {
                 return Ok(());
             }
-            self.paused.insert(member.to_owned(), Instant::now() + PAUSE);
+            self.paused.insert(member.to_owned(), Instant::now() + MIN_MAIL_INTERVAL);
         }
         Ok(self.store.clear_mail_due(&due).await?)
     }
@@ -125,9 +133,10 @@ impl<'a> Delivery<'a> {
         footer: String,
     ) -> anyhow::Result<Result<(), MailError>> {
         let (mailer, address) = (self.mailer.clone(), address.to_owned());
-        let sent = tokio::task::spawn_blocking(move || mailer.send(&address, &paragraphs, &footer))
-            .await?;
-        match &sent {
+        let send_result =
+            tokio::task::spawn_blocking(move || mailer.send(&address, &paragraphs, &footer))
+                .await?;
+        match &send_result {
             Ok(()) => {}
             Err(MailError::Temporary(problem)) => {
                 tracing::warn!(%member, ?problem, "mail delivery will be retried");
@@ -137,6 +146,6 @@ impl<'a> Delivery<'a> {
                 tracing::warn!(%member, ?problem, "a mail was refused")
             }
         }
-        Ok(sent)
+        Ok(send_result)
     }
 }

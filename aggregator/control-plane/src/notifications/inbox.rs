@@ -8,7 +8,7 @@ use tributary_store::{Store, StoreError};
 use tributary_value::calendar::{SECONDS_PER_DAY, format_utc};
 use tributary_wire::control::MailChange;
 
-use super::{recipient, visible};
+use super::{recipient, visible_notifications};
 use crate::error::OperationError;
 use crate::text::sanitize_json;
 use crate::unix_now;
@@ -16,10 +16,11 @@ use crate::unix_now;
 /// Seconds for which a confirmation code is valid.
 pub(super) const CODE_SECONDS: i64 = SECONDS_PER_DAY;
 
-/// Addresses that one person may give in a day, so that the aggregator cannot be used to flood a mailbox.
+/// Maximum number of addresses that one user may enter per day, so that the aggregator cannot be used to flood a
+/// mailbox.
 const MAX_ADDRESSES_PER_DAY: u32 = 5;
 
-/// What `notifications list --json` prints.
+/// A user's notifications and mail settings, as `notifications list --json` prints them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inbox {
     /// The user's mail settings.
@@ -31,7 +32,7 @@ pub struct Inbox {
 /// One notification.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Item {
-    /// When it was made, RFC 3339.
+    /// The creation time, in RFC 3339 format.
     pub at: String,
     /// `job-done`, `job-failed`, `job-cancelled`, `study-approved` or `study-refused`.
     pub kind: String,
@@ -52,24 +53,27 @@ pub struct MailStatus {
     pub wants_mail: bool,
     /// The user's verified address.
     pub address: Option<String>,
-    /// Whether their organisation's sign-in gives that address. Then they cannot change it here.
+    /// Whether the address comes from the organisation's sign-in provider, in which case the user cannot change it at
+    /// the aggregator.
     pub is_from_sign_in: bool,
     /// An address that waits for its confirmation.
     pub pending_address: Option<String>,
 }
 
-/// The notifications of a member, or of `local`. `has_mailer` says whether the aggregator has a mail server.
+/// Returns the inbox of a member, or of `local` (the aggregator's own machine). `has_mailer` states whether a mail
+/// server is configured.
 ///
 /// # Errors
 /// From the store.
 pub async fn inbox(store: &Store, has_mailer: bool, member: &str) -> Result<Inbox, StoreError> {
     let item = |Notification { at, kind, subject, agency, text, .. }| {
-        // Only studies are decided by one agency.
+        // Only notifications about studies have an agency, so an empty one means that the subject is a job.
         let (job, study) =
             if agency.is_empty() { (Some(subject), None) } else { (None, Some(subject)) };
         Item { at: format_utc(at), kind, job, study, text }
     };
-    let notifications = visible(store, recipient(member)).await?.into_iter().map(item).collect();
+    let notifications =
+        visible_notifications(store, recipient(member)).await?.into_iter().map(item).collect();
     Ok(Inbox { mail: mail_status(store, has_mailer, recipient(member)).await?, notifications })
 }
 
@@ -133,14 +137,14 @@ pub(super) async fn mail_status(
     member: &str,
 ) -> Result<MailStatus, StoreError> {
     let setting = store.mail_setting(member).await?;
-    let verified = store.account_of(member).await?.map(|account| account.email);
-    let verified = verified.filter(|address| is_mail_address(address));
+    let provider_address = store.account_of(member).await?.map(|account| account.email);
+    let provider_address = provider_address.filter(|address| is_mail_address(address));
     let is_fresh = unix_now() - setting.pending_since <= CODE_SECONDS;
     Ok(MailStatus {
         is_available,
         wants_mail: setting.wants_mail,
-        is_from_sign_in: verified.is_some(),
-        address: verified.or(setting.address),
+        is_from_sign_in: provider_address.is_some(),
+        address: provider_address.or(setting.address),
         pending_address: setting.pending_address.filter(|_| is_fresh),
     })
 }
@@ -151,7 +155,7 @@ pub(super) fn code_hash(code: &str) -> [u8; 32] {
 }
 
 impl MailStatus {
-    /// Where mail goes, in a sentence or two.
+    /// Describes whether and where the user receives mail.
     pub fn describe(&self) -> String {
         let state = match &self.address {
             _ if !self.is_available => "This aggregator sends no mail.".to_owned(),
@@ -165,7 +169,7 @@ impl MailStatus {
         }
     }
 
-    /// The same with the command that the person most likely needs next.
+    /// Returns the output of `describe`, followed by the command that the user most likely needs next.
     pub fn describe_with_next_step(&self) -> String {
         let command = match (&self.pending_address, &self.address) {
             _ if !self.is_available => return self.describe(),
@@ -182,10 +186,10 @@ impl Inbox {
     /// Builds the section that shows the inbox on a terminal.
     pub fn section(&self) -> Section {
         let lines = self.notifications.iter().map(|item| (item.at.clone(), item.text.clone()));
-        let none = self.notifications.is_empty().then_some("You have no notifications yet.");
+        let empty_note = self.notifications.is_empty().then_some("You have no notifications yet.");
         Section::new("Notifications")
             .facts(lines)
-            .paragraphs(none)
+            .paragraphs(empty_note)
             .paragraph(self.mail.describe_with_next_step())
     }
 

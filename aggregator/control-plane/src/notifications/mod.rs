@@ -31,11 +31,11 @@ pub async fn run(store: &Store, config: &Config, mailer: Option<Mailer>) -> Infa
     let collecting = async {
         let mut has_failed = false;
         loop {
-            let done = collector::collect(store, config).await;
-            log_first_failure(done, &mut has_failed).await;
+            let result = collector::collect(store, config).await;
+            log_first_failure(result, &mut has_failed).await;
         }
     };
-    // A slow mail server must not delay the list.
+    // Send mail concurrently, so that a slow mail server cannot delay the creation of notifications.
     let mailing = async {
         let Some(mailer) = mailer else { return std::future::pending().await };
         let (mut delivery, mut has_failed) = (Delivery::new(store, config, mailer), false);
@@ -50,20 +50,22 @@ pub async fn run(store: &Store, config: &Config, mailer: Option<Mailer>) -> Infa
 }
 
 /// Logs a failure unless the last pass failed too, and waits for the next pass.
-async fn log_first_failure(done: Result<(), impl std::fmt::Display>, has_failed: &mut bool) {
-    if let (Err(error), false) = (&done, *has_failed) {
+async fn log_first_failure(result: Result<(), impl std::fmt::Display>, has_failed: &mut bool) {
+    if let (Err(error), false) = (&result, *has_failed) {
         tracing::warn!("notifications will be retried: {error}");
     }
-    *has_failed = done.is_err();
+    *has_failed = result.is_err();
     tokio::time::sleep(POLL_INTERVAL).await;
 }
 
-/// The name under which a submitter's notifications are kept. The portal calls the aggregator's own machine `operator/local`.
+/// Returns the name under which a submitter's notifications are stored. The portal's `operator/local` is mapped to
+/// `local`, the submitter name for the aggregator's own machine.
 fn recipient(submitter: &str) -> &str {
     if submitter.strip_prefix("operator/") == Some(LOCAL) { LOCAL } else { submitter }
 }
 
-/// Whether a submitter is a person who still has their role. Revoked people and projects have names that are no member's.
+/// Returns whether a submitter is `local` or a user who still holds their role. The submitter names of revoked users
+/// and of projects do not parse as members.
 async fn has_access(store: &Store, config: &Config, submitter: &str) -> Result<bool, StoreError> {
     let Ok(Member::Person(role, _)) = submitter.parse() else { return Ok(submitter == LOCAL) };
     let Some(account) = store.account_of(submitter).await? else { return Ok(true) };
@@ -71,12 +73,18 @@ async fn has_access(store: &Store, config: &Config, submitter: &str) -> Result<b
 }
 
 /// Returns the user's notifications that project isolation currently allows, newest first.
-async fn visible(store: &Store, member: &str) -> Result<Vec<Notification>, StoreError> {
-    let (mut all, view) = (store.notifications(member).await?, View::for_submitter(store, member));
-    let (unseen, hidden) = (view.unseen_projects().await?, view.hidden_datasets().await?);
-    all.retain(|one| {
-        unseen.iter().all(|project| project.name != one.project)
-            && (one.agency.is_empty() || !hidden.contains(&one.agency, &one.dataset))
+async fn visible_notifications(
+    store: &Store,
+    member: &str,
+) -> Result<Vec<Notification>, StoreError> {
+    let (mut notifications, view) =
+        (store.notifications(member).await?, View::for_submitter(store, member));
+    let (hidden_projects, hidden_datasets) =
+        (view.unseen_projects().await?, view.hidden_datasets().await?);
+    notifications.retain(|notification| {
+        hidden_projects.iter().all(|project| project.name != notification.project)
+            && (notification.agency.is_empty()
+                || !hidden_datasets.contains(&notification.agency, &notification.dataset))
     });
-    Ok(all)
+    Ok(notifications)
 }

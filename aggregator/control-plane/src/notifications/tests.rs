@@ -15,7 +15,7 @@ use crate::fixtures::catalogue::store_with_agency;
 use crate::fixtures::projects::{ADA, EVE, actor, changed, create};
 use crate::fixtures::studies::FILE;
 
-/// What the mock has received, and the reply that it gives to recipients.
+/// The messages that the mock server has received, and its error reply to `RCPT` commands, if any.
 #[derive(Default)]
 struct Mailbox {
     messages: Vec<String>,
@@ -68,7 +68,7 @@ impl Fixture {
     }
 
     /// Runs both background tasks once, and returns the new messages.
-    async fn mail(&self) -> Vec<String> {
+    async fn deliver_mail(&self) -> Vec<String> {
         collector::collect(&self.store, &self.config).await.unwrap();
         let sender = Sender { program: "test", name: "here".into() };
         let mailer = Mailer::new(self.config.mail.as_ref().unwrap(), "".as_ref(), sender).unwrap();
@@ -76,35 +76,35 @@ impl Fixture {
         std::mem::take(&mut self.mailbox.lock().unwrap().messages)
     }
 
-    async fn change(&self, who: &str, what: MailChange) -> Result<(), String> {
-        change(&self.store, true, who, what).await.map_err(|error| error.to_string())
+    async fn change(&self, member: &str, mail_change: MailChange) -> Result<(), String> {
+        change(&self.store, true, member, mail_change).await.map_err(|error| error.to_string())
     }
 
-    /// Gives an address, and returns the change that confirms it.
-    async fn give_address(&self, who: &str, address: &str) -> MailChange {
+    /// Enters an email address for a user, and returns the change that confirms it with the mailed code.
+    async fn give_address(&self, member: &str, address: &str) -> MailChange {
         let address = Some(Text::clipped(address));
-        self.change(who, MailChange { address, ..Default::default() }).await.unwrap();
-        let mail = self.mail().await.concat();
+        self.change(member, MailChange { address, ..Default::default() }).await.unwrap();
+        let mail = self.deliver_mail().await.concat();
         let code = mail.split_once("notifications confirm ").unwrap().1.lines().next();
         MailChange { code: code.map(Text::clipped), ..Default::default() }
     }
 
-    async fn confirmed(&self, who: &str, address: &str) {
-        self.change(who, self.give_address(who, address).await).await.unwrap();
+    async fn set_confirmed_address(&self, member: &str, address: &str) {
+        self.change(member, self.give_address(member, address).await).await.unwrap();
     }
 
-    async fn fail_job(&self, id: &str, who: &str, project: Option<&str>, reason: &str) {
+    async fn fail_job(&self, id: &str, member: &str, project: Option<&str>, reason: &str) {
         if let Some(project) = project {
             self.store.put_in_project(id, project).await.unwrap();
         }
-        self.store.submit(id, "toy", "", who, 1, None).await.unwrap();
+        self.store.submit(id, "toy", "", member, 1, None).await.unwrap();
         let state = Some((JobState::Failed, reason.to_owned()));
         self.store.commit(id, &Commit { state, ..Commit::default() }).await.unwrap();
     }
 
-    async fn listed(&self, who: &str) -> Vec<String> {
-        let all = inbox(&self.store, true, who).await.unwrap().notifications;
-        all.into_iter().map(|item| item.text).collect()
+    async fn inbox_texts(&self, member: &str) -> Vec<String> {
+        let items = inbox(&self.store, true, member).await.unwrap().notifications;
+        items.into_iter().map(|item| item.text).collect()
     }
 }
 
@@ -113,35 +113,38 @@ async fn mail_goes_only_to_a_confirmed_address_and_not_after_opting_out() {
     let fixture = Fixture::new().await;
     let confirmation = fixture.give_address(ADA, "ada@example.gov").await;
     fixture.fail_job("first", ADA, None, "no luck").await;
-    assert_eq!(fixture.mail().await, [""; 0]);
+    assert_eq!(fixture.deliver_mail().await, [""; 0]);
     assert!(fixture.change(EVE, confirmation.clone()).await.unwrap_err().contains("wrong"));
     fixture.change(ADA, confirmation.clone()).await.unwrap();
     assert!(fixture.change(ADA, confirmation).await.is_err(), "a code works once");
 
     fixture.fail_job("second", ADA, None, "no luck").await;
     fixture.mailbox.lock().unwrap().refusal = Some("450 try later");
-    assert_eq!(fixture.mail().await, [""; 0]);
+    assert_eq!(fixture.deliver_mail().await, [""; 0]);
     fixture.mailbox.lock().unwrap().refusal = None;
-    let mail = fixture.mail().await.concat();
+    let mail = fixture.deliver_mail().await.concat();
     assert!(
         mail.contains("To: ada@example.gov") && mail.contains("second has failed: no luck"),
         "{mail}"
     );
-    assert!(!mail.contains("first") && fixture.mail().await.is_empty(), "{mail}");
+    assert!(!mail.contains("first") && fixture.deliver_mail().await.is_empty(), "{mail}");
 
     fixture
         .change(ADA, MailChange { wants_mail: Some(false), ..Default::default() })
         .await
         .unwrap();
     fixture.fail_job("third", ADA, None, "no luck").await;
-    assert_eq!(fixture.mail().await, [""; 0]);
-    assert_eq!((fixture.listed(ADA).await.len(), fixture.listed(EVE).await.len()), (3, 0));
+    assert_eq!(fixture.deliver_mail().await, [""; 0]);
+    assert_eq!(
+        (fixture.inbox_texts(ADA).await.len(), fixture.inbox_texts(EVE).await.len()),
+        (3, 0)
+    );
 }
 
 #[tokio::test]
 async fn stewards_reason_is_mailed_without_header_or_link_injection() {
     let fixture = Fixture::new().await;
-    fixture.confirmed(ADA, "ada@example.gov").await;
+    fixture.set_confirmed_address(ADA, "ada@example.gov").await;
     let study =
         crate::submission::request_study(&fixture.store, FILE, ADA, &actor()).await.unwrap();
     let message = "No\r\nBcc: eve@example.gov =?utf-8?q?=0A?= https://evil.example".to_owned();
@@ -149,28 +152,28 @@ async fn stewards_reason_is_mailed_without_header_or_link_injection() {
         let (agency, answer, message) = ("nih".to_owned(), answer.to_owned(), message.clone());
         let answer = StoredAnswer { agency, answer, until: 0, at: 5, message };
         fixture.store.put_answer(&study.hash.0, &answer).await.unwrap();
-        let all = fixture.mail().await;
-        assert_eq!(all.len(), mails);
-        for mail in all {
+        let items = fixture.deliver_mail().await;
+        assert_eq!(items.len(), mails);
+        for mail in items {
             assert!(mail.contains("Bcc: eve@") && mail.contains("https[:]//evil"), "{mail}");
             assert!(!mail.lines().any(|line| line.starts_with("Bcc")), "{mail}");
         }
     }
-    assert!(fixture.listed(ADA).await.concat().contains("at nih: refused"));
+    assert!(fixture.inbox_texts(ADA).await.concat().contains("at nih: refused"));
 }
 
 #[tokio::test]
 async fn removed_member_gets_no_notifications_about_the_project() {
     let fixture = Fixture::new().await;
-    fixture.confirmed(ADA, "ada@example.gov").await;
+    fixture.set_confirmed_address(ADA, "ada@example.gov").await;
     create(&fixture.store, "delays", "").await.unwrap();
     fixture.fail_job("secret-1", ADA, Some("delays"), "no luck").await;
     fixture.fail_job("outside", EVE, None, "it waited for secret-1").await;
-    // The notification is made, and its mail is still due when she leaves.
+    // The notification is created, but not yet mailed when Ada is removed from the project.
     collector::collect(&fixture.store, &fixture.config).await.unwrap();
-    assert_eq!(fixture.listed(ADA).await, ["Your job secret-1 has failed: no luck"]);
+    assert_eq!(fixture.inbox_texts(ADA).await, ["Your job secret-1 has failed: no luck"]);
     assert_eq!(
-        fixture.listed(EVE).await,
+        fixture.inbox_texts(EVE).await,
         ["Your job outside has failed: it waited for (of a project)"]
     );
     let (project, remove) = (Text::clipped("delays"), vec![Text::clipped(ADA)]);
@@ -178,7 +181,7 @@ async fn removed_member_gets_no_notifications_about_the_project() {
         .await
         .unwrap();
     fixture.fail_job("secret-2", ADA, Some("delays"), "no luck").await;
-    assert_eq!(fixture.mail().await, [""; 0]);
-    assert_eq!(fixture.listed(ADA).await, [""; 0]);
+    assert_eq!(fixture.deliver_mail().await, [""; 0]);
+    assert_eq!(fixture.inbox_texts(ADA).await, [""; 0]);
     assert!(fixture.store.members_with_mail_due().await.unwrap().is_empty());
 }

@@ -9,7 +9,7 @@ use tributary_wire::Text;
 use tributary_wire::control::ProjectChange;
 
 use super::ending::{MembershipChange, end_work};
-use super::{status, submitter};
+use super::{charter_submitter, status};
 use crate::audit::{Actor, AuditEvent};
 use crate::error::OperationError;
 use crate::project_file::{GROUP_PREFIX, Project, ProjectDefinition, check_members};
@@ -43,8 +43,8 @@ async fn create(
     who: &str,
     actor: &Actor,
 ) -> Result<Vec<String>, OperationError> {
-    let at = unix_now();
-    let requester = StudyRequester { by: who.to_owned(), on: format_utc_date(at) };
+    let now = unix_now();
+    let requester = StudyRequester { by: who.to_owned(), on: format_utc_date(now) };
     let mut project = Project::from_toml(file, &requester).map_err(OperationError::Invalid)?;
     let (name, members) = (project.name.clone(), std::mem::take(&mut project.members));
     let mut definition = ProjectDefinition { project, asked: requester };
@@ -58,11 +58,11 @@ async fn create(
             .log_event(store, AuditEvent::ProjectCreated { project: name.clone(), members })
             .await?;
     } else {
-        let is_open_namesake =
+        let is_open_with_same_name =
             |stored: &StoredProject| stored.name == name && stored.closed_at.is_none();
-        let earlier = store.projects().await?.into_iter().find(is_open_namesake);
-        let earlier = earlier.as_ref().map(ProjectDefinition::from_stored).transpose()?;
-        definition = earlier.filter(|earlier| earlier.project == definition.project).ok_or_else(|| {
+        let existing = store.projects().await?.into_iter().find(is_open_with_same_name);
+        let existing = existing.as_ref().map(ProjectDefinition::from_stored).transpose()?;
+        definition = existing.filter(|existing| existing.project == definition.project).ok_or_else(|| {
             OperationError::Refused(format!(
                 "name: there is or was another project {name}, and agencies track spending by project name: choose another one"
             ))
@@ -72,8 +72,8 @@ async fn create(
         );
     }
     for text in definition.project.charters(&definition.asked).map_err(OperationError::Invalid)? {
-        let (hash, submitter) = (study_digest(text.as_bytes()).0, submitter(&name));
-        store.put_study(&StoredStudy { hash, text, submitter, at, ended_at: None }).await?;
+        let (hash, submitter) = (study_digest(text.as_bytes()).0, charter_submitter(&name));
+        store.put_study(&StoredStudy { hash, text, submitter, at: now, ended_at: None }).await?;
     }
     let (offered, project) = (store.offered_datasets().await?, &definition.project);
     let is_offered = |dataset: &String| {
@@ -84,7 +84,10 @@ async fn create(
     let missing = project.datasets.iter().filter(|dataset| !is_offered(dataset));
     let missing: Vec<&str> = missing.map(String::as_str).collect();
     if !missing.is_empty() {
-        notes.push(format!("note: none of its agencies offers {} yet", missing.join(", ")));
+        notes.push(format!(
+            "note: none of the project's agencies offers {} yet",
+            missing.join(", ")
+        ));
     }
     Ok(notes)
 }
@@ -95,41 +98,44 @@ async fn change_members(
     (added, removed): (Vec<String>, Vec<String>),
     actor: &Actor,
 ) -> Result<Vec<String>, OperationError> {
-    let before = status(&View::whole(store), name).await?.project.members;
+    let before = status(&View::unrestricted(store), name).await?.project.members;
     let mut all = before.clone();
     // A mistyped name must not look like a successful removal.
-    if let Some(other) = removed.iter().find(|member| !all.contains(member)) {
-        let groups =
-            store.groups_of(other).await?.into_iter().map(|group| format!("{GROUP_PREFIX}{group}"));
+    if let Some(non_member) = removed.iter().find(|member| !all.contains(member)) {
+        let groups = store
+            .groups_of(non_member)
+            .await?
+            .into_iter()
+            .map(|group| format!("{GROUP_PREFIX}{group}"));
         let groups: Vec<String> = groups.filter(|group| all.contains(group)).collect();
         if !groups.is_empty() {
             return Err(OperationError::Refused(format!(
-                "{other} is in {name} through {}: remove them from that group at the identity provider, remove the \
-                 group here, or run `aggregator role revoke {other}`",
+                "{non_member} is in {name} through {}: remove them from that group at the identity provider, remove the \
+                 group here, or run `aggregator role revoke {non_member}`",
                 groups.join(", ")
             )));
         }
         return Err(OperationError::Unknown(format!(
-            "{other} is not a member of {name} by that name; `aggregator project show {name}` lists them"
+            "{non_member} is not a member of {name} by that name; `aggregator project show {name}` lists them"
         )));
     }
     all.extend(added.iter().cloned());
     all.retain(|member| !removed.contains(member));
     check_members(&all).map_err(OperationError::Invalid)?;
     let leaving = MembershipChange { before: &before, after: &all };
-    let who = format!("its submitter's leaving project {name}");
+    let cancelled_by = format!("its submitter's leaving project {name}");
     // End the work before the change, because a removal cannot be repeated after an interruption, and again afterwards
     // for work submitted in between.
-    let mut ended = end_work(store, name, Some(&leaving), &who, actor).await?;
+    let mut ended = end_work(store, name, Some(&leaving), &cancelled_by, actor).await?;
     store.change_members(name, &added, &removed).await?;
-    let late = end_work(store, name, Some(&leaving), &who, actor).await?;
-    ended.jobs.extend(late.jobs);
-    ended.studies.extend(late.studies);
+    let ended_after_change = end_work(store, name, Some(&leaving), &cancelled_by, actor).await?;
+    ended.jobs.extend(ended_after_change.jobs);
+    ended.studies.extend(ended_after_change.studies);
     let mut notes: Vec<String> = unknown_members_note(store, &added).await?.into_iter().collect();
-    for (what, all) in [("jobs", ended.jobs), ("studies", ended.studies)] {
+    for (work_kind, all) in [("jobs", ended.jobs), ("studies", ended.studies)] {
         if !all.is_empty() {
             let all = all.join(", ");
-            notes.push(format!("note: these {what} of the removed members have ended: {all}"));
+            notes.push(format!("note: these {work_kind} of the removed members have ended: {all}"));
         }
     }
     tracing::info!(project = %name, "project members changed");
@@ -141,16 +147,19 @@ async fn change_members(
 
 /// Closes a project and ends its jobs and studies. Members can still see its results.
 async fn close(store: &Store, name: &str, actor: &Actor) -> Result<Vec<String>, OperationError> {
-    let (project, at) = (status(&View::whole(store), name).await?.project, unix_now());
-    if store.close_project(name, at).await? {
-        tracing::info!(project = %name, "a project is closed");
+    let (project, now) = (status(&View::unrestricted(store), name).await?.project, unix_now());
+    if store.close_project(name, now).await? {
+        tracing::info!(project = %name, "project closed");
         actor.log_event(store, AuditEvent::ProjectClosed { project: name.to_owned() }).await?;
     }
-    let who = format!("the end of project {name}");
-    let ended = end_work(store, name, None, &who, actor).await?.jobs;
+    let cancelled_by = format!("the end of project {name}");
+    let ended = end_work(store, name, None, &cancelled_by, actor).await?.jobs;
     let mut notes = Vec::new();
     if !ended.is_empty() {
-        notes.push(format!("note: these jobs have ended with it: {}", ended.join(", ")));
+        notes.push(format!(
+            "note: these jobs were cancelled with the project: {}",
+            ended.join(", ")
+        ));
     }
     if project.hide_datasets {
         notes.push("note: its datasets are no longer hidden in the catalogue".to_owned());
@@ -168,11 +177,12 @@ async fn unknown_members_note(
         member.starts_with(GROUP_PREFIX)
             || known.iter().any(|person| person.member == *member && person.revoked_at.is_none())
     };
-    let others: Vec<&str> = members.iter().filter(|m| !is_known(m)).map(String::as_str).collect();
-    Ok((!others.is_empty()).then(|| {
+    let unknown_members: Vec<&str> =
+        members.iter().filter(|m| !is_known(m)).map(String::as_str).collect();
+    Ok((!unknown_members.is_empty()).then(|| {
         format!(
             "note: no user has access yet as {}; membership starts when access is granted",
-            others.join(", ")
+            unknown_members.join(", ")
         )
     }))
 }

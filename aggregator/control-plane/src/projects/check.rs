@@ -31,7 +31,7 @@ pub async fn check_job(view: &View, spec: &JobSpec) -> Result<Vec<String>, Opera
         spec.agencies.iter().filter(|a| project.exclusion_reason(a, &spec.dataset).is_some());
     let missing: Vec<&str> = missing.map(String::as_str).collect();
     let note = format!(
-        "note: project {name} is not joined by {}, and the job waits for that; `aggregator project show {name}` says why",
+        "note: the job waits until project {name} is joined by {}; `aggregator project show {name}` shows their decisions",
         missing.join(", ")
     );
     Ok(if missing.is_empty() { Vec::new() } else { vec![note] })
@@ -62,7 +62,7 @@ pub async fn check_study(view: &View, mut study: Study) -> Result<Study, Operati
 /// The datasets that projects hide from each of these submitters; submitters who see all datasets are left out.
 ///
 /// # Errors
-/// From the store.
+/// Fails if the store cannot be read.
 pub async fn hidden_from(
     store: &Store,
     submitters: BTreeSet<String>,
@@ -80,7 +80,7 @@ pub async fn hidden_from(
     Ok(all)
 }
 
-/// The project, if it is open and has this dataset and these agencies.
+/// Returns the named project if it is open and covers the dataset and all the agencies.
 async fn covering_project(
     view: &View,
     name: &str,
@@ -100,7 +100,7 @@ async fn covering_project(
     }
     if let Some(other) = agencies.iter().find(|agency| !project.covers(agency, dataset)) {
         let problem = format!(
-            "{other} is not in project {name}; `aggregator project show {name}` names those that are"
+            "{other} is not in project {name}; `aggregator project show {name}` lists its agencies"
         );
         return Err(OperationError::InvalidField { field: "agencies", problem, option: None });
     }
@@ -117,7 +117,8 @@ async fn visible_holders(
     if view.hidden_datasets().await?.is_empty() {
         return Ok(None);
     }
-    let offered = view.offered().await?.into_iter().filter(|offer| offer.dataset == dataset);
+    let offered =
+        view.offered_datasets().await?.into_iter().filter(|offer| offer.dataset == dataset);
     let mut visible: Vec<String> = offered.map(|offer| offer.agency).collect();
     visible.sort();
     match named.iter().find(|agency| !visible.contains(agency)) {

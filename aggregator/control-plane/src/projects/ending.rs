@@ -38,8 +38,8 @@ impl MembershipChange<'_> {
     }
 }
 
-/// Ends the work of the members that `leaving` removes or, without it, all work and the charters. The jobs' reason is
-/// "cancelled by `who`".
+/// Ends the work of the members that `leaving` removes or, if `leaving` is `None`, all work and the charters. The jobs'
+/// reason is "cancelled by `who`".
 pub(super) async fn end_work(
     store: &Store,
     name: &str,
@@ -48,14 +48,14 @@ pub(super) async fn end_work(
     actor: &Actor,
 ) -> Result<EndedWork, OperationError> {
     let (queue, projects) = (store.queue().await?, store.project_jobs().await?);
-    let (at, mut ended) = (unix_now(), EndedWork::default());
+    let (now, mut ended) = (unix_now(), EndedWork::default());
     for job in queue {
         let is_open = matches!(job.state, JobState::Waiting | JobState::Training);
         let is_in_project = projects.get(&job.id).is_some_and(|project| project == name);
         if is_open && is_in_project && is_affected(store, leaving, &job.submitter).await? {
             match cancellation::cancel(store, &job.id, who, None, actor).await {
                 Ok(()) => ended.jobs.push(job.id),
-                // It has ended by itself meanwhile.
+                // The job finished in the meantime.
                 Err(OperationError::Refused(_)) => {}
                 Err(error) => return Err(error),
             }
@@ -64,13 +64,13 @@ pub(super) async fn end_work(
     for stored in store.studies().await? {
         let Ok(study) = Study::from_canonical(&stored.text) else { continue };
         if study.project.as_deref() != Some(name)
-            || (leaving.is_some() && studies::is_over(&study, at))
+            || (leaving.is_some() && studies::is_over(&study, now))
             || !is_affected(store, leaving, &stored.submitter).await?
         {
             continue;
         }
         // Closing a project is one audit event that covers all its studies.
-        if store.close_study(&stored.hash, at).await? && leaving.is_some() {
+        if store.close_study(&stored.hash, now).await? && leaving.is_some() {
             let study = hex::encode(stored.hash);
             ended.studies.push(study.chars().take(studies::SHORT_HASH_DIGITS).collect());
             actor.log_event(store, AuditEvent::AccessClosed { study }).await?;

@@ -1,7 +1,7 @@
 //! Projects: groups of users who work on the datasets of participating agencies, and whose work is hidden from others.
 //!
-//! Agencies join by approving a charter for each dataset, which is handled like a study. [`crate::view`] decides
-//! visibility; this module returns the projects in a view.
+//! Agencies join by approving a charter (the project's terms) for each dataset, which is handled like a study (a data
+//! access request). [`crate::view`] decides visibility; this module returns the projects in a view.
 
 mod change;
 mod check;
@@ -19,40 +19,45 @@ use crate::{studies, unix_now};
 
 pub use change::change;
 pub use check::{check_job, check_study, hidden_from};
-pub use status::{ProjectStatus, choose, find_by_name};
+pub use status::{ProjectStatus, choose_project, find_by_name};
 
 /// Returns all visible projects by name, with the agencies' decisions.
 ///
 /// # Errors
-/// From the store.
+/// Fails if the store cannot be read.
 pub async fn all(view: &View) -> Result<Vec<ProjectStatus>, OperationError> {
     let projects = view.projects().await?;
     if projects.is_empty() {
         return Ok(Vec::new());
     }
-    let is_seen = |stored: &StoredStudy| {
-        projects.iter().any(|(project, _)| stored.submitter == submitter(&project.name))
+    let is_visible_charter = |stored: &StoredStudy| {
+        projects.iter().any(|(project, _)| stored.submitter == charter_submitter(&project.name))
     };
     let mut charters = view.store().studies().await?;
-    charters.retain(is_seen);
+    charters.retain(is_visible_charter);
     let mut charters = studies::statuses(view, charters).await?;
     charters.sort_by(|a, b| a.study.dataset.cmp(&b.study.dataset));
     let (today, mut all) = (format_utc_date(unix_now()), Vec::new());
     for (stored, is_member) in projects {
         let project = Project::from_stored(&stored)?;
-        let is_own = |study: &Study| study.charter_project() == Some(stored.name.as_str());
+        let is_project_charter =
+            |study: &Study| study.charter_project() == Some(stored.name.as_str());
         all.push(ProjectStatus {
             is_member,
             is_over: stored.closed_at.is_some() || project.until < today,
             closed_on: stored.closed_at.map(format_utc_date),
-            charters: charters.iter().filter(|status| is_own(&status.study)).cloned().collect(),
+            charters: charters
+                .iter()
+                .filter(|status| is_project_charter(&status.study))
+                .cloned()
+                .collect(),
             project,
         });
     }
     Ok(all)
 }
 
-/// One project.
+/// Returns the status of the visible project with this name.
 ///
 /// # Errors
 /// As [`find_by_name`].
@@ -60,9 +65,9 @@ pub async fn status(view: &View, name: &str) -> Result<ProjectStatus, OperationE
     find_by_name(&all(view).await?, name).cloned()
 }
 
-/// Returns the submitter name of a project's charters. It is not the creator's, so that they survive that operator's
-/// revocation.
-fn submitter(project: &str) -> String {
+/// Returns the submitter name under which a project's charters are stored. It differs from the creator's name, so that
+/// the charters survive that operator's revocation.
+fn charter_submitter(project: &str) -> String {
     format!("project/{project}")
 }
 

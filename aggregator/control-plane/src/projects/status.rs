@@ -21,9 +21,9 @@ pub struct ProjectStatus {
     pub project: Project,
     /// Whether the viewer is a member.
     pub is_member: bool,
-    /// Whether its last day is over, or it is closed.
+    /// Whether the project has passed its end date or was closed.
     pub is_over: bool,
-    /// The day on which it was closed.
+    /// The date on which the project was closed.
     pub closed_on: Option<String>,
     /// The charter of each dataset, with the agencies' decisions.
     pub charters: Vec<StudyStatus>,
@@ -35,30 +35,33 @@ impl ProjectStatus {
         &self.project.name
     }
 
-    /// Why an agency takes no part in it with a dataset; `None` if it has joined.
+    /// Returns why an agency does not participate in the project with a dataset, or `None` if it has joined.
     pub fn exclusion_reason(&self, agency: &str, dataset: &str) -> Option<String> {
         let charters = self.charters.iter().filter(|charter| charter.study.dataset == dataset);
         let name = self.name();
-        match charters.flat_map(|charter| &charter.agencies).find(|one| one.agency == agency) {
-            Some(one) if one.standing == ApprovalState::Approved => None,
-            Some(one) => {
-                Some(format!("it has not joined project {name} ({})", describe_decision(one)))
+        match charters
+            .flat_map(|charter| &charter.agencies)
+            .find(|decision| decision.agency == agency)
+        {
+            Some(decision) if decision.standing == ApprovalState::Approved => None,
+            Some(decision) => {
+                Some(format!("it has not joined project {name} ({})", describe_decision(decision)))
             }
             None => Some(format!("it is not in project {name}")),
         }
     }
 
-    /// How many agencies have joined with each dataset, and its last day.
+    /// Summarises how many agencies have joined for each dataset, and the project's end date.
     pub fn summary(&self) -> String {
         if let Some(day) = &self.closed_on {
             return format!("closed on {day}");
         }
-        let each = self.charters.iter().map(|charter| {
+        let per_dataset = self.charters.iter().map(|charter| {
             let (joined, all) = (charter.approved().len(), charter.agencies.len());
             format!("{} joined by {joined} of {all}", charter.study.dataset)
         });
         let ends = if self.is_over { "ended" } else { "ends" };
-        format!("{}; {ends} {}", each.collect::<Vec<_>>().join(", "), self.project.until)
+        format!("{}; {ends} {}", per_dataset.collect::<Vec<_>>().join(", "), self.project.until)
     }
 
     /// Formats the project's line in lists.
@@ -76,15 +79,15 @@ impl ProjectStatus {
             ("purpose", project.purpose.clone()),
             ("members", members.unwrap_or_else(|| "nobody".to_owned())),
             ("datasets", format!("{}{hidden}", project.datasets.join(", "))),
-            ("may spend", format!("epsilon {} of each budget", project.epsilon)),
+            ("privacy limit", format!("epsilon {} of each budget", project.epsilon)),
             ("stands", self.summary()),
         ];
         let rows = self.charters.iter().flat_map(|charter| {
-            charter.agencies.iter().map(move |one| {
+            charter.agencies.iter().map(move |decision| {
                 let (dataset, request) =
                     (charter.study.dataset.clone(), charter.short_hash().to_owned());
-                let since = one.since.map(format_utc_date).unwrap_or_default();
-                [one.agency.clone(), dataset, request, describe_decision(one), since]
+                let since = decision.since.map(format_utc_date).unwrap_or_default();
+                [decision.agency.clone(), dataset, request, describe_decision(decision), since]
             })
         });
         let headings = ["agency", "dataset", "request", "says", "since"];
@@ -99,7 +102,7 @@ impl ProjectStatus {
     /// Parses a status from a remote aggregator, replacing control characters with spaces.
     ///
     /// # Errors
-    /// If this is not a status.
+    /// Fails if the JSON is not a project status.
     pub fn from_remote_json(json: &str) -> anyhow::Result<Self> {
         let mut status: Value = serde_json::from_str(json)?;
         sanitize_json(&mut status);
@@ -108,7 +111,7 @@ impl ProjectStatus {
     }
 }
 
-/// The one of these projects that has this name.
+/// Returns the project with this name.
 ///
 /// # Errors
 /// [`OperationError::Unknown`].
@@ -131,7 +134,7 @@ pub fn find_by_name<'a>(
 /// # Errors
 /// As [`find_by_name`], and [`OperationError::Invalid`] if several fit, or if those with the dataset lack one of the
 /// agencies.
-pub fn choose<'a>(
+pub fn choose_project<'a>(
     all: &'a [ProjectStatus],
     wanted: Option<&str>,
     dataset: &str,
@@ -142,30 +145,37 @@ pub fn choose<'a>(
         Some(name) => return find_by_name(all, name).map(Some),
         None => {}
     }
-    let is_own = |status: &&ProjectStatus| {
+    let is_candidate = |status: &&ProjectStatus| {
         // SQL table names are case-insensitive.
         let has_dataset =
             status.project.datasets.iter().any(|own| own.eq_ignore_ascii_case(dataset));
         status.is_member && !status.is_over && has_dataset
     };
-    let outside = |status: &ProjectStatus| {
+    let first_uncovered_agency = |status: &ProjectStatus| {
         let own = &status.project.agencies;
         agencies.iter().find(|agency| !own.is_empty() && !own.contains(agency))
     };
-    let own: Vec<&ProjectStatus> = all.iter().filter(is_own).collect();
-    let fit: Vec<&ProjectStatus> =
-        own.iter().copied().filter(|one| outside(one).is_none()).collect();
-    let problem = match (&fit[..], own.first().and_then(|one| Some((one.name(), outside(one)?)))) {
+    let own: Vec<&ProjectStatus> = all.iter().filter(is_candidate).collect();
+    let matching: Vec<&ProjectStatus> = own
+        .iter()
+        .copied()
+        .filter(|candidate| first_uncovered_agency(candidate).is_none())
+        .collect();
+    let problem = match (
+        &matching[..],
+        own.first()
+            .and_then(|candidate| Some((candidate.name(), first_uncovered_agency(candidate)?))),
+    ) {
         ([], None) => return Ok(None),
-        ([one], _) => return Ok(Some(*one)),
+        ([candidate], _) => return Ok(Some(*candidate)),
         // Do not fall back to no project, which would expose a member's work to all users by mistake.
         ([], Some((name, other))) => {
             format!(
-                "{other} is not in your project {name}: leave it out, or name the project {NO_PROJECT}"
+                "{other} is not in your project {name}: leave it out, or set the project to {NO_PROJECT}"
             )
         }
         (several, _) => {
-            let names: Vec<&str> = several.iter().map(|one| one.name()).collect();
+            let names: Vec<&str> = several.iter().map(|candidate| candidate.name()).collect();
             format!(
                 "several of your projects have {dataset}: name one of {}, or {NO_PROJECT}",
                 names.join(", ")
@@ -176,14 +186,14 @@ pub fn choose<'a>(
 }
 
 /// Describes an agency's decision, without its name.
-fn describe_decision(one: &AgencyDecision) -> String {
-    match one.standing {
-        ApprovalState::Approved => format!("joined until {}", one.until_text()),
-        ApprovalState::Refused if one.message.is_none() => {
+fn describe_decision(decision: &AgencyDecision) -> String {
+    match decision.standing {
+        ApprovalState::Approved => format!("joined until {}", decision.until_text()),
+        ApprovalState::Refused if decision.message.is_none() => {
             "refused or left by a data steward there".to_owned()
         }
         ApprovalState::Unanswered => "no answer yet".to_owned(),
         ApprovalState::Outdated => "not asked: its software does not support projects".to_owned(),
-        _ => one.describe(),
+        _ => decision.describe(),
     }
 }

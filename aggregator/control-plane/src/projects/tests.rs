@@ -14,7 +14,7 @@ use crate::jobs::job_names;
 use crate::submission;
 
 const JOB: &str = include_str!("../../../../simulations/scenarios/toy-job.toml");
-pub(super) async fn members(
+pub(super) async fn change_members(
     store: &Store,
     add: &[&str],
     remove: &[&str],
@@ -35,7 +35,7 @@ pub(super) async fn submit(store: &Store, spec: &JobSpec, who: &str) -> Result<S
     done.map(|done| done.id).map_err(|error| error.to_string())
 }
 
-async fn names(store: &Store, who: &str) -> Vec<String> {
+async fn visible_project_names(store: &Store, who: &str) -> Vec<String> {
     let all = all(&View::for_submitter(store, who)).await.unwrap();
     all.into_iter().map(|status| status.project.name).collect()
 }
@@ -51,8 +51,11 @@ async fn project_creation_is_idempotent_and_reports_invalid_fields() {
     assert!(notes.contains("as researcher/ada") && notes.contains("offers toy yet"), "{notes}");
     assert!(create(&store, "cardio", "").await.unwrap()[0].contains("already exists"));
     assert_eq!(store.studies().await.unwrap().len(), 2, "a charter for each dataset");
-    assert!(studies::all(&View::whole(&store)).await.unwrap().is_empty(), "which is no study");
-    for (from, to, words) in [
+    assert!(
+        studies::all(&View::unrestricted(&store)).await.unwrap().is_empty(),
+        "charters are not listed as studies"
+    );
+    for (from, to, expected) in [
         ("epsilon = 9", "epsilon = 8", "another project cardio"),
         ("epsilon = 9", "epsilon = nan", "epsilon: above 0"),
         ("epsilon", "epsilom", "epsilon"),
@@ -64,10 +67,10 @@ async fn project_creation_is_idempotent_and_reports_invalid_fields() {
     ] {
         let text = file("cardio", "").replace(from, to);
         let response = changed(&store, ProjectChange::Create(text)).await.unwrap_err();
-        assert!(response.contains(words), "{to}: {response}");
+        assert!(response.contains(expected), "{to}: {response}");
     }
     join(&store, "cardio", &["nih"]).await;
-    let status = status(&View::whole(&store), "cardio").await.unwrap();
+    let status = status(&View::unrestricted(&store), "cardio").await.unwrap();
     assert_eq!(status.exclusion_reason("nih", "flights"), None);
     assert_eq!(status.exclusion_reason("va", "flights").unwrap(), "it is not in project cardio");
     assert!(status.summary().starts_with("flights joined by 1 of 1"), "{status:?}");
@@ -83,19 +86,25 @@ async fn access_follows_membership_and_a_reused_name_inherits_none() {
     create(&store, "cardio", "").await.unwrap();
     for (who, sees) in [(ADA, 1), ("operator/joe", 1), ("auditor/bob", 1), (EVE, 0), ("no name", 0)]
     {
-        assert_eq!(names(&store, who).await.len(), sees, "{who}");
+        assert_eq!(visible_project_names(&store, who).await.len(), sees, "{who}");
     }
     let id = submit(&store, &job("cardio"), ADA).await.unwrap();
-    assert!(members(&store, &[], &[EVE]).await.unwrap_err().contains("not a member of cardio"));
-    assert!(members(&store, &["nih"], &[]).await.unwrap_err().contains("neither"));
-    members(&store, &[EVE], &[ADA]).await.unwrap();
+    assert!(
+        change_members(&store, &[], &[EVE]).await.unwrap_err().contains("not a member of cardio")
+    );
+    assert!(change_members(&store, &["nih"], &[]).await.unwrap_err().contains("neither"));
+    change_members(&store, &[EVE], &[ADA]).await.unwrap();
     let sees =
         async |who| job_names::find_by_id(&View::for_submitter(&store, who), &id).await.is_ok();
-    assert_eq!((sees(ADA).await, sees(EVE).await), (false, true), "not even her own job");
+    assert_eq!(
+        (sees(ADA).await, sees(EVE).await),
+        (false, true),
+        "a removed member cannot see even her own job"
+    );
     store.admit_person(EVE, 1).await.unwrap();
     store.revoke(EVE, None, 2).await.unwrap();
     store.admit_person(EVE, 3).await.unwrap();
-    assert!(!sees(EVE).await, "somebody else has the name now");
+    assert!(!sees(EVE).await, "a new user with a revoked user's name inherits no membership");
     let audit_log = store.audit_log().await.unwrap().join("\n");
     assert!(
         audit_log.contains("project-created") && audit_log.contains("project-changed"),
@@ -107,7 +116,7 @@ async fn access_follows_membership_and_a_reused_name_inherits_none() {
 async fn group_membership_follows_the_last_sign_in() {
     let (_dir, store) = store_with_flights().await;
     create(&store, "cardio", "").await.unwrap();
-    members(&store, &["group:hearts"], &[]).await.unwrap();
+    change_members(&store, &["group:hearts"], &[]).await.unwrap();
     for (group, sees) in [("hearts", 1), ("lungs", 0), (ADA, 0)] {
         let response = ProviderClaims {
             issuer: "https://login.example.gov",
@@ -121,32 +130,36 @@ async fn group_membership_follows_the_last_sign_in() {
             names: &["eve".to_owned()],
         };
         store.record_sign_in(&response, 1).await.unwrap().unwrap();
-        assert_eq!(names(&store, EVE).await.len(), sees, "{group}");
+        assert_eq!(visible_project_names(&store, EVE).await.len(), sees, "{group}");
     }
 }
 
 #[tokio::test]
 async fn a_job_or_a_study_names_an_open_project_of_its_submitter_that_covers_it() {
     let (_dir, store) = store_with_flights().await;
-    let absent = submit(&store, &job("cardio"), EVE).await.unwrap_err();
+    let unknown_project_error = submit(&store, &job("cardio"), EVE).await.unwrap_err();
     create(&store, "cardio", "").await.unwrap();
     create(&store, "narrow", "agencies = [\"nih\", \"north\"]").await.unwrap();
-    assert_eq!(submit(&store, &job("cardio"), EVE).await.unwrap_err(), absent);
+    assert_eq!(submit(&store, &job("cardio"), EVE).await.unwrap_err(), unknown_project_error);
     let text = "project = \"narrow\"\ntitle = \"a\"\npurpose = \"b\"\ndataset = \"flights\"\nepsilon = 2\n\
                 until = \"2999-01-01\"";
     let request = async |who| submission::request_study(&store, text, who, &actor()).await;
     assert!(request(EVE).await.unwrap_err().to_string().contains("no project narrow"));
     let study = request(ADA).await.unwrap().hash.to_string();
-    let stored_study = studies::status(&View::whole(&store), &study).await.unwrap();
-    assert_eq!(stored_study.study.agencies, ["nih", "north"], "no other agency hears of it");
-    let of_study = JobSpec { study: Some(study), project: None, ..job("cardio") };
-    for (spec, words) in [
+    let stored_study = studies::status(&View::unrestricted(&store), &study).await.unwrap();
+    assert_eq!(
+        stored_study.study.agencies,
+        ["nih", "north"],
+        "the study goes only to the project's agencies"
+    );
+    let study_job = JobSpec { study: Some(study), project: None, ..job("cardio") };
+    for (spec, expected) in [
         (job("narrow"), "east is not in project narrow"),
         (JobSpec { dataset: "other".into(), ..job("cardio") }, "covers only flights, toy"),
-        (of_study, "only for jobs of project narrow"),
+        (study_job, "only for jobs of project narrow"),
     ] {
         let response = submit(&store, &spec, ADA).await.unwrap_err();
-        assert!(response.contains(words), "{response}");
+        assert!(response.contains(expected), "{response}");
     }
 
     let (id, other) = (submit(&store, &job("cardio"), ADA).await.unwrap(), "other");
@@ -168,7 +181,7 @@ async fn the_one_project_that_fits_is_chosen() {
     create(&store, "narrow", "agencies = [\"nih\"]").await.unwrap();
     let chosen = async |who, wanted, dataset, agency: &str| {
         let all = all(&View::for_submitter(&store, who)).await.unwrap();
-        match choose(&all, wanted, dataset, &[agency.to_owned()]) {
+        match choose_project(&all, wanted, dataset, &[agency.to_owned()]) {
             Ok(project) => project.map_or("-", ProjectStatus::name).to_owned(),
             Err(error) => error.to_string(),
         }

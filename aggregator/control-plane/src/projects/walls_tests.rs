@@ -4,21 +4,25 @@ use tributary_store::access::accounts::ProviderClaims;
 use tributary_store::{JobState, NewCertificate, Offer, Store};
 use tributary_wire::control::ProjectChange;
 
-use super::tests::{job, members, store_with_flights, submit};
+use super::tests::{change_members, job, store_with_flights, submit};
 use crate::fixtures::projects::{ADA, EVE, actor, changed, create, file, join};
 use crate::studies::{self, ApprovalState, StudyStatus, SubmittedStudy};
 use crate::submission;
 use crate::view::View;
 
-async fn request(store: &Store, more: &str, who: &str) -> Result<SubmittedStudy, String> {
+async fn request_study(
+    store: &Store,
+    extra_toml: &str,
+    who: &str,
+) -> Result<SubmittedStudy, String> {
     let text = format!(
-        "title = \"a\"\npurpose = \"{who}\"\ndataset = \"flights\"\nepsilon = 2\nuntil = \"2999-01-01\"\n{more}"
+        "title = \"a\"\npurpose = \"{who}\"\ndataset = \"flights\"\nepsilon = 2\nuntil = \"2999-01-01\"\n{extra_toml}"
     );
     submission::request_study(store, &text, who, &actor()).await.map_err(|error| error.to_string())
 }
 
 async fn study_status(store: &Store, study: &SubmittedStudy) -> StudyStatus {
-    studies::status(&View::whole(store), &study.hash.to_string()).await.unwrap()
+    studies::status(&View::unrestricted(store), &study.hash.to_string()).await.unwrap()
 }
 
 #[tokio::test]
@@ -40,25 +44,29 @@ async fn removing_a_member_ends_their_open_jobs_and_studies() {
         };
         store.record_sign_in(&response, 1).await.unwrap().unwrap();
     }
-    members(&store, &["group:hearts", "researcher/cy", EVE], &[]).await.unwrap();
-    let mut all = Vec::new();
-    for (who, project, ends) in [
+    change_members(&store, &["group:hearts", "researcher/cy", EVE], &[]).await.unwrap();
+    let mut cases = Vec::new();
+    for (who, project, should_end) in [
         (ADA, "cardio", true),
         ("researcher/bob", "cardio", true),
         ("researcher/cy", "cardio", false),
         (EVE, "cardio", false),
         (ADA, "other", false),
     ] {
-        let study = request(&store, &format!("project = \"{project}\""), who).await.unwrap();
-        all.push((submit(&store, &job(project), who).await.unwrap(), study, ends));
+        let study = request_study(&store, &format!("project = \"{project}\""), who).await.unwrap();
+        cases.push((submit(&store, &job(project), who).await.unwrap(), study, should_end));
     }
-    let notes = members(&store, &[], &[ADA, "group:hearts"]).await.unwrap().join("\n");
-    for (id, study, ends) in all {
+    let notes = change_members(&store, &[], &[ADA, "group:hearts"]).await.unwrap().join("\n");
+    for (id, study, should_end) in cases {
         let (job, study) =
             (store.job(&id).await.unwrap().unwrap(), study_status(&store, &study).await);
         let (is_failed, named) =
             (job.state == JobState::Failed, notes.contains(study.short_hash()));
-        assert_eq!([is_failed, study.is_over, notes.contains(&id), named], [ends; 4], "{study:?}");
+        assert_eq!(
+            [is_failed, study.is_over, notes.contains(&id), named],
+            [should_end; 4],
+            "{study:?}"
+        );
     }
 }
 
@@ -66,15 +74,18 @@ async fn removing_a_member_ends_their_open_jobs_and_studies() {
 async fn study_waits_until_the_agency_joins_its_project() {
     let (_dir, store) = store_with_flights().await;
     create(&store, "cardio", "").await.unwrap();
-    let study = request(&store, "project = \"cardio\"", ADA).await.unwrap();
+    let study = request_study(&store, "project = \"cardio\"", ADA).await.unwrap();
     assert_eq!(
         study.submission_notes,
-        ["note: it goes to these when they have joined its project: nih"]
+        ["note: the request goes to these agencies when they join its project: nih"]
     );
     assert_eq!(study_status(&store, &study).await.agencies[0].standing, ApprovalState::NotJoined);
     join(&store, "cardio", &["nih"]).await;
-    let study = request(&store, "project = \"cardio\"", ADA).await.unwrap();
-    assert_eq!(study.submission_notes, ["note: it goes to these when they are connected: nih"]);
+    let study = request_study(&store, "project = \"cardio\"", ADA).await.unwrap();
+    assert_eq!(
+        study.submission_notes,
+        ["note: the request goes to these agencies when they connect: nih"]
+    );
     assert_eq!(study_status(&store, &study).await.agencies[0].standing, ApprovalState::Away);
 }
 
@@ -94,15 +105,19 @@ async fn non_members_study_does_not_reach_a_hidden_dataset() {
     let offer = Offer { dataset: "flights".into(), records: 300, card: None };
     store.put_offers("va", &[offer]).await.unwrap();
     create(&store, "cardio", "hide_datasets = true\nagencies = [\"nih\"]").await.unwrap();
-    let study = request(&store, "", EVE).await.unwrap();
+    let study = request_study(&store, "", EVE).await.unwrap();
     assert_eq!(study_status(&store, &study).await.study.agencies, ["va"]);
     let named = async |other: &str| {
-        let response = request(&store, &format!("agencies = [\"va\", \"{other}\"]"), EVE).await;
+        let response =
+            request_study(&store, &format!("agencies = [\"va\", \"{other}\"]"), EVE).await;
         response.unwrap_err().replace(other, "OTHER")
     };
     assert_eq!(named("nih").await, named("cdc").await);
-    let study = request(&store, "", ADA).await.unwrap();
-    assert!(study_status(&store, &study).await.study.agencies.is_empty(), "a member asks all");
+    let study = request_study(&store, "", ADA).await.unwrap();
+    assert!(
+        study_status(&store, &study).await.study.agencies.is_empty(),
+        "a member's study goes to all agencies"
+    );
 }
 
 #[tokio::test]
@@ -111,7 +126,7 @@ async fn a_study_ends_with_its_project_at_the_latest() {
     changed(&store, ProjectChange::Create(file("cardio", "").replace("2999", "2998")))
         .await
         .unwrap();
-    let study = request(&store, "project = \"cardio\"", ADA).await.unwrap();
+    let study = request_study(&store, "project = \"cardio\"", ADA).await.unwrap();
     assert_eq!(study_status(&store, &study).await.study.until, "2998-01-01");
     assert!(study.submission_notes.last().unwrap().contains("ends with its project on 2998-01-01"));
 }
@@ -119,7 +134,7 @@ async fn a_study_ends_with_its_project_at_the_latest() {
 #[tokio::test]
 async fn an_older_study_reads_as_if_the_hidden_dataset_were_withdrawn() {
     let (_dir, store) = store_with_flights().await;
-    let study = request(&store, "", EVE).await.unwrap().hash.to_string();
+    let study = request_study(&store, "", EVE).await.unwrap().hash.to_string();
     create(&store, "cardio", "hide_datasets = true").await.unwrap();
     let status = studies::status(&View::for_submitter(&store, EVE), &study).await.unwrap();
     assert_eq!(status.summary(), "no agency offers its dataset now; ends 2999-01-01");

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_job::catalogue::{ColumnCard, DatasetCard};
 use tributary_job::query::{MAX_VALUES, TimeUnit};
-use tributary_sql::{Days, Kind, Schema};
+use tributary_sql::{Kind, Schema, TimeDomain};
 use tributary_value::calendar::Moment;
 use tributary_value::matching::{ValueIndex, exact_number};
 use tributary_value::number::{NumberFormat, detect_format};
@@ -13,7 +13,7 @@ use tributary_value::spellings::merge_value_lists;
 /// Maximum length in bytes of a category value that a query can distinguish.
 const MAX_VALUE_BYTES: usize = 256;
 
-/// The columns of a table, in the order in which cards name them first.
+/// The columns of a table, in order of first appearance on the dataset cards.
 #[derive(Debug, Default)]
 pub struct Columns {
     merged: Vec<MergedColumn>,
@@ -31,11 +31,11 @@ struct MergedColumn {
     days: Option<(Moment, Moment)>,
     lacks_time: bool,
     /// The values that each card lists.
-    lists: Vec<Vec<String>>,
+    value_lists: Vec<Vec<String>>,
     /// Whether a card lists different codes with the same numeric value, such as 01001 and 1001.
     has_equal_codes: bool,
     /// The number of cards that give each column type.
-    cards: BTreeMap<ColumnType, usize>,
+    type_counts: BTreeMap<ColumnType, usize>,
 }
 
 /// A column's type according to one card.
@@ -47,7 +47,7 @@ enum ColumnType {
     /// A list of numeric codes, which is compatible with both numbers and text.
     Codes,
     /// Numeric codes, some with leading zeros. They are text unless other cards describe them as numbers.
-    Padded,
+    ZeroPaddedCodes,
     /// The card gives no type.
     Unknown,
 }
@@ -63,11 +63,11 @@ impl ColumnType {
         let Some(category) = &column.category else { return Self::Unknown };
         let values =
             normalise_decimal_commas(category.values.iter().map(|value| value.trim()).collect());
-        let all = |is: fn(&str) -> bool| values.iter().all(|value| is(value));
+        let all_values = |predicate: fn(&str) -> bool| values.iter().all(|value| predicate(value));
         match () {
-            () if all(|value| parse_code(value).is_some()) => Self::Codes,
-            () if all(|value| exact_number(value).is_some()) => Self::Padded,
-            () if all(|value| Moment::parse(value).is_some()) => Self::Days,
+            () if all_values(|value| parse_code(value).is_some()) => Self::Codes,
+            () if all_values(|value| exact_number(value).is_some()) => Self::ZeroPaddedCodes,
+            () if all_values(|value| Moment::parse(value).is_some()) => Self::Days,
             () => Self::Texts,
         }
     }
@@ -77,19 +77,19 @@ impl ColumnType {
         match self {
             Self::Numbers | Self::Codes => "numbers",
             Self::Days => "days",
-            Self::Texts | Self::Padded | Self::Unknown => "texts",
+            Self::Texts | Self::ZeroPaddedCodes | Self::Unknown => "texts",
         }
     }
 }
 
 /// Replaces decimal commas, as in `0,5`, with points if the list uses them consistently.
 fn normalise_decimal_commas(values: Vec<&str>) -> Vec<String> {
-    let shapes = || values.iter().map(|value| detect_format(value.as_bytes()));
-    let is_number = |shape: NumberFormat| {
-        matches!(shape, NumberFormat::Comma | NumberFormat::Ambiguous | NumberFormat::Plain)
+    let formats = || values.iter().map(|value| detect_format(value.as_bytes()));
+    let is_number = |number_format: NumberFormat| {
+        matches!(number_format, NumberFormat::Comma | NumberFormat::Ambiguous | NumberFormat::Plain)
     };
-    let have_commas = shapes().any(|shape| shape == NumberFormat::Comma)
-        && shapes().all(is_number)
+    let have_commas = formats().any(|number_format| number_format == NumberFormat::Comma)
+        && formats().all(is_number)
         && !values.iter().any(|value| value.contains('.'));
     let value = |value: &str| if have_commas { value.replace(',', ".") } else { value.to_owned() };
     values.into_iter().map(value).collect()
@@ -114,11 +114,12 @@ impl Columns {
             let name_at = |position: usize| {
                 self.merged.get(position).map_or("", |merged_column| merged_column.name.as_str())
             };
-            let same = indices.iter().find(|position| name_at(**position) == name);
-            // Two columns of one table may differ in the case of their letters alone.
-            let other = |position: &&usize| !card.columns.contains_key(name_at(**position));
-            let case_variant = || indices.iter().find(other);
-            let position = same.or_else(case_variant).copied().unwrap_or_else(|| {
+            let exact_match = indices.iter().find(|position| name_at(**position) == name);
+            // One table may have two columns whose names differ only in case; these must not be merged.
+            let is_absent_from_card =
+                |position: &&usize| !card.columns.contains_key(name_at(**position));
+            let case_variant = || indices.iter().find(is_absent_from_card);
+            let position = exact_match.or_else(case_variant).copied().unwrap_or_else(|| {
                 indices.push(self.merged.len());
                 self.merged.len()
             });
@@ -147,15 +148,17 @@ impl Columns {
         };
         let merged_column = self.merged.iter().find(|merged_column| merged_column.name == name)?;
         let (majority, on_card) = (merged_column.majority_type(), ColumnType::from_card(column));
-        let fits = match (majority, on_card) {
+        let is_compatible = match (majority, on_card) {
             (_, ColumnType::Unknown) => true,
-            (ColumnType::Numbers, ColumnType::Codes | ColumnType::Padded) => true,
-            (ColumnType::Texts, ColumnType::Codes | ColumnType::Padded) => true,
+            (ColumnType::Numbers, ColumnType::Codes | ColumnType::ZeroPaddedCodes) => true,
+            (ColumnType::Texts, ColumnType::Codes | ColumnType::ZeroPaddedCodes) => true,
             (majority, on_card) => majority == on_card,
         };
-        if !fits {
+        if !is_compatible {
             let (on_card, majority) = (on_card.label(), majority.label());
-            return Some(format!("{name} holds {on_card} there, and {majority} elsewhere"));
+            return Some(format!(
+                "its column {name} holds {on_card}, but {majority} at other agencies"
+            ));
         }
         if majority != ColumnType::Texts {
             return None;
@@ -178,8 +181,9 @@ impl Columns {
 fn find_visible_column<'a>(card: &'a DatasetCard, name: &str) -> Option<&'a ColumnCard> {
     let visible = || card.columns.iter().filter(|(_, column)| !column.hidden);
     let lower = name.to_lowercase();
-    let same = visible().find(|(on_card, _)| *on_card == name);
-    let column = same.or_else(|| visible().find(|(on_card, _)| on_card.to_lowercase() == lower));
+    let exact_match = visible().find(|(on_card, _)| *on_card == name);
+    let column =
+        exact_match.or_else(|| visible().find(|(on_card, _)| on_card.to_lowercase() == lower));
     column.map(|(_, column)| column)
 }
 
@@ -211,7 +215,7 @@ fn min_max<T: PartialOrd + Copy>(values: impl Iterator<Item = T>) -> Option<(T, 
     })
 }
 
-/// The first and the last day that a card has for a column.
+/// Returns the earliest and latest date of a column according to its card.
 fn days(column: &ColumnCard) -> Option<(Moment, Moment)> {
     let listed = column.category.iter().flat_map(|category| &category.values);
     match &column.date {
@@ -223,7 +227,7 @@ fn days(column: &ColumnCard) -> Option<(Moment, Moment)> {
 impl MergedColumn {
     fn add(&mut self, column: &ColumnCard) {
         let column_type = ColumnType::from_card(column);
-        *self.cards.entry(column_type).or_default() += 1;
+        *self.type_counts.entry(column_type).or_default() += 1;
         if let Some(number) = &column.number {
             self.widen(number.min, number.max);
         }
@@ -248,7 +252,7 @@ impl MergedColumn {
         let numbers = values.iter().filter_map(|value| exact_number(value)).map(|n| n.to_string());
         let distinct: BTreeSet<String> = numbers.clone().collect();
         self.has_equal_codes |= distinct.len() < numbers.count();
-        self.lists.extend((!values.is_empty()).then_some(values));
+        self.value_lists.extend((!values.is_empty()).then_some(values));
     }
 
     fn widen(&mut self, min: f64, max: f64) {
@@ -257,15 +261,15 @@ impl MergedColumn {
     }
 
     fn values(&self) -> Vec<&str> {
-        merge_value_lists(self.lists.iter().map(|list| list.iter().map(String::as_str)))
+        merge_value_lists(self.value_lists.iter().map(|list| list.iter().map(String::as_str)))
     }
 
     /// Returns the type that most cards give. Numeric codes count as numbers unless a card contradicts that.
     fn majority_type(&self) -> ColumnType {
-        let count = |column_type| self.cards.get(&column_type).copied().unwrap_or(0);
+        let count = |column_type| self.type_counts.get(&column_type).copied().unwrap_or(0);
         let (numbers, texts, days) =
             (count(ColumnType::Numbers), count(ColumnType::Texts), count(ColumnType::Days));
-        let (codes, padded) = (count(ColumnType::Codes), count(ColumnType::Padded));
+        let (codes, padded) = (count(ColumnType::Codes), count(ColumnType::ZeroPaddedCodes));
         match () {
             () if days > numbers.max(texts).max(codes + padded) => ColumnType::Days,
             // Zero-padded codes are text unless most cards treat the column as numeric.
@@ -279,8 +283,8 @@ impl MergedColumn {
 
     fn kind(&self) -> Kind {
         match self.majority_type() {
-            ColumnType::Numbers => self.numbers(),
-            ColumnType::Days => self.span().map_or(Kind::texts(None), Kind::Days),
+            ColumnType::Numbers => self.numeric_kind(),
+            ColumnType::Days => self.date_span().map_or(Kind::texts(None), Kind::Time),
             _ => {
                 let values: Vec<String> = self.values().into_iter().map(str::to_owned).collect();
                 let sorted: BTreeSet<&str> = values.iter().map(String::as_str).collect();
@@ -292,32 +296,33 @@ impl MergedColumn {
         }
     }
 
-    fn span(&self) -> Option<Days> {
+    fn date_span(&self) -> Option<TimeDomain> {
         let (first, last) = self.days?;
         let unit = if self.lacks_time { TimeUnit::Day } else { TimeUnit::Second };
-        // Where a card has bounds alone, not every day is listed.
-        let listed = self.lists.len() == self.cards.get(&ColumnType::Days).copied().unwrap_or(0);
-        let values = listed.then(|| {
-            let values = self.lists.iter().flatten().filter_map(|value| Moment::parse(value));
+        // The list of dates is complete only if every card lists its values instead of giving only bounds.
+        let is_fully_listed =
+            self.value_lists.len() == self.type_counts.get(&ColumnType::Days).copied().unwrap_or(0);
+        let values = is_fully_listed.then(|| {
+            let values = self.value_lists.iter().flatten().filter_map(|value| Moment::parse(value));
             values.collect::<BTreeSet<Moment>>().into_iter().collect()
         });
-        Some(Days { first, last, unit, values })
+        Some(TimeDomain { first, last, unit, values })
     }
 
-    fn numbers(&self) -> Kind {
+    fn numeric_kind(&self) -> Kind {
         // Adding 0.0 turns -0.0 into 0.0.
         let codes =
-            self.lists.iter().flatten().filter_map(|value| Some(exact_number(value)? + 0.0));
+            self.value_lists.iter().flatten().filter_map(|value| Some(exact_number(value)? + 0.0));
         let mut codes: Vec<f64> = codes.collect();
         codes.sort_by(f64::total_cmp);
         codes.dedup();
-        let ends = codes.first().copied().zip(codes.last().copied());
-        let (low, high) = self.bounds.or(ends).unwrap_or((0.0, 1.0));
-        let (min, max) = ends.map_or((low, high), |(a, b)| (low.min(a), high.max(b)));
+        let code_range = codes.first().copied().zip(codes.last().copied());
+        let (low, high) = self.bounds.or(code_range).unwrap_or((0.0, 1.0));
+        let (min, max) = code_range.map_or((low, high), |(a, b)| (low.min(a), high.max(b)));
         let max = if max > min { max } else { min + 1.0 };
-        // Where most cards have bounds alone, not every number is listed.
-        let bounded = self.cards.get(&ColumnType::Numbers).copied().unwrap_or(0);
-        let values = (self.lists.len() > bounded).then_some(codes);
+        // The column keeps a list of values only if more cards list values than give only bounds.
+        let cards_with_bounds = self.type_counts.get(&ColumnType::Numbers).copied().unwrap_or(0);
+        let values = (self.value_lists.len() > cards_with_bounds).then_some(codes);
         Kind::Number { min, max, values }
     }
 }

@@ -19,7 +19,7 @@ use crate::studies::StudyStatus;
 pub enum QueryError {
     /// The query does not fit the dataset, or too few agencies can answer it.
     #[error(transparent)]
-    Question(anyhow::Error),
+    Query(anyhow::Error),
     /// The project is unknown or ambiguous.
     #[error(transparent)]
     Project(OperationError),
@@ -30,20 +30,20 @@ pub trait QueryBackend {
     /// The error that the user is shown.
     type Error: From<QueryError>;
 
-    /// The study whose hash has this prefix.
+    /// Returns the study whose hash has this prefix.
     fn study(
         &mut self,
         hash: &str,
     ) -> impl Future<Output = Result<StudyStatus, Self::Error>> + Send;
 
-    /// The projects that the user sees.
+    /// Returns the projects visible to the user.
     fn projects(&mut self) -> impl Future<Output = Result<Vec<ProjectStatus>, Self::Error>> + Send;
 
-    /// The jobs that the user sees, the oldest first.
+    /// Returns the jobs visible to the user, oldest first.
     fn jobs(&mut self) -> impl Future<Output = Result<Vec<JobStatus>, Self::Error>> + Send;
 
-    /// Whether a job that has the query's name may be taken to have this specification. Jobs from before names were
-    /// reserved can have such a name and ask something else.
+    /// Returns whether the job, found by the query's derived name, has this specification. Older versions did not
+    /// reserve such names for queries, so an old job can have the name and a different specification.
     fn has_spec(
         &mut self,
         job: &str,
@@ -64,12 +64,12 @@ pub trait QueryBackend {
 /// A query with the user's options.
 pub struct QueryRequest<'a> {
     /// The parsed SQL, or an analysis.
-    pub question: &'a dyn Subject,
+    pub query: &'a dyn Subject,
     /// How much noise the answer has.
     pub noise: Noise,
-    /// The column that identifies persons, where agencies protect persons.
+    /// The person identifier column, for agencies whose privacy unit is the person.
     pub person: Option<Person>,
-    /// A prefix of the hash of the study under which it is asked.
+    /// A hash prefix of the study under which the query runs.
     pub study: Option<&'a str>,
     /// The project, or `none`. The default is the study's project, and then the user's only project with the dataset.
     pub project: Option<&'a str>,
@@ -78,19 +78,19 @@ pub struct QueryRequest<'a> {
 /// Whether an earlier job with the same query is used. A new job costs the agencies privacy budget again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reuse {
-    /// Use a job that is done or under way.
+    /// Reuse a finished, waiting or running job.
     Allowed,
     /// Submit a new job.
     Never,
 }
 
-/// Where the job of a query comes from.
+/// Whether a query's job is new or reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JobSource {
     /// It was submitted just now.
     Submitted,
     /// An earlier job is still waiting or running.
-    UnderWay,
+    InProgress,
     /// An earlier job has the answer.
     Stored,
 }
@@ -124,7 +124,7 @@ pub async fn prepare_query<B: QueryBackend>(
     request: QueryRequest<'_>,
     catalogue: &[Entry],
 ) -> Result<PreparedQuery, B::Error> {
-    let QueryRequest { question, noise, person, study, project } = request;
+    let QueryRequest { query: question, noise, person, study, project } = request;
     let study = match study {
         Some(hash) => Some(backend.study(hash).await?),
         None => None,
@@ -132,20 +132,20 @@ pub async fn prepare_query<B: QueryBackend>(
     let project_name =
         project.or(study.as_ref().and_then(|status| status.study.project.as_deref()));
     let visible = backend.projects().await?;
-    let project = projects::choose(&visible, project_name, question.table(), &[])
+    let project = projects::choose_project(&visible, project_name, question.table(), &[])
         .map_err(QueryError::Project)?;
     if let Some(project) = project.filter(|_| project_name.is_none()) {
         backend.on_default_project(project);
     }
     let prepared = PreparedQuery::new(project, study.as_ref(), question, catalogue, person, noise);
-    Ok(prepared.map_err(QueryError::Question)?)
+    Ok(prepared.map_err(QueryError::Query)?)
 }
 
 /// Decides what [`submit_or_reuse`] would do, without submitting anything. If an earlier job is reused, the agencies
 /// that had refused the query then are left out of the prepared query.
 ///
 /// # Errors
-/// [`QueryError::Question`] if too few agencies can be asked, or from the backend.
+/// [`QueryError::Query`] if too few agencies are eligible, or from the backend.
 pub async fn next_step<B: QueryBackend>(
     backend: &mut B,
     prepared: &mut PreparedQuery,
@@ -161,16 +161,16 @@ pub async fn next_step<B: QueryBackend>(
         earlier = find_earlier_query(prepared, &jobs);
     }
     if let Some(earlier) = earlier {
-        let spec = prepared.job(&earlier.agencies).map_err(QueryError::Question)?;
+        let spec = prepared.job(&earlier.agencies).map_err(QueryError::Query)?;
         if backend.has_spec(&earlier.job, &spec).await? {
             for refused in &earlier.refused {
                 prepared.leave_out(std::slice::from_ref(&refused.agency), &refused.to_string());
             }
-            let source = if earlier.is_done { JobSource::Stored } else { JobSource::UnderWay };
+            let source = if earlier.is_done { JobSource::Stored } else { JobSource::InProgress };
             return Ok(NextStep::Reuse(Box::new(QueryJob { id: earlier.job, spec, source })));
         }
     }
-    let spec = prepared.job(&prepared.connected_agencies()).map_err(QueryError::Question)?;
+    let spec = prepared.job(&prepared.connected_agencies()).map_err(QueryError::Query)?;
     Ok(NextStep::Submit(Box::new(spec)))
 }
 

@@ -44,9 +44,9 @@ impl QueryBackend for Backend {
 async fn setup() -> (tempfile::TempDir, Store, Backend, PreparedQuery) {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
-    let mut backend = Backend(View::whole(&store));
+    let mut backend = Backend(View::unrestricted(&store));
     let request = QueryRequest {
-        question: &ParsedQuery::parse("SELECT AVG(delay) FROM flights").unwrap(),
+        query: &ParsedQuery::parse("SELECT AVG(delay) FROM flights").unwrap(),
         noise: Noise::Multiplier(DEFAULT_NOISE),
         person: None,
         study: None,
@@ -63,17 +63,17 @@ async fn query_is_submitted_once_unless_reuse_is_forbidden() {
     let step = driver::next_step(&mut backend, &mut prepared, Reuse::Allowed).await.unwrap();
     assert!(matches!(step, NextStep::Submit(_)) && store.jobs().await.unwrap().is_empty());
 
-    let mut ask = async |reuse| {
+    let mut run_query = async |reuse| {
         let job = driver::submit_or_reuse(&mut backend, &mut prepared, reuse).await.unwrap();
         (job.id, job.source)
     };
-    let (first, source) = ask(Reuse::Allowed).await;
+    let (first, source) = run_query(Reuse::Allowed).await;
     assert_eq!(source, JobSource::Submitted);
-    assert_eq!(ask(Reuse::Allowed).await, (first.clone(), JobSource::UnderWay));
+    assert_eq!(run_query(Reuse::Allowed).await, (first.clone(), JobSource::InProgress));
     let done = Commit { state: Some((JobState::Done, String::new())), ..Commit::default() };
     store.commit(&first, &done).await.unwrap();
-    assert_eq!(ask(Reuse::Allowed).await, (first, JobSource::Stored));
-    assert_eq!(ask(Reuse::Never).await.1, JobSource::Submitted);
+    assert_eq!(run_query(Reuse::Allowed).await, (first, JobSource::Stored));
+    assert_eq!(run_query(Reuse::Never).await.1, JobSource::Submitted);
     assert_eq!(store.jobs().await.unwrap().len(), 2);
 }
 

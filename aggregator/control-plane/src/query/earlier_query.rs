@@ -12,11 +12,11 @@ use crate::jobs::status::JobStatus;
 pub struct EarlierQuery {
     /// The job's identifier.
     pub job: String,
-    /// The agencies that it asks.
+    /// The agencies that the job queries.
     pub agencies: Vec<String>,
     /// The refusals that led to this set of agencies.
     pub refused: Vec<QueryRefusal>,
-    /// Whether it is done.
+    /// Whether the job has finished successfully.
     pub is_done: bool,
 }
 

@@ -24,7 +24,7 @@ impl AcceptedBounds {
             // With an even number of cards, take the outer medians so that both halves are accepted.
             let (low, high) =
                 (minima.get(minima.len().checked_sub(1)? / 2)?, maxima.get(maxima.len() / 2)?);
-            // One code alone has no range.
+            // A column with a single value has zero range, so use 1 instead.
             let range = if high > low { high - low } else { 1.0 };
             Some((name, low - MAX_RANGE_FACTOR * range, high + MAX_RANGE_FACTOR * range))
         };

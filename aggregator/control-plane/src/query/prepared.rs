@@ -40,7 +40,7 @@ impl Noise {
     /// Validates a noise multiplier.
     ///
     /// # Errors
-    /// With the permitted range.
+    /// Fails if the value is out of range; the message states the permitted range.
     pub fn multiplier(multiplier: f64) -> Result<Self, &'static str> {
         if (0.1..=1e6).contains(&multiplier) {
             Ok(Self::Multiplier(multiplier))
@@ -52,7 +52,7 @@ impl Noise {
     /// Validates a target accuracy in rows.
     ///
     /// # Errors
-    /// With the permitted range.
+    /// Fails if the value is out of range; the message states the permitted range.
     pub fn within(rows: f64) -> Result<Self, &'static str> {
         if rows.is_finite() && rows > 0.0 {
             Ok(Self::Within(rows))
@@ -64,25 +64,25 @@ impl Noise {
 
 /// The privacy unit of an agency's budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Protection {
+enum PrivacyUnit {
     /// Single rows.
     Rows,
     /// Persons with all of their rows.
     Persons,
 }
 
-/// An agency that can be asked.
+/// An agency that is eligible for the query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Agency {
     /// The agency's name.
     pub name: String,
     /// The declared number of rows.
     pub records: u64,
-    /// Whether its node has no session now.
+    /// Whether the agency's node is currently disconnected.
     pub is_disconnected: bool,
 }
 
-/// An agency that has the table and is not asked.
+/// An agency that has the table but is excluded from the query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OmittedAgency {
     /// The agency's name.
@@ -108,9 +108,9 @@ impl fmt::Display for OmittedAgency {
 pub struct PreparedQuery {
     pub(super) dataset: String,
     pub(super) query: QuerySpec,
-    /// Hash of the study under which it is asked.
+    /// Hash of the study under which the query runs.
     pub(super) study: Option<String>,
-    /// The project in which it is asked.
+    /// The project in which the query runs.
     pub(super) project: Option<String>,
     /// The eligible agencies, sorted by name.
     pub agencies: Vec<Agency>,
@@ -118,8 +118,8 @@ pub struct PreparedQuery {
     pub left_out: Vec<OmittedAgency>,
     /// Notes to show with the answer, one line each.
     pub remarks: Vec<String>,
-    /// The dataset at the agencies that publish limits, without their cards.
-    pub(super) published: Vec<Entry>,
+    /// The dataset's catalogue entries, without cards, at the agencies that publish their policy limits.
+    pub(super) entries_with_limits: Vec<Entry>,
 }
 
 impl PreparedQuery {
@@ -131,12 +131,12 @@ impl PreparedQuery {
     pub fn new(
         project: Option<&ProjectStatus>,
         study: Option<&StudyStatus>,
-        question: &dyn Subject,
+        subject: &dyn Subject,
         catalogue: &[Entry],
         person: Option<Person>,
         noise: Noise,
     ) -> anyhow::Result<Self> {
-        let table = question.table();
+        let table = subject.table();
         if let Some(project) = project {
             ensure!(
                 !project.is_over,
@@ -146,11 +146,11 @@ impl PreparedQuery {
             );
         }
         if let Some(study) = study {
-            let (short, study_dataset) = (study.short_hash(), &study.study.dataset);
-            ensure!(!study.is_over, "study {short} has ended: {}", study.summary());
+            let (short_hash, study_dataset) = (study.short_hash(), &study.study.dataset);
+            ensure!(!study.is_over, "study {short_hash} has ended: {}", study.summary());
             ensure!(
                 study_dataset.eq_ignore_ascii_case(table),
-                "study {short} is about {study_dataset}, and the query about {table}"
+                "study {short_hash} is about {study_dataset}, and the query about {table}"
             );
         }
         let is_wanted = |entry: &&Entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table);
@@ -177,22 +177,22 @@ impl PreparedQuery {
             // Otherwise compilation would report a misleading unknown column.
             bail!(too_few_message(0, &dataset, left_out.iter().map(OmittedAgency::to_string)));
         }
-        let protection = Protection::from_cards(&dataset, &cards, person.is_some())?;
+        let protection = PrivacyUnit::from_cards(&dataset, &cards, person.is_some())?;
         cards.retain(|(entry, card)| {
-            let fits = card.facts.unit == protection.unit();
-            if !fits {
+            let has_same_unit = card.facts.unit == protection.unit();
+            if !has_same_unit {
                 let (card_unit, query_unit) = (&card.facts.unit, protection.unit());
                 let why = format!(
                     "its budget protects each {card_unit}, and this query each {query_unit}"
                 );
                 left_out.push(OmittedAgency::new(entry, why));
             }
-            fits
+            has_same_unit
         });
         let all: Vec<&DatasetCard> = cards.iter().map(|(_, card)| *card).collect();
-        let usual = AcceptedBounds::from_cards(&all, question.columns());
+        let accepted_bounds = AcceptedBounds::from_cards(&all, subject.columns());
         cards.retain(|(entry, card)| {
-            let exceeded = usual.exceeded_by(card);
+            let exceeded = accepted_bounds.exceeded_by(card);
             left_out.extend(exceeded.map(|name| {
                 let why =
                     format!("the bounds of {name} on its card are far beyond those of others");
@@ -207,7 +207,7 @@ impl PreparedQuery {
             Noise::Within(_) | Noise::Epsilon(_) => DEFAULT_NOISE,
         };
         let options = Options { noise_multiplier, person, ..Options::default() };
-        let (query, remarks) = question.compile(&cards, &options)?;
+        let (query, remarks) = subject.compile(&cards, &options)?;
         let mut agencies = Vec::new();
         for (entry, card) in cards {
             let exclusion =
@@ -227,8 +227,16 @@ impl PreparedQuery {
             catalogue.iter().filter(is_wanted).filter(|entry| entry.report.limits.is_some());
         let published =
             published.map(|entry| Entry { report: entry.report.clone(), card: None }).collect();
-        let prepared =
-            Self { dataset, query, study, project, agencies, left_out, remarks, published };
+        let prepared = Self {
+            dataset,
+            query,
+            study,
+            project,
+            agencies,
+            left_out,
+            remarks,
+            entries_with_limits: published,
+        };
         match noise {
             Noise::Multiplier(_) => Ok(prepared),
             Noise::Within(rows) => prepared.with_accuracy(rows),
@@ -247,16 +255,17 @@ impl PreparedQuery {
     }
 
     /// Leaves out the connected agencies whose published limits refuse the query, and returns whether there were any.
-    /// The others may then be too few for their own limits, so callers repeat it.
+    /// The smaller roster may then violate other agencies' limits, so callers repeat the call until it returns false.
     pub fn leave_out_refusing(&mut self) -> bool {
-        if self.published.is_empty() {
+        if self.entries_with_limits.is_empty() {
             return false;
         }
         let connected = self.connected_agencies();
         let (Ok(spec), Ok(plan)) = (self.job(&connected), self.plan(&connected)) else {
             return false;
         };
-        let refusing = crate::planning::forecast::refusing(&spec, &plan, &self.published);
+        let refusing =
+            crate::planning::forecast::refusing_agencies(&spec, &plan, &self.entries_with_limits);
         for (agency, why) in &refusing {
             self.leave_out(std::slice::from_ref(agency), &format!("it would refuse: {why}"));
         }
@@ -288,14 +297,14 @@ impl PreparedQuery {
     fn calibrated_for(mut self, epsilon: f64) -> anyhow::Result<Self> {
         let connected = self.connected_agencies();
         self.query.noise_multiplier =
-            self.job(&connected)?.noise_for_epsilon(&self.declared(&connected), epsilon)?;
+            self.job(&connected)?.noise_for_epsilon(&self.declared_records(&connected), epsilon)?;
         Ok(self)
     }
 
-    /// The job that asks these agencies.
+    /// Builds the job that queries these agencies.
     ///
     /// # Errors
-    /// If they are too few, or the query is too large.
+    /// Fails if there are too few agencies, or the query is too large.
     pub fn job(&self, agencies: &[String]) -> anyhow::Result<JobSpec> {
         if agencies.len() < MIN_AGENCIES {
             bail!(too_few_message(agencies.len(), &self.dataset, self.omission_reasons(agencies)));
@@ -313,11 +322,12 @@ impl PreparedQuery {
 
     /// Returns one line for each agency that has the table but is not in `asked`, with the reason.
     pub fn omission_reasons(&self, asked: &[String]) -> impl Iterator<Item = String> {
-        let away = self.agencies.iter().filter(|agency| agency.is_disconnected);
-        let away = away.filter(move |agency| !asked.contains(&agency.name));
-        let away = away.map(|agency| format!("{}: it is not connected", agency.name));
+        let disconnected = self.agencies.iter().filter(|agency| agency.is_disconnected);
+        let disconnected = disconnected.filter(move |agency| !asked.contains(&agency.name));
+        let disconnected =
+            disconnected.map(|agency| format!("{}: it is not connected", agency.name));
         let left_out = self.left_out.iter().map(OmittedAgency::to_string);
-        left_out.chain(away)
+        left_out.chain(disconnected)
     }
 
     /// Forecasts the query's privacy cost and accuracy with these agencies.
@@ -329,20 +339,20 @@ impl PreparedQuery {
         Ok(Forecast::new(&self.query, &release, agencies.len())?)
     }
 
-    /// Returns the query's single release.
+    /// Returns the query's single release (invocation of the privacy mechanism).
     fn release(&self, agencies: &[String]) -> anyhow::Result<Release> {
-        self.plan(agencies)?.main().release().cloned().context("a query without noise")
+        self.plan(agencies)?.main().release().cloned().context("the query's plan has no noise")
     }
 
-    /// Returns the plan of the job that asks these agencies.
+    /// Returns the plan of the job that queries these agencies.
     ///
     /// # Errors
     /// As [`PreparedQuery::job`].
     pub fn plan(&self, agencies: &[String]) -> anyhow::Result<Plan> {
-        Ok(Plan::expected(&self.job(agencies)?, &self.declared(agencies), false)?)
+        Ok(Plan::expected(&self.job(agencies)?, &self.declared_records(agencies), false)?)
     }
 
-    fn declared(&self, agencies: &[String]) -> Vec<u64> {
+    fn declared_records(&self, agencies: &[String]) -> Vec<u64> {
         let records = |name: &String| {
             let agency = self.agencies.iter().find(|agency| agency.name == *name);
             agency.map_or(1, |agency| agency.records.max(1))
@@ -351,25 +361,25 @@ impl PreparedQuery {
     }
 }
 
-impl Protection {
+impl PrivacyUnit {
     /// Returns `Persons` if a person column is named, and otherwise `Rows`. Fails if most cards protect persons and no
     /// column is named.
     fn from_cards(
         dataset: &str,
         cards: &[(&Entry, &DatasetCard)],
-        names_persons: bool,
+        has_person_column: bool,
     ) -> anyhow::Result<Self> {
         let persons = Self::are_mostly_persons(cards.iter().map(|(_, card)| *card));
-        if persons && !names_persons {
+        if persons && !has_person_column {
             bail!(
-                "{dataset}: these agencies protect persons and not single rows. Name the column with the person identifier \
-                 (--person COLUMN): it is the one in their policies, and the contacts on their cards know it"
+                "{dataset}: these agencies protect persons and not single rows. Name the column with the person \
+                 identifier (--person COLUMN): it must match their policies; ask the contacts on their dataset cards"
             );
         }
-        Ok(if names_persons { Self::Persons } else { Self::Rows })
+        Ok(if has_person_column { Self::Persons } else { Self::Rows })
     }
 
-    /// Whether more of these cards are of agencies that protect persons than of those that protect rows.
+    /// Returns whether more of these cards have the person than the record as their privacy unit.
     fn are_mostly_persons<'a>(cards: impl Iterator<Item = &'a DatasetCard>) -> bool {
         let units: Vec<&str> = cards.map(|card| card.facts.unit.as_str()).collect();
         let count = |unit: Self| units.iter().filter(|known| **known == unit.unit()).count();
@@ -388,7 +398,7 @@ impl Protection {
 /// Builds the message that too few agencies are eligible, with the reason for each omission.
 fn too_few_message(agencies: usize, dataset: &str, why: impl Iterator<Item = String>) -> String {
     format!(
-        "{} can be asked about {dataset}, and a sum needs at least {MIN_AGENCIES}{}",
+        "{} can be queried for {dataset}, and a sum needs at least {MIN_AGENCIES}{}",
         format_agency_count(agencies),
         why.map(|line| format!("\n  {line}")).collect::<String>()
     )
@@ -398,15 +408,16 @@ fn too_few_message(agencies: usize, dataset: &str, why: impl Iterator<Item = Str
 pub fn protects_persons(table: &str, catalogue: &[Entry]) -> bool {
     let has_table = |entry: &&Entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table);
     let cards = catalogue.iter().filter(has_table).filter_map(|entry| entry.card.as_ref());
-    Protection::are_mostly_persons(cards)
+    PrivacyUnit::are_mostly_persons(cards)
 }
 
 /// Returns a warning if a query has enough agencies to run, but fewer than most policies require.
 pub fn few_agencies_warning(agencies: usize) -> Option<String> {
-    let usual = usize::from(DEFAULT_QUERY_SURVIVORS);
-    (MIN_AGENCIES..usual).contains(&agencies).then(|| {
+    let default_min_survivors = usize::from(DEFAULT_QUERY_SURVIVORS);
+    (MIN_AGENCIES..default_min_survivors).contains(&agencies).then(|| {
         format!(
-            "only {agencies} agencies are asked, and most policies refuse sums over fewer than {usual} (`min_survivors`)"
+            "only {agencies} agencies are queried, and most policies refuse sums over fewer than \
+             {default_min_survivors} (`min_survivors`)"
         )
     })
 }
@@ -427,13 +438,13 @@ pub(super) fn unknown_table_message(table: &str, catalogue: &[Entry]) -> String 
     )
 }
 
-/// An accuracy that was asked for and that no permitted amount of noise gives.
+/// The error for a requested accuracy that no permitted noise multiplier achieves.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[error("--within {}", self.problem())]
 pub struct UnreachableAccuracy {
     /// The requested accuracy of a count, in rows.
     rows: f64,
-    /// The noise multiplier that this would take.
+    /// The noise multiplier that the requested accuracy would need.
     multiplier: f64,
     /// The accuracy of a count with the default noise, in rows.
     default_rows: f64,
@@ -445,7 +456,7 @@ impl UnreachableAccuracy {
         let Self { rows, multiplier, default_rows: usual_rows } = self;
         format!(
             "{rows}: this needs a noise multiplier of {multiplier:.3}, and only 0.1 to 1e6 is possible. With \
-             {DEFAULT_NOISE} a count is exact to {usual_rows:.0} rows"
+             {DEFAULT_NOISE} a count is accurate to {usual_rows:.0} rows"
         )
     }
 }

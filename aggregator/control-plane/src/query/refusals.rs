@@ -8,11 +8,11 @@ use tributary_wire::session::{RefusalCode, RefusalDetail};
 use crate::jobs::status::JobStatus;
 
 /// The explanation of a refusal that concerns the project.
-pub const OUTSIDE_PROJECT: &str = "it is not in the project, or the project has ended or has spent its epsilon there; `aggregator project show` says \
- who has joined";
+pub const OUTSIDE_PROJECT: &str = "it is not in the project, or the project has ended or has spent its epsilon there; `aggregator project show` lists \
+ the agencies that have joined";
 
-/// The agency whose node restarted while a query waited, if the job has ended for that. It can answer the same query
-/// in another job.
+/// Returns the agency whose node restart ended a waiting query job, if any. That agency can still answer the same query
+/// in a new job.
 pub(super) fn restarted_agency(status: &JobStatus) -> Option<&str> {
     let refusal = final_refusal(status)?;
     (refusal.reason.detail == Some(RefusalDetail::AlreadyEnded)).then_some(&refusal.agency)
@@ -30,12 +30,12 @@ fn final_refusal(status: &JobStatus) -> Option<&AgencyRefusal> {
 pub struct QueryRefusal {
     /// The agency.
     pub agency: String,
-    /// The refusal code, with any public figures.
+    /// The refusal code, with any public details.
     pub reason: RefusalReason,
 }
 
 impl QueryRefusal {
-    /// The refusal for which a job has ended, if it has ended for one.
+    /// Returns the refusal that ended a job, if any.
     pub fn from_status(status: &JobStatus) -> Option<Self> {
         if restarted_agency(status).is_some() {
             return None;
@@ -44,7 +44,8 @@ impl QueryRefusal {
         Some(Self { agency, reason })
     }
 
-    /// Whether it is about the study or the project that a job has named: another job may be accepted.
+    /// Returns whether the refusal concerns the job's study or project, so that the agency may accept the same query in
+    /// another job.
     pub fn is_about_study(&self) -> bool {
         matches!(
             self.reason.cause(),
@@ -79,13 +80,13 @@ fn advice(code: RefusalCode) -> &'static str {
             "its remaining budget is too small for this query; twice the noise costs a quarter as much (--noise 40)"
         }
         RefusalCode::PolicyEpsilon => {
-            "it costs more than the agency's policy allows for one job: ask with more noise (--noise)"
+            "the query costs more than the agency's policy allows for one job: use more noise (--noise)"
         }
         RefusalCode::PolicySurvivors => {
-            "too few agencies are asked for its policy: ask again when more of them are connected"
+            "its policy requires more agencies in the sum: run the query again when more are connected"
         }
         RefusalCode::PolicyMode => {
-            "its policy does not allow queries that protect these units, or persons by this column"
+            "its policy does not allow this privacy unit or this person column"
         }
         RefusalCode::UnknownDataset => "its policy does not name this dataset",
         RefusalCode::SchemaMismatch => {

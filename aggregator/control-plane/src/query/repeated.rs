@@ -16,20 +16,20 @@ impl PreparedQuery {
     ) -> Option<Self> {
         let (mut agencies, mut left_out) = (Vec::new(), Vec::new());
         for name in &spec.agencies {
-            let has = |entry: &&Entry| {
+            let is_agency_dataset = |entry: &&Entry| {
                 let report = &entry.report;
                 report.agency.as_str() == name && report.dataset.as_str() == spec.dataset
             };
             let exclusion = study.and_then(|study| study.exclusion_reason(name));
-            match (exclusion, catalogue.iter().find(has)) {
+            match (exclusion, catalogue.iter().find(is_agency_dataset)) {
                 (None, Some(entry)) => agencies.push(Agency {
                     name: name.clone(),
                     records: entry.report.declared_records,
                     is_disconnected: entry.report.away,
                 }),
                 (exclusion, _) => {
-                    let gone = || "it no longer offers this dataset".to_owned();
-                    let why = exclusion.unwrap_or_else(gone);
+                    let withdrawn_reason = || "it no longer offers this dataset".to_owned();
+                    let why = exclusion.unwrap_or_else(withdrawn_reason);
                     left_out.push(OmittedAgency { agency: name.clone(), reason: why });
                 }
             }
@@ -37,7 +37,7 @@ impl PreparedQuery {
         let (query, study) = (spec.query.clone()?, spec.study.clone());
         let (dataset, remarks) = (spec.dataset.clone(), Vec::new());
         Some(Self {
-            published: Vec::new(),
+            entries_with_limits: Vec::new(),
             dataset,
             query,
             study,

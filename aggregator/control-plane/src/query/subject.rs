@@ -14,13 +14,13 @@ pub trait Subject: Sync {
     /// Returns the dataset's name.
     fn table(&self) -> &str;
 
-    /// Returns the columns that it names.
+    /// Returns the columns that the request refers to.
     fn columns(&self) -> Vec<String>;
 
     /// Returns the typed query, with notes for the researcher.
     ///
     /// # Errors
-    /// If it does not fit the cards.
+    /// Fails if the request does not match the dataset cards.
     fn compile(
         &self,
         cards: &[(&Entry, &DatasetCard)],
@@ -69,7 +69,8 @@ impl Subject for AnalysisQuestion<'_> {
     }
 }
 
-/// Returns what the cards in the catalogue say about an analysis' dataset, and notes about columns that it cannot use.
+/// Returns the schema of an analysis' dataset, merged from the cards in the catalogue, and notes about unusable
+/// columns.
 ///
 /// # Errors
 /// If no agency has a card of the dataset, or the analysis names an unknown column.
@@ -93,8 +94,8 @@ pub fn analysis_schema(
     schemas(question, &cards).map(|(_, schema, notes)| (schema, notes))
 }
 
-/// Returns the columns for the condition and for the request. A request for all columns gets those that every card has,
-/// so that no agency is left out for a column that was not explicitly requested.
+/// Returns the SQL schema for the row filter, the schema for the analysis, and notes. A request for all columns gets
+/// those that every card has, so that no agency is left out for a column that was not explicitly requested.
 fn schemas(
     question: &AnalysisQuestion<'_>,
     cards: &[(&Entry, &DatasetCard)],
@@ -105,15 +106,15 @@ fn schemas(
         !question.takes_all_columns()
             || cards.iter().all(|(_, card)| columns.exclusion_reason(card, name).is_none())
     };
-    let (usable, lacking): (Vec<_>, Vec<_>) =
+    let (usable, inconsistent): (Vec<_>, Vec<_>) =
         sql_schema.columns().iter().cloned().partition(|(name, _)| is_usable(name));
     let agencies = cards
         .iter()
         .map(|(entry, _)| (entry.report.agency.to_string(), entry.report.declared_records));
     let (schema, mut notes) =
         question.schema(&tributary_sql::Schema::new(usable), agencies.collect())?;
-    if !lacking.is_empty() {
-        let names: Vec<String> = lacking.into_iter().map(|(name, _)| name).collect();
+    if !inconsistent.is_empty() {
+        let names: Vec<String> = inconsistent.into_iter().map(|(name, _)| name).collect();
         notes.push(format!(
             "left out, because the agencies' cards describe them inconsistently: {}",
             names.join(", ")

@@ -91,10 +91,10 @@ fn outlier_card_neither_inflates_noise_nor_blocks_a_query() {
     entries.push(entry("hp", Some(&format!("{minutes}{PORT}")), "record"));
     // This card lists too many values for grouping, and one of them has extra whitespace.
     let many: Vec<String> = (0..999).map(|i| format!("\"{i}x\"")).collect();
-    let junk =
+    let oversized_list =
         format!("[columns.port]\ncategory = {{ values = [\" JFK\", {}] }}\n", many.join(", "));
-    let endless = "[columns.delay]\nnumber = { min = -1.7e308, max = 1.7e308 }\n";
-    entries.push(entry("zz", Some(&format!("{endless}{junk}")), "record"));
+    let extreme_bounds = "[columns.delay]\nnumber = { min = -1.7e308, max = 1.7e308 }\n";
+    entries.push(entry("zz", Some(&format!("{extreme_bounds}{oversized_list}")), "record"));
     let prepared = prepare("SELECT AVG(delay) FROM flights", &entries).unwrap();
     let job = job_for_connected(&prepared);
     assert_eq!(job.query.unwrap().columns["delay"], Column::Number { min: -600.0, max: 3600.0 });
@@ -214,7 +214,10 @@ fn date_columns_accept_bounds_or_value_lists() {
     let texts = "[columns.day]\ncategory = { values = [\"monday\"] }\n";
     entries.push(entry("zz", Some(texts), "record"));
     let left_out = prepare(sql, &entries).unwrap().left_out;
-    assert_eq!(left_out[0].to_string(), "zz: day holds texts there, and days elsewhere");
+    assert_eq!(
+        left_out[0].to_string(),
+        "zz: its column day holds texts, but days at other agencies"
+    );
 }
 
 /// A query is submitted as a job file, and its answer is accepted only if the manifest matches.
@@ -258,7 +261,7 @@ fn ineligible_agencies_are_omitted_with_reasons() {
             "x1: it has published no card",
             "x2: its card has no column port",
             "x3: its budget protects each person, and this query each record",
-            "x4: delay holds texts there, and numbers elsewhere",
+            "x4: its column delay holds texts, but numbers at other agencies",
         ]
     );
     // A column that every card hides is reported as nonexistent.
@@ -266,11 +269,11 @@ fn ineligible_agencies_are_omitted_with_reasons() {
     let error = prepare("SELECT COUNT(tail) FROM flights", &secret).unwrap_err().to_string();
     assert!(error.contains("there is no column tail"), "{error}");
     let error = prepared.job(&connected[..2]).unwrap_err().to_string();
-    let parts = ["2 agencies can be asked about flights", "at least 3", "\n  x1: it has published"];
+    let parts = ["2 agencies can be queried for flights", "at least 3", "\n  x1: it has published"];
     parts.iter().for_each(|part| assert!(error.contains(part), "{part}: {error}"));
-    let silent = ["a", "b", "c"].map(|agency| entry(agency, None, "record"));
-    let error = prepare("SELECT AVG(delay) FROM flights", &silent).unwrap_err().to_string();
-    assert!(error.starts_with("0 agencies can be asked") && error.contains("no card"), "{error}");
+    let without_cards = ["a", "b", "c"].map(|agency| entry(agency, None, "record"));
+    let error = prepare("SELECT AVG(delay) FROM flights", &without_cards).unwrap_err().to_string();
+    assert!(error.starts_with("0 agencies can be queried") && error.contains("no card"), "{error}");
     let error = prepare("SELECT COUNT(*) FROM flight", &entries).unwrap_err().to_string();
     assert!(error.contains("did you mean flights?"), "{error}");
 }
@@ -279,10 +282,9 @@ fn ineligible_agencies_are_omitted_with_reasons() {
 fn persons_are_protected_where_the_cards_say_so() {
     let entries: Vec<Entry> =
         ["a", "b", "c"].map(|agency| entry(agency, Some(DELAY), "person")).into();
-    let question = ParsedQuery::parse("SELECT AVG(delay) FROM flights").unwrap();
-    let build = |person| {
-        PreparedQuery::new(None, None, &question, &entries, person, Noise::Multiplier(20.0))
-    };
+    let parsed = ParsedQuery::parse("SELECT AVG(delay) FROM flights").unwrap();
+    let build =
+        |person| PreparedQuery::new(None, None, &parsed, &entries, person, Noise::Multiplier(20.0));
     let error = build(None).unwrap_err().to_string();
     assert!(error.contains("--person COLUMN"), "{error}");
     assert!(protects_persons("Flights", &entries) && !protects_persons("trains", &entries));
@@ -295,24 +297,29 @@ fn persons_are_protected_where_the_cards_say_so() {
 #[test]
 fn noise_multiplier_is_derived_from_the_target_accuracy() {
     let entries = five_agencies(DELAY);
-    let question = ParsedQuery::parse("SELECT COUNT(*), AVG(delay) FROM flights").unwrap();
-    let width = |noise| {
-        let prepared = PreparedQuery::new(None, None, &question, &entries, None, noise).unwrap();
+    let parsed = ParsedQuery::parse("SELECT COUNT(*), AVG(delay) FROM flights").unwrap();
+    let half_width_and_multiplier = |noise| {
+        let prepared = PreparedQuery::new(None, None, &parsed, &entries, None, noise).unwrap();
         let forecast = prepared.forecast(&prepared.connected_agencies()).unwrap();
         let job = job_for_connected(&prepared);
-        assert_eq!(job.secure_aggregation.min_survivors, 5, "what most policies ask for");
+        assert_eq!(job.secure_aggregation.min_survivors, 5, "most policies require five survivors");
         (forecast.count_half_width, job.query.unwrap().noise_multiplier)
     };
-    let (usual, _) = width(Noise::Multiplier(20.0));
-    let (narrow, multiplier) = width(Noise::Within(usual / 2.0));
+    let (usual, _) = half_width_and_multiplier(Noise::Multiplier(20.0));
+    let (narrow, multiplier) = half_width_and_multiplier(Noise::Within(usual / 2.0));
     assert!(narrow <= usual / 2.0 && narrow > 0.48 * usual, "{narrow} {usual}");
     assert!(multiplier.to_string().len() <= 4, "{multiplier} has few digits");
-    let tiny = PreparedQuery::new(None, None, &question, &entries, None, Noise::Within(0.001))
-        .unwrap_err();
-    assert!(tiny.to_string().contains("--within 0.001"), "{tiny}");
+    let error =
+        PreparedQuery::new(None, None, &parsed, &entries, None, Noise::Within(0.001)).unwrap_err();
+    assert!(error.to_string().contains("--within 0.001"), "{error}");
 }
 
-fn job(prepared: &PreparedQuery, without: &[&str], state: JobState, reason: &str) -> JobStatus {
+fn job_status(
+    prepared: &PreparedQuery,
+    without: &[&str],
+    state: JobState,
+    reason: &str,
+) -> JobStatus {
     let mut agencies = prepared.connected_agencies();
     agencies.retain(|agency| !without.contains(&agency.as_str()));
     let name = prepared.job(&agencies).unwrap().name;
@@ -324,7 +331,7 @@ fn job(prepared: &PreparedQuery, without: &[&str], state: JobState, reason: &str
     from_older_aggregator(&JobStatus { state, reason: reason.to_owned(), ..status })
 }
 
-/// A status as a client reads it from an aggregator that sends sentences and no codes.
+/// Returns the status as a client parses it from an older aggregator, which sends reason texts without codes.
 fn from_older_aggregator(status: &JobStatus) -> JobStatus {
     let mut json = serde_json::to_value(status).unwrap();
     json.as_object_mut().unwrap().remove("deferrals");
@@ -336,43 +343,43 @@ fn earlier_query_is_found_even_after_refusals() {
     let prepared = prepare("SELECT COUNT(*) FROM flights", &five_agencies(DELAY)).unwrap();
     assert_eq!(find_earlier_query(&prepared, &[]), None);
     let refusal = "ua refuses the job: policy-operation: operation query";
-    let first = job(&prepared, &[], JobState::Failed, refusal);
+    let first = job_status(&prepared, &[], JobState::Failed, refusal);
     assert_eq!(
         find_earlier_query(&prepared, std::slice::from_ref(&first)),
         None,
-        "nobody has answered"
+        "a refused job has no answer to reuse"
     );
-    let second = job(&prepared, &["ua"], JobState::Done, "");
-    let known = find_earlier_query(&prepared, &[first.clone(), second]).unwrap();
-    assert_eq!(known.agencies, ["aa", "b6", "dl", "wn"]);
-    assert!(known.is_done && known.refused[0].agency == "ua");
-    let message = known.refused[0].to_string();
+    let second = job_status(&prepared, &["ua"], JobState::Done, "");
+    let earlier = find_earlier_query(&prepared, &[first.clone(), second]).unwrap();
+    assert_eq!(earlier.agencies, ["aa", "b6", "dl", "wn"]);
+    assert!(earlier.is_done && earlier.refused[0].agency == "ua");
+    let message = earlier.refused[0].to_string();
     assert!(
         message.starts_with("it refuses (policy-operation: operation query): its policy"),
         "{message}"
     );
     // A job that waits for an agency is not reused, but a running one is.
-    let waits = "waiting for agencies with dataset flights: wn, dl (not connected: wn, dl)";
-    let waits = job(&prepared, &[], JobState::Waiting, waits);
-    assert_eq!(find_earlier_query(&prepared, std::slice::from_ref(&waits)), None);
-    assert_eq!(MissingAgencies::from_status(&waits).unwrap().agencies, ["wn", "dl"]);
+    let waiting = "waiting for agencies with dataset flights: wn, dl (not connected: wn, dl)";
+    let waiting = job_status(&prepared, &[], JobState::Waiting, waiting);
+    assert_eq!(find_earlier_query(&prepared, std::slice::from_ref(&waiting)), None);
+    assert_eq!(MissingAgencies::from_status(&waiting).unwrap().agencies, ["wn", "dl"]);
     let late = "not every agency accepted in time; missing: wn, dl; not yet: dl (not-approved)";
-    let failed = |reason| job(&prepared, &[], JobState::Failed, reason);
+    let failed = |reason| job_status(&prepared, &[], JobState::Failed, reason);
     assert_eq!(MissingAgencies::from_timeout(&failed(late)).unwrap().agencies, ["wn", "dl"]);
     assert_eq!(MissingAgencies::from_timeout(&failed("cancelled by ada")), None);
-    let runs = job(&prepared, &[], JobState::Training, "");
-    assert!(!find_earlier_query(&prepared, &[first, runs]).unwrap().is_done);
+    let running_job = job_status(&prepared, &[], JobState::Training, "");
+    assert!(!find_earlier_query(&prepared, &[first, running_job]).unwrap().is_done);
 }
 
 #[test]
 fn study_query_goes_only_to_approving_agencies() {
     let (sql, entries) = ("SELECT COUNT(*) FROM flights", five_agencies(DELAY));
-    let question = ParsedQuery::parse(sql).unwrap();
-    let under = |study: &StudyStatus| {
-        PreparedQuery::new(None, Some(study), &question, &entries, None, Noise::Multiplier(20.0))
+    let parsed = ParsedQuery::parse(sql).unwrap();
+    let prepare_under_study = |study: &StudyStatus| {
+        PreparedQuery::new(None, Some(study), &parsed, &entries, None, Noise::Multiplier(20.0))
     };
     let mut study = approved(&["aa", "b6", "wn"]);
-    let prepared = under(&study).unwrap();
+    let prepared = prepare_under_study(&study).unwrap();
     let spec = job_for_connected(&prepared);
     assert_eq!(spec.agencies, ["aa", "b6", "wn"]);
     assert_eq!(spec.study.as_ref(), Some(&study.hash));
@@ -383,18 +390,18 @@ fn study_query_goes_only_to_approving_agencies() {
     // An answer that the same agencies gave outside the study is not reused for it.
     let mut plain = prepare(sql, &entries).unwrap();
     plain.agencies.retain(|agency| spec.agencies.contains(&agency.name));
-    let done = job(&plain, &[], JobState::Done, "");
+    let done = job_status(&plain, &[], JobState::Done, "");
     assert_eq!(find_earlier_query(&prepared, &[done]), None);
-    let own = job(&prepared, &[], JobState::Done, "");
-    assert!(find_earlier_query(&prepared, &[own]).is_some_and(|known| known.is_done));
+    let study_job = job_status(&prepared, &[], JobState::Done, "");
+    assert!(find_earlier_query(&prepared, &[study_job]).is_some_and(|earlier| earlier.is_done));
     assert!(!spec.has_name_of_another_query());
     assert_ne!(spec.name, job_for_connected(&plain).name);
 
     study.is_over = true;
-    assert!(under(&study).unwrap_err().to_string().contains("ended 2999-01-01"));
+    assert!(prepare_under_study(&study).unwrap_err().to_string().contains("ended 2999-01-01"));
     (study.is_over, study.study.dataset) = (false, "trains".to_owned());
-    assert!(under(&study).unwrap_err().to_string().contains("is about trains"));
-    let few = under(&approved(&["aa"])).unwrap();
+    assert!(prepare_under_study(&study).unwrap_err().to_string().contains("is about trains"));
+    let few = prepare_under_study(&approved(&["aa"])).unwrap();
     assert!(
         few.job(&few.connected_agencies())
             .unwrap_err()
@@ -406,15 +413,17 @@ fn study_query_goes_only_to_approving_agencies() {
 #[test]
 fn study_related_refusal_does_not_lead_to_reuse() {
     let prepared = prepare("SELECT COUNT(*) FROM flights", &five_agencies(DELAY)).unwrap();
-    for (code, words) in [("policy-terms", "catalogue show"), ("unknown-study", "access status")] {
+    for (code, expected) in [("policy-terms", "catalogue show"), ("unknown-study", "access status")]
+    {
         let reason = format!("ua refuses the job: {code}");
-        let refused = QueryRefusal::from_status(&job(&prepared, &[], JobState::Failed, &reason))
-            .unwrap()
-            .to_string();
-        assert!(refused.contains(words), "{refused}");
+        let refused =
+            QueryRefusal::from_status(&job_status(&prepared, &[], JobState::Failed, &reason))
+                .unwrap()
+                .to_string();
+        assert!(refused.contains(expected), "{refused}");
         let jobs = [
-            job(&prepared, &[], JobState::Failed, &reason),
-            job(&prepared, &["ua"], JobState::Done, ""),
+            job_status(&prepared, &[], JobState::Failed, &reason),
+            job_status(&prepared, &["ua"], JobState::Done, ""),
         ];
         assert_eq!(find_earlier_query(&prepared, &jobs), None);
     }
@@ -424,7 +433,7 @@ fn study_related_refusal_does_not_lead_to_reuse() {
 fn technical_refusal_gets_no_schema_advice() {
     let reason = "ua refuses the job: technical problem there: the dataset cannot be read now";
     let prepared = prepare("SELECT COUNT(*) FROM flights", &five_agencies(DELAY)).unwrap();
-    let refused = QueryRefusal::from_status(&job(&prepared, &[], JobState::Failed, reason))
+    let refused = QueryRefusal::from_status(&job_status(&prepared, &[], JobState::Failed, reason))
         .unwrap()
         .to_string();
     assert_eq!(refused, "it refuses (technical problem there: the dataset cannot be read now)");
@@ -452,43 +461,46 @@ fn leave_out_reports_whether_an_agency_was_removed() {
     let mut prepared = prepare("SELECT COUNT(*) FROM flights", &five_agencies(DELAY)).unwrap();
     let ua = ["ua".to_owned()];
     assert!(prepared.leave_out(&ua, "it refuses"));
-    assert!(!prepared.leave_out(&ua, "it refuses"), "or the same would be asked for ever");
+    assert!(
+        !prepared.leave_out(&ua, "it refuses"),
+        "a repeated removal must return false, or callers would retry forever"
+    );
 }
 
 #[test]
 fn deferrals_are_reported_once_and_short_waits_not_at_all() {
     let prepared = prepare("SELECT COUNT(*) FROM flights", &five_agencies(DELAY)).unwrap();
-    let mut status = job(&prepared, &[], JobState::Training, "");
-    let (mut words, soon) = (ProgressMessages::default(), Duration::from_millis(500));
+    let mut status = job_status(&prepared, &[], JobState::Training, "");
+    let (mut messages, soon) = (ProgressMessages::default(), Duration::from_millis(500));
     status.asked = vec!["ua".to_owned()];
     status.step = "agencies look at the offer".to_owned();
-    assert!(words.new_lines(&status, soon).is_empty());
-    let late = words.new_lines(&status, Duration::from_secs(9));
+    assert!(messages.new_lines(&status, soon).is_empty());
+    let late = messages.new_lines(&status, Duration::from_secs(9));
     assert_eq!(late, ["waiting for ua (agencies look at the offer)"]);
     status.step += "; not yet: va (not-approved), hp (outside-hours: until 2027-01-01T20:00:00Z), \
                     dl (technical problem there: the dataset cannot be read now)";
     let status = from_older_aggregator(&status);
-    let lines = words.new_lines(&status, soon);
-    assert!(lines[0].starts_with("va waits for a person: "), "{lines:?}");
+    let lines = messages.new_lines(&status, soon);
+    assert!(lines[0].starts_with("va waits for approval: "), "{lines:?}");
     assert!(lines[1].contains("hp answers at certain hours only (outside-hours: until 2027"));
     assert_eq!(lines[2], "dl waits: technical problem there: the dataset cannot be read now");
-    assert!(words.new_lines(&status, Duration::from_secs(9)).is_empty());
+    assert!(messages.new_lines(&status, Duration::from_secs(9)).is_empty());
 }
 
 #[test]
 fn wait_outcome_is_an_answer_or_the_blocking_agencies() {
     let prepared = prepare("SELECT COUNT(*) FROM flights", &five_agencies(DELAY)).unwrap();
     let build = |state, reason: &str, is_late| {
-        let ended = WaitOutcome::from_status(&job(&prepared, &[], state, reason), is_late);
+        let ended = WaitOutcome::from_status(&job_status(&prepared, &[], state, reason), is_late);
         ended.map_err(|error| error.to_string())
     };
     assert_eq!(build(JobState::Done, "", false), Ok(Some(WaitOutcome::Done)));
     assert_eq!(build(JobState::Training, "", true), Ok(None));
-    let waits = "waiting for agencies with dataset flights: wn, dl (not connected: wn, dl)";
-    assert_eq!(build(JobState::Waiting, waits, false), Ok(None));
+    let waiting = "waiting for agencies with dataset flights: wn, dl (not connected: wn, dl)";
+    assert_eq!(build(JobState::Waiting, waiting, false), Ok(None));
     let late = "not every agency accepted in time; missing: wn, dl";
     for (state, reason, agencies) in [
-        (JobState::Waiting, waits, vec!["wn", "dl"]),
+        (JobState::Waiting, waiting, vec!["wn", "dl"]),
         (JobState::Failed, late, vec!["wn", "dl"]),
         (JobState::Failed, "ua refuses the job: budget-spent", vec!["ua"]),
     ] {
@@ -503,7 +515,10 @@ fn wait_outcome_is_an_answer_or_the_blocking_agencies() {
     let closed = "ua refuses the job: unsupported: this job has ended here before";
     let message = build(JobState::Failed, closed, true).unwrap_err();
     assert!(message.contains("ua restarted") && message.contains("ask again"), "{message}");
-    assert_eq!(QueryRefusal::from_status(&job(&prepared, &[], JobState::Failed, closed)), None);
+    assert_eq!(
+        QueryRefusal::from_status(&job_status(&prepared, &[], JobState::Failed, closed)),
+        None
+    );
 }
 
 #[test]
@@ -511,14 +526,14 @@ fn repeated_query_goes_to_agencies_that_are_still_eligible() {
     let (sql, mut entries) = ("SELECT COUNT(*) FROM flights", five_agencies(DELAY));
     let spec = job_for_connected(&prepare(sql, &entries).unwrap());
     entries.retain(|entry| entry.report.agency.as_str() != "ua");
-    let again = PreparedQuery::from_earlier_job(&spec, &entries, None).unwrap();
-    let connected = again.connected_agencies();
-    let why: Vec<String> = again.omission_reasons(&connected).collect();
+    let repeated = PreparedQuery::from_earlier_job(&spec, &entries, None).unwrap();
+    let connected = repeated.connected_agencies();
+    let why: Vec<String> = repeated.omission_reasons(&connected).collect();
     assert_eq!(why, ["ua: it no longer offers this dataset"]);
     assert_eq!(
-        job_for_connected(&again),
+        job_for_connected(&repeated),
         job_for_connected(&prepare(sql, &entries).unwrap()),
-        "its answer is found"
+        "the repeated query must have the same specification as a fresh one"
     );
     let study = approved(&["aa", "b6", "wn"]);
     assert_eq!(
@@ -542,8 +557,8 @@ fn example_query_compiles_for_any_column_names() {
     };
     let usual = "SELECT port, COUNT(*), AVG(delay) FROM flights GROUP BY port";
     assert_eq!(build(&format!("{DELAY}{PORT}")), usual);
-    let odd = "[columns.\"from / to\"]\ncategory = { values = [\"a\", \"b\"] }\n\
+    let unusual_names = "[columns.\"from / to\"]\ncategory = { values = [\"a\", \"b\"] }\n\
                [columns.select]\nnumber = { min = 0, max = 1 }\n";
-    assert!(build(odd).contains("GROUP BY \"from / to\""));
+    assert!(build(unusual_names).contains("GROUP BY \"from / to\""));
     assert_eq!(build("[columns.port]\nhidden = true\n"), "SELECT COUNT(*) FROM flights");
 }

@@ -13,20 +13,20 @@ const MAX_NAMED_AGENCIES: usize = 5;
 
 /// Returns a warning for each queried column whose unit differs between the queried agencies. Cards without a unit are
 /// ignored.
-pub fn mixed_units(question: &JobSpec, catalogue: &[Entry]) -> Vec<String> {
-    let is_asked = |entry: &&Entry| {
+pub fn mixed_units(spec: &JobSpec, catalogue: &[Entry]) -> Vec<String> {
+    let is_queried = |entry: &&Entry| {
         let agency = entry.report.agency.as_str();
-        entry.report.dataset.as_str() == question.dataset
-            && question.agencies.iter().any(|asked| asked == agency)
+        entry.report.dataset.as_str() == spec.dataset
+            && spec.agencies.iter().any(|queried| queried == agency)
     };
-    let asked: Vec<&Entry> = catalogue.iter().filter(is_asked).collect();
-    let columns = question.query.iter().flat_map(|query| query.sources());
-    columns.filter_map(|column| column_warning(column, &asked)).collect()
+    let queried: Vec<&Entry> = catalogue.iter().filter(is_queried).collect();
+    let columns = spec.query.iter().flat_map(|query| query.sources());
+    columns.filter_map(|column| column_warning(column, &queried)).collect()
 }
 
-fn column_warning(column: &str, asked: &[&Entry]) -> Option<String> {
+fn column_warning(column: &str, queried: &[&Entry]) -> Option<String> {
     let mut units: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for entry in asked {
+    for entry in queried {
         let unit = entry.card.as_ref().and_then(|card| unit_of(card, column));
         if let Some(unit) = unit {
             units.entry(unit).or_default().push(entry.report.agency.as_str());

@@ -70,7 +70,8 @@ impl VerifiedAnswer {
         job: &str,
         key: &VerifyingKey,
     ) -> anyhow::Result<Self> {
-        let folder = tempfile::tempdir().context("a folder for the evidence")?;
+        let folder =
+            tempfile::tempdir().context("cannot create a temporary folder for the evidence")?;
         evidence.save_evidence(folder.path()).await?;
         Self::read(folder.path(), job, key).map_err(|error| {
             // The folder no longer exists when the message is read.
@@ -89,43 +90,45 @@ impl VerifiedAnswer {
     pub fn describe_person_limit(&self) -> String {
         let person = self.spec().query.as_ref().and_then(|query| query.person.as_ref());
         let person = person.filter(|person| person.records < u32::MAX);
-        let words = person.zip(self.replay.job.manifest().version().ok());
-        words.map(|(person, version)| format!(" {}.", person.describe(version))).unwrap_or_default()
+        let person_and_version = person.zip(self.replay.job.manifest().version().ok());
+        person_and_version
+            .map(|(person, version)| format!(" {}.", person.describe(version)))
+            .unwrap_or_default()
     }
 
     /// Returns each agency's privacy cost for one attempt of a query, or for all rounds of an analysis.
     ///
     /// # Errors
-    /// From the accountant.
+    /// Fails if privacy accounting fails.
     pub fn cost(&self) -> anyhow::Result<Option<Cost>> {
         Ok(Cost::from_plan(self.replay.job.plan())?)
     }
 
     /// The day of the answer, by the aggregator's clock.
     pub fn day(&self) -> &str {
-        self.replay.record.last_entry_at.split('T').next().unwrap_or_default()
+        self.replay.job_log.last_entry_at.split('T').next().unwrap_or_default()
     }
 
     /// The number of agencies in the sum.
     pub fn survivor_count(&self) -> usize {
-        self.replay.record.rounds.last().map_or(0, |round| round.entry.survivors.len())
+        self.replay.job_log.rounds.last().map_or(0, |round| round.entry.survivors.len())
     }
 
     /// Returns the number of failed attempts before the successful one.
     pub fn failed_attempts(&self) -> usize {
-        self.replay.record.aborts.len()
+        self.replay.job_log.aborts.len()
     }
 
     /// Describes how many agencies contributed and which dropped out. `all` is the number that have the table, and
     /// defaults to the number queried.
     pub fn describe_agencies(&self, all: Option<usize>) -> String {
-        let asked = &self.spec().agencies;
+        let queried = &self.spec().agencies;
         let survivors =
-            self.replay.record.rounds.last().into_iter().flat_map(|round| &round.entry.survivors);
+            self.replay.job_log.rounds.last().into_iter().flat_map(|round| &round.entry.survivors);
         let survivors: Vec<&String> = survivors.collect();
-        let dropouts = asked.iter().filter(|agency| !survivors.contains(agency));
+        let dropouts = queried.iter().filter(|agency| !survivors.contains(agency));
         let dropouts: Vec<&str> = dropouts.map(String::as_str).collect();
-        let (contributing, all) = (survivors.len(), all.unwrap_or(asked.len()));
+        let (contributing, all) = (survivors.len(), all.unwrap_or(queried.len()));
         let dropouts = match dropouts.as_slice() {
             [] => String::new(),
             [one] => format!(" ({one} took no part)"),

@@ -39,9 +39,9 @@ impl WaitOutcome {
                     bail!("no answer: {agency} restarted while the query was waiting: ask again");
                 }
                 let refused = QueryRefusal::from_status(status).map(Self::Refused);
-                let late = || MissingAgencies::from_timeout(status).map(Self::TimedOut);
-                let ended = refused.or_else(late);
-                ended.map(Some).with_context(|| format!("no answer: {}", status.reason))
+                let timed_out = || MissingAgencies::from_timeout(status).map(Self::TimedOut);
+                let outcome = refused.or_else(timed_out);
+                outcome.map(Some).with_context(|| format!("no answer: {}", status.reason))
             }
             JobState::Waiting | JobState::Training => {
                 Ok(MissingAgencies::from_status(status).filter(|_| is_late).map(Self::Missing))
@@ -55,7 +55,7 @@ impl WaitOutcome {
             Self::Done => None,
             Self::Refused(refused) => Some((vec![refused.agency.clone()], refused.to_string())),
             Self::Missing(missing) | Self::TimedOut(missing) => {
-                Some((missing.agencies.clone(), missing.why.clone()))
+                Some((missing.agencies.clone(), missing.reason.clone()))
             }
         }
     }

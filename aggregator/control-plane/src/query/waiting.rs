@@ -18,7 +18,7 @@ pub struct MissingAgencies {
     /// The agencies.
     pub agencies: Vec<String>,
     /// The reason, for display.
-    pub why: String,
+    pub reason: String,
 }
 
 impl MissingAgencies {
@@ -51,7 +51,7 @@ impl MissingAgencies {
     }
 
     fn new(agencies: &[String], why: &str) -> Self {
-        Self { agencies: agencies.to_vec(), why: why.to_owned() }
+        Self { agencies: agencies.to_vec(), reason: why.to_owned() }
     }
 }
 
@@ -60,11 +60,11 @@ impl MissingAgencies {
 pub struct ProgressMessages(BTreeSet<String>);
 
 impl ProgressMessages {
-    /// Returns the lines that have not been reported yet, after a wait of `since`.
-    pub fn new_lines(&mut self, status: &JobStatus, since: Duration) -> Vec<String> {
+    /// Returns the lines that have not been reported yet, after a wait of `elapsed`.
+    pub fn new_lines(&mut self, status: &JobStatus, elapsed: Duration) -> Vec<String> {
         let mut lines = describe_deferrals(status);
         // Deferrals already explain the wait.
-        if since >= QUIET_PERIOD && lines.is_empty() {
+        if elapsed >= QUIET_PERIOD && lines.is_empty() {
             lines.extend(describe_other_wait(status));
         }
         lines.retain(|line| self.0.insert(line.clone()));
@@ -76,7 +76,7 @@ impl ProgressMessages {
 fn describe_deferrals(status: &JobStatus) -> Vec<String> {
     let describe = |AgencyRefusal { agency, reason: why }: &AgencyRefusal| match why.cause() {
         Some(RefusalCode::NotApproved) => {
-            format!("{agency} waits for a person: a data steward there must review the query")
+            format!("{agency} waits for approval: its data steward must review the query")
         }
         Some(RefusalCode::OutsideHours) => {
             format!("{agency} answers at certain hours only ({why})")
@@ -90,8 +90,10 @@ fn describe_deferrals(status: &JobStatus) -> Vec<String> {
 fn describe_other_wait(status: &JobStatus) -> Option<String> {
     if status.state == JobState::Waiting {
         let reason = Some(status.reason.as_str()).filter(|reason| !reason.is_empty());
-        return Some(format!("waiting: {}", reason.unwrap_or("its turn comes")));
+        return Some(format!("waiting: {}", reason.unwrap_or("in the queue")));
     }
-    let late = if status.asked.is_empty() { &status.waiting_for } else { &status.asked };
-    (!late.is_empty()).then(|| format!("waiting for {} ({})", late.join(", "), status.step))
+    let pending_agencies =
+        if status.asked.is_empty() { &status.waiting_for } else { &status.asked };
+    (!pending_agencies.is_empty())
+        .then(|| format!("waiting for {} ({})", pending_agencies.join(", "), status.step))
 }

@@ -17,14 +17,21 @@ const MAX_TITLES: usize = 4;
 /// Maximum number of studies listed under a dataset.
 const MAX_STUDIES: usize = 3;
 
-/// The permissions under which agencies require no study.
+/// The Data Use Ontology permissions under which agencies require no study: no restriction, and general research use.
 const OPEN_PERMISSIONS: [&str; 2] = ["NRES", "GRU"];
 
 /// Formats search results: each dataset once, with its agencies, the columns that have one of the words, and the
 /// reader's own studies of it.
-pub fn list(entries: &[Entry], words: &str, own: &[StudyStatus]) -> Vec<Section> {
+pub fn search_sections(
+    entries: &[Entry],
+    words: &str,
+    user_studies: &[StudyStatus],
+) -> Vec<Section> {
     let by_name = group_by_key(entries.iter().map(|entry| (entry.report.dataset.as_str(), entry)));
-    by_name.into_iter().map(|(name, entries)| dataset(name, &entries, words, own)).collect()
+    by_name
+        .into_iter()
+        .map(|(name, entries)| dataset_section(name, &entries, words, user_studies))
+        .collect()
 }
 
 /// Returns the advice for a search without results.
@@ -39,38 +46,38 @@ pub fn no_results_message(words: &str) -> &'static str {
 
 /// Describes the user's access to a dataset, given their open studies. Returns `None` if they have no study and need
 /// none.
-pub fn describe_access(entry: &Entry, own: &[StudyStatus]) -> Option<String> {
-    if let Some((study, decision)) = best_study(entry, own) {
+pub fn describe_access(entry: &Entry, user_studies: &[StudyStatus]) -> Option<String> {
+    if let Some((study, decision)) = best_study(entry, user_studies) {
         return Some(format!("study {}: {}", study.short_hash(), decision.describe()));
     }
-    let ask = "no study yet: `aggregator access request` asks for access under these terms";
-    needs_study(entry).then(|| ask.to_owned())
+    let hint = "no study yet: `aggregator access request` asks for access under these terms";
+    needs_study(entry).then(|| hint.to_owned())
 }
 
 /// Returns the user's most relevant study of a dataset, with the agency's decision.
 pub fn best_study<'a>(
     entry: &Entry,
-    own: &'a [StudyStatus],
+    user_studies: &'a [StudyStatus],
 ) -> Option<(&'a StudyStatus, &'a AgencyDecision)> {
     let (agency, dataset) = (entry.report.agency.as_str(), entry.report.dataset.as_str());
-    let of_dataset = own.iter().filter(|study| study.study.dataset == dataset);
+    let of_dataset = user_studies.iter().filter(|study| study.study.dataset == dataset);
     let decisions = of_dataset.filter_map(|study| {
         Some((study, study.agencies.iter().find(|decision| decision.agency == agency)?))
     });
     let mut decisions: Vec<_> = decisions.collect();
-    // One approval is enough; without any the newest study counts.
+    // Prefer an approved study, and otherwise the newest one.
     decisions.sort_by_key(|(_, decision)| decision.standing != ApprovalState::Approved);
     decisions.into_iter().next()
 }
 
-/// Whether jobs about a dataset have to name a study, by the terms on its card.
+/// Returns whether the terms on a dataset's card require jobs to run under a study.
 pub fn needs_study(entry: &Entry) -> bool {
     entry.card.as_ref().is_some_and(|DatasetCard { terms, .. }| {
         !(terms.modifiers.is_empty() && OPEN_PERMISSIONS.contains(&terms.permission.as_str()))
     })
 }
 
-fn dataset(name: &str, entries: &[&Entry], words: &str, own: &[StudyStatus]) -> Section {
+fn dataset_section(name: &str, entries: &[&Entry], words: &str, own: &[StudyStatus]) -> Section {
     let records =
         entries.iter().fold(0, |sum: u64, entry| sum.saturating_add(entry.report.declared_records));
     let agencies = match entries.len() {
@@ -103,10 +110,11 @@ fn dataset(name: &str, entries: &[&Entry], words: &str, own: &[StudyStatus]) -> 
     facts.extend(terms.iter().map(|terms| ("terms", with_agencies(terms))));
     let published = || entries.iter().filter_map(|e| Some((e.report.agency.as_str(), e.limits()?)));
     let summaries = group_by_key(published().map(|(agency, own)| (limits::summary(&own), agency)));
-    let left = group_by_key(
-        published().filter_map(|(agency, own)| Some((limits::remaining(&own)?, agency))),
+    let remaining_budgets = group_by_key(
+        published()
+            .filter_map(|(agency, own)| Some((limits::describe_remaining_budget(&own)?, agency))),
     );
-    for (label, groups) in [("limits", summaries), ("remaining", left)] {
+    for (label, groups) in [("limits", summaries), ("remaining", remaining_budgets)] {
         facts.extend(groups.iter().take(MAX_TITLES).map(|group| (label, with_agencies(group))));
         if groups.len() > MAX_TITLES {
             facts.push(("", format!("and {} others", groups.len() - MAX_TITLES)));
@@ -134,10 +142,13 @@ fn dataset(name: &str, entries: &[&Entry], words: &str, own: &[StudyStatus]) -> 
 }
 
 /// Builds the full description of one dataset.
-pub fn card(entry: &Entry) -> Section {
+pub fn card_section(entry: &Entry) -> Section {
     let (section, name) = (Section::new("Description"), entry.name());
     let records = format_thousands(entry.report.declared_records);
-    let published = entry.limits().map(|own| limits::describe_limits(&own)).unwrap_or_default();
+    let published = entry
+        .limits()
+        .map(|agency_limits| limits::describe_limits(&agency_limits))
+        .unwrap_or_default();
     let Some(card) = &entry.card else {
         let forged = "The dataset card is not valid and is not shown.";
         return section

@@ -20,20 +20,21 @@ pub async fn close(
 ) -> Result<(StudyStatus, Vec<String>), OperationError> {
     let view = &View::for_submitter(store, submitter);
     let study = status(view, hash).await?;
-    let short = study.short_hash();
+    let short_hash = study.short_hash();
     if study.submitter != submitter && !is_operator(submitter) {
-        let problem = format!("study {short} belongs to {}, who can close it", study.submitter);
+        let problem =
+            format!("study {short_hash} belongs to {}, who can close it", study.submitter);
         return Err(OperationError::Refused(problem));
     }
     if study.is_over {
-        let problem = format!("study {short} has already ended: {}", study.summary());
+        let problem = format!("study {short_hash} has already ended: {}", study.summary());
         return Err(OperationError::Refused(problem));
     }
     let mut bytes = [0; 32];
     hex::decode_to_slice(&study.hash, &mut bytes)
         .map_err(|_| OperationError::Invalid(format!("not a study hash: {}", study.hash)))?;
     if store.close_study(&bytes, unix_now()).await? {
-        tracing::info!(study = %study.hash, %submitter, "a study is closed");
+        tracing::info!(study = %study.hash, %submitter, "study closed");
         actor.log_event(store, AuditEvent::AccessClosed { study: study.hash.clone() }).await?;
     }
     let mut notes = Vec::new();
@@ -47,7 +48,7 @@ pub async fn close(
     Ok((study, notes))
 }
 
-/// Jobs of a study that wait or run.
+/// Returns the identifiers of a study's waiting and running jobs.
 async fn open_jobs(view: &View, hash: &str) -> Result<Vec<String>, OperationError> {
     let mut open = view.jobs_containing(hash).await?;
     open.retain(|job| {

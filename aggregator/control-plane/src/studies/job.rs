@@ -7,7 +7,7 @@ use tributary_job::{JobSpec, Operation};
 use tributary_store::Store;
 
 use super::catalogue_text::group_by_key;
-use super::{ApprovalState, StudyStatus, addresses_agency, holders, is_operator, status};
+use super::{ApprovalState, StudyStatus, addressed_entries, addresses_agency, is_operator, status};
 use crate::error::OperationError;
 use crate::view::View;
 
@@ -27,53 +27,53 @@ pub async fn check_job(
     let Some(hash) = &spec.study else { return Ok(Vec::new()) };
     let view = &View::for_submitter(store, submitter);
     let status = status(view, hash).await?;
-    let (short, study) = (status.short_hash(), &status.study);
+    let (short_hash, study) = (status.short_hash(), &status.study);
     let mut problems = Vec::new();
     if let Some(day) = &status.ended_on {
         let problem = if status.is_closed() {
             format!(
-                "study {short} was closed on {day}: ask for access again (`aggregator access request`)"
+                "study {short_hash} was closed on {day}: ask for access again (`aggregator access request`)"
             )
         } else {
             format!(
-                "study {short} ended on {day} with the access of {}: ask for access yourself (`aggregator access request`)",
+                "study {short_hash} ended on {day} when {} lost access: ask for access yourself (`aggregator access request`)",
                 status.submitter
             )
         };
         problems.push(OperationError::Refused(problem));
     } else if status.is_over {
         problems.push(OperationError::Refused(format!(
-            "study {short} was valid until {}: ask for access again (`aggregator access request`)",
+            "study {short_hash} was valid until {}: ask for access again (`aggregator access request`)",
             study.until
         )));
     }
     if status.submitter != submitter && !is_operator(submitter) {
         problems.push(OperationError::Refused(format!(
-            "study {short} belongs to {}: ask for access yourself (`aggregator access request`)",
+            "study {short_hash} belongs to {}: ask for access yourself (`aggregator access request`)",
             status.submitter
         )));
     }
     if let Some(project) = study.project.as_ref().filter(|_| study.project != spec.project) {
-        let problem = format!("study {short} is only for jobs of project {project}");
+        let problem = format!("study {short_hash} is only for jobs of project {project}");
         problems.push(OperationError::Invalid(problem));
     }
     if study.dataset != spec.dataset {
         problems.push(OperationError::Invalid(format!(
-            "study {short} is about the dataset {}, and the job about {}",
+            "study {short_hash} is about the dataset {}, and the job about {}",
             study.dataset, spec.dataset
         )));
     }
-    let others = kinds.iter().filter(|kind| !study.operations.contains(kind));
-    let others: Vec<&str> = others.copied().map(Operation::name).collect();
-    if !others.is_empty() {
+    let disallowed = kinds.iter().filter(|kind| !study.operations.contains(kind));
+    let disallowed: Vec<&str> = disallowed.copied().map(Operation::name).collect();
+    if !disallowed.is_empty() {
         problems.push(OperationError::Invalid(format!(
-            "study {short} does not allow {}, which the job needs: ask for access with these `operations`, too",
-            others.join(", ")
+            "study {short_hash} does not allow {}, which the job needs: ask for access with these `operations`, too",
+            disallowed.join(", ")
         )));
     }
     if !spec.privacy.mode.is_private() {
         problems.push(OperationError::Invalid(format!(
-            "study {short} allows epsilon {} at most, and a job of mode \"none\" has no finite epsilon",
+            "study {short_hash} allows epsilon {} at most, and a job of mode \"none\" has no finite epsilon",
             study.epsilon
         )));
     }
@@ -94,20 +94,21 @@ pub async fn check_job(
     }
     if !missing.is_empty() {
         notes.push(format!(
-            "note: study {short} is not approved at {}; `aggregator access status {short}` says why",
+            "note: study {short_hash} is not approved at {}; `aggregator access status {short_hash}` says why",
             missing.join(", ")
         ));
     }
     Ok(notes)
 }
 
-/// The job's agencies that have refused the study, whose terms exclude it, or that it does not ask; a line for each reason.
+/// Returns one line per reason, listing the job's agencies that refused the study, whose terms exclude it, or that it
+/// does not address.
 async fn refusals(
     view: &View,
     spec: &JobSpec,
     status: &StudyStatus,
 ) -> Result<Vec<String>, OperationError> {
-    let entries = holders(view, &status.study).await?;
+    let entries = addressed_entries(view, &status.study).await?;
     let reasons = spec.agencies.iter().filter_map(|agency| {
         let entry = entries.iter().find(|entry| entry.report.agency.as_str() == agency);
         Some((
@@ -119,22 +120,26 @@ async fn refusals(
     Ok(group_by_key(reasons).into_iter().map(line).collect())
 }
 
-/// Why an agency with this card refuses every job of a study; `None` if it has approved the study or may yet do so.
+/// Returns why an agency with this card refuses every job of a study; `None` if it has approved the study or may yet do
+/// so.
 pub fn refusal_at(
     status: &StudyStatus,
     agency: &str,
     card: Option<&DatasetCard>,
 ) -> Option<String> {
-    let short = status.short_hash();
+    let short_hash = status.short_hash();
     if !addresses_agency(&status.study, agency) {
-        return Some(format!("study {short} does not name the agency"));
+        return Some(format!("study {short_hash} does not name the agency"));
     }
     if let Some(Fit::Excluded(codes)) = card.map(|card| fit(&card.terms, &status.study)) {
-        return Some(format!("the dataset's terms exclude study {short}: {}", codes.join("; ")));
+        return Some(format!(
+            "the dataset's terms exclude study {short_hash}: {}",
+            codes.join("; ")
+        ));
     }
     let answer = status.agencies.iter().find(|one| one.agency == agency)?;
     matches!(answer.standing, ApprovalState::Refused | ApprovalState::Terms)
-        .then(|| format!("study {short} is {}", answer.describe()))
+        .then(|| format!("study {short_hash} is {}", answer.describe()))
 }
 
 /// Returns notes on columns that the study's approval does not cover, for which data stewards must approve the job
@@ -144,24 +149,24 @@ async fn uncovered_column_notes(
     spec: &JobSpec,
     status: &StudyStatus,
 ) -> Result<Vec<String>, OperationError> {
-    let (short, study) = (status.short_hash(), &status.study);
+    let (short_hash, study) = (status.short_hash(), &status.study);
     // Each agency's policy, not the study, governs the person column.
-    let persons = spec.person_column().map(String::as_str);
-    let uncovered = study.uncovered_columns(spec, persons);
+    let person_column = spec.person_column().map(String::as_str);
+    let uncovered = study.uncovered_columns(spec, person_column);
     if !uncovered.is_empty() {
         return Ok(vec![format!(
-            "note: the job reads {}, which study {short} does not name: it waits for a data steward at each agency",
+            "note: the job reads {}, which study {short_hash} does not name: it waits for a data steward at each agency",
             uncovered.join(", ")
         )]);
     }
     let mut by_columns: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for entry in holders(view, study).await? {
+    for entry in addressed_entries(view, study).await? {
         let agency = entry.report.agency.as_str();
         if !spec.agencies.iter().any(|named| named == agency) {
             continue;
         }
         let UnpublishedColumns { mut hidden, not_on_card } =
-            UnpublishedColumns::from_job(spec, entry.card.as_ref(), persons);
+            UnpublishedColumns::from_job(spec, entry.card.as_ref(), person_column);
         if study.columns.is_empty() {
             hidden.extend(not_on_card);
         }

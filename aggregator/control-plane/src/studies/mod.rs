@@ -1,8 +1,8 @@
 //! Studies: a researcher requests access to a dataset, and each agency that has it decides whether the study's jobs may
 //! run.
 //!
-//! Local and remote calls share this code, and are authorised before they reach it. The hub delivers studies to
-//! agencies and stores their decisions.
+//! Local and remote calls share this code, and are authorised before they reach it. The server's hub of node sessions
+//! delivers studies to agencies and stores their decisions.
 
 pub mod catalogue_text;
 mod close;
@@ -43,7 +43,7 @@ pub use status::{OUTDATED, SHORT_HASH_DIGITS};
 /// Minimum length of a study's hash prefix.
 const MIN_HASH_DIGITS: usize = 4;
 
-/// Half a year, seconds.
+/// Half a year, in seconds.
 const HALF_A_YEAR: i64 = 182 * 24 * 3600;
 
 /// A submitted study.
@@ -56,7 +56,7 @@ pub struct SubmittedStudy {
 }
 
 /// Stores a study that has passed the checks of its project, for the agencies that it concerns. `at` is in Unix seconds.
-pub(crate) async fn add(
+pub(crate) async fn store_study(
     view: &View,
     study: Study,
     submitter: &str,
@@ -76,7 +76,7 @@ pub(crate) async fn add(
         quota::check(store, submitter, at).await?;
     }
     let joined = ProjectAgencies::load(store, std::slice::from_ref(&study)).await?;
-    let notes = submission_notes(&study, &require_holders(view, &study).await?, &joined);
+    let notes = submission_notes(&study, &require_addressed_entries(view, &study).await?, &joined);
     let hash = study_digest(text.as_bytes());
     let by = submitter.to_owned();
     let stored = StoredStudy { hash: hash.0, text, submitter: by, at, ended_at: None };
@@ -96,7 +96,7 @@ pub(crate) async fn add(
 /// Returns all visible studies, newest first, with the agencies' decisions.
 ///
 /// # Errors
-/// From the store.
+/// Fails if the store cannot be read.
 pub async fn all(view: &View) -> Result<Vec<StudyStatus>, OperationError> {
     statuses(view, view.studies().await?).await
 }
@@ -122,7 +122,7 @@ pub(crate) async fn statuses(
 /// As [`resolve`].
 pub async fn status(view: &View, hash: &str) -> Result<StudyStatus, OperationError> {
     let stored = resolve(view, hash).await?;
-    statuses(view, vec![stored]).await?.pop().ok_or_else(|| unknown(hash))
+    statuses(view, vec![stored]).await?.pop().ok_or_else(|| unknown_study_error(hash))
 }
 
 /// Returns the stored study with this hash prefix.
@@ -136,7 +136,7 @@ pub async fn resolve(view: &View, hash: &str) -> Result<StoredStudy, OperationEr
 /// Selects the only item of `all` with this hash prefix.
 ///
 /// # Errors
-/// [`OperationError::Unknown`] for none of them, [`OperationError::Invalid`] for several or for too few digits.
+/// [`OperationError::Unknown`] if no item matches, [`OperationError::Invalid`] for several or for too few digits.
 pub fn find_by_prefix<T>(
     all: Vec<T>,
     hash: &str,
@@ -150,7 +150,7 @@ pub fn find_by_prefix<T>(
     let mut found = all.into_iter().filter(|one| hash_of(one).starts_with(&wanted));
     match (found.next(), found.next()) {
         (Some(one), None) => Ok(one),
-        (None, _) => Err(unknown(hash)),
+        (None, _) => Err(unknown_study_error(hash)),
         (Some(_), Some(_)) => {
             let problem = format!("several studies begin with {wanted}: give more digits");
             Err(OperationError::Invalid(problem))
@@ -163,7 +163,7 @@ pub fn default_end_date() -> String {
     format_utc_date(unix_now() + HALF_A_YEAR)
 }
 
-/// Whether a study's last day is over.
+/// Returns whether a study's end date has passed at the Unix time `at`.
 pub fn is_over(study: &Study, at: i64) -> bool {
     // ISO dates sort correctly as strings.
     study.until < format_utc_date(at)
@@ -197,13 +197,16 @@ async fn check_resubmission(
 }
 
 /// Returns the catalogue entries that a study addresses, by agency. Fails if there are none.
-async fn require_holders(view: &View, study: &Study) -> Result<Vec<Entry>, OperationError> {
-    let entries = holders(view, study).await?;
+async fn require_addressed_entries(
+    view: &View,
+    study: &Study,
+) -> Result<Vec<Entry>, OperationError> {
+    let entries = addressed_entries(view, study).await?;
     if !entries.is_empty() {
         return Ok(entries);
     }
     let dataset = study.dataset.as_str();
-    let offered = view.offered().await?;
+    let offered = view.offered_datasets().await?;
     let (field, problem) = if offered.iter().any(|offer| offer.dataset == dataset) {
         (
             "agencies",
@@ -227,7 +230,7 @@ async fn require_holders(view: &View, study: &Study) -> Result<Vec<Entry>, Opera
 }
 
 /// Returns the catalogue entries that a study addresses, by agency. The list may be empty.
-async fn holders(view: &View, study: &Study) -> Result<Vec<Entry>, OperationError> {
+async fn addressed_entries(view: &View, study: &Study) -> Result<Vec<Entry>, OperationError> {
     let dataset = study.dataset.as_str();
     let mut entries =
         catalogue::find(view, &CatalogueSearch::Words(Text::clipped(dataset))).await?;
@@ -239,7 +242,8 @@ async fn holders(view: &View, study: &Study) -> Result<Vec<Entry>, OperationErro
     Ok(entries)
 }
 
-/// Whether a study is for an agency, if that has the dataset.
+/// Returns whether a study is addressed to an agency. A study that lists no agencies addresses all that have the
+/// dataset.
 fn addresses_agency(study: &Study, agency: &str) -> bool {
     study.agencies.is_empty() || study.agencies.iter().any(|named| named == agency)
 }
@@ -248,24 +252,24 @@ fn addresses_agency(study: &Study, agency: &str) -> bool {
 /// study.
 fn submission_notes(study: &Study, entries: &[Entry], joined: &ProjectAgencies) -> Vec<String> {
     let has_dataset = |name: &str| entries.iter().any(|entry| entry.report.agency.as_str() == name);
-    let (withheld, asked): (Vec<&Entry>, Vec<&Entry>) =
+    let (withheld, recipients): (Vec<&Entry>, Vec<&Entry>) =
         entries.iter().partition(|entry| joined.withholds(study, entry.report.agency.as_str()));
     let withheld: Vec<&str> = withheld.iter().map(|entry| entry.report.agency.as_str()).collect();
     let names_by_presence = |away: bool| {
-        let some = asked.iter().filter(|entry| entry.report.away == away);
-        some.map(|entry| entry.report.agency.as_str()).collect::<Vec<_>>()
+        let matching = recipients.iter().filter(|entry| entry.report.away == away);
+        matching.map(|entry| entry.report.agency.as_str()).collect::<Vec<_>>()
     };
     let without_dataset: Vec<&str> =
         study.agencies.iter().map(String::as_str).filter(|name| !has_dataset(name)).collect();
     let mut notes = Vec::new();
-    for (what, agencies) in [
-        ("it goes to", names_by_presence(false)),
-        ("it goes to these when they are connected:", names_by_presence(true)),
-        ("it goes to these when they have joined its project:", withheld),
-        ("these have no such dataset:", without_dataset),
+    for (label, agencies) in [
+        ("the request goes to", names_by_presence(false)),
+        ("the request goes to these agencies when they connect:", names_by_presence(true)),
+        ("the request goes to these agencies when they join its project:", withheld),
+        ("these agencies have no such dataset:", without_dataset),
     ] {
         if !agencies.is_empty() {
-            notes.push(format!("note: {what} {}", agencies.join(", ")));
+            notes.push(format!("note: {label} {}", agencies.join(", ")));
         }
     }
     let mut excluded: BTreeMap<String, Vec<&str>> = BTreeMap::new();
@@ -285,7 +289,7 @@ fn submission_notes(study: &Study, entries: &[Entry], joined: &ProjectAgencies) 
     }
     notes.extend(hidden.into_iter().map(|(columns, agencies)| {
         let agencies = agencies.join(", ");
-        format!("note: the cards of {agencies} hide {columns}: there a study does not change that")
+        format!("note: the cards of {agencies} hide {columns}: a study gives no access to hidden columns")
     }));
     let excluded = excluded.into_iter();
     notes.extend(excluded.map(|(why, agencies)| {
@@ -296,7 +300,7 @@ fn submission_notes(study: &Study, entries: &[Entry], joined: &ProjectAgencies) 
 
 /// A snapshot of the agencies' datasets and connections, from which statuses are derived.
 struct AgencySnapshot {
-    at: i64,
+    taken_at: i64,
     /// Agencies by the datasets that they have.
     offered: BTreeMap<String, BTreeSet<String>>,
     connected: BTreeSet<String>,
@@ -310,7 +314,7 @@ impl AgencySnapshot {
     async fn load(view: &View, studies: &[Study]) -> Result<Self, StoreError> {
         let store = view.store();
         let mut offered: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        for offer in view.offered().await? {
+        for offer in view.offered_datasets().await? {
             offered.entry(offer.dataset).or_default().insert(offer.agency);
         }
         let hidden = view.hidden_datasets().await?;
@@ -318,7 +322,7 @@ impl AgencySnapshot {
         let agencies = store.agencies().await?.into_iter();
         let revoked = agencies.filter(|agency| agency.revoked_at.is_some());
         Ok(Self {
-            at: unix_now(),
+            taken_at: unix_now(),
             offered,
             connected: connected.map(|connected| connected.agency).collect(),
             revoked: revoked.map(|agency| agency.name).collect(),
@@ -337,17 +341,17 @@ impl AgencySnapshot {
         answers.retain(|answer| !self.hidden.contains(&answer.agency, &study.dataset));
         let offered = self.offered.get(&study.dataset);
         let has_dataset = |agency: &str| offered.is_some_and(|agencies| agencies.contains(agency));
-        let concerned =
+        let addressed =
             offered.into_iter().flatten().filter(|agency| addresses_agency(&study, agency));
         let answered = answers.iter().map(|answer| &answer.agency);
-        let names: BTreeSet<&String> = concerned.chain(&study.agencies).chain(answered).collect();
+        let names: BTreeSet<&String> = addressed.chain(&study.agencies).chain(answered).collect();
         let names = names.into_iter().filter(|name| !self.revoked.contains(*name));
         let standing = |agency: &String| {
             let answer = answers.iter().find(|answer| answer.agency == *agency);
             let known = answer
                 .and_then(|answer| Some((answer, ApprovalState::from_answer(&answer.answer)?)));
             let (standing, until) = match known {
-                Some((answer, ApprovalState::Approved)) if answer.until <= self.at => {
+                Some((answer, ApprovalState::Approved)) if answer.until <= self.taken_at => {
                     (ApprovalState::Ended, Some(answer.until))
                 }
                 // The agency has withdrawn the dataset or no longer offers it, so no job can run there.
@@ -369,13 +373,13 @@ impl AgencySnapshot {
             AgencyDecision { agency: agency.clone(), standing, until, since, message }
         };
         let agencies = names.map(standing).collect();
-        let is_over = is_over(&study, self.at) || stored.ended_at.is_some();
+        let is_over = is_over(&study, self.taken_at) || stored.ended_at.is_some();
         let (hash, submitter) = (hex::encode(stored.hash), stored.submitter);
         let ended_on = stored.ended_at.map(format_utc_date);
         Ok(StudyStatus { hash, study, submitter, is_over, ended_on, agencies })
     }
 }
 
-fn unknown(hash: &str) -> OperationError {
+fn unknown_study_error(hash: &str) -> OperationError {
     OperationError::Unknown(format!("no study {hash}; `aggregator access list` shows them"))
 }

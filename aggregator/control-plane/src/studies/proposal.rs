@@ -1,4 +1,4 @@
-//! What the study form proposes for a dataset, and whether its terms exclude a study everywhere.
+//! Default values of the portal's study form, and a check of whether every agency's terms of use exclude a study.
 
 use tributary_job::Operation;
 use tributary_job::catalogue::{Fit, Study, StudyRequester, fit};
@@ -8,43 +8,45 @@ use super::{addresses_agency, default_end_date};
 use crate::catalogue::Entry;
 use crate::unix_now;
 
-/// Kinds of research that can be proposed without knowing a disease, the widest first.
-const KINDS: [&str; 3] = ["general", "health", "ancestry"];
+/// Research categories that need no disease code, broadest first.
+const RESEARCH_CATEGORIES: [&str; 3] = ["general", "health", "ancestry"];
 
-/// Days that a month has at least.
+/// Days in the shortest month, so that a proposed end date never exceeds a time limit given in months.
 const MONTH_DAYS: i64 = 28;
 
 /// Values for a new study that the dataset's terms do not exclude.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proposal {
-    /// The kind of research as a study file has it; `None` if the researcher has to choose.
+    /// The research category, spelled as in a study file; `None` if the researcher has to choose.
     pub research: Option<String>,
-    /// The last day, `YYYY-MM-DD`.
+    /// The end date, `YYYY-MM-DD`.
     pub until: String,
 }
 
-/// Proposes the widest kind of research that the terms of all `entries` permit, and a last day within their time limits.
+/// Proposes the broadest research category that the terms of all `entries` permit, and an end date within their time
+/// limits. Terms are Data Use Ontology codes: `DS:` names a disease and `TS:` a limit in months.
 pub fn propose(entries: &[Entry]) -> Proposal {
     let terms = || entries.iter().filter_map(|entry| Some(&entry.card.as_ref()?.terms));
     let diseases = terms()
         .filter_map(|terms| Some(format!("disease:{}", terms.permission.strip_prefix("DS:")?)));
     let is_permitted = |research: &String| {
-        let study = probe(research);
+        let study = placeholder_study(research);
         terms().all(|terms| !matches!(fit(terms, &study), Fit::Excluded(_)))
     };
     // Without a card nothing is known of the terms.
-    let research = KINDS.map(str::to_owned).into_iter().chain(diseases).find(is_permitted);
+    let research =
+        RESEARCH_CATEGORIES.map(str::to_owned).into_iter().chain(diseases).find(is_permitted);
     let months = terms().flat_map(|terms| &terms.modifiers);
     let months = months.filter_map(|code| code.strip_prefix("TS:")?.parse::<i64>().ok());
-    let ends =
+    let end_dates =
         months.map(|months| format_utc_date(unix_now() + months * MONTH_DAYS * SECONDS_PER_DAY));
     Proposal {
         research: research.filter(|_| terms().next().is_some()),
-        until: ends.fold(default_end_date(), Ord::min),
+        until: end_dates.fold(default_end_date(), Ord::min),
     }
 }
 
-/// The terms that exclude a study, if they do so at every agency that it would go to.
+/// Returns the terms that exclude a study, if it is excluded at every agency that it addresses.
 pub fn excluded_everywhere(study: &Study, entries: &[Entry]) -> Option<String> {
     let mut reasons = Vec::new();
     for entry in
@@ -58,8 +60,8 @@ pub fn excluded_everywhere(study: &Study, entries: &[Entry]) -> Option<String> {
     (!reasons.is_empty()).then(|| reasons.join("; "))
 }
 
-/// A study that only its kind of research can exclude.
-fn probe(research: &str) -> Study {
+/// Returns a placeholder study that terms can exclude only for its research category.
+fn placeholder_study(research: &str) -> Study {
     let today = format_utc_date(unix_now());
     Study {
         title: String::new(),
@@ -113,14 +115,18 @@ mod tests {
             let entries: Vec<Entry> = permissions.iter().map(|code| entry(code, "IRB")).collect();
             assert_eq!(propose(&entries).research.as_deref(), expected, "{permissions:?}");
         }
-        let brief = [entry("GRU", "TS:1")];
-        let study = Study { until: propose(&brief).until, ..probe("general") };
-        assert_eq!(excluded_everywhere(&study, &brief), None);
+        let time_limited = [entry("GRU", "TS:1")];
+        let study = Study { until: propose(&time_limited).until, ..placeholder_study("general") };
+        assert_eq!(excluded_everywhere(&study, &time_limited), None);
         assert!(
-            excluded_everywhere(&Study { until: default_end_date(), ..study }, &brief).is_some()
+            excluded_everywhere(&Study { until: default_end_date(), ..study }, &time_limited)
+                .is_some()
         );
         assert_eq!(
-            excluded_everywhere(&probe("general"), &[entry("HMB", "NCU"), entry("GRU", "NCU")]),
+            excluded_everywhere(
+                &placeholder_study("general"),
+                &[entry("HMB", "NCU"), entry("GRU", "NCU")]
+            ),
             None
         );
     }

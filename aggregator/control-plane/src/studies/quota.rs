@@ -61,7 +61,7 @@ pub(super) async fn prune_closed(store: &Store, submitter: &str) -> Result<(), O
         closed.iter().skip(MAX_STUDIES_PER_DAY).map(|study| study.hash).collect();
     if !oldest.is_empty() {
         store.delete_ended_studies(&oldest).await?;
-        tracing::info!(%submitter, studies = oldest.len(), "closed studies that no job names are deleted");
+        tracing::info!(%submitter, studies = oldest.len(), "deleted closed studies that no job refers to");
     }
     Ok(())
 }

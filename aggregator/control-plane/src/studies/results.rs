@@ -13,7 +13,7 @@ use crate::view::View;
 /// federation.
 ///
 /// # Errors
-/// [`OperationError::Refused`] for a researcher whose study it is not, or if the job is too damaged to tell.
+/// [`OperationError::Refused`] for a researcher who does not own the study, or if the stored job cannot be parsed.
 pub async fn check_results(
     store: &Store,
     job: &StoredJob,

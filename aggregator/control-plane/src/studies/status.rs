@@ -14,7 +14,7 @@ use tributary_wire::session::StudyAnswer;
 
 use crate::text::sanitize_json;
 
-/// Digits of a study's hash that lists show: as many as agencies see in theirs.
+/// Number of hex digits of a study's hash shown in lists, both here and at the agencies.
 pub const SHORT_HASH_DIGITS: usize = 12;
 
 /// A study, as `access status --json` prints it.
@@ -26,12 +26,12 @@ pub struct StudyStatus {
     pub study: Study,
     /// The requester's role and name, or `local` for the aggregator's own machine.
     pub submitter: String,
-    /// Whether its last day is over, or it has ended before.
+    /// Whether the study has passed its end date or was ended early.
     pub is_over: bool,
     /// The date on which the study was closed, or ended because its requester lost access.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_on: Option<String>,
-    /// The agencies that it concerns, by name.
+    /// The decisions of the addressed agencies, sorted by agency name.
     pub agencies: Vec<AgencyDecision>,
 }
 
@@ -42,7 +42,7 @@ pub struct AgencyDecision {
     pub agency: String,
     /// The agency's latest decision, or the reason why there is none.
     pub standing: ApprovalState,
-    /// Until when it has approved the study, Unix seconds.
+    /// The expiry of the agency's approval, in Unix seconds.
     pub until: Option<i64>,
     /// The time of the answer, in Unix seconds; absent without an answer.
     pub since: Option<i64>,
@@ -59,19 +59,19 @@ pub enum ApprovalState {
     Away,
     /// The agency is connected but has not answered: it was just asked, or its software does not support studies.
     Unanswered,
-    /// A data steward there has yet to decide.
+    /// The agency's data steward has not decided yet.
     Waits,
-    /// Jobs of the study may run there.
+    /// The study's jobs may run at the agency.
     Approved,
     /// The approval has expired.
     Ended,
-    /// A data steward has refused it, or taken the approval back.
+    /// A data steward has refused the study or withdrawn the approval.
     Refused,
     /// The dataset's terms exclude the study's purpose.
     Terms,
     /// The agency has no such dataset.
     UnknownDataset,
-    /// Its software cannot read the study.
+    /// The agency's software is too old to parse the study.
     Outdated,
     /// The agency has not joined the study's project, so it has not been offered the study.
     NotJoined,
@@ -99,7 +99,7 @@ impl ApprovalState {
 }
 
 impl AgencyDecision {
-    /// When the approval ends, for people; empty without one.
+    /// Formats the approval's expiry for display; empty if there is no approval.
     pub(crate) fn until_text(&self) -> String {
         self.until.map(format_expiry).unwrap_or_default()
     }
@@ -147,7 +147,7 @@ fn format_expiry(at: i64) -> String {
 }
 
 impl StudyStatus {
-    /// The beginning of its hash, which is enough to name it.
+    /// Returns the hash prefix that identifies the study in lists and commands.
     pub fn short_hash(&self) -> &str {
         self.hash.get(..SHORT_HASH_DIGITS).unwrap_or(&self.hash)
     }
@@ -158,14 +158,14 @@ impl StudyStatus {
         self.ended_on.is_some() && member_of(&self.submitter) == self.submitter
     }
 
-    /// Agencies where its jobs may run.
+    /// Returns the agencies that have approved the study.
     pub fn approved(&self) -> Vec<&str> {
         let approved =
             self.agencies.iter().filter(|decision| decision.standing == ApprovalState::Approved);
         approved.map(|decision| decision.agency.as_str()).collect()
     }
 
-    /// Why its jobs may not run at an agency; `None` if they may.
+    /// Returns why the study's jobs may not run at an agency, or `None` if they may.
     pub fn exclusion_reason(&self, agency: &str) -> Option<String> {
         match self.agencies.iter().find(|decision| decision.agency == agency) {
             Some(decision) if decision.standing == ApprovalState::Approved => None,
@@ -176,7 +176,7 @@ impl StudyStatus {
         }
     }
 
-    /// How many agencies have approved it, and its last day.
+    /// Summarises how many agencies have approved the study, and its end date.
     pub fn summary(&self) -> String {
         let (approved, all) = (self.approved().len(), self.agencies.len());
         if let Some(day) = self.ended_on.as_ref().filter(|_| self.is_closed()) {
@@ -184,7 +184,7 @@ impl StudyStatus {
         }
         if let Some(day) = &self.ended_on {
             return format!(
-                "approved by {approved} of {all}; ended {day} with its requester's access"
+                "approved by {approved} of {all}; ended {day} when its requester lost access"
             );
         }
         let until = &self.study.until;
@@ -248,7 +248,7 @@ impl StudyStatus {
     /// Parses a status from a remote aggregator, replacing control characters with spaces.
     ///
     /// # Errors
-    /// If this is not a status, or the study in it has another hash.
+    /// Fails if the JSON is not a study status, or the study does not match its hash.
     pub fn from_remote_json(json: &str) -> anyhow::Result<Self> {
         let mut status: Value = serde_json::from_str(json)?;
         sanitize_json(&mut status);

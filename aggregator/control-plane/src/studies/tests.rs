@@ -51,7 +51,7 @@ impl Fixture {
 
     /// Returns each agency's approval state.
     async fn approval_states(&self, study: &Digest) -> Vec<(String, ApprovalState)> {
-        let status = status(&View::whole(&self.store), &study.to_string()).await.unwrap();
+        let status = status(&View::unrestricted(&self.store), &study.to_string()).await.unwrap();
         status.agencies.into_iter().map(|one| (one.agency, one.standing)).collect()
     }
 }
@@ -60,21 +60,27 @@ impl Fixture {
 async fn submission_notes_list_recipients_absentees_and_excluding_terms() {
     let fixture = Fixture::new().await;
     let done = fixture.request(FILE, "researcher/ada").await.unwrap();
-    assert_eq!(done.submission_notes, ["note: it goes to these when they are connected: nih"]);
+    assert_eq!(
+        done.submission_notes,
+        ["note: the request goes to these agencies when they connect: nih"]
+    );
     let session = ConnectedAgency { agency: "nih".into(), since: 1, software: "0.1.0".into() };
     fixture.store.change_connected("", &[session], None).await.unwrap();
     let file = format!("agencies = [\"va\", \"nih\"]\ncommercial = true\n{FILE}");
     let other = fixture.request(&file, "researcher/ada").await.unwrap();
     let expected = [
-        "note: it goes to nih",
-        "note: these have no such dataset: va",
+        "note: the request goes to nih",
+        "note: these agencies have no such dataset: va",
         "note: the terms of nih exclude it: NCU: no commercial use",
     ];
     assert_eq!(other.submission_notes, expected);
     let same = fixture.request(FILE, "researcher/ada").await.unwrap();
-    assert_eq!((same.hash, all(&View::whole(&fixture.store)).await.unwrap().len()), (done.hash, 2));
-    let record = fixture.store.audit_log().await.unwrap();
-    assert!(record.len() == 2 && record[0].contains("access-requested"), "{record:?}");
+    assert_eq!(
+        (same.hash, all(&View::unrestricted(&fixture.store)).await.unwrap().len()),
+        (done.hash, 2)
+    );
+    let audit_log = fixture.store.audit_log().await.unwrap();
+    assert!(audit_log.len() == 2 && audit_log[0].contains("access-requested"), "{audit_log:?}");
 }
 
 #[tokio::test]
@@ -123,7 +129,7 @@ async fn open_study_quota_applies_per_researcher_and_not_to_operators() {
 async fn closed_studies_count_towards_daily_quota_and_oldest_are_pruned() {
     let fixture = Fixture::new().await;
     let now = unix_now();
-    let closed = async |from: usize, to: usize, at: i64| {
+    let add_closed_studies = async |from: usize, to: usize, at: i64| {
         for i in from..to {
             let study = Study { title: i.to_string(), ..study() };
             let text = study.to_canonical().unwrap();
@@ -137,21 +143,24 @@ async fn closed_studies_count_towards_daily_quota_and_oldest_are_pruned() {
             }
         }
     };
-    closed(0, MAX_STUDIES_PER_DAY + 5, 1).await;
+    add_closed_studies(0, MAX_STUDIES_PER_DAY + 5, 1).await;
     let before = fixture.store.study_changes().await.unwrap();
     fixture.request(FILE, "researcher/ada").await.unwrap();
-    assert!(fixture.store.study_changes().await.unwrap().0 > before.0, "agencies are asked");
-    let left = fixture.store.studies().await.unwrap();
-    let titles: BTreeSet<String> =
-        left.iter().map(|study| Study::from_canonical(&study.text).unwrap().title).collect();
-    assert_eq!(titles.len(), MAX_STUDIES_PER_DAY + 2);
-    let stays = |i: usize| titles.contains(&i.to_string());
     assert!(
-        stays(0) && !(1..5).any(stays) && (5..MAX_STUDIES_PER_DAY + 5).all(stays),
+        fixture.store.study_changes().await.unwrap().0 > before.0,
+        "the change counter must rise, so that agencies receive the new study"
+    );
+    let remaining = fixture.store.studies().await.unwrap();
+    let titles: BTreeSet<String> =
+        remaining.iter().map(|study| Study::from_canonical(&study.text).unwrap().title).collect();
+    assert_eq!(titles.len(), MAX_STUDIES_PER_DAY + 2);
+    let is_retained = |i: usize| titles.contains(&i.to_string());
+    assert!(
+        is_retained(0) && !(1..5).any(is_retained) && (5..MAX_STUDIES_PER_DAY + 5).all(is_retained),
         "{titles:?}"
     );
 
-    closed(1000, 1000 + MAX_STUDIES_PER_DAY - 1, now).await;
+    add_closed_studies(1000, 1000 + MAX_STUDIES_PER_DAY - 1, now).await;
     let message = fixture.request_error(&FILE.replace("hour", "day"), "researcher/ada").await;
     assert!(message.contains("200 studies within a day"), "{message}");
     fixture.request(FILE, "researcher/bob").await.unwrap();
@@ -163,20 +172,21 @@ async fn approval_state_follows_each_agencys_latest_answer() {
     let fixture = Fixture::new().await;
     let file = format!("agencies = [\"cdc\", \"nih\", \"va\"]\n{FILE}");
     let study_hash = fixture.request(&file, "researcher/ada").await.unwrap().hash;
-    let named = |all: &[(&str, ApprovalState)]| -> Vec<(String, ApprovalState)> {
+    let to_owned_states = |all: &[(&str, ApprovalState)]| -> Vec<(String, ApprovalState)> {
         all.iter().map(|(agency, standing)| ((*agency).to_owned(), *standing)).collect()
     };
     let expected = [("cdc", UnknownDataset), ("nih", Away), ("va", UnknownDataset)];
-    assert_eq!(fixture.approval_states(&study_hash).await, named(&expected));
+    assert_eq!(fixture.approval_states(&study_hash).await, to_owned_states(&expected));
     // An approval that expires at midnight is shown as lasting until the previous day.
     let later = (unix_now() / 86_400 + 2) * 86_400;
     fixture.store_answer(&study_hash, "nih", "approved", later).await;
     fixture.store_answer(&study_hash, "cdc", "approved", 10).await;
     fixture.store_answer(&study_hash, "va", "refused", 0).await;
     let expected = [("cdc", Ended), ("nih", Approved), ("va", Refused)];
-    assert_eq!(fixture.approval_states(&study_hash).await, named(&expected));
+    assert_eq!(fixture.approval_states(&study_hash).await, to_owned_states(&expected));
 
-    let status = status(&View::whole(&fixture.store), &study_hash.to_string()).await.unwrap();
+    let status =
+        status(&View::unrestricted(&fixture.store), &study_hash.to_string()).await.unwrap();
     assert_eq!((status.approved(), status.is_over), (vec!["nih"], false));
     assert_eq!(status.exclusion_reason("nih"), None);
     let why = status.exclusion_reason("cdc").unwrap();
@@ -202,8 +212,8 @@ async fn approval_state_follows_each_agencys_latest_answer() {
     let expected = [("cdc", Ended), ("nih", UnknownDataset), ("va", Refused)];
     assert_eq!(
         fixture.approval_states(&study_hash).await,
-        named(&expected),
-        "nothing can run there"
+        to_owned_states(&expected),
+        "an approval does not count once the dataset is withdrawn"
     );
     assert!(fixture.store.revoke("nih", None, 9).await.unwrap().is_some());
     assert!(fixture.approval_states(&study_hash).await.len() == 2);
@@ -217,13 +227,13 @@ fn study_is_resolved_by_a_hash_prefix() {
     };
     assert_eq!(find("1F2E"), Ok("1f2e3d4c"));
     assert_eq!(find("77ab9"), Ok("77ab90c2"));
-    for (wanted, words) in [
+    for (wanted, expected) in [
         ("77ab", "several studies begin with 77ab"),
         ("0000", "no study 0000; `aggregator access list`"),
         ("", "at least 4 digits"),
     ] {
         let message = find(wanted).unwrap_err();
-        assert!(message.contains(words), "{message}");
+        assert!(message.contains(expected), "{message}");
     }
 }
 
@@ -231,8 +241,10 @@ fn study_is_resolved_by_a_hash_prefix() {
 async fn a_job_names_an_open_study_of_its_submitter_about_its_dataset() {
     let fixture = Fixture::new().await;
     let limited = format!("operations = [\"training\"]\n{FILE}");
-    let whole = fixture.request(FILE, "researcher/ada").await.unwrap().hash.to_string();
-    let narrow = fixture.request(&limited, "researcher/ada").await.unwrap().hash.to_string();
+    let unrestricted_study =
+        fixture.request(FILE, "researcher/ada").await.unwrap().hash.to_string();
+    let training_only_study =
+        fixture.request(&limited, "researcher/ada").await.unwrap().hash.to_string();
     let job = include_str!("../../../../simulations/scenarios/toy-job.toml");
     let spec = |study: &str, dataset: &str| JobSpec {
         study: Some(study.to_owned()),
@@ -243,32 +255,37 @@ async fn a_job_names_an_open_study_of_its_submitter_about_its_dataset() {
         let done = submission::submit(&fixture.store, spec, None, who, &fixture.actor).await;
         done.map(|done| done.notes).map_err(|error| error.to_string())
     };
-    let flights = spec(&whole, "flights");
+    let flights = spec(&unrestricted_study, "flights");
     for who in ["researcher/ada", "operator/joe", LOCAL] {
         let notes = submit(&flights, who).await.unwrap();
         let message = notes.iter().any(|note| note.contains("not approved at north, east, south"));
         assert!(message, "{notes:?}");
     }
-    for (spec, who, words) in [
+    for (spec, who, expected) in [
         (flights.clone(), "researcher/bob", "belongs to researcher/ada"),
-        (spec(&whole, "toy"), "researcher/ada", "about the dataset flights, and the job about toy"),
-        (spec(&narrow, "flights"), "researcher/ada", "does not allow statistics"),
+        (
+            spec(&unrestricted_study, "toy"),
+            "researcher/ada",
+            "about the dataset flights, and the job about toy",
+        ),
+        (spec(&training_only_study, "flights"), "researcher/ada", "does not allow statistics"),
         (spec(&"00".repeat(32), "flights"), "researcher/ada", "no study 0000"),
     ] {
         let message = submit(&spec, who).await.unwrap_err();
-        assert!(message.contains(words), "{message}");
+        assert!(message.contains(expected), "{message}");
     }
-    let over = Study { until: study().asked.on, ..study() };
-    let text = over.to_canonical().unwrap();
+    let expired = Study { until: study().asked.on, ..study() };
+    let text = expired.to_canonical().unwrap();
     let (hash, submitter) = (study_digest(text.as_bytes()), "researcher/ada".to_owned());
     let stored = StoredStudy { hash: hash.0, text, submitter, at: 1, ended_at: None };
     fixture.store.put_study(&stored).await.unwrap();
     let message = submit(&spec(&hash.to_string(), "flights"), "researcher/ada").await.unwrap_err();
     assert!(message.contains("until 2026-01-01"), "{message}");
     let kinds = [Operation::Training];
-    let mut exact = flights;
-    exact.privacy.mode = tributary_job::spec::PrivacyMode::None;
-    let message = check_job(&fixture.store, &exact, &kinds, LOCAL).await.unwrap_err().to_string();
+    let mut non_private = flights;
+    non_private.privacy.mode = tributary_job::spec::PrivacyMode::None;
+    let message =
+        check_job(&fixture.store, &non_private, &kinds, LOCAL).await.unwrap_err().to_string();
     assert!(message.contains("mode \"none\""), "{message}");
 }
 

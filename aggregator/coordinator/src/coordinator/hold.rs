@@ -1,5 +1,5 @@
-//! Interleaves two jobs, so that a query can run between two attempts of a training job. The driver holds one while the
-//! other runs.
+//! Interleaves two jobs, so that a query can run between two attempts of a training job. The coordinator's caller (the
+//! driver) pauses, or holds, one job while the other runs.
 //!
 //! This module must stay independent of the other job and its duration.
 
@@ -14,7 +14,7 @@ pub enum TurnReadiness {
     Running,
     /// The job could continue immediately.
     Ready,
-    /// Agencies are about to answer.
+    /// The job is waiting for connected agencies to reply to its offer.
     AwaitingReplies,
     /// The job is waiting for approvals or for disconnected agencies.
     Blocked,

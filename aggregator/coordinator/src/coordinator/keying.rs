@@ -62,7 +62,7 @@ impl Coordinator {
                 }
                 self.apply_keying_outputs(now, outputs, effects);
             }
-            // Left over from an epoch that was given up.
+            // A stale message from an abandoned epoch.
             Err(Fault::Stale { .. }) => {}
             Err(fault) => self.on_fault(now, node, &fault, effects),
         }
@@ -92,8 +92,9 @@ impl Coordinator {
         self.log_incident(now, node, "left", ("left during key agreement", None), effects);
     }
 
-    /// A node may give way to an older job just as the key agreement starts, which is no fault: the job returns to its
-    /// offer. After [`MAX_EPOCH_RESTARTS`] the node counts as having left, so that it cannot use up the job's epochs.
+    /// Handles a node that preempts this job for an older one just as the key agreement starts. This is not a fault,
+    /// and the job returns to the offer stage. After [`MAX_EPOCH_RESTARTS`] the node counts as having left, so that it
+    /// cannot use up the job's epochs.
     pub(super) fn on_busy_in_keying(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if matches!(self.stage, Stage::Keying { .. }) && self.epoch <= MAX_EPOCH_RESTARTS {
             self.stage = Stage::Offering { deadline: now.millis + self.timeouts.gather };
@@ -125,8 +126,8 @@ impl Coordinator {
         let Stage::Keying { epoch, .. } = &self.stage else { return };
         if let Some(facts) = epoch.facts() {
             for (i, member) in self.members.iter_mut().enumerate() {
-                let inside = facts.members.contains(NodeIndex(i as u16));
-                member.resume.epoch = inside.then_some(self.epoch);
+                let holds_keys = facts.members.contains(NodeIndex(i as u16));
+                member.resume.epoch = holds_keys.then_some(self.epoch);
             }
             self.epoch_facts = Some(facts.clone());
             self.on_keys_agreed(now, effects);
@@ -135,8 +136,8 @@ impl Coordinator {
 
     /// Retries with a new epoch, without the excluded nodes, as soon as all others have accepted.
     fn on_keying_aborted(&mut self, now: Now, abort: &Abort, effects: &mut Vec<Effect>) {
-        let left = self.members.len() - self.excluded().len();
-        if self.epoch >= MAX_EPOCHS || left < usize::from(self.job.plan().thresholds.u_min) {
+        let remaining = self.members.len() - self.excluded().len();
+        if self.epoch >= MAX_EPOCHS || remaining < usize::from(self.job.plan().thresholds.u_min) {
             let text = format!("key agreement failed: {abort}");
             return self.end(now, EndReason::Other, text, effects);
         }

@@ -48,7 +48,7 @@ impl Coordinator {
             effects.push(Effect::End { node, complete, reason, certificate });
             return;
         }
-        // At its first round a node cannot say whether it has the model that the job starts from.
+        // Before the first round, a node's resume information does not show whether it has the job's starting model.
         let start_state_unknown =
             self.job.manifest().start.is_some() && resume.completed == Some(0);
         if let Some(member) = self.member_mut(node) {
@@ -86,7 +86,7 @@ impl Coordinator {
         if !attempt.cohort.contains(node) || !attempt.dropped.insert(node) {
             return;
         }
-        if attempt.granted {
+        if attempt.upload_granted {
             attempt.left_after_grant.insert(node);
         }
         let outputs = attempt.round.drop_node(node);
@@ -132,12 +132,12 @@ impl Coordinator {
 
     /// Whether all eligible key holders have reconnected and accepted, so that waiting is pointless.
     fn all_reconnected(&self) -> bool {
-        let back = |m: &Member| m.excluded.is_some() || (m.connected && m.accepted);
-        self.epoch_members().iter().all(|n| self.member(n).is_some_and(back))
+        let has_reconnected = |m: &Member| m.excluded.is_some() || (m.connected && m.accepted);
+        self.epoch_members().iter().all(|n| self.member(n).is_some_and(has_reconnected))
     }
 
-    /// Shortens the wait to a tenth of a step once enough agencies are connected, because a crashed node would not
-    /// return anyway.
+    /// Shortens the wait to a tenth of the step timeout once enough agencies are connected, because a crashed node
+    /// would not return anyway.
     fn shorten_rejoin_wait(&mut self, now: Now) {
         if self.cohort().len() < usize::from(self.job.plan().thresholds.u_min) {
             return;
@@ -160,20 +160,20 @@ impl Coordinator {
 
     /// Describes the excluded agencies, grouped by reason. Empty if there are none.
     pub(super) fn describe_exclusions(&self) -> String {
-        let mut out: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        let mut excluded: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (i, member) in self.members.iter().enumerate() {
             if let Some(why) = &member.excluded {
-                out.entry(why).or_default().push(self.name(NodeIndex(i as u16)));
+                excluded.entry(why).or_default().push(self.name(NodeIndex(i as u16)));
             }
         }
-        let out = out.iter().map(|(why, names)| format!("{}: {why}", names.join(", ")));
-        out.collect::<Vec<_>>().join("; ")
+        let excluded = excluded.iter().map(|(why, names)| format!("{}: {why}", names.join(", ")));
+        excluded.collect::<Vec<_>>().join("; ")
     }
 
     /// Returns the agencies that are not taking part for a reason other than their connection, with that reason.
-    pub(super) fn sits_out(&self) -> BTreeMap<String, String> {
-        // Missing keys are no reason before the first key agreement.
-        let keyed = self.epoch_facts.is_some();
+    pub(super) fn non_participants(&self) -> BTreeMap<String, String> {
+        // Before the first key agreement no node has keys, so missing keys are not reported.
+        let has_keys = self.epoch_facts.is_some();
         let why = |(i, member): (usize, &Member)| {
             let node = NodeIndex(i as u16);
             if let Some(why) = &member.excluded {
@@ -183,7 +183,7 @@ impl Coordinator {
                 return Some((self.name(node), why.clone()));
             }
             let why = match self.check_eligible(node) {
-                _ if !keyed || !member.connected => return None,
+                _ if !has_keys || !member.connected => return None,
                 Err(why) => why,
                 Ok(()) if member.suspended_attempts > 0 => {
                     "it delayed, left or broke the last attempt; it takes part again after one more"
@@ -224,7 +224,7 @@ impl Coordinator {
                 return;
             }
             Refusal::NotYet => return self.on_deferred(now, node, reason, effects),
-            Refusal::Unable if self.epoch_facts.is_none() && self.can_spare_one() => {
+            Refusal::Unable if self.epoch_facts.is_none() && self.can_exclude_one_more() => {
                 return self.begin_without(now, node, &reason.text, effects);
             }
             Refusal::Unable | Refusal::Final if self.epoch_facts.is_none() => {
@@ -246,13 +246,14 @@ impl Coordinator {
 
     /// Whether enough agencies remain after excluding one more. A job without noise needs the whole roster, even if an
     /// early manifest version's thresholds allow fewer.
-    fn can_spare_one(&self) -> bool {
-        let (plan, out) = (self.job.plan(), self.excluded().len());
-        let left = self.members.len().saturating_sub(out);
-        plan.privacy.is_some() && left > usize::from(plan.thresholds.u_min)
+    fn can_exclude_one_more(&self) -> bool {
+        let (plan, excluded) = (self.job.plan(), self.excluded().len());
+        let remaining = self.members.len().saturating_sub(excluded);
+        plan.privacy.is_some() && remaining > usize::from(plan.thresholds.u_min)
     }
 
-    /// Leaves an agency out of the job before there are keys. Its session stays, so that `status` says why it sits out.
+    /// Excludes an agency before the first key agreement. Its session stays open, so that `status` shows the reason for
+    /// the exclusion.
     fn begin_without(
         &mut self,
         now: Now,
@@ -303,11 +304,11 @@ impl Coordinator {
         if !matches!(self.stage, Stage::Offering { .. }) {
             return Vec::new();
         }
-        let asked = |m: &Member| m.connected && !m.accepted && m.deferral.is_none();
-        self.members_where(|m| asked(m) && m.excluded.is_none())
+        let awaits_reply = |m: &Member| m.connected && !m.accepted && m.deferral.is_none();
+        self.members_where(|m| awaits_reply(m) && m.excluded.is_none())
     }
 
-    /// The agencies that take no part yet, with their reasons.
+    /// Returns the agencies that defer the job, with their reasons.
     pub(super) fn deferrals(&self) -> Vec<AgencyRefusal> {
         let deferrals = self.members.iter().enumerate().filter_map(|(i, member)| {
             let reason = member.deferral.clone()?;
@@ -326,8 +327,8 @@ impl Coordinator {
     /// Appends the description of any deferrals to `text`.
     pub(super) fn with_deferrals(&self, text: &str) -> String {
         match self.describe_deferrals() {
-            waits if waits.is_empty() => text.to_owned(),
-            waits => format!("{text}; not yet: {waits}"),
+            deferrals if deferrals.is_empty() => text.to_owned(),
+            deferrals => format!("{text}; not yet: {deferrals}"),
         }
     }
 
@@ -336,14 +337,14 @@ impl Coordinator {
         &mut self,
         now: Now,
         node: NodeIndex,
-        number: (u32, u16),
+        round_and_attempt: (u32, u16),
         text: &str,
         effects: &mut Vec<Effect>,
     ) {
         let running = (self.state.completed, self.next_attempt.saturating_sub(1));
         let Stage::Running(attempt) = &self.stage else { return };
-        let first = attempt.cohort.contains(node) && !attempt.dropped.contains(node);
-        if number != running || !first {
+        let is_participating = attempt.cohort.contains(node) && !attempt.dropped.contains(node);
+        if round_and_attempt != running || !is_participating {
             return;
         }
         self.forget_state(node);
@@ -390,7 +391,7 @@ impl Coordinator {
             Stage::Running(attempt) => {
                 attempt.dropped.insert(node);
             }
-            // Evicted as the round was certified: it arrived at another state than the quorum.
+            // The node was evicted during certification, because its state differs from the quorum's.
             _ => self.forget_state(node),
         }
         self.log_incident(now, node, "evicted", (why, evidence), effects);
@@ -414,7 +415,7 @@ impl Coordinator {
         }
     }
 
-    /// Nodes that are out of the job.
+    /// Returns the nodes that are excluded from the job.
     pub(super) fn excluded(&self) -> NodeSet {
         let out = self.members.iter().enumerate().filter(|(_, m)| m.excluded.is_some());
         NodeSet::from_nodes(self.job.roster().size(), out.map(|(i, _)| NodeIndex(i as u16)))
@@ -434,14 +435,14 @@ impl Coordinator {
     pub(super) fn cohort(&self) -> NodeSet {
         let roster = self.job.roster();
         let choose = |include_suspended: bool| {
-            let fit = self.members.iter().enumerate().filter_map(|(i, m)| {
+            let eligible = self.members.iter().enumerate().filter_map(|(i, m)| {
                 let node = NodeIndex(i as u16);
                 let is_available =
                     m.connected && m.accepted && (include_suspended || m.suspended_attempts == 0);
                 (is_available && self.check_eligible(node).is_ok()).then_some(node)
             });
-            let set = NodeSet::from_nodes(roster.size(), fit);
-            // In the sparse graph, even a connected node may have too few connected peers.
+            let set = NodeSet::from_nodes(roster.size(), eligible);
+            // With a sparse masking graph, even a connected node may have too few connected peers.
             self.epoch_facts.as_ref().map_or(set.clone(), |facts| facts.openable(roster, &set))
         };
         let cohort = choose(false);
@@ -470,8 +471,8 @@ impl Coordinator {
 
     /// Returns the key holders of the newest complete epoch.
     pub(super) fn epoch_members(&self) -> NodeSet {
-        let nobody = || NodeSet::new(self.job.roster().size());
-        self.epoch_facts.as_ref().map_or_else(nobody, |facts| facts.members.clone())
+        let empty_set = || NodeSet::new(self.job.roster().size());
+        self.epoch_facts.as_ref().map_or_else(empty_set, |facts| facts.members.clone())
     }
 
     /// Writes an incident about an agency to the job log and the service log.

@@ -20,17 +20,17 @@ use crate::event::{Capacity, DurableUpdate, Effect, Event, Now, Setup, Timeouts}
 use crate::record::{KIND_END, KIND_MANIFEST};
 use crate::snapshot::Snapshot;
 
-mod ahead;
+mod deadlines;
 mod hold;
 mod keying;
 mod members;
 mod pauses;
+mod rollback_detection;
 mod rounds;
 mod status;
-mod turns;
 
+use deadlines::UploadTurns;
 use members::Member;
-use turns::UploadTurns;
 
 pub use hold::TurnReadiness;
 
@@ -59,11 +59,11 @@ pub struct Coordinator {
     survivors_last: Vec<String>,
     /// Head of the job log after the newest certified round, or the job's end.
     checkpoint: Option<Head>,
-    /// No further attempt begins: the service stops.
+    /// Set when the service is shutting down, so that no further attempt begins.
     draining: bool,
-    /// Why no further attempt begins until the service is started with a newer state.
+    /// The reason for a halt, after which no attempt begins until the service is restarted.
     halted: Option<String>,
-    /// No further attempt begins for now: another job has its turn.
+    /// Set while another job has its turn, so that no attempt begins.
     on_hold: bool,
     /// Duration in milliseconds of the latest attempt without a dropout.
     last_attempt_millis: u64,
@@ -97,8 +97,8 @@ struct Attempt {
     phase_started: u64,
     deadline: u64,
     bytes_up: u64,
-    /// Whether nodes may have charged for it.
-    granted: bool,
+    /// Whether uploads were permitted (the upload grant), after which nodes may have charged privacy budget.
+    upload_granted: bool,
     /// Nodes that left, gave up or were evicted. They receive no more messages of this attempt.
     dropped: NodeSet,
     /// Nodes that left or gave up after the upload grant.
@@ -110,16 +110,16 @@ struct Attempt {
     /// Nodes that disconnected during their upload, each with its deadline for reconnecting.
     paused: BTreeMap<NodeIndex, u64>,
     /// The sum and the next state, once the sum is unmasked.
-    opened: Option<(PackedSum, SpooledState)>,
+    unmasked: Option<(PackedSum, SpooledState)>,
 }
 
-/// Why a coordinator cannot be made.
+/// An error in creating or restoring a coordinator.
 #[derive(Debug, thiserror::Error)]
 pub enum CoordinatorError {
     /// The starting model does not match the manifest.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// The key in use is not the manifest's.
+    /// The aggregator's signing key does not match the manifest.
     #[error(transparent)]
     Identity(#[from] Fault),
     /// The stored data is inconsistent.
@@ -140,12 +140,13 @@ impl Coordinator {
         now: Now,
     ) -> Result<(Self, Vec<Effect>), CoordinatorError> {
         let state = job.first_state(start)?;
-        let mut new = Self::new(job, state, setup, now)?;
-        let body = tributary_job::json::manifest_to_value(new.manifest()).unwrap_or_default();
+        let mut coordinator = Self::new(job, state, setup, now)?;
+        let body =
+            tributary_job::json::manifest_to_value(coordinator.manifest()).unwrap_or_default();
         let mut update = DurableUpdate::default();
-        new.append_entry(&mut update, now, KIND_MANIFEST, body);
-        let effects = vec![new.persist(update)];
-        Ok((new, effects))
+        coordinator.append_entry(&mut update, now, KIND_MANIFEST, body);
+        let effects = vec![coordinator.persist(update)];
+        Ok((coordinator, effects))
     }
 
     fn new(job: Job, state: ModelState, setup: Setup, now: Now) -> Result<Self, CoordinatorError> {
@@ -201,45 +202,47 @@ impl Coordinator {
             }
             None => (job.first_state(start)?, None),
         };
-        let mut new = Self::new(job, state, setup, now)?;
-        new.certificate = certificate;
-        if new.state.completed != snapshot.completed {
-            return Err(CoordinatorError::Stored("snapshot and state differ in rounds".into()));
+        let mut coordinator = Self::new(job, state, setup, now)?;
+        coordinator.certificate = certificate;
+        if coordinator.state.completed != snapshot.completed {
+            return Err(CoordinatorError::Stored(
+                "the snapshot and the model state have different round counts".into(),
+            ));
         }
         if let (Some(transcript), Some(coin)) = (&snapshot.transcript, &snapshot.coin) {
             let damaged = |_| CoordinatorError::Stored("epoch".into());
-            let mut members = NodeSet::new(new.job.roster().size());
+            let mut members = NodeSet::new(coordinator.job.roster().size());
             for member in &snapshot.epoch_members {
                 members.insert(NodeIndex(*member));
             }
-            new.epoch_facts = Some(EpochFacts {
+            coordinator.epoch_facts = Some(EpochFacts {
                 epoch: snapshot.epoch,
                 transcript: Digest::from_hex(transcript).map_err(damaged)?,
                 coin: Digest::from_hex(coin).map_err(damaged)?,
                 members,
             });
-            new.stage = Stage::Waiting {
-                deadline: now.millis + new.timeouts.rejoin,
+            coordinator.stage = Stage::Waiting {
+                deadline: now.millis + coordinator.timeouts.rejoin,
                 not_before: now.millis,
             };
         }
-        new.epoch = snapshot.epoch;
-        new.next_attempt = snapshot.next_attempt;
-        new.total_attempts = snapshot.spent;
-        new.attempt_policy = snapshot.attempt_policy;
-        new.chain = Chain::resume(snapshot.head.clone());
-        new.checkpoint = snapshot.checkpoint.clone();
+        coordinator.epoch = snapshot.epoch;
+        coordinator.next_attempt = snapshot.next_attempt;
+        coordinator.total_attempts = snapshot.spent;
+        coordinator.attempt_policy = snapshot.attempt_policy;
+        coordinator.chain = Chain::resume(snapshot.head.clone());
+        coordinator.checkpoint = snapshot.checkpoint.clone();
         for (node, why) in &snapshot.excluded {
-            if let Some(member) = new.member_mut(NodeIndex(*node)) {
+            if let Some(member) = coordinator.member_mut(NodeIndex(*node)) {
                 member.excluded = Some(why.clone());
             }
         }
         for (node, strikes) in &snapshot.evictions {
-            if let Some(member) = new.member_mut(NodeIndex(*node)) {
+            if let Some(member) = coordinator.member_mut(NodeIndex(*node)) {
                 member.strikes = *strikes;
             }
         }
-        Ok(new)
+        Ok(coordinator)
     }
 
     /// Sets the job's resource limits, from its next attempt on.
@@ -303,7 +306,7 @@ impl Coordinator {
         matches!(self.stage, Stage::Running(_))
     }
 
-    /// Begins no further attempt. The running one may come to its end.
+    /// Prevents further attempts, but lets the running attempt finish.
     pub fn drain(&mut self) {
         self.draining = true;
     }
@@ -354,9 +357,9 @@ impl Coordinator {
     }
 
     fn tick(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        let late = |deadline: u64| now.millis >= deadline;
+        let has_passed = |deadline: u64| now.millis >= deadline;
         match &mut self.stage {
-            Stage::Offering { deadline } if late(*deadline) => {
+            Stage::Offering { deadline } if has_passed(*deadline) => {
                 if self.is_blocked_by_hold() {
                     return;
                 }
@@ -367,14 +370,14 @@ impl Coordinator {
                 let text = self.with_deferrals(&text);
                 self.end(now, EndReason::NotAccepted { agencies }, text, effects);
             }
-            Stage::Keying { deadline, .. } if late(*deadline) => {
+            Stage::Keying { deadline, .. } if has_passed(*deadline) => {
                 *deadline = now.millis + self.timeouts.step;
                 self.on_keying_deadline(now, effects);
             }
             Stage::Running(_) => self.on_round_tick(now, effects),
-            Stage::Waiting { deadline, .. } if late(*deadline) => {
-                // Ending is irreversible at every agency, so halt instead if even one claims to be ahead: the claim
-                // may be true.
+            Stage::Waiting { deadline, .. } if has_passed(*deadline) => {
+                // Ending is irreversible at every agency, so halt instead if even one agency reports a later round or
+                // epoch than the aggregator's: the claim may be true.
                 if let Some(reason) = self.rollback_reason_above(0) {
                     return self.halt(reason, effects);
                 }
@@ -384,7 +387,7 @@ impl Coordinator {
                 let text = self.with_deferrals(&text);
                 self.end(now, EndReason::AgenciesLost { agencies }, text, effects);
             }
-            Stage::Waiting { not_before, .. } if late(*not_before) => {
+            Stage::Waiting { not_before, .. } if has_passed(*not_before) => {
                 self.begin_attempt(now, effects);
             }
             _ => {}

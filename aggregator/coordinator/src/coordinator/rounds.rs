@@ -55,8 +55,12 @@ impl Coordinator {
         let Some(facts) = self.epoch_facts.clone() else { return };
         let attempt = self.next_attempt;
         let repeated = self.total_attempts.saturating_sub(round);
-        let next =
-            NextAttempt { operation: &operation, number: attempt, cohort: cohort.len(), repeated };
+        let next = NextAttempt {
+            operation: &operation,
+            number: attempt,
+            cohort_size: cohort.len(),
+            repeated,
+        };
         let AttemptPlan { kind, operation, params_hash } = match self
             .attempt_policy
             .begin(&self.job, next)
@@ -90,7 +94,7 @@ impl Coordinator {
         for member in &mut self.members {
             member.suspended_attempts = member.suspended_attempts.saturating_sub(1);
         }
-        let roster = self.job.roster().size();
+        let roster_size = self.job.roster().size();
         self.stage = Stage::Running(Box::new(Attempt {
             round: server_round,
             attempt,
@@ -101,20 +105,20 @@ impl Coordinator {
             phase_started: now.millis,
             deadline: now.millis + self.timeouts.train,
             bytes_up: 0,
-            granted: false,
-            dropped: NodeSet::new(roster),
-            left_after_grant: NodeSet::new(roster),
-            late: NodeSet::new(roster),
-            turns: UploadTurns::new(roster, uploads.get()),
+            upload_granted: false,
+            dropped: NodeSet::new(roster_size),
+            left_after_grant: NodeSet::new(roster_size),
+            late: NodeSet::new(roster_size),
+            turns: UploadTurns::new(roster_size, uploads.get()),
             paused: BTreeMap::new(),
-            opened: None,
+            unmasked: None,
         }));
         self.persist_with_round(effects);
         self.bring_up_to_date(&cohort, effects);
         self.apply_round_outputs(now, outputs, effects);
     }
 
-    /// A reason to end the job, followed by why the last attempt failed, if this process saw it.
+    /// Formats a reason for ending the job, followed by the cause of the last failed attempt in this process, if any.
     fn with_last_failure(&self, reason: &dyn std::fmt::Display) -> String {
         match &self.last_failure {
             Some(last) => format!("{reason}, last failure: {last}"),
@@ -136,8 +140,8 @@ impl Coordinator {
 
     /// Describes why the job is complete.
     fn completion_reason(&self) -> String {
-        if self.job.plan().is_settled(self.state.outline()) {
-            return "all rounds are certified but those that explain a gap between groups: the verdict on fairness left none"
+        if self.job.plan().is_ended_by_fairness_verdict(self.state.outline()) {
+            return "all rounds are certified except the attribution rounds, which the fairness verdict made unnecessary"
                 .into();
         }
         if !self.job.plan().stops_early(self.state.outline()) {
@@ -164,9 +168,9 @@ impl Coordinator {
         frame: &[u8],
         effects: &mut Vec<Effect>,
     ) {
-        let out = self.member(node).is_none_or(|m| m.excluded.is_some());
+        let is_excluded = self.member(node).is_none_or(|m| m.excluded.is_some());
         let Stage::Running(attempt) = &mut self.stage else { return };
-        if out {
+        if is_excluded {
             return;
         }
         let takes_part = attempt.cohort.contains(node) && !attempt.dropped.contains(node);
@@ -216,8 +220,8 @@ impl Coordinator {
         // Persist the certified state before any node receives the certificate, and send the end of an attempt before
         // the start of the next.
         for output in &outputs {
-            if let ServerOutput::Certified(qc) = output {
-                self.on_certified(now, qc.clone(), effects);
+            if let ServerOutput::Certified(round_certificate) = output {
+                self.on_certified(now, round_certificate.clone(), effects);
             }
         }
         let mut aborted = None;
@@ -267,7 +271,7 @@ impl Coordinator {
             Ok(next) => {
                 let Stage::Running(attempt) = &mut self.stage else { return };
                 let hash = next.hash();
-                attempt.opened = Some((sum, next));
+                attempt.unmasked = Some((sum, next));
                 let outputs = attempt.round.provide_state(hash);
                 self.apply_round_outputs(now, outputs, effects);
             }
@@ -276,10 +280,10 @@ impl Coordinator {
         }
     }
 
-    fn on_certified(&mut self, now: Now, qc: ResultQc, effects: &mut Vec<Effect>) {
+    fn on_certified(&mut self, now: Now, round_certificate: ResultQc, effects: &mut Vec<Effect>) {
         let Some(attempt) = self.take_attempt(now) else { return };
         let survivors = attempt.round.survivors().cloned();
-        let (Some((sum, next)), Some(survivors)) = (attempt.opened, survivors) else { return };
+        let (Some((sum, next)), Some(survivors)) = (attempt.unmasked, survivors) else { return };
         let round = self.state.completed;
         let Some(operation) = self.job.plan().operation(round) else { return };
         if operation.may_have_remarks() {
@@ -288,7 +292,7 @@ impl Coordinator {
             effects.extend(remarks.into_iter().map(Effect::Note));
         }
         let operation = operation.operation;
-        let certificate = qc.encode();
+        let certificate = round_certificate.encode();
         let dropped = attempt.cohort.iter().filter(|n| !survivors.contains(*n));
         let entry = RoundEntry {
             round,
@@ -298,9 +302,9 @@ impl Coordinator {
             cohort: self.names(&attempt.cohort),
             survivors: self.names(&survivors),
             dropped: dropped.map(|n| self.name(n)).collect(),
-            ctx: qc.context.to_string(),
-            sum_root: qc.sum_root.to_string(),
-            state_hash: qc.state_hash.to_string(),
+            ctx: round_certificate.context.to_string(),
+            sum_root: round_certificate.sum_root.to_string(),
+            state_hash: round_certificate.state_hash.to_string(),
             certificate: hex::encode(&certificate),
             bytes_up: attempt.bytes_up,
             millis: now.millis.saturating_sub(attempt.started),
@@ -310,11 +314,11 @@ impl Coordinator {
         self.suspend(&attempt.late.union(&attempt.left_after_grant));
         self.attempt_policy.record_certified(attempt.kind, !entry.dropped.is_empty());
         if attempt.kind == AttemptKind::Empty {
-            let text = format!("round {round} stays empty: its paid attempt was lost");
+            let text = format!("round {round} stays empty: its charged attempt failed");
             effects.push(Effect::Note(text));
         }
         self.state = next;
-        self.certificate = Some(qc);
+        self.certificate = Some(round_certificate);
         self.next_attempt = 0;
         self.survivors_last = entry.survivors.clone();
         for node in survivors.iter().filter(|n| !attempt.dropped.contains(*n)) {
@@ -345,10 +349,10 @@ impl Coordinator {
         let Some(attempt) = self.take_attempt(now) else { return };
         // No node is charged before the upload grant.
         let is_empty = attempt.kind == AttemptKind::Empty;
-        if !attempt.granted && !is_empty {
+        if !attempt.upload_granted && !is_empty {
             self.total_attempts = self.total_attempts.saturating_sub(1);
         }
-        self.attempt_policy.record_abort(attempt.kind, attempt.granted);
+        self.attempt_policy.record_abort(attempt.kind, attempt.upload_granted);
         self.suspend(&attempt.late.union(&attempt.left_after_grant));
         let entry = AbortEntry {
             round: self.state.completed,
@@ -357,7 +361,7 @@ impl Coordinator {
             late: self.names(&attempt.late),
             gone: self.names(&attempt.left_after_grant),
             reason: abort.to_string(),
-            unpaid: (is_empty || !attempt.granted)
+            unpaid: (is_empty || !attempt.upload_granted)
                 && self.job.plan().main().version.adapts_attempts(),
         };
         self.last_failure = Some(entry.reason.clone());
@@ -397,8 +401,8 @@ impl Coordinator {
         }
     }
 
-    /// Nodes that missed rounds get the newest certified state before the round starts; before the first round is
-    /// certified, the model that the job starts from.
+    /// Sends the newest certified state to cohort members that missed rounds or, before the first certified round, the
+    /// job's starting model.
     fn bring_up_to_date(&mut self, cohort: &NodeSet, effects: &mut Vec<Effect>) {
         let completed = self.state.completed;
         let certificate = self.certificate.as_ref().map(ResultQc::encode);
@@ -434,9 +438,9 @@ impl Coordinator {
             return false;
         }
         let mut text = format!("fewer than {u_min} agencies are left that could take part");
-        let out = self.describe_exclusions();
-        if !out.is_empty() {
-            text += &format!(" ({out})");
+        let exclusions = self.describe_exclusions();
+        if !exclusions.is_empty() {
+            text += &format!(" ({exclusions})");
         }
         self.end(now, EndReason::Other, text, effects);
         true
@@ -462,10 +466,11 @@ impl Coordinator {
         };
         self.stage = Stage::Waiting { deadline, not_before: now.millis + self.timeouts.step };
         // This includes agencies that are connected but defer the job.
-        let away = self.members_where(|m| !m.accepted && m.excluded.is_none()).join(", ");
-        let waits = if away.is_empty() { away } else { format!("; waiting for {away}") };
+        let absent = self.members_where(|m| !m.accepted && m.excluded.is_none()).join(", ");
+        let waiting_suffix =
+            if absent.is_empty() { absent } else { format!("; waiting for {absent}") };
         effects.push(Effect::Note(format!(
-            "round {}: needs {u_min} agencies{waits}",
+            "round {}: needs {u_min} agencies{waiting_suffix}",
             self.state.completed
         )));
         effects.push(self.persist(DurableUpdate::default()));

@@ -1,7 +1,7 @@
-//! A job's status: its progress, why it runs no round, and what it holds at its agencies.
+//! A job's status: its progress, the reason for a pause, and the agencies at which it holds resources.
 //!
-//! Everything here is derived from the members and the stage as they are, so a job never blames agencies for a wait
-//! that is the aggregator's.
+//! The status is derived from the current members and stage, so that a wait caused by the aggregator is never
+//! attributed to agencies.
 
 use tributary_wire::reasons::{EndReason, PauseReason};
 
@@ -15,7 +15,7 @@ impl Coordinator {
     pub fn progress(&self) -> Progress {
         let pause = self.pause();
         let pause_text = || pause.as_ref().map(|pause| self.describe(pause)).unwrap_or_default();
-        let blamed = match &pause {
+        let awaited_agencies = match &pause {
             Some(
                 PauseReason::NotAccepted { agencies }
                 | PauseReason::AgenciesBusy { agencies }
@@ -30,10 +30,10 @@ impl Coordinator {
                 ..
             }
         );
-        let waits_for_agencies = blamed.is_some() || ended_by_agencies;
+        let waits_for_agencies = awaited_agencies.is_some() || ended_by_agencies;
         let (phase, step, waiting_for, attempt) = match &self.stage {
             Stage::Offering { .. } => {
-                (JobPhase::Offering, pause_text(), blamed.unwrap_or_default(), 0)
+                (JobPhase::Offering, pause_text(), awaited_agencies.unwrap_or_default(), 0)
             }
             Stage::Keying { epoch, .. } => {
                 let waiting = self.names(&epoch.waiting_for());
@@ -44,7 +44,7 @@ impl Coordinator {
                 (JobPhase::Round, a.round.phase().to_string(), waiting, a.attempt)
             }
             Stage::Waiting { .. } => {
-                (JobPhase::Waiting, pause_text(), blamed.unwrap_or_default(), 0)
+                (JobPhase::Waiting, pause_text(), awaited_agencies.unwrap_or_default(), 0)
             }
             Stage::Ended { reason, .. } => (JobPhase::Ended, reason.clone(), Vec::new(), 0),
         };
@@ -58,13 +58,13 @@ impl Coordinator {
             waiting_for,
             missing: self.missing(),
             asked: self.unanswered(),
-            sits_out: self.sits_out(),
+            sits_out: self.non_participants(),
             deferrals: Some(if waits_for_agencies { self.deferrals() } else { Vec::new() }),
             survivors_last: self.survivors_last.clone(),
         }
     }
 
-    /// Why no key agreement and no round runs; `None` while one does, and after the end.
+    /// Returns why the job is paused, or `None` during a key agreement or round, and after the end.
     pub fn pause(&self) -> Option<PauseReason> {
         let is_absent = |m: &Member| !m.accepted && m.excluded.is_none();
         let has_enough = || self.cohort().len() >= usize::from(self.job.plan().thresholds.u_min);
@@ -86,9 +86,9 @@ impl Coordinator {
             Stage::Waiting { .. } => {
                 let agencies = self.members_where(is_absent);
                 // After a restart, connected agencies need a moment to answer the offer again.
-                let is_asked = |m: &Member| m.connected && m.deferral.is_none();
-                let all_asked = self.members.iter().all(|m| !is_absent(m) || is_asked(m));
-                if all_asked && !agencies.is_empty() {
+                let awaits_reply = |m: &Member| m.connected && m.deferral.is_none();
+                let all_await_reply = self.members.iter().all(|m| !is_absent(m) || awaits_reply(m));
+                if all_await_reply && !agencies.is_empty() {
                     PauseReason::NotAccepted { agencies }
                 } else {
                     PauseReason::TooFewAgencies { agencies }
@@ -97,7 +97,7 @@ impl Coordinator {
         })
     }
 
-    /// The rank for this job's offers, given that of its position in the queue; `None` once it is past the offer.
+    /// Returns the rank (priority) that this job's offers carry, or `None` for a query and after the offer stage.
     pub fn offer_rank(&self, queue_rank: u64) -> Option<u64> {
         let is_ranked = self.is_offered() && !self.job.spec().is_query();
         is_ranked.then_some(if self.epoch > 0 { FIRST_RANK } else { queue_rank })
@@ -127,7 +127,7 @@ impl Coordinator {
             PauseReason::Handover => {
                 "its process is stopping or handing it over to another".to_owned()
             }
-            // The driver reports the last two.
+            // `StoreUnavailable` and `Damaged` are reported by the coordinator's caller, never by `pause`.
             PauseReason::Halted | PauseReason::StoreUnavailable | PauseReason::Damaged => {
                 self.halted.clone().unwrap_or_default()
             }

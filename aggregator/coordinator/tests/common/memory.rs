@@ -18,15 +18,15 @@ thread_local! {
 }
 
 /// Runs `work` with allocation counting switched on or off.
-pub fn counting<T>(counts: bool, work: impl FnOnce() -> T) -> T {
-    let before = COUNTS.replace(counts);
-    let done = work();
+pub fn with_counting<T>(is_counted: bool, work: impl FnOnce() -> T) -> T {
+    let before = COUNTS.replace(is_counted);
+    let result = work();
     COUNTS.set(before);
-    done
+    result
 }
 
 /// Returns the peak number of live bytes since the last call.
-pub fn peak() -> usize {
+pub fn take_peak_bytes() -> usize {
     PEAK.replace(HELD.get())
 }
 
@@ -45,7 +45,7 @@ impl Read for Disk {
 
 impl Write for Disk {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        counting(false, || self.0.write(bytes))
+        with_counting(false, || self.0.write(bytes))
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -66,13 +66,13 @@ fn with_marker_byte(layout: Layout) -> Layout {
     Layout::from_size_align(layout.size() + 1, layout.align()).unwrap()
 }
 
-// SAFETY: every block is one of the system's allocator, a byte longer than asked for, and goes back as such.
+// SAFETY: every block comes from the system allocator with one extra byte, and is freed with the same extended layout.
 unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the size is not zero.
         let block = unsafe { System.alloc(with_marker_byte(layout)) };
         if !block.is_null() {
-            // SAFETY: the last byte of the block.
+            // SAFETY: this offset is the extra byte, which lies within the block.
             unsafe { block.add(layout.size()).write(u8::from(COUNTS.get())) };
             HELD.set(HELD.get() + usize::from(COUNTS.get()) * layout.size());
             PEAK.set(PEAK.get().max(HELD.get()));
@@ -82,8 +82,8 @@ unsafe impl GlobalAlloc for CountingAllocator {
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         // SAFETY: `alloc` has made the block for this layout, and written that byte.
-        let counts = unsafe { block.add(layout.size()).read() };
-        HELD.set(HELD.get().saturating_sub(usize::from(counts) * layout.size()));
+        let is_counted = unsafe { block.add(layout.size()).read() };
+        HELD.set(HELD.get().saturating_sub(usize::from(is_counted) * layout.size()));
         // SAFETY: as above.
         unsafe { System.dealloc(block, with_marker_byte(layout)) };
     }

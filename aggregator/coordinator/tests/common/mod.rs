@@ -89,16 +89,16 @@ enum Keys {
 /// A node without data.
 pub struct Node {
     identity: Arc<Identity>,
-    me: NodeIndex,
+    index: NodeIndex,
     keys: Keys,
     round: Option<NodeRound>,
     kind: AttemptKind,
     state: ModelState,
-    next: Option<ModelState>,
+    next_state: Option<ModelState>,
     certificate: Option<ResultQc>,
     pub online: bool,
     pub refuses: bool,
-    /// Takes frames and never answers.
+    /// Whether the node ignores all protocol frames.
     pub mute: bool,
     /// Selects the node's messages that wait in `held` until the test sends them.
     pub hold: Option<fn(&NodeMessage) -> bool>,
@@ -142,12 +142,13 @@ impl Federation {
         Self::from_job_file(&format!("{JOB}{lines}"))
     }
 
-    /// A job of the newest version.
-    pub fn newest() -> Self {
+    /// Creates a federation whose job has the newest manifest version.
+    pub fn with_newest_version() -> Self {
         Self::with_version(JOB, MANIFEST_VERSION)
     }
 
-    /// A job with noise and so many training rounds, with these lines at the end of its last section.
+    /// Creates a federation whose job has differential privacy and `rounds` training rounds, with `lines` appended to
+    /// the job file.
     pub fn with_noise(rounds: u32, lines: &str) -> Self {
         let job = JOB.replace("mode = \"none\"", "mode = \"record\"\nnoise_multiplier = 4.0");
         let job = job.replace("rounds = 3", &format!("rounds = {rounds}"));
@@ -208,12 +209,12 @@ impl Federation {
         });
         let node = |(i, identity)| Node {
             identity,
-            me: NodeIndex(i as u16),
+            index: NodeIndex(i as u16),
             keys: Keys::None,
             round: None,
             kind: AttemptKind::Tolerant,
             state: job.initial_state(),
-            next: None,
+            next_state: None,
             certificate: None,
             online: false,
             refuses: false,
@@ -223,11 +224,11 @@ impl Federation {
         };
         let nodes = keys.into_iter().enumerate().map(node).collect();
         let now = Now { millis: 0, unix: 1_700_000_000 };
-        let begun = memory::counting(true, || {
+        let begun = memory::with_counting(true, || {
             Coordinator::begin(job.clone(), start.clone(), setup(&identity), now)
         });
         let (coordinator, effects) = begun.unwrap();
-        let mut new = Self {
+        let mut federation = Self {
             coordinator,
             identity,
             job,
@@ -243,8 +244,8 @@ impl Federation {
             queue: VecDeque::new(),
             rng: ChaCha20Rng::seed_from_u64(1),
         };
-        new.carry_out(effects);
-        new
+        federation.carry_out(effects);
+        federation
     }
 
     pub fn connect(&mut self, i: usize) {
@@ -258,31 +259,31 @@ impl Federation {
             _ => None,
         };
         let resume = Resume { completed: Some(node.state.completed), epoch, upload: None };
-        let me = node.me;
-        self.event(Event::Connected(me, resume));
+        let me = node.index;
+        self.queue_event(Event::Connected(me, resume));
     }
 
-    /// A new session of a node that has kept its masked vector; what was on its way is lost.
+    /// Reconnects a node that still has its masked vector. Its unsent messages are lost.
     pub fn reconnect(&mut self, i: usize) {
         let node = &mut self.nodes[i];
         node.held.clear();
-        let Keys::Ready(keys) = &node.keys else { panic!("it has no keys") };
+        let Keys::Ready(keys) = &node.keys else { panic!("the node has no epoch keys") };
         let resume = Resume {
             completed: Some(node.state.completed),
             epoch: Some(keys.epoch()),
             upload: node.round.as_ref().map(|round| round.ctx().0),
         };
-        let me = node.me;
-        self.event(Event::Connected(me, resume));
+        let me = node.index;
+        self.queue_event(Event::Connected(me, resume));
     }
 
     /// Connects a node that claims to be ahead of the coordinator.
     pub fn connect_ahead(&mut self, i: usize, rounds: u32) {
         self.nodes[i].round = None;
-        let Keys::Ready(keys) = &self.nodes[i].keys else { panic!("it has no keys") };
+        let Keys::Ready(keys) = &self.nodes[i].keys else { panic!("the node has no epoch keys") };
         let completed = Some(self.coordinator.state().completed + rounds);
         let resume = Resume { completed, epoch: Some(keys.epoch()), upload: None };
-        self.event(Event::Connected(NodeIndex(i as u16), resume));
+        self.queue_event(Event::Connected(NodeIndex(i as u16), resume));
     }
 
     pub fn connect_all(&mut self) {
@@ -292,10 +293,14 @@ impl Federation {
     /// Sets the number of concurrent uploads.
     pub fn set_uploads(&mut self, uploads: usize) {
         let uploads = uploads.try_into().unwrap();
-        self.coordinator.set_capacity(Capacity { uploads, short_bytes: 0, ..Capacity::default() });
+        self.coordinator.set_capacity(Capacity {
+            uploads,
+            small_upload_bytes: 0,
+            ..Capacity::default()
+        });
     }
 
-    /// Runs until so many rounds are certified.
+    /// Runs until `completed` rounds are certified.
     pub fn run_to_round(&mut self, completed: u32) {
         while self.coordinator.state().completed < completed {
             assert!(self.run(1) > 0);
@@ -303,9 +308,9 @@ impl Federation {
     }
 
     /// Sends the next message that a node holds back; false if there is none.
-    pub fn release(&mut self, i: usize) -> bool {
+    pub fn send_held_message(&mut self, i: usize) -> bool {
         let Some(message) = self.nodes[i].held.pop_front() else { return false };
-        self.event(Event::Secagg(NodeIndex(i as u16), message.encode().into()));
+        self.queue_event(Event::Secagg(NodeIndex(i as u16), message.encode().into()));
         self.run(100_000);
         true
     }
@@ -316,16 +321,16 @@ impl Federation {
 
     pub fn disconnect(&mut self, i: usize) {
         self.nodes[i].online = false;
-        self.event(Event::Disconnected(NodeIndex(i as u16)));
+        self.queue_event(Event::Disconnected(NodeIndex(i as u16)));
     }
 
     /// Queues an event.
-    pub fn event(&mut self, event: Event) {
+    pub fn queue_event(&mut self, event: Event) {
         self.queue.push_back(event);
     }
 
-    /// Forgets answers and frames that are on their way.
-    pub fn drop_answers(&mut self) {
+    /// Discards all queued events, such as offer replies and frames in transit.
+    pub fn discard_queued_events(&mut self) {
         self.queue.clear();
     }
 
@@ -333,21 +338,21 @@ impl Federation {
     pub fn run(&mut self, limit: usize) -> usize {
         for done in 0..limit {
             let Some(event) = self.queue.pop_front() else { return done };
-            let effects = memory::counting(true, || self.coordinator.handle(self.now, event));
+            let effects = memory::with_counting(true, || self.coordinator.handle(self.now, event));
             self.carry_out(effects);
         }
         limit
     }
 
     /// Handles the queued events but not those that they cause, which is one round trip.
-    pub fn exchange(&mut self) {
+    pub fn run_round_trip(&mut self) {
         assert!(self.run(self.queue.len()) > 0);
     }
 
     /// Advances the clock and handles all resulting events.
     pub fn advance_clock(&mut self, millis: u64) {
         self.now.millis += millis;
-        self.event(Event::Tick);
+        self.queue_event(Event::Tick);
         self.run(100_000);
     }
 
@@ -386,7 +391,7 @@ impl Federation {
         for effect in effects {
             match effect {
                 Effect::Persist(mut step) => {
-                    // A store keeps a copy of its own.
+                    // Copy the blobs out of scratch space, as a real store would.
                     for blob in step.certified.iter_mut().flat_map(|c| [&mut c.sum, &mut c.state]) {
                         let bytes = std::mem::take(blob).to_vec().unwrap();
                         blob.push_bytes(bytes);
@@ -406,7 +411,7 @@ impl Federation {
                         Event::Accepted(n)
                     });
                 }
-                Effect::Secagg(n, frame) => self.frame(n, &frame),
+                Effect::Secagg(n, frame) => self.deliver_frame(n, &frame),
                 Effect::State { node, state, certificate, .. } => {
                     self.states.push((node, state.clone()));
                     let node = &mut self.nodes[usize::from(node.0)];
@@ -428,7 +433,7 @@ impl Federation {
         }
     }
 
-    fn frame(&mut self, n: NodeIndex, frame: &[u8]) {
+    fn deliver_frame(&mut self, n: NodeIndex, frame: &[u8]) {
         let message = ServerMessage::decode(frame, &Limits::for_members(5)).unwrap();
         // No node may receive a certificate before the certified state is durable. Otherwise a crash would leave the
         // nodes permanently one round ahead of the coordinator.
@@ -455,13 +460,13 @@ fn setup(identity: &Arc<Identity>) -> Setup {
 }
 
 impl Node {
-    /// The newest state that it holds.
+    /// Returns the node's newest certified state.
     pub fn state(&self) -> &ModelState {
         &self.state
     }
 
     fn config(&self, job: &Job) -> NodeConfig {
-        NodeConfig::new(job.roster().clone(), self.me, self.identity.clone()).unwrap()
+        NodeConfig::new(job.roster().clone(), self.index, self.identity.clone()).unwrap()
     }
 
     fn answer(
@@ -529,12 +534,12 @@ impl Node {
                     return Vec::new();
                 }
                 let outputs = round.handle(message).unwrap();
-                self.outputs(job, outputs)
+                self.handle_outputs(job, outputs)
             }
         }
     }
 
-    fn outputs(&mut self, job: &Job, outputs: Vec<NodeOutput>) -> Vec<NodeMessage> {
+    fn handle_outputs(&mut self, job: &Job, outputs: Vec<NodeOutput>) -> Vec<NodeMessage> {
         let plan = job.plan();
         let mut sent = Vec::new();
         for output in outputs {
@@ -562,11 +567,11 @@ impl Node {
                     let summands = Summands { kind: self.kind, survivors: survivors.len() };
                     let next = job.apply(&self.state, &sum, summands).unwrap();
                     let hash = next.hash(&job.hash());
-                    self.next = Some(next);
+                    self.next_state = Some(next);
                     round.acknowledge_result(hash).unwrap()
                 }
                 NodeOutput::Certified(qc) => {
-                    self.state = self.next.take().unwrap();
+                    self.state = self.next_state.take().unwrap();
                     self.certificate = Some(qc);
                     continue;
                 }
@@ -575,7 +580,7 @@ impl Node {
                     return sent;
                 }
             };
-            sent.extend(self.outputs(job, next));
+            sent.extend(self.handle_outputs(job, next));
         }
         sent
     }

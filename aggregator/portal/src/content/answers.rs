@@ -19,11 +19,11 @@ use crate::request::page_content::ErrorPage;
 use crate::request::throttle::run_throttled;
 use crate::request::visitor::Visitor;
 
-/// An answer, and what an attempt has cost each agency.
+/// A verified query answer with its privacy cost.
 pub struct LoadedAnswer {
     /// The answer.
     pub verified: VerifiedAnswer,
-    /// The cost.
+    /// The privacy cost of one attempt for each agency.
     pub cost: Option<Cost>,
     /// Warnings about columns with mixed units.
     pub warnings: Vec<String>,
@@ -32,7 +32,7 @@ pub struct LoadedAnswer {
 /// Returns the specification of a query job.
 ///
 /// # Errors
-/// If it trains a model, or is damaged.
+/// Fails if the job is a training job or cannot be parsed.
 pub fn query_spec(job: &StoredJob) -> Result<&JobSpec, ErrorPage> {
     let spec = job.spec().map_err(OperationError::from)?;
     spec.is_query().then_some(spec).ok_or_else(|| {
@@ -46,7 +46,7 @@ pub fn query_spec(job: &StoredJob) -> Result<&JobSpec, ErrorPage> {
 /// Loads a finished query's answer for a visitor, and writes the same audit event as the command does.
 ///
 /// # Errors
-/// If the evidence fails verification, or from the store.
+/// If the evidence fails verification, or the store fails.
 pub async fn load_answer(
     visitor: &Visitor,
     job: StoredJob,

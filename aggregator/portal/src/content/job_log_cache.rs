@@ -28,7 +28,7 @@ pub struct JobLogCache(Mutex<VecDeque<(String, VerifiedLog)>>);
 pub struct VerifiedLog {
     /// The reader that holds the parsed log.
     pub reader: JobLogReader,
-    /// Epsilon after each of its rounds.
+    /// The cumulative epsilon after each logged round.
     pub spent: Vec<f64>,
     /// The digest of the verified lines, computed by [`extend_digest`].
     digest: [u8; 32],
@@ -36,18 +36,18 @@ pub struct VerifiedLog {
     new_lines: usize,
 }
 
-/// Extends the digest `before` with `lines`.
-fn extend_digest(before: [u8; 32], lines: &[String]) -> [u8; 32] {
-    let next = |before: [u8; 32], line: &String| {
-        hash("tributary/portal/record/v1", &[&before, line.as_bytes()]).0
+/// Extends the digest `previous` with `lines`.
+fn extend_digest(previous: [u8; 32], lines: &[String]) -> [u8; 32] {
+    let next = |previous: [u8; 32], line: &String| {
+        hash("tributary/portal/record/v1", &[&previous, line.as_bytes()]).0
     };
-    lines.iter().fold(before, next)
+    lines.iter().fold(previous, next)
 }
 
 impl VerifiedLog {
     /// Whether the stored log still starts with the verified lines.
     async fn is_unchanged(&self, store: &Store, id: &str) -> anyhow::Result<bool> {
-        let (length, mut digest) = (self.reader.record().head.length, [0; 32]);
+        let (length, mut digest) = (self.reader.log().head.length, [0; 32]);
         for first in (0..length).step_by(BATCH_LINES as usize) {
             digest = extend_digest(
                 digest,
@@ -62,7 +62,7 @@ impl JobLogCache {
     /// Brings a job's cached log up to date and passes it to `inspect`.
     ///
     /// # Errors
-    /// If the log fails verification, or from the store.
+    /// If the log fails verification, or the store fails.
     pub async fn with_log<T>(
         &self,
         store: &Store,
@@ -73,23 +73,23 @@ impl JobLogCache {
         if !cached.is_unchanged(store, id).await? {
             cached = VerifiedLog::default();
         }
-        let length = cached.reader.record().head.length;
+        let length = cached.reader.log().head.length;
         let lines = store.job_log_range(id, length..u64::MAX).await?;
         (cached.digest, cached.new_lines) = (extend_digest(cached.digest, &lines), lines.len());
         if length == 0 || !lines.is_empty() {
             let key = VerifyingKey::from_hex(&job.manifest().aggregator_key);
-            let key = key.context("the manifest's key of the aggregator")?;
+            let key = key.context("the manifest has an invalid key for the aggregator")?;
             let (what, lines) = ("the job log", lines.join("\n"));
             cached.reader = cached.reader.read_more(what, lines.as_bytes(), job.text(), &key.0)?;
-            cached.spent = charges::epsilon_by_round(cached.reader.record(), job.plan())?;
+            cached.spent = charges::epsilon_by_round(cached.reader.log(), job.plan())?;
         }
-        let found = inspect(&cached);
+        let result = inspect(&cached);
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // A concurrent request may have cached the same job.
         all.retain(|(other, _)| other != id);
         all.push_front((id.to_owned(), cached));
         all.truncate(MAX_CACHED_JOBS);
-        Ok(found)
+        Ok(result)
     }
 
     fn take(&self, id: &str) -> Option<VerifiedLog> {
@@ -104,16 +104,17 @@ mod tests {
     use tributary_store::{Commit, JobState};
 
     use super::*;
-    use crate::content::figures::tests::{add_queued_job, add_started_job};
+    use crate::content::job_metrics::tests::{add_queued_job, add_started_job};
 
     #[tokio::test]
     async fn a_line_is_verified_once_and_a_later_change_is_still_seen() {
         let dir = tempfile::tempdir().unwrap();
-        let whole = Store::open(&dir.path().join("whole.db")).await.unwrap();
-        add_started_job(&whole, "runs", JobState::Training).await;
-        let manifest = whole.job("runs").await.unwrap().unwrap().manifest.unwrap();
+        let full_store = Store::open(&dir.path().join("whole.db")).await.unwrap();
+        add_started_job(&full_store, "runs", JobState::Training).await;
+        let manifest = full_store.job("runs").await.unwrap().unwrap().manifest.unwrap();
         let job = Job::from_canonical(&manifest).unwrap();
-        let lines: Vec<(u64, String)> = (0..).zip(whole.job_log("runs").await.unwrap()).collect();
+        let lines: Vec<(u64, String)> =
+            (0..).zip(full_store.job_log("runs").await.unwrap()).collect();
         let spent = async |cache: &JobLogCache, lines: &[(u64, String)]| {
             let dir = tempfile::tempdir().unwrap();
             let store = Store::open(&dir.path().join("part.db")).await.unwrap();
@@ -130,7 +131,11 @@ mod tests {
         assert_eq!((first.len(), all.len(), new), (1, 2, 3));
         assert_eq!(spent(&cache, &lines).await.unwrap(), (all.clone(), 1));
         assert_eq!(spent(&cache, &lines).await.unwrap(), (all, 0));
-        assert_eq!(spent(&cache, &lines[..3]).await.unwrap(), (first, 3), "its end is gone");
+        assert_eq!(
+            spent(&cache, &lines[..3]).await.unwrap(),
+            (first, 3),
+            "a truncated log must be verified from the start"
+        );
         // Tamper with a line that was verified already, and then with a new one.
         for index in [2, 3] {
             spent(&cache, &lines[..3]).await.unwrap();

@@ -2,8 +2,8 @@
 
 pub(crate) mod answers;
 pub(crate) mod charts;
-pub(crate) mod figures;
 pub(crate) mod job_log_cache;
+pub(crate) mod job_metrics;
 pub(crate) mod operations;
 pub(crate) mod overview;
 pub(crate) mod query_form;

@@ -32,7 +32,7 @@ pub struct Operations {
     pub projects: Vec<ProjectStatus>,
     /// The processes that share a database server; empty with SQLite.
     pub processes: Vec<Process>,
-    /// Certificates in use, the first to expire first.
+    /// The certificates in use, sorted by expiry.
     pub certificates: Vec<Expiry>,
     /// Jobs that run or wait.
     pub open_jobs: Vec<JobStatus>,
@@ -87,7 +87,7 @@ impl Operations {
     /// Reads everything as it is at `now`, in Unix seconds.
     ///
     /// # Errors
-    /// From the store.
+    /// Fails if the store cannot be read.
     pub async fn read(portal: &Portal, view: &View, now: i64) -> Result<Self, OperationError> {
         let store = &portal.store;
         let processes = if store.is_shared() { store.processes().await? } else { Vec::new() };
@@ -125,7 +125,8 @@ fn outage_text(Outage { process, problem, .. }: &Outage) -> String {
 async fn read_agencies(store: &Store) -> Result<Vec<AgencyState>, OperationError> {
     let sessions = store.connected().await?.into_iter();
     let mut sessions: BTreeMap<_, _> = sessions.map(|one| (one.agency.clone(), one)).collect();
-    let (away, versions) = (store.outdated_ledgers().await?, store.manifest_versions().await?);
+    let (outdated_ledgers, versions) =
+        (store.outdated_ledgers().await?, store.manifest_versions().await?);
     let mut datasets = BTreeMap::<String, Vec<String>>::new();
     for offer in store.offered_datasets().await? {
         datasets.entry(offer.agency).or_default().push(offer.dataset);
@@ -134,7 +135,7 @@ async fn read_agencies(store: &Store) -> Result<Vec<AgencyState>, OperationError
         let name = report.agency.as_str();
         AgencyState {
             session: sessions.remove(name),
-            away_since: away.get(name).copied(),
+            away_since: outdated_ledgers.get(name).copied(),
             manifest_version: versions.get(name).copied(),
             datasets: datasets.remove(name).unwrap_or_default(),
             report,
@@ -164,10 +165,13 @@ async fn read_people(portal: &Portal, store: &Store) -> Result<Vec<PersonState>,
                 if is_held { Access::Enrolled } else { Access::Ended }
             }
         };
-        let known = [person.member.as_str(), name].map(|subject| details.get(subject));
-        let known =
-            known.into_iter().flatten().flatten().filter(|one| one.describes(&person.member));
-        let description = describe(&known.collect::<Vec<_>>(), account.as_ref());
+        let person_details = [person.member.as_str(), name].map(|subject| details.get(subject));
+        let person_details = person_details
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter(|one| one.describes(&person.member));
+        let description = describe(&person_details.collect::<Vec<_>>(), account.as_ref());
         let (member, enrolled_at) = (person.member, person.enrolled_at);
         people.push(PersonState { member, access, enrolled_at, description, account });
     }

@@ -32,7 +32,7 @@ pub struct Overview {
     /// Jobs that wait.
     pub waiting: JobMatches,
     /// The number of other users' open jobs that are not listed.
-    pub others: usize,
+    pub other_open_jobs: usize,
     /// The newest finished jobs, each with a short title if it is a query.
     pub finished: Vec<(JobStatus, Option<String>)>,
     /// Studies, the newest first.
@@ -51,7 +51,7 @@ impl Overview {
     /// Loads the current overview for a visitor.
     ///
     /// # Errors
-    /// From the store.
+    /// Fails if the store cannot be read.
     pub async fn load(visitor: &Visitor) -> Result<Self, OperationError> {
         let view = &visitor.view();
         let has_role =
@@ -65,20 +65,17 @@ impl Overview {
             let filter = JobFilter { state, by, ..JobFilter::default() };
             all.iter().filter(|job| filter.matches_listed(job)).collect::<Vec<_>>()
         };
-        let [runs, waits, done, failed] =
+        let [running_jobs, waiting_jobs, done, failed] =
             ["running", "waiting", "done", "failed"].map(|state| jobs_matching(state, &by));
         let mut ended = [done, failed].concat();
         // Exclude the jobs of an earlier user with the same name.
         ended.retain(|job| is_selected(&job.submitter));
         ended.sort_by_key(|job| Reverse(job.submitted_at));
-        let shown = [&runs, &waits, &ended]
+        let shown = [&running_jobs, &waiting_jobs, &ended]
             .map(|subset| subset.get(..MAX_JOBS_PER_STATE).unwrap_or(subset))
             .concat();
-        let [mut running, mut waiting] = [runs.len(), waits.len()].map(|matching| JobMatches {
-            jobs: Vec::new(),
-            matching,
-            total: all.len(),
-        });
+        let [mut running, mut waiting] = [running_jobs.len(), waiting_jobs.len()]
+            .map(|matching| JobMatches { jobs: Vec::new(), matching, total: all.len() });
         let others =
             jobs_matching("open", "").len().saturating_sub(running.matching + waiting.matching);
         let mut finished = Vec::new();
@@ -105,7 +102,7 @@ impl Overview {
             owner,
             running,
             waiting,
-            others,
+            other_open_jobs: others,
             finished,
             studies,
             projects,

@@ -42,11 +42,11 @@ pub struct QueryForm {
     pub person: String,
     /// The study's hash or a prefix of it, or [`ANY_STUDY`] to select a covering study.
     pub study: String,
-    /// The project in which it is asked, or `none`; empty for the visitor's one project that fits.
+    /// The query's project, or `none`. If empty, the user's only matching project is used.
     pub project: String,
 }
 
-/// Stands for whichever of the visitor's studies covers the query, if one does.
+/// The `study` value that selects whichever of the user's studies covers the query, if any.
 pub const ANY_STUDY: &str = "any";
 
 /// The result of previewing a query.
@@ -68,7 +68,7 @@ pub struct NewQuery {
     pub spec: JobSpec,
     /// The expected privacy cost and accuracy.
     pub forecast: Forecast,
-    /// Agencies that have the dataset and are not asked, each with the reason.
+    /// Agencies that have the dataset but are not queried, each with the reason.
     pub omitted: Vec<String>,
     /// Notes on the query, and warnings about columns with mixed units.
     pub warnings: Vec<String>,
@@ -87,7 +87,7 @@ impl QueryForm {
             }
             _ => Err(FieldError::new(
                 "noise",
-                "it is derived from the accuracy in rows: fill in only one of them",
+                "the noise is derived from the accuracy in rows: fill in only one of them",
             )),
         }
     }
@@ -100,11 +100,10 @@ pub fn covering_study<'a>(
     form: &QueryForm,
     entries: &[Entry],
 ) -> Option<&'a StudyStatus> {
-    let question = ParsedQuery::parse(&form.sql).ok()?;
+    let parsed = ParsedQuery::parse(&form.sql).ok()?;
     let covers = |status: &&StudyStatus| {
         let study = &status.study;
-        if study.dataset != question.table() || !study.operations.iter().any(|kind| kind.is_query())
-        {
+        if study.dataset != parsed.table() || !study.operations.iter().any(|kind| kind.is_query()) {
             return false;
         }
         if study.columns.is_empty() {
@@ -113,7 +112,7 @@ pub fn covering_study<'a>(
         let person = form.person.trim();
         let column = (!person.is_empty()).then(|| Person { column: person.to_owned(), records: 1 });
         let noise = Noise::Multiplier(DEFAULT_NOISE);
-        let prepared = PreparedQuery::new(None, Some(status), &question, entries, column, noise);
+        let prepared = PreparedQuery::new(None, Some(status), &parsed, entries, column, noise);
         let job = prepared.and_then(|prepared| prepared.job(&prepared.connected_agencies()));
         job.is_ok_and(|job| study.uncovered_columns(&job, Some(person)).is_empty())
     };
@@ -123,31 +122,31 @@ pub fn covering_study<'a>(
 /// Parses the form's query and selects its agencies.
 ///
 /// # Errors
-/// If a field is invalid, or from the store.
+/// If a field is invalid, or the store fails.
 pub async fn prepare_query(
     visitor: &Visitor,
     form: &QueryForm,
     entries: &[Entry],
 ) -> Result<PreparedQuery, PortalError> {
     let noise = form.noise()?;
-    let question =
+    let parsed =
         ParsedQuery::parse(&form.sql).map_err(|refusal| query_field_error(refusal.into()))?;
     let column = form.person.trim();
-    if column.is_empty() && protects_persons(question.table(), entries) {
+    if column.is_empty() && protects_persons(parsed.table(), entries) {
         let problem = "agencies protect persons in this dataset, and not single rows: name the column that identifies each person";
         return Err(FieldError::new("person", problem).into());
     }
     let person = (!column.is_empty()).then(|| Person { column: column.to_owned(), records: 1 });
     let study = Some(form.study.trim()).filter(|hash| !["", ANY_STUDY].contains(hash));
     let project = Some(form.project.trim()).filter(|name| !name.is_empty());
-    let request = QueryRequest { question: &question, noise, person, study, project };
+    let request = QueryRequest { query: &parsed, noise, person, study, project };
     driver::prepare_query(&mut Backend::new(visitor), request, entries).await
 }
 
 /// Finds an earlier identical query, or else forecasts the cost of a new one.
 ///
 /// # Errors
-/// If the query cannot run, or from the store.
+/// If the query cannot run, or the store fails.
 pub async fn preview_query(
     visitor: &Visitor,
     mut prepared: PreparedQuery,
@@ -186,7 +185,7 @@ pub async fn submit_query(
     Ok(driver::submit_or_reuse(&mut Backend::new(visitor), &mut prepared, reuse).await?.id)
 }
 
-/// The store as a visitor sees it.
+/// The query backend of the portal: the store, restricted to what the user may see.
 struct Backend<'a> {
     visitor: &'a Visitor,
     view: View,
@@ -200,10 +199,10 @@ impl<'a> Backend<'a> {
     /// Runs submission's checks of project and study early, so that a form can show their errors beside its fields.
     async fn check_access(&self, spec: &JobSpec) -> Result<(), PortalError> {
         let who = self.visitor.require_member()?.0.to_string();
-        let kinds: Vec<Operation> =
+        let operations: Vec<Operation> =
             Operation::ALL.into_iter().filter(|kind| kind.is_query()).collect();
         projects::check_job(&self.view, spec).await?;
-        studies::check_job(self.view.store(), spec, &kinds, &who)
+        studies::check_job(self.view.store(), spec, &operations, &who)
             .await
             .map_err(study_field_error)?;
         Ok(())
@@ -255,7 +254,7 @@ impl QueryBackend for Backend<'_> {
 impl From<QueryError> for PortalError {
     fn from(error: QueryError) -> Self {
         match error {
-            QueryError::Question(error) => query_field_error(error).into(),
+            QueryError::Query(error) => query_field_error(error).into(),
             QueryError::Project(error) => project_field_error(error).into(),
         }
     }

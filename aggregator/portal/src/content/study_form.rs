@@ -27,7 +27,7 @@ pub struct StudyForm {
     pub operations: Vec<String>,
     pub epsilon: String,
     pub until: String,
-    /// A project, or `none`; empty for the one that fits.
+    /// The study's project, or `none`. If empty, the user's only matching project is used.
     pub project: String,
 }
 
@@ -72,7 +72,7 @@ impl StudyForm {
     /// Validates the form and returns the equivalent study file.
     ///
     /// # Errors
-    /// All mistakes, by field.
+    /// Returns all validation errors, by field.
     pub fn to_toml(&self, requester: StudyRequester) -> Result<String, Vec<Mistake>> {
         let research = match self.research.as_str() {
             "disease" => format!("disease:{}", self.disease.trim()),

@@ -1,8 +1,8 @@
-//! The `/connect` page, where a user enters a command's code, reviews the request and approves it, and the two
-//! endpoints that the command calls.
+//! The `/connect` page, where a user enters the device code that `aggregator connect` displays, reviews the request and
+//! approves it, and the two endpoints that the command calls.
 //!
-//! Approval requires a recent sign-in at the provider. Otherwise a certificate could create a link, the link a session,
-//! and the session another certificate, indefinitely.
+//! Approval requires a recent sign-in at the provider. Otherwise a certificate could create a sign-in link, the link a
+//! session, and the session another certificate, indefinitely.
 
 use std::sync::Arc;
 
@@ -50,7 +50,7 @@ pub struct CommandRequest {
     secret: String,
 }
 
-/// Asks for the code.
+/// Renders the form for the device code.
 pub async fn page(
     visitor: Visitor,
     Extension(organisation): Extension<Arc<Organisation>>,
@@ -75,17 +75,17 @@ pub async fn page(
 pub async fn submit_code(
     visitor: Visitor,
     Extension(organisation): Extension<Arc<Organisation>>,
-    Form(typed): Form<CodeForm>,
+    Form(form): Form<CodeForm>,
 ) -> Result<PageContent, ErrorPage> {
     let (member, token) = require_recent_sign_in(&visitor, MAX_AGE_TO_POST_SECONDS)?;
     let retry_page = |status, text: &str| {
         ErrorPage::with_content(
             status,
             TITLE,
-            html! { p.problem { (text) } (code_form(token, &typed.code)) },
+            html! { p.problem { (text) } (code_form(token, &form.code)) },
         )
     };
-    let Some(code) = Code::parse(&typed.code) else {
+    let Some(code) = Code::parse(&form.code) else {
         return Err(retry_page(
             StatusCode::BAD_REQUEST,
             "A code has eight letters, as in BCDF-GHJK.",
@@ -93,7 +93,7 @@ pub async fn submit_code(
     };
     let (settings, name, now) = (organisation.sign_in.settings(), member.to_string(), unix_now());
     let ends_at = now + settings.certificate_seconds();
-    let code_use = match typed.decision.as_str() {
+    let code_use = match form.decision.as_str() {
         "allow" => CodeUse::Allow { ends_at },
         "deny" => CodeUse::Deny,
         _ => CodeUse::Inspect,
@@ -138,21 +138,21 @@ pub async fn submit_code(
     Ok(PageContent::new(title, html! { p { (text) } }))
 }
 
-/// Issues a code to a command.
+/// Issues a device code to the command-line client.
 pub async fn begin(
     visitor: Visitor,
-    Form(sent): Form<CommandRequest>,
+    Form(request): Form<CommandRequest>,
 ) -> Result<Response, ErrorPage> {
-    json(codes::issue_code(&visitor.portal.store, &sent.machine).await)
+    json(codes::issue_code(&visitor.portal.store, &request.machine).await)
 }
 
-/// Answers a command's poll.
-pub async fn answer(
+/// Answers the command-line client's poll for the user's decision.
+pub async fn poll(
     visitor: Visitor,
     Extension(organisation): Extension<Arc<Organisation>>,
-    Form(sent): Form<CommandRequest>,
+    Form(request): Form<CommandRequest>,
 ) -> Result<Response, ErrorPage> {
-    let (secret, authority) = (Secret::new(sent.secret), (organisation.authority)());
+    let (secret, authority) = (Secret::new(request.secret), (organisation.authority)());
     json(
         codes::answer_poll(&visitor.portal.store, &secret, &visitor.portal.service, authority)
             .await,
@@ -166,11 +166,11 @@ fn json(body: anyhow::Result<impl Serialize>) -> Result<Response, ErrorPage> {
 
 /// Returns the user and the CSRF token if the user signed in at the provider within `seconds`.
 fn require_recent_sign_in(visitor: &Visitor, seconds: u64) -> Result<(&Member, &str), ErrorPage> {
-    let fresh = visitor.session.as_ref().filter(|session| {
+    let recent_session = visitor.session.as_ref().filter(|session| {
         session.user.is_single_sign_on
             && session.user.since.elapsed().unwrap_or_default().as_secs() <= seconds
     });
-    if fresh.is_some() {
+    if recent_session.is_some() {
         return visitor.require_member();
     }
     // Keep the current role, in case the user chose a less privileged one.
@@ -213,12 +213,12 @@ fn confirmation_page(
         }
         _ => "read jobs, studies and their evidence",
     };
-    let button = |decision: &str, words: &str| {
+    let button = |decision: &str, label: &str| {
         let fields = html! {
             input type="hidden" name="code" value=(code.as_str());
             input type="hidden" name="decision" value=(decision);
         };
-        forms::post(PAGE_PATH, token, &fields, words)
+        forms::post(PAGE_PATH, token, &fields, label)
     };
     let main = html! {
         p {

@@ -23,7 +23,8 @@ pub struct Organisation {
     sign_in: SignIn,
     /// The cookie for a pending sign-in. It is `SameSite=Lax`, so that it is sent on the redirect from the provider.
     pending_sign_in: Cookie,
-    /// Holds the ID token of the session, which the provider wants to see at a sign-out. It signs no one in.
+    /// The cookie with the session's ID token, which the provider requires at sign-out. It does not authenticate the
+    /// user.
     id_token: Cookie,
     /// The cookie that marks a browser whose last user signed out. It is `SameSite=Lax`, so that it is sent when
     /// another site links to the sign-in.
@@ -56,7 +57,7 @@ pub fn routes(organisation: Option<Arc<Organisation>>) -> Router {
         .route(BACK_CHANNEL_LOGOUT, post(sign_out::back_channel_logout))
         .route(codes::PAGE_PATH, get(connect::page).post(connect::submit_code))
         .route(codes::BEGIN_PATH, post(connect::begin))
-        .route(codes::POLL_PATH, post(connect::answer))
+        .route(codes::POLL_PATH, post(connect::poll))
         .layer(Extension(organisation))
 }
 

@@ -17,7 +17,7 @@ use tributary_control_plane::audit::{Actor, SERVICE};
 use tributary_control_plane::identity::sign_in::people::{self, SignedInUser};
 use tributary_control_plane::identity::sign_in::{Refusal, Secret};
 use tributary_control_plane::membership;
-use tributary_daemon::sign_in::{CallbackParams, SECONDS_AT_PROVIDER};
+use tributary_daemon::sign_in::{CallbackParams, SIGN_IN_TIMEOUT_SECONDS};
 use tributary_transport::Role;
 
 use super::{Organisation, safe_return_path, sign_in_link};
@@ -49,7 +49,7 @@ pub async fn begin(
     let provider = provider.map_err(|refusal| refusal_page(&organisation, &refusal, None, next))?;
     Ok(organisation.pending_sign_in.set(
         cookie.reveal(),
-        SECONDS_AT_PROVIDER,
+        SIGN_IN_TIMEOUT_SECONDS,
         Redirect::to(&provider),
     ))
 }
@@ -59,7 +59,7 @@ pub async fn callback(
     visitor: Visitor,
     Extension(organisation): Extension<Arc<Organisation>>,
     headers: HeaderMap,
-    Query(returned): Query<CallbackParams>,
+    Query(callback_params): Query<CallbackParams>,
 ) -> Result<Response, ErrorPage> {
     // Check the state first. No other parameter is used or shown unless the response belongs to this browser's
     // request.
@@ -67,22 +67,24 @@ pub async fn callback(
         .pending_sign_in
         .read(&headers)
         .map(Secret::new)
-        .filter(|pending| pending.has_state(&returned.state));
+        .filter(|pending| pending.has_state(&callback_params.state));
     let cookie =
         cookie.ok_or_else(|| refusal_page(&organisation, &Refusal::UnknownSignIn, None, "/"))?;
     let (role, next) = parse_cookie(&cookie);
     let refuse = |refusal: Refusal, subject: Option<&str>| {
         organisation.pending_sign_in.clear(refusal_page(&organisation, &refusal, subject, &next))
     };
-    let (claims, id_token) = match organisation.sign_in.provider.finish(cookie, returned).await {
-        Ok(signed_in) => signed_in,
-        Err(refusal) => return Ok(refuse(refusal, None)),
-    };
+    let (claims, id_token) =
+        match organisation.sign_in.provider.finish(cookie, callback_params).await {
+            Ok(signed_in) => signed_in,
+            Err(refusal) => return Ok(refuse(refusal, None)),
+        };
     let settings = organisation.sign_in.settings();
     let service = Actor::new(visitor.portal.identity.clone(), SERVICE);
     let entered =
         people::sign_in_user(&visitor.portal.store, settings, &claims, role, &service).await;
-    // A refused sign-in, too, shows which groups a person has lost.
+    // Even a refused sign-in can reveal that a user has lost groups, so end the jobs and studies that depended on
+    // them.
     membership::end_lost_work(&visitor.portal.store, Some(settings), &service).await;
     let entered = match entered {
         Ok(entered) => entered,

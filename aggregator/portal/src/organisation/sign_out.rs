@@ -18,7 +18,7 @@ use super::{Organisation, SIGN_OUT};
 use crate::request::page_content::PageContent;
 use crate::request::visitor::Visitor;
 
-/// How long the mark of a sign-out is kept, seconds: longer than providers keep sessions.
+/// Lifetime of the signed-out cookie in seconds, which exceeds that of providers' sessions.
 const SIGNED_OUT_SECONDS: i64 = 365 * 24 * 3600;
 
 /// Browsers drop a cookie of more than 4096 bytes. With a longer ID token the provider gets only the client ID.

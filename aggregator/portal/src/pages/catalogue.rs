@@ -1,4 +1,4 @@
-//! `/catalogue` and `/data.json`: which datasets agencies have on offer.
+//! The `/catalogue` page and `/data.json` export, which list the datasets that agencies offer.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
 use tributary_wire::limits::MAX_TEXT_CHARS;
 
-use crate::pages::questions::ask;
+use crate::pages::queries::ask;
 use crate::request::page_content::{self, ErrorPage, PageContent};
 use crate::request::throttle::run_throttled;
 use crate::request::visitor::Visitor;
@@ -35,10 +35,10 @@ pub struct Search {
     words: String,
 }
 
-/// Datasets that have all of the words, the best matches first; all of them without words.
+/// Renders the datasets that match all search words, best match first, or all datasets for an empty search.
 ///
 /// # Errors
-/// For too many words, or from the store.
+/// Fails if there are too many words, or the store fails.
 pub async fn page(
     visitor: Visitor,
     Query(search): Query<Search>,
@@ -60,8 +60,8 @@ pub async fn page(
         @if found.is_empty() {
             p { (text::no_results_message(words)) "." }
         }
-        @for (name, all) in text::group_by_key(found.iter().map(|entry| (entry.report.dataset.as_str(), entry))) {
-            (dataset(&visitor, name, &all, words))
+        @for (name, entries) in text::group_by_key(found.iter().map(|entry| (entry.report.dataset.as_str(), entry))) {
+            (dataset(&visitor, name, &entries, words))
         }
         p.note { "For other catalogues: " a href="/data.json" { "all datasets in DCAT-US" } "." }
     };
@@ -71,7 +71,7 @@ pub async fn page(
 /// Exports the whole catalogue in DCAT-US.
 ///
 /// # Errors
-/// From the store.
+/// Fails if the store cannot be read.
 pub async fn export(visitor: Visitor) -> Result<Response, ErrorPage> {
     let found = catalogue::all(&visitor.view()).await?;
     let service = visitor.portal.service.clone();
@@ -80,13 +80,13 @@ pub async fn export(visitor: Visitor) -> Result<Response, ErrorPage> {
 }
 
 /// Renders one dataset with all agencies that have it, since a query or job addresses them by one name.
-fn dataset(visitor: &Visitor, name: &str, all: &[&Entry], words: &str) -> Markup {
-    let cards = || all.iter().filter_map(|entry| entry.card.as_ref());
+fn dataset(visitor: &Visitor, name: &str, entries: &[&Entry], words: &str) -> Markup {
+    let cards = || entries.iter().filter_map(|entry| entry.card.as_ref());
     let records =
-        all.iter().map(|entry| entry.report.declared_records).fold(0, u64::saturating_add);
+        entries.iter().map(|entry| entry.report.declared_records).fold(0, u64::saturating_add);
     let titles: BTreeSet<&str> = cards().map(|card| card.title.as_str()).collect();
     // Show a common title only if all agencies use it.
-    let title = titles.first().filter(|_| titles.len() == 1 && cards().count() == all.len());
+    let title = titles.first().filter(|_| titles.len() == 1 && cards().count() == entries.len());
     let mut columns = vec![Column::Name("at"), Column::Number("records"), Column::Text("terms")];
     columns.extend(title.is_none().then_some(Column::Text("about")));
     let row = |entry: &&Entry| {
@@ -105,10 +105,12 @@ fn dataset(visitor: &Visitor, name: &str, all: &[&Entry], words: &str) -> Markup
             html! { (card.map_or("The agency has published no card.", |card| card.title.as_str())) },
         ]
     };
-    let rows: Vec<Vec<Markup>> = all.iter().map(row).collect();
+    let rows: Vec<Vec<Markup>> = entries.iter().map(row).collect();
     let agencies = table(&format!("Agencies that have {name}"), &columns, &rows);
-    let shown = cards().flat_map(|card| card.columns.iter().filter(|(_, column)| !column.hidden));
-    let shown = summarise_columns(shown.map(|(name, _)| name.as_str()), cards().count());
+    let visible_columns =
+        cards().flat_map(|card| card.columns.iter().filter(|(_, column)| !column.hidden));
+    let visible_columns =
+        summarise_columns(visible_columns.map(|(name, _)| name.as_str()), cards().count());
     let found = cards().flat_map(|card| search::matching_columns(card, words));
     let found = summarise_columns(found.map(|(name, _)| name), cards().count());
     let example = cards().find_map(query::example).filter(|_| visitor.may_open("/ask"));
@@ -116,15 +118,15 @@ fn dataset(visitor: &Visitor, name: &str, all: &[&Entry], words: &str) -> Markup
         section {
             h2 { (name) }
             p.note {
-                (format_agency_count(all.len())) ", " (text::format_thousands(records)) " records"
+                (format_agency_count(entries.len())) ", " (text::format_thousands(records)) " records"
                 @if let Some(title) = title { ": " (title) }
             }
-            (facts(&[("columns", shown), ("that match", found)]))
-            @if all.len() > MAX_EXPANDED_AGENCIES { details { summary { "All " (all.len()) " agencies" } (agencies) } } @else { (agencies) }
+            (facts(&[("columns", visible_columns), ("matching columns", found)]))
+            @if entries.len() > MAX_EXPANDED_AGENCIES { details { summary { "All " (entries.len()) " agencies" } (agencies) } } @else { (agencies) }
             p.actions {
                 @if let Some(sql) = example { a href=(ask::form_url(&sql)) { "Run a query on " (name) } }
                 @if visitor.may_open("/studies/new") {
-                    a href={ "/studies/new?dataset=" (name) } { "Ask for access to " (name) }
+                    a href={ "/studies/new?dataset=" (name) } { "Request access to " (name) }
                 }
             }
         }

@@ -10,7 +10,7 @@ use tributary_control_plane::view::View;
 use tributary_control_plane::{query, studies};
 use tributary_wire::control::CatalogueSearch;
 
-use crate::pages::questions::ask;
+use crate::pages::queries::ask;
 use crate::pages::training;
 use crate::request::page_content::{self, ErrorPage, PageContent};
 use crate::request::visitor::Visitor;
@@ -33,14 +33,14 @@ pub async fn page(
     let entry = entry(&visitor.view(), &agency, &dataset).await?;
     let (name, access) = (entry.name(), access(&visitor, &entry).await?);
     let main = html! {
-        (text::card(&entry))
+        (text::card_section(&entry))
         (access)
         @if entry.card.is_some() {
             section {
                 h2 { "Machine-readable formats" }
                 ul {
-                    @for (format, words) in FORMATS {
-                        li { a href={ "/catalogue/" (name) "/" (format) } { (words) } }
+                    @for (format, label) in FORMATS {
+                        li { a href={ "/catalogue/" (name) "/" (format) } { (label) } }
                     }
                 }
             }
@@ -62,7 +62,7 @@ pub async fn file(
     let not_found =
         || ErrorPage::not_found("The dataset's page has links to the available formats.");
     let card = || entry.card.as_ref().ok_or_else(not_found);
-    let (kind, value) = match format.as_str() {
+    let (content_type, value) = match format.as_str() {
         "card.json" => ("application/json", entry.to_json()),
         "dcat-us.json" => {
             ("application/json", dcat::dataset(&entry, card()?, &visitor.portal.service))
@@ -70,7 +70,7 @@ pub async fn file(
         "croissant.json" => ("application/ld+json", croissant::dataset(&entry, card()?)),
         _ => return Err(not_found()),
     };
-    Ok(page_content::file(kind, value.to_string()))
+    Ok(page_content::file(content_type, value.to_string()))
 }
 
 async fn entry(view: &View, agency: &str, dataset: &str) -> Result<Entry, ErrorPage> {
@@ -94,10 +94,10 @@ async fn access(visitor: &Visitor, entry: &Entry) -> Result<Markup, ErrorPage> {
     let example = example.filter(|_| visitor.may_open("/ask"));
     Ok(html! {
         section {
-            h2 { "What you can do with it" }
+            h2 { "Access and actions" }
             p {
-                @if let Some((study, one)) = best_study {
-                    "Your " a href={ "/studies/" (study.hash) } { "study " (study.short_hash()) } ": " (one.describe()) "."
+                @if let Some((study, decision)) = best_study {
+                    "Your " a href={ "/studies/" (study.hash) } { "study " (study.short_hash()) } ": " (decision.describe()) "."
                 } @else if text::needs_study(entry) {
                     "You have no study yet. The dataset's terms require one: a data steward approves it once, for many jobs."
                 } @else {
@@ -107,7 +107,7 @@ async fn access(visitor: &Visitor, entry: &Entry) -> Result<Markup, ErrorPage> {
             }
             form action="/studies/new" {
                 input type="hidden" name="dataset" value=(entry.report.dataset.as_str());
-                button type="submit" { "Ask for access" }
+                button type="submit" { "Request access" }
             }
             @if entry.card.is_some() {
                 (training::button(visitor, &[("dataset", entry.report.dataset.as_str())], "Train a model"))

@@ -22,19 +22,19 @@ const MAX_ITEMS: usize = 8;
 /// Renders the home page.
 ///
 /// # Errors
-/// From the store.
+/// Fails if the store cannot be read.
 pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
     if visitor.member().is_none() {
         let main = html! { (site_sections(&visitor)) (how_to_sign_in()) };
         return Ok(PageContent::new("What you can do here", main));
     }
-    let who = visitor.clone();
-    let overview = run_throttled(async move { Overview::load(&who).await }).await??;
+    let viewer = visitor.clone();
+    let overview = run_throttled(async move { Overview::load(&viewer).await }).await??;
     let now = unix_now();
     let attention = home_items::attention(&overview, now, |submitter| visitor.owns(submitter));
-    let (undecided, new) =
+    let (undecided, recent_changes) =
         (home_items::pending_studies(&overview), home_items::recent_changes(&overview, now));
-    let Overview { running, waiting, finished, others, .. } = &overview;
+    let Overview { running, waiting, finished, other_open_jobs: others, .. } = &overview;
     let finished: Vec<Item> =
         finished.iter().map(|(job, query_title)| Item::job(job, query_title.as_deref())).collect();
     let owner_suffix = if overview.owner.is_some() { " of yours" } else { "" };
@@ -54,7 +54,7 @@ pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
             @if *others > 0 { p.note { a href="/jobs?state=open" { "Other users' running or waiting jobs: " (others) } } }
         }
         @if !finished.is_empty() { section { h2 { "Latest results" (owner_suffix) } (list(&finished, MAX_ITEMS, "")) } }
-        @if !new.is_empty() { section { h2 { "New in the last " (RECENT_DAYS) " days" } (list(&new, MAX_ITEMS, "")) } }
+        @if !recent_changes.is_empty() { section { h2 { "New in the last " (RECENT_DAYS) " days" } (list(&recent_changes, MAX_ITEMS, "")) } }
         (site_sections(&visitor))
     };
     Ok(PageContent::new("Overview", main))
@@ -102,7 +102,7 @@ fn summary_tiles(overview: &Overview, undecided: usize) -> Markup {
     tiles(&all)
 }
 
-fn jobs(found: &JobMatches, all: &str) -> Markup {
+fn jobs(found: &JobMatches, full_list_url: &str) -> Markup {
     html! {
         @if !found.jobs.is_empty() {
             ul.items {
@@ -112,7 +112,7 @@ fn jobs(found: &JobMatches, all: &str) -> Markup {
                         @if job.state == JobState::Training && job.round > 0 { (progress::compact_status(job)) }
                     }
                 }
-                (more(found.matching.saturating_sub(found.jobs.len()), all))
+                (more_link(found.matching.saturating_sub(found.jobs.len()), full_list_url))
             }
         }
     }
@@ -124,13 +124,13 @@ fn list(items: &[Item], limit: usize, all: &str) -> Markup {
         @if !items.is_empty() {
             ul.items {
                 @for item in items.iter().take(limit) { li { (item) } }
-                (more(items.len().saturating_sub(limit), all))
+                (more_link(items.len().saturating_sub(limit), all))
             }
         }
     }
 }
 
-fn more(count: usize, address: &str) -> Markup {
+fn more_link(count: usize, address: &str) -> Markup {
     let words = format!("and {} more", format_thousands(count));
     html! {
         @if count > 0 { li { @if address.is_empty() { (words) } @else { a href=(address) { (words) } } } }

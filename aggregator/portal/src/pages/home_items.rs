@@ -28,7 +28,7 @@ pub(super) const UNDECIDED: [ApprovalState; 4] = [
     ApprovalState::NotJoined,
 ];
 
-/// One entry.
+/// One entry of a list on the home page.
 #[derive(Debug, Clone)]
 pub struct Item {
     /// The badge's tone and label.
@@ -52,9 +52,9 @@ impl Render for Item {
 
 impl Item {
     /// Creates the item for a job, titled by its query if that is given. A finished job links to its result.
-    pub fn job(job: &JobStatus, question: Option<&str>) -> Self {
-        let (word, section) = match job.state {
-            JobState::Done if question.is_some() => ("answer", "answers"),
+    pub fn job(job: &JobStatus, query_title: Option<&str>) -> Self {
+        let (badge_label, section) = match job.state {
+            JobState::Done if query_title.is_some() => ("answer", "answers"),
             JobState::Done => ("model", "models"),
             JobState::Failed if job.is_cancelled() => ("cancelled", "jobs"),
             JobState::Failed => ("failed", "jobs"),
@@ -75,11 +75,11 @@ impl Item {
         let why = if why.is_empty() { why } else { format!(": {why}") };
         let purpose = if job.purpose.is_empty() { &job.name } else { &job.purpose };
         // Jobs that differ only in their settings often have the same purpose.
-        let needs_no_name = question.is_some() || *purpose == job.name;
+        let needs_no_name = query_title.is_some() || *purpose == job.name;
         let name = if needs_no_name { String::new() } else { format!("{}: ", job.name) };
         Self {
-            kind: (progress::tone(job), word),
-            title: question.unwrap_or(purpose).to_owned(),
+            kind: (progress::tone(job), badge_label),
+            title: query_title.unwrap_or(purpose).to_owned(),
             address: format!("/{section}/{}", job.id),
             note: format!("{name}{}, by {}{why}", job.dataset, job.describe_submission()).into(),
         }
@@ -106,11 +106,11 @@ fn delay_reason(job: &JobStatus) -> Option<String> {
         let same_reason = same_reason.map(|other| other.agency.as_str());
         return Some(format!("{} at {}", progress::describe_deferral(why), names(same_reason)?));
     }
-    let without = names(job.missing.iter().chain(job.sits_out.keys()).map(String::as_str))?;
-    Some(format!("without {without}"))
+    let absent = names(job.missing.iter().chain(job.sits_out.keys()).map(String::as_str))?;
+    Some(format!("without {absent}"))
 }
 
-/// A few agencies by name; `None` without any.
+/// Formats a truncated list of agency names, or returns `None` if there are none.
 fn names<'a>(all: impl Iterator<Item = &'a str>) -> Option<String> {
     join_truncated(all, MAX_NAMED_AGENCIES)
 }
@@ -126,7 +126,7 @@ fn agencies_in_states(status: &StudyStatus, states: &[ApprovalState]) -> Option<
 pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> Vec<Item> {
     let mut all = Vec::new();
     if let Some(agencies) = &overview.agencies {
-        for (has_certificate, word, remedy) in [
+        for (has_certificate, badge_label, remedy) in [
             (
                 false,
                 "locked out",
@@ -135,13 +135,18 @@ pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> 
             (
                 true,
                 "not connected",
-                "Jobs continue without them if they can. `agency-node status` there says why.",
+                "Jobs continue without them if they can. `agency-node status` at the agency shows the cause.",
             ),
         ] {
-            let away = agencies.iter().filter(|(_, is_connected)| !is_connected);
-            let away = away.filter(|(one, _)| one.certificate.is_some() == has_certificate);
-            let away = names(away.map(|(one, _)| one.agency.as_str()));
-            all.extend(away.map(|away| Item::plain((Tone::Bad, word), away, remedy)));
+            let disconnected = agencies.iter().filter(|(_, is_connected)| !is_connected);
+            let disconnected =
+                disconnected.filter(|(one, _)| one.certificate.is_some() == has_certificate);
+            let disconnected = names(disconnected.map(|(one, _)| one.agency.as_str()));
+            all.extend(
+                disconnected.map(|disconnected| {
+                    Item::plain((Tone::Bad, badge_label), disconnected, remedy)
+                }),
+            );
         }
         let stalled = overview.running.jobs.iter().filter(|job| job.stalled);
         all.extend(
@@ -157,16 +162,17 @@ pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> 
             Some(format!("Its last day is {}.", status.study.until))
         } else {
             let ending = names(ending.map(|one| one.agency.as_str()));
-            ending.map(|at| {
+            ending.map(|agency_names| {
                 format!(
-                    "Approvals end within {RECENT_DAYS} days at {at}: data stewards can renew them."
+                    "Approvals end within {RECENT_DAYS} days at {agency_names}: data stewards can renew them."
                 )
             })
         };
         all.extend(note.map(|note| Item::study((Tone::Waiting, "ends soon"), status, note)));
         let ended = agencies_in_states(status, &[ApprovalState::Ended]);
-        let note =
-            ended.map(|at| format!("Approvals have ended at {at}: data stewards can renew them."));
+        let note = ended.map(|agency_names| {
+            format!("Approvals have ended at {agency_names}: data stewards can renew them.")
+        });
         all.extend(note.map(|note| Item::study((Tone::Bad, "ended"), status, note)));
     }
     all
@@ -174,17 +180,17 @@ pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> 
 
 /// Studies about which some agency has yet to decide.
 pub fn pending_studies(overview: &Overview) -> Vec<Item> {
-    let waits = |status: &StudyStatus| {
-        let at = agencies_in_states(status, &UNDECIDED)?;
-        let note = format!("Waits for {at}; {}.", status.summary());
+    let pending_item = |status: &StudyStatus| {
+        let agency_names = agencies_in_states(status, &UNDECIDED)?;
+        let note = format!("Waits for {agency_names}; {}.", status.summary());
         Some(Item::study((Tone::Waiting, "study"), status, note))
     };
-    overview.studies.iter().filter(|status| !status.is_over).filter_map(waits).collect()
+    overview.studies.iter().filter(|status| !status.is_over).filter_map(pending_item).collect()
 }
 
 /// Projects that agencies have yet to decide about.
 pub fn pending_projects(overview: &Overview) -> Vec<Item> {
-    let waits = |status: &ProjectStatus| {
+    let pending_item = |status: &ProjectStatus| {
         let all = status.charters.iter().flat_map(|charter| &charter.agencies);
         let all = all.filter(|one| UNDECIDED.contains(&one.standing));
         let all: BTreeSet<&str> = all.map(|one| one.agency.as_str()).collect();
@@ -193,7 +199,7 @@ pub fn pending_projects(overview: &Overview) -> Vec<Item> {
             (status.project.title.clone(), format!("/projects/{}", status.name()));
         Some(Item { kind: (Tone::Waiting, "project"), title, address, note: note.into() })
     };
-    overview.projects.iter().filter_map(waits).collect()
+    overview.projects.iter().filter_map(pending_item).collect()
 }
 
 /// Returns the agencies' decisions, publications and withdrawals of the last [`RECENT_DAYS`] days, newest first.

@@ -1,4 +1,5 @@
-//! The page handlers, one file per page. The gate has identified and authorised the visitor before a handler runs.
+//! The page handlers, one file per page. The access control middleware has identified and authorised the user before a
+//! handler runs.
 
 pub mod catalogue;
 pub mod dataset;
@@ -9,7 +10,7 @@ pub mod jobs;
 pub mod notifications;
 pub mod operations;
 pub mod projects;
-pub mod questions;
+pub mod queries;
 pub mod session_links;
 pub mod studies;
 pub mod training;

@@ -1,4 +1,4 @@
-//! `/notifications`: what has happened to the visitor's own studies and jobs, and where that is mailed.
+//! The `/notifications` page: events about the user's own studies and jobs, and the user's mail settings.
 
 use axum::Form;
 use axum::http::StatusCode;
@@ -15,7 +15,7 @@ use crate::pages::fields::field_with_error;
 use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::visitor::Visitor;
 
-/// Where the page is, and where its forms go.
+/// The path of the page and of its forms' action.
 pub const PATH: &str = "/notifications";
 
 /// The submitted form's field. Each of the page's forms sets only one.
@@ -29,15 +29,15 @@ pub struct SettingsForm {
 /// Renders the notification list and the mail settings.
 ///
 /// # Errors
-/// From the store.
+/// Fails if the store cannot be read.
 pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
     render(&visitor, &SettingsForm::default(), None).await
 }
 
-/// Changes a setting, or shows the page again with the mistake beside its field.
+/// Changes a mail setting, or shows the page again with the validation error beside its field.
 ///
 /// # Errors
-/// From the store.
+/// Fails on a store error.
 pub async fn change(
     visitor: Visitor,
     Form(submitted): Form<SettingsForm>,
@@ -62,14 +62,14 @@ pub async fn change(
 async fn render(
     visitor: &Visitor,
     submitted: &SettingsForm,
-    mistake: Option<(&str, &str)>,
+    field_error: Option<(&str, &str)>,
 ) -> Result<PageContent, ErrorPage> {
     let (portal, (member, token)) = (&visitor.portal, visitor.require_member()?);
     let inbox =
         notifications::inbox(&portal.store, portal.config.mail.is_some(), &member.to_string())
             .await?;
     let main = html! {
-        @if let Some((field, problem)) = mistake { p.problem { "Nothing was changed. The " (field) ": " (problem) "." } }
+        @if let Some((field, problem)) = field_error { p.problem { "Nothing was changed. The " (field) ": " (problem) "." } }
         section {
             h2 { "Your studies and jobs" }
             @if inbox.notifications.is_empty() {
@@ -81,7 +81,7 @@ async fn render(
         section {
             h2 { "Mail" }
             p { (inbox.mail.describe()) }
-            @if inbox.mail.is_available { (settings(&inbox.mail, token, submitted, mistake)) }
+            @if inbox.mail.is_available { (settings(&inbox.mail, token, submitted, field_error)) }
         }
     };
     Ok(PageContent::new("Notifications", main))
@@ -100,10 +100,11 @@ fn settings(
     mail: &MailStatus,
     token: &str,
     submitted: &SettingsForm,
-    mistake: Option<(&str, &str)>,
+    field_error: Option<(&str, &str)>,
 ) -> Markup {
     let form = |field: Field<'_>, button| {
-        let problem = mistake.filter(|(name, _)| *name == field.name).map(|(_, problem)| problem);
+        let problem =
+            field_error.filter(|(name, _)| *name == field.name).map(|(_, problem)| problem);
         forms::post(
             PATH,
             token,

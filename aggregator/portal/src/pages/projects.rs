@@ -1,5 +1,5 @@
-//! `/projects` and `/projects/NAME`: the visitor's projects, and one with its agencies, studies and jobs. Also the field by
-//! which forms name one.
+//! The `/projects` list, the `/projects/NAME` page with a project's agencies, studies and jobs, and the project
+//! selector of forms.
 
 use axum::extract::Path;
 use maud::{Markup, html};
@@ -24,7 +24,7 @@ const MAX_JOBS: usize = 100;
 /// Renders the list of projects.
 ///
 /// # Errors
-/// From the store.
+/// Fails if the store cannot be read.
 pub async fn list(visitor: Visitor) -> Result<PageContent, ErrorPage> {
     let all = projects::all(&visitor.view()).await?;
     let row = |status: &ProjectStatus| {
@@ -48,7 +48,7 @@ pub async fn list(visitor: Visitor) -> Result<PageContent, ErrorPage> {
 /// Renders one project.
 ///
 /// # Errors
-/// For a project that the visitor does not see, or from the store.
+/// For a project that the visitor does not see, or on a store error.
 pub async fn page(visitor: Visitor, Path(name): Path<String>) -> Result<PageContent, ErrorPage> {
     let view = visitor.view();
     let loaded = run_throttled(async move {
@@ -77,13 +77,13 @@ pub async fn page(visitor: Visitor, Path(name): Path<String>) -> Result<PageCont
     let main = html! {
         @for section in project.sections() { (section) }
         section {
-            h2 { "Its studies" }
+            h2 { "Studies" }
             @if studies.is_empty() { p { "There is none yet." } } @else {
-                (Table::new_text("Studies of the project", ["study", "stands", "asked by"]).rows(studies.iter().map(study)))
+                (Table::new_text("Studies of the project", ["study", "stands", "requested by"]).rows(studies.iter().map(study)))
             }
         }
         section {
-            h2 { "Its jobs and queries" }
+            h2 { "Jobs and queries" }
             @if found.jobs.is_empty() { p { "There is none yet." } } @else {
                 (Table::new_text("Jobs of the project, the newest first", ["job", "about", "stands", "submitted by"])
                     .rows(found.jobs.iter().map(job)))
@@ -118,7 +118,7 @@ pub(super) async fn field(
     );
     choices.push((NO_PROJECT, "None: everybody with a role sees it".to_owned()));
     let choices: Vec<(&str, &str, bool)> =
-        choices.iter().map(|(name, words)| (*name, words.as_str(), *name == selected)).collect();
+        choices.iter().map(|(name, label)| (*name, label.as_str(), *name == selected)).collect();
     let full_hint =
         hint(problem, "Among researchers, only the project's members see its queries and answers.");
     Ok(mark_invalid(problem, &radio_buttons("project", "Project", &full_hint, &choices)))
@@ -129,12 +129,12 @@ pub(super) async fn add_project_to_study(
     view: &View,
     selected: &str,
     file: &str,
-    asked: StudyRequester,
+    requester: StudyRequester,
 ) -> Result<String, OperationError> {
-    let study = Study::from_toml(file, asked).map_err(invalid)?;
+    let study = Study::from_toml(file, requester).map_err(invalid)?;
     let (all, wanted) =
         (projects::all(view).await?, Some(selected).filter(|name| !name.is_empty()));
-    Ok(match projects::choose(&all, wanted, &study.dataset, &study.agencies)? {
+    Ok(match projects::choose_project(&all, wanted, &study.dataset, &study.agencies)? {
         Some(project) => format!("project = \"{}\"\n{file}", project.name()),
         None => file.to_owned(),
     })

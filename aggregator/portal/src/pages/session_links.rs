@@ -49,7 +49,7 @@ pub async fn redeem(
     visitor.portal.sessions.sign_in(&headers, &member, SignInMethod::Link, redirect_home()).await
 }
 
-/// Signs out, and leads a person who came in by the organisation's provider on to its sign-out.
+/// Ends the session, and redirects a single sign-on user to the identity provider's sign-out.
 ///
 /// # Errors
 /// If the store cannot be written: then the session continues.

@@ -1,4 +1,5 @@
-//! The access rules for all pages, in one table that the gate enforces. A page without a rule is unreachable.
+//! The access rules for all pages, in one table that the access control middleware (`gate.rs`) enforces. A page without
+//! a rule is unreachable.
 
 use tributary_transport::access::{Caller, allowed_callers};
 
@@ -66,7 +67,7 @@ pub const PAGES: &[Rule] = &[
     section(
         "/ask",
         Audience::CallersOf(SUBMIT),
-        "Ask",
+        "Run query",
         "Run an SQL query at all agencies that have a dataset, and see first what it costs.",
     ),
     // An answer is computed from its query's evidence, which every role may fetch.
@@ -92,7 +93,7 @@ pub const PAGES: &[Rule] = &[
         "/studies",
         Audience::CallersOf(STUDIES),
         "Studies",
-        "Ask agencies for access to a dataset, once for many jobs, and see what they say.",
+        "Request access to a dataset, once for many jobs, and see the agencies' decisions.",
     ),
     unlisted("/studies/new", Audience::CallersOf(REQUEST)),
     unlisted("/studies/{study}", Audience::CallersOf(STUDIES)),
@@ -115,7 +116,7 @@ pub const PAGES: &[Rule] = &[
         "Notifications",
         "See what has happened to your studies and jobs, and choose where that is mailed.",
     ),
-    // No call lists people, so the page is for the role that manages members.
+    // No gRPC call lists users, so this page requires the permission to revoke members.
     section(
         "/operations",
         Audience::CallersOf(REVOKE),
@@ -179,7 +180,7 @@ mod tests {
                 assert!(allowed_callers(call).is_some(), "{}: there is no call {call}", rule.path);
                 assert!(!rule.admits(Caller::Anonymous, true), "{}", rule.path);
             }
-            // Agencies have their node and its desk.
+            // Agencies have no access to the portal's protected pages; they use their node's own web interface.
             assert_eq!(
                 rule.admits(Caller::Agency, false),
                 rule.audience == Audience::Everybody,

@@ -1,4 +1,5 @@
-//! The responses of page handlers: content, downloads and errors. The gate wraps content in the site layout.
+//! The responses of page handlers: content, downloads and errors. The middleware in `gate.rs` wraps content in the site
+//! layout.
 
 use axum::body::Body;
 use axum::http::StatusCode;
@@ -63,7 +64,7 @@ impl ErrorPage {
 
     /// Logs an internal error and creates a page without its details.
     pub fn internal(error: &dyn std::fmt::Display) -> Self {
-        tracing::error!("a page of the portal: {error}");
+        tracing::error!("cannot render a portal page: {error}");
         let text = "The aggregator cannot show this page now. Its log says why; try again later.";
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "Temporarily unavailable", text)
     }

@@ -81,14 +81,14 @@ impl Sessions {
         let Some(secret) = self.cookie.read(headers).map(Secret::new) else { return Ok(None) };
         let stored = self.store.session(&secret.hash(SESSION_HASH_DOMAIN), unix_now()).await?;
         Ok(stored.and_then(
-            |StoredSession { member, since, is_single_sign_on: is_vouched, .. }| {
+            |StoredSession { member, since, is_single_sign_on: is_single_sign_on, .. }| {
                 let since = SystemTime::UNIX_EPOCH + Duration::from_secs(since.try_into().ok()?);
-                let who = SessionUser {
+                let user = SessionUser {
                     member: member.parse().ok()?,
                     since,
-                    is_single_sign_on: is_vouched,
+                    is_single_sign_on: is_single_sign_on,
                 };
-                Some(Session { user: who, form_token: hex::encode(secret.hash("form")) })
+                Some(Session { user: user, form_token: hex::encode(secret.hash("form")) })
             },
         ))
     }
@@ -98,27 +98,28 @@ impl Sessions {
         &self,
         headers: &HeaderMap,
         member: &Member,
-        by: SignInMethod,
+        method: SignInMethod,
         response: Response,
     ) -> Result<Response, ErrorPage> {
         self.close(headers).await?;
         let (member, since) = (member.to_string(), unix_now());
-        let seconds = match by {
+        let seconds = match method {
             SignInMethod::Provider(seconds) => seconds,
-            // A provider user's link was created with a certificate, and the session must not outlast it.
+            // A single sign-on user creates a link with a short-lived certificate, and the session must not outlast
+            // that certificate.
             SignInMethod::Link if self.store.has_account(&member).await? => {
                 self.store.certified_until(&member).await?.map_or(0, |until| until - since)
             }
             SignInMethod::Link => MAX_SESSION_SECONDS,
         };
-        let (seconds, is_vouched) =
-            (seconds.clamp(0, MAX_SESSION_SECONDS), matches!(by, SignInMethod::Provider(_)));
+        let (seconds, is_single_sign_on) =
+            (seconds.clamp(0, MAX_SESSION_SECONDS), matches!(method, SignInMethod::Provider(_)));
         let secret = Secret::generate().map_err(|problem| ErrorPage::internal(&problem))?;
         let session = StoredSession {
             member,
             since,
             ends_at: since + seconds,
-            is_single_sign_on: is_vouched,
+            is_single_sign_on: is_single_sign_on,
         };
         self.store.put_session(&secret.hash(SESSION_HASH_DOMAIN), &session).await?;
         Ok(self.cookie.set(secret.reveal(), seconds, response))
@@ -153,14 +154,14 @@ mod tests {
     #[tokio::test]
     async fn download_fails_once_its_user_is_revoked() {
         let member: Member = "researcher/ada".parse().unwrap();
-        let who = SessionUser {
+        let user = SessionUser {
             member: member.clone(),
             since: SystemTime::now(),
             is_single_sign_on: false,
         };
         let revocations = Revocations::new(RevocationSet::default());
         let chunks = tokio_stream::iter([1, 2].map(Ok));
-        let mut chunks = pin!(who.until_revoked(revocations.list(), chunks));
+        let mut chunks = pin!(user.until_revoked(revocations.list(), chunks));
         assert!(chunks.next().await.unwrap().is_ok());
         let revoked = RevocationSet { members: [member].into(), ..RevocationSet::default() };
         assert!(revocations.replace(revoked));

@@ -1,4 +1,5 @@
-//! Forms that may carry a job file (`multipart/form-data`): their size limit, their token, and the file's encoding.
+//! Forms that may carry a job file (`multipart/form-data`): their size limit, their CSRF token, and the file's
+//! encoding.
 //!
 //! The content stays in memory. The name that a browser gives the file is never used.
 
@@ -24,7 +25,7 @@ const MAX_DISCARDED_BYTES: usize = 256 << 20;
 /// Maximum number of fields in a form. A card has at most 500 columns, each with a checkbox.
 const MAX_FIELDS: usize = 10_000;
 
-/// The fields of a form whose token the gate has checked.
+/// The fields of a multipart form whose CSRF token has been checked.
 #[derive(Debug, Clone, Default)]
 pub struct Upload(Vec<(String, Bytes)>);
 
@@ -39,7 +40,7 @@ pub fn form(action: &str, token: &str, fields: &Markup, button: &str) -> Markup 
     }
 }
 
-/// The size limit of a job file, for people.
+/// Formats the size limit of a job file for display.
 pub fn format_size_limit() -> String {
     format!("{} MiB", MAX_JOB_BYTES >> 20)
 }
@@ -98,7 +99,7 @@ impl Upload {
         self.0.iter().find(|(field_name, _)| field_name == name).map_or(&[], |(_, content)| content)
     }
 
-    /// The same as text. Browsers send what was typed as UTF-8.
+    /// Returns the content of the first field of this name as text. Browsers send typed text as UTF-8.
     pub fn text(&self, name: &str) -> String {
         String::from_utf8_lossy(self.bytes(name)).into_owned()
     }

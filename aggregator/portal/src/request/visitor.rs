@@ -1,4 +1,5 @@
-//! The visitor of a page, with their identity, view and permissions. The gate passes one to every handler.
+//! The visitor of a page, with their identity, view and permissions. The access control middleware passes one to every
+//! handler.
 
 use std::sync::Arc;
 
@@ -85,7 +86,7 @@ impl Visitor {
     /// Appends an audit event in the visitor's name.
     ///
     /// # Errors
-    /// If the visitor is anonymous, or from the store.
+    /// If the visitor is anonymous, or on a store error.
     pub async fn log_event(&self, event: AuditEvent) -> Result<(), ErrorPage> {
         Ok(self.actor()?.log_event(&self.portal.store, event).await?)
     }

@@ -1,4 +1,4 @@
-//! Answers as charts and pictures.
+//! Tests of answer charts and their SVG downloads.
 
 use super::*;
 
@@ -25,7 +25,7 @@ async fn answer_is_charted_and_each_chart_downloads_as_svg() {
     }
     assert_eq!(status(&site.get(&format!("{answer_url}/column-2.svg"), "").await), 401);
 
-    // Without groups there is nothing to compare.
-    let whole = site.get(&format!("/answers/{}", site.answered_query), &eve).await;
-    assert!(whole.contains("class=\"tiles\"") && !whole.contains("<svg"), "{whole}");
+    // An ungrouped answer is shown as tiles, without a chart.
+    let ungrouped = site.get(&format!("/answers/{}", site.answered_query), &eve).await;
+    assert!(ungrouped.contains("class=\"tiles\"") && !ungrouped.contains("<svg"), "{ungrouped}");
 }

@@ -1,4 +1,4 @@
-//! A model that treats groups unequally, on its pages and on those of its job.
+//! Tests of the job and model pages of a model that fails its fairness gate.
 
 use tributary_control_plane::models::fairness::gate::waive;
 
@@ -28,7 +28,7 @@ async fn pages_show_a_failed_fairness_gate_and_its_waiver() {
         ] {
             assert!(page.contains(part), "{path}, {part}: {page}");
         }
-        assert_eq!(page.contains("does not leave the aggregator"), path == "/models/unfair");
+        assert_eq!(page.contains("model cannot be exported"), path == "/models/unfair");
     }
     let bob = actor("operator/bob");
     waive(&site.store, "unfair", &format!("A pilot {SCRIPT}"), None, &bob).await.unwrap();
@@ -36,6 +36,6 @@ async fn pages_show_a_failed_fairness_gate_and_its_waiver() {
     for part in ["operator/bob let it out on", "A pilot &lt;script&gt;", files[0]] {
         assert!(page.contains(part), "{part}: {page}");
     }
-    assert!(!page.contains("<script") && !page.contains("does not leave the aggregator"));
+    assert!(!page.contains("<script") && !page.contains("model cannot be exported"));
     assert_eq!(status(&site.get(files[0], &ada).await), 200);
 }

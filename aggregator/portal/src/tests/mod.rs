@@ -6,7 +6,7 @@ mod notifications;
 mod operations;
 mod overview;
 mod projects;
-mod questions;
+mod queries;
 mod releases;
 mod scene;
 mod studies;
@@ -24,7 +24,9 @@ use tributary_transport::access::Caller;
 use tributary_transport::{Member, RevocationSet, Revocations, Role};
 
 use super::*;
-use crate::content::figures::tests::{add_queued_job, add_started_job, publish_zero_variance_sum};
+use crate::content::job_metrics::tests::{
+    add_queued_job, add_started_job, publish_zero_variance_sum,
+};
 use crate::fixtures::catalogue::{card_with_title, store_with_agency};
 use crate::request::access::PAGES;
 
@@ -53,7 +55,7 @@ impl Site {
         let (folder, store) = store_with_agency(&key).await;
         scene::offer(&store, "nih", card_with_title(&key, SCRIPT)).await;
         scene::join(&store).await;
-        let asked = scene::answered(&store, &key).await;
+        let answered_query = scene::answered(&store, &key).await;
         let actor = Actor::new(key.clone(), "test");
         let study = scene::study(&store, &actor).await;
         add_started_job(&store, "over", JobState::Done).await;
@@ -64,11 +66,17 @@ impl Site {
             "listen = \"127.0.0.1:7443\"\nhosts = [\"x.example\"]\n[portal]\nlisten = \"127.0.0.1:8443\"\n{settings}"
         );
         let config = Config::parse(&config).unwrap();
-        let refused = Revocations::new(RevocationSet::default());
+        let revocations = Revocations::new(RevocationSet::default());
         let settings = config.portal.as_ref().unwrap();
         let data_dir = DataDir::new_unchecked(folder.path());
-        let portal =
-            Portal::new(store.clone(), key.clone(), refused.list(), &config, settings, data_dir);
+        let portal = Portal::new(
+            store.clone(),
+            key.clone(),
+            revocations.list(),
+            &config,
+            settings,
+            data_dir,
+        );
         let releases = portal.releases.clone();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -76,10 +84,10 @@ impl Site {
         Self {
             address,
             store,
-            revocations: refused,
+            revocations: revocations,
             actor,
             key,
-            answered_query: asked,
+            answered_query: answered_query,
             study,
             releases,
             _folder: folder,
@@ -98,9 +106,9 @@ impl Site {
         );
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).await.unwrap();
-        answer
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).await.unwrap();
+        response
     }
 
     async fn get(&self, path: &str, cookie: &str) -> String {
@@ -136,18 +144,18 @@ impl Site {
 
     /// Signs `member` in and returns the session cookie.
     async fn sign_in(&self, member: &str) -> String {
-        let answer = self.send("POST", &self.link(member).await, "", "").await;
-        assert_eq!((status(&answer), header(&answer, "location")), (303, "/"), "{answer}");
-        header(&answer, "set-cookie").split(';').next().unwrap().to_owned()
+        let response = self.send("POST", &self.link(member).await, "", "").await;
+        assert_eq!((status(&response), header(&response, "location")), (303, "/"), "{response}");
+        header(&response, "set-cookie").split(';').next().unwrap().to_owned()
     }
 }
 
-fn status(answer: &str) -> u16 {
-    answer.split(' ').nth(1).unwrap().parse().unwrap()
+fn status(response: &str) -> u16 {
+    response.split(' ').nth(1).unwrap().parse().unwrap()
 }
 
-fn header<'a>(answer: &'a str, name: &str) -> &'a str {
-    let mut lines = answer.lines().take_while(|line| !line.is_empty());
+fn header<'a>(response: &'a str, name: &str) -> &'a str {
+    let mut lines = response.lines().take_while(|line| !line.is_empty());
     lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).unwrap_or_default()
 }
 
@@ -180,13 +188,17 @@ async fn every_page_enforces_its_access_rule() {
                     Caller::Anonymous => 401,
                     _ => 403,
                 };
-                let answer = site.get(&address, cookie).await;
-                assert_eq!(status(&answer), expected, "{caller:?}, {address}: {answer}");
+                let response = site.get(&address, cookie).await;
+                assert_eq!(status(&response), expected, "{caller:?}, {address}: {response}");
             }
         }
         let operator = &visitors[1].1;
         assert_eq!(status(&site.get("/anything", operator).await), 404);
-        assert_eq!(status(&site.get("/anything", "").await), 401, "strangers are not told");
+        assert_eq!(
+            status(&site.get("/anything", "").await),
+            401,
+            "anonymous users must not learn which pages exist"
+        );
     }
 }
 
@@ -214,14 +226,14 @@ async fn revocation_ends_sessions_and_invalidates_links() {
     let site = Site::start("").await;
     let (ada, bob) = (site.sign_in("researcher/ada").await, site.sign_in("researcher/bob").await);
     assert!(site.get("/jobs", &ada).await.contains("Signed in as researcher/ada"));
-    let late = site.link("researcher/ada").await;
+    let unused_link = site.link("researcher/ada").await;
     let revoked: Member = "researcher/ada".parse().unwrap();
     let refused = RevocationSet { members: [revoked].into(), ..RevocationSet::default() };
     assert!(site.revocations.replace(refused));
     assert_eq!(status(&site.get("/jobs", &ada).await), 401);
     assert_eq!(status(&site.get("/jobs", &bob).await), 200);
-    let answer = site.send("POST", &late, "", "").await;
-    assert!(status(&answer) == 403 && answer.contains("was revoked"), "{answer}");
+    let response = site.send("POST", &unused_link, "", "").await;
+    assert!(status(&response) == 403 && response.contains("was revoked"), "{response}");
 }
 
 #[tokio::test]
@@ -230,8 +242,8 @@ async fn a_form_needs_the_token_of_its_session() {
     let (ada, eve) = (site.sign_in("researcher/ada").await, site.sign_in("researcher/eve").await);
     let foreign = format!("token={}", site.token(&eve).await);
     for wrong in [String::new(), "token=".to_owned(), foreign] {
-        let answer = site.send("POST", SIGN_OUT_FORM_PATH, &ada, &wrong).await;
-        assert!(status(&answer) == 403 && answer.contains("Nothing was changed"), "{answer}");
+        let response = site.send("POST", SIGN_OUT_FORM_PATH, &ada, &wrong).await;
+        assert!(status(&response) == 403 && response.contains("Nothing was changed"), "{response}");
     }
     assert_eq!(
         status(&site.send("POST", SIGN_OUT_FORM_PATH, "", "").await),
@@ -241,7 +253,7 @@ async fn a_form_needs_the_token_of_its_session() {
     assert_eq!(
         header(&site.get(SIGN_OUT_FORM_PATH, &ada).await, "location"),
         "/",
-        "a look signs nobody out"
+        "a GET request must not sign the user out"
     );
     assert_eq!(status(&site.get("/jobs", &ada).await), 200);
     assert_eq!(status(&site.post(SIGN_OUT_FORM_PATH, &ada, "").await), 303);
@@ -271,11 +283,12 @@ async fn job_and_model_pages_show_their_status() {
     let site = Site::start("").await;
     let ada = site.sign_in("researcher/ada").await;
     let list = site.get("/jobs", &ada).await;
-    let places = ["waits", "runs", "over"].map(|id| list.find(&format!("/jobs/{id}\"")).unwrap());
-    assert!(places.is_sorted(), "the newest first: {list}");
+    let positions =
+        ["waits", "runs", "over"].map(|id| list.find(&format!("/jobs/{id}\"")).unwrap());
+    assert!(positions.is_sorted(), "the newest first: {list}");
     // The list shows the day, dataset and query, and the search finds the job by each.
-    let question = format!("/jobs/{}\"", site.answered_query);
-    for part in ["1970-01-01 00:00", ">flights</span>", "Of all rows: ", &question] {
+    let query_link = format!("/jobs/{}\"", site.answered_query);
+    for part in ["1970-01-01 00:00", ">flights</span>", "Of all rows: ", &query_link] {
         assert!(list.contains(part), "{part}: {list}");
     }
     for (search, found) in [
@@ -286,12 +299,12 @@ async fn job_and_model_pages_show_their_status() {
         ("after=100", false),
     ] {
         let page = site.get(&format!("/jobs?{search}"), &ada).await;
-        assert_eq!((status(&page), page.contains(&question)), (200, found), "{search}: {page}");
+        assert_eq!((status(&page), page.contains(&query_link)), (200, found), "{search}: {page}");
     }
 
     let runs = site.get("/jobs/runs", &ada).await;
     assert_eq!(header(&runs, "refresh"), "10");
-    for part in ["by the job log", "Privacy spent by round", "isle", "?reload=no"] {
+    for part in ["according to the job log", "Privacy spent by round", "isle", "?reload=no"] {
         assert!(runs.contains(part), "{part}: {runs}");
     }
     assert_eq!(header(&site.get("/jobs/runs?reload=no", &ada).await, "refresh"), "");
@@ -315,7 +328,7 @@ async fn job_and_model_pages_show_their_status() {
     let audit_log = site.store.audit_log().await.unwrap();
     assert!(audit_log.last().unwrap().contains("model-released"), "{audit_log:?}");
     let waits = site.get("/models/waits", &ada).await;
-    assert!(waits.contains("does not leave the aggregator"), "{waits}");
+    assert!(waits.contains("model cannot be exported"), "{waits}");
     assert_eq!(status(&site.get("/models/waits/model.safetensors", &ada).await), 409);
 }
 

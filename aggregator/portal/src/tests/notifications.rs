@@ -1,4 +1,4 @@
-//! The page of one's own notifications.
+//! Tests of the notifications page.
 
 use tributary_store::notifications::Notification;
 

@@ -1,4 +1,4 @@
-//! The operator's page: who may see it, and that it shows the state of the store.
+//! Tests of the operations page: access control and content.
 
 use tributary_control_plane::unix_now;
 use tributary_store::access::details::{OPERATOR, PersonDetails};

@@ -6,7 +6,7 @@ use tributary_store::{Commit, StoredAnswer, StoredWithdrawal};
 use super::*;
 
 /// Returns the content under a heading, or an empty string if there is no such heading.
-fn part<'a>(page: &'a str, heading: &str) -> &'a str {
+fn section_under<'a>(page: &'a str, heading: &str) -> &'a str {
     let after = page.split(&format!("<h2>{heading}")).nth(1).unwrap_or_default();
     after.split("</section>").next().unwrap()
 }
@@ -45,7 +45,7 @@ async fn home_page_shows_open_work_and_recent_changes_for_each_role() {
     let answer = format!("/answers/{}", site.answered_query);
 
     let ada = home_page("researcher/ada").await;
-    for (heading, words) in [
+    for (heading, expected) in [
         ("What needs attention", "Approvals end within 14 days at nih:"),
         ("Running and waiting", "href=\"/jobs/runs\""),
         ("Running and waiting", "href=\"/jobs/waits\""),
@@ -56,14 +56,14 @@ async fn home_page_shows_open_work_and_recent_changes_for_each_role() {
         ("New in the last", "By va, on "),
         ("New in the last", "withdrawn</span> doe/stays"),
     ] {
-        assert!(part(&ada, heading).contains(words), "{heading}: {words}: {ada}");
+        assert!(section_under(&ada, heading).contains(expected), "{heading}: {expected}: {ada}");
     }
-    for never in [answer.as_str(), "<script", "agencies connected", "locked out", "By cdc"] {
-        assert!(!ada.contains(never), "{never}: {ada}");
+    for forbidden in [answer.as_str(), "<script", "agencies connected", "locked out", "By cdc"] {
+        assert!(!ada.contains(forbidden), "{forbidden}: {ada}");
     }
 
     let bob = home_page("researcher/bob").await;
-    assert!(part(&bob, "Latest results").contains(&answer), "{bob}");
+    assert!(section_under(&bob, "Latest results").contains(&answer), "{bob}");
     assert!(
         bob.contains("No jobs or studies of yours") && bob.contains("running or waiting jobs: 2"),
         "{bob}"
@@ -72,16 +72,19 @@ async fn home_page_shows_open_work_and_recent_changes_for_each_role() {
 
     let (operator, auditor) = (home_page("operator/joe").await, home_page("auditor/eve").await);
     for page in [&operator, &auditor] {
-        for words in [answer.as_str(), "/jobs/runs", "/models/over", "Delays by hour"] {
-            assert!(page.contains(words), "{words}: {page}");
+        for expected in [answer.as_str(), "/jobs/runs", "/models/over", "Delays by hour"] {
+            assert!(page.contains(expected), "{expected}: {page}");
         }
     }
-    let attention = part(&operator, "What needs attention");
+    let attention = section_under(&operator, "What needs attention");
     assert!(attention.contains("</span> hud<") && !attention.contains("Approvals"), "{operator}");
     assert!(operator.contains("<b>5 of 6</b>") && !auditor.contains("needs attention"));
 
-    let stranger = site.get("/", "").await;
-    assert!(stranger.contains("href=\"/catalogue\"") && !stranger.contains("/jobs"), "{stranger}");
+    let anonymous = site.get("/", "").await;
+    assert!(
+        anonymous.contains("href=\"/catalogue\"") && !anonymous.contains("/jobs"),
+        "{anonymous}"
+    );
     assert!(!site.get("/catalogue", "").await.contains("not connected"));
     assert!(
         site.get("/catalogue", &site.sign_in("auditor/eve").await).await.contains("not connected")
@@ -93,20 +96,23 @@ async fn a_table_that_many_agencies_have_is_one_entry_of_the_catalogue() {
     let site = Site::start("").await;
     let page = site.get("/catalogue?words=minutes", &site.sign_in("researcher/ada").await).await;
     assert_eq!(page.matches("<h2>").count(), 1, "{page}");
-    let entry = part(&page, "flights");
-    for words in [
+    let entry = section_under(&page, "flights");
+    for expected in [
         "6 agencies, 1,800 records</p>",
-        "<dd>dep_delay, origin / airport</dd><dt>that match</dt><dd>dep_delay</dd>",
+        "<dd>dep_delay, origin / airport</dd><dt>matching columns</dt><dd>dep_delay</dd>",
         "href=\"/catalogue/va/flights\"",
         "href=\"/studies/new?dataset=flights\"",
     ] {
-        assert!(entry.contains(words), "{words}: {entry}");
+        assert!(entry.contains(expected), "{expected}: {entry}");
     }
     assert!(!page.contains("tail_number"), "it is hidden");
     let auditor =
         site.get("/catalogue?words=departures+2013", &site.sign_in("auditor/eve").await).await;
     assert!(auditor.contains("5 agencies, 1,500 records: Departures of 2013"), "{auditor}");
-    assert!(!auditor.contains("Ask ") && !auditor.contains("Run a query on"), "{auditor}");
+    assert!(
+        !auditor.contains("Request access") && !auditor.contains("Run a query on"),
+        "{auditor}"
+    );
 }
 
 #[tokio::test]
@@ -114,21 +120,21 @@ async fn query_without_a_study_gets_a_study_suggestion() {
     let site = Site::start("").await;
     let (ada, bob) = (site.sign_in("researcher/ada").await, site.sign_in("researcher/bob").await);
     let fields = "sql=SELECT+COUNT(*)+FROM+flights&study=";
-    let offer = async |cookie: &str, study: &str| {
+    let suggestion = async |cookie: &str, study: &str| {
         let page = site.get(&format!("/ask?{fields}{study}"), cookie).await;
-        part(&page, "This query names no study").to_owned()
+        section_under(&page, "This query names no study").to_owned()
     };
-    assert!(offer(&bob, "").await.contains("require a study, and you have none"));
-    assert!(offer(&ada, "").await.contains("No agency has approved your study"));
+    assert!(suggestion(&bob, "").await.contains("require a study, and you have none"));
+    assert!(suggestion(&ada, "").await.contains("No agency has approved your study"));
     for agency in ["nih", "va", "doe", "hud"] {
         store_answer(&site, agency, "approved", 0, 99).await;
     }
-    let covers = offer(&ada, "").await;
+    let covers = suggestion(&ada, "").await;
     assert!(covers.contains(&format!("name=\"study\" value=\"{}\"", site.study)), "{covers}");
-    assert_eq!(offer(&ada, &site.study).await, "");
+    assert_eq!(suggestion(&ada, &site.study).await, "");
 
-    let asked = site.post("/ask", &ada, fields).await;
-    let answer_url = header(&asked, "location");
+    let submitted = site.post("/ask", &ada, fields).await;
+    let answer_url = header(&submitted, "location");
     let step = "offering; not yet: va (not-approved)".to_owned();
     let progress = tributary_coordinator::Progress { step, ..Default::default() };
     let waits = Commit {

@@ -20,8 +20,9 @@ const STUDY: &str = "title = \"Hidden study\"\npurpose = \"b\"\ndataset = \"flig
 /// The users who can see the project.
 const INSIDERS: [&str; 3] = [ADA, "operator/joe", "auditor/joe"];
 
-/// The site with the project `cardio` of [`ADA`]: the query, `hidden-model`, `hidden-runs` and a study are its own, and
-/// `open` waits for one of them. Returns the study's hash.
+/// Starts a site with [`ADA`]'s project `cardio`, which contains the answered query, the jobs `hidden-model` and
+/// `hidden-runs`, and a study. The job `open` is outside the project and waits for `hidden-runs`. Also returns the
+/// study's hash.
 async fn site_with_project() -> (Site, String) {
     let site = Site::start("public_catalogue = true").await;
     let store = &site.store;
@@ -69,12 +70,13 @@ async fn no_page_reveals_a_project_to_a_non_member() {
         let address = rule.path.replace("{agency}/{dataset}", "nih/flights");
         let address = address.replace("{format}", "card.json").replace("{file}", "answer.csv");
         let address = address.replace("{*file}", "model-card.json");
-        let places = [
+        let placeholders = [
             ("{job}", job, "absent"),
             ("{study}", &study, &absent_study),
             ("{project}", "cardio", "absent"),
         ];
-        let Some((place, hidden, absent)) = places.into_iter().find(|p| address.contains(p.0))
+        let Some((placeholder, hidden, absent)) =
+            placeholders.into_iter().find(|p| address.contains(p.0))
         else {
             for cookie in [eve.as_str(), ""] {
                 let page = site.get(&address, cookie).await;
@@ -82,7 +84,8 @@ async fn no_page_reveals_a_project_to_a_non_member() {
             }
             continue;
         };
-        let [hidden_url, absent_url] = [hidden, absent].map(|name| address.replace(place, name));
+        let [hidden_url, absent_url] =
+            [hidden, absent].map(|name| address.replace(placeholder, name));
         let body = |answer: &str| answer.split_once("\r\n\r\n").unwrap().1.to_owned();
         let (page, other) = (site.get(&hidden_url, &eve).await, site.get(&absent_url, &eve).await);
         assert_eq!((status(&page), status(&other)), (404, 404), "{hidden_url}: {page}");
@@ -99,7 +102,7 @@ async fn no_page_reveals_a_project_to_a_non_member() {
         }
     }
     // Lists, a job that waits for a hidden job, and a repeated query.
-    let ask = pages::questions::ask::form_url(scene::SQL) + "&project=none";
+    let ask = pages::queries::ask::form_url(scene::SQL) + "&project=none";
     for address in ["/jobs", "/jobs?words=toy", "/jobs/open", "/studies", "/projects", &ask] {
         let page = site.get(address, &eve).await;
         assert!(
@@ -111,8 +114,8 @@ async fn no_page_reveals_a_project_to_a_non_member() {
             assert!(reveals_project(&page, &site, &study), "{member}, {address}: {page}");
         }
     }
-    assert!(!site.get(&ask, &eve).await.contains("asked before"));
-    assert!(site.get(&ask, &insiders[0].1).await.contains("asked before"));
+    assert!(!site.get(&ask, &eve).await.contains("run before"));
+    assert!(site.get(&ask, &insiders[0].1).await.contains("run before"));
 }
 
 #[tokio::test]
@@ -132,10 +135,10 @@ async fn home_page_lists_a_project_until_its_agencies_join() {
 async fn members_queries_and_studies_default_to_their_project() {
     let (site, _) = site_with_project().await;
     let ada = site.sign_in(ADA).await;
-    let question = pages::questions::ask::form_url(scene::SQL);
-    assert!(site.get(&question, &ada).await.contains("It is asked in project cardio"));
-    let asked = site.post("/ask", &ada, question.split_once('?').unwrap().1).await;
-    let job = header(&asked, "location").strip_prefix("/answers/").unwrap();
+    let query_url = pages::queries::ask::form_url(scene::SQL);
+    assert!(site.get(&query_url, &ada).await.contains("The query runs in project cardio"));
+    let submitted = site.post("/ask", &ada, query_url.split_once('?').unwrap().1).await;
+    let job = header(&submitted, "location").strip_prefix("/answers/").unwrap();
     assert_eq!(site.store.project_of(job).await.unwrap().as_deref(), Some("cardio"));
     let form = "title=Mine&purpose=b&dataset=flights&research=general&operations=query&epsilon=1&until=2999-01-01";
     assert_eq!(status(&site.post("/studies/new", &ada, form).await), 200);
@@ -154,7 +157,7 @@ async fn call(
     job: &str,
     study: &str,
 ) -> Option<String> {
-    fn by<T>(who: &str, message: T) -> Request<T> {
+    fn request_as<T>(who: &str, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request
             .extensions_mut()
@@ -218,12 +221,13 @@ async fn call(
             one!(close_study, v1::CloseStudyRequest { study: hex::decode(study).unwrap() })
         }
         "ListProjects" => many!(list_projects, v1::ListProjectsRequest {}),
-        // The next two are in `projects::tests`, and the last ones for operators alone.
+        // `projects::tests` covers `SearchCatalogue` and `RequestAccess`. The calls in the second arm are for
+        // operators only.
         "ListAgencies" | "OpenPortal" | "SearchCatalogue" | "RequestAccess" => return None,
         "IssueToken" | "Revoke" | "WaiveModel" | "ChangeProject" => return None,
         // `notifications::tests` covers project isolation for this call.
         "Notifications" => return None,
-        other => panic!("what does {other} tell of a project?"),
+        other => panic!("{other} has no project isolation test"),
     })
 }
 
@@ -310,12 +314,13 @@ fn pages_and_calls_never_bypass_the_view() {
         sources(&root.join(name), &mut found);
     }
     assert!(found.len() > 20);
-    // Only operators get that page, and they see every project; `tests::operations` checks the first.
+    // The operations page is exempt: operators see every project, and `tests::operations` checks that only they can
+    // open it.
     found.retain(|(file, _)| !Path::new(file).ends_with("content/operations.rs"));
-    let wrong: Vec<_> =
+    let bypasses: Vec<_> =
         found.iter().filter_map(|(file, code)| Some((file, find_bypass(code)?))).collect();
     assert!(
-        wrong.is_empty(),
-        "read it by the view, or say here why no wall goes through it: {wrong:?}"
+        bypasses.is_empty(),
+        "read through the view, or add an exemption that explains why project isolation does not apply: {bypasses:?}"
     );
 }

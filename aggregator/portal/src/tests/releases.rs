@@ -8,9 +8,9 @@ use tributary_model_files::provenance::{FILES, sha256};
 use super::*;
 
 /// Splits a response into head and body, and checks its content length.
-fn parts(answer: &[u8]) -> (String, &[u8]) {
-    let end = answer.windows(4).position(|four| four == b"\r\n\r\n").unwrap();
-    let (head, body) = (String::from_utf8(answer[..end].to_vec()).unwrap(), &answer[end + 4..]);
+fn parts(response: &[u8]) -> (String, &[u8]) {
+    let end = response.windows(4).position(|four| four == b"\r\n\r\n").unwrap();
+    let (head, body) = (String::from_utf8(response[..end].to_vec()).unwrap(), &response[end + 4..]);
     assert_eq!(header(&head, "content-length"), body.len().to_string(), "{head}");
     (head, body)
 }
@@ -26,14 +26,18 @@ async fn signed_release_downloads_as_one_tar_and_records_the_recipient() {
         let head = site.send("HEAD", &format!("/models/over/{file}"), &ada, "").await;
         assert_eq!((status(&head), header(&head, "allow")), (405, "GET"), "{head}");
     }
-    assert!(site.store.exports(None).await.unwrap().is_empty(), "a look takes nothing");
+    assert!(
+        site.store.exports(None).await.unwrap().is_empty(),
+        "a HEAD request must not be recorded as an export"
+    );
 
-    let all = site.releases.clone().try_acquire_many_owned(MAX_RELEASE_DOWNLOADS as u32).unwrap();
+    let all_permits =
+        site.releases.clone().try_acquire_many_owned(MAX_RELEASE_DOWNLOADS as u32).unwrap();
     let later = site.get("/models/over/release.tar", &ada).await;
     assert!(status(&later) == 503 && later.contains("try again in a minute"), "{later}");
-    drop(all);
-    let answer = site.exchange("GET", "/models/over/release.tar", &ada, "").await;
-    let (head, body) = parts(&answer);
+    drop(all_permits);
+    let response = site.exchange("GET", "/models/over/release.tar", &ada, "").await;
+    let (head, body) = parts(&response);
     assert!(header(&head, "content-disposition").contains("over.tar"), "{head}");
     let (mut names, mut model) = (Vec::new(), Vec::new());
     for entry in tar::Archive::new(body).entries().unwrap() {
@@ -49,8 +53,8 @@ async fn signed_release_downloads_as_one_tar_and_records_the_recipient() {
         assert!(names.iter().any(|known| known == name), "{name}: {names:?}");
     }
 
-    let answer = site.exchange("GET", "/models/over/model.safetensors", &ada, "").await;
-    assert!(parts(&answer).1 == model, "the same model");
+    let response = site.exchange("GET", "/models/over/model.safetensors", &ada, "").await;
+    assert!(parts(&response).1 == model, "the same model");
     let exports = site.store.exports(Some("over")).await.unwrap().into_iter();
     let exports: Vec<_> = exports.map(|one| (one.member, hex::encode(one.sha256))).collect();
     let expected = ("researcher/ada".to_owned(), sha256(&model));
@@ -66,15 +70,19 @@ async fn submitter_or_operator_can_cancel_a_job_after_confirmation() {
     assert!(site.get("/jobs/runs", &ada).await.contains("Cancel this job"));
     assert!(!site.get("/jobs/runs", &bob).await.contains("Cancel this job"));
     let state = async |id: &str| site.store.job(id).await.unwrap().unwrap().state;
-    for answer in [site.get(cancel, &bob).await, site.post(cancel, &bob, "").await] {
-        assert!(status(&answer) == 409 && answer.contains("researcher/ada"), "{answer}");
+    for response in [site.get(cancel, &bob).await, site.post(cancel, &bob, "").await] {
+        assert!(status(&response) == 409 && response.contains("researcher/ada"), "{response}");
     }
     assert!(site.get(cancel, &ada).await.contains("Cancel the job</button>"));
-    assert_eq!(state("runs").await, JobState::Training, "a look ends nothing");
+    assert_eq!(
+        state("runs").await,
+        JobState::Training,
+        "the confirmation page must not cancel the job"
+    );
     assert_eq!(header(&site.post(cancel, &ada, "").await, "location"), "/jobs/runs");
     assert_eq!(state("runs").await, JobState::Failed);
     let joe = site.sign_in("operator/joe").await;
     assert_eq!(status(&site.post("/jobs/waits/cancel", &joe, "").await), 303);
     assert_eq!(state("waits").await, JobState::Failed);
-    assert_eq!(status(&site.get(cancel, &joe).await), 409, "it is over");
+    assert_eq!(status(&site.get(cancel, &joe).await), 409, "an ended job cannot be cancelled");
 }

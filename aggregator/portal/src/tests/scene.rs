@@ -75,7 +75,7 @@ pub(super) async fn answered(store: &Store, aggregator: &Identity) -> String {
 pub(super) async fn answered_to(store: &Store, aggregator: &Identity, sql: &str) -> String {
     let question = ParsedQuery::parse(sql).unwrap();
     let entries = tributary_control_plane::catalogue::find(
-        &View::whole(store),
+        &View::unrestricted(store),
         &CatalogueSearch::Words(Text::default()),
     )
     .await

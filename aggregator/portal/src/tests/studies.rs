@@ -1,4 +1,4 @@
-//! A study from the form to the store, and what its requester sees of it.
+//! Tests of requesting, viewing and closing studies in the portal.
 
 use tributary_job::catalogue::Study;
 use tributary_store::StoredAnswer;
@@ -22,7 +22,7 @@ async fn a_study_goes_from_the_form_to_the_agencies() {
     }
 
     let sent = site.post("/studies/new", &bob, FORM).await;
-    assert!(status(&sent) == 200 && sent.contains("it goes to cdc, doe, ed, hud, nih, va"));
+    assert!(status(&sent) == 200 && sent.contains("request goes to cdc, doe, ed, hud, nih, va"));
     let mut stored = site.store.studies().await.unwrap().into_iter();
     let stored = stored.find(|one| one.submitter == "researcher/bob").unwrap();
     let study = Study::from_canonical(&stored.text).unwrap();
@@ -59,7 +59,7 @@ async fn invalid_study_shows_field_errors_and_keeps_the_input() {
     for part in [
         "value=\"&quot;&gt;&lt;script&gt;\"",
         "value=\"much\"",
-        "Not possible: above 0 and at most 100.",
+        "Not possible: must be above 0 and at most 100.",
         "Not possible: is in the past.",
         "<a href=\"#epsilon\">epsilon</a>",
         "value=\"query\" checked",
@@ -73,7 +73,7 @@ async fn invalid_study_shows_field_errors_and_keeps_the_input() {
     assert_eq!(site.store.study_changes().await.unwrap(), before);
 }
 
-/// Otherwise the study's owner would wait for data stewards who have already decided.
+/// Without preselection, the query would wait for data stewards who have already approved the study.
 #[tokio::test]
 async fn covering_study_is_preselected_until_it_is_closed() {
     let site = Site::start("").await;
@@ -95,12 +95,15 @@ async fn covering_study_is_preselected_until_it_is_closed() {
     assert!(is_chosen(&site.get("/ask", &ada).await, "any"));
     for address in [sql.to_owned(), format!("{sql}&study=any")] {
         let page = site.get(&address, &ada).await;
-        assert!(is_chosen(&page, &site.study) && page.contains("Ask 4 agencies"), "{page}");
+        assert!(
+            is_chosen(&page, &site.study) && page.contains("Run query at 4 agencies"),
+            "{page}"
+        );
     }
     let none = site.get(&format!("{sql}&study="), &ada).await;
-    assert!(is_chosen(&none, "") && none.contains("Ask 6 agencies"), "{none}");
+    assert!(is_chosen(&none, "") && none.contains("Run query at 6 agencies"), "{none}");
     let bob = site.sign_in("researcher/bob").await;
-    assert!(site.get(sql, &bob).await.contains("Ask 6 agencies"));
+    assert!(site.get(sql, &bob).await.contains("Run query at 6 agencies"));
 
     let close_url = format!("/studies/{}/close", site.study);
     assert_eq!(status(&site.get(&close_url, &bob).await), 409);
@@ -109,5 +112,5 @@ async fn covering_study_is_preselected_until_it_is_closed() {
     assert_eq!(status(&site.post(&close_url, &ada, "").await), 303);
     let page = site.get(&format!("/studies/{}", site.study), &ada).await;
     assert!(page.contains("closed on ") && !page.contains("Close this study"), "{page}");
-    assert!(site.get(sql, &ada).await.contains("Ask 6 agencies"));
+    assert!(site.get(sql, &ada).await.contains("Run query at 6 agencies"));
 }

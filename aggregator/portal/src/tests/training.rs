@@ -1,4 +1,4 @@
-//! From the training form or a job file to a queued job.
+//! Tests of job submission from the training form and from an uploaded job file.
 
 use tributary_job::JobSpec;
 use tributary_wire::limits::MAX_JOB_BYTES;
@@ -31,9 +31,9 @@ impl Site {
         );
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         stream.write_all(&[head.as_bytes(), &body].concat()).await.unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
-        answer
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        response
     }
 
     async fn upload(&self, cookie: &str, file: &[u8]) -> String {
@@ -56,8 +56,8 @@ impl Site {
     }
 
     /// Returns the job that a submission's response redirects to.
-    async fn submitted(&self, answer: &str) -> JobSpec {
-        let id = header(answer, "location").strip_prefix("/jobs/").expect(answer);
+    async fn submitted(&self, response: &str) -> JobSpec {
+        let id = header(response, "location").strip_prefix("/jobs/").expect(response);
         let stored = self.store.job(id).await.unwrap().unwrap();
         assert_eq!(stored.submitter, "researcher/ada");
         tributary_control_plane::jobs::StoredJob::new(stored).spec().unwrap().clone()
@@ -156,9 +156,9 @@ async fn a_job_stays_within_its_project_and_study() {
     fixtures::projects::create(&site.store, "ours", "").await.unwrap();
     fixtures::projects::join(&site.store, "ours", &["cdc", "doe", "ed", "hud", "nih", "va"]).await;
     let review = site.get(&format!("{CHOICES}&epsilon=1"), &ada).await;
-    let answer = site.press_submit(&ada, &review).await;
-    assert_eq!(site.submitted(&answer).await.project.as_deref(), Some("ours"));
-    assert_eq!(status(&site.get(header(&answer, "location"), &eve).await), 404);
+    let response = site.press_submit(&ada, &review).await;
+    assert_eq!(site.submitted(&response).await.project.as_deref(), Some("ours"));
+    assert_eq!(status(&site.get(header(&response, "location"), &eve).await), 404);
     let foreign = site.upload(&eve, format!("project = \"ours\"\n{TOY}").as_bytes()).await;
     assert!(status(&foreign) == 400 && !foreign.contains("Title of ours"), "{foreign}");
 }

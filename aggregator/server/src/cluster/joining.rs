@@ -14,27 +14,30 @@ use tributary_daemon::machine::host_name;
 use tributary_model_files::provenance::sha256;
 use tributary_store::{Process, Store};
 
-use super::{Cluster, LEASE, RENEWAL};
+use super::{Cluster, LEASE, RENEWAL_INTERVAL};
 
-/// Refuses a process of a cluster whose shared settings differ from those of the running ones. It comes before anything
-/// acts on the settings. A process that was just killed counts until its lease ends, so that is waited for.
+/// Checks that this process's shared settings match those of the running cluster members. Call it before anything uses
+/// the settings. A killed process remains a member until its lease expires, so a conflict is rechecked for one lease
+/// period.
 ///
 /// # Errors
-/// With the keys that differ.
+/// Fails on a conflict; the message lists the settings that differ.
 pub(crate) async fn check_settings(
     dir: &DataDir,
     config: &Config,
     store: &Store,
 ) -> anyhow::Result<()> {
-    let Some(own) = &config.cluster else { return Ok(()) };
+    let Some(cluster_config) = &config.cluster else { return Ok(()) };
     let shared = SharedSettings::new(config, dir.path())?;
-    let until = Instant::now() + LEASE + RENEWAL;
-    while let Some(conflict) = shared.conflict(&own.address, &store.process_settings().await?) {
+    let until = Instant::now() + LEASE + RENEWAL_INTERVAL;
+    while let Some(conflict) =
+        shared.conflict(&cluster_config.address, &store.process_settings().await?)
+    {
         if Instant::now() >= until {
             bail!(conflict);
         }
         tracing::info!("waiting for the lease of a process with other settings to end");
-        sleep(RENEWAL).await;
+        sleep(RENEWAL_INTERVAL).await;
     }
     Ok(())
 }
@@ -42,8 +45,8 @@ pub(crate) async fn check_settings(
 /// Acquires a lease. Also returns a closure that describes this process, because its keys may change while it runs.
 ///
 /// # Errors
-/// If it and another process are not both of a cluster, their settings differ, or it lacks the others' key for
-/// releases.
+/// Fails if another process uses the database and either lacks a `[cluster]` section, if their settings differ, or if
+/// this process lacks the others' release signing key.
 pub(super) async fn join(
     dir: &DataDir,
     config: &Config,
@@ -61,11 +64,11 @@ pub(super) async fn join(
     }
     let shared = SharedSettings::new(config, dir.path())?;
     store.set_process_settings(&name, &shared.to_json()).await?;
-    let (run, dir) = (store.clock().await?, dir.clone());
+    let (run_id, dir) = (store.clock().await?, dir.clone());
     let describe = move || Process {
         name: name.clone(),
-        run,
-        is_alone,
+        run_id,
+        is_standalone: is_alone,
         since,
         software: env!("CARGO_PKG_VERSION").to_owned(),
         authority: sha256(trust.authorities().trusted_pem().as_bytes()),
@@ -73,7 +76,7 @@ pub(super) async fn join(
     };
     let own = describe();
     store.acquire_lease(&own, LEASE).await?;
-    // Two processes that start at the same time have not seen each other before.
+    // Check again, because two processes that start simultaneously miss each other in the first check.
     if let Some(conflict) = shared.conflict(&own.name, &store.process_settings().await?) {
         store.release_lease(&own).await?;
         bail!(conflict);
@@ -89,11 +92,11 @@ async fn wait_for_compatible_processes(
     name: &str,
     is_alone: bool,
 ) -> anyhow::Result<Vec<Process>> {
-    let until = Instant::now() + LEASE + RENEWAL;
+    let until = Instant::now() + LEASE + RENEWAL_INTERVAL;
     loop {
         let mut others = store.processes().await?;
         others.retain(|other| other.name != name);
-        let Some(other) = others.iter().find(|other| is_alone || other.is_alone) else {
+        let Some(other) = others.iter().find(|other| is_alone || other.is_standalone) else {
             return Ok(others);
         };
         if Instant::now() >= until {
@@ -104,19 +107,20 @@ async fn wait_for_compatible_processes(
             );
         }
         tracing::info!(process = %other.name, "waiting for the lease of another process to end");
-        sleep(RENEWAL).await;
+        sleep(RENEWAL_INTERVAL).await;
     }
 }
 
 /// Ensures that all processes share one release key. The first process creates it now; otherwise each would create its
 /// own at its first release.
 fn share_release_key(dir: &DataDir, others: &[Process]) -> anyhow::Result<()> {
-    let (own, path) = (signed_release::key::fingerprint(dir)?, dir.release_key());
+    let (own_fingerprint, path) = (signed_release::key::fingerprint(dir)?, dir.release_key());
     let mut key_holders = others.iter().filter(|other| !other.release_key.is_empty());
     if let Some(other) = key_holders.clone().next()
-        && !key_holders.any(|other| Some(&other.release_key) == own.as_ref())
+        && !key_holders.any(|other| Some(&other.release_key) == own_fingerprint.as_ref())
     {
-        let what = if own.is_some() { "is not the key" } else { "is missing. It is the key" };
+        let what =
+            if own_fingerprint.is_some() { "is not the key" } else { "is missing. It is the key" };
         bail!(
             "{} {what} with which {} signs releases: copy it from there",
             path.display(),

@@ -12,23 +12,25 @@ use tributary_secagg::Identity;
 use tributary_store::{Process, Store};
 use tributary_transport::{Federation, Relay};
 
-use super::{Cluster, RENEWAL, joining};
+use super::{Cluster, RENEWAL_INTERVAL, joining};
 
-/// A process that has joined.
+/// This process as a member of the cluster.
 pub(crate) struct Member {
     pub(crate) cluster: Arc<Cluster>,
     /// The session relay, if `[cluster]` is configured.
     pub(crate) relay: Option<Relay>,
     listener: Option<TcpListener>,
-    own: Process,
+    process: Process,
     /// Dedicated connections, so that jobs cannot delay a lease renewal.
     store: Store,
     lease: JoinHandle<anyhow::Result<()>>,
 }
 
 impl Member {
+    /// Binds the relay listener, joins the cluster and starts renewing the lease.
+    ///
     /// # Errors
-    /// If its address is not this machine's, or its configuration conflicts with other members'.
+    /// Fails if the cluster address cannot be bound, or the configuration conflicts with that of other members.
     pub(crate) async fn join(
         dir: &DataDir,
         config: &Config,
@@ -50,30 +52,30 @@ impl Member {
         let (cluster, describe) = joining::join(dir, config, &store, trust).await?;
         let (own, lease_cluster, at) = (describe(), cluster.clone(), store.clone());
         let lease = tokio::spawn(async move { lease_cluster.keep_lease(&at, describe).await });
-        Ok(Self { cluster, relay, listener, own, store, lease })
+        Ok(Self { cluster, relay, listener, process: own, store, lease })
     }
 
     /// Accepts relayed sessions and runs `serve` to listen for agencies, until an error occurs. `serve` ends when
     /// [`Cluster::wait_for_lease_loss`] returns, and is called again once the lease is renewed.
     pub(crate) async fn serve(
         &mut self,
-        first: TcpListener,
+        initial_listener: TcpListener,
         federation: impl Federation,
         serve: impl AsyncFn(TcpListener) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         if let Some((relay, listener)) = self.relay.clone().zip(self.listener.take()) {
             tokio::spawn(relay.serve(listener, federation));
         }
-        let (address, mut listener) = (first.local_addr()?, first);
+        let (address, mut listener) = (initial_listener.local_addr()?, initial_listener);
         loop {
-            let once = async {
+            let serve_one_lease = async {
                 serve(listener).await?;
                 tracing::error!("this process takes no connections until its lease is renewed");
                 self.cluster.wait_for_lease().await;
                 anyhow::Ok(listen_again(address).await)
             };
             listener = tokio::select! {
-                next = once => next?,
+                next = serve_one_lease => next?,
                 ended = &mut self.lease => return ended?,
             };
         }
@@ -83,7 +85,8 @@ impl Member {
     pub(crate) async fn leave(self) {
         self.lease.abort();
         // If this fails, the other processes wait for the lease to expire.
-        let _ = tokio::time::timeout(RENEWAL, self.store.release_lease(&self.own)).await;
+        let _ =
+            tokio::time::timeout(RENEWAL_INTERVAL, self.store.release_lease(&self.process)).await;
     }
 }
 
@@ -96,6 +99,6 @@ async fn listen_again(address: SocketAddr) -> TcpListener {
             }
             Err(error) => tracing::warn!(%error, "cannot listen on {address} again"),
         }
-        tokio::time::sleep(RENEWAL).await;
+        tokio::time::sleep(RENEWAL_INTERVAL).await;
     }
 }

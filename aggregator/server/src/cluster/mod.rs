@@ -22,7 +22,7 @@ pub(crate) use member::Member;
 const LEASE: Duration = Duration::from_secs(10);
 
 /// Interval between lease renewals.
-const RENEWAL: Duration = Duration::from_secs(1);
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The cluster state that all tasks of this process share.
 #[derive(Debug)]
@@ -67,9 +67,9 @@ impl Cluster {
     ) -> anyhow::Result<()> {
         let mut until = Instant::now() + LEASE;
         loop {
-            sleep(RENEWAL).await;
-            let (requested_at, own) = (Instant::now(), describe());
-            let renewal = renew(store, &own);
+            sleep(RENEWAL_INTERVAL).await;
+            let (requested_at, this_process) = (Instant::now(), describe());
+            let renewal = renew(store, &this_process);
             tokio::pin!(renewal);
             let renewed = tokio::select! {
                 biased;
@@ -122,7 +122,7 @@ impl Cluster {
     /// Waits until `process` has left the cluster.
     pub(crate) async fn wait_for_departure(&self, process: &str) {
         // The hub may see a new process before the next renewal does.
-        sleep(2 * RENEWAL).await;
+        sleep(2 * RENEWAL_INTERVAL).await;
         self.wait_until(|state| !state.others.iter().any(|other| other == process)).await;
     }
 
@@ -130,8 +130,8 @@ impl Cluster {
     /// overlap.
     pub(crate) async fn run_while_leader<F: Future>(&self, work: impl Fn() -> F) -> F::Output {
         let is_leader = |state: &LeaseState| {
-            let before = state.others.iter().any(|other| *other < self.name);
-            !before && (state.held_since.is_some() || state.others.is_empty())
+            let has_earlier_name = state.others.iter().any(|other| *other < self.name);
+            !has_earlier_name && (state.held_since.is_some() || state.others.is_empty())
         };
         loop {
             self.wait_until(is_leader).await;
@@ -154,16 +154,16 @@ impl Cluster {
     }
 
     async fn wait_until(&self, condition: impl FnMut(&LeaseState) -> bool) {
-        // The sender lives as long as this does.
+        // The wait cannot fail, because `self` owns the sender.
         let _ = self.lease_state.subscribe().wait_for(condition).await;
     }
 }
 
 /// Renews the lease and returns the other processes' names, or `None` if another process has taken this name.
-async fn renew(store: &Store, own: &Process) -> Result<Option<Vec<String>>, StoreError> {
-    if !store.renew_lease(own, LEASE).await? {
+async fn renew(store: &Store, this_process: &Process) -> Result<Option<Vec<String>>, StoreError> {
+    if !store.renew_lease(this_process, LEASE).await? {
         return Ok(None);
     }
     let names = store.processes().await?.into_iter().map(|process| process.name);
-    Ok(Some(names.filter(|name| *name != own.name).collect()))
+    Ok(Some(names.filter(|name| *name != this_process.name).collect()))
 }

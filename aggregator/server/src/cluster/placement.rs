@@ -50,8 +50,8 @@ pub(crate) fn place_jobs<'a>(
                 let cost = |process: &&'a str| {
                     let local_agencies =
                         agencies().filter(|name| sessions.get(name.as_str()) == Some(process));
-                    let busy = load.get(process).filter(|_| training > 0);
-                    (busy.copied().unwrap_or(0), Reverse(local_agencies.count()), *process)
+                    let training_load = load.get(process).filter(|_| training > 0);
+                    (training_load.copied().unwrap_or(0), Reverse(local_agencies.count()), *process)
                 };
                 let chosen = processes.iter().copied().min_by_key(cost)?;
                 *load.entry(chosen).or_default() += training;
@@ -85,10 +85,10 @@ fn groups(jobs: &[OpenJob]) -> Vec<Vec<usize>> {
         job
     }
     let mut parents: Vec<usize> = (0..jobs.len()).collect();
-    let mut first_with: HashMap<&str, usize> = HashMap::new();
+    let mut first_job_by_agency: HashMap<&str, usize> = HashMap::new();
     for (index, job) in jobs.iter().enumerate() {
         for agency in job.agencies {
-            let first = *first_with.entry(agency).or_insert(index);
+            let first = *first_job_by_agency.entry(agency).or_insert(index);
             let (one, other) = (find_root(&mut parents, first), find_root(&mut parents, index));
             parents[one.max(other)] = one.min(other);
         }
@@ -104,8 +104,9 @@ fn groups(jobs: &[OpenJob]) -> Vec<Vec<usize>> {
 mod tests {
     use super::*;
 
-    /// Places jobs given as `agencies state owner`, where agencies are letters and the state is `waits`, `asks` or
-    /// `runs`. Returns the process of each job and of agencies `a` to `f`. All agencies but the last start at `B`.
+    /// Places jobs given as `agencies state owner`, where agencies are letters and the state is `waits` (queued
+    /// training job), `asks` (query) or `runs` (started job). Returns the process of each job and of agencies `a` to
+    /// `f`. All agencies but the last start at `B`.
     fn placed(jobs: &[&'static str]) -> (String, String) {
         let words: Vec<Vec<&str>> = jobs.iter().map(|job| job.split(' ').collect()).collect();
         let rosters = words.iter().map(|job| job[0].chars().map(String::from).collect::<Vec<_>>());
@@ -122,8 +123,8 @@ mod tests {
         let Placement { groups, agency_processes: session_owners } =
             place_jobs(&["A", "B"], &jobs, &sessions);
         let assigned_process = |job| groups.iter().find(|(_, jobs)| jobs.contains(&job)).unwrap().0;
-        let home = |agency| session_owners.get(agency).copied().unwrap_or("-");
-        ((0..jobs.len()).map(assigned_process).collect(), all.map(home).concat())
+        let session_owner = |agency| session_owners.get(agency).copied().unwrap_or("-");
+        ((0..jobs.len()).map(assigned_process).collect(), all.map(session_owner).concat())
     }
 
     #[test]
@@ -135,7 +136,7 @@ mod tests {
             // A query goes to the process that has its agencies, however busy that process is.
             (&["ab runs B", "cd asks"], "BB", "BBBBB-"),
             (&["ab runs B", "cd waits"], "BA", "BBAAB-"),
-            // Its owner is gone.
+            // The second job's owning process has left the cluster.
             (&["ab runs B", "cd runs"], "BA", "BBAAB-"),
             // A new job links two groups: the agencies of the younger one follow once it is handed over.
             (&["ab runs A", "cd runs B", "bce waits"], "AAA", "AABBA-"),

@@ -17,13 +17,14 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Creates the limits from the `[capacity]` settings.
+    /// Creates the limits from the `[capacity]` settings. The defaults are 16 jobs and three quarters of the machine's
+    /// memory.
     pub fn new(jobs: Option<NonZeroUsize>, memory_mib: Option<NonZeroU64>) -> Self {
-        let machine =
+        let default_memory =
             || crate::machine_memory::machine_memory().map_or(u64::MAX, |bytes| bytes / 4 * 3);
         Self {
             jobs: jobs.map_or(16, NonZeroUsize::get),
-            memory: memory_mib.map_or_else(machine, |mib| mib.get().saturating_mul(1 << 20)),
+            memory: memory_mib.map_or_else(default_memory, |mib| mib.get().saturating_mul(1 << 20)),
         }
     }
 }
@@ -68,7 +69,7 @@ impl<'a> CapacityTracker<'a> {
         job: Demand<'a>,
         training_slots: impl Fn(&str) -> usize,
     ) -> Result<(), String> {
-        let at_agencies = job.agencies.iter().find_map(|agency| {
+        let agency_shortage = job.agencies.iter().find_map(|agency| {
             let max_jobs =
                 if job.is_query { MAX_WAITING_QUERIES + 1 } else { training_slots(agency) };
             let held = self.jobs_by_agency.get(&(agency.as_str(), job.is_query))?;
@@ -77,10 +78,10 @@ impl<'a> CapacityTracker<'a> {
         });
         // Queries start one at a time, and count only after they start.
         if job.is_query {
-            return at_agencies.map_or(Ok(()), Err);
+            return agency_shortage.map_or(Ok(()), Err);
         }
         self.reserve_at_agencies(job);
-        if let Some(reason) = at_agencies {
+        if let Some(reason) = agency_shortage {
             return Err(reason);
         }
         if let Some(reason) = self.local_shortage(job) {

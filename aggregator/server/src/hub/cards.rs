@@ -28,14 +28,15 @@ impl Hub {
     /// Stores the datasets that new sessions advertise, and requests missing dataset cards.
     pub(super) async fn store_dataset_offers(&mut self) {
         let is_new = |agency: &String, id: u64| self.recorded_sessions.0.get(agency) != Some(&id);
-        let new = self.sessions.iter().filter(|(agency, session)| is_new(agency, session.id));
-        let new = new.take(MAX_SESSIONS_PER_TICK).map(|(agency, session)| {
+        let new_sessions =
+            self.sessions.iter().filter(|(agency, session)| is_new(agency, session.id));
+        let new_sessions = new_sessions.take(MAX_SESSIONS_PER_TICK).map(|(agency, session)| {
             let offers = offers(&session.hello);
             (agency.clone(), session.id, session.hello.manifest_version, offers)
         });
-        let new: Vec<(String, u64, u32, Vec<Offer>)> = new.collect();
-        for (agency, id, version, offers) in new {
-            // The version goes first: a job that finds the offer must find the version, too.
+        let new_sessions: Vec<(String, u64, u32, Vec<Offer>)> = new_sessions.collect();
+        for (agency, id, version, offers) in new_sessions {
+            // Store the manifest version first, so that a job that finds the dataset also finds the version.
             let recorded = match self.store.put_manifest_version(&agency, version).await {
                 Ok(()) => self.store.put_offers(&agency, &offers).await,
                 Err(error) => Err(error),
@@ -56,14 +57,14 @@ impl Hub {
     fn request_cards(&self, agency: &str, datasets: Vec<String>) {
         let Some(session) = self.sessions.get(agency) else { return };
         for dataset in datasets.into_iter().filter_map(|name| DatasetName::new(name).ok()) {
-            // A queue that is full ends the session with the next frame of a job.
+            // Ignore a full queue: the next job frame then closes the session.
             let _ = session.frames.try_send(ToNode::CardRequest { dataset });
         }
     }
 
     /// Stores a dataset card if it is signed and matches the hash that the node advertised.
     pub(super) async fn handle_card(&mut self, agency: &str, card: Card) {
-        // A job that is drafted as soon as the card appears has to find the limits.
+        // Store the agency's pending limits first, so that a job drafted as soon as the card appears can find them.
         self.write_limits(agency).await;
         let dataset = card.dataset.clone();
         match self.verify_and_store_card(agency, card).await {
@@ -94,8 +95,11 @@ impl Hub {
         catalogue::verify_card(about, &key, &card, &signature).map_err(anyhow::Error::msg)?;
         let hash = card_digest(&card).0;
         let card = SignedCard { text: String::from_utf8(card)?, signature };
-        let kept = self.store.put_card(agency, dataset.as_str(), &hash, &card).await?;
-        anyhow::ensure!(kept, "the node has not advertised this card, or it is already stored");
+        let is_stored = self.store.put_card(agency, dataset.as_str(), &hash, &card).await?;
+        anyhow::ensure!(
+            is_stored,
+            "the node has not advertised this card, or it is already stored"
+        );
         Ok(card.text)
     }
 }
@@ -149,13 +153,13 @@ mod tests {
         };
         let (frames, received) = mpsc::channel(8);
         let (agency, address, keep) = ("nih".to_owned(), "?".to_owned(), oneshot::channel().0);
-        let opened = FromSession::Opened { id, agency, address, hello, frames, keep };
+        let opened = FromSession::Opened { id, agency, address, hello, frames, close_guard: keep };
         hub.on_session(opened).await.unwrap();
         hub.store_dataset_offers().await;
         received
     }
 
-    async fn kept(hub: &Hub) -> Option<String> {
+    async fn stored_card_text(hub: &Hub) -> Option<String> {
         let offered = hub.store.offered_datasets().await.unwrap();
         assert_eq!(offered[0].records, 300);
         offered[0].card.as_ref().map(|card| card.text.clone())
@@ -175,7 +179,7 @@ mod tests {
         // An older node advertises no card, so none is requested.
         let mut received = open(&mut hub, 1, None).await;
         assert!(received.try_recv().is_err());
-        assert_eq!(kept(&hub).await, None);
+        assert_eq!(stored_card_text(&hub).await, None);
 
         let (text, signature) = published_card(&key, "nih", "flights");
         let mut received = open(&mut hub, 2, Some(card_digest(&text).0)).await;
@@ -189,18 +193,18 @@ mod tests {
             hub.on_session(FromSession::Frame { id: 2, agency: "nih".into(), frame })
                 .await
                 .unwrap();
-            assert_eq!(kept(&hub).await, None);
+            assert_eq!(stored_card_text(&hub).await, None);
         }
         let frame = FromNode::Card(Card { dataset, card: text.clone(), signature });
         hub.on_session(FromSession::Frame { id: 2, agency: "nih".into(), frame }).await.unwrap();
         let text = String::from_utf8(text).unwrap();
-        assert_eq!(kept(&hub).await.as_ref(), Some(&text));
-        // In the next session it is known.
+        assert_eq!(stored_card_text(&hub).await.as_ref(), Some(&text));
+        // The stored card is not requested again in the next session.
         let hash = card_digest(text.as_bytes()).0;
         let mut received = open(&mut hub, 3, Some(hash)).await;
         while let Ok(frame) = received.try_recv() {
             assert!(!matches!(frame, ToNode::CardRequest { .. }));
         }
-        assert_eq!(kept(&hub).await, Some(text));
+        assert_eq!(stored_card_text(&hub).await, Some(text));
     }
 }

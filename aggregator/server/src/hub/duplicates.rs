@@ -51,9 +51,11 @@ impl Hub {
         known: Option<LedgerMark>,
     ) -> Result<String, (SessionRefusalCode, String)> {
         let live = self.sessions.get(agency).map(|session| session.hello.process);
-        let is_another = live.is_some_and(|process| process != hello.process);
-        if let Some(how) = ledger_heads::shortfall(hello, known).filter(|_| is_another) {
-            let why = format!("which continues because this one's {how}");
+        let is_other_process = live.is_some_and(|process| process != hello.process);
+        if let Some(shortfall) =
+            ledger_heads::describe_ledger_lag(hello, known).filter(|_| is_other_process)
+        {
+            let why = format!("which continues because this one's {shortfall}");
             let text = self.duplicates.duplicate_message(agency, address, &why);
             return Err((SessionRefusalCode::Replaced, text));
         }
@@ -76,16 +78,18 @@ impl DuplicateNodes {
         address: &str,
         live: bool,
     ) -> Result<String, String> {
-        let newer = || "a newer session of this agency".to_owned();
-        let Some(process) = process else { return Ok(newer()) };
-        let later = "that started later, which continues";
+        let replacement_message = || "a newer session of this agency".to_owned();
+        let Some(process) = process else { return Ok(replacement_message()) };
+        let later_start_reason = "that started later, which continues";
         let before = self.newest.get(agency).filter(|_| live);
         if before.is_some_and(|(newest, _)| process < *newest) {
-            return Err(self.duplicate_message(agency, address, later));
+            return Err(self.duplicate_message(agency, address, later_start_reason));
         }
         let before = before.filter(|(newest, _)| process != *newest).map(|(_, at)| at.clone());
         self.newest.insert(agency.to_owned(), (process, address.to_owned()));
-        Ok(before.map_or_else(newer, |before| self.duplicate_message(agency, &before, later)))
+        Ok(before.map_or_else(replacement_message, |before| {
+            self.duplicate_message(agency, &before, later_start_reason)
+        }))
     }
 
     /// Formats the message about two copies: one at `address`, and the newest, which takes precedence for the reason

@@ -21,7 +21,7 @@ pub(super) fn job_end_frame(job: [u8; 32]) -> ToNode {
 #[derive(Debug, Default)]
 pub(super) struct StartedJobs {
     known: Option<HashMap<[u8; 32], String>>,
-    /// Jobs that may have begun in another process since.
+    /// Jobs that another process may have started since the cache was loaded.
     unread: BTreeSet<String>,
 }
 
@@ -173,6 +173,9 @@ mod tests {
         hub.store.close().await;
         assert_eq!(hub.job_state_by_hash(&hash("unknown")).await.unwrap(), None);
         hub.started_jobs.insert(hash("next"), "next");
-        assert!(hub.job_state_by_hash(&hash("next")).await.is_err(), "that one is looked up");
+        assert!(
+            hub.job_state_by_hash(&hash("next")).await.is_err(),
+            "a cached job must be looked up in the (closed) store"
+        );
     }
 }

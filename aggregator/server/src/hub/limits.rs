@@ -7,14 +7,15 @@ use tributary_control_plane::catalogue::limits::normalise;
 
 use super::Hub;
 
-/// Agencies whose limits are written in one tick, because rounds wait meanwhile.
+/// Maximum number of agencies whose limits are written per tick, because the writes delay rounds.
 const WRITES_PER_TICK: usize = 32;
 
 /// The newest limits of each agency that are not stored yet; `None` if it publishes none.
 pub(super) type UnwrittenLimits = BTreeMap<String, Option<String>>;
 
 impl Hub {
-    /// A session starts without limits: the agency may have opted out, or gone back to older software.
+    /// Clears an agency's limits when a session starts, because it may have stopped publishing them or downgraded its
+    /// software.
     pub(super) fn forget_limits(&mut self, agency: &str) {
         self.unwritten_limits.insert(agency.to_owned(), None);
     }

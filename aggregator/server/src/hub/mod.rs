@@ -86,7 +86,7 @@ pub struct Hub {
     /// When the disk was last checked.
     last_disk_check: Option<Instant>,
     /// Limits logging to one line a minute during a database outage, when every tick fails.
-    outage: LogThrottle,
+    outage_log_throttle: LogThrottle,
     /// Notified when a job is submitted.
     submitted: Arc<Notify>,
     draining: bool,
@@ -142,7 +142,7 @@ impl Hub {
             query_order: Default::default(),
             last_busy_retry: Instant::now(),
             last_disk_check: None,
-            outage: LogThrottle::new(1, Duration::from_secs(60)),
+            outage_log_throttle: LogThrottle::new(1, Duration::from_secs(60)),
             submitted: Arc::default(),
             draining: false,
             duplicates: Default::default(),
@@ -201,13 +201,13 @@ impl Hub {
         let mut background = JoinSet::new();
         background.spawn(crate::outage::watch(self.writer.clone(), process.unwrap_or_default()));
         // Resume running jobs before handling any node's frames.
-        let mut done = self.tick().await;
+        let mut result = self.tick().await;
         loop {
-            self.tolerate_temporary(done)?;
+            self.tolerate_temporary(result)?;
             if self.draining && !self.jobs.iter().any(jobs::RunningJob::may_be_in_attempt) {
                 break;
             }
-            done = Ok(());
+            result = Ok(());
             tokio::select! {
                 () = &mut stop, if !self.draining => {
                     drain_deadline.as_mut().reset(tokio::time::Instant::now() + drain);
@@ -215,18 +215,18 @@ impl Hub {
                 }
                 () = &mut drain_deadline, if self.draining => break,
                 () = submitted.notified() => tick.reset_immediately(),
-                _ = tick.tick() => done = self.tick().await,
+                _ = tick.tick() => result = self.tick().await,
                 Some(report) = self.reports.1.recv() => self.on_report(report),
-                Some(ended) = self.tasks.join_next_with_id() => done = self.on_exit(ended),
+                Some(ended) = self.tasks.join_next_with_id() => result = self.on_exit(ended),
                 message = messages.recv() => match message {
-                    Some(message) => done = self.on_message(message).await,
+                    Some(message) => result = self.on_message(message).await,
                     None => break,
                 },
             }
         }
         // Store the ledger heads received since the last tick; they reveal outdated copies of a node.
         self.store_ledger_heads().await;
-        // Each task ends between two steps.
+        // Dropping the job handles makes each job task exit after its current step.
         self.jobs.clear();
         while let Some(ended) = self.tasks.join_next().await {
             match ended.map_err(anyhow::Error::from).and_then(|exit| exit) {
@@ -251,7 +251,7 @@ impl Hub {
         self.store_withdrawals().await;
         self.store_pending_limits().await;
         self.store_dataset_offers().await;
-        // Agencies do not say when they are free.
+        // Nodes do not announce that they have a free slot, so repeat the offers periodically.
         if self.last_busy_retry.elapsed() >= Duration::from_millis(self.timeouts.step) {
             self.last_busy_retry = Instant::now();
             self.retry_busy_agencies(|_| true);
@@ -286,7 +286,7 @@ impl Hub {
         if problem.is_some() || self.jobs.iter().all(|job| job.spec.is_query()) {
             blocking(|| self.writer.scratch_folder.close_idle());
         }
-        if self.metrics.disk(problem.as_deref()) {
+        if self.metrics.set_disk_problem(problem.as_deref()) {
             match problem {
                 Some(problem) => tracing::error!("{problem}"),
                 None => tracing::info!("the disk accepts writes again"),
@@ -297,9 +297,9 @@ impl Hub {
     /// Ignores a temporary error, because the next tick retries.
     ///
     /// # Errors
-    /// Any other error, and every one once the service is to stop.
-    fn tolerate_temporary(&self, done: anyhow::Result<()>) -> anyhow::Result<()> {
-        let Err(error) = done else { return Ok(()) };
+    /// Returns permanent errors, and also temporary ones once shutdown has been requested.
+    fn tolerate_temporary(&self, result: anyhow::Result<()>) -> anyhow::Result<()> {
+        let Err(error) = result else { return Ok(()) };
         if let Some(StoreError::NotOwner(_)) = error.downcast_ref() {
             tracing::warn!("{error}");
             return Ok(());
@@ -307,7 +307,7 @@ impl Hub {
         if !is_temporary(&error) || *self.writer.stop.borrow() {
             return Err(error);
         }
-        if self.outage.admit_line(Instant::now()).is_some() {
+        if self.outage_log_throttle.admit_line(Instant::now()).is_some() {
             tracing::error!("{error:#}. Retrying");
         }
         Ok(())

@@ -1,4 +1,5 @@
-//! Project membership of agencies. Until an agency joins, it receives only the charter, and no studies or jobs.
+//! Project membership of agencies. Until an agency joins, it receives only the charter (the project's terms), and no
+//! studies or jobs.
 //!
 //! Only replies in the current session count, because the agency may have left while disconnected.
 

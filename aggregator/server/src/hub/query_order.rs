@@ -26,14 +26,14 @@ impl QueryOrder {
         let mut queries: Vec<QueuedJob> =
             queue.iter().filter(|job| is_query(job)).cloned().collect();
         queries.sort_by_key(|job| {
-            if job.first {
+            if job.is_prioritised {
                 (0, 0)
             } else {
                 (1, self.last_start.get(&job.submitter).copied().unwrap_or(0))
             }
         });
-        let places = queue.iter_mut().filter(|job| is_query(job));
-        places.zip(queries).for_each(|(place, query)| *place = query);
+        let query_positions = queue.iter_mut().filter(|job| is_query(job));
+        query_positions.zip(queries).for_each(|(position, query)| *position = query);
     }
 }
 
@@ -43,17 +43,17 @@ mod tests {
     use tributary_store::JobState;
 
     /// Returns the identifiers of the queued queries in the order in which they start.
-    fn order(mut queue: Vec<QueuedJob>) -> Vec<String> {
-        let (mut query_order, mut begun) = (QueryOrder::default(), Vec::new());
+    fn start_order(mut queue: Vec<QueuedJob>) -> Vec<String> {
+        let (mut query_order, mut started) = (QueryOrder::default(), Vec::new());
         while !queue.is_empty() {
             query_order.sort(&mut queue, |job| job.id != "job");
             let next = queue.iter().position(|job| job.id != "job");
             let Some(next) = next else { break };
             let query = queue.remove(next);
             query_order.record_start(&query.submitter);
-            begun.push(query.id);
+            started.push(query.id);
         }
-        begun
+        started
     }
 
     fn queued(id: &str, submitter: &str) -> QueuedJob {
@@ -63,24 +63,30 @@ mod tests {
             submitter,
             state: JobState::Waiting,
             held: false,
-            first: false,
-            place: 0,
+            is_prioritised: false,
+            position: 0,
             submitted_at: 0,
         }
     }
 
     #[test]
     fn queries_start_round_robin_by_submitter() {
-        let of = |person: &str, count: u32| -> Vec<QueuedJob> {
+        let queries_by = |person: &str, count: u32| -> Vec<QueuedJob> {
             (1..=count).map(|i| queued(&format!("{person}{i}"), person)).collect()
         };
-        let mut queue = [of("eve", 3), of("mallory", 2), of("ada", 1), of("bob", 1)].concat();
+        let mut queue = [
+            queries_by("eve", 3),
+            queries_by("mallory", 2),
+            queries_by("ada", 1),
+            queries_by("bob", 1),
+        ]
+        .concat();
         let expected = ["eve1", "mallory1", "ada1", "bob1", "eve2", "mallory2", "eve3"];
-        assert_eq!(order(queue.clone()), expected);
+        assert_eq!(start_order(queue.clone()), expected);
         // Add a job that an operator has prioritised, and a training job.
-        queue.insert(0, QueuedJob { first: true, ..queued("urgent", "eve") });
+        queue.insert(0, QueuedJob { is_prioritised: true, ..queued("urgent", "eve") });
         queue.insert(2, queued("job", "eve"));
-        assert_eq!(order(queue.clone())[..3], ["urgent", "mallory1", "ada1"]);
+        assert_eq!(start_order(queue.clone())[..3], ["urgent", "mallory1", "ada1"]);
         let mut query_order = QueryOrder::default();
         query_order.record_start("eve");
         query_order.sort(&mut queue, |job| job.id != "job");

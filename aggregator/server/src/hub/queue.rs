@@ -1,6 +1,6 @@
-//! The periodic queue check: resumes started jobs, and determines why each other job waits.
+//! The periodic queue check, which resumes started jobs and determines why each of the remaining jobs waits.
 //!
-//! A job that is held or waits for an agency does not block the jobs behind it.
+//! A job that an operator holds, or that waits for an agency, does not block the jobs behind it.
 
 use std::collections::{HashMap, HashSet};
 
@@ -20,26 +20,27 @@ impl Hub {
             |id: &str| owned_jobs.as_ref().is_none_or(|owned_jobs| owned_jobs.contains(id));
         let mut queue = self.store.queue().await?;
         self.announce_ends(&queue).await?;
-        let open: HashSet<&str> = queue.iter().map(|job| job.id.as_str()).collect();
-        self.waiting.retain(|id, _| open.contains(id.as_str()) && is_owned(id));
-        for (id, _) in
-            self.set_aside.extract_if(|id, _| !open.contains(id.as_str()) || !is_owned(id))
+        let unfinished_ids: HashSet<&str> = queue.iter().map(|job| job.id.as_str()).collect();
+        self.waiting.retain(|id, _| unfinished_ids.contains(id.as_str()) && is_owned(id));
+        for (id, _) in self
+            .set_aside
+            .extract_if(|id, _| !unfinished_ids.contains(id.as_str()) || !is_owned(id))
         {
             self.metrics.job_paused(&id, None);
         }
-        self.interrupted_jobs.retain(|id| open.contains(id.as_str()));
-        self.jobs.iter_mut().for_each(|job| job.tick(open.contains(job.id.as_str())));
+        self.interrupted_jobs.retain(|id| unfinished_ids.contains(id.as_str()));
+        self.jobs.iter_mut().for_each(|job| job.tick(unfinished_ids.contains(job.id.as_str())));
         if self.draining {
             return Ok(());
         }
-        let runs: HashSet<&str> = self.jobs.iter().map(|job| job.id.as_str()).collect();
-        queue.retain(|job| !runs.contains(job.id.as_str()) && is_owned(&job.id));
+        let running_ids: HashSet<&str> = self.jobs.iter().map(|job| job.id.as_str()).collect();
+        queue.retain(|job| !running_ids.contains(job.id.as_str()) && is_owned(&job.id));
         self.store_failure_causes(&queue).await?;
         queue.retain(|job| !self.is_set_aside(&job.id));
         // Started jobs resume first, regardless of queue order.
         for job in queue.iter().filter(|job| job.state == JobState::Training) {
             let resumed = self.resume_job(job).await;
-            self.isolate(&job.id, resumed)?;
+            self.isolate_failure(&job.id, resumed)?;
         }
         queue.retain(|job| job.state == JobState::Waiting);
         // Read projects after the queue, so that every queued job's project is found.
@@ -51,11 +52,11 @@ impl Hub {
         let enrolled = agencies.iter().filter(|agency| agency.revoked_at.is_none());
         let keys = enrolled.map(|agency| (agency.name.as_str(), agency.signing_key)).collect();
         for job in &queue {
-            let gathered = self.gather_agencies(job, &keys, &projects).await;
-            if gathered.is_err() {
+            let result = self.gather_agencies(job, &keys, &projects).await;
+            if result.is_err() {
                 self.waiting.remove(&job.id);
             }
-            self.isolate(&job.id, gathered)?;
+            self.isolate_failure(&job.id, result)?;
         }
         self.queue = queue;
         self.schedule();
@@ -68,14 +69,18 @@ impl Hub {
         let Some(job) = job else { return Ok(()) };
         match tributary_job::json::parse_manifest(job.manifest.as_deref().unwrap_or_default()) {
             Ok(manifest) => {
-                // The nodes reconnect and report their progress.
+                // Closing the sessions makes the nodes reconnect and report their progress to the new task.
                 if self.interrupted_jobs.remove(id) {
-                    manifest.spec.agencies.iter().for_each(|agency| drop(self.close(agency)));
+                    manifest
+                        .spec
+                        .agencies
+                        .iter()
+                        .for_each(|agency| drop(self.close_session(agency)));
                 }
-                self.start(queued, manifest.spec, None, StartMode::Restore(Box::new(job)));
+                self.spawn_job(queued, manifest.spec, None, StartMode::Restore(Box::new(job)));
             }
             Err(error) => {
-                self.fail_job(id, format!("its manifest cannot be read: {error}")).await?
+                self.fail_job(id, format!("the job's manifest cannot be read: {error}")).await?
             }
         }
         Ok(())
@@ -102,7 +107,7 @@ impl Hub {
             }
         }
         let Some(waiting) = self.waiting.get(id) else { return Ok(()) };
-        let unjoined = match self.project_blocker(waiting.gathering.spec(), projects)? {
+        let membership_wait = match self.project_blocker(waiting.gathering.spec(), projects)? {
             Some(ProjectBlocker::Over(reason)) => return self.fail_job(id, reason).await,
             Some(ProjectBlocker::Waits(reason)) => Some(reason),
             None => None,
@@ -119,14 +124,14 @@ impl Hub {
         } else {
             waiting.blocker(connected, has_outdated_ledger, |name| keys.contains_key(name))
         };
-        match blocker.or(unjoined) {
-            Some(reason) => (waiting.reason, waiting.ready) = (Some(reason), None),
+        match blocker.or(membership_wait) {
+            Some(reason) => (waiting.reason, waiting.ready_manifest) = (Some(reason), None),
             // The manifest stays valid until one of the job's sessions ends.
-            None if waiting.ready.is_some() => {}
+            None if waiting.ready_manifest.is_some() => {}
             None => {
                 let key_of = |name: &str| keys.get(name).map(hex::encode);
                 let aggregator = self.identity.verifying_key().to_string();
-                waiting.ready = waiting.gathering.manifest(key_of, aggregator, id.clone());
+                waiting.ready_manifest = waiting.gathering.manifest(key_of, aggregator, id.clone());
             }
         }
         Ok(())

@@ -1,4 +1,5 @@
-//! Starts and interleaves jobs: consults [`CapacityTracker`] and [`Turns`], and sends their decisions to the job tasks.
+//! Starts and interleaves jobs. [`CapacityTracker`] decides which jobs fit within the resource limits, and [`Turns`]
+//! decides the order in which jobs that share agencies run. This module sends those decisions to the job tasks.
 
 use tributary_control_plane::jobs::resource_estimate::ResourceEstimate;
 use tributary_coordinator::TurnReadiness;
@@ -24,13 +25,14 @@ impl Hub {
             ScheduledJob {
                 readiness: job.is_fresh(&view).then_some(view.readiness),
                 is_offered: view.is_offered,
-                last_attempt: view.last_attempt,
+                last_attempt_millis: view.last_attempt_millis,
                 ..ready_entry(&job.id, &job.spec)
             }
         });
-        let next = admitted.iter().filter_map(|id| Some((id, self.waiting.get(id)?)));
-        let next = next.map(|(id, job)| ready_entry(id, job.gathering.spec()));
-        let scheduled_jobs: Vec<ScheduledJob> = running_entries.chain(next).collect();
+        let admitted_entries = admitted.iter().filter_map(|id| Some((id, self.waiting.get(id)?)));
+        let admitted_entries =
+            admitted_entries.map(|(id, job)| ready_entry(id, job.gathering.spec()));
+        let scheduled_jobs: Vec<ScheduledJob> = running_entries.chain(admitted_entries).collect();
         let now = self.started.elapsed().as_millis() as u64;
         for (id, step) in self.turns.decide(now, self.timeouts, &scheduled_jobs) {
             match (self.jobs.iter_mut().find(|job| job.id == id), step) {
@@ -47,7 +49,8 @@ impl Hub {
     /// served submitter come first.
     fn admit(&mut self) -> Vec<String> {
         let waiting = &self.waiting;
-        self.queue.retain(|job| waiting.get(&job.id).is_some_and(|job| job.ready.is_some()));
+        self.queue
+            .retain(|job| waiting.get(&job.id).is_some_and(|job| job.ready_manifest.is_some()));
         if self.queue.is_empty() {
             return Vec::new();
         }
@@ -59,10 +62,10 @@ impl Hub {
         self.query_order.sort(&mut queue, |job| is_query(&job.id));
         let mut capacity_tracker = CapacityTracker::new(self.limits);
         for job in &self.jobs {
-            capacity_tracker.reserve(demand(
+            capacity_tracker.reserve(resource_demand(
                 &job.id,
                 &job.spec,
-                job.view().memory.or(job.estimate),
+                job.view().memory.or(job.memory_estimate),
             ));
         }
         let training_slots = |agency: &str| {
@@ -73,7 +76,7 @@ impl Hub {
         let (mut admitted, mut reasons) = (Vec::new(), Vec::new());
         for (id, job) in queue.iter().filter_map(|job| waiting.get_key_value(&job.id)) {
             match capacity_tracker
-                .admit(demand(id, job.gathering.spec(), job.memory), training_slots)
+                .admit(resource_demand(id, job.gathering.spec(), job.memory), training_slots)
             {
                 Ok(()) => admitted.push(id.clone()),
                 Err(reason) => reasons.push((id.clone(), reason)),
@@ -84,15 +87,16 @@ impl Hub {
     }
 
     /// Estimates the memory of a job that would train concurrently with another. Handles one job per call, because
-    /// deriving a plan can delay frames by a second.
+    /// deriving a plan can block the hub's frame routing for a second.
     fn estimate_memory(&mut self) {
-        let mut is_alone = self.jobs.iter().all(|job| job.spec.is_query());
+        let mut no_training_job_yet = self.jobs.iter().all(|job| job.spec.is_query());
         for queued in &self.queue {
             let Some(job) = self.waiting.get_mut(&queued.id) else { continue };
-            let Some(manifest) = job.ready.as_ref().filter(|ready| !ready.spec.is_query()) else {
+            let Some(manifest) = job.ready_manifest.as_ref().filter(|ready| !ready.spec.is_query())
+            else {
                 continue;
             };
-            if std::mem::take(&mut is_alone) || job.memory.is_some() {
+            if std::mem::take(&mut no_training_job_yet) || job.memory.is_some() {
                 continue;
             }
             let uploads = self.capacity.uploads;
@@ -117,13 +121,13 @@ impl Hub {
             return;
         };
         let Some(job) = self.waiting.remove(&id) else { return };
-        let Some(manifest) = job.ready else { return };
+        let Some(manifest) = job.ready_manifest else { return };
         if manifest.spec.is_query() {
             self.query_order.record_start(&queued.submitter);
         }
         let spec = manifest.spec.clone();
-        let opening = StartMode::Begin { manifest: Box::new(manifest), from_job: job.from_job };
-        self.start(&queued, spec, job.memory, opening);
+        let start_mode = StartMode::Begin { manifest: Box::new(manifest), from_job: job.from_job };
+        self.spawn_job(&queued, spec, job.memory, start_mode);
     }
 }
 
@@ -135,10 +139,10 @@ fn ready_entry<'a>(id: &'a str, spec: &'a JobSpec) -> ScheduledJob<'a> {
         is_query: spec.is_query(),
         readiness: Some(TurnReadiness::Ready),
         is_offered: true,
-        last_attempt: 0,
+        last_attempt_millis: 0,
     }
 }
 
-fn demand<'a>(id: &'a str, spec: &'a JobSpec, memory: Option<u64>) -> Demand<'a> {
+fn resource_demand<'a>(id: &'a str, spec: &'a JobSpec, memory: Option<u64>) -> Demand<'a> {
     Demand { id, agencies: &spec.agencies, is_query: spec.is_query(), memory }
 }

@@ -11,11 +11,13 @@ use tributary_wire::session::{FromNode, Hello, Refused, SessionRefusalCode, ToNo
 use super::{Hub, Session, ledger_heads};
 use crate::runner::messages::Command;
 
-/// Frames that may wait for a slow node before it is cut off: the state and the sum of the largest
-/// model at once. Their bytes are shared by all nodes, so the queue holds no copies.
+/// Maximum number of frames queued for a slow node before its session is closed. The queue can hold both the model
+/// state and the round sum of the largest model. Frame payloads are shared between all nodes' queues and are not
+/// copied.
 const FRAME_QUEUE_CAPACITY: usize = 16384;
 
-// A state has up to four 4-byte floats per parameter plus a small overhead. A sum has one lane per parameter.
+// A model state has up to four 4-byte floats per parameter plus a small overhead. A round sum has one lane (vector
+// element) per parameter.
 const _: () = assert!(
     FRAME_QUEUE_CAPACITY as u64
         > MAX_PARAMETERS * 16 / MAX_STATE_CHUNK_BYTES as u64
@@ -26,7 +28,7 @@ const _: () = assert!(
 /// An event that a session sends to the hub.
 #[derive(Debug)]
 pub enum FromSession {
-    /// A node said hello.
+    /// A node has opened a session with its hello frame.
     Opened {
         /// The session identifier.
         id: u64,
@@ -38,10 +40,10 @@ pub enum FromSession {
         hello: Hello,
         /// The queue of frames to the node.
         frames: mpsc::Sender<ToNode>,
-        /// Dropped to end the session.
-        keep: oneshot::Sender<()>,
+        /// The hub drops this sender to end the session.
+        close_guard: oneshot::Sender<()>,
     },
-    /// A frame after the hello.
+    /// A node has sent a frame after its hello frame.
     Frame {
         /// The session identifier.
         id: u64,
@@ -50,7 +52,7 @@ pub enum FromSession {
         /// The frame.
         frame: FromNode,
     },
-    /// The session is gone.
+    /// The session has ended.
     Closed {
         /// The session identifier.
         id: u64,
@@ -59,7 +61,7 @@ pub enum FromSession {
     },
 }
 
-/// A queue for frames to one node.
+/// Creates the queue of outgoing frames for one node.
 pub fn frame_queue() -> (mpsc::Sender<ToNode>, mpsc::Receiver<ToNode>) {
     mpsc::channel(FRAME_QUEUE_CAPACITY)
 }
@@ -75,9 +77,9 @@ impl Hub {
 
     pub(super) async fn on_message(&mut self, (event, permit): Message) -> anyhow::Result<()> {
         match event {
-            FromSession::Opened { id, agency, address, hello, frames, keep } => {
+            FromSession::Opened { id, agency, address, hello, frames, close_guard: keep } => {
                 return self
-                    .open(&agency, &address, Session { id, hello, frames, _keep: keep })
+                    .open_session(&agency, &address, Session { id, hello, frames, _keep: keep })
                     .await;
             }
             FromSession::Frame { id, agency, frame } if self.is_current(&agency, id) => {
@@ -85,7 +87,7 @@ impl Hub {
             }
             FromSession::Closed { id, agency } if self.is_current(&agency, id) => {
                 tracing::warn!(%agency, "agency disconnected");
-                self.close(&agency);
+                self.close_session(&agency);
                 self.record_disconnect_cause(&agency).await;
             }
             FromSession::Frame { .. } | FromSession::Closed { .. } => {}
@@ -93,10 +95,15 @@ impl Hub {
         Ok(())
     }
 
-    async fn open(&mut self, agency: &str, address: &str, session: Session) -> anyhow::Result<()> {
+    async fn open_session(
+        &mut self,
+        agency: &str,
+        address: &str,
+        session: Session,
+    ) -> anyhow::Result<()> {
         let Session { hello, frames, .. } = &session;
-        let known = match self.known_ledger_head(agency).await {
-            Ok(known) => known,
+        let known_head = match self.known_ledger_head(agency).await {
+            Ok(known_head) => known_head,
             Err(error) => {
                 tracing::warn!(%agency, %error, "the agency's last known ledger head cannot be read");
                 let text = "the aggregator cannot read its own state now; this node tries again";
@@ -104,14 +111,14 @@ impl Hub {
                 return Ok(());
             }
         };
-        if self.must_compare_ledger(agency, hello, known) {
-            ledger_heads::send_known_head(agency, hello, known, frames);
+        if self.must_compare_ledger(agency, hello, known_head) {
+            ledger_heads::send_known_head(agency, hello, known_head, frames);
             let text = "another node of this agency is connected: this one compares its budget ledger with the other's, and \
              reconnects";
             session.refuse(SessionRefusalCode::Busy, text);
             return Ok(());
         }
-        let replacement_text = match self.admit_session(agency, address, hello, known) {
+        let replacement_text = match self.admit_session(agency, address, hello, known_head) {
             Ok(text) => text,
             Err((code, text)) => {
                 tracing::error!(%agency, %address, "{text}");
@@ -120,10 +127,10 @@ impl Hub {
             }
         };
         tracing::info!(%agency, version = %hello.software_version, "agency connected");
-        if let Some(old) = self.close(agency) {
-            old.refuse(SessionRefusalCode::Replaced, &replacement_text);
+        if let Some(replaced_session) = self.close_session(agency) {
+            replaced_session.refuse(SessionRefusalCode::Replaced, &replacement_text);
         }
-        self.send_known_head(agency, hello, known, frames);
+        self.send_known_head(agency, hello, known_head, frames);
         self.withdrawals.record_hello(agency, hello);
         self.forget_limits(agency);
         let notified = match self.release_from_ended_jobs(agency, hello, frames).await {
@@ -131,7 +138,7 @@ impl Hub {
             failed => failed,
         };
         match notified {
-            // A job's damaged row must not keep agencies out.
+            // A corrupt job row must not prevent agencies from connecting.
             Err(error) if !super::is_temporary(&error) => {
                 tracing::error!(%agency, "cannot notify the agency of its ended jobs: {error:#}");
             }
@@ -170,12 +177,12 @@ impl Hub {
         }
     }
 
-    /// Closes a session at a job's request. Without a reason, the node has stopped reading its frames.
+    /// Closes a session at a job's request. A reason of `None` means that the node has stopped reading its frames.
     pub(super) fn abort_session(&mut self, agency: &str, session: u64, why: Option<String>) {
         if !self.is_current(agency, session) {
             return;
         }
-        match (self.close(agency), why) {
+        match (self.close_session(agency), why) {
             (Some(session), Some(reason)) => {
                 tracing::warn!(%agency, %reason, "session closed");
                 session.refuse(SessionRefusalCode::BadFrame, &reason);
@@ -185,7 +192,7 @@ impl Hub {
     }
 
     /// Removes an agency's session and notifies its jobs. The connection closes when the returned value is dropped.
-    pub(super) fn close(&mut self, agency: &str) -> Option<Session> {
+    pub(super) fn close_session(&mut self, agency: &str) -> Option<Session> {
         let session = self.sessions.remove(agency)?;
         self.metrics.session_closed(agency);
         self.send_to_agency_jobs(agency, || Command::Disconnected(agency.to_owned()));
@@ -193,7 +200,7 @@ impl Hub {
             |spec: &tributary_job::JobSpec| spec.agencies.iter().any(|a| a == agency);
         for waiting in self.waiting.values_mut().filter(|job| includes_agency(job.gathering.spec()))
         {
-            waiting.ready = None;
+            waiting.ready_manifest = None;
         }
         Some(session)
     }

@@ -1,5 +1,5 @@
-//! Job ownership in a cluster: claims the jobs assigned to this process, hands over the others, and disconnects their
-//! agencies.
+//! Job ownership in a cluster of aggregator processes that share a database. The hub claims the jobs assigned to this
+//! process, hands the other jobs over, and disconnects their agencies.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -26,19 +26,19 @@ pub(super) struct ClusterJobs {
     /// For each unfinished job, its agencies and whether it is a query.
     rosters: HashMap<String, (Vec<String>, bool)>,
     /// The unfinished jobs that are known to have started.
-    begun: HashSet<String>,
+    started_jobs: HashSet<String>,
     /// When the jobs were last checked.
     last_check: Instant,
 }
 
 impl Hub {
-    /// Shares the jobs with the other processes of a database.
+    /// Makes the hub share jobs with the other aggregator processes that use the same database.
     pub fn with_cluster(self, cluster: Option<Arc<Cluster>>) -> Self {
         let new = |cluster| ClusterJobs {
             cluster,
             terms: HashMap::new(),
             rosters: HashMap::new(),
-            begun: HashSet::new(),
+            started_jobs: HashSet::new(),
             last_check: Instant::now(),
         };
         Self { sharing: cluster.map(new), ..self }
@@ -46,45 +46,47 @@ impl Hub {
 
     /// Returns a writer that works only until another process claims the job.
     pub(super) fn job_writer(&self, job: &str) -> Writer {
-        // No job has a term below 0.
+        // Ownership terms are never negative, so -1 makes every write to an unclaimed job fail.
         let term = self
             .sharing
             .as_ref()
             .map(|cluster_jobs| cluster_jobs.terms.get(job).copied().unwrap_or(-1));
-        self.writer.clone().in_term(term)
+        self.writer.clone().with_term(term)
     }
 
     /// Updates ownership and returns the jobs that may start or resume here, because this process owns their whole
-    /// group. Returns `None` with SQLite.
+    /// group (the jobs that are linked by shared agencies). Returns `None` with SQLite, which has no cluster.
     pub(super) async fn update_ownership(&mut self) -> Result<Option<HashSet<String>>, StoreError> {
-        let Some(mut sharing) = self.sharing.take() else { return Ok(None) };
-        let local_jobs = self.apply_placement(&mut sharing).await;
-        self.sharing = Some(sharing);
+        let Some(mut cluster_jobs) = self.sharing.take() else { return Ok(None) };
+        let local_jobs = self.apply_placement(&mut cluster_jobs).await;
+        self.sharing = Some(cluster_jobs);
         local_jobs.map(Some)
     }
 
     async fn apply_placement(
         &mut self,
-        sharing: &mut ClusterJobs,
+        cluster_jobs: &mut ClusterJobs,
     ) -> Result<HashSet<String>, StoreError> {
         // Read owners first: a process acquires its lease before it claims a job.
-        let owned = self.store.owners().await?;
+        let ownerships = self.store.owners().await?;
         let (processes, connected) =
             (self.store.processes().await?, self.store.connected_with_process().await?);
-        self.refresh_cluster_jobs(sharing, &owned).await?;
-        let ClusterJobs { cluster, terms, rosters, .. } = sharing;
+        self.refresh_cluster_jobs(cluster_jobs, &ownerships).await?;
+        let ClusterJobs { cluster, terms, rosters, .. } = cluster_jobs;
         let names: Vec<&str> = processes.iter().map(|process| process.name.as_str()).collect();
-        let open = owned.iter().map(|job| {
-            let (agencies, is_question) =
+        let unfinished_jobs = ownerships.iter().map(|job| {
+            let (agencies, is_query) =
                 rosters.get(&job.job).map_or((&[][..], false), |r| (&r.0, r.1));
             let owner = job.owner.as_deref().filter(|owner| names.contains(owner));
-            OpenJob { agencies, is_query: is_question, has_started: job.has_begun, owner }
+            OpenJob { agencies, is_query: is_query, has_started: job.has_started, owner }
         });
-        let open: Vec<OpenJob> = open.collect();
-        let sessions =
-            connected.iter().map(|(at, process)| (at.agency.as_str(), process.as_str())).collect();
+        let unfinished_jobs: Vec<OpenJob> = unfinished_jobs.collect();
+        let sessions = connected
+            .iter()
+            .map(|(connection, process)| (connection.agency.as_str(), process.as_str()))
+            .collect();
         let Placement { groups, agency_processes: process_by_agency } =
-            place_jobs(&names, &open, &sessions);
+            place_jobs(&names, &unfinished_jobs, &sessions);
 
         let mut local_jobs = HashSet::new();
         // This process changes nothing until its own lease is renewed.
@@ -92,22 +94,24 @@ impl Hub {
             return Ok(local_jobs);
         }
         for (assigned_process, group) in groups {
-            let jobs = || group.iter().map(|index| (&owned[*index], open[*index].owner));
+            let jobs =
+                || group.iter().map(|index| (&ownerships[*index], unfinished_jobs[*index].owner));
             for (job, owner) in jobs() {
-                let is_own = owner == Some(cluster.name.as_str());
-                let is_free = owner.is_none() && (job.owner.is_none() || cluster.may_take_over());
+                let is_owned_here = owner == Some(cluster.name.as_str());
+                let is_claimable =
+                    owner.is_none() && (job.owner.is_none() || cluster.may_take_over());
                 if assigned_process != cluster.name {
-                    if is_own && self.has_handed_over(&job.job) {
+                    if is_owned_here && self.has_handed_over(&job.job) {
                         self.store.release_job(&job.job, job.term).await?;
                         terms.remove(&job.job);
                     }
                 } else if !terms.contains_key(&job.job)
-                    && (is_own || is_free)
+                    && (is_owned_here || is_claimable)
                     && !self.draining
                     && let Some(term) = self.store.claim_job(job, &cluster.name).await?
                 {
-                    if let Some(from) = job.owner.as_ref().filter(|_| !is_own) {
-                        tracing::warn!(job = %job.job, %from, "taken over from a process that is gone");
+                    if let Some(from) = job.owner.as_ref().filter(|_| !is_owned_here) {
+                        tracing::warn!(job = %job.job, %from, "took over the job from a process that is gone");
                     }
                     terms.insert(job.job.clone(), term);
                 }
@@ -123,9 +127,9 @@ impl Hub {
         let remote_agencies: HashMap<_, _> =
             remote_agencies.map(|(a, home)| (a.to_owned(), home.to_owned())).collect();
         for (agency, process) in &remote_agencies {
-            // The node reconnects, reports its state, and is relayed.
-            if self.close(agency).is_some() {
-                tracing::info!(%agency, %process, "its session moves to another process");
+            // The node reconnects and reports its state, and its session is relayed to the assigned process.
+            if self.close_session(agency).is_some() {
+                tracing::info!(%agency, %process, "the agency's session moves to another process");
             }
         }
         cluster.remote_agencies.send_replace(remote_agencies);
@@ -136,28 +140,33 @@ impl Hub {
     async fn refresh_cluster_jobs(
         &mut self,
         cluster_jobs: &mut ClusterJobs,
-        owned: &[Ownership],
+        ownerships: &[Ownership],
     ) -> Result<(), StoreError> {
-        let open: HashMap<&str, &Ownership> = owned.iter().map(|job| (&*job.job, job)).collect();
+        let unfinished_jobs: HashMap<&str, &Ownership> =
+            ownerships.iter().map(|job| (&*job.job, job)).collect();
         if std::mem::replace(&mut cluster_jobs.last_check, Instant::now()).elapsed() > MAX_CHECK_GAP
         {
             self.started_jobs.clear();
         }
-        for (id, _) in cluster_jobs.rosters.extract_if(|id, _| !open.contains_key(id.as_str())) {
-            if !cluster_jobs.begun.remove(&id) {
+        for (id, _) in
+            cluster_jobs.rosters.extract_if(|id, _| !unfinished_jobs.contains_key(id.as_str()))
+        {
+            if !cluster_jobs.started_jobs.remove(&id) {
                 self.started_jobs.add_unread(&id);
             }
         }
-        cluster_jobs
-            .terms
-            .retain(|id, term| open.get(id.as_str()).is_some_and(|job| job.term == *term));
+        cluster_jobs.terms.retain(|id, term| {
+            unfinished_jobs.get(id.as_str()).is_some_and(|job| job.term == *term)
+        });
         for job in &mut self.jobs {
-            if open.contains_key(job.id.as_str()) && !cluster_jobs.terms.contains_key(&job.id) {
-                job.send(Command::Leave { at_once: true });
+            if unfinished_jobs.contains_key(job.id.as_str())
+                && !cluster_jobs.terms.contains_key(&job.id)
+            {
+                job.send(Command::HandOver { at_once: true });
             }
         }
-        for Ownership { job: id, has_begun, .. } in owned {
-            if *has_begun && cluster_jobs.begun.insert(id.clone()) {
+        for Ownership { job: id, has_started: has_begun, .. } in ownerships {
+            if *has_begun && cluster_jobs.started_jobs.insert(id.clone()) {
                 self.started_jobs.add_unread(id);
             }
             if cluster_jobs.rosters.contains_key(id) {
@@ -167,7 +176,8 @@ impl Hub {
                 Err(error) if error.failure_cause().is_temporary() => return Err(error),
                 job => job.ok().flatten().map(StoredJob::new),
             };
-            // The process that takes a job which cannot be read ends it or sets it aside.
+            // An unreadable job gets an empty roster. The process that claims the job fails it or suspends it for a
+            // later retry.
             let spec = job.as_ref().and_then(|job| job.spec().ok());
             let roster = spec.map(|spec| (spec.agencies.clone(), spec.is_query()));
             cluster_jobs.rosters.insert(id.clone(), roster.unwrap_or_default());
@@ -178,7 +188,7 @@ impl Hub {
     /// Returns whether a job has no task here. Otherwise asks the task to exit between two attempts.
     fn has_handed_over(&mut self, id: &str) -> bool {
         let Some(job) = self.jobs.iter_mut().find(|job| job.id == id) else { return true };
-        job.send(Command::Leave { at_once: false });
+        job.send(Command::HandOver { at_once: false });
         false
     }
 

@@ -25,7 +25,7 @@ pub(super) struct WaitingJob {
     /// The current wait reason.
     pub(super) reason: Option<Wait>,
     /// The manifest, while all agencies are ready and the job is not held.
-    pub(super) ready: Option<Manifest>,
+    pub(super) ready_manifest: Option<Manifest>,
     /// Estimated memory in bytes, computed on demand.
     pub(super) memory: Option<u64>,
     /// The job whose model this job continues training.
@@ -37,7 +37,14 @@ impl WaitingJob {
     pub(super) fn new(spec: JobSpec, from_job: Option<String>) -> Self {
         let gathering = Gathering::new(spec);
         let gathering = if from_job.is_some() { gathering.with_predecessor() } else { gathering };
-        Self { gathering, stored_reason: None, reason: None, ready: None, memory: None, from_job }
+        Self {
+            gathering,
+            stored_reason: None,
+            reason: None,
+            ready_manifest: None,
+            memory: None,
+            from_job,
+        }
     }
 
     /// Updates which agencies are connected and offer the dataset.
@@ -46,11 +53,11 @@ impl WaitingJob {
         let (agencies, dataset) = (spec.agencies.clone(), spec.dataset.clone());
         for agency in agencies {
             let hello = sessions.get(&agency).map(|session| &session.hello);
-            let offered = hello.and_then(|hello| {
-                let offered = hello.datasets.iter().find(|d| d.name.as_str() == dataset)?;
-                Some((offered.declared_records, hello.manifest_version))
+            let offered_dataset = hello.and_then(|hello| {
+                let offered_dataset = hello.datasets.iter().find(|d| d.name.as_str() == dataset)?;
+                Some((offered_dataset.declared_records, hello.manifest_version))
             });
-            match offered {
+            match offered_dataset {
                 Some((records, version)) => self.gathering.mark_present(&agency, records, version),
                 None => self.gathering.mark_absent(&agency),
             }

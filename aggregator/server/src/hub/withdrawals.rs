@@ -1,4 +1,5 @@
-//! Dataset withdrawals, which every hello frame lists and later ticks store.
+//! Stores dataset withdrawals, the signed notices by which an agency retires a dataset from use. Every hello frame
+//! lists all of the agency's withdrawals, and the hub stores the new ones on its next ticks.
 //!
 //! The agency's node ends the affected jobs; this module does not. Failed writes are retried.
 
@@ -12,7 +13,7 @@ use tributary_wire::session::{Hello, Withdrawal};
 
 use super::Hub;
 
-/// Maximum withdrawals stored per tick, because rounds wait meanwhile.
+/// Maximum number of withdrawals stored per tick, because the hub routes no frames while it writes.
 const MAX_WITHDRAWALS_PER_TICK: usize = 16;
 
 /// Reported withdrawals that are not processed yet, by agency and dataset.
@@ -80,7 +81,8 @@ impl Hub {
     }
 }
 
-/// Returns whether an agency is below the withdrawal limit, which ensures that all fit in one hello frame.
+/// Returns whether an agency is below the withdrawal limit, which ensures that all its withdrawals fit in one hello
+/// frame.
 fn is_below_limit(known: &BTreeSet<(String, String)>, agency: &str) -> bool {
     known.iter().filter(|(other, _)| other == agency).count() < MAX_WITHDRAWALS
 }
@@ -120,11 +122,12 @@ mod tests {
             let reported = Withdrawal { dataset, unix_seconds: 5, signature: [0; 64] };
             pending.record_hello("nih", &hello(vec![reported]));
         }
-        let left: Vec<_> = pending.0.keys().map(|(_, dataset)| dataset.as_str()).collect();
-        assert_eq!(left, ["trains"]);
+        let pending_datasets: Vec<_> =
+            pending.0.keys().map(|(_, dataset)| dataset.as_str()).collect();
+        assert_eq!(pending_datasets, ["trains"]);
 
-        let all = (0..MAX_WITHDRAWALS).map(|i| ("nih".to_owned(), i.to_string())).collect();
-        assert!(!is_below_limit(&all, "nih") && is_below_limit(&all, "cdc"));
+        let withdrawals = (0..MAX_WITHDRAWALS).map(|i| ("nih".to_owned(), i.to_string())).collect();
+        assert!(!is_below_limit(&withdrawals, "nih") && is_below_limit(&withdrawals, "cdc"));
     }
 
     #[tokio::test]
@@ -141,8 +144,9 @@ mod tests {
         };
         // Every hello frame lists all withdrawals.
         for seconds in [5, 6] {
-            let all = vec![reported("flights", seconds, &key), reported("trains", 5, &other)];
-            hub.withdrawals.record_hello("nih", &hello(all));
+            let withdrawals =
+                vec![reported("flights", seconds, &key), reported("trains", 5, &other)];
+            hub.withdrawals.record_hello("nih", &hello(withdrawals));
             hub.store_withdrawals().await;
             assert!(hub.withdrawals.0.is_empty());
             let stored = hub.store.withdrawals().await.unwrap();

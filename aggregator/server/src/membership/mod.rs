@@ -29,7 +29,7 @@ use tributary_wire::v1::{
 use self::replies::{EnrolmentRequest, IssuedCertificate, RecentReplies};
 use crate::service::check_version;
 
-/// The stored issuer of a certificate from an agency's own certificate authority.
+/// The issuer name stored for a foreign certificate, which is one issued by an agency's own certificate authority.
 const FOREIGN_ISSUER: &str = "foreign";
 
 /// Issues client certificates in exchange for enrolment tokens or existing certificates.
@@ -44,7 +44,7 @@ pub struct MembershipService {
 #[tonic::async_trait]
 impl Enrolment for MembershipService {
     async fn enrol(&self, request: Request<EnrolRequest>) -> Result<Response<EnrolReply>, Status> {
-        // In a task of its own, so that a caller who hangs up leaves no enrolment half recorded.
+        // Enrol in a separate task, so that a client that disconnects cannot leave a partly recorded enrolment.
         let service = self.clone();
         let enrolment = tokio::spawn(async move { service.enrol_member(request).await });
         enrolment.await.map_err(|_| Status::internal("the enrolment failed; try again"))?
@@ -84,49 +84,59 @@ impl MembershipService {
             };
             Response::new(reply.into())
         };
-        let repeatable =
+        let cache_key =
             parsed.certificate_request.clone().map(|certificate_request| EnrolmentRequest {
                 token_hash: token.secret_hash(),
                 certificate_request,
                 signing_key: parsed.signing_key,
             });
-        if let Some(issued) = repeatable.as_ref().and_then(|request| self.replies.find(request)) {
-            let stored = self.store.certificate(&issued.key).await.map_err(unavailable)?;
+        if let Some(issued) = cache_key.as_ref().and_then(|request| self.replies.find(request)) {
+            let stored = self.store.certificate(&issued.key).await.map_err(unavailable_status)?;
             if stored.is_some_and(|stored| stored.revoked_at.is_none()) {
-                tracing::info!(%member, "an enrolment was repeated, and gets the same certificate");
+                tracing::info!(%member, "returned the same certificate for a repeated enrolment request");
                 return Ok(reply(Some(issued.chain_pem)));
             }
         }
-        let until = codes::allowed_until(&self.store, &token).await.map_err(unavailable)?;
+        let expires_at =
+            codes::allowed_until(&self.store, &token).await.map_err(unavailable_status)?;
         // Take the time before issuing: a certificate older than the last enrolment counts as replaced.
         let now = unix_now();
-        // The request is checked before the token is used up: a mistake costs no token.
+        // Validate the request before consuming the token, so that an invalid request leaves the token usable.
         let (chain, certificate) = match &parsed.certificate_request {
             Some(request) => {
-                let (pem, new) = self.issue(authorities.issuing(), request, member, None, until)?;
-                (Some(pem), new)
+                let (pem, new_certificate) = self.issue_certificate(
+                    authorities.issuing(),
+                    request,
+                    member,
+                    None,
+                    expires_at,
+                )?;
+                (Some(pem), new_certificate)
             }
             None => (None, foreign_certificate(member, peer.as_ref())?),
         };
         let key = parsed.signing_key.as_ref();
         let hash = token.secret_hash();
-        let before = match key {
-            Some(_) => self.store.agencies().await.map_err(unavailable)?,
+        let agencies_before = match key {
+            Some(_) => self.store.agencies().await.map_err(unavailable_status)?,
             None => Vec::new(),
         };
-        let enrolled = if until.is_some() {
+        let enrolled = if expires_at.is_some() {
             let added = self.store.enrol_by_code(&hash, &certificate, now).await;
-            added.map_err(unavailable)?.map_err(refusal_status)?;
+            added.map_err(unavailable_status)?.map_err(refusal_status)?;
             member.to_string()
         } else {
-            let enrolled =
-                self.store.enrol(&hash, key, &certificate, now).await.map_err(unavailable)?;
+            let enrolled = self
+                .store
+                .enrol(&hash, key, &certificate, now)
+                .await
+                .map_err(unavailable_status)?;
             enrolled.map_err(|e| Status::permission_denied(e.to_string()))?
         };
         if enrolled != member.to_string() {
             return Err(Status::permission_denied("the token is for another member"));
         }
-        if let Some((request, chain_pem)) = repeatable.zip(chain.clone()) {
+        if let Some((request, chain_pem)) = cache_key.zip(chain.clone()) {
             self.replies.insert(request, IssuedCertificate { chain_pem, key: certificate.key });
         }
         tracing::info!(%member, serial = %certificate.serial, "enrolled");
@@ -135,7 +145,7 @@ impl MembershipService {
                 && agency.revoked_at.is_none()
                 && Some(&agency.signing_key) != key
         };
-        if before.iter().any(is_replaced) {
+        if agencies_before.iter().any(is_replaced) {
             tracing::warn!(
                 "{member} was enrolled already, and has another signing key now: ask the agency by telephone whether \
                  it made this change; if not, `aggregator node revoke {member}`"
@@ -155,7 +165,7 @@ impl Membership for MembershipService {
         _: Request<RosterRequest>,
     ) -> Result<Response<RosterReply>, Status> {
         let roster = roster::current(&self.store, self.identity.verifying_key().0).await;
-        Ok(Response::new(roster.map_err(unavailable)?.into()))
+        Ok(Response::new(roster.map_err(unavailable_status)?.into()))
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewReply>, Status> {
@@ -167,37 +177,46 @@ impl Membership for MembershipService {
         self.store
             .put_trusted_authorities(&name, &trusted.join(" "), now)
             .await
-            .map_err(unavailable)?;
+            .map_err(unavailable_status)?;
         if presented.foreign {
-            let seen = self
+            let store_result = self
                 .store
                 .put_foreign_certificate(
                     &certificate_row(&name, &presented, FOREIGN_ISSUER, None),
                     now,
                 )
                 .await;
-            seen.map_err(unavailable)?;
+            store_result.map_err(unavailable_status)?;
         }
         let authorities = self.trust.authorities();
         let issuer = authorities.issuing().fingerprint().to_string();
         let (chain, renew_now) = match &parsed.certificate_request {
             Some(_) if presented.foreign => {
                 return Err(Status::failed_precondition(
-                    "this agency's certificates come from its own authority: renew there",
+                    "this agency's certificates come from its own authority: request the renewal from that authority",
                 ));
             }
             Some(request) => {
                 let parent = Some(presented.serial.clone());
-                // Only a sign-in at the identity provider extends the lifetime. Changing the key or authority does
-                // not.
-                let has_account = self.store.has_account(&name).await.map_err(unavailable)?;
-                let until = has_account.then_some(presented.not_after);
-                let (pem, new) =
-                    self.issue(authorities.issuing(), request, &member, parent, until)?;
-                let renewed =
-                    self.store.put_renewed_certificate(&new, now).await.map_err(unavailable)?;
+                // For a user with a single sign-on account, only a sign-in at the identity provider extends the
+                // certificate's lifetime. Changing the key or the certificate authority does not.
+                let has_account =
+                    self.store.has_account(&name).await.map_err(unavailable_status)?;
+                let expires_at = has_account.then_some(presented.not_after);
+                let (pem, new_certificate) = self.issue_certificate(
+                    authorities.issuing(),
+                    request,
+                    &member,
+                    parent,
+                    expires_at,
+                )?;
+                let renewed = self
+                    .store
+                    .put_renewed_certificate(&new_certificate, now)
+                    .await
+                    .map_err(unavailable_status)?;
                 renewed.map_err(refusal_status)?;
-                let (from, serial) = (&presented.serial, &new.serial);
+                let (from, serial) = (&presented.serial, &new_certificate.serial);
                 tracing::info!(%member, %from, %serial, "certificate renewed");
                 let (from, serial) = (from.clone(), serial.clone());
                 self.audit(&member, AuditEvent::Renewed { member: name, from, serial }).await?;
@@ -205,8 +224,9 @@ impl Membership for MembershipService {
             }
             None if presented.foreign => (None, false),
             None => {
-                let known = self.store.certificate(&presented.key.0).await.map_err(unavailable)?;
-                (None, known.is_none_or(|known| known.certificate.issuer != issuer))
+                let stored =
+                    self.store.certificate(&presented.key.0).await.map_err(unavailable_status)?;
+                (None, stored.is_none_or(|stored| stored.certificate.issuer != issuer))
             }
         };
         let ca_pem = authorities.trusted_pem();
@@ -218,20 +238,21 @@ impl Membership for MembershipService {
 impl MembershipService {
     async fn audit(&self, member: &Member, event: AuditEvent) -> Result<(), Status> {
         let actor = Actor::new(self.identity.clone(), member.to_string());
-        actor.log_event(&self.store, event).await.map_err(unavailable)
+        actor.log_event(&self.store, event).await.map_err(unavailable_status)
     }
 
-    /// Issues a certificate that expires at `until`, or after the default lifetime.
-    fn issue(
+    /// Issues a certificate that expires at `expires_at`, or after the default lifetime.
+    fn issue_certificate(
         &self,
         ca: &CertificateAuthority,
         request: &[u8],
         member: &Member,
         renewed_from: Option<String>,
-        until: Option<SystemTime>,
+        expires_at: Option<SystemTime>,
     ) -> Result<(String, NewCertificate), Status> {
         let now = SystemTime::now();
-        let remaining_lifetime = until.map(|until| until.duration_since(now).unwrap_or_default());
+        let remaining_lifetime =
+            expires_at.map(|expires_at| expires_at.duration_since(now).unwrap_or_default());
         let pem = ca
             .issue_member(
                 request,
@@ -240,12 +261,13 @@ impl MembershipService {
                 now,
             )
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
-        let read = certificate::leaf_from_pem(&pem)
+        let parsed_certificate = certificate::leaf_from_pem(&pem)
             .and_then(|leaf| PeerCertificate::read(&leaf, false))
             .map_err(|e| Status::internal(e.to_string()))?;
         let issuer = ca.fingerprint().to_string();
-        let new = certificate_row(&member.to_string(), &read, &issuer, renewed_from);
-        Ok((pem, new))
+        let new_certificate =
+            certificate_row(&member.to_string(), &parsed_certificate, &issuer, renewed_from);
+        Ok((pem, new_certificate))
     }
 }
 
@@ -277,14 +299,14 @@ fn certificate_row(
     issuer: &str,
     renewed_from: Option<String>,
 ) -> NewCertificate {
-    let ends = certificate.not_after.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let expiry = certificate.not_after.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     NewCertificate {
         member: member.to_owned(),
         serial: certificate.serial.clone(),
         key: certificate.key.0,
         issuer: issuer.to_owned(),
         renewed_from,
-        ends_at: i64::try_from(ends.as_secs()).unwrap_or(i64::MAX),
+        ends_at: i64::try_from(expiry.as_secs()).unwrap_or(i64::MAX),
     }
 }
 
@@ -295,7 +317,7 @@ fn refusal_status(refusal: CertificateRefusal) -> Status {
     }
 }
 
-fn unavailable(error: StoreError) -> Status {
+fn unavailable_status(error: StoreError) -> Status {
     tracing::error!(%error, "membership");
     Status::unavailable("the aggregator cannot write its state; try again later")
 }

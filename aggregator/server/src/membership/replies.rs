@@ -1,12 +1,13 @@
-//! Recent replies to enrolments, so that a node that was interrupted before it stored its certificate can ask again.
+//! A cache of recent enrolment replies, so that a node that was interrupted before it stored its certificate can repeat
+//! its request.
 //!
-//! A repeated request gets the same certificate, and no new one is issued. The certificate is of no use without the private
-//! key of the request, which never left the node. The replies are in this process's memory only.
+//! A repeated request gets the same certificate, and no new one is issued. The certificate is of no use without the
+//! private key of the request, which never left the node. The replies are in this process's memory only.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
-/// More replies than a federation has agencies; each takes about a kilobyte.
+/// Maximum number of cached replies, which exceeds the number of agencies in a federation. Each takes about a kilobyte.
 const MAX_REPLIES: usize = 4096;
 
 /// The complete content of an enrolment request.
@@ -21,11 +22,11 @@ pub(super) struct EnrolmentRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct IssuedCertificate {
     pub(super) chain_pem: String,
-    /// The hash by which the store knows the certificate.
+    /// The hash under which the certificate is stored.
     pub(super) key: [u8; 32],
 }
 
-/// The newest replies, the oldest first.
+/// The most recent replies, ordered from oldest to newest.
 #[derive(Debug, Default)]
 pub(crate) struct RecentReplies(Mutex<VecDeque<(EnrolmentRequest, IssuedCertificate)>>);
 
@@ -38,7 +39,7 @@ impl RecentReplies {
         replies.push_back((request, issued));
     }
 
-    /// The certificate of an earlier request that was the same in every byte.
+    /// Returns the certificate issued for an earlier, identical request.
     pub(super) fn find(&self, request: &EnrolmentRequest) -> Option<IssuedCertificate> {
         let replies = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         replies.iter().find(|(earlier, _)| earlier == request).map(|(_, issued)| issued.clone())

@@ -11,10 +11,10 @@ const MAX_IDLE_TIME: Duration = Duration::from_secs(1);
 /// The elapsed time of a job, starting at 0.
 #[derive(Debug, Default)]
 pub(super) struct Clock {
-    /// Time up to `since`.
+    /// The time counted up to `updated_at`.
     counted: Duration,
     /// When the clock was last updated.
-    since: Option<Instant>,
+    updated_at: Option<Instant>,
 }
 
 impl Clock {
@@ -46,8 +46,8 @@ impl Clock {
     /// Adds the time since the last update, up to `limit`.
     fn advance(&mut self, limit: Duration) {
         let now = Instant::now();
-        let passed = self.since.replace(now).map_or(Duration::ZERO, |since| now - since);
-        self.counted += passed.min(limit);
+        let elapsed = self.updated_at.replace(now).map_or(Duration::ZERO, |since| now - since);
+        self.counted += elapsed.min(limit);
     }
 }
 
@@ -57,10 +57,10 @@ mod tests {
 
     #[test]
     fn computing_counts_and_waiting_for_hub_or_store_does_not() {
-        let after_a_minute = |then: fn(&mut Clock)| {
+        let after_a_minute = |update: fn(&mut Clock)| {
             let since = Instant::now().checked_sub(Duration::from_secs(60));
-            let mut clock = Clock { counted: Duration::ZERO, since };
-            then(&mut clock);
+            let mut clock = Clock { counted: Duration::ZERO, updated_at: since };
+            update(&mut clock);
             clock.counted.as_secs()
         };
         assert!(after_a_minute(Clock::begin_wait) >= 60);

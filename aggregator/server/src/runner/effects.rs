@@ -1,4 +1,5 @@
-//! Applies the coordinator's effects in order: state is made durable before frames are sent.
+//! Applies the effects (writes, frames and notes) that a job's coordinator returns. They are applied in order, so that
+//! state is durable before frames are sent.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +16,7 @@ use super::Runner;
 use super::messages::Report;
 use super::scratch::StoredBlob;
 
-/// How old the progress that `status` shows may be while a round runs.
+/// Maximum age of the stored progress that `status` shows while a round runs.
 const MAX_PROGRESS_AGE: Duration = Duration::from_secs(1);
 
 impl Runner {
@@ -25,10 +26,10 @@ impl Runner {
                 break;
             }
             if let Some((node, mut frames)) = self.bridge.frames(&effect) {
-                if let (Effect::Offer(_), Some(agency)) = (&effect, self.agency(node))
+                if let (Effect::Offer(_), Some(agency)) = (&effect, self.agency_name(node))
                     && let Some(link) = self.links.get(agency)
                 {
-                    frames.splice(..0, link.before_offer.iter().cloned());
+                    frames.splice(..0, link.study_offers.iter().cloned());
                 }
                 self.send(node, frames);
                 continue;
@@ -53,7 +54,7 @@ impl Runner {
         self.is_over = true;
         let metrics = &self.context.writer.metrics;
         if self.is_query() {
-            metrics.query_ended(complete, self.began.elapsed())
+            metrics.query_ended(complete, self.started_at.elapsed())
         } else {
             metrics.job_ended(complete)
         }
@@ -70,7 +71,7 @@ impl Runner {
         };
         if let Some(progress) = &commit.progress {
             self.stored_progress.clone_from(progress);
-            self.progress_at = Instant::now();
+            self.progress_stored_at = Instant::now();
         }
         if !self.commit(commit).await? {
             return Ok(());
@@ -80,17 +81,17 @@ impl Runner {
         }
         let (metrics, is_training) = (&self.context.writer.metrics, !self.is_query());
         if certified && is_training {
-            metrics.round_certified(self.since_round.elapsed());
+            metrics.round_certified(self.round_started_at.elapsed());
         }
         if aborted && is_training {
             metrics.attempt_failed();
         }
         if certified {
-            self.since_round = Instant::now();
+            self.round_started_at = Instant::now();
             self.bridge.drop_start_state();
         }
         if let Some(frame) = checkpoint {
-            self.roster().for_each(|node| self.send(node, vec![frame.clone()]));
+            self.node_indices().for_each(|node| self.send(node, vec![frame.clone()]));
         }
         Ok(())
     }
@@ -113,7 +114,7 @@ impl Runner {
             Err(error) => format!("a step of this job cannot be stored: {error}"),
         };
         self.context.writer.fail(&self.id, reason.clone()).await?;
-        for node in self.roster() {
+        for node in self.node_indices() {
             let end =
                 Effect::End { node, complete: false, reason: reason.clone(), certificate: None };
             if let Some((node, frames)) = self.bridge.frames(&end) {
@@ -133,10 +134,10 @@ impl Runner {
 
     /// Stores the progress that `status` shows. Writes are throttled, because a delay is harmless.
     pub(super) async fn store_progress(&mut self) -> anyhow::Result<()> {
-        if self.is_over || self.progress_at.elapsed() < MAX_PROGRESS_AGE {
+        if self.is_over || self.progress_stored_at.elapsed() < MAX_PROGRESS_AGE {
             return Ok(());
         }
-        self.progress_at = Instant::now();
+        self.progress_stored_at = Instant::now();
         let text = serde_json::to_string(&self.coordinator.progress())?;
         if self.stored_progress != text {
             self.stored_progress.clone_from(&text);
@@ -152,8 +153,8 @@ impl Runner {
         }
         let (metrics, stage) = (&self.context.writer.metrics, self.coordinator.stage());
         if stage != self.stage {
-            metrics.phase_ended(self.stage, self.since_stage.elapsed());
-            (self.stage, self.since_stage) = (stage, Instant::now());
+            metrics.phase_ended(self.stage, self.stage_started_at.elapsed());
+            (self.stage, self.stage_started_at) = (stage, Instant::now());
         }
         let (round, plan) = (self.coordinator.state().completed, self.coordinator.job().plan());
         metrics.job(&self.id, round, plan.rounds);
@@ -161,7 +162,7 @@ impl Runner {
     }
 
     pub(super) fn send(&mut self, node: NodeIndex, frames: Vec<ToNode>) {
-        let link = self.agency(node).and_then(|agency| self.links.get(agency));
+        let link = self.agency_name(node).and_then(|agency| self.links.get(agency));
         let Some(queue) = link.and_then(|link| link.frames.upgrade()) else { return };
         for frame in frames {
             self.context.writer.metrics.sent(frame_bytes(&frame));
@@ -174,7 +175,7 @@ impl Runner {
 
     /// Asks the hub to close an agency's session. The hub notifies all of the agency's jobs, including this one.
     fn abort_session(&mut self, node: NodeIndex, why: Option<String>) {
-        let agency = self.agency(node).map(str::to_owned);
+        let agency = self.agency_name(node).map(str::to_owned);
         if let Some(link) = agency.and_then(|agency| self.links.remove(&agency)) {
             self.context.report(Report::AbortSession {
                 agency: link.agency,
@@ -184,11 +185,11 @@ impl Runner {
         }
     }
 
-    fn agency(&self, node: NodeIndex) -> Option<&str> {
+    fn agency_name(&self, node: NodeIndex) -> Option<&str> {
         Some(&self.coordinator.manifest().roster.get(usize::from(node.0))?.agency)
     }
 
-    fn roster(&self) -> impl Iterator<Item = NodeIndex> + use<> {
+    fn node_indices(&self) -> impl Iterator<Item = NodeIndex> + use<> {
         (0..self.coordinator.manifest().roster.len() as u16).map(NodeIndex)
     }
 }
@@ -199,7 +200,7 @@ fn job_state(complete: bool) -> JobState {
 
 /// Converts a coordinator's update to a store commit.
 pub(super) fn commit_from_update(update: DurableUpdate) -> anyhow::Result<Commit<StoredBlob>> {
-    let record = update
+    let log_entries = update
         .entries
         .iter()
         .map(|e| Ok((e.sequence, e.to_line()?)))
@@ -219,7 +220,7 @@ pub(super) fn commit_from_update(update: DurableUpdate) -> anyhow::Result<Commit
         reason_code: update.end_reason.as_ref().and_then(reasons::encode),
         progress,
         snapshot: update.snapshot,
-        log_entries: record,
+        log_entries: log_entries,
         sum,
         certified,
         ..Commit::default()

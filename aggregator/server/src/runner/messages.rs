@@ -1,4 +1,6 @@
 //! Messages between the hub and a job's task.
+//!
+//! Jobs that share an agency are time-sliced: only the job that holds the *turn* may run attempts.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -16,14 +18,14 @@ pub(crate) struct Context {
     pub(crate) writer: Writer,
     pub(crate) timeouts: Timeouts,
     pub(crate) capacity: Capacity,
-    /// The rank of the job's position in the queue.
+    /// The job's priority, derived from its position in the queue. Nodes use it to order competing reservations.
     pub(crate) rank: u64,
     pub(crate) reports: mpsc::UnboundedSender<Report>,
 }
 
 impl Context {
     pub(super) fn report(&self, report: Report) {
-        // Without a hub the task ends, too.
+        // Sending fails only if the hub has stopped, in which case this task also ends.
         let _ = self.reports.send(report);
     }
 }
@@ -41,10 +43,10 @@ pub(crate) struct Link {
     pub(crate) agency: String,
     pub(crate) session: u64,
     pub(crate) hello: Hello,
-    /// Weak: the session ends when the hub lets it go.
+    /// The session's outgoing frame queue. The sender is weak, so that the session ends when the hub drops it.
     pub(crate) frames: mpsc::WeakSender<ToNode>,
     /// Offers of the job's project and study. An agency that lacks them would refuse the job permanently.
-    pub(crate) before_offer: Vec<ToNode>,
+    pub(crate) study_offers: Vec<ToNode>,
 }
 
 /// A command from the hub to a job's task.
@@ -57,7 +59,7 @@ pub(crate) enum Command {
         /// The session's flow-control permit, held until the frame is handled.
         permit: Option<OwnedSemaphorePermit>,
     },
-    /// A card has come into the catalogue.
+    /// An agency's dataset card has been added to the catalogue.
     Card {
         agency: String,
         card: String,
@@ -66,8 +68,9 @@ pub(crate) enum Command {
     Tick {
         is_open: bool,
     },
-    /// Repeats the offer to busy nodes, which do not report when they are free. While the job is behind another at one
-    /// of its agencies, a busy node does not end it: the node may lack memory or budget for both.
+    /// Repeats the offer to busy nodes, which do not report when they are free. `is_behind` means that the job waits
+    /// for another job at one of its agencies. A busy node then does not make the job time out, because the node may
+    /// lack the memory or privacy budget for both jobs.
     RetryBusy {
         is_behind: bool,
     },
@@ -77,8 +80,9 @@ pub(crate) enum Command {
     Proceed,
     /// No further attempt begins in this process.
     Drain,
-    /// Hands the job over to another process: once no work is lost, or immediately if that process already owns it.
-    Leave {
+    /// Hands the job over to another process as soon as no work would be lost, or immediately (`at_once`) if that
+    /// process already owns the job.
+    HandOver {
         at_once: bool,
     },
     #[cfg(test)]
@@ -96,7 +100,7 @@ impl Command {
 #[derive(Debug, Clone)]
 pub(crate) struct View {
     /// Number of commands handled, counting startup as one.
-    pub(crate) handled: u64,
+    pub(crate) commands_handled: u64,
     /// The manifest hash, set before the job is offered to any agency.
     pub(crate) hash: Option<[u8; 32]>,
     /// Estimated peak memory in bytes, set together with the hash.
@@ -105,22 +109,22 @@ pub(crate) struct View {
     /// Whether the job is still in the offer phase, before key agreement.
     pub(crate) is_offered: bool,
     pub(crate) in_attempt: bool,
-    /// Milliseconds that its newest attempt took.
-    pub(crate) last_attempt: u64,
+    /// Duration of the job's latest attempt, in milliseconds.
+    pub(crate) last_attempt_millis: u64,
     /// The job's reservations at its agencies; `None` for a query and during startup.
     pub(crate) claim: Option<Arc<Claim>>,
 }
 
 impl View {
-    /// Before the task has done anything.
-    pub(crate) const OPENING: Self = Self {
-        handled: 0,
+    /// The view of a task that is still starting.
+    pub(crate) const INITIAL: Self = Self {
+        commands_handled: 0,
         hash: None,
         memory: None,
         readiness: TurnReadiness::AwaitingReplies,
         is_offered: true,
         in_attempt: false,
-        last_attempt: 0,
+        last_attempt_millis: 0,
         claim: None,
     };
 }
@@ -130,7 +134,7 @@ impl View {
 pub(crate) enum Report {
     /// A job's [`View`] has changed.
     Changed,
-    /// A session must close. Without a reason, its node has stopped reading frames.
+    /// Asks the hub to close a session. A reason of `None` means that the node has stopped reading frames.
     AbortSession { agency: String, session: u64, why: Option<String> },
 }
 
@@ -138,7 +142,7 @@ pub(crate) enum Report {
 #[derive(Debug)]
 pub(crate) enum Exit {
     /// The job has ended, and these sessions were notified.
-    Over(HashSet<u64>),
+    Ended(HashSet<u64>),
     /// The job will continue in another process.
     Stopped,
 }

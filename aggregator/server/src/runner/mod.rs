@@ -1,7 +1,8 @@
-//! The task of one running job. It owns the coordinator and applies its effects in order.
+//! The task of one running job. It owns the coordinator (the job's protocol state machine) and applies the
+//! coordinator's effects in order.
 //!
-//! Its computation and writes block no other job. This module is independent of other jobs and of session setup: the
-//! hub reports connections and schedules turns.
+//! The task's computation and writes block no other job. This module is independent of other jobs and of session setup:
+//! the hub reports connections and decides when each job may run.
 
 mod clock;
 mod effects;
@@ -28,7 +29,7 @@ use crate::blocking;
 use clock::Clock;
 use messages::{Command, Context, Exit, Link, Report, StartMode, View};
 
-/// A job that has begun.
+/// The state of a started job's task.
 struct Runner {
     id: String,
     context: Context,
@@ -38,32 +39,32 @@ struct Runner {
     /// Agencies of the roster that have a session.
     links: HashMap<String, Link>,
     sources: sources::Sources,
-    began: Instant,
+    started_at: Instant,
     /// The stage at the last metrics update.
     stage: &'static str,
-    since_stage: Instant,
-    since_round: Instant,
+    stage_started_at: Instant,
+    round_started_at: Instant,
     /// The progress that was last written for `status`, and when.
     stored_progress: String,
-    progress_at: Instant,
+    progress_stored_at: Instant,
     is_over: bool,
-    /// Whether the task exits, for a handover, once no attempt is running.
+    /// Whether the task exits as soon as no attempt is running, to hand the job over to another process.
     is_leaving: bool,
 }
 
 /// Runs a job until it ends or the hub drops its command channel.
 ///
 /// # Errors
-/// If its state cannot be read or written. The hub shows the cause and starts it again later.
+/// Fails if the job's state cannot be read or written. The hub reports the cause and restarts the job later.
 pub(crate) async fn run(
     id: String,
-    opening: StartMode,
+    start_mode: StartMode,
     context: Context,
     mut commands: mpsc::UnboundedReceiver<Command>,
     view: watch::Sender<View>,
 ) -> anyhow::Result<Exit> {
-    let opened = opening::open(id, opening, context, &view).await;
-    let Some(mut job) = opened? else { return Ok(Exit::Over(HashSet::new())) };
+    let opened = opening::create_runner(id, start_mode, context, &view).await;
+    let Some(mut job) = opened? else { return Ok(Exit::Ended(HashSet::new())) };
     // Startup counts as the first command.
     let (mut handled, mut affects_turn) = (1, true);
     while !job.is_over {
@@ -74,7 +75,7 @@ pub(crate) async fn run(
         } else {
             commands.recv().await
         };
-        let Some(command) = command.filter(|c| !matches!(c, Command::Leave { at_once: true }))
+        let Some(command) = command.filter(|c| !matches!(c, Command::HandOver { at_once: true }))
         else {
             return Ok(Exit::Stopped);
         };
@@ -82,7 +83,7 @@ pub(crate) async fn run(
         (handled, affects_turn) = (handled + 1, command.affects_turn());
         job.handle_command(command).await?;
     }
-    Ok(Exit::Over(job.links.values().map(|link| link.session).collect()))
+    Ok(Exit::Ended(job.links.values().map(|link| link.session).collect()))
 }
 
 impl Runner {
@@ -96,12 +97,12 @@ impl Runner {
             clock: Clock::default(),
             links: HashMap::new(),
             sources: sources::Sources::default(),
-            began: now,
+            started_at: now,
             stage,
-            since_stage: now,
-            since_round: now,
+            stage_started_at: now,
+            round_started_at: now,
             stored_progress: String::new(),
-            progress_at: now,
+            progress_stored_at: now,
             is_over: false,
             is_leaving: false,
         }
@@ -117,7 +118,7 @@ impl Runner {
             Command::Disconnected(agency) => {
                 self.links.remove(&agency);
                 let Some(node) = self.index_of(&agency) else { return Ok(()) };
-                self.handle(Event::Disconnected(node)).await
+                self.handle_event(Event::Disconnected(node)).await
             }
             Command::Frame { agency, frame, permit: _until_handled } => {
                 self.on_frame(&agency, *frame).await
@@ -130,7 +131,7 @@ impl Runner {
                 if !is_open {
                     self.check_cancelled().await?;
                 }
-                self.handle(Event::Tick).await?;
+                self.handle_event(Event::Tick).await?;
                 self.store_progress().await
             }
             Command::RetryBusy { is_behind } if self.coordinator.is_offered() => {
@@ -157,8 +158,8 @@ impl Runner {
                 Ok(())
             }
             // A query in progress cannot resume in another process, so it finishes here.
-            Command::Leave { .. } if self.is_query() && !self.coordinator.is_offered() => Ok(()),
-            Command::Leave { .. } => {
+            Command::HandOver { .. } if self.is_query() && !self.coordinator.is_offered() => Ok(()),
+            Command::HandOver { .. } => {
                 self.coordinator.drain();
                 self.is_leaving = true;
                 Ok(())
@@ -181,12 +182,13 @@ impl Runner {
         } else {
             self.bridge.resume(&link.hello)
         };
-        // Send the checkpoint, so that the node can verify it against those that it received earlier.
+        // Send the job log's checkpoint, so that the node can verify it against the checkpoints that it received
+        // earlier.
         let head = self.coordinator.checkpoint();
         let checkpoint = head.and_then(|head| self.bridge.checkpoint(head));
         self.send(node, checkpoint.into_iter().collect());
         self.bridge.set_rank(self.coordinator.offer_rank(self.context.rank));
-        self.handle(Event::Connected(node, resume)).await
+        self.handle_event(Event::Connected(node, resume)).await
     }
 
     async fn on_frame(&mut self, agency: &str, mut frame: FromNode) -> anyhow::Result<()> {
@@ -198,26 +200,26 @@ impl Runner {
         let Some(event) = self.bridge.event(node, frame) else { return Ok(()) };
         let spec = self.coordinator.job().spec();
         let event = refusals::explain_refusal(&self.context.writer.store, event, spec).await;
-        self.handle(event).await
+        self.handle_event(event).await
     }
 
     async fn check_cancelled(&mut self) -> anyhow::Result<()> {
         match self.context.writer.store.job(&self.id).await {
             Ok(Some(job)) if job.state == JobState::Failed => {
-                let text = reasons::record_text(job.reason, job.reason_code.as_deref());
-                self.handle(Event::Cancelled(text)).await
+                let text = reasons::job_log_text(job.reason, job.reason_code.as_deref());
+                self.handle_event(Event::Cancelled(text)).await
             }
             Ok(Some(job)) if job.state == JobState::Done => {
                 Err(StoreError::NotOwner(self.id.clone()).into())
             }
-            // The next tick looks again.
+            // A temporary error is ignored, because the next tick repeats the check.
             Err(error) if !error.failure_cause().is_temporary() => Err(error.into()),
             _ => Ok(()),
         }
     }
 
     /// Passes an event to the coordinator and applies the resulting effects.
-    async fn handle(&mut self, event: Event) -> anyhow::Result<()> {
+    async fn handle_event(&mut self, event: Event) -> anyhow::Result<()> {
         if self.is_over {
             return Ok(());
         }
@@ -227,23 +229,25 @@ impl Runner {
     }
 
     /// Publishes the job's state, and wakes the hub if scheduling may depend on it.
-    fn publish_view(&self, view: &watch::Sender<View>, handled: u64, is_awaited: bool) {
-        let (before, job) = (view.borrow().clone(), &self.coordinator);
-        // The claim is fixed after the offer phase, so it is not recomputed for every frame.
-        let may_change = !self.is_query() && (before.is_offered || job.is_offered());
+    fn publish_view(&self, view: &watch::Sender<View>, handled: u64, affects_turn: bool) {
+        let (previous_view, job) = (view.borrow().clone(), &self.coordinator);
+        // The claim (the job's reservations at its agencies) is fixed after the offer phase, so it is not recomputed
+        // for every frame.
+        let may_change = !self.is_query() && (previous_view.is_offered || job.is_offered());
         let claim = may_change.then(|| Arc::new(job.claim(self.context.rank)));
-        let now = View {
-            handled,
+        let new_view = View {
+            commands_handled: handled,
             readiness: job.readiness(),
             is_offered: job.is_offered(),
             in_attempt: job.in_attempt(),
-            last_attempt: job.last_attempt_millis(),
-            claim: claim.or(before.claim),
-            ..before
+            last_attempt_millis: job.last_attempt_millis(),
+            claim: claim.or(previous_view.claim),
+            ..previous_view
         };
-        let has_changed = (now.readiness, now.in_attempt) != (before.readiness, before.in_attempt);
-        view.send_replace(now);
-        if is_awaited || has_changed {
+        let has_changed = (new_view.readiness, new_view.in_attempt)
+            != (previous_view.readiness, previous_view.in_attempt);
+        view.send_replace(new_view);
+        if affects_turn || has_changed {
             self.context.report(Report::Changed);
         }
     }

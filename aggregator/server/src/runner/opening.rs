@@ -21,23 +21,23 @@ use super::messages::{Context, StartMode, View};
 use crate::blocking;
 
 /// The end reason of a query that was running when the service stopped.
-const INTERRUPTED: &str = "the service restarted while the query was running: ask again. Budget that agencies had charged for it stays charged";
+const QUERY_INTERRUPTED_REASON: &str = "the service restarted while the query was running: ask again. Budget that agencies had charged for it stays charged";
 
 /// Creates a job's runner. Returns `None` if the job failed before it had a coordinator.
-pub(super) async fn open(
+pub(super) async fn create_runner(
     id: String,
-    opening: StartMode,
+    start_mode: StartMode,
     context: Context,
     view: &watch::Sender<View>,
 ) -> anyhow::Result<Option<Runner>> {
-    let (started, is_new) = match opening {
+    let (start_result, is_new) = match start_mode {
         StartMode::Begin { manifest, from_job } => {
-            (begin(&context, *manifest, from_job).await?, true)
+            (create_coordinator(&context, *manifest, from_job).await?, true)
         }
-        StartMode::Restore(job) => (restore(&context, *job).await?, false),
+        StartMode::Restore(job) => (restore_coordinator(&context, *job).await?, false),
     };
-    let (mut coordinator, mut bridge, effects) = match started {
-        Ok(started) => started,
+    let (mut coordinator, mut bridge, effects) = match start_result {
+        Ok(start_result) => start_result,
         Err(error) => {
             context.writer.fail(&id, format!("{error:#}")).await?;
             return Ok(None);
@@ -65,12 +65,12 @@ type StartResult = anyhow::Result<(Coordinator, Bridge, Vec<Effect>)>;
 ///
 /// # Errors
 /// If the database is temporarily unreadable, which does not fail the job.
-async fn begin(
+async fn create_coordinator(
     context: &Context,
     mut manifest: Manifest,
     from_job: Option<String>,
 ) -> anyhow::Result<StartResult> {
-    let predecessor_job = match predecessor(context, from_job.as_deref()).await {
+    let predecessor_job = match load_predecessor(context, from_job.as_deref()).await {
         Ok(predecessor_job) => predecessor_job,
         Err(OperationError::Store(error)) => return Err(error.into()),
         Err(error) => return Ok(Err(error.into())),
@@ -85,12 +85,17 @@ async fn begin(
     }))
 }
 
+/// Restores a job's coordinator from the store.
+///
 /// # Errors
-/// From the database, if the job's snapshot or state is damaged, or if the job that it goes on from is lost. An operator can
-/// repair these, whereas an end of the job would be final.
-async fn restore(context: &Context, job: tributary_store::Job) -> anyhow::Result<StartResult> {
+/// Fails on a database error, if the job's snapshot or state is damaged, or if the job whose model it continues is
+/// missing. These errors do not end the job, because an operator can repair them.
+async fn restore_coordinator(
+    context: &Context,
+    job: tributary_store::Job,
+) -> anyhow::Result<StartResult> {
     let certified = context.writer.store.state(&job.id).await?.map(|s| (s.bytes, s.certificate));
-    let predecessor_job = match predecessor(context, job.from_job.as_deref()).await {
+    let predecessor_job = match load_predecessor(context, job.from_job.as_deref()).await {
         Ok(predecessor_job) => predecessor_job,
         Err(OperationError::Store(error)) => return Err(error.into()),
         Err(_) => {
@@ -104,23 +109,23 @@ async fn restore(context: &Context, job: tributary_store::Job) -> anyhow::Result
     };
     let snapshot = serde_json::from_slice(job.snapshot.as_deref().unwrap_or_default());
     let snapshot: Snapshot = snapshot.context(StoreError::Corrupt("job.snapshot"))?;
-    let started: StartResult = blocking(|| {
+    let start_result: StartResult = blocking(|| {
         let text = job.manifest.as_deref().ok_or(StoreError::Corrupt("job.manifest"))?;
-        let planned = Job::from_canonical(text)?;
+        let planned_job = Job::from_canonical(text)?;
         let (mut bridge, start, setup) =
-            coordinator_inputs(context, &planned, predecessor_job.as_ref())?;
+            coordinator_inputs(context, &planned_job, predecessor_job.as_ref())?;
         if certified.is_some() {
             bridge.drop_start_state();
         }
         let coordinator =
-            Coordinator::restore(planned, start, setup, initial_time(), &snapshot, certified)?;
+            Coordinator::restore(planned_job, start, setup, initial_time(), &snapshot, certified)?;
         Ok((coordinator, bridge, Vec::new()))
     });
-    match started {
+    match start_result {
         Err(error) if matches!(error.downcast_ref(), Some(CoordinatorError::Stored(_))) => {
             Err(error.context(StoreError::Corrupt("job.state")))
         }
-        started => Ok(started),
+        start_result => Ok(start_result),
     }
 }
 
@@ -128,14 +133,14 @@ impl Runner {
     /// Commits the manifest, the first job log entry and the snapshot atomically.
     async fn store_start(&mut self, effects: Vec<Effect>) -> anyhow::Result<()> {
         let mut effects = effects.into_iter();
-        let first = match effects.next() {
+        let first_commit = match effects.next() {
             Some(Effect::Persist(update)) => commit_from_update(*update)?,
             _ => Commit::default(),
         };
         let job = self.coordinator.job();
         let (hash, manifest) = (job.hash().to_string(), Some(job.text().to_owned()));
         let state = Some((JobState::Training, String::new()));
-        if !self.commit(Commit { state, manifest, ..first }).await? {
+        if !self.commit(Commit { state, manifest, ..first_commit }).await? {
             return Ok(());
         }
         tracing::info!(job = %self.id, "job begins");
@@ -143,8 +148,8 @@ impl Runner {
         self.apply_effects(effects.collect()).await
     }
 
-    /// Resumes a restored job. A query in progress ends instead, because agencies that also restarted have closed it. A
-    /// query that awaits acceptance keeps waiting.
+    /// Resumes a restored job. A query in progress is cancelled instead, because nodes that also restarted have already
+    /// closed it. A query that awaits acceptance keeps waiting.
     async fn resume_after_restart(&mut self) -> anyhow::Result<()> {
         self.coordinator.hold();
         let (job, state) = (self.coordinator.job(), self.coordinator.state());
@@ -156,8 +161,8 @@ impl Runner {
             // Key agreement has not started.
             _ if self.coordinator.epoch() == 0 => Ok(()),
             // The sum is certified; only the job's end was not stored.
-            None => self.handle(Event::Tick).await,
-            Some(_) => self.handle(Event::Cancelled(INTERRUPTED.into())).await,
+            None => self.handle_event(Event::Tick).await,
+            Some(_) => self.handle_event(Event::Cancelled(QUERY_INTERRUPTED_REASON.into())).await,
         }
     }
 }
@@ -168,7 +173,7 @@ fn initial_time() -> Now {
 }
 
 /// Loads the job whose model this job continues training.
-async fn predecessor(
+async fn load_predecessor(
     context: &Context,
     from_job: Option<&str>,
 ) -> Result<Option<StoredPredecessor>, OperationError> {
@@ -186,19 +191,20 @@ fn coordinator_inputs(
     job: &Job,
     predecessor_job: Option<&StoredPredecessor>,
 ) -> anyhow::Result<(Bridge, Option<StartModel>, Setup)> {
-    let (writer, configured) = (&context.writer, context.timeouts);
+    let (writer, configured_timeouts) = (&context.writer, context.timeouts);
     let timeouts = match job.spec().is_query() {
-        // A round of an analysis computes on every row.
-        true if job.plan().is_analysis => {
-            Timeouts { rejoin: crate::turns::max_training_pause(configured), ..configured }
-        }
+        // An analysis round processes every row, so it keeps the training timeout.
+        true if job.plan().is_analysis => Timeouts {
+            rejoin: crate::turns::max_training_pause(configured_timeouts),
+            ..configured_timeouts
+        },
         // A query does no training, and waits only briefly for a node to reconnect.
         true => Timeouts {
-            train: configured.step,
-            rejoin: crate::turns::max_training_pause(configured),
-            ..configured
+            train: configured_timeouts.step,
+            rejoin: crate::turns::max_training_pause(configured_timeouts),
+            ..configured_timeouts
         },
-        false => configured,
+        false => configured_timeouts,
     };
     let scratch = super::scratch::in_folder(writer.scratch_folder.clone());
     let setup = Setup { identity: writer.identity.clone(), timeouts, scratch };

@@ -48,11 +48,11 @@ pub(super) async fn explain_refusal(store: &Store, event: Event, spec: &JobSpec)
 
 /// Returns a message if the job's study has expired.
 async fn study_expiry_message(store: &Store, spec: &JobSpec) -> Option<String> {
-    let stored = studies::resolve(&View::whole(store), spec.study.as_ref()?).await.ok()?;
+    let stored = studies::resolve(&View::unrestricted(store), spec.study.as_ref()?).await.ok()?;
     let study = Study::from_canonical(&stored.text).ok()?;
-    let short: String = hex::encode(stored.hash).chars().take(SHORT_HASH_DIGITS).collect();
+    let short_hash: String = hex::encode(stored.hash).chars().take(SHORT_HASH_DIGITS).collect();
     is_over(&study, unix_now())
-        .then(|| format!("its study {short} was for jobs until {}", study.until))
+        .then(|| format!("its study {short_hash} was for jobs until {}", study.until))
 }
 
 #[cfg(test)]

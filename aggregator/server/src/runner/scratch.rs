@@ -15,8 +15,8 @@ pub(crate) fn folder(store: &Store) -> Arc<ScratchFolder> {
     Arc::new(ScratchFolder::new(store.folder(), |error| {
         tracing::error!(
             %error,
-            "a scratch file in the data directory fails; what cannot be written stays in memory. Free disk space, or \
-             check the disk"
+            "a scratch file in the data directory failed; data that cannot be written stays in memory. Free disk \
+             space, or check the disk"
         );
     }))
 }
@@ -26,7 +26,7 @@ pub(super) fn in_folder(folder: Arc<ScratchFolder>) -> Scratch {
     Scratch::new(MIN_SPILL_BYTES, move || folder.file())
 }
 
-/// A sum or a state as the store reads it.
+/// A round sum or model state that the store reads in pieces when it commits the value.
 #[derive(Debug)]
 pub(crate) struct StoredBlob(pub(super) Blob);
 
@@ -35,7 +35,7 @@ impl PiecewiseValue for StoredBlob {
         self.0.size()
     }
 
-    fn read(&self, first: usize, into: &mut [u8]) -> io::Result<()> {
-        self.0.read(first, into)
+    fn read(&self, offset: usize, buffer: &mut [u8]) -> io::Result<()> {
+        self.0.read(offset, buffer)
     }
 }

@@ -1,8 +1,9 @@
 //! Source statements, in which agencies declare their dataset when they accept a job.
 //!
-//! Statements are stored in the transaction of the job's next step, before its next round. Every survivor's statement
-//! is therefore stored without delaying a round. An invalid statement is dropped with a warning. The acceptance still
-//! counts unless the job names a study: verifying such a job requires a statement from every participant.
+//! Statements are stored in the transaction of the job's next step, before its next round. The statement of every
+//! agency that contributes to a round is therefore stored without delaying a round. An invalid statement is dropped
+//! with a warning. The acceptance still counts unless the job names a study: verifying such a job requires a statement
+//! from every participant.
 
 use std::collections::BTreeMap;
 
@@ -71,8 +72,8 @@ impl Runner {
 }
 
 impl Sources {
-    /// Stores a statement again with the dataset card that it awaited, because a later card will replace this one in
-    /// the catalogue.
+    /// Queues a statement for storage again, now with the dataset card that it references. The card must be copied
+    /// because a later version will replace it in the catalogue.
     pub(super) fn add_card(&mut self, agency: &str, card: &str) {
         let hash = card_digest(card.as_bytes()).to_string();
         let latest = self.latest.as_mut().and_then(|latest| latest.get_mut(agency));
@@ -99,27 +100,27 @@ async fn verify_and_queue(
         from_round: job.coordinator.state().completed,
     };
     let statement = source.verify_in(job.coordinator.job())?;
-    ensure!(statement.agency == agency, "it is from {}", statement.agency);
+    ensure!(statement.agency == agency, "the statement is from {}", statement.agency);
     let latest = job.sources.latest.get_or_insert_default();
-    let last = latest.get(agency);
+    let previous = latest.get(agency);
     // Nodes repeat their statement in every session.
-    if last.is_some_and(|last| last.source.statement == source.statement) {
+    if previous.is_some_and(|previous| previous.source.statement == source.statement) {
         return Ok(());
     }
-    let times = last.map_or(0, |last| last.statement_count) + 1;
+    let statement_count = previous.map_or(0, |previous| previous.statement_count) + 1;
     ensure!(
-        times <= MAX_STATEMENTS,
+        statement_count <= MAX_STATEMENTS,
         "the agency has already made {MAX_STATEMENTS} source statements in this job"
     );
     // A card that cannot be read now is looked up again when it is needed.
     let card = find_card(store, &statement).await.unwrap_or_default();
     let awaited_card = statement.card.filter(|_| card.is_none());
-    let new = source_row(agency, &SignedSource { card, ..source.clone() })?;
+    let row = source_row(agency, &SignedSource { card, ..source.clone() })?;
     latest.insert(
         agency.to_owned(),
-        LatestStatement { source, awaited_card, statement_count: times },
+        LatestStatement { source, awaited_card, statement_count: statement_count },
     );
-    job.sources.pending.push(new);
+    job.sources.pending.push(row);
     Ok(())
 }
 
@@ -137,12 +138,13 @@ async fn load_statements(
     for stored in store.sources(job).await? {
         let mut source = parse_statement(&stored)?;
         let card = source.card.take();
-        let named = serde_json::from_str::<SourceStatement>(&source.statement)?.card;
-        let awaited_card = named.filter(|_| card.is_none());
-        let times = latest.get(&stored.agency).map_or(0, |last| last.statement_count) + 1;
+        let card_hash = serde_json::from_str::<SourceStatement>(&source.statement)?.card;
+        let awaited_card = card_hash.filter(|_| card.is_none());
+        let statement_count =
+            latest.get(&stored.agency).map_or(0, |previous| previous.statement_count) + 1;
         latest.insert(
             stored.agency,
-            LatestStatement { source, awaited_card, statement_count: times },
+            LatestStatement { source, awaited_card, statement_count: statement_count },
         );
     }
     Ok(latest)

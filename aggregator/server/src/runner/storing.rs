@@ -22,39 +22,39 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Interval between log messages about an unavailable store.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Writes for the hub, or for one job.
+/// A store writer for the hub or for one job, which retries temporary failures.
 #[derive(Clone)]
 pub(crate) struct Writer {
     pub(crate) store: Store,
     pub(crate) identity: Arc<Identity>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) scratch_folder: Arc<ScratchFolder>,
-    /// True once the service is to stop.
+    /// Becomes true when shutdown is requested.
     pub(crate) stop: watch::Receiver<bool>,
-    /// This process's ownership term for the job, in a cluster.
+    /// This process's ownership term (fencing token) for the job, in a cluster.
     term: Option<i64>,
     /// The writes that wait for the store.
-    stalled: Arc<Stalls>,
+    stalled: Arc<StalledWrites>,
     /// Queues writers in order. SQLite allows one writer and would make the others sleep and poll.
     write_lock: Arc<Mutex<()>>,
 }
 
 /// The writes that wait for the store.
 #[derive(Default)]
-struct Stalls {
+struct StalledWrites {
     count: AtomicUsize,
-    /// The newest error of the object store among them.
+    /// The most recent object store error of a stalled write.
     object_store_error: std::sync::Mutex<Option<String>>,
 }
 
-impl Stalls {
+impl StalledWrites {
     fn object_store_error(&self) -> std::sync::MutexGuard<'_, Option<String>> {
         self.object_store_error.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Guard that counts one stalled write until it is dropped.
-struct StallGuard<'a>(&'a Stalls);
+struct StallGuard<'a>(&'a StalledWrites);
 
 impl Drop for StallGuard<'_> {
     fn drop(&mut self) {
@@ -72,14 +72,14 @@ impl Writer {
     }
 
     /// Returns a writer whose commits require this ownership term.
-    pub(crate) fn in_term(self, term: Option<i64>) -> Self {
+    pub(crate) fn with_term(self, term: Option<i64>) -> Self {
         Self { term, ..self }
     }
 
-    /// Makes a step of a job durable, as soon as the store takes it.
+    /// Commits a step of a job, retrying until the store accepts the write.
     ///
     /// # Errors
-    /// If waiting does not help, or the service is to stop.
+    /// Fails if the error is not temporary, or if shutdown is requested during the retries.
     pub(crate) async fn commit(
         &self,
         job: &str,
@@ -89,7 +89,7 @@ impl Writer {
         self.retry_write(|| self.store.commit_piecewise(job, &commit)).await
     }
 
-    /// Stores a step without large values if the store takes it now.
+    /// Commits a step that has no large values, without retrying.
     pub(crate) async fn try_commit(&self, job: &str, commit: Commit) -> Result<(), StoreError> {
         self.store.commit(job, &Commit { term: self.term, ..commit }).await
     }
@@ -114,8 +114,8 @@ impl Writer {
         self.stalled.count.load(Ordering::Relaxed) > 0
     }
 
-    /// The error of a write that waits for the object store, if there is one.
-    pub(crate) fn refused_write(&self) -> Option<String> {
+    /// Returns the error of a write that is waiting for the object store, if any.
+    pub(crate) fn object_store_error(&self) -> Option<String> {
         self.stalled.object_store_error().clone()
     }
 
@@ -129,7 +129,7 @@ impl Writer {
                 if self.store.is_shared() { None } else { Some(self.write_lock.lock().await) };
             let error = match write().await {
                 Err(error) if error.failure_cause().is_temporary() => error,
-                done => return done,
+                result => return result,
             };
             drop(write_guard);
             stalled.get_or_insert_with(|| {
@@ -141,8 +141,8 @@ impl Writer {
             }
             // Idle scratch files may hold the disk space that the write needs.
             blocking(|| self.scratch_folder.close_idle());
-            self.metrics.disk(Some(&error.to_string()));
-            if last_logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            self.metrics.set_disk_problem(Some(&error.to_string()));
+            if last_logged.is_none_or(|logged_at| logged_at.elapsed() >= LOG_INTERVAL) {
                 tracing::error!("{error}. All jobs pause until then, and resume automatically");
                 last_logged = Some(Instant::now());
             }
@@ -156,6 +156,6 @@ impl Writer {
 
 /// Waits until shutdown is requested.
 pub(crate) async fn wait_for_stop(mut stop: watch::Receiver<bool>) {
-    // An error means that the sender is gone, which is as good as a signal.
+    // An error means that the sender was dropped, which is treated as a shutdown request.
     let _ = stop.wait_for(|stop| *stop).await;
 }

@@ -31,7 +31,7 @@ pub(crate) struct ScheduledJob<'a> {
     /// Whether the job is still in the offer phase, before key agreement.
     pub(crate) is_offered: bool,
     /// Duration of the job's latest attempt.
-    pub(crate) last_attempt: u64,
+    pub(crate) last_attempt_millis: u64,
 }
 
 /// A scheduling decision for one job.
@@ -58,7 +58,7 @@ struct TurnState {
     /// When the job gained or lost the turn.
     since: u64,
     /// Sequence number of that change, which orders changes within one millisecond.
-    order: u64,
+    sequence: u64,
     /// Whether a query has overtaken the job while it waited.
     was_overtaken: bool,
 }
@@ -67,7 +67,7 @@ struct TurnState {
 #[derive(Debug, Default)]
 pub(crate) struct Turns {
     states: HashMap<String, TurnState>,
-    changes: u64,
+    change_count: u64,
 }
 
 impl Turns {
@@ -78,17 +78,22 @@ impl Turns {
         timeouts: Timeouts,
         jobs: &[ScheduledJob],
     ) -> Vec<(String, Step)> {
-        let mut all: Vec<(&ScheduledJob, TurnState)> = Vec::new();
+        let mut job_states: Vec<(&ScheduledJob, TurnState)> = Vec::new();
         for scheduled in jobs {
             let is_idle =
                 scheduled.readiness.is_some_and(|readiness| readiness != TurnReadiness::Running);
-            let known = self.states.get(scheduled.id).copied();
-            let known = known.filter(|state| state.turn != Turn::Ending || !is_idle);
-            all.push((scheduled, known.unwrap_or_else(|| self.next_state(Turn::Waiting, now))));
+            let previous_state = self.states.get(scheduled.id).copied();
+            let previous_state =
+                previous_state.filter(|state| state.turn != Turn::Ending || !is_idle);
+            job_states.push((
+                scheduled,
+                previous_state.unwrap_or_else(|| self.next_state(Turn::Waiting, now)),
+            ));
         }
-        // For each agency: the job that has or is next for its turn, and the query whose keys it holds.
+        // Map each agency to the job that holds or is next for its turn, and to the query for which it has agreed on
+        // keys.
         let (mut turn_holders, mut active_queries) = (HashMap::new(), HashMap::new());
-        for (i, (scheduled, state)) in all.iter().enumerate() {
+        for (i, (scheduled, state)) in job_states.iter().enumerate() {
             let agencies = || scheduled.agencies.iter().map(move |agency| (agency, i));
             if state.turn != Turn::Waiting {
                 turn_holders.extend(agencies());
@@ -98,106 +103,117 @@ impl Turns {
             }
         }
         let mut steps = Vec::new();
-        for i in ready_order(&all, now, max_training_pause(timeouts)) {
-            let scheduled = all[i].0;
-            let others = |by: &HashMap<&String, usize>| {
-                let others = scheduled.agencies.iter().filter_map(|agency| by.get(agency).copied());
-                let mut others: Vec<usize> = others.filter(|other| *other != i).collect();
-                others.sort_unstable();
-                others.dedup();
-                others
+        for i in ready_order(&job_states, now, max_training_pause(timeouts)) {
+            let scheduled = job_states[i].0;
+            let other_jobs = |job_by_agency: &HashMap<&String, usize>| {
+                let other_jobs = scheduled
+                    .agencies
+                    .iter()
+                    .filter_map(|agency| job_by_agency.get(agency).copied());
+                let mut other_jobs: Vec<usize> = other_jobs.filter(|other| *other != i).collect();
+                other_jobs.sort_unstable();
+                other_jobs.dedup();
+                other_jobs
             };
-            if let Some(other) = others(&active_queries).first().filter(|_| scheduled.is_query) {
+            if let Some(other) = other_jobs(&active_queries).first().filter(|_| scheduled.is_query)
+            {
                 steps.push((
                     scheduled.id.to_owned(),
-                    Step::Waits(wait_reason(scheduled, all[*other].0)),
+                    Step::Waits(wait_reason(scheduled, job_states[*other].0)),
                 ));
                 continue;
             }
-            let blockers = others(&turn_holders);
+            let blockers = other_jobs(&turn_holders);
             // Reserve the agencies against later jobs; otherwise this job could starve.
             for agency in scheduled.agencies {
                 turn_holders.entry(agency).or_insert(i);
             }
             for (other, state) in
-                blockers.iter().map(|other| (*other, all[*other].1)).collect::<Vec<_>>()
+                blockers.iter().map(|other| (*other, job_states[*other].1)).collect::<Vec<_>>()
             {
                 let held_for = now.saturating_sub(state.since);
                 if state.turn == Turn::Active
-                    && should_yield(all[other].0, scheduled, held_for, timeouts)
+                    && should_yield(job_states[other].0, scheduled, held_for, timeouts)
                 {
-                    all[other].1.turn = Turn::Ending;
-                    steps.push((all[other].0.id.to_owned(), Step::Hold));
+                    job_states[other].1.turn = Turn::Ending;
+                    steps.push((job_states[other].0.id.to_owned(), Step::Hold));
                 }
             }
             if let Some(other) = blockers.first() {
                 steps.push((
                     scheduled.id.to_owned(),
-                    Step::Waits(wait_reason(scheduled, all[*other].0)),
+                    Step::Waits(wait_reason(scheduled, job_states[*other].0)),
                 ));
                 continue;
             }
-            all[i].1 = self.next_state(Turn::Active, now);
+            job_states[i].1 = self.next_state(Turn::Active, now);
             steps.push((scheduled.id.to_owned(), Step::Proceed));
             if scheduled.is_query {
-                mark_overtaken(&mut all, scheduled);
+                mark_overtaken(&mut job_states, scheduled);
             }
         }
-        self.states =
-            all.into_iter().map(|(scheduled, state)| (scheduled.id.to_owned(), state)).collect();
+        self.states = job_states
+            .into_iter()
+            .map(|(scheduled, state)| (scheduled.id.to_owned(), state))
+            .collect();
         steps
     }
 
     fn next_state(&mut self, turn: Turn, since: u64) -> TurnState {
-        self.changes += 1;
-        TurnState { turn, since, order: self.changes, was_overtaken: false }
+        self.change_count += 1;
+        TurnState { turn, since, sequence: self.change_count, was_overtaken: false }
     }
 }
 
 /// Returns the indices of the ready jobs, in priority order.
-fn ready_order(all: &[(&ScheduledJob, TurnState)], now: u64, max_pause: u64) -> Vec<usize> {
+fn ready_order(job_states: &[(&ScheduledJob, TurnState)], now: u64, max_pause: u64) -> Vec<usize> {
     let rank = |(i, (scheduled, state)): (usize, &(&ScheduledJob, TurnState))| {
-        let is_due =
-            state.was_overtaken && now >= state.since + scheduled.last_attempt.min(max_pause);
+        let is_due = state.was_overtaken
+            && now >= state.since + scheduled.last_attempt_millis.min(max_pause);
         let rank = if scheduled.is_query {
             (1, i as u64)
         } else {
-            (if is_due { 0 } else { 2 }, state.order)
+            (if is_due { 0 } else { 2 }, state.sequence)
         };
         (state.turn == Turn::Waiting && scheduled.readiness == Some(TurnReadiness::Ready))
             .then_some((rank, i))
     };
-    let mut ranked: Vec<_> = all.iter().enumerate().filter_map(rank).collect();
+    let mut ranked: Vec<_> = job_states.iter().enumerate().filter_map(rank).collect();
     ranked.sort_unstable();
     ranked.into_iter().map(|(_, i)| i).collect()
 }
 
-/// Returns whether `job`, which has held the turn for `held_for`, yields it to the job `to`.
-fn should_yield(job: &ScheduledJob, to: &ScheduledJob, held_for: u64, timeouts: Timeouts) -> bool {
+/// Returns whether `job`, which has held the turn for `held_for`, yields it to `next_job`.
+fn should_yield(
+    job: &ScheduledJob,
+    next_job: &ScheduledJob,
+    held_for: u64,
+    timeouts: Timeouts,
+) -> bool {
     let Some(readiness) = job.readiness else { return false };
     match (job.is_query, readiness) {
         (_, TurnReadiness::Blocked) => true,
         // Nodes are loading this job's dataset, and would be late for another job's key agreement.
-        (false, TurnReadiness::AwaitingReplies) if job.is_offered && !to.is_query => {
+        (false, TurnReadiness::AwaitingReplies) if job.is_offered && !next_job.is_query => {
             held_for >= timeouts.train
         }
         (false, TurnReadiness::AwaitingReplies) => true,
-        // Its attempt is about to begin.
+        // The job's attempt is about to begin.
         (false, TurnReadiness::Ready) => false,
         (false, TurnReadiness::Running) => {
-            let share = to.last_attempt.saturating_sub(job.last_attempt);
-            to.is_query || job.last_attempt == 0 || held_for >= share
+            let time_slice = next_job.last_attempt_millis.saturating_sub(job.last_attempt_millis);
+            next_job.is_query || job.last_attempt_millis == 0 || held_for >= time_slice
         }
-        (true, TurnReadiness::AwaitingReplies) if to.is_query => {
+        (true, TurnReadiness::AwaitingReplies) if next_job.is_query => {
             held_for >= timeouts.step / SILENT_AGENCY_DIVISOR
         }
-        (true, _) => !to.is_query && held_for >= max_training_pause(timeouts),
+        (true, _) => !next_job.is_query && held_for >= max_training_pause(timeouts),
     }
 }
 
-fn mark_overtaken(all: &mut [(&ScheduledJob, TurnState)], query: &ScheduledJob) {
+fn mark_overtaken(job_states: &mut [(&ScheduledJob, TurnState)], query: &ScheduledJob) {
     let query_agencies: HashSet<&String> = query.agencies.iter().collect();
-    for (scheduled, state) in all.iter_mut().filter(|(scheduled, _)| !scheduled.is_query) {
+    for (scheduled, state) in job_states.iter_mut().filter(|(scheduled, _)| !scheduled.is_query) {
         state.was_overtaken |=
             scheduled.agencies.iter().any(|agency| query_agencies.contains(agency));
     }

@@ -4,42 +4,46 @@ use super::*;
 
 const TIMEOUTS: Timeouts = Timeouts { gather: 1000, step: 1000, train: 1000, rejoin: 1000 };
 
-/// A job whose attempts all take the same time. A query has one.
+/// A simulated job whose attempts all take the same time. A query has a single attempt.
 #[derive(Debug, Default)]
 struct FakeJob {
     id: String,
     agencies: Vec<String>,
-    attempt: u64,
+    attempt_millis: u64,
     has_turn: bool,
     /// When the running attempt ends.
-    until: Option<u64>,
+    attempt_end: Option<u64>,
     /// The start time of each attempt.
-    began: Vec<u64>,
+    start_times: Vec<u64>,
 }
 
-/// Agencies are letters; the names of queries begin with `q`.
-fn fake_job(id: &str, agencies: &str, attempt: u64) -> FakeJob {
+/// Creates a simulated job. Each letter of `agencies` is one agency, and an `id` that starts with `q` denotes a query.
+fn fake_job(id: &str, agencies: &str, attempt_millis: u64) -> FakeJob {
     let agencies = agencies.chars().map(String::from).collect();
-    FakeJob { id: id.to_owned(), agencies, attempt, ..FakeJob::default() }
+    FakeJob { id: id.to_owned(), agencies, attempt_millis, ..FakeJob::default() }
 }
 
 impl FakeJob {
     fn scheduler_entry(&self) -> Option<ScheduledJob<'_>> {
-        let (is_question, runs) = (self.id.starts_with('q'), self.until.is_some());
-        (!is_question || runs || self.began.is_empty()).then(|| ScheduledJob {
+        let (is_query, is_running) = (self.id.starts_with('q'), self.attempt_end.is_some());
+        (!is_query || is_running || self.start_times.is_empty()).then(|| ScheduledJob {
             id: &self.id,
             agencies: &self.agencies,
-            is_query: is_question,
-            readiness: Some(if runs { TurnReadiness::Running } else { TurnReadiness::Ready }),
-            is_offered: self.began.is_empty(),
-            last_attempt: if self.began.len() > usize::from(runs) { self.attempt } else { 0 },
+            is_query: is_query,
+            readiness: Some(if is_running { TurnReadiness::Running } else { TurnReadiness::Ready }),
+            is_offered: self.start_times.is_empty(),
+            last_attempt_millis: if self.start_times.len() > usize::from(is_running) {
+                self.attempt_millis
+            } else {
+                0
+            },
         })
     }
 
     fn proceed(&mut self, now: u64) {
-        if self.has_turn && self.until.is_none() && self.scheduler_entry().is_some() {
-            self.began.push(now);
-            self.until = Some(now + self.attempt);
+        if self.has_turn && self.attempt_end.is_none() && self.scheduler_entry().is_some() {
+            self.start_times.push(now);
+            self.attempt_end = Some(now + self.attempt_millis);
         }
     }
 }
@@ -48,8 +52,8 @@ impl FakeJob {
 fn simulate(mut jobs: Vec<FakeJob>, time: u64) -> Vec<Vec<u64>> {
     let mut turns = Turns::default();
     for now in 0..time {
-        for job in jobs.iter_mut().filter(|job| job.until == Some(now)) {
-            job.until = None;
+        for job in jobs.iter_mut().filter(|job| job.attempt_end == Some(now)) {
+            job.attempt_end = None;
             job.proceed(now);
         }
         for _ in 0..3 {
@@ -65,55 +69,55 @@ fn simulate(mut jobs: Vec<FakeJob>, time: u64) -> Vec<Vec<u64>> {
                 job.proceed(now);
             }
         }
-        let busy = jobs.iter().filter(|job| job.until.is_some()).flat_map(|job| &job.agencies);
+        let busy =
+            jobs.iter().filter(|job| job.attempt_end.is_some()).flat_map(|job| &job.agencies);
         let mut seen = HashSet::new();
         assert!(busy.into_iter().all(|agency| seen.insert(agency)), "at {now}: {jobs:#?}");
     }
-    jobs.into_iter().map(|job| job.began).collect()
+    jobs.into_iter().map(|job| job.start_times).collect()
 }
 
 #[test]
 fn jobs_without_a_common_agency_never_wait_and_others_take_turns() {
-    let began = simulate(
+    let start_times = simulate(
         vec![fake_job("1", "ab", 10), fake_job("2", "cd", 10), fake_job("3", "de", 10)],
         60,
     );
-    assert_eq!(began, [vec![0, 10, 20, 30, 40, 50], vec![0, 20, 40], vec![10, 30, 50]]);
+    assert_eq!(start_times, [vec![0, 10, 20, 30, 40, 50], vec![0, 20, 40], vec![10, 30, 50]]);
 }
 
 #[test]
 fn a_job_of_short_rounds_gets_about_as_much_time_as_one_of_long_rounds() {
-    let began = simulate(vec![fake_job("long", "ab", 100), fake_job("short", "bc", 5)], 2000);
-    let (long, short) = (began[0].len() * 100, began[1].len() * 5);
+    let start_times = simulate(vec![fake_job("long", "ab", 100), fake_job("short", "bc", 5)], 2000);
+    let (long, short) = (start_times[0].len() * 100, start_times[1].len() * 5);
     assert!(long.abs_diff(short) <= 200, "{long} {short}");
 }
 
 #[test]
 fn job_with_all_agencies_is_not_starved_by_smaller_jobs() {
-    let began = simulate(
+    let start_times = simulate(
         vec![fake_job("1", "a", 7), fake_job("2", "b", 11), fake_job("all", "ab", 5)],
         200,
     );
-    assert!(began[2].len() >= 10, "{began:?}");
+    assert!(start_times[2].len() >= 10, "{start_times:?}");
 }
 
 #[test]
-fn queries_get_one_attempts_time_and_at_least_one_turn() {
-    let questions = |time| (0..9).map(move |i| fake_job(&format!("q{i}"), "ab", time));
-    let first = |began: &[Vec<u64>]| began.iter().map(|at| at[0]).collect::<Vec<_>>();
-    let began = simulate(questions(10).chain([fake_job("job", "ab", 30)]).collect(), 200);
-    assert_eq!(first(&began[..7]), [0, 40, 50, 60, 100, 110, 120]);
+fn queries_share_the_duration_of_one_training_attempt_and_at_least_one_runs() {
+    let queries = |time| (0..9).map(move |i| fake_job(&format!("q{i}"), "ab", time));
+    let first_starts =
+        |start_times: &[Vec<u64>]| start_times.iter().map(|at| at[0]).collect::<Vec<_>>();
+    let start_times = simulate(queries(10).chain([fake_job("job", "ab", 30)]).collect(), 200);
+    assert_eq!(first_starts(&start_times[..7]), [0, 40, 50, 60, 100, 110, 120]);
     // Slow queries alongside two jobs with short rounds.
-    let began = simulate(
-        questions(50).chain([fake_job("1", "a", 3), fake_job("2", "a", 3)]).collect(),
-        200,
-    );
-    assert_eq!(first(&began[..3]), [0, 56, 112]);
+    let start_times =
+        simulate(queries(50).chain([fake_job("1", "a", 3), fake_job("2", "a", 3)]).collect(), 200);
+    assert_eq!(first_starts(&start_times[..3]), [0, 56, 112]);
 }
 
 #[test]
 fn stalled_job_yields_its_turn() {
-    for (name, stuck, other, at) in [
+    for (name, stalled_readiness, other, expected_time) in [
         ("new", TurnReadiness::AwaitingReplies, "q2", 0),
         ("new", TurnReadiness::AwaitingReplies, "job", TIMEOUTS.train),
         ("q1", TurnReadiness::Blocked, "job", 0),
@@ -123,13 +127,18 @@ fn stalled_job_yields_its_turn() {
     ] {
         let first = fake_job(name, "a", 5);
         let mut turns = Turns::default();
-        let (mut one, two) = (first.scheduler_entry().unwrap(), fake_job(other, "a", 5));
-        assert_eq!(turns.decide(0, TIMEOUTS, &[one]), [(name.to_owned(), Step::Proceed)]);
-        one.readiness = Some(stuck);
-        let holds = |now: &u64| {
-            let steps = turns.decide(*now, TIMEOUTS, &[one, two.scheduler_entry().unwrap()]);
+        let (mut first_entry, second) = (first.scheduler_entry().unwrap(), fake_job(other, "a", 5));
+        assert_eq!(turns.decide(0, TIMEOUTS, &[first_entry]), [(name.to_owned(), Step::Proceed)]);
+        first_entry.readiness = Some(stalled_readiness);
+        let is_held_at = |now: &u64| {
+            let steps =
+                turns.decide(*now, TIMEOUTS, &[first_entry, second.scheduler_entry().unwrap()]);
             steps.contains(&(name.to_owned(), Step::Hold))
         };
-        assert_eq!((0..9000).find(holds), Some(at), "{stuck:?} {other}");
+        assert_eq!(
+            (0..9000).find(is_held_at),
+            Some(expected_time),
+            "{stalled_readiness:?} {other}"
+        );
     }
 }

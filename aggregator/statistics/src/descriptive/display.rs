@@ -1,4 +1,4 @@
-//! Numbers as the descriptive reports write them.
+//! Number formatting for the descriptive reports.
 
 use serde_json::{Map, Value};
 
@@ -7,12 +7,12 @@ pub(crate) fn round_float_error(value: f64) -> f64 {
     format!("{value:.11e}").parse().unwrap_or(value)
 }
 
-/// Writes a count as a whole number with thousands separators.
+/// Formats a count as a whole number with thousands separators.
 pub(crate) fn format_count(count: f64) -> String {
     tributary_value::number::format_thousands(count.max(0.0).round() as u64)
 }
 
-/// Writes a number with this many decimals, and without the sign of a negative zero.
+/// Formats a number with this many decimals, and without the sign of a negative zero.
 pub(crate) fn format_fixed(value: f64, decimals: usize) -> String {
     let text = format!("{value:.decimals$}");
     match text.strip_prefix('-') {
@@ -21,7 +21,7 @@ pub(crate) fn format_fixed(value: f64, decimals: usize) -> String {
     }
 }
 
-/// Returns the decimals that show `digits` significant digits of `magnitude`.
+/// Returns the number of decimal places needed to show `digits` significant digits of `magnitude`.
 pub(crate) fn decimals_for(magnitude: f64, digits: i32) -> usize {
     if magnitude > 0.0 {
         (f64::from(digits - 1) - magnitude.log10().floor()).clamp(0.0, 12.0) as usize
@@ -30,7 +30,7 @@ pub(crate) fn decimals_for(magnitude: f64, digits: i32) -> usize {
     }
 }
 
-/// Writes "estimate (low to high)".
+/// Formats an estimate and its interval as "estimate (low to high)".
 pub(crate) fn format_interval(values: [f64; 3], decimals: usize) -> String {
     let [estimate, low, high] = values.map(|value| format_fixed(value, decimals));
     format!("{estimate} ({low} to {high})")

@@ -6,15 +6,15 @@ use tributary_analyses::{Context, VariableKind};
 
 use crate::{ColumnKind, Schema};
 
-/// The most levels that are taken from the whole numbers between a card's bounds.
-const MAX_WHOLE_LEVELS: f64 = 30.0;
+/// Maximum number of factor levels that are inferred from the integers between a column's bounds in its dataset card.
+const MAX_INTEGER_LEVELS: f64 = 30.0;
 
-/// A group's names.
+/// A group's machine-readable and human-readable names.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct GroupName {
-    /// The levels alone, for programs: "1".
+    /// The factor levels alone, for JSON and CSV output, such as "1".
     pub(super) levels: String,
-    /// A name that stands by itself, for people: "sex=1".
+    /// The display label, which includes the column names, such as "sex=1".
     pub(super) label: String,
 }
 
@@ -27,12 +27,13 @@ pub(super) fn compile_factor(schema: &Schema, name: &str) -> Result<(Factor, usi
         }
         ColumnKind::Number { values: Some(values), .. } => values.clone(),
         ColumnKind::Number { min, max, is_whole: None, .. }
-            if min.fract() == 0.0 && max.fract() == 0.0 && max - min < MAX_WHOLE_LEVELS =>
+            if min.fract() == 0.0 && max.fract() == 0.0 && max - min < MAX_INTEGER_LEVELS =>
         {
             (0..=(max - min) as u32).map(|step| min + f64::from(step)).collect()
         }
         _ => bail!(
-            "{name} has too many values to be used as categories; choose a column with few values, or have a mapping band it"
+            "{name} has too many values to be used as categories; choose a column with few values, or bin it in the \
+             agencies' mappings"
         ),
     };
     let levels = numbers.len();
@@ -56,10 +57,10 @@ pub(super) fn compile_groups(schema: &Schema, names: &[String]) -> Result<(Vec<F
 }
 
 /// Refuses a column that is named twice in one list.
-pub(super) fn check_distinct(names: &[String], place: &str) -> Result<()> {
+pub(super) fn check_distinct(names: &[String], list_name: &str) -> Result<()> {
     let mut seen = std::collections::BTreeSet::new();
     match names.iter().find(|name| !seen.insert(*name)) {
-        Some(name) => bail!("{name} stands twice in {place}; name it once"),
+        Some(name) => bail!("{name} appears twice in {list_name}; name it once"),
         None => Ok(()),
     }
 }
@@ -91,7 +92,8 @@ pub(super) fn variable_kind<'a>(context: &'a Context, name: &str) -> Option<&'a 
     context.variables.iter().find(|variable| variable.name == name).map(|variable| &variable.kind)
 }
 
-/// Returns the names of all groups in the order of the vector. Without factors there is one group, "Overall".
+/// Returns the names of all groups in the order of their cells in the summed vector. Without factors there is one
+/// group, "Overall".
 pub(super) fn group_names(factors: &[Factor], context: &Context) -> Vec<GroupName> {
     let mut groups: Vec<Vec<(&str, String)>> = vec![Vec::new()];
     for factor in factors {
@@ -117,30 +119,31 @@ pub(super) fn group_names(factors: &[Factor], context: &Context) -> Vec<GroupNam
 }
 
 impl GroupName {
-    /// The name of all records together.
+    /// Returns the name of the group that contains all records.
     pub(super) fn overall() -> Self {
         Self { levels: "Overall".to_owned(), label: "Overall".to_owned() }
     }
 }
 
-/// Returns the sentences that say what a report's counts are counts of.
+/// Returns the report's notes on whether its counts are of persons and whether they are weighted.
 pub(super) fn describe_counts(weight: Option<&str>, context: &Context) -> Vec<String> {
     let persons = context
         .records_per_person
         .map(|_| "Counts are of persons; several records of one person are averaged.".to_owned());
     let weights = weight.map(|name| {
-        format!("All figures are weighted by {name}. Intervals allow for the weights, but not for strata or clusters of the survey.")
+        format!("All statistics are weighted by {name}. Intervals account for the weights, but not for the survey's strata or clusters.")
     });
     persons.into_iter().chain(weights).collect()
 }
 
-/// Returns the weight that forecasts assume for every record, half the upper bound, with a sentence that says so.
+/// Returns the weight that forecasts assume for every record, which is half the upper bound, and a note that states
+/// this assumption.
 pub(super) fn assumed_weight(weight: Option<&str>, context: &Context) -> (f64, String) {
     match weight.and_then(|name| variable_kind(context, name)) {
         Some(VariableKind::Number { max, .. }) => (
             max / 2.0,
             format!(
-                "Every weight is taken to be {}; smaller weights give wider intervals.",
+                "Every weight is assumed to be {}; smaller weights give wider intervals.",
                 max / 2.0
             ),
         ),

@@ -1,4 +1,5 @@
-//! The commands `survival` and `table1`: their options, and the estimates and reports that follow from their one sum.
+//! The `survival` and `table1` commands: their options, and the estimates and reports that each computes from a single
+//! securely aggregated sum.
 
 pub(crate) mod display;
 mod groups;

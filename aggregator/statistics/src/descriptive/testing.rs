@@ -35,10 +35,12 @@ pub(crate) fn schema(is_exact: bool) -> Schema {
     }
 }
 
-/// Parses options, and adds the table's name.
+/// Parses command-line options, after appending the test table's name.
 pub(crate) fn parse<R: Args + FromArgMatches>(options: &[&str]) -> anyhow::Result<R> {
-    let words = ["test"].iter().chain(options).chain(&["trial"]);
-    Ok(R::from_arg_matches(&R::augment_args(Command::new("test")).try_get_matches_from(words)?)?)
+    let arguments = ["test"].iter().chain(options).chain(&["trial"]);
+    Ok(R::from_arg_matches(
+        &R::augment_args(Command::new("test")).try_get_matches_from(arguments)?,
+    )?)
 }
 
 /// Runs a request. The sums are exact if `noise` is 0.

@@ -8,10 +8,10 @@ use tributary_analyses::distributions::Z_95;
 /// A count below this many standard deviations of its noise is not shown.
 pub(super) const MIN_COUNT_DEVIATIONS: f64 = 3.0;
 
-/// One entry of the summed vector.
+/// One entry of the summed vector, such as the number of events in one group and time interval.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(super) struct Cell {
-    /// The sum over records of weight times amount.
+    /// The sum over records of the survey weight times the record's value for this cell.
     pub(super) sum: f64,
     /// The same sum with squared weights. If a statistic has the derivative `g` with respect to this cell, the cell
     /// adds `g² * squared_weight_sum` to its sampling variance (the infinitesimal jackknife).
@@ -24,14 +24,14 @@ pub(super) struct Totals {
     pub(super) cells: Vec<Cell>,
     /// The standard deviation of the noise in each cell's `sum`.
     pub(super) noise: f64,
-    /// The number of units without a usable record; `None` if noise could account for it.
+    /// The number of privacy units without a usable record; `None` if the count is indistinguishable from noise.
     pub(super) left_out: Option<f64>,
 }
 
 impl Totals {
     pub(super) fn decode(encoding: &Encoding, sums: &[PublishedSum]) -> Result<Self> {
         let [PublishedSum { values, noise }] = sums else {
-            bail!("the analysis has one round, not {}", sums.len())
+            bail!("expected the sum of one round, but found {}", sums.len())
         };
         let is_finite = values.iter().chain([noise]).all(|value| value.is_finite());
         ensure!(

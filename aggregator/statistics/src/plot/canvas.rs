@@ -1,4 +1,4 @@
-//! SVG elements with presentation attributes.
+//! Builds SVG elements that are styled by presentation attributes instead of CSS.
 
 use std::fmt::Write as _;
 
@@ -11,24 +11,25 @@ use crate::Figure;
 const SERIES_COLOURS: [&str; 6] =
     ["#1f5fd0", "#c26a00", "#14866d", "#b53c8c", "#6f55c4", "#5a6675"];
 
-/// Dash patterns tell series apart in black and white. Their number is coprime to that of the colours.
+/// Dash patterns that distinguish series in black and white. The number of patterns is coprime to the number of
+/// colours, so combinations repeat as late as possible.
 const SERIES_DASHES: [&str; 5] = ["none", "9 3", "3 3", "9 3 2 3", "14 5"];
 
-/// A generous mean width of a character at the font size of 13.
+/// A conservative estimate of a character's mean width in pixels, at font size 13.
 const CHARACTER_WIDTH: f64 = 8.0;
 
-/// Longer labels are cut; the tables beside a figure have them whole.
+/// Maximum label length. Longer labels are truncated, and appear in full in the accompanying tables.
 const MAX_LABEL_CHARACTERS: usize = 44;
 
 /// The style of a straight line.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Rule {
+pub(super) enum LineStyle {
     Grid,
     Axis,
     Reference,
 }
 
-/// The part of a text that lies at its position.
+/// The horizontal alignment of text relative to its position (SVG `text-anchor`).
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Anchor {
     Start,
@@ -43,21 +44,21 @@ pub(super) struct Canvas {
 }
 
 impl Canvas {
-    pub(super) fn rule(&mut self, rule: Rule, from: (f64, f64), to: (f64, f64)) {
-        let style = match rule {
-            Rule::Grid => r##"class="grid" stroke="#e3e7ec""##,
-            Rule::Axis => r##"class="rule" stroke="#5a6675""##,
-            Rule::Reference => r##"class="rule" stroke="#5a6675" stroke-dasharray="4 3""##,
+    pub(super) fn line(&mut self, line_style: LineStyle, from: (f64, f64), to: (f64, f64)) {
+        let style = match line_style {
+            LineStyle::Grid => r##"class="grid" stroke="#e3e7ec""##,
+            LineStyle::Axis => r##"class="rule" stroke="#5a6675""##,
+            LineStyle::Reference => r##"class="rule" stroke="#5a6675" stroke-dasharray="4 3""##,
         };
         let _ = writeln!(self.body, r#"<path {style} d="{}"/>"#, path_data(&[from, to]));
     }
 
-    pub(super) fn text(&mut self, at: (f64, f64), anchor: Anchor, text: &str) {
-        self.styled_text("", at, anchor, text);
+    pub(super) fn text(&mut self, position: (f64, f64), anchor: Anchor, text: &str) {
+        self.styled_text("", position, anchor, text);
     }
 
-    pub(super) fn heading(&mut self, at: (f64, f64), anchor: Anchor, text: &str) {
-        self.styled_text(r#" class="strong" font-weight="600""#, at, anchor, text);
+    pub(super) fn heading(&mut self, position: (f64, f64), anchor: Anchor, text: &str) {
+        self.styled_text(r#" class="strong" font-weight="600""#, position, anchor, text);
     }
 
     /// Draws a heading that reads upwards, centred on its position.
@@ -130,18 +131,18 @@ impl Canvas {
     }
 }
 
-/// Cuts a label that would crowd out the plot.
+/// Truncates a label that would crowd out the plot.
 pub(super) fn shorten_label(label: &str) -> String {
     shorten(label, MAX_LABEL_CHARACTERS)
 }
 
-/// Cuts a text so that it fits a width.
+/// Truncates text to fit a width in pixels.
 pub(super) fn fit_text(text: &str, width: f64) -> String {
     shorten(text, (width / CHARACTER_WIDTH) as usize)
 }
 
 /// Estimates the width of the widest text.
-pub(super) fn widest<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> f64 {
+pub(super) fn max_text_width<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> f64 {
     // East Asian characters are about twice as wide as Latin ones.
     let columns = |text: T| {
         text.as_ref().chars().map(|letter| 1 + usize::from(letter >= '\u{2e80}')).sum::<usize>()

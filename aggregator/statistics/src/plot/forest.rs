@@ -2,7 +2,7 @@
 
 use tributary_render::svg::Scale;
 
-use super::canvas::{Anchor, Canvas, Rule, fit_text, shorten_label, widest};
+use super::canvas::{Anchor, Canvas, LineStyle, fit_text, max_text_width, shorten_label};
 use crate::Figure;
 
 const MARGIN: f64 = 16.0;
@@ -10,7 +10,7 @@ const ROW_HEIGHT: f64 = 26.0;
 const PLOT_WIDTH: f64 = 380.0;
 const PLOT_TOP: f64 = 62.0;
 
-/// The least distance between two ticks' labels.
+/// Minimum distance between two tick labels.
 const TICK_GAP: f64 = 14.0;
 
 /// The contents of a forest plot.
@@ -18,7 +18,7 @@ const TICK_GAP: f64 = 14.0;
 pub struct Forest {
     /// The heading.
     pub title: String,
-    /// What the estimates are, such as "odds ratio".
+    /// The name of the estimated quantity, such as "odds ratio".
     pub axis_label: String,
     /// Whether the estimates are ratios: the axis is then logarithmic, with a line at 1 instead of 0.
     pub is_ratio: bool,
@@ -33,18 +33,19 @@ pub struct ForestRow {
     pub label: String,
     /// The estimate, and the lower and upper end of its 95 % interval.
     pub interval: Option<[f64; 3]>,
-    /// What stands in place of a missing interval, such as "reference".
+    /// The text shown instead of a missing interval, such as "reference".
     pub note: String,
 }
 
 /// Draws a forest plot.
 pub fn forest(plot: &Forest) -> Figure {
     let labels: Vec<String> = plot.rows.iter().map(|row| shorten_label(&row.label)).collect();
-    let figures: Vec<String> = plot.rows.iter().map(format_row).collect();
-    let figures_heading = format!("{} (95 % CI)", plot.axis_label);
-    let left = 2.0 * MARGIN + widest(&labels);
+    let estimate_texts: Vec<String> = plot.rows.iter().map(format_row).collect();
+    let estimates_heading = format!("{} (95 % CI)", plot.axis_label);
+    let left = 2.0 * MARGIN + max_text_width(&labels);
     let right = left + PLOT_WIDTH;
-    let width = right + 2.0 * MARGIN + widest(figures.iter().chain([&figures_heading]));
+    let width =
+        right + 2.0 * MARGIN + max_text_width(estimate_texts.iter().chain([&estimates_heading]));
     let bottom = PLOT_TOP + ROW_HEIGHT * plot.rows.len() as f64;
 
     let transform = |value: f64| if plot.is_ratio { value.ln() } else { value };
@@ -58,31 +59,33 @@ pub fn forest(plot: &Forest) -> Figure {
 
     let mut canvas = Canvas::default();
     canvas.heading((MARGIN, 26.0), Anchor::Start, &fit_text(&plot.title, width - 2.0 * MARGIN));
-    canvas.heading((width - MARGIN, PLOT_TOP - 8.0), Anchor::End, &figures_heading);
-    let mut taken: Vec<(f64, f64)> = Vec::new();
+    canvas.heading((width - MARGIN, PLOT_TOP - 8.0), Anchor::End, &estimates_heading);
+    let mut placed_labels: Vec<(f64, f64)> = Vec::new();
     for tick in candidate_ticks(range, plot.is_ratio) {
         let (x, label) = (scale.at(transform(tick)), format_tick(tick));
-        let half_width = widest([&label]) / 2.0;
-        if taken
+        let half_width = max_text_width([&label]) / 2.0;
+        if placed_labels
             .iter()
             .all(|(other, other_half)| (x - other).abs() >= half_width + other_half + TICK_GAP)
         {
-            taken.push((x, half_width));
-            canvas.rule(Rule::Grid, (x, PLOT_TOP), (x, bottom));
-            canvas.rule(Rule::Axis, (x, bottom), (x, bottom + 5.0));
+            placed_labels.push((x, half_width));
+            canvas.line(LineStyle::Grid, (x, PLOT_TOP), (x, bottom));
+            canvas.line(LineStyle::Axis, (x, bottom), (x, bottom + 5.0));
             canvas.text((x, bottom + 19.0), Anchor::Middle, &label);
         }
     }
-    canvas.rule(Rule::Reference, (scale.at(0.0), PLOT_TOP), (scale.at(0.0), bottom));
-    canvas.rule(Rule::Axis, (left, bottom), (right, bottom));
+    canvas.line(LineStyle::Reference, (scale.at(0.0), PLOT_TOP), (scale.at(0.0), bottom));
+    canvas.line(LineStyle::Axis, (left, bottom), (right, bottom));
     let axis_label =
         format!("{}{}", plot.axis_label, if plot.is_ratio { " (log scale)" } else { "" });
     canvas.heading((left + PLOT_WIDTH / 2.0, bottom + 40.0), Anchor::Middle, &axis_label);
 
-    for (index, ((row, label), figure)) in plot.rows.iter().zip(&labels).zip(&figures).enumerate() {
+    for (index, ((row, label), estimate_text)) in
+        plot.rows.iter().zip(&labels).zip(&estimate_texts).enumerate()
+    {
         let y = PLOT_TOP + ROW_HEIGHT * (index as f64 + 0.5);
         canvas.text((MARGIN, y + 4.5), Anchor::Start, label);
-        canvas.text((width - MARGIN, y + 4.5), Anchor::End, figure);
+        canvas.text((width - MARGIN, y + 4.5), Anchor::End, estimate_text);
         let positions = row.interval.map(|values| values.map(|value| scale.at(transform(value))));
         if let Some([x, low, high]) =
             positions.filter(|positions| positions.iter().all(|x| x.is_finite()))
@@ -98,8 +101,8 @@ pub fn forest(plot: &Forest) -> Figure {
     let rows: Vec<String> = plot
         .rows
         .iter()
-        .zip(&figures)
-        .map(|(row, figure)| format!("{}: {figure}", row.label))
+        .zip(&estimate_texts)
+        .map(|(row, estimate_text)| format!("{}: {estimate_text}", row.label))
         .collect();
     let description = format!(
         "Forest plot of each term's {} with its 95 % interval. {}.",
@@ -136,7 +139,7 @@ fn format_tick(tick: f64) -> String {
     }
 }
 
-/// Writes an estimate with enough decimals to show two digits of its interval's width.
+/// Formats an estimate and its interval, with enough decimals to show two significant digits of the interval's width.
 fn format_row(row: &ForestRow) -> String {
     let Some([estimate, low, high]) = row.interval else { return shorten_label(&row.note) };
     let resolution = (high - low).min(10.0 * estimate.abs().max(low.abs()));

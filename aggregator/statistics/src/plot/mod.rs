@@ -1,7 +1,7 @@
 //! Figures for publication, as standalone SVG: forest plots and survival curves.
 //!
-//! A figure is dark on its own white sheet and has no style sheet, so that word processors and converters draw it as
-//! browsers do. The portal's style sheet recolours it by its classes for dark mode.
+//! A figure is drawn in dark colours on its own white background and has no style sheet, so that word processors and
+//! converters draw it as browsers do. The portal's style sheet recolours it by its classes for dark mode.
 
 mod canvas;
 mod forest;

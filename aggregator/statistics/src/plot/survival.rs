@@ -1,8 +1,8 @@
-//! Survival curves with their bands, above a table of the numbers at risk.
+//! Plots survival curves with their confidence bands, above a table of the numbers at risk.
 
 use tributary_render::svg::Scale;
 
-use super::canvas::{Anchor, Canvas, Rule, fit_text, shorten_label, widest};
+use super::canvas::{Anchor, Canvas, LineStyle, fit_text, max_text_width, shorten_label};
 use crate::Figure;
 
 const MARGIN: f64 = 16.0;
@@ -10,9 +10,9 @@ const PLOT_WIDTH: f64 = 580.0;
 const PLOT_TOP: f64 = 62.0;
 const PLOT_BOTTOM: f64 = 382.0;
 const ROW_HEIGHT: f64 = 20.0;
-const KEY_WIDTH: f64 = 30.0;
+const LEGEND_KEY_WIDTH: f64 = 30.0;
 
-/// The bands of more curves than this would hide each other, and are left out.
+/// Maximum number of curves for which confidence bands are drawn, because more bands would hide each other.
 const MAX_BANDS: usize = 6;
 
 /// Points that are closer than this along the time axis are drawn as one.
@@ -51,17 +51,18 @@ pub fn survival_curves(plot: &SurvivalPlot) -> Figure {
     let labels: Vec<String> =
         plot.series.iter().map(|series| shorten_label(&series.label)).collect();
     let cells = plot.series.iter().flat_map(|series| &series.at_risk);
-    let cell_width = widest(cells.chain(plot.ticks.iter().map(|(_, label)| label))) + 10.0;
-    let left = MARGIN + KEY_WIDTH + 22.0 + widest(&labels).max(30.0) + cell_width / 2.0;
+    let cell_width = max_text_width(cells.chain(plot.ticks.iter().map(|(_, label)| label))) + 10.0;
+    let left =
+        MARGIN + LEGEND_KEY_WIDTH + 22.0 + max_text_width(&labels).max(30.0) + cell_width / 2.0;
     let right = left + PLOT_WIDTH;
     let width = right + MARGIN + cell_width / 2.0;
     let points = || plot.series.iter().flat_map(|series| &series.points);
     let last_time = points().map(|(time, _)| *time).fold(0.0, f64::max);
     let lowest = points().map(|(_, [_, low, _])| *low).fold(1.0, f64::min);
-    // Curves of rare events would be flat on an axis from 0.
-    let floor = if lowest > 0.6 { ((lowest * 20.0).floor() / 20.0).min(0.95) } else { 0.0 };
+    // Start the axis above 0 for rare events, whose curves would otherwise look flat.
+    let axis_min = if lowest > 0.6 { ((lowest * 20.0).floor() / 20.0).min(0.95) } else { 0.0 };
     let x_scale = Scale::new((0.0, last_time), (left, right));
-    let y_scale = Scale::new((floor, 1.0), (PLOT_BOTTOM, PLOT_TOP));
+    let y_scale = Scale::new((axis_min, 1.0), (PLOT_BOTTOM, PLOT_TOP));
 
     let mut canvas = Canvas::default();
     canvas.heading((MARGIN, 26.0), Anchor::Start, &fit_text(&plot.title, width - 2.0 * MARGIN));
@@ -70,15 +71,15 @@ pub fn survival_curves(plot: &SurvivalPlot) -> Figure {
     canvas.text((MARGIN, 45.0), Anchor::Start, format!("{bands_note} {}", plot.note).trim());
     for tick in y_scale.ticks(5) {
         let y = y_scale.at(tick);
-        canvas.rule(Rule::Grid, (left, y), (right, y));
+        canvas.line(LineStyle::Grid, (left, y), (right, y));
         canvas.text((left - 8.0, y + 4.5), Anchor::End, &format!("{tick:.*}", y_scale.decimals(5)));
     }
     canvas.vertical_heading(
         (left - 52.0, f64::midpoint(PLOT_TOP, PLOT_BOTTOM)),
         "Survival probability",
     );
-    canvas.rule(Rule::Axis, (left, PLOT_TOP), (left, PLOT_BOTTOM));
-    canvas.rule(Rule::Axis, (left, PLOT_BOTTOM), (right, PLOT_BOTTOM));
+    canvas.line(LineStyle::Axis, (left, PLOT_TOP), (left, PLOT_BOTTOM));
+    canvas.line(LineStyle::Axis, (left, PLOT_BOTTOM), (right, PLOT_BOTTOM));
     canvas.heading(
         (f64::midpoint(left, right), PLOT_BOTTOM + 40.0),
         Anchor::Middle,
@@ -103,8 +104,8 @@ pub fn survival_curves(plot: &SurvivalPlot) -> Figure {
     for (index, (series, label)) in plot.series.iter().zip(&labels).enumerate() {
         canvas.series_line(index, &trace(series, |[estimate, _, _]| estimate));
         let y = row_y(index + 1);
-        canvas.series_line(index, &[(MARGIN, y - 4.5), (MARGIN + KEY_WIDTH, y - 4.5)]);
-        canvas.text((MARGIN + KEY_WIDTH + 8.0, y), Anchor::Start, label);
+        canvas.series_line(index, &[(MARGIN, y - 4.5), (MARGIN + LEGEND_KEY_WIDTH, y - 4.5)]);
+        canvas.text((MARGIN + LEGEND_KEY_WIDTH + 8.0, y), Anchor::Start, label);
     }
     let mut previous_x = f64::NEG_INFINITY;
     for (column, (time, label)) in plot.ticks.iter().enumerate() {
@@ -113,7 +114,7 @@ pub fn survival_curves(plot: &SurvivalPlot) -> Figure {
             continue;
         }
         previous_x = x;
-        canvas.rule(Rule::Axis, (x, PLOT_BOTTOM), (x, PLOT_BOTTOM + 5.0));
+        canvas.line(LineStyle::Axis, (x, PLOT_BOTTOM), (x, PLOT_BOTTOM + 5.0));
         canvas.text((x, PLOT_BOTTOM + 19.0), Anchor::Middle, label);
         for (index, series) in plot.series.iter().enumerate() {
             canvas.text(

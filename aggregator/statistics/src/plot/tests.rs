@@ -6,7 +6,7 @@ fn row(label: &str, interval: Option<[f64; 3]>) -> ForestRow {
     ForestRow { label: label.into(), interval, note: "withheld".into() }
 }
 
-fn ratios(rows: Vec<ForestRow>) -> String {
+fn ratio_plot_svg(rows: Vec<ForestRow>) -> String {
     forest(&Forest { title: "y ~ x".into(), axis_label: "odds ratio".into(), is_ratio: true, rows })
         .svg
 }
@@ -20,10 +20,13 @@ fn coordinates(svg: &str, marker: &str) -> Vec<f64> {
 
 #[test]
 fn reciprocal_ratios_lie_equally_far_from_one() {
-    let svg = ratios(vec![row("age", Some([1.0, 0.25, 4.0])), row("rare", None)]);
-    let (interval, one) =
+    let svg = ratio_plot_svg(vec![row("age", Some([1.0, 0.25, 4.0])), row("rare", None)]);
+    let (interval, reference_x) =
         (coordinates(&svg, "stroke-width=\"2\""), coordinates(&svg, "\"4 3\"")[0]);
-    assert!(interval[2] - one > 100.0 && (interval[0] + interval[2] - 2.0 * one).abs() < 0.3);
+    assert!(
+        interval[2] - reference_x > 100.0
+            && (interval[0] + interval[2] - 2.0 * reference_x).abs() < 0.3
+    );
     assert!(
         svg.contains(">1.00 (0.25 to 4.00)<")
             && svg.contains(">withheld<")
@@ -34,14 +37,14 @@ fn reciprocal_ratios_lie_equally_far_from_one() {
 #[test]
 fn hostile_labels_and_extreme_numbers_give_valid_markup() {
     let extremes = [[1e300, 0.0, f64::INFINITY], [f64::NAN; 3], [1e-300, 1e-305, 1.0], [1.0; 3]];
-    let svg = ratios(extremes.map(|values| row("<script>\u{1}&", Some(values))).into());
+    let svg = ratio_plot_svg(extremes.map(|values| row("<script>\u{1}&", Some(values))).into());
     assert!(!svg.contains("<script") && !svg.contains('\u{1}') && svg.contains("&lt;script&gt;"));
     assert!(
         svg.lines()
             .filter(|line| line.starts_with("<path"))
             .all(|line| !line.contains("NaN") && !line.contains("inf"))
     );
-    assert!(ratios(Vec::new()).ends_with("</svg>\n"));
+    assert!(ratio_plot_svg(Vec::new()).ends_with("</svg>\n"));
 }
 
 #[test]

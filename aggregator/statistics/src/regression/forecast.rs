@@ -13,14 +13,14 @@ use crate::{Forecast, Report};
 
 pub(super) fn report(model: &Regression, forecast: &Forecast) -> Result<Report> {
     let terms = model.forecast(&forecast.context, forecast.rows as f64, forecast.noise)?;
-    let total = |term: &Precision| term.sampling_error.hypot(term.noise_error);
+    let total_error = |term: &Precision| term.sampling_error.hypot(term.noise_error);
     let rows = terms.iter().map(|term| {
-        let widths = [Z_95 * total(term), Z_95 * term.sampling_error]
+        let widths = [Z_95 * total_error(term), Z_95 * term.sampling_error]
             .map(|width| format!("± {}", format_number(width, width)));
         [term.name.clone()]
             .into_iter()
             .chain(widths)
-            .chain([format!("{:.2}", total(term) / term.sampling_error)])
+            .chain([format!("{:.2}", total_error(term) / term.sampling_error)])
     });
     let table = Table::new_numeric(
         "Expected 95 % intervals",
@@ -28,14 +28,15 @@ pub(super) fn report(model: &Regression, forecast: &Forecast) -> Result<Report> 
     )
     .rows(rows);
     let assumptions = format!(
-        "These widths are for coefficients, which are the logarithms of any ratios. They assume {} usable rows of different \
-         persons, independent columns, a standard deviation of a sixth of each number's range, equally frequent levels, and \
-         events in a fifth of the rows or counts with a mean of 1. Rare levels and rare events give wider intervals.",
+        "These widths are for coefficients, which are the logarithms of any ratios. They assume {} usable rows of \
+         different persons, independent columns, a standard deviation of a sixth of each numeric column's range, \
+         equally frequent levels, and events in a fifth of the rows or counts with a mean of 1. Rare levels and rare \
+         events give wider intervals.",
         format_count(forecast.rows as f64)
     );
     let objects: Vec<_> = terms
         .iter()
-        .map(|term| json!({"term": term.name, "half_width": Z_95 * total(term), "noise_half_width": Z_95 * term.noise_error}))
+        .map(|term| json!({"term": term.name, "half_width": Z_95 * total_error(term), "noise_half_width": Z_95 * term.noise_error}))
         .collect();
     let is_noisy = terms.iter().any(|term| term.noise_error > 3.0 * term.sampling_error);
     let warning = "Noise will far exceed the sampling error, and terms may be withheld. Use fewer terms or a larger epsilon.";

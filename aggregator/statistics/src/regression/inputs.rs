@@ -1,4 +1,4 @@
-//! Resolves the parts of a formula that stand for one column: transformations, categories and binary outcomes.
+//! Resolves the parts of a formula that denote one column: transformations, categories and binary outcomes.
 
 use anyhow::{Result, bail, ensure};
 use tributary_analyses::regression::{Input, MAX_EXACT_TERMS, Quantity, Transformation};
@@ -15,24 +15,24 @@ pub(super) fn column_kind<'a>(schema: &'a Schema, name: &str) -> Result<&'a Colu
         .map_err(|_| unknown_column(&schema.dataset, name, known))
 }
 
-fn constant(expression: &Expression) -> Option<f64> {
+fn numeric_constant(expression: &Expression) -> Option<f64> {
     match &expression.node {
         Node::Number(number) => Some(*number),
-        Node::Negation(inner) => constant(inner).map(|number| -number),
+        Node::Negation(inner) => numeric_constant(inner).map(|number| -number),
         _ => None,
     }
 }
 
-/// Returns a level as the formula writes it.
-fn literal(expression: &Expression) -> Result<String> {
-    match (&expression.node, constant(expression)) {
+/// Returns the text of a literal that names a category level.
+fn level_literal(expression: &Expression) -> Result<String> {
+    match (&expression.node, numeric_constant(expression)) {
         (Node::Text(text), _) => Ok(text.clone()),
         (_, Some(number)) => Ok(number.to_string()),
         _ => Err(expression.error("expected a number, or a value in quotes")),
     }
 }
 
-/// Finds the level that the formula means; `1` also finds `1.0`.
+/// Returns the index of the level named in the formula. Numeric levels match by value, so `1` matches `1.0`.
 fn find_level(levels: &[String], wanted: &str, column: &str) -> Result<usize> {
     let is_same_number =
         |level: &String| level.parse::<f64>().is_ok_and(|number| wanted.parse() == Ok(number));
@@ -47,9 +47,9 @@ fn find_level(levels: &[String], wanted: &str, column: &str) -> Result<usize> {
 }
 
 /// Resolves arithmetic on one column, such as `log(pay + 1)` or `status == "dead"`.
-pub(super) fn quantity(expression: &Expression, schema: &Schema) -> Result<Quantity> {
+pub(super) fn resolve_quantity(expression: &Expression, schema: &Schema) -> Result<Quantity> {
     let extend = |inner: &Expression, operations: &[Transformation]| -> Result<Quantity> {
-        let mut quantity = quantity(inner, schema)?;
+        let mut quantity = resolve_quantity(inner, schema)?;
         quantity.operations.extend_from_slice(operations);
         Ok(quantity)
     };
@@ -85,7 +85,7 @@ pub(super) fn quantity(expression: &Expression, schema: &Schema) -> Result<Quant
             if let (Node::Name(column), "==" | "!=") = (&left.node, *symbol)
                 && let ColumnKind::Category { values } = column_kind(schema, column)?
             {
-                let value = values[find_level(values, &literal(right)?, column)?].clone();
+                let value = values[find_level(values, &level_literal(right)?, column)?].clone();
                 return extend(
                     left,
                     &[if *symbol == "==" {
@@ -95,7 +95,7 @@ pub(super) fn quantity(expression: &Expression, schema: &Schema) -> Result<Quant
                     }],
                 );
             }
-            match (*symbol, constant(left), constant(right)) {
+            match (*symbol, numeric_constant(left), numeric_constant(right)) {
                 ("+", None, Some(value)) => extend(left, &[Transformation::Add(value)]),
                 ("-", None, Some(value)) => extend(left, &[Transformation::Add(-value)]),
                 ("*", None, Some(value)) => extend(left, &[Transformation::Multiply(value)]),
@@ -124,14 +124,14 @@ pub(super) fn quantity(expression: &Expression, schema: &Schema) -> Result<Quant
     }
 }
 
-/// Resolves an outcome. Of a category's two values, the one that means "yes" counts as 1, or else the later in the
-/// alphabet, as in R. If `is_binary`, the larger of two numeric codes counts as 1.
-pub(super) fn outcome(
+/// Resolves the outcome. For a category with two values, the value that means "yes" is coded as 1, or else the
+/// alphabetically later value, as in R. If `is_binary`, the larger of two numeric codes is coded as 1.
+pub(super) fn resolve_outcome(
     expression: &Expression,
     schema: &Schema,
     is_binary: bool,
 ) -> Result<Quantity> {
-    let mut quantity = quantity(expression, schema)?;
+    let mut quantity = resolve_quantity(expression, schema)?;
     let name = &quantity.column;
     let operation = match column_kind(schema, name)? {
         _ if !quantity.operations.is_empty() => None,
@@ -161,15 +161,15 @@ pub(super) fn outcome(
     Ok(quantity)
 }
 
-/// Resolves a number or a category on the right side of a formula.
-pub(super) fn input(expression: &Expression, schema: &Schema) -> Result<Input> {
+/// Resolves a numeric or categorical predictor on the right side of a formula.
+pub(super) fn resolve_input(expression: &Expression, schema: &Schema) -> Result<Input> {
     if let Node::Call(function, arguments) = &expression.node
         && matches!(function.as_str(), "C" | "factor" | "as.factor" | "relevel")
         && let Some(((None, inner), options)) = arguments.split_first()
     {
-        return category(input(inner, schema)?, options, schema);
+        return apply_category_options(resolve_input(inner, schema)?, options, schema);
     }
-    let quantity = quantity(expression, schema)?;
+    let quantity = resolve_quantity(expression, schema)?;
     let levels = match column_kind(schema, &quantity.column)? {
         ColumnKind::Category { values } if quantity.operations.is_empty() => values.clone(),
         _ => Vec::new(),
@@ -178,36 +178,39 @@ pub(super) fn input(expression: &Expression, schema: &Schema) -> Result<Input> {
 }
 
 /// Applies the options of `C(...)`: a list of levels, and a reference level.
-fn category(
+fn apply_category_options(
     mut input: Input,
     options: &[(Option<String>, Expression)],
     schema: &Schema,
 ) -> Result<Input> {
     let label = input.quantity.label();
-    let (mut listed, mut reference) = (None, None);
+    let (mut listed_levels, mut reference) = (None, None);
     for (name, option) in options {
         match (name.as_deref(), &option.node) {
             (Some("levels"), Node::Call(function, levels)) if function == "c" => {
-                listed = Some(
-                    levels.iter().map(|(_, level)| literal(level)).collect::<Result<Vec<_>>>()?,
+                listed_levels = Some(
+                    levels
+                        .iter()
+                        .map(|(_, level)| level_literal(level))
+                        .collect::<Result<Vec<_>>>()?,
                 );
             }
             (None, Node::Call(function, arguments))
                 if function == "Treatment" && arguments.len() == 1 =>
             {
-                reference = Some(literal(&arguments[0].1)?);
+                reference = Some(level_literal(&arguments[0].1)?);
             }
-            (None | Some("ref" | "reference"), _) => reference = Some(literal(option)?),
+            (None | Some("ref" | "reference"), _) => reference = Some(level_literal(option)?),
             _ => return Err(option.error("expected ref=\"level\" or levels=c(\"a\", \"b\")")),
         }
     }
-    input.levels = match listed {
-        Some(listed) if input.levels.is_empty() => listed,
-        Some(listed) => {
+    input.levels = match listed_levels {
+        Some(listed_levels) if input.levels.is_empty() => listed_levels,
+        Some(listed_levels) => {
             let resolve = |level: &String| {
                 Ok(input.levels[find_level(&input.levels, level, &label)?].clone())
             };
-            listed.iter().map(resolve).collect::<Result<_>>()?
+            listed_levels.iter().map(resolve).collect::<Result<_>>()?
         }
         None if input.levels.is_empty() => numeric_levels(&input.quantity, schema)?,
         None => input.levels,

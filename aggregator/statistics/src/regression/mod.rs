@@ -59,7 +59,7 @@ struct Formula {
     family: FamilyOption,
     outcome: Expression,
     time: Option<Expression>,
-    right: Expression,
+    right_side: Expression,
 }
 
 impl RegressArgs {
@@ -92,10 +92,10 @@ impl RegressArgs {
             time.is_none() || family == FamilyOption::Cox,
             "Surv(time, event) needs --family cox"
         );
-        Ok(Formula { family, outcome, time, right })
+        Ok(Formula { family, outcome, time, right_side: right })
     }
 
-    /// Returns the columns of the left side and of the options.
+    /// Returns the outcome, time, exposure and weight columns, which `.` in a formula excludes.
     fn reserved_columns(&self, formula: &Formula) -> Vec<String> {
         let mut names: Vec<String> = self.exposure.iter().chain(&self.weight).cloned().collect();
         names.dedup();
@@ -114,24 +114,29 @@ impl Request for RegressArgs {
     fn columns(&self) -> Result<Option<Vec<String>>> {
         let formula = self.parse_formula()?;
         let mut names = self.reserved_columns(&formula);
-        let takes_all = formula.right.collect_columns(&mut names);
-        Ok((!takes_all).then_some(names))
+        let uses_all_columns = formula.right_side.collect_columns(&mut names);
+        Ok((!uses_all_columns).then_some(names))
     }
 
     fn compile(&self, schema: &Schema) -> Result<Analysis> {
         let formula = self.parse_formula()?;
         let is_binary = matches!(formula.family, FamilyOption::Logistic | FamilyOption::Cox);
-        let outcome = inputs::outcome(&formula.outcome, schema, is_binary)?;
-        let time = formula.time.as_ref().map(|time| inputs::quantity(time, schema)).transpose()?;
+        let outcome = inputs::resolve_outcome(&formula.outcome, schema, is_binary)?;
+        let time =
+            formula.time.as_ref().map(|time| inputs::resolve_quantity(time, schema)).transpose()?;
         let right = terms::expand(
-            &formula.right,
+            &formula.right_side,
             schema,
             &self.reserved_columns(&formula),
             time.is_some(),
         )?;
-        for explained in time.iter().chain([&outcome]).map(|quantity| &quantity.column) {
-            let is_input = right.inputs.iter().any(|input| input.quantity.column == *explained);
-            ensure!(!is_input, "{explained} is on both sides of ~; remove it from the right side");
+        for response_column in time.iter().chain([&outcome]).map(|quantity| &quantity.column) {
+            let is_input =
+                right.inputs.iter().any(|input| input.quantity.column == *response_column);
+            ensure!(
+                !is_input,
+                "{response_column} is on both sides of ~; remove it from the right side"
+            );
         }
         ensure!(
             self.exposure.is_none() || right.exposure.is_none(),
@@ -161,21 +166,21 @@ impl Request for RegressArgs {
     }
 
     fn forecast(&self, schema: &Schema, forecast: &Forecast) -> Result<Report> {
-        let model = regression_of(&forecast.analysis)?;
+        let model = as_regression(&forecast.analysis)?;
         let mut report = forecast::report(model, forecast)?;
         report.warnings.extend(preflight::warn_about_codes(model, schema));
         Ok(report)
     }
 
     fn finish(&self, schema: &Schema, outcome: &Outcome) -> Result<Report> {
-        let model = regression_of(&outcome.analysis)?;
+        let model = as_regression(&outcome.analysis)?;
         let mut report = report(model, outcome)?;
         report.warnings.extend(preflight::warn_about_codes(model, schema));
         Ok(report)
     }
 }
 
-fn regression_of(analysis: &Analysis) -> Result<&Regression> {
+fn as_regression(analysis: &Analysis) -> Result<&Regression> {
     let Analysis::Regression(model) = analysis else { bail!("this analysis is not a regression") };
     Ok(model)
 }

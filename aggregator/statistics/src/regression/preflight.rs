@@ -1,4 +1,4 @@
-//! Finds the mistakes in a model that the public description of the columns shows, before any budget is spent.
+//! Detects mistakes in a regression model from the public schema alone, before any privacy budget is spent.
 
 use anyhow::Result;
 use tributary_analyses::regression::{Regression, Transformation};
@@ -7,8 +7,9 @@ use tributary_analyses::{Context, Method, Table, Variable, VariableKind};
 use super::inputs::column_kind;
 use crate::{ColumnKind, Schema};
 
-/// Enough made-up rows for every cell of the largest model to get dozens.
-const MADE_UP_ROWS: usize = 4000;
+/// Number of random rows for the collinearity check. It gives every level combination of the largest model dozens of
+/// rows.
+const RANDOM_ROWS: usize = 4000;
 
 pub(super) fn context(model: &Regression, schema: &Schema) -> Result<Context> {
     let variable = |name: String| {
@@ -28,11 +29,12 @@ pub(super) fn context(model: &Regression, schema: &Schema) -> Result<Context> {
     })
 }
 
-/// Checks the model's limits, and looks for terms that are collinear whatever the data are.
+/// Checks the model's limits, and looks for terms that are collinear regardless of the data.
 pub(super) fn check(model: &Regression, schema: &Schema) -> Result<()> {
     let context = context(model, schema)?;
     model.shape(&context)?;
-    // Made-up rows can miss the narrow range in which a comparison holds, and would then show a constant.
+    // Skip the check for comparisons: random rows can miss the narrow range in which one holds, and the term would
+    // then look constant.
     let is_comparison = |operation: &Transformation| {
         use Transformation::{Above, AtLeast, AtMost, Below, Differs, Equals, Is, IsNot};
         matches!(
@@ -62,18 +64,18 @@ pub(super) fn check(model: &Regression, schema: &Schema) -> Result<()> {
         }
     };
     let choices: Vec<Vec<f64>> = context.variables.iter().map(choices).collect();
-    let mut state = 1_u64;
+    let mut rng_state = 1_u64;
     let mut table = Table::new(0, choices.len());
-    for _ in 0..MADE_UP_ROWS {
+    for _ in 0..RANDOM_ROWS {
         let cells = context.variables.iter().zip(&choices).map(|(variable, choices)| {
             // Knuth's linear congruential generator; the check must give the same answer every time.
-            state = state
+            rng_state = rng_state
                 .wrapping_mul(6_364_136_223_846_793_005)
                 .wrapping_add(1_442_695_040_888_963_407);
-            let share = (state >> 12) as f64 / (1_u64 << 52) as f64;
-            match (choices.get((share * choices.len() as f64) as usize), &variable.kind) {
+            let uniform = (rng_state >> 12) as f64 / (1_u64 << 52) as f64;
+            match (choices.get((uniform * choices.len() as f64) as usize), &variable.kind) {
                 (Some(choice), _) => *choice,
-                (None, VariableKind::Number { min, max }) => min + share * (max - min),
+                (None, VariableKind::Number { min, max }) => min + uniform * (max - min),
                 (None, VariableKind::Category { .. }) => 0.0,
             }
         });
@@ -82,12 +84,12 @@ pub(super) fn check(model: &Regression, schema: &Schema) -> Result<()> {
     Ok(model.check_terms(&context, &table)?)
 }
 
-/// Warns about columns that a card lists as codes but that the model uses as numbers.
+/// Warns about columns that a dataset card lists as category codes but that the model uses as numbers.
 pub(super) fn warn_about_codes(model: &Regression, schema: &Schema) -> Vec<String> {
-    let numbers = model.inputs.iter().filter(|input| {
+    let numeric_inputs = model.inputs.iter().filter(|input| {
         !schema.is_local && input.levels.is_empty() && input.quantity.operations.is_empty()
     });
     let has_codes = |name: &&String| matches!(column_kind(schema, name), Ok(ColumnKind::Number { values: Some(codes), .. }) if codes.len() > 2);
-    let names = numbers.map(|input| &input.quantity.column).filter(has_codes);
-    names.map(|name| format!("The cards list {name} as codes, but the model uses it as a number. Write C({name}) for a category.")).collect()
+    let names = numeric_inputs.map(|input| &input.quantity.column).filter(has_codes);
+    names.map(|name| format!("The dataset cards list {name} as codes, but the model uses it as a number. Write C({name}) for a category.")).collect()
 }

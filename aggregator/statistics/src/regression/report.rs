@@ -24,7 +24,8 @@ const CSV_COLUMNS: [&str; 10] = [
     "withheld",
 ];
 
-/// Below this many events per term and per unit of one round's noise, the normal approximation becomes doubtful.
+/// The report warns if there are fewer events than this factor times the number of terms times one round's noise
+/// standard deviation. The normal approximation is unreliable below that.
 const EVENTS_PER_TERM_AND_NOISE: f64 = 4.5;
 
 /// One row of the result.
@@ -37,15 +38,15 @@ struct Term<'a> {
 impl Term<'_> {
     /// Returns the estimate and the ends of its interval, as ratios if `is_ratio`.
     fn interval(&self, is_ratio: bool) -> Option<[f64; 3]> {
-        let (estimate, error) = self.result.ok()?;
-        let interval = [estimate, estimate - Z_95 * error, estimate + Z_95 * error];
+        let (estimate, std_error) = self.result.ok()?;
+        let interval = [estimate, estimate - Z_95 * std_error, estimate + Z_95 * std_error];
         Some(if is_ratio { interval.map(f64::exp) } else { interval })
     }
 
     fn p_value(&self) -> Option<f64> {
         self.result
             .ok()
-            .map(|(estimate, error)| normal_p_value(estimate / error))
+            .map(|(estimate, std_error)| normal_p_value(estimate / std_error))
             .filter(|value| value.is_finite())
     }
 
@@ -57,7 +58,7 @@ impl Term<'_> {
         json!({
             "term": self.name,
             "estimate": linear(0),
-            "std_error": self.result.ok().map(|(_, error)| error),
+            "std_error": self.result.ok().map(|(_, std_error)| std_error),
             "low": linear(1),
             "high": linear(2),
             "p_value": self.p_value(),
@@ -85,7 +86,7 @@ impl Term<'_> {
     }
 }
 
-/// Writes a number with enough decimals to show three digits of `width`.
+/// Formats a number with enough decimals to show three significant digits of `width`.
 pub(super) fn format_number(value: f64, width: f64) -> String {
     if value != 0.0 && !(1e-6..1e12).contains(&value.abs()) {
         format!("{value:.3e}")
@@ -108,11 +109,11 @@ pub(super) fn to_csv(columns: &[&str], objects: &[Value]) -> Vec<Vec<String>> {
         .collect()
 }
 
-fn terms_of(fit: &Fit) -> Vec<Term<'_>> {
+fn fitted_terms(fit: &Fit) -> Vec<Term<'_>> {
     let terms = fit.terms.iter().enumerate().map(|(index, term)| {
-        let error = fit.covariance[(index, index)].max(0.0).sqrt();
+        let std_error = fit.covariance[(index, index)].max(0.0).sqrt();
         let result = match term.withheld {
-            None if term.value.is_finite() && error.is_finite() => Ok((term.value, error)),
+            None if term.value.is_finite() && std_error.is_finite() => Ok((term.value, std_error)),
             Some(Withheld::NoiseDominates) => {
                 Err("noise dominates it: too few records or events, collinear terms, or separation")
             }
@@ -135,7 +136,7 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
         Family::Cox => Some("hazard ratio"),
     };
     let (heading, is_ratio) = (ratio_name.unwrap_or("coefficient"), ratio_name.is_some());
-    let terms = terms_of(&fit);
+    let terms = fitted_terms(&fit);
     let categories = model
         .inputs
         .iter()
@@ -158,7 +159,7 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
             })
             .unwrap_or_default()
     };
-    let errors = format!(
+    let std_error_description = format!(
         "robust{}{}",
         if persons.is_some() { ", clustered by person" } else { "" },
         if context.is_exact { "" } else { "; they cover sampling error and noise" }
@@ -176,7 +177,7 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
                 .join(", "),
         ),
         ("weight", model.weight.clone().unwrap_or_default()),
-        ("standard errors", errors),
+        ("standard errors", std_error_description),
     ];
     let table = Table::new_numeric("Estimates", ["term", heading, "95 % interval", "p-value"]);
     let section = Section::new("Regression")
@@ -204,14 +205,14 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
     };
     let covariance: Vec<Vec<Option<f64>>> =
         (0..terms.len()).map(|a| (0..terms.len()).map(|b| entry(a, b)).collect()).collect();
-    let whole = |value: Option<f64>| value.map(|value| value.max(0.0).round() as u64);
+    let round_count = |value: Option<f64>| value.map(|value| value.max(0.0).round() as u64);
     let json = json!({
         "analysis": "regression",
         "family": family.name(),
         "formula": model.formula(),
         "ratio_name": ratio_name,
-        "records": whole(fit.counts.records),
-        "persons": whole(persons),
+        "records": round_count(fit.counts.records),
+        "persons": round_count(persons),
         "terms": objects,
         "covariance": covariance,
         "references": references.into_iter().map(|(column, level)| (column, json!(level))).collect::<Map<_, _>>(),
@@ -255,9 +256,9 @@ fn warnings(terms: &[Term<'_>], fit: &Fit, outcome: &Outcome) -> Vec<String> {
     if counts.events.unwrap_or(counts.units)
         < EVENTS_PER_TERM_AND_NOISE * noise * terms.len() as f64
     {
-        let scarce = if counts.events.is_some() { "events" } else { "records" };
+        let scarce_unit = if counts.events.is_some() { "events" } else { "records" };
         warnings.push(format!(
-            "There are few {scarce} for this many terms at this epsilon, so the intervals may cover less often than 95 %."
+            "There are few {scarce_unit} for this many terms at this epsilon, so the intervals may cover less often than 95 %."
         ));
     }
     warnings

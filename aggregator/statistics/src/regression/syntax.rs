@@ -2,15 +2,15 @@
 
 use anyhow::{Error, Result, anyhow, ensure};
 
-/// These limits bound the depth of recursion over a tree.
+/// Maximum number of tokens. Together with `MAX_NESTING`, it bounds the recursion depth over a syntax tree.
 const MAX_TOKENS: usize = 600;
 const MAX_NESTING: usize = 24;
 
-/// Longer symbols come first, so that they win.
+/// The operator and punctuation tokens. Longer symbols come first, so that `<=` is matched before `<`.
 const SYMBOLS: [&str; 18] =
     ["**", "==", "!=", "<=", ">=", "<", ">", "=", "~", "+", "-", "*", "/", ":", "^", "(", ")", ","];
 
-/// A node of the tree, with the position of its token, in characters from 1.
+/// A node of the syntax tree, with the 1-based character position of its token.
 #[derive(Debug, Clone)]
 pub(super) struct Expression {
     pub position: usize,
@@ -109,8 +109,9 @@ fn tokenise(formula: &str) -> Result<Vec<(usize, Token)>> {
             };
             (Token::Operand(node), text.len() + 2)
         } else {
-            let is_part = |letter: char| letter.is_alphanumeric() || matches!(letter, '_' | '.');
-            let word = rest.split(|letter| !is_part(letter)).next().unwrap_or_default();
+            let is_name_character =
+                |letter: char| letter.is_alphanumeric() || matches!(letter, '_' | '.');
+            let word = rest.split(|letter| !is_name_character(letter)).next().unwrap_or_default();
             let number = word
                 .parse()
                 .ok()
@@ -120,7 +121,7 @@ fn tokenise(formula: &str) -> Result<Vec<(usize, Token)>> {
                     return Err(error_at(
                         position,
                         format!(
-                            "{first:?} is no operator; put unusual column names in `backquotes`"
+                            "{first:?} is not an operator; put unusual column names in `backquotes`"
                         ),
                     ));
                 }
@@ -179,15 +180,17 @@ impl Parser {
         error_at(position, format!("expected {expected}, but found {found}"))
     }
 
-    /// Parses operands that are joined by operators of a precedence above `weakest`.
-    fn expression(&mut self, weakest: u8, depth: usize) -> Result<Expression> {
+    /// Parses operands that are joined by operators of a precedence above `min_precedence`.
+    fn expression(&mut self, min_precedence: u8, depth: usize) -> Result<Expression> {
         let mut left = self.operand(depth)?;
         while let (position, Token::Symbol(symbol)) = self.peek(0) {
-            let Some(strength) = precedence(symbol).filter(|strength| *strength > weakest) else {
+            let Some(operator_precedence) = precedence(symbol)
+                .filter(|operator_precedence| *operator_precedence > min_precedence)
+            else {
                 break;
             };
             self.next += 1;
-            let right = self.expression(strength, depth)?;
+            let right = self.expression(operator_precedence, depth)?;
             left = Expression {
                 position,
                 node: Node::Binary(symbol, Box::new(left), Box::new(right)),

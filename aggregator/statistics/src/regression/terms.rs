@@ -23,15 +23,16 @@ pub(super) struct RightSide {
 struct Expansion<'a> {
     schema: &'a Schema,
     /// The columns that `.` leaves out.
-    reserved: &'a [String],
+    reserved_columns: &'a [String],
     inputs: Vec<Input>,
-    /// The inputs that were written as a summand of their own.
+    /// The inputs that the formula lists directly as main effects, for detecting duplicates.
     summands: Vec<usize>,
     intercept: bool,
     exposure: Option<Quantity>,
 }
 
-/// Expands a right side. With `has_baseline`, the model absorbs a constant even without an intercept.
+/// Expands the right side of a formula. `has_baseline` is set for Cox models, whose baseline hazard absorbs a constant
+/// even without an intercept.
 pub(super) fn expand(
     right: &Expression,
     schema: &Schema,
@@ -40,24 +41,24 @@ pub(super) fn expand(
 ) -> Result<RightSide> {
     let mut expansion = Expansion {
         schema,
-        reserved,
+        reserved_columns: reserved,
         inputs: Vec::new(),
         summands: Vec::new(),
         intercept: true,
         exposure: None,
     };
-    let mut effects = expansion.sum(right)?;
+    let mut effects = expansion.expand_sum(right)?;
     effects.sort_by_key(Vec::len);
     let Expansion { inputs: all_inputs, intercept, exposure, .. } = expansion;
-    // An input that was subtracted must not cause rows to be left out.
-    let used: Vec<usize> = (0..all_inputs.len())
+    // Drop inputs that no remaining effect uses, so that their missing values do not exclude rows.
+    let used_inputs: Vec<usize> = (0..all_inputs.len())
         .filter(|input| effects.iter().any(|effect| effect.contains(input)))
         .collect();
     effects
         .iter_mut()
         .flatten()
-        .for_each(|input| *input = used.partition_point(|other| other < input));
-    let inputs: Vec<Input> = used.iter().map(|input| all_inputs[*input].clone()).collect();
+        .for_each(|input| *input = used_inputs.partition_point(|other| other < input));
+    let inputs: Vec<Input> = used_inputs.iter().map(|input| all_inputs[*input].clone()).collect();
     if let Some(input) = inputs.iter().find(|input| input.levels.len() == 1) {
         bail!(
             "{} has only one level, so it is constant and collinear with the intercept; remove it",
@@ -91,19 +92,22 @@ fn interact(left: &[Effect], right: &[Effect]) -> Result<Vec<Effect>> {
     let merge = |a: &Effect, b: &Effect| {
         a.iter().chain(b).copied().collect::<std::collections::BTreeSet<_>>().into_iter().collect()
     };
-    left.iter()
-        .try_fold(Vec::new(), |all, a| union(all, right.iter().map(|b| merge(a, b)).collect()))
+    left.iter().try_fold(Vec::new(), |accumulated, a| {
+        union(accumulated, right.iter().map(|b| merge(a, b)).collect())
+    })
 }
 
 impl Expansion<'_> {
     /// Expands the outermost sum, which may also have `1`, `0` and an offset.
-    fn sum(&mut self, expression: &Expression) -> Result<Vec<Effect>> {
-        let (mut effects, sign, last) = match &expression.node {
-            Node::Binary(sign @ ("+" | "-"), left, right) => (self.sum(left)?, *sign, &**right),
+    fn expand_sum(&mut self, expression: &Expression) -> Result<Vec<Effect>> {
+        let (mut effects, sign, last_term) = match &expression.node {
+            Node::Binary(sign @ ("+" | "-"), left, right) => {
+                (self.expand_sum(left)?, *sign, &**right)
+            }
             Node::Negation(inner) => (Vec::new(), "-", &**inner),
             _ => (Vec::new(), "+", expression),
         };
-        match &last.node {
+        match &last_term.node {
             Node::Number(number) if *number == 0.0 || *number == 1.0 => {
                 self.intercept = (*number == 1.0) == (sign == "+")
             }
@@ -117,54 +121,55 @@ impl Expansion<'_> {
                     }
                     _ => {
                         return Err(
-                            last.error("an offset must have the form offset(log(exposure))")
+                            last_term.error("an offset must have the form offset(log(exposure))")
                         );
                     }
                 };
-                if self.exposure.replace(inputs::quantity(exposure, self.schema)?).is_some() {
-                    return Err(last.error("there is an offset already"));
+                if self.exposure.replace(inputs::resolve_quantity(exposure, self.schema)?).is_some()
+                {
+                    return Err(last_term.error("there is an offset already"));
                 }
             }
             _ if sign == "-" => {
-                let removed = self.effects(last)?;
+                let removed = self.expand_effects(last_term)?;
                 let count = effects.len();
                 effects.retain(|effect| !removed.contains(effect));
                 if effects.len() == count {
-                    return Err(last.error("this is subtracted, but it is not in the model; put names with a hyphen in `backquotes`"));
+                    return Err(last_term.error("this is subtracted, but it is not in the model; put names with a hyphen in `backquotes`"));
                 }
                 self.summands.retain(|input| !removed.contains(&vec![*input]));
             }
             Node::Name(_) | Node::Call(..) => {
-                let input = self.register(last)?;
+                let input = self.register_input(last_term)?;
                 if self.summands.contains(&input) {
                     let label = self.inputs[input].quantity.label();
-                    return Err(last.error(format!(
+                    return Err(last_term.error(format!(
                         "{label} occurs twice, and would be collinear with itself"
                     )));
                 }
                 self.summands.push(input);
                 effects = union(effects, vec![vec![input]])?;
             }
-            _ => effects = union(effects, self.effects(last)?)?,
+            _ => effects = union(effects, self.expand_effects(last_term)?)?,
         }
         Ok(effects)
     }
 
-    fn effects(&mut self, expression: &Expression) -> Result<Vec<Effect>> {
+    fn expand_effects(&mut self, expression: &Expression) -> Result<Vec<Effect>> {
         let (symbol, left, right) = match &expression.node {
-            Node::Binary(symbol, left, right) => (*symbol, self.effects(left)?, right),
+            Node::Binary(symbol, left, right) => (*symbol, self.expand_effects(left)?, right),
             Node::Dot => {
-                let (schema, reserved) = (self.schema, self.reserved);
+                let (schema, reserved) = (self.schema, self.reserved_columns);
                 let others =
                     schema.columns.iter().filter(|column| !reserved.contains(&column.name));
                 let names = others.map(|column| Expression {
                     position: expression.position,
                     node: Node::Name(column.name.clone()),
                 });
-                return names.map(|name| Ok(vec![self.register(&name)?])).collect();
+                return names.map(|name| Ok(vec![self.register_input(&name)?])).collect();
             }
             Node::Negation(_) => return Err(expression.error("expected a column, but found -")),
-            _ => return Ok(vec![vec![self.register(expression)?]]),
+            _ => return Ok(vec![vec![self.register_input(expression)?]]),
         };
         if symbol == "^" {
             return match right.node {
@@ -173,11 +178,12 @@ impl Expansion<'_> {
                         && order.fract() == 0.0
                         && (1.0..=MAX_INTERACTION_ORDER as f64).contains(&order) =>
                 {
-                    (1..order as usize)
-                        .try_fold(left.clone(), |all, _| union(all.clone(), interact(&all, &left)?))
+                    (1..order as usize).try_fold(left.clone(), |accumulated, _| {
+                        union(accumulated.clone(), interact(&accumulated, &left)?)
+                    })
                 }
                 _ => Err(expression.error(
-                    "write I(x^2) for a power, or (a + b + c)^2 for all interactions of two",
+                    "write I(x^2) for a power, or (a + b + c)^2 for all two-way interactions",
                 )),
             };
         }
@@ -185,7 +191,7 @@ impl Expansion<'_> {
             return Err(expression
                 .error(format!("put arithmetic and comparisons into I(), as in I(x {symbol} 2)")));
         }
-        let right = self.effects(right)?;
+        let right = self.expand_effects(right)?;
         match symbol {
             "+" => union(left, right),
             "-" => Ok(left.into_iter().filter(|effect| !right.contains(effect)).collect()),
@@ -196,8 +202,8 @@ impl Expansion<'_> {
     }
 
     /// Returns the index of an input. A bare column name takes the levels that the formula gave that category elsewhere.
-    fn register(&mut self, expression: &Expression) -> Result<usize> {
-        let input = inputs::input(expression, self.schema)?;
+    fn register_input(&mut self, expression: &Expression) -> Result<usize> {
+        let input = inputs::resolve_input(expression, self.schema)?;
         let is_same_column = |known: &Input| {
             known.quantity == input.quantity && known.levels.is_empty() == input.levels.is_empty()
         };
@@ -206,13 +212,13 @@ impl Expansion<'_> {
             return Ok(self.inputs.len() - 1);
         };
         if self.inputs[index] != input && !matches!(expression.node, Node::Name(_)) {
-            let bare = Expression {
+            let bare_column = Expression {
                 position: expression.position,
                 node: Node::Name(input.quantity.column.clone()),
             };
-            if inputs::input(&bare, self.schema)? != self.inputs[index] {
+            if inputs::resolve_input(&bare_column, self.schema)? != self.inputs[index] {
                 return Err(expression.error(format!(
-                    "{} has other levels or another reference elsewhere",
+                    "{} has different levels or a different reference level elsewhere in the formula",
                     input.quantity.label()
                 )));
             }

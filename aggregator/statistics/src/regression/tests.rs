@@ -1,4 +1,4 @@
-//! Formulas from their text to the report.
+//! End-to-end tests of regression, from the formula's text to the report.
 
 use serde_json::Value;
 use tributary_analyses::{PublishedSum, Sensitivity, Table, sum_units};
@@ -9,10 +9,10 @@ use crate::descriptive::testing::{Random, Row, assert_close, parse, schema};
 fn compile(options: &[&str]) -> Result<Regression> {
     let request: RegressArgs = parse(options)?;
     request.columns()?;
-    regression_of(&request.compile(&schema(true))?).cloned()
+    as_regression(&request.compile(&schema(true))?).cloned()
 }
 
-fn names(formula: &str) -> String {
+fn term_names(formula: &str) -> String {
     let model = compile(&[formula]).unwrap();
     let terms =
         model.forecast(&preflight::context(&model, &schema(true)).unwrap(), 1000.0, 1.0).unwrap();
@@ -51,7 +51,7 @@ fn run(options: &[&str], rows: &[Row], noise: f64) -> Result<Report> {
     Outcome { analysis, context, sums }.report()
 }
 
-/// 30 of 100 rows in arm a have the event, and 60 of 100 in arm b.
+/// Returns a 2x2 table in which 30 of 100 rows in arm a have the event, and 60 of 100 in arm b.
 fn two_by_two() -> Vec<Row> {
     let row = |index: u32| {
         [
@@ -89,7 +89,7 @@ fn formulas_expand_as_in_r() {
         ),
         ("Surv(time, stage == 'III') ~ arm", "arm=b"),
     ] {
-        assert_eq!(names(formula), expected, "{formula}");
+        assert_eq!(term_names(formula), expected, "{formula}");
     }
 }
 

@@ -1,8 +1,8 @@
-//! Fits a distribution over all columns' bins to the noisy tables.
+//! Fits a distribution over all columns' bins to the noisy marginal tables.
 //!
-//! The model is a mixture of equally likely classes, within which the columns are independent, as in relaxed projection
-//! (Aydore and others 2021). Adam minimises the squared distance to each table, weighted by its inverse variance. The fit
-//! stops early on purpose: further steps would reproduce the noise.
+//! The model is a mixture of equally likely latent classes, within which the columns are independent, as in relaxed
+//! projection (Aydore and others 2021). Adam minimises the squared distance to each table, weighted by its inverse
+//! variance. The fit stops early on purpose: further steps would reproduce the noise.
 #![allow(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use tributary_analyses::marginals::{BinnedColumn, CellValue, CountTable, Counts};
@@ -13,7 +13,7 @@ use super::random::Random;
 pub(super) const CLASSES: usize = 512;
 
 /// The range of the number of optimiser steps. Less noisy counts allow more steps before the fit reproduces the noise.
-const STEPS: (f64, f64) = (260.0, 500.0);
+const STEP_RANGE: (f64, f64) = (260.0, 500.0);
 
 /// Upper limit on the number of steps times the total number of cells. It keeps the largest fit to a few seconds.
 const MAX_WORK: f64 = 2e7;
@@ -21,12 +21,13 @@ const MAX_WORK: f64 = 2e7;
 const LEARNING_RATE: f32 = 0.05;
 
 /// Adam's decay rates for the mean and the mean square of the gradient.
-const DECAYS: (f32, f32) = (0.9, 0.99);
+const ADAM_BETAS: (f32, f32) = (0.9, 0.99);
 
 /// The half-width of the random differences between the classes' initial logits.
 const INITIAL_SPREAD: f64 = 0.7;
 
-/// How strongly neighbouring bins of numbers are drawn to the same classes, relative to the learning rate.
+/// The strength with which neighbouring numeric bins are pulled towards similar class logits, relative to the learning
+/// rate.
 const SMOOTHING: f32 = 0.1;
 
 /// Columns with fewer bins are not smoothed: their neighbouring bins are far apart, or are codes.
@@ -59,10 +60,10 @@ impl Mixture {
                 let weight = (min_noise / table.noise).powi(2) as f32;
                 model.add_gradient(table, rows, weight, &mut gradients);
             }
-            // The rate falls to nearly zero during the second half.
+            // The learning rate decays linearly to nearly zero during the second half of the steps.
             let rate = LEARNING_RATE * (2.02 - 2.0 * step as f32 / steps as f32).min(1.0);
-            let corrections =
-                (1.0 / (1.0 - DECAYS.0.powi(step)), 1.0 / (1.0 - DECAYS.1.powi(step)));
+            let bias_corrections =
+                (1.0 / (1.0 - ADAM_BETAS.0.powi(step)), 1.0 / (1.0 - ADAM_BETAS.1.powi(step)));
             for (column, gradient) in gradients.iter_mut().enumerate() {
                 backpropagate_softmax(&model.probabilities[column], gradient);
                 let moments = means[column]
@@ -72,10 +73,10 @@ impl Mixture {
                 let parameters =
                     logits[column].as_flattened_mut().iter_mut().zip(gradient.as_flattened());
                 for ((logit, gradient), (mean, square)) in parameters.zip(moments) {
-                    *mean = DECAYS.0 * *mean + (1.0 - DECAYS.0) * gradient;
-                    *square = DECAYS.1 * *square + (1.0 - DECAYS.1) * gradient * gradient;
-                    *logit -=
-                        rate * corrections.0 * *mean / ((corrections.1 * *square).sqrt() + 1e-12);
+                    *mean = ADAM_BETAS.0 * *mean + (1.0 - ADAM_BETAS.0) * gradient;
+                    *square = ADAM_BETAS.1 * *square + (1.0 - ADAM_BETAS.1) * gradient * gradient;
+                    *logit -= rate * bias_corrections.0 * *mean
+                        / ((bias_corrections.1 * *square).sqrt() + 1e-12);
                 }
                 smooth(&counts.columns[column], &mut logits[column], SMOOTHING * rate);
             }
@@ -115,25 +116,28 @@ impl Mixture {
         weight: f32,
         gradients: &mut [Vec<PerClass>],
     ) {
-        let Some((&last, leading)) = table.columns.split_last() else { return };
-        let last_bins = &self.probabilities[last];
+        let Some((&last_column, leading_columns)) = table.columns.split_last() else { return };
+        let last_bins = &self.probabilities[last_column];
         for (mut index, counts) in table.counts.chunks(last_bins.len()).enumerate() {
-            // The probabilities of this line's bins in up to two leading columns.
+            // Each chunk of counts fixes one bin in each of up to two leading columns. Look up the probabilities of
+            // those bins.
             let mut bins = [0; 2];
             let mut factors = [&[1.0; CLASSES]; 2];
-            for (position, &column) in leading.iter().enumerate().rev() {
+            for (position, &column) in leading_columns.iter().enumerate().rev() {
                 let column = &self.probabilities[column];
                 (bins[position], index) = (index % column.len(), index / column.len());
                 factors[position] = &column[bins[position]];
             }
             let joint = product(factors[0], factors[1]);
             let mut joint_gradient = [0.0; CLASSES];
-            for ((count, bin), gradient) in counts.iter().zip(last_bins).zip(&mut gradients[last]) {
+            for ((count, bin), gradient) in
+                counts.iter().zip(last_bins).zip(&mut gradients[last_column])
+            {
                 let error = weight * (dot(&joint, bin) / CLASSES as f32 - (count / rows) as f32);
                 add_scaled(gradient, error, &joint);
                 add_scaled(&mut joint_gradient, error, bin);
             }
-            for (position, &column) in leading.iter().enumerate() {
+            for (position, &column) in leading_columns.iter().enumerate() {
                 add_scaled(
                     &mut gradients[column][bins[position]],
                     1.0,
@@ -146,11 +150,13 @@ impl Mixture {
 
 fn step_count(counts: &Counts, signal_to_noise: f64) -> i32 {
     let cells: usize = counts.tables.iter().map(|table| table.counts.len()).sum();
-    let steps = (3.5 * signal_to_noise.sqrt()).clamp(STEPS.0, STEPS.1).min(MAX_WORK / cells as f64);
+    let steps = (3.5 * signal_to_noise.sqrt())
+        .clamp(STEP_RANGE.0, STEP_RANGE.1)
+        .min(MAX_WORK / cells as f64);
     if cells == 0 { 0 } else { steps as i32 }
 }
 
-/// Moves the logits of neighbouring ranges of numbers towards each other, without changing their means over the classes.
+/// Moves the logits of neighbouring numeric bins towards each other, without changing their means over the classes.
 fn smooth(column: &BinnedColumn, logits: &mut [PerClass], strength: f32) {
     if logits.len() < MIN_SMOOTHED_BINS {
         return;
@@ -167,7 +173,7 @@ fn smooth(column: &BinnedColumn, logits: &mut [PerClass], strength: f32) {
     }
 }
 
-/// Starts every class near the columns' own distributions.
+/// Initialises every class near the columns' one-way marginal distributions.
 fn initial_logits(counts: &Counts, random: &mut Random) -> Vec<Vec<PerClass>> {
     let spread = if counts.tables.is_empty() { 0.0 } else { INITIAL_SPREAD };
     let mut logits = Vec::new();
@@ -177,7 +183,7 @@ fn initial_logits(counts: &Counts, random: &mut Random) -> Vec<Vec<PerClass>> {
         let total: f64 = weights.iter().sum();
         let bins = weights.iter().map(|weight| {
             let logit = (weight / total).max(1e-6).ln();
-            std::array::from_fn(|_| (logit + spread * (2.0 * random.fraction() - 1.0)) as f32)
+            std::array::from_fn(|_| (logit + spread * (2.0 * random.uniform() - 1.0)) as f32)
         });
         logits.push(bins.collect());
     }
@@ -210,7 +216,7 @@ fn add_scaled(sums: &mut PerClass, factor: f32, values: &PerClass) {
     }
 }
 
-/// Uses 16 partial sums, which lets the compiler vectorise the loop.
+/// Returns the dot product. It uses 16 partial sums, which lets the compiler vectorise the loop.
 fn dot(a: &PerClass, b: &PerClass) -> f32 {
     let mut sums = [0.0; 16];
     for chunk in 0..CLASSES / 16 {

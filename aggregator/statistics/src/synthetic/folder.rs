@@ -1,4 +1,5 @@
-//! The output folder. It lists the files that the command has written, so that no other file is overwritten by accident.
+//! The output folder of `synthesize`. An index lists the files that the command has written, so that no other file is
+//! overwritten by accident.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail, ensure};
 
 /// The file that maps each written path to the checksum of its content.
-const INDEX: &str = ".synthetic-files.json";
+const INDEX_FILE: &str = ".synthetic-files.json";
 
 const README: &str = "README.md";
 
@@ -16,15 +17,16 @@ const README: &str = "README.md";
 const EMPTY_CHECKSUM: u64 = 0xcbf2_9ce4_8422_2325;
 
 /// A folder in which one table's files may be written.
-pub(super) struct Folder {
+pub(super) struct OutputFolder {
     root: PathBuf,
     table: String,
-    /// Keys are relative paths with `/`.
-    written: BTreeMap<String, u64>,
+    /// The checksum of each written file, by its relative path with `/` separators.
+    checksums: BTreeMap<String, u64>,
 }
 
-impl Folder {
-    /// Checks, without changing anything, that the table's files can be written and replace nothing foreign.
+impl OutputFolder {
+    /// Checks, without changing anything, that the table's files can be written without replacing a file that this
+    /// command did not write.
     pub(super) fn open(
         root: &Path,
         table: &str,
@@ -46,12 +48,12 @@ impl Folder {
                 existing.display()
             );
         }
-        // Without a readable index every existing file counts as foreign.
-        let written = fs::read(root.join(INDEX))
+        // Without a readable index, every existing file is treated as the user's.
+        let written = fs::read(root.join(INDEX_FILE))
             .ok()
             .and_then(|bytes| serde_json::from_slice(&bytes).ok())
             .unwrap_or_default();
-        let folder = Self { root: root.to_owned(), table: table.to_owned(), written };
+        let folder = Self { root: root.to_owned(), table: table.to_owned(), checksums: written };
         let mut paths = Vec::new();
         for (agency, _) in agencies {
             folder.check_agency(agency)?;
@@ -59,12 +61,12 @@ impl Folder {
         }
         paths.push(README.to_owned());
         paths.extend(has_measurement.then(|| folder.measurement_path()));
-        for relative in paths {
-            let path = root.join(&relative);
+        for relative_path in paths {
+            let path = root.join(&relative_path);
             let Ok(metadata) = path.symlink_metadata() else { continue };
             ensure!(!metadata.is_dir(), "{} is a folder: choose another --out", path.display());
             ensure!(
-                force || folder.is_unchanged(&relative),
+                force || folder.is_unchanged(&relative_path),
                 "{} was not written by this command, or was changed since: choose another --out, or overwrite it with --force",
                 path.display()
             );
@@ -87,19 +89,19 @@ impl Folder {
     /// Removes the unchanged files that an earlier run wrote for other agencies, which would mix two synthetic tables.
     pub(super) fn remove_stale_tables(&mut self, agencies: &[(String, u64)]) -> anyhow::Result<()> {
         let earlier: Vec<String> = self
-            .written
+            .checksums
             .keys()
             .filter_map(|path| Some(path.split_once('/')?.0.to_owned()))
             .collect();
         for agency in earlier.iter().filter(|earlier| {
             is_file_name(earlier) && agencies.iter().all(|(name, _)| name != *earlier)
         }) {
-            let relative = self.table_path(agency);
-            if self.check_agency(agency).is_ok() && self.is_unchanged(&relative) {
-                let path = self.root.join(&relative);
+            let relative_path = self.table_path(agency);
+            if self.check_agency(agency).is_ok() && self.is_unchanged(&relative_path) {
+                let path = self.root.join(&relative_path);
                 fs::remove_file(&path)
                     .with_context(|| format!("cannot remove {}", path.display()))?;
-                self.written.remove(&relative);
+                self.checksums.remove(&relative_path);
                 // This fails, as intended, if the folder has other files.
                 let _ = fs::remove_dir(self.root.join(agency));
             }
@@ -115,7 +117,8 @@ impl Folder {
         format!("{}.measurement.json", self.table)
     }
 
-    /// Refuses a link, which could lead out of the folder, and a folder that has the table in another format.
+    /// Rejects an agency folder that is a symbolic link, which could point outside the output folder, or that holds the
+    /// table in another format, which may be the real data.
     fn check_agency(&self, agency: &str) -> anyhow::Result<()> {
         let path = self.root.join(agency);
         let Ok(metadata) = path.symlink_metadata() else { return Ok(()) };
@@ -141,34 +144,34 @@ impl Folder {
         Ok(())
     }
 
-    fn is_unchanged(&self, relative: &str) -> bool {
-        let path = self.root.join(relative);
+    fn is_unchanged(&self, relative_path: &str) -> bool {
+        let path = self.root.join(relative_path);
         let is_file = path.symlink_metadata().is_ok_and(|metadata| metadata.is_file());
         is_file
             && self
-                .written
-                .get(relative)
+                .checksums
+                .get(relative_path)
                 .is_some_and(|known| file_checksum(&path).is_ok_and(|found| found == *known))
     }
 
-    fn write(&mut self, relative: String, content: &[u8]) -> anyhow::Result<PathBuf> {
-        let path = self.root.join(&relative);
+    fn write(&mut self, relative_path: String, content: &[u8]) -> anyhow::Result<PathBuf> {
+        let path = self.root.join(&relative_path);
         fs::create_dir_all(path.parent().unwrap_or(&self.root))
             .and_then(|()| tributary_files::replace(&path, content, None))
             .with_context(|| format!("cannot write {}", path.display()))?;
-        self.written.insert(relative, extend_checksum(EMPTY_CHECKSUM, content));
+        self.checksums.insert(relative_path, extend_checksum(EMPTY_CHECKSUM, content));
         self.save_index()?;
         Ok(path)
     }
 
     fn save_index(&self) -> anyhow::Result<()> {
-        let path = self.root.join(INDEX);
-        tributary_files::replace(&path, &serde_json::to_vec(&self.written)?, None)
+        let path = self.root.join(INDEX_FILE);
+        tributary_files::replace(&path, &serde_json::to_vec(&self.checksums)?, None)
             .with_context(|| format!("cannot write {}", path.display()))
     }
 }
 
-/// Whether a name is one visible path component on every platform.
+/// Returns whether a name is a single, non-hidden path component on every platform.
 fn is_file_name(name: &str) -> bool {
     let is_special = |letter: char| letter.is_control() || matches!(letter, '/' | '\\' | ':');
     (1..=200).contains(&name.len()) && !name.starts_with('.') && !name.contains(is_special)

@@ -1,4 +1,5 @@
-//! Everything that rows are made from: the noisy counts, and how to write each column. It is saved as `TABLE.measurement.json`.
+//! The measurement from which synthetic rows are generated: the noisy marginal counts and each column's output format.
+//! It is saved as `TABLE.measurement.json`.
 
 use std::io::Read as _;
 use std::path::Path;
@@ -13,21 +14,22 @@ use crate::{ColumnInfo, ColumnKind, Schema};
 /// The version of the saved file.
 const FORMAT: u32 = 1;
 
-/// Limits on a saved file, which may come from anywhere. A real measurement stays below them.
+/// Maximum size of a saved file. This and the next two limits guard against untrusted files; a real measurement stays
+/// below them.
 const MAX_FILE_BYTES: u64 = 64 << 20;
 const MAX_TOTAL_BINS: usize = 10_000;
 const MAX_TOTAL_CELLS: usize = 200_000;
 
-/// Days from 1970 within which a date can be written.
+/// Maximum distance of a date from 1970-01-01, in days.
 const MAX_DAYS: f64 = 4e6;
 
-/// The estimated number of rows is used only if it is at least this many standard deviations.
+/// The estimated number of rows is used only if it is at least this many standard deviations of its noise.
 const MIN_ROWS_TO_NOISE: f64 = 5.0;
 
-/// The number of rows for each agency if nothing better is known.
+/// The number of rows generated for an agency whose row count is neither measured nor declared.
 const FALLBACK_ROWS: f64 = 1000.0;
 
-/// The input of the fit.
+/// The noisy counts and column descriptions to which the generative model is fitted.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Measurement {
@@ -57,14 +59,15 @@ pub(super) struct Column {
 }
 
 impl Measurement {
-    /// Describes independent columns that are uniform over what the cards allow.
+    /// Builds a measurement without counts, whose columns are independent and uniform over the values that the dataset
+    /// cards allow.
     pub(super) fn from_cards(schema: &Schema, columns: &[&ColumnInfo]) -> Self {
         let counts = Counts {
             rows: 0.0,
             rows_noise: 0.0,
-            columns: columns.iter().map(|column| uniform(&column.kind)).collect(),
+            columns: columns.iter().map(|column| uniform_column(&column.kind)).collect(),
             tables: Vec::new(),
-            // Persons with one to three rows let code for repeated records be tried.
+            // Give each person one to three rows, so that users can test code that handles repeated records.
             person_sizes: vec![1.0; 3],
         };
         let describe = |column: &&ColumnInfo| {
@@ -125,19 +128,19 @@ impl Measurement {
         Ok(measurement)
     }
 
-    /// Checks everything that the fit and the sampler index by.
+    /// Validates the sizes and indices on which the model fit and the sampler rely.
     pub(super) fn check(&self) -> anyhow::Result<()> {
         let Counts { rows, rows_noise, columns, tables, person_sizes } = &self.counts;
-        let is_size = |number: f64| (0.0..1e100).contains(&number);
-        let is_cell = |cell: &WeightedCell, column: &Column| {
-            let is_value = match cell.value {
+        let is_valid_magnitude = |number: f64| (0.0..1e100).contains(&number);
+        let is_valid_cell = |cell: &WeightedCell, column: &Column| {
+            let is_valid_value = match cell.value {
                 CellValue::Missing => true,
                 CellValue::Category(index) => index < column.categories.len(),
                 CellValue::Range(low, high) => {
                     low <= high && (!column.is_date || (-MAX_DAYS < low && high < MAX_DAYS))
                 }
             };
-            is_value && is_size(cell.weight) && cell.weight > 0.0
+            is_valid_value && is_valid_magnitude(cell.weight) && cell.weight > 0.0
         };
         let are_columns_valid = !columns.is_empty()
             && columns.len() == self.columns.len()
@@ -146,7 +149,7 @@ impl Measurement {
                 binned.decimals.is_none_or(|places| places <= MAX_DECIMALS)
                     && !binned.bins.is_empty()
                     && binned.bins.iter().all(|cells| {
-                        !cells.is_empty() && cells.iter().all(|cell| is_cell(cell, column))
+                        !cells.is_empty() && cells.iter().all(|cell| is_valid_cell(cell, column))
                     })
             });
         let are_tables_valid = tables.iter().map(|table| table.counts.len()).sum::<usize>()
@@ -160,9 +163,9 @@ impl Measurement {
                     && cells == Some(table.counts.len())
                     && table.noise > 0.0
             });
-        let are_totals_valid = is_size(rows.abs())
-            && is_size(*rows_noise)
-            && person_sizes.iter().all(|size| is_size(*size));
+        let are_totals_valid = is_valid_magnitude(rows.abs())
+            && is_valid_magnitude(*rows_noise)
+            && person_sizes.iter().all(|size| is_valid_magnitude(*size));
         ensure!(
             are_columns_valid && are_tables_valid && are_totals_valid && !self.agencies.is_empty(),
             "the measurement is damaged: its columns, counts and agencies do not fit together. Run the command that made it again"
@@ -170,7 +173,7 @@ impl Measurement {
         Ok(())
     }
 
-    /// Whether it has counts, as opposed to the cards' bounds alone.
+    /// Returns whether the measurement has counts, rather than only the bounds from the dataset cards.
     pub(super) fn is_measured(&self) -> bool {
         !self.counts.tables.is_empty()
     }
@@ -187,8 +190,8 @@ impl Measurement {
     }
 }
 
-/// Returns a single bin with everything that a card allows.
-fn uniform(kind: &ColumnKind) -> BinnedColumn {
+/// Returns a column with a single bin that covers all values allowed by the dataset card.
+fn uniform_column(kind: &ColumnKind) -> BinnedColumn {
     let (decimals, values) = match kind {
         ColumnKind::Category { values } => {
             (None, (0..values.len()).map(CellValue::Category).collect())
@@ -200,7 +203,8 @@ fn uniform(kind: &ColumnKind) -> BinnedColumn {
             (None, values.iter().map(|&value| CellValue::Range(value, value)).collect())
         }
         ColumnKind::Number { min, max, is_whole, .. } => {
-            // A card does not say whether numbers are whole. Whole ones are valid both as amounts and as codes or labels.
+            // A dataset card does not state whether a column holds integers. Assume so, because integers are valid
+            // both as continuous values and as codes or labels.
             let is_whole = is_whole.unwrap_or(true) && min.fract() == 0.0 && max.fract() == 0.0;
             (is_whole.then_some(0), vec![CellValue::Range(*min, *max)])
         }

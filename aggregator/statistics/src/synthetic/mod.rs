@@ -1,4 +1,5 @@
-//! The `synthesize` command: artificial rows from the cards alone, or from noisy counts that are measured once.
+//! The `synthesize` command, which generates synthetic rows from the dataset cards alone or from a *measurement*: noisy
+//! marginal counts that the agencies compute once.
 
 mod fit;
 mod folder;
@@ -18,7 +19,7 @@ use tributary_analyses::Analysis;
 use tributary_analyses::marginals::{MAX_COLUMNS, MarginalColumn, Marginals};
 
 use self::fit::Mixture;
-use self::folder::Folder;
+use self::folder::OutputFolder;
 use self::measurement::Measurement;
 use self::random::Random;
 pub(crate) use self::report::summary;
@@ -26,28 +27,31 @@ use self::report::{WrittenFile, WrittenOutput};
 use self::rows::{MAX_ROWS, RowWriter};
 use crate::{ColumnInfo, ColumnKind, Forecast, Outcome, Report, Request, Schema};
 
-/// Local columns with more distinct numbers are counted in ranges, which have less noise than so many single values.
+/// Maximum number of distinct numbers in a local column that are counted individually. A column with more is counted in
+/// bins, which reduces the relative noise.
 const MAX_LOCAL_LIST: usize = 100;
 
 /// The options of `synthesize`. Only `--columns` and `--target` affect what is measured.
 #[derive(Debug, Clone, clap::Args)]
 pub struct SynthesizeArgs {
-    /// The table to imitate.
+    /// The table for which to generate synthetic rows.
     #[arg(value_name = "TABLE", required_unless_present = "from_measurement")]
     pub table: Option<String>,
-    /// The folder in which to write AGENCY/TABLE.csv, a README and the measurement.
+    /// The folder in which to write AGENCY/TABLE.csv, a README and the measurement (the noisy counts).
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
-    /// Draw independent values within the cards' bounds. This reads no record and costs nothing.
+    /// Draw independent values within the bounds in the dataset cards. This reads no record and spends no privacy
+    /// budget.
     #[arg(long, conflicts_with_all = ["target", "from_measurement"])]
     pub from_cards: bool,
-    /// Make rows from the TABLE.measurement.json of an earlier run. This needs no agency and costs nothing.
+    /// Generate rows from the TABLE.measurement.json of an earlier run. This contacts no agency and spends no privacy
+    /// budget.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["target", "columns"])]
     pub from_measurement: Option<PathBuf>,
     /// The columns to include [default: all]. Fewer columns have less noise.
     #[arg(long, value_name = "A,B,...", value_delimiter = ',')]
     pub columns: Vec<String>,
-    /// The column that models will predict. Its relations to the other columns are measured more closely.
+    /// The column that models will predict. Its relations to the other columns are measured more accurately.
     #[arg(long, value_name = "COLUMN")]
     pub target: Option<String>,
     /// The number of rows of all agencies together [default: about as many as the real table has].
@@ -88,7 +92,7 @@ impl Request for SynthesizeArgs {
         );
         // Everything that would prevent writing is checked before any privacy budget is spent.
         rows::row_count(self.rows, 0.0, columns.len(), schema.agencies.len())?;
-        Folder::open(&self.out, &schema.dataset, &schema.agencies, true, self.force)?;
+        OutputFolder::open(&self.out, &schema.dataset, &schema.agencies, true, self.force)?;
         let keeps_value_list =
             |values: &Vec<f64>| !schema.is_local || values.len() <= MAX_LOCAL_LIST;
         let describe = |column: &ColumnInfo| {
@@ -110,7 +114,7 @@ impl Request for SynthesizeArgs {
         }))
     }
 
-    /// A code that a card does not list must not be written.
+    /// Keeps complete value lists, so that synthetic rows contain only codes that the dataset cards list.
     fn needs_long_lists(&self) -> bool {
         true
     }
@@ -182,9 +186,9 @@ impl SynthesizeArgs {
             agencies.len(),
         )?;
         let is_measured = measurement.is_measured();
-        let mut folder = Folder::open(&self.out, table, agencies, is_measured, self.force)?;
+        let mut folder = OutputFolder::open(&self.out, table, agencies, is_measured, self.force)?;
         // The measurement is saved first, because repeating it would cost privacy budget.
-        let saved = is_measured
+        let measurement_path = is_measured
             .then(|| folder.write_measurement(&serde_json::to_vec(measurement)?))
             .transpose()?;
         folder.write_readme(report::README)?;
@@ -202,15 +206,15 @@ impl SynthesizeArgs {
             files.push(WrittenFile { agency: agency.clone(), path, rows });
         }
         folder.remove_stale_tables(agencies)?;
-        let is_shortened =
+        let is_truncated =
             self.rows.is_none() && f64::from(rows) < measurement.default_row_count().round();
         Ok(WrittenOutput {
             out: self.out.clone(),
             files,
-            saved,
+            measurement_path,
             row_seed,
             fit_seconds,
-            is_shortened,
+            is_truncated,
         }
         .report(measurement))
     }

@@ -1,4 +1,5 @@
-//! Seeded random numbers for the fit and the rows. They protect nothing: all privacy comes from the noise in the counts.
+//! Seeded random numbers for fitting the model and sampling synthetic rows. Privacy does not depend on them, only on
+//! the noise in the counts.
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
@@ -12,7 +13,7 @@ impl Random {
     }
 
     /// Returns a uniform number in [0, 1).
-    pub(super) fn fraction(&mut self) -> f64 {
+    pub(super) fn uniform(&mut self) -> f64 {
         (self.0.next_u64() >> 11) as f64 / (1_u64 << 53) as f64
     }
 
@@ -33,15 +34,15 @@ pub(super) struct Discrete {
 
 impl Discrete {
     pub(super) fn new(weights: impl Iterator<Item = f64>) -> Self {
-        let running = weights.scan(0.0, |total, weight| {
+        let running_totals = weights.scan(0.0, |total, weight| {
             *total += weight;
             Some(*total)
         });
-        Self { cumulative: running.collect() }
+        Self { cumulative: running_totals.collect() }
     }
 
-    /// Returns the index at a quantile in [0, 1), and the quantile's position within that index, which is uniform again.
-    /// Without any weight the index is 0.
+    /// Returns the index at a quantile in [0, 1), and the quantile's relative position within that index's probability
+    /// mass, which can be reused as a uniform number. Returns index 0 if all weights are zero.
     pub(super) fn locate(&self, quantile: f64) -> (usize, f64) {
         let point = quantile * self.cumulative.last().unwrap_or(&0.0);
         let index = self.cumulative.partition_point(|total| *total <= point);

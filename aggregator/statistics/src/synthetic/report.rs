@@ -1,4 +1,5 @@
-//! What `synthesize` prints: its plan, a summary of a measurement, and the files that were written.
+//! The reports of `synthesize`: its plan, the summary of a measurement (the noisy marginal counts), and the list of
+//! written files.
 
 use std::path::PathBuf;
 
@@ -15,10 +16,10 @@ const NOTICE: &str = "Synthetic rows are for preparing analyses, not for conclus
 
 const LOCAL_WARNING: &str = "The bounds and the lists of values were taken from the local files, so they are not protected.";
 
-const EXACT_WARNING: &str =
-    "The counts have no noise, so the synthetic rows and the measurement protect nothing.";
+const EXACT_WARNING: &str = "The counts have no noise, so the synthetic rows and the measurement have no privacy protection.";
 
-/// With fewer rows than this many standard deviations of a count, the relations between columns are mostly noise.
+/// Minimum ratio of the number of rows to the standard deviation of a count's noise. Below it, the relations between
+/// columns are mostly noise.
 const MIN_ROWS_TO_NOISE: f64 = 100.0;
 
 /// The README of the output folder, which may hold several tables.
@@ -44,16 +45,16 @@ pub(super) struct WrittenFile {
     pub(super) rows: u32,
 }
 
-/// What one run has written.
+/// The files and settings of one run.
 pub(super) struct WrittenOutput {
     pub(super) out: PathBuf,
     pub(super) files: Vec<WrittenFile>,
-    /// The path of the measurement, unless the rows come from the cards.
-    pub(super) saved: Option<PathBuf>,
+    /// The path of the measurement, unless the rows come from the dataset cards.
+    pub(super) measurement_path: Option<PathBuf>,
     pub(super) row_seed: u64,
     pub(super) fit_seconds: f64,
-    /// Whether the size limit has cut the default number of rows.
-    pub(super) is_shortened: bool,
+    /// Whether the size limit has reduced the default number of rows.
+    pub(super) is_truncated: bool,
 }
 
 impl WrittenOutput {
@@ -65,9 +66,10 @@ impl WrittenOutput {
             .chain(measurement.columns.iter().map(|column| &column.name))
             .map(String::as_str)
             .collect();
-        let saved = self.saved.as_ref().map(|path| path.display().to_string());
+        let measurement_path =
+            self.measurement_path.as_ref().map(|path| path.display().to_string());
         let pattern = self.out.join("AGENCY").join(format!("{}.csv", measurement.table));
-        let source = saved.as_ref().map_or_else(
+        let source = measurement_path.as_ref().map_or_else(
             || "the bounds and values alone; the columns are independent".to_owned(),
             |path| format!("{path}; --from-measurement makes more rows from it at no cost"),
         );
@@ -80,12 +82,12 @@ impl WrittenOutput {
         let files = self.files.iter().map(|file| json!({ "agency": file.agency, "path": file.path.display().to_string(), "rows": file.rows }));
         let json = fields(json!({
             "table": measurement.table,
-            "source": if saved.is_some() { "measurement" } else { "cards" },
+            "source": if measurement_path.is_some() { "measurement" } else { "cards" },
             "out": self.out.display().to_string(),
             "rows": rows,
             "columns": columns,
             "files": files.collect::<Vec<Value>>(),
-            "measurement": saved,
+            "measurement": measurement_path,
             "row_seed": self.row_seed,
             "fit_seconds": self.fit_seconds,
         }));
@@ -95,7 +97,7 @@ impl WrittenOutput {
         let csv = [header(&["agency", "path", "rows"])].into_iter().chain(lines).collect();
         let mut warnings = count_warnings(&measurement.counts, measurement.is_exact);
         warnings.extend(measurement.is_local.then(|| LOCAL_WARNING.to_owned()));
-        warnings.extend(self.is_shortened.then(|| {
+        warnings.extend(self.is_truncated.then(|| {
             format!(
                 "The real table is larger than the {} rows that can be written.",
                 format_thousands(rows)
@@ -179,8 +181,9 @@ fn count_warnings(counts: &Counts, is_exact: bool) -> Vec<String> {
 fn noise_warning(rows: f64, noise: f64) -> Option<String> {
     (rows < MIN_ROWS_TO_NOISE * noise).then(|| {
         format!(
-            "Each count has noise of about {noise:.0} rows, which is much for about {:.0} rows, so the synthetic rows resemble the \
-             real ones only roughly. Fewer --columns or a larger --epsilon reduce the noise.",
+            "Each count has noise of about {noise:.0} rows, which is large for a table of about {:.0} rows, so the \
+             synthetic rows resemble the real ones only roughly. Fewer --columns or a larger --epsilon reduce the \
+             noise.",
             rows.max(0.0)
         )
     })

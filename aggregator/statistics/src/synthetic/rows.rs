@@ -1,4 +1,4 @@
-//! Decides how many rows each agency gets, and writes them as CSV.
+//! Allocates synthetic rows to agencies, and writes the rows as CSV.
 
 use std::fmt::Write as _;
 
@@ -10,10 +10,10 @@ use super::measurement::Measurement;
 use super::random::{Discrete, Random};
 use super::sample::{Sampler, Value};
 
-/// The most rows of all agencies together.
+/// Maximum total number of rows over all agencies.
 pub(super) const MAX_ROWS: u32 = 10_000_000;
 
-/// The most rows times columns. An agency's file is built in memory.
+/// Maximum number of cells (rows times columns), because each agency's file is built in memory.
 const MAX_CELLS: usize = 200_000_000;
 
 /// Returns the number of rows to write: the requested one, or else the default within the limits.
@@ -34,15 +34,16 @@ pub(super) fn row_count(
     Ok(rows)
 }
 
-/// Gives each agency one row, and the others in proportion to the declared rows.
+/// Gives each agency one row, and distributes the remaining rows in proportion to the agencies' declared row counts.
 pub(super) fn allocate_rows(rows: u32, agencies: &[(String, u64)]) -> Vec<u32> {
     let weights = || agencies.iter().map(|(_, declared)| u128::from(*declared).max(1));
-    let (total, spare) =
+    let (total, remaining_rows) =
         (weights().sum::<u128>(), u128::from(rows).saturating_sub(agencies.len() as u128));
-    let mut before = 0;
+    let mut cumulative_weight = 0;
     let shares = weights().map(|weight| {
-        let share = (before + weight) * spare / total - before * spare / total;
-        before += weight;
+        let share = (cumulative_weight + weight) * remaining_rows / total
+            - cumulative_weight * remaining_rows / total;
+        cumulative_weight += weight;
         1 + share as u32
     });
     shares.collect()
@@ -52,7 +53,7 @@ pub(super) fn allocate_rows(rows: u32, agencies: &[(String, u64)]) -> Vec<u32> {
 pub(super) struct RowWriter<'a> {
     measurement: &'a Measurement,
     sampler: Sampler<'a>,
-    /// The numbers of the rows that are still to be written, in random order.
+    /// The indices of the rows that are still to be written, in random order.
     remaining: std::vec::IntoIter<u32>,
     person_sizes: Discrete,
     last_person: u32,
@@ -76,7 +77,8 @@ impl<'a> RowWriter<'a> {
         }
     }
 
-    /// Returns a CSV file with the next rows. Persons are numbered through all files, and none is in two.
+    /// Returns a CSV file with the next rows. Person identifiers continue from file to file, so no person appears in
+    /// two files.
     pub(super) fn next_file(&mut self, rows: u32) -> anyhow::Result<Vec<u8>> {
         let Measurement { person_column, columns, .. } = self.measurement;
         let mut file = csv::Writer::from_writer(Vec::new());
@@ -85,7 +87,7 @@ impl<'a> RowWriter<'a> {
         for number in self.remaining.by_ref().take(rows as usize) {
             if person_column.is_some() {
                 if rows_left_of_person == 0 {
-                    rows_left_of_person = self.person_sizes.locate(self.random.fraction()).0 + 1;
+                    rows_left_of_person = self.person_sizes.locate(self.random.uniform()).0 + 1;
                     self.last_person += 1;
                 }
                 rows_left_of_person -= 1;

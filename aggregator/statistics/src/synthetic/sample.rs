@@ -1,14 +1,14 @@
 //! Draws rows from the fitted mixture.
 //!
-//! The rows of a class are a randomly shifted Kronecker sequence (quasi-Monte Carlo). Each row has the model's distribution,
-//! and counts over many rows are nearer to the model's than those of independent draws.
+//! The rows of each mixture class are a randomly shifted Kronecker sequence (quasi-Monte Carlo). Each row has the
+//! model's distribution, and counts over many rows are nearer to the model's than those of independent draws.
 
 use tributary_analyses::marginals::{BinnedColumn, CellValue, Counts};
 
 use super::fit::{CLASSES, Mixture};
 use super::random::{Discrete, Random};
 
-/// Significant digits, relative to its cell's width, of a number without a known count of decimal places.
+/// Significant digits, relative to the width of its value range, of a number whose decimal places are unknown.
 const CONTINUOUS_DIGITS: f64 = 4.0;
 
 /// One cell of a synthetic row.
@@ -32,7 +32,7 @@ struct ColumnSampler<'a> {
     step: f64,
     /// For each class, the sequence's start and the distribution of the bins.
     classes: Vec<(f64, Discrete)>,
-    /// For each bin, the distribution of its cells.
+    /// For each bin, the distribution over its cells (the categories or value ranges that the bin merges).
     cells: Vec<Discrete>,
 }
 
@@ -49,7 +49,7 @@ impl<'a> Sampler<'a> {
                     classes: (0..CLASSES)
                         .map(|class| {
                             (
-                                random.fraction(),
+                                random.uniform(),
                                 Discrete::new(mixture.bin_probabilities(index, class)),
                             )
                         })

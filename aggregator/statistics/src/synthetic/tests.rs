@@ -1,4 +1,5 @@
-//! Tests of the written files: their values, the relations that they keep, and what may be overwritten.
+//! Tests of `synthesize`: the generated values, the relations between columns that they preserve, and which files may
+//! be overwritten.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -49,7 +50,7 @@ fn from_cards(out: &Path, schema: &Schema) -> anyhow::Result<Report> {
     Ok(SynthesizeArgs { from_cards: true, ..args(out) }.answer_without_rounds(schema)?.unwrap())
 }
 
-fn read(out: &Path, agency: &str) -> Vec<csv::StringRecord> {
+fn read_rows(out: &Path, agency: &str) -> Vec<csv::StringRecord> {
     csv::Reader::from_path(out.join(agency).join("visits.csv"))
         .unwrap()
         .records()
@@ -57,7 +58,7 @@ fn read(out: &Path, agency: &str) -> Vec<csv::StringRecord> {
         .collect()
 }
 
-/// Measures 6,000 rows in which the ward decides the age, and the dose is missing in the first ward.
+/// Measures 6,000 rows in which the ward determines the age, and the dose is missing in the first ward.
 fn measure(args: &SynthesizeArgs) -> Report {
     let schema = schema();
     let analysis = args.compile(&schema).unwrap();
@@ -110,7 +111,7 @@ fn rows_from_cards_have_only_allowed_values_and_persons_stay_at_one_agency() {
     )
     .unwrap();
     assert!(report.warnings[0].contains("not protected"));
-    let (north, south) = (read(out.path(), "north"), read(out.path(), "south"));
+    let (north, south) = (read_rows(out.path(), "north"), read_rows(out.path(), "south"));
     assert!(north.len() + south.len() == 400 && south.len().abs_diff(100) <= 1);
     let distinct = |rows: &[csv::StringRecord], column: usize| {
         rows.iter().map(|row| row[column].to_owned()).collect::<BTreeSet<_>>()
@@ -133,10 +134,10 @@ fn rows_from_cards_have_only_allowed_values_and_persons_stay_at_one_agency() {
 
 #[test]
 fn measured_rows_keep_relations_and_can_be_made_again_from_the_saved_counts() {
-    let (out, again) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (out, second_out) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let report = measure(&SynthesizeArgs { target: Some("ward".to_owned()), ..args(out.path()) });
     assert_eq!(report.json["rows"], 6000);
-    let rows = read(out.path(), "north");
+    let rows = read_rows(out.path(), "north");
     let is_like_the_real_rows = |row: &&csv::StringRecord| {
         let ward = WARDS.iter().position(|ward| *ward == &row[0]).unwrap();
         assert!(
@@ -145,18 +146,25 @@ fn measured_rows_keep_relations_and_can_be_made_again_from_the_saved_counts() {
         );
         row[1].parse::<usize>().unwrap() / 30 == ward && row[3].is_empty() == (ward == 0)
     };
-    let share = rows.iter().filter(is_like_the_real_rows).count() as f64 / rows.len() as f64;
-    assert!(share > 0.93, "{share}");
+    let realistic_fraction =
+        rows.iter().filter(is_like_the_real_rows).count() as f64 / rows.len() as f64;
+    assert!(realistic_fraction > 0.93, "{realistic_fraction}");
 
     let saved = out.path().join("visits.measurement.json");
-    let repeat =
-        SynthesizeArgs { from_measurement: Some(saved.clone()), table: None, ..args(again.path()) };
+    let repeat = SynthesizeArgs {
+        from_measurement: Some(saved.clone()),
+        table: None,
+        ..args(second_out.path())
+    };
     repeat.answer_without_data().unwrap();
-    assert_eq!(read(again.path(), "north"), rows);
+    assert_eq!(read_rows(second_out.path(), "north"), rows);
     SynthesizeArgs { row_seed: Some(1), rows: Some(40), ..repeat.clone() }
         .answer_without_data()
         .unwrap();
-    assert_eq!(read(again.path(), "north").len() + read(again.path(), "south").len(), 40);
+    assert_eq!(
+        read_rows(second_out.path(), "north").len() + read_rows(second_out.path(), "south").len(),
+        40
+    );
 
     let text = fs::read_to_string(&saved).unwrap();
     for (old, new) in [
@@ -171,18 +179,21 @@ fn measured_rows_keep_relations_and_can_be_made_again_from_the_saved_counts() {
 }
 
 #[test]
-fn settings_of_the_rows_are_not_part_of_the_analysis() {
+fn row_count_and_seed_do_not_change_the_analysis() {
     let out = tempfile::tempdir().unwrap();
-    let with = |columns: &[&str]| SynthesizeArgs {
+    let args_with_columns = |columns: &[&str]| SynthesizeArgs {
         columns: columns.iter().map(|name| (*name).to_owned()).collect(),
         ..args(out.path())
     };
-    let other = SynthesizeArgs { rows: Some(50), row_seed: Some(3), ..with(&["age", "ward"]) };
+    let other =
+        SynthesizeArgs { rows: Some(50), row_seed: Some(3), ..args_with_columns(&["age", "ward"]) };
     assert_eq!(
-        with(&["ward", "age"]).compile(&schema()).unwrap(),
+        args_with_columns(&["ward", "age"]).compile(&schema()).unwrap(),
         other.compile(&schema()).unwrap()
     );
-    assert!(with(&["agee"]).compile(&schema()).unwrap_err().to_string().contains("agee"));
+    assert!(
+        args_with_columns(&["agee"]).compile(&schema()).unwrap_err().to_string().contains("agee")
+    );
     assert!(SynthesizeArgs { rows: Some(1), ..other }.compile(&schema()).is_err());
 }
 
@@ -191,9 +202,9 @@ fn only_its_own_unchanged_files_are_replaced_without_force() {
     let out = tempfile::tempdir().unwrap();
     let out = out.path();
     from_cards(out, &schema()).unwrap();
-    let mut fewer = schema();
-    fewer.agencies.pop();
-    from_cards(out, &fewer).unwrap();
+    let mut schema_with_one_agency = schema();
+    schema_with_one_agency.agencies.pop();
+    from_cards(out, &schema_with_one_agency).unwrap();
     assert!(!out.join("south").exists());
 
     let file = out.join("north/visits.csv");
@@ -204,7 +215,7 @@ fn only_its_own_unchanged_files_are_replaced_without_force() {
     assert_eq!(fs::read_to_string(&file).unwrap(), "real");
     let forced = SynthesizeArgs { from_cards: true, force: true, ..args(out) };
     forced.answer_without_rounds(&schema()).unwrap();
-    assert_eq!(read(out, "north").len() + read(out, "south").len(), 400);
+    assert_eq!(read_rows(out, "north").len() + read_rows(out, "south").len(), 400);
     fs::write(out.join("north/visits.parquet"), "real").unwrap();
     assert!(forced.answer_without_rounds(&schema()).is_err());
 }

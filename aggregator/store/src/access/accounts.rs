@@ -11,7 +11,7 @@ use crate::sql::{Transaction, map_rows, query, query_as, query_scalar};
 pub struct Account {
     /// The name after the role, as `ada-3f9c2a71` in `researcher/ada-3f9c2a71`. It never changes.
     pub name: String,
-    /// The provider.
+    /// The identity provider's issuer identifier.
     pub issuer: String,
     /// The user's identifier at the provider.
     pub subject: String,
@@ -19,7 +19,7 @@ pub struct Account {
     pub display_name: String,
     /// Time of the last sign-in, in Unix seconds.
     pub signed_in_at: i64,
-    /// The email address that the provider had verified then, in lower case; empty without one.
+    /// The verified email address at the last sign-in, in lower case; empty if there was none.
     pub email: String,
     /// The roles that the user's groups granted at the last sign-in.
     pub group_roles: Vec<String>,
@@ -28,13 +28,13 @@ pub struct Account {
 /// The identity provider's claims about a user, and the roles derived from them.
 #[derive(Debug, Clone, Copy)]
 pub struct ProviderClaims<'a> {
-    /// The provider.
+    /// The identity provider's issuer identifier.
     pub issuer: &'a str,
     /// The user's identifier at the provider.
     pub subject: &'a str,
     /// The user's display name.
     pub display_name: &'a str,
-    /// Their verified email address in lower case, or an empty text.
+    /// The user's verified email address in lower case, or an empty string.
     pub email: &'a str,
     /// The user's groups at the provider.
     pub groups: &'a [String],
@@ -54,10 +54,11 @@ pub struct ProviderClaims<'a> {
 pub struct AccountStatus {
     /// The account's name.
     pub name: String,
-    /// Whether an operator has revoked them, in whichever role.
+    /// Whether an operator has revoked the user in any role.
     pub is_revoked: bool,
-    /// Members whose certificates or sessions have just ended with their role.
-    pub ended: Vec<String>,
+    /// The member names (`role/name`) whose certificates or sessions this sign-in ended, because the user lost that
+    /// role.
+    pub ended_members: Vec<String>,
 }
 
 impl Store {
@@ -84,16 +85,17 @@ impl Store {
             query(insert).bind(format!("{role}/{name}")).bind(now).execute(&mut tx).await?;
         }
         tx.commit().await?;
-        Ok(Some(AccountStatus { name, is_revoked, ended }))
+        Ok(Some(AccountStatus { name, is_revoked, ended_members: ended }))
     }
 
-    /// Stores the roles that an account's groups give, if none are stored: earlier releases kept only the groups.
+    /// Backfills the roles that an account's groups grant, if none are stored. Older versions stored only the groups.
     pub async fn fill_group_roles(&self, account: &str, roles: &[&str]) -> Result<(), StoreError> {
         let update = "UPDATE account SET group_roles = $1 WHERE name = $2 AND group_roles = ''";
         query(update).bind(roles.join(" ")).bind(account).execute(&self.pool).await.map(drop)
     }
 
-    /// Ends the portal sessions that a person began until `until`, Unix seconds, in all roles. Returns their number.
+    /// Ends a user's portal sessions, in all roles, that started at or before `until` (Unix seconds). Returns the
+    /// number of sessions ended.
     pub async fn end_sessions_of(
         &self,
         (issuer, subject): (&str, &str),
@@ -116,17 +118,17 @@ impl Store {
         now: i64,
     ) -> Result<bool, StoreError> {
         let mut tx = self.pool.begin().await?;
-        let forget = "DELETE FROM account_refusal WHERE account = $1 AND noted_at <= $2";
-        query(forget).bind(account).bind(since).execute(&mut tx).await?;
+        let delete_old = "DELETE FROM account_refusal WHERE account = $1 AND noted_at <= $2";
+        query(delete_old).bind(account).bind(since).execute(&mut tx).await?;
         let insert = "INSERT INTO account_refusal (account, reason, noted_at) VALUES ($1, $2, $3)
              ON CONFLICT DO NOTHING";
-        let done = query(insert).bind(account).bind(reason).bind(now).execute(&mut tx).await?;
+        let result = query(insert).bind(account).bind(reason).bind(now).execute(&mut tx).await?;
         tx.commit().await?;
-        Ok(done.rows_affected() > 0)
+        Ok(result.rows_affected() > 0)
     }
 
-    /// The groups of a member, as in `researcher/ada-3f9c2a71`, at their last sign-in and in order. None for agencies,
-    /// and for people with tokens or links.
+    /// Returns the sorted groups that a member, such as `researcher/ada-3f9c2a71`, had at the last sign-in. The list is
+    /// empty for agencies and for users without single sign-on.
     pub async fn groups_of(&self, member: &str) -> Result<Vec<String>, StoreError> {
         let select = "SELECT name FROM account_group WHERE account = $1";
         let select = query_scalar(select).bind(name_of(member));
@@ -149,7 +151,8 @@ impl Store {
         map_rows(&query(select).fetch_all(&self.pool).await?, account_from_row)
     }
 
-    /// The account of a member, as in `researcher/ada-3f9c2a71`. `None` for agencies, and for people with tokens or links.
+    /// Returns the account of a member, such as `researcher/ada-3f9c2a71`. Returns `None` for agencies and for users
+    /// without single sign-on.
     pub async fn account_of(&self, member: &str) -> Result<Option<Account>, StoreError> {
         let select =
             "SELECT name, issuer, subject, shown, signed_in_at, email, group_roles FROM account
@@ -158,7 +161,8 @@ impl Store {
         Ok(map_rows(&rows, account_from_row)?.pop())
     }
 
-    /// The same person in all roles that they have used and that are not revoked. None for a member without an account.
+    /// Returns the user's member name in every unrevoked role that they have used. The list is empty for a member
+    /// without an account.
     pub async fn roles_in_use(&self, member: &str) -> Result<Vec<String>, StoreError> {
         let select = "SELECT person.member FROM person, account
              WHERE account.name = $1 AND person.member LIKE $2 AND person.revoked_at IS NULL
@@ -211,10 +215,10 @@ async fn upsert_account(
     let update = "UPDATE account SET shown = $1, signed_in_at = $2
          WHERE issuer = $3 AND subject = $4 RETURNING name";
     let update = query_scalar(update).bind(claims.display_name).bind(now);
-    let known: Option<String> =
+    let existing_name: Option<String> =
         update.bind(claims.issuer).bind(claims.subject).fetch_optional(&mut *tx).await?;
-    if known.is_some() || claims.sign_in_role.is_none() {
-        return Ok(known);
+    if existing_name.is_some() || claims.sign_in_role.is_none() {
+        return Ok(existing_name);
     }
     for name in claims.names {
         let holders = "SELECT name FROM account WHERE name = $1
@@ -258,16 +262,16 @@ async fn replace_groups(
     Ok(())
 }
 
-/// Ends an account's access in all roles but `held`; returns the members that had any.
+/// Ends an account's access in all roles except `held_roles`, and returns the member names that lost a credential.
 async fn end_other_roles(
     tx: &mut Transaction,
     name: &str,
-    held: &[&str],
+    held_roles: &[&str],
     now: i64,
 ) -> Result<Vec<String>, StoreError> {
     let mut ended = Vec::new();
     for (member, _) in members(tx, name).await? {
-        let is_held = member.split_once('/').is_some_and(|(role, _)| held.contains(&role));
+        let is_held = member.split_once('/').is_some_and(|(role, _)| held_roles.contains(&role));
         if !is_held && end_access(tx, &member, now).await? {
             ended.push(member);
         }
@@ -284,21 +288,22 @@ async fn members(
     query_as(select).bind(in_any_role(name)).fetch_all(tx).await
 }
 
-/// Ends a member's certificates, sessions, links and codes; returns whether there were any. Studies and jobs stay.
+/// Invalidates a member's certificates, portal sessions, sign-in links and device codes, and returns whether there were
+/// any. Studies and jobs are unaffected.
 pub(crate) async fn end_access(
     tx: &mut Transaction,
     member: &str,
     now: i64,
 ) -> Result<bool, StoreError> {
-    let mut found = 0;
+    let mut affected_rows = 0;
     for statement in [
         "UPDATE certificate SET revoked_at = $1 WHERE member = $2 AND revoked_at IS NULL AND ends_at >= $1",
         "DELETE FROM portal_session WHERE ends_at > $1 AND member = $2",
         "DELETE FROM portal_link WHERE expires_at > $1 AND member = $2",
         "DELETE FROM connect_code WHERE expires_at > $1 AND member = $2",
     ] {
-        let done = query(statement).bind(now).bind(member).execute(&mut *tx).await?;
-        found += done.rows_affected();
+        let result = query(statement).bind(now).bind(member).execute(&mut *tx).await?;
+        affected_rows += result.rows_affected();
     }
-    Ok(found > 0)
+    Ok(affected_rows > 0)
 }

@@ -9,10 +9,10 @@ use crate::access::identity;
 use crate::model::{CertificateRefusal, NewCertificate, StoreError};
 use crate::sql::{Transaction, query, query_as, query_scalar};
 
-/// Wrong codes that one person may type within [`WRONG_CODE_WINDOW_SECONDS`].
+/// Maximum number of wrong codes that one user may enter within [`WRONG_CODE_WINDOW_SECONDS`].
 pub const MAX_WRONG_CODES: i64 = 5;
 
-/// How long wrong codes count, from the first.
+/// Length of the rate-limiting window, which starts at the first wrong code.
 pub const WRONG_CODE_WINDOW_SECONDS: i64 = 600;
 
 /// A command that waits for its code to be approved.
@@ -20,7 +20,7 @@ pub const WRONG_CODE_WINDOW_SECONDS: i64 = 600;
 pub struct WaitingCommand {
     /// The machine name that the command reports.
     pub machine: String,
-    /// When it began, Unix seconds.
+    /// When the command started, in Unix seconds.
     pub begun_at: i64,
 }
 
@@ -29,7 +29,7 @@ pub struct WaitingCommand {
 pub enum CodeUse {
     /// Shows the command that the code belongs to.
     Inspect,
-    /// Lets the command have a certificate in their name.
+    /// Allows the command to obtain a certificate in the user's name.
     Allow {
         /// The certificate's expiry time, in Unix seconds.
         ends_at: i64,
@@ -52,7 +52,7 @@ pub enum CodeRefusal {
 pub enum CodeAnswer {
     /// No user has decided yet.
     Waiting,
-    /// This member has allowed it.
+    /// This member has approved the request.
     Allowed(String),
     /// A user denied the request.
     Denied,
@@ -76,9 +76,9 @@ impl Store {
              VALUES ($1, $2, $3, $4, $5, 'waiting') ON CONFLICT DO NOTHING";
         let insert = query(insert).bind(secret_hash).bind(code_hash);
         let insert = insert.bind(&command.machine).bind(command.begun_at).bind(expires_at);
-        let done = insert.execute(&mut tx).await?;
+        let result = insert.execute(&mut tx).await?;
         tx.commit().await?;
-        Ok(done.rows_affected() == 1)
+        Ok(result.rows_affected() == 1)
     }
 
     /// Applies an account holder's action to a code. Wrong codes count against the user across all roles and sessions.
@@ -130,7 +130,8 @@ impl Store {
         }))
     }
 
-    /// Gives a command that was allowed its one token, until `expires_at`. Exactly one caller wins.
+    /// Stores the single enrolment token of an approved command, valid until `expires_at`. Returns true for exactly one
+    /// caller.
     pub async fn put_code_token(
         &self,
         secret_hash: &[u8; 32],
@@ -140,8 +141,8 @@ impl Store {
         let update = "UPDATE connect_code SET state = 'fetched', token = $1, expires_at = $2
              WHERE secret = $3 AND state = 'allowed'";
         let update = query(update).bind(token_hash).bind(expires_at);
-        let done = update.bind(secret_hash).execute(&self.pool).await?;
-        Ok(done.rows_affected() == 1)
+        let result = update.bind(secret_hash).execute(&self.pool).await?;
+        Ok(result.rows_affected() == 1)
     }
 
     /// Returns the certificate expiry (Unix seconds) that a code's token allows, or `None` for any other token.
@@ -191,6 +192,6 @@ async fn count_attempt(tx: &mut Transaction, name: &str, now: i64) -> Result<boo
         .await?;
     let count =
         "UPDATE account SET wrong_codes = wrong_codes + 1 WHERE name = $1 AND wrong_codes < $2";
-    let done = query(count).bind(name).bind(MAX_WRONG_CODES).execute(&mut *tx).await?;
-    Ok(done.rows_affected() == 1)
+    let result = query(count).bind(name).bind(MAX_WRONG_CODES).execute(&mut *tx).await?;
+    Ok(result.rows_affected() == 1)
 }

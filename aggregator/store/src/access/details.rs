@@ -7,7 +7,7 @@ use crate::Store;
 use crate::model::StoreError;
 use crate::sql::{map_rows, query, query_scalar};
 
-/// The `source` of what an operator has entered. It is stored: never reword it.
+/// The `source` value of details that an operator has entered. It is stored: never reword it.
 pub const OPERATOR: &str = "operator";
 
 /// One party's description of a person. Unknown fields are empty.
@@ -15,7 +15,7 @@ pub const OPERATOR: &str = "operator";
 pub struct PersonDetails {
     /// A member or `local` if the source is [`OPERATOR`]; otherwise the name of an account, which covers all its roles.
     pub subject: String,
-    /// [`OPERATOR`], or the issuer of the provider.
+    /// [`OPERATOR`], or the identity provider's issuer identifier.
     pub source: String,
     /// The full name.
     pub full_name: String,
@@ -26,14 +26,14 @@ pub struct PersonDetails {
 }
 
 impl PersonDetails {
-    /// Whether this describes a member, as in `researcher/ada`, or `local`.
+    /// Returns whether these details describe `member`, which is a name such as `researcher/ada`, or `local`.
     pub fn describes(&self, member: &str) -> bool {
         self.subject == if self.source == OPERATOR { member } else { name_of(member) }
     }
 }
 
 impl Store {
-    /// Replaces what a source has said about a person. If all three fields are empty, it is deleted.
+    /// Replaces one source's details of a person. If all three fields are empty, the row is deleted.
     pub async fn put_details(&self, details: &PersonDetails) -> Result<(), StoreError> {
         let PersonDetails { subject, source, full_name, organisation, email } = details;
         if [full_name, organisation, email].iter().all(|text| text.is_empty()) {

@@ -1,4 +1,4 @@
-//! Certificates, the authorities that members trust, and revocations.
+//! Certificates, the certificate authorities that members (agencies and users) trust, and revocations.
 //!
 //! A certificate is identified by its key, so revoking either revokes both.
 
@@ -24,7 +24,7 @@ impl Store {
         Ok(())
     }
 
-    /// The certificate with a key.
+    /// Returns the certificate with this public key hash.
     pub async fn certificate(&self, key: &[u8; 32]) -> Result<Option<Certificate>, StoreError> {
         let row = query("SELECT * FROM certificate WHERE key = $1")
             .bind(key)
@@ -66,8 +66,8 @@ impl Store {
         let rows = query("SELECT member, authorities, said_at FROM trusting ORDER BY member")
             .fetch_all(&self.pool)
             .await?;
-        map_rows(&rows, |(member, authorities, said_at)| {
-            Ok(TrustedAuthorities { member, authorities, reported_at: said_at })
+        map_rows(&rows, |(member, authorities, reported_at)| {
+            Ok(TrustedAuthorities { member, authorities, reported_at: reported_at })
         })
     }
 
@@ -84,21 +84,21 @@ impl Store {
     /// Returns the revocations in force at `now`.
     pub async fn revoked_identities(&self, now: i64) -> Result<RevokedIdentities, StoreError> {
         let mut tx = self.pool.begin_reading().await?;
-        let mut refused = RevokedIdentities::default();
+        let mut revoked = RevokedIdentities::default();
         let members = "SELECT name, enrolled_at, revoked_at FROM agency
              UNION ALL SELECT member, enrolled_at, revoked_at FROM person";
         let members = query_as::<(String, i64, Option<i64>)>(members).fetch_all(&mut tx).await?;
         for (member, enrolled_at, revoked_at) in members {
-            refused.members.extend(revoked_at.map(|_| member.clone()));
-            refused.enrolled.push((member, enrolled_at));
+            revoked.members.extend(revoked_at.map(|_| member.clone()));
+            revoked.enrolled.push((member, enrolled_at));
         }
         let keys =
             query("SELECT key FROM certificate WHERE revoked_at IS NOT NULL AND ends_at >= $1")
                 .bind(now)
                 .fetch_all(&mut tx)
                 .await?;
-        refused.keys = map_rows(&keys, |(key,)| array(key, "certificate.key"))?;
-        refused.signed_out = query_as(
+        revoked.keys = map_rows(&keys, |(key,)| array(key, "certificate.key"))?;
+        revoked.signed_out = query_as(
             "SELECT person.member, max(certificate.revoked_at) FROM person
                  JOIN certificate ON certificate.member = person.member
                      AND certificate.revoked_at > person.enrolled_at
@@ -106,7 +106,7 @@ impl Store {
         )
         .fetch_all(&mut tx)
         .await?;
-        Ok(refused)
+        Ok(revoked)
     }
 }
 
@@ -125,17 +125,17 @@ pub(crate) async fn renew(
     if enrolled.is_none() {
         return Ok(Err(CertificateRefusal::NotEnrolled));
     }
-    let parent = query(
+    let revoked_parent = query(
         "SELECT 1 FROM certificate WHERE serial = $1 AND member = $2 AND revoked_at IS NOT NULL",
     )
     .bind(&certificate.renewed_from)
     .bind(&certificate.member)
     .fetch_optional(&mut *tx)
     .await?;
-    if parent.is_some() {
+    if revoked_parent.is_some() {
         return Ok(Err(CertificateRefusal::Revoked));
     }
-    let valid: i64 = query_scalar(
+    let valid_count: i64 = query_scalar(
         "SELECT count(*) FROM certificate
          WHERE member = $1 AND revoked_at IS NULL AND ends_at > $2",
     )
@@ -143,7 +143,7 @@ pub(crate) async fn renew(
     .bind(now)
     .fetch_one(&mut *tx)
     .await?;
-    if valid >= MAX_VALID_CERTIFICATES {
+    if valid_count >= MAX_VALID_CERTIFICATES {
         return Ok(Err(CertificateRefusal::TooMany));
     }
     if insert(certificate, now).execute(&mut *tx).await?.rows_affected() == 0 {
@@ -152,7 +152,7 @@ pub(crate) async fn renew(
     Ok(Ok(()))
 }
 
-/// The statement that inserts a certificate, unless its key is known.
+/// Builds the statement that inserts a certificate, unless its key is already stored.
 pub(crate) fn insert(certificate: &NewCertificate, now: i64) -> Query {
     query(INSERT)
         .bind(certificate.key)

@@ -1,4 +1,5 @@
-//! The member lifecycle: tokens, enrolment, renewal and revocation, each under the write lock.
+//! The lifecycle of members (agencies and users): tokens, enrolment, renewal and revocation, each under the database's
+//! write lock.
 
 use crate::Store;
 use crate::access::identity;
@@ -55,12 +56,12 @@ impl Store {
             return Ok(Err(TokenRefusal::Expired));
         }
         if let Some(key) = signing_key {
-            let taken = query("SELECT 1 FROM agency WHERE signing_key = $1 AND name <> $2")
+            let key_owner = query("SELECT 1 FROM agency WHERE signing_key = $1 AND name <> $2")
                 .bind(key)
                 .bind(&member)
                 .fetch_optional(&mut tx)
                 .await?;
-            if taken.is_some() {
+            if key_owner.is_some() {
                 return Ok(Err(TokenRefusal::KeyTaken));
             }
         }
@@ -86,7 +87,8 @@ impl Store {
                 .bind(now)
                 .execute(&mut tx)
                 .await?;
-                // Stored cards are signed with the old key. The node advertises its datasets again when it connects.
+                // Stored dataset cards are signed with the old key. The node advertises its datasets again when it
+                // connects.
                 query("DELETE FROM offer WHERE agency = $1").bind(&member).execute(&mut tx).await?;
             }
             None => {
@@ -141,13 +143,13 @@ impl Store {
         now: i64,
     ) -> Result<Option<OrphanedWork>, StoreError> {
         let mut tx = self.pool.begin().await?;
-        let mut found = 0;
+        let mut affected_rows = 0;
         for statement in [
             "UPDATE agency SET revoked_at = $1 WHERE name = $2",
             "UPDATE person SET revoked_at = $1 WHERE member = $2",
         ] {
-            let done = query(statement).bind(now).bind(member).execute(&mut tx).await?;
-            found += done.rows_affected();
+            let result = query(statement).bind(now).bind(member).execute(&mut tx).await?;
+            affected_rows += result.rows_affected();
         }
         end_credentials(&mut tx, member, now).await?;
         // An unused token would let its holder enrol again.
@@ -155,10 +157,10 @@ impl Store {
             .bind(member)
             .execute(&mut tx)
             .await?;
-        found += deleted_tokens.rows_affected();
+        affected_rows += deleted_tokens.rows_affected();
         let orphaned_work = revoked_members::detach_member(&mut tx, member, end_jobs, now).await?;
         tx.commit().await?;
-        Ok((found > 0).then_some(orphaned_work))
+        Ok((affected_rows > 0).then_some(orphaned_work))
     }
 
     /// Revokes a certificate and all certificates renewed from it. Returns their number, which is 0 for an unknown
@@ -174,7 +176,7 @@ impl Store {
         .execute(&mut tx)
         .await?;
         // A stolen certificate may have been renewed, so its descendants are revoked too.
-        let done = query(
+        let result = query(
             "WITH RECURSIVE line (serial, member) AS (
                  SELECT serial, member FROM certificate WHERE serial = $1
                  UNION
@@ -188,11 +190,11 @@ impl Store {
         .execute(&mut tx)
         .await?;
         tx.commit().await?;
-        Ok(done.rows_affected())
+        Ok(result.rows_affected())
     }
 }
 
-/// Permanently invalidates a member's certificates and links, even if the member is readmitted.
+/// Permanently invalidates a member's certificates and sign-in links, even if the member is readmitted.
 async fn end_credentials(tx: &mut Transaction, member: &str, now: i64) -> Result<(), StoreError> {
     let revoke = "UPDATE certificate SET revoked_at = $1 WHERE member = $2 AND revoked_at IS NULL";
     query(revoke).bind(now).bind(member).execute(&mut *tx).await?;

@@ -9,7 +9,7 @@ use crate::model::{JobState, StoreError};
 use crate::sql::{Transaction, array, map_rows, query};
 
 /// The suffix after the name of a revoked member in stored rows. It is part of the stored format: never reword it.
-const REVOKED_MARK: &str = " (revoked ";
+const REVOKED_SUFFIX: &str = " (revoked ";
 
 /// The jobs and studies that were open when a member was revoked.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -28,14 +28,15 @@ pub(crate) async fn detach_member(
     end_jobs: Option<(&str, &str)>,
     now: i64,
 ) -> Result<OrphanedWork, StoreError> {
-    // Lock the job rows to block concurrent steps, which take no other lock on PostgreSQL.
+    // Lock the job rows to block concurrent commits of job steps, which take no other lock on PostgreSQL.
     let lock =
         "UPDATE job SET state = state WHERE submitter = $1 AND state IN ('waiting', 'training')";
     query(lock).bind(member).execute(&mut *tx).await?;
-    let open = "SELECT id, state FROM job WHERE submitter = $1 AND state IN ('waiting', 'training')
+    let unfinished_jobs =
+        "SELECT id, state FROM job WHERE submitter = $1 AND state IN ('waiting', 'training')
          ORDER BY submitted_at, id";
-    let open = query(open).bind(member).fetch_all(&mut *tx).await?;
-    let jobs = map_rows(&open, |(id, state): (_, String)| Ok((id, state.parse()?)))?;
+    let unfinished_jobs = query(unfinished_jobs).bind(member).fetch_all(&mut *tx).await?;
+    let jobs = map_rows(&unfinished_jobs, |(id, state): (_, String)| Ok((id, state.parse()?)))?;
     if let Some((reason, code)) = end_jobs {
         query(
             "UPDATE job SET state = 'failed', reason = $1, reason_code = $3
@@ -51,28 +52,28 @@ pub(crate) async fn detach_member(
         "SELECT hash FROM study WHERE submitter = $1 AND ended_at IS NULL ORDER BY at, hash";
     let studies = query(studies).bind(member).fetch_all(&mut *tx).await?;
     let studies = map_rows(&studies, |(hash,)| array(hash, "study.hash"))?;
-    let end = "UPDATE study SET ended_at = $1 WHERE submitter = $2 AND ended_at IS NULL";
-    query(end).bind(now).bind(member).execute(&mut *tx).await?;
+    let end_studies = "UPDATE study SET ended_at = $1 WHERE submitter = $2 AND ended_at IS NULL";
+    query(end_studies).bind(now).bind(member).execute(&mut *tx).await?;
     let day = OffsetDateTime::from_unix_timestamp(now).unwrap_or(OffsetDateTime::UNIX_EPOCH).date();
-    let former = format!("{member}{REVOKED_MARK}{day})");
+    let revoked_name = format!("{member}{REVOKED_SUFFIX}{day})");
     for rename in [
         "UPDATE study SET submitter = $1 WHERE submitter = $2",
         "UPDATE job SET submitter = $1 WHERE submitter = $2",
     ] {
-        query(rename).bind(&former).bind(member).execute(&mut *tx).await?;
+        query(rename).bind(&revoked_name).bind(member).execute(&mut *tx).await?;
     }
-    // The next holder of the name is another person.
-    let forget = "DELETE FROM person_details WHERE subject = $1";
-    query(forget).bind(member).execute(&mut *tx).await?;
+    // Delete the personal details, because the next holder of the name may be a different person.
+    let delete_details = "DELETE FROM person_details WHERE subject = $1";
+    query(delete_details).bind(member).execute(&mut *tx).await?;
     crate::projects::remove_from_all_projects(tx, member).await?;
-    crate::notifications::forget(tx, member).await?;
+    crate::notifications::delete_for_member(tx, member).await?;
     Ok(OrphanedWork { jobs, studies })
 }
 
 /// Returns the member name of a submitter, without the revocation suffix.
 #[must_use]
 pub fn member_of(submitter: &str) -> &str {
-    submitter.split_once(REVOKED_MARK).map_or(submitter, |(member, _)| member)
+    submitter.split_once(REVOKED_SUFFIX).map_or(submitter, |(member, _)| member)
 }
 
 #[cfg(test)]
@@ -89,10 +90,11 @@ mod tests {
         let path = dir.path().join("a.db");
         let options = SqliteConnectOptions::new().filename(&path).create_if_missing(true);
         let pool = SqlitePoolOptions::new().connect_with(options).await.unwrap();
-        let mut before = tributary_daemon::database::migrator(schema::STEPS);
-        let old = before.migrations.iter().filter(|step| step.version < 95).cloned();
-        before.migrations = old.collect::<Vec<_>>().into();
-        before.run(&pool).await.unwrap();
+        let mut old_migrator = tributary_daemon::database::migrator(schema::MIGRATIONS);
+        let old_migrations =
+            old_migrator.migrations.iter().filter(|step| step.version < 95).cloned();
+        old_migrator.migrations = old_migrations.collect::<Vec<_>>().into();
+        old_migrator.run(&pool).await.unwrap();
         for statement in [
             "INSERT INTO person VALUES ('researcher/ada', 5, NULL), ('researcher/bob', 5, 90000)",
             "INSERT INTO study VALUES (zeroblob(32), '{}', 'researcher/ada', 7),
@@ -107,23 +109,23 @@ mod tests {
         let store = Store::open(&path).await.unwrap();
         let jobs = store.jobs().await.unwrap();
         let jobs: Vec<_> = jobs.iter().map(|job| (job.submitter.as_str(), job.state)).collect();
-        let former = "researcher/bob (revoked 1970-01-02)";
+        let revoked_name = "researcher/bob (revoked 1970-01-02)";
         let [training, done] = [JobState::Training, JobState::Done];
-        assert_eq!(jobs, [("researcher/ada", training), (former, training), ("local", done)]);
+        assert_eq!(jobs, [("researcher/ada", training), (revoked_name, training), ("local", done)]);
         let studies = store.studies().await.unwrap();
         let studies = studies.iter().map(|study| (study.submitter.as_str(), study.ended_at));
-        let expected = [("researcher/ada", None), (former, Some(90_000))];
+        let expected = [("researcher/ada", None), (revoked_name, Some(90_000))];
         assert_eq!(studies.collect::<Vec<_>>(), expected);
 
         // Copying the state to PostgreSQL and back preserves it.
         let Some(postgres) = tributary_launcher::Postgres::shared().unwrap() else { return };
-        let (server, back) = (database(&postgres), dir.path().join("back.db"));
+        let (server, round_trip) = (database(&postgres), dir.path().join("back.db"));
         store.copy_to(&Destination::Server(server.clone()), None, &KEY).await.unwrap();
         let postgres_store = Store::connect(&server, dir.path(), &KEY).await.unwrap();
-        postgres_store.copy_to(&Destination::File(back.clone()), None, &KEY).await.unwrap();
-        let back = Store::open(&back).await.unwrap();
-        assert_eq!(back.jobs().await.unwrap(), store.jobs().await.unwrap());
-        assert_eq!(back.studies().await.unwrap(), store.studies().await.unwrap());
-        assert_eq!(back.persons().await.unwrap(), store.persons().await.unwrap());
+        postgres_store.copy_to(&Destination::File(round_trip.clone()), None, &KEY).await.unwrap();
+        let round_trip = Store::open(&round_trip).await.unwrap();
+        assert_eq!(round_trip.jobs().await.unwrap(), store.jobs().await.unwrap());
+        assert_eq!(round_trip.studies().await.unwrap(), store.studies().await.unwrap());
+        assert_eq!(round_trip.persons().await.unwrap(), store.persons().await.unwrap());
     }
 }

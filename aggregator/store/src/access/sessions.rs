@@ -6,7 +6,7 @@ use crate::Store;
 use crate::model::StoreError;
 use crate::sql::{query, query_as, query_scalar};
 
-/// Sessions that one member may have at a time. One more ends the oldest.
+/// Maximum number of concurrent sessions per member. A further session ends the oldest one.
 pub const MAX_SESSIONS: i64 = 32;
 
 /// A user's portal session.
@@ -14,11 +14,11 @@ pub const MAX_SESSIONS: i64 = 32;
 pub struct StoredSession {
     /// Role and name.
     pub member: String,
-    /// When it began, Unix seconds.
+    /// The session's start time, in Unix seconds.
     pub since: i64,
     /// Expiry time, in Unix seconds.
     pub ends_at: i64,
-    /// Whether it began at the organisation's provider, and not by a link.
+    /// Whether the user signed in through the identity provider rather than with a one-time link.
     pub is_single_sign_on: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Accounts, sessions and codes, with the time passed in.
+//! Tests of single sign-on accounts, portal sessions and device codes. Times are passed explicitly.
 
 use crate::access::accounts::{AccountStatus, ProviderClaims};
 use crate::access::codes::{
@@ -52,7 +52,8 @@ fn certificate(key: u8) -> NewCertificate {
     }
 }
 
-/// Advances a command whose secret, code and token are all `n` until it has its token.
+/// Runs the device code flow until the enrolment token is issued. The secret, code and token hashes all consist of the
+/// byte `n`.
 async fn issue_code_token(store: &Store, n: u8) {
     let command = WaitingCommand { machine: "desk".into(), begun_at: 10 };
     assert!(store.put_code(&[n; 32], &[n; 32], &command, 600).await.unwrap());
@@ -69,7 +70,7 @@ async fn account_is_keyed_by_issuer_and_subject_and_gets_an_unused_name() {
         assert_eq!(
             sign_in(&store, ("here", "1"), &[], 5).await,
             None,
-            "without a role nothing is kept"
+            "no account is stored for a user without a role"
         );
         for (issuer_and_subject, name) in
             [(("here", "1"), "ada-3"), (("there", "1"), "ada-4"), (("here", "1"), "ada-3")]
@@ -98,14 +99,17 @@ async fn access_ends_when_the_provider_withdraws_a_role() {
         store.enrol_by_code(&[1; 32], &certificate(1), 12).await.unwrap().unwrap();
         issue_code_token(&store, 2).await;
         store.put_session(&[1; 32], &session(ADA, 12)).await.unwrap();
-        assert!(sign_in_ada(&store, &["auditor", "researcher"], 13).await.ended.is_empty());
+        assert!(sign_in_ada(&store, &["auditor", "researcher"], 13).await.ended_members.is_empty());
         assert_eq!(store.certified_until(ADA).await.unwrap(), Some(5000));
-        assert_eq!(sign_in_ada(&store, &["auditor"], 14).await.ended, [ADA]);
+        assert_eq!(sign_in_ada(&store, &["auditor"], 14).await.ended_members, [ADA]);
         assert_eq!(store.revoked_identities(15).await.unwrap().keys, [[1; 32]]);
         assert_eq!(store.session(&[1; 32], 15).await.unwrap(), None);
         assert_eq!(store.code_certificate_expiry(&[2; 32], 15).await.unwrap(), None);
         assert_eq!(store.groups_of(ADA).await.unwrap(), ["fl-auditor"]);
-        assert!(sign_in_ada(&store, &["auditor"], 16).await.ended.is_empty(), "it is said once");
+        assert!(
+            sign_in_ada(&store, &["auditor"], 16).await.ended_members.is_empty(),
+            "the loss of a role is reported only once"
+        );
     })
     .await;
 }
@@ -122,7 +126,11 @@ async fn revocation_in_one_role_blocks_all_roles_until_readmission() {
         assert!(sign_in_ada(&store, &["operator", "researcher"], 13).await.is_revoked);
         assert!(store.roles_in_use(ADA).await.unwrap().is_empty());
         assert!(store.readmit_account(ADA, 14).await.unwrap());
-        assert_eq!(store.code_certificate_expiry(&[1; 32], 15).await.unwrap(), None, "from before");
+        assert_eq!(
+            store.code_certificate_expiry(&[1; 32], 15).await.unwrap(),
+            None,
+            "a token from before the revocation stays invalid"
+        );
         assert!(!sign_in_ada(&store, &["operator", "researcher"], 15).await.is_revoked);
         assert_eq!(store.roles_in_use(ADA).await.unwrap(), ["operator/ada-1", ADA]);
     })
@@ -143,7 +151,10 @@ async fn device_code_and_token_are_single_use_and_expire() {
         assert_eq!(store.code_answer(secret, 600).await.unwrap(), CodeAnswer::Expired);
         assert_eq!(enter_code(CodeUse::Inspect, 11).await, Ok(command.clone()));
         assert_eq!(store.code_answer(secret, 11).await.unwrap(), CodeAnswer::Waiting);
-        assert!(!store.put_code_token(secret, token, 100).await.unwrap(), "looking allows nothing");
+        assert!(
+            !store.put_code_token(secret, token, 100).await.unwrap(),
+            "inspecting a code does not approve it"
+        );
         assert_eq!(enter_code(allow, 12).await, Ok(command));
         assert_eq!(enter_code(CodeUse::Deny, 13).await, Err(CodeRefusal::Unknown));
         assert_eq!(store.code_answer(secret, 13).await.unwrap(), CodeAnswer::Allowed(ADA.into()));
@@ -177,7 +188,10 @@ async fn wrong_codes_count_against_a_person_in_all_roles() {
             store.use_code(&[code; 32], member, CodeUse::Inspect, now).await.unwrap()
         };
         for _ in 0..MAX_WRONG_CODES {
-            assert!(inspect(1, ADA, 20).await.is_ok(), "a right one neither counts nor forgives");
+            assert!(
+                inspect(1, ADA, 20).await.is_ok(),
+                "a correct code neither increases nor resets the count"
+            );
             assert_eq!(inspect(2, ADA, 20).await, Err(CodeRefusal::Unknown));
         }
         assert_eq!(
@@ -185,7 +199,10 @@ async fn wrong_codes_count_against_a_person_in_all_roles() {
             Err(CodeRefusal::TooMany)
         );
         assert!(inspect(1, ADA, 20 + WRONG_CODE_WINDOW_SECONDS).await.is_ok());
-        assert!(inspect(1, "researcher/joe", 20).await.is_err(), "he has no account");
+        assert!(
+            inspect(1, "researcher/joe", 20).await.is_err(),
+            "a user without an account cannot use codes"
+        );
     })
     .await;
 }
@@ -197,11 +214,14 @@ async fn sessions_expire_and_are_limited_per_member() {
         for n in 0..=u8::try_from(MAX_SESSIONS).unwrap() {
             store.put_session(&[n; 32], &session(ADA, n.into())).await.unwrap();
         }
-        let found = async |n: u8, now| store.session(&[n; 32], now).await.unwrap();
-        assert_eq!((found(0, 50).await, found(1, 50).await), (None, Some(session(ADA, 1))));
-        assert!(found(200, 999).await.is_some() && found(200, 1000).await.is_none());
+        let find_session = async |n: u8, now| store.session(&[n; 32], now).await.unwrap();
+        assert_eq!(
+            (find_session(0, 50).await, find_session(1, 50).await),
+            (None, Some(session(ADA, 1)))
+        );
+        assert!(find_session(200, 999).await.is_some() && find_session(200, 1000).await.is_none());
         store.end_session(&[1; 32]).await.unwrap();
-        assert_eq!(found(1, 50).await, None);
+        assert_eq!(find_session(1, 50).await, None);
     })
     .await;
 }

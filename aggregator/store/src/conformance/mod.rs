@@ -37,11 +37,11 @@ pub(crate) async fn suite(store: &Store) {
     catalogue_reflects_the_latest_offers(store).await;
     studies_keep_the_newest_answer_of_each_agency(store).await;
     lineage_is_ordered_and_links_are_single_use(store).await;
-    the_first_waiver_of_a_job_counts(store).await;
+    only_the_first_waiver_of_a_job_is_stored(store).await;
     revoked_members::reused_name_inherits_no_jobs_or_studies(store).await;
 }
 
-/// A certificate of this member with this key, until second 1000.
+/// Returns a certificate for this member and key that expires at Unix time 1000.
 fn certificate(member: &str, key: u8, renewed_from: Option<u8>) -> NewCertificate {
     NewCertificate {
         member: member.to_owned(),
@@ -77,58 +77,59 @@ async fn tokens_enrol_once(store: &Store) {
     assert!(store.revoke("doe", None, 60).await.unwrap().is_some());
     assert!(store.revoke("doe", None, 60).await.unwrap().is_none());
     let agencies = store.agencies().await.unwrap();
-    let seen: Vec<_> = agencies.iter().map(|a| (a.name.as_str(), a.revoked_at)).collect();
-    assert_eq!(seen, [("nasa", None), ("nih", Some(60))]);
+    let revocation_times: Vec<_> =
+        agencies.iter().map(|a| (a.name.as_str(), a.revoked_at)).collect();
+    assert_eq!(revocation_times, [("nasa", None), ("nih", Some(60))]);
     // A new token brings a revoked agency back with a new key; its old certificate stays refused.
     store.put_token(&[3; 32], "nih", 100).await.unwrap();
     enrol(3, 6, &certificate("nih", 0x12, None), 70).await.unwrap();
     let agencies = store.agencies().await.unwrap();
     assert_eq!((agencies[1].signing_key, agencies[1].revoked_at), ([6; 32], None));
-    let refused = store.revoked_identities(70).await.unwrap();
-    assert_eq!((refused.members, refused.keys), (vec![], vec![[0x11; 32]]));
-    assert!(refused.enrolled.contains(&("nih".to_owned(), 70)));
+    let revoked = store.revoked_identities(70).await.unwrap();
+    assert_eq!((revoked.members, revoked.keys), (vec![], vec![[0x11; 32]]));
+    assert!(revoked.enrolled.contains(&("nih".to_owned(), 70)));
     assert_eq!(
         store.revoked_identities(1001).await.unwrap().keys,
         Vec::<[u8; 32]>::new(),
-        "it has ended"
+        "an expired certificate is no longer listed"
     );
 }
 
 #[allow(clippy::unwrap_used)]
 async fn revoking_a_certificate_revokes_its_renewals(store: &Store) {
-    let renewed = async |member: &str, key: u8, from: u8| {
+    let renew = async |member: &str, key: u8, from: u8| {
         store.put_renewed_certificate(&certificate(member, key, Some(from)), 80).await.unwrap()
     };
     // Certificates 22 and 23 are renewed from 21, and 24 from 22.
     for (key, from) in [(0x22, 0x21), (0x23, 0x21), (0x24, 0x22)] {
-        assert_eq!(renewed("nasa", key, from).await, Ok(()));
+        assert_eq!(renew("nasa", key, from).await, Ok(()));
     }
-    assert_eq!(renewed("nasa", 0x22, 0x21).await, Err(CertificateRefusal::KeyUsed));
-    assert_eq!(renewed("doe", 0x31, 0x30).await, Err(CertificateRefusal::NotEnrolled));
+    assert_eq!(renew("nasa", 0x22, 0x21).await, Err(CertificateRefusal::KeyUsed));
+    assert_eq!(renew("doe", 0x31, 0x30).await, Err(CertificateRefusal::NotEnrolled));
     assert_eq!(store.revoke_certificate("99", 90).await.unwrap(), 0);
     assert_eq!(store.revoke_certificate("22", 90).await.unwrap(), 2);
     let mut keys = store.revoked_identities(90).await.unwrap().keys;
     keys.sort_unstable();
     assert_eq!(keys, [[0x11; 32], [0x22; 32], [0x24; 32]]);
-    assert_eq!(renewed("nasa", 0x25, 0x24).await, Err(CertificateRefusal::Revoked));
+    assert_eq!(renew("nasa", 0x25, 0x24).await, Err(CertificateRefusal::Revoked));
     // Another member's certificate with the same serial number is not an ancestor.
-    assert_eq!(renewed("nih", 0x26, 0x22).await, Ok(()));
+    assert_eq!(renew("nih", 0x26, 0x22).await, Ok(()));
     // The number of valid certificates per member is limited.
     for key in 0x40..0x40 + 13 {
-        assert_eq!(renewed("nasa", key, 0x23).await, Ok(()));
+        assert_eq!(renew("nasa", key, 0x23).await, Ok(()));
     }
-    renewed("nasa", 0x60, 0x23).await.unwrap();
-    assert_eq!(renewed("nasa", 0x61, 0x23).await, Err(CertificateRefusal::TooMany));
+    renew("nasa", 0x60, 0x23).await.unwrap();
+    assert_eq!(renew("nasa", 0x61, 0x23).await, Err(CertificateRefusal::TooMany));
     let all = store.certificates().await.unwrap();
     let by_key = |key: u8| all.iter().find(|c| c.certificate.key == [key; 32]).unwrap();
     assert_eq!((by_key(0x24).issued_at, by_key(0x24).revoked_at), (80, Some(90)));
     assert_eq!(by_key(0x24).certificate, certificate("nasa", 0x24, Some(0x22)));
     // An external certificate is stored only once.
-    let seen = certificate("nih", 0x70, None);
-    store.put_foreign_certificate(&seen, 85).await.unwrap();
-    store.put_foreign_certificate(&seen, 86).await.unwrap();
+    let foreign_certificate = certificate("nih", 0x70, None);
+    store.put_foreign_certificate(&foreign_certificate, 85).await.unwrap();
+    store.put_foreign_certificate(&foreign_certificate, 86).await.unwrap();
     let all = store.certificates().await.unwrap();
-    assert_eq!(all.iter().filter(|c| c.certificate == seen).count(), 1);
+    assert_eq!(all.iter().filter(|c| c.certificate == foreign_certificate).count(), 1);
 }
 
 #[allow(clippy::unwrap_used)]
@@ -145,7 +146,11 @@ async fn users_and_trusted_authorities_are_stored(store: &Store) {
         store.revoked_identities(56).await.unwrap().signed_out,
         [("auditor/ada".to_owned(), 55)]
     );
-    assert_eq!(store.take_link(&[9; 32], 56).await.unwrap(), None, "made with the certificate");
+    assert_eq!(
+        store.take_link(&[9; 32], 56).await.unwrap(),
+        None,
+        "revoking a certificate invalidates its holder's sign-in links"
+    );
     store.put_token(&[5; 32], "auditor/ada", 100).await.unwrap();
     assert!(store.revoke("auditor/ada", None, 60).await.unwrap().is_some());
     let new_certificate = certificate("auditor/ada", 0x81, None);
@@ -180,12 +185,15 @@ async fn job_commits_are_atomic(store: &Store) {
     let [a, b] = [store.job("a").await.unwrap().unwrap(), store.job("b").await.unwrap().unwrap()];
     assert_eq!((a.submitter.as_str(), a.from_job.as_deref()), ("researcher/ada", Some("b")));
     assert_eq!(b.from_job, None);
-    let open = async || {
-        let heads = store.queue().await.unwrap();
-        heads.into_iter().map(|j| (j.id, j.state)).collect::<Vec<_>>()
+    let queued_jobs = async || {
+        let queue = store.queue().await.unwrap();
+        queue.into_iter().map(|j| (j.id, j.state)).collect::<Vec<_>>()
     };
-    let head = |id: &str, state| (id.to_owned(), state);
-    assert_eq!(open().await, [head("a", JobState::Waiting), head("b", JobState::Waiting)]);
+    let queue_entry = |id: &str, state| (id.to_owned(), state);
+    assert_eq!(
+        queued_jobs().await,
+        [queue_entry("a", JobState::Waiting), queue_entry("b", JobState::Waiting)]
+    );
     let source = StoredSource { agency: "nih".into(), text: "flights".into() };
     let step = Commit {
         state: Some((JobState::Training, String::new())),
@@ -200,14 +208,14 @@ async fn job_commits_are_atomic(store: &Store) {
         sources: vec![source.clone()],
     };
     store.commit("a", &step).await.unwrap();
-    assert_eq!(open().await[0], head("a", JobState::Training));
-    // The same sequence again: the whole step has no effect.
-    let clash = Commit {
+    assert_eq!(queued_jobs().await[0], queue_entry("a", JobState::Training));
+    // A duplicate log sequence number rolls back the whole commit.
+    let conflicting_commit = Commit {
         state: Some((JobState::Failed, "x".into())),
         log_entries: vec![(2, "two".into()), (1, "other".into())],
         ..Commit::default()
     };
-    assert!(store.commit("a", &clash).await.is_err());
+    assert!(store.commit("a", &conflicting_commit).await.is_err());
     let job = store.job("a").await.unwrap().unwrap();
     assert_eq!((job.state, job.snapshot), (JobState::Training, Some(vec![5])));
     assert_eq!(store.job_log("a").await.unwrap(), ["zero", "one"]);
@@ -237,7 +245,7 @@ async fn job_commits_are_atomic(store: &Store) {
     let job_state = store.job_state("a").await.unwrap();
     assert_eq!(job_state, Some((JobState::Failed, "cancelled".to_owned())));
     assert_eq!(store.job_state("zz").await.unwrap(), None);
-    assert_eq!(open().await, [head("b", JobState::Waiting)]);
+    assert_eq!(queued_jobs().await, [queue_entry("b", JobState::Waiting)]);
     let unknown = store.commit("zz", &Commit::default()).await;
     assert!(matches!(unknown, Err(StoreError::UnknownJob(_))));
 }
@@ -276,7 +284,7 @@ async fn audit_log_appends_in_sequence(store: &Store) {
     store.append_audit_entry(None, first).await.unwrap();
     let refused = store.append_audit_entry(None, |_| Err(StoreError::Corrupt("nothing")));
     assert!(refused.await.is_err());
-    // A number that is taken already is an error, and nothing is changed.
+    // A duplicate sequence number is an error, and changes nothing.
     assert!(store.append_audit_entry(None, |_| Ok((0, "again".to_owned()))).await.is_err());
     let second = |last: Option<&str>| {
         assert_eq!(last, Some("first"));
@@ -304,11 +312,11 @@ async fn catalogue_reflects_the_latest_offers(store: &Store) {
         card: card.map(|byte| [byte; 32]),
     };
     let card = |text: &str| SignedCard { text: text.to_owned(), signature: [5; 64] };
-    let known = async |dataset: &str| {
+    let card_text = async |dataset: &str| {
         let card = store.card("nih", dataset).await.unwrap();
         card.map(|card| card.text)
     };
-    let seen = async || {
+    let catalogue_rows = async || {
         let all = store.offered_datasets().await.unwrap().into_iter();
         let row = all.map(|o| (o.dataset, o.agency, o.records, o.card.map(|card| card.text)));
         row.collect::<Vec<_>>()
@@ -316,8 +324,8 @@ async fn catalogue_reflects_the_latest_offers(store: &Store) {
     let row = |dataset: &str, agency: &str, records, card: Option<&str>| {
         (dataset.to_owned(), agency.to_owned(), records, card.map(str::to_owned))
     };
-    let both = [offer("toys", 7, None), offer("flights", 10, Some(1))];
-    assert_eq!(store.put_offers("nih", &both).await.unwrap(), ["flights"]);
+    let offers = [offer("toys", 7, None), offer("flights", 10, Some(1))];
+    assert_eq!(store.put_offers("nih", &offers).await.unwrap(), ["flights"]);
     assert_eq!(
         store.put_offers("nasa", &[offer("flights", u64::MAX, None)]).await.unwrap(),
         [""; 0]
@@ -325,36 +333,37 @@ async fn catalogue_reflects_the_latest_offers(store: &Store) {
     // Only the advertised card is accepted.
     assert!(!store.put_card("nih", "flights", &[2; 32], &card("other")).await.unwrap());
     assert!(!store.put_card("nih", "toys", &[1; 32], &card("other")).await.unwrap());
-    assert_eq!(known("flights").await, None);
+    assert_eq!(card_text("flights").await, None);
     assert!(store.put_card("nih", "flights", &[1; 32], &card("one")).await.unwrap());
-    assert_eq!(known("flights").await.as_deref(), Some("one"));
-    assert_eq!((known("toys").await, known("other").await), (None, None));
+    assert_eq!(card_text("flights").await.as_deref(), Some("one"));
+    assert_eq!((card_text("toys").await, card_text("other").await), (None, None));
     let max_records = i64::MAX as u64;
     let expected = [
         row("flights", "nasa", max_records, None),
         row("flights", "nih", 10, Some("one")),
         row("toys", "nih", 7, None),
     ];
-    assert_eq!(seen().await, expected);
-    // The same again changes nothing; another card, or none, takes the place of this one.
-    assert_eq!(store.put_offers("nih", &both).await.unwrap(), [""; 0]);
-    assert_eq!(seen().await, expected);
+    assert_eq!(catalogue_rows().await, expected);
+    // Repeating the offers changes nothing. Advertising a different card, or none, removes the stored card.
+    assert_eq!(store.put_offers("nih", &offers).await.unwrap(), [""; 0]);
+    assert_eq!(catalogue_rows().await, expected);
     let next = [offer("flights", 11, Some(2))];
     assert_eq!(store.put_offers("nih", &next).await.unwrap(), ["flights"]);
-    let without = [row("flights", "nasa", max_records, None), row("flights", "nih", 11, None)];
-    assert_eq!(seen().await, without);
+    let rows_without_cards =
+        [row("flights", "nasa", max_records, None), row("flights", "nih", 11, None)];
+    assert_eq!(catalogue_rows().await, rows_without_cards);
     assert!(store.put_card("nih", "flights", &[2; 32], &card("two")).await.unwrap());
     store.put_offers("nih", &[offer("flights", 11, None)]).await.unwrap();
-    assert_eq!(seen().await, without);
+    assert_eq!(catalogue_rows().await, rows_without_cards);
     // A revoked agency offers no datasets, and has none after enrolling again.
     assert!(store.revoke("nasa", None, 100).await.unwrap().is_some());
-    assert_eq!(seen().await, without[1..]);
+    assert_eq!(catalogue_rows().await, rows_without_cards[1..]);
     store.put_token(&[7; 32], "nasa", 200).await.unwrap();
     let certificate = certificate("nasa", 0x90, None);
     store.enrol(&[7; 32], Some(&[9; 32]), &certificate, 110).await.unwrap().unwrap();
-    assert_eq!(seen().await, without[1..]);
+    assert_eq!(catalogue_rows().await, rows_without_cards[1..]);
     store.put_offers("nih", &[]).await.unwrap();
-    assert!(seen().await.is_empty());
+    assert!(catalogue_rows().await.is_empty());
 }
 
 #[allow(clippy::unwrap_used)]
@@ -368,7 +377,7 @@ async fn studies_keep_the_newest_answer_of_each_agency(store: &Store) {
     };
     assert!(store.put_study(&study(1)).await.unwrap());
     assert!(store.put_study(&study(2)).await.unwrap());
-    assert!(!store.put_study(&study(1)).await.unwrap(), "it is known");
+    assert!(!store.put_study(&study(1)).await.unwrap(), "the study is already stored");
     assert_eq!(store.study_changes().await.unwrap(), (2, 0));
     assert_eq!(store.studies().await.unwrap(), [study(2), study(1)]);
     for (hash, is_new) in [(1, true), (1, false), (7, false)] {
@@ -381,7 +390,11 @@ async fn studies_keep_the_newest_answer_of_each_agency(store: &Store) {
     assert!(store.close_study(&[3; 32], 6).await.unwrap());
     let before = store.study_changes().await.unwrap();
     store.delete_ended_studies(&[[2; 32], [3; 32]]).await.unwrap();
-    assert_eq!(store.studies().await.unwrap().len(), 3, "the newest stays, too");
+    assert_eq!(
+        store.studies().await.unwrap().len(),
+        3,
+        "the newest study is kept even though it has ended"
+    );
     assert!(store.put_study(&study(4)).await.unwrap());
     store.delete_ended_studies(&[[3; 32]]).await.unwrap();
     assert_ne!(store.study_changes().await.unwrap(), before);
@@ -413,7 +426,11 @@ async fn lineage_is_ordered_and_links_are_single_use(store: &Store) {
         store.commit("origin-1", &commit).await.unwrap();
     }
     let stored = store.sources("origin-1").await.unwrap();
-    assert_eq!(stored, [source("a"), source("b"), source("a")], "only a repetition is left out");
+    assert_eq!(
+        stored,
+        [source("a"), source("b"), source("a")],
+        "only a consecutive duplicate is omitted"
+    );
     let withdrawal = |at| StoredWithdrawal {
         agency: "nih".to_owned(),
         dataset: "flights".to_owned(),
@@ -438,8 +455,8 @@ async fn lineage_is_ordered_and_links_are_single_use(store: &Store) {
     store.put_link(&[1; 32], "researcher/ada", 10, 1).await.unwrap();
     store.put_link(&[2; 32], "auditor/bob", 5, 1).await.unwrap();
     assert_eq!(store.take_link(&[1; 32], 9).await.unwrap().as_deref(), Some("researcher/ada"));
-    assert_eq!(store.take_link(&[1; 32], 9).await.unwrap(), None, "it was used");
-    assert_eq!(store.take_link(&[2; 32], 5).await.unwrap(), None, "it is over");
+    assert_eq!(store.take_link(&[1; 32], 9).await.unwrap(), None, "the link was already used");
+    assert_eq!(store.take_link(&[2; 32], 5).await.unwrap(), None, "the link has expired");
     assert_eq!(store.take_link(&[3; 32], 1).await.unwrap(), None);
 
     let joe = async || {
@@ -449,17 +466,21 @@ async fn lineage_is_ordered_and_links_are_single_use(store: &Store) {
     };
     store.admit_person("auditor/joe", 20).await.unwrap();
     store.admit_person("auditor/joe", 21).await.unwrap();
-    assert_eq!(joe().await, (20, None), "somebody who is in stays as he is");
+    assert_eq!(joe().await, (20, None), "admitting an active user changes nothing");
     store.put_link(&[4; 32], "auditor/joe", 99, 21).await.unwrap();
     assert!(store.revoke("auditor/joe", None, 30).await.unwrap().is_some());
     store.admit_person("auditor/joe", 40).await.unwrap();
     assert_eq!(joe().await, (40, None));
-    assert_eq!(store.take_link(&[4; 32], 41).await.unwrap(), None, "from before he was revoked");
+    assert_eq!(
+        store.take_link(&[4; 32], 41).await.unwrap(),
+        None,
+        "a link from before the revocation stays invalid"
+    );
 }
 
 /// Uses the jobs of the earlier checks.
 #[allow(clippy::unwrap_used)]
-async fn the_first_waiver_of_a_job_counts(store: &Store) {
+async fn only_the_first_waiver_of_a_job_is_stored(store: &Store) {
     let waiver = |job: &str, reason: &str| StoredWaiver {
         job: job.to_owned(),
         member: "operator/bob".to_owned(),

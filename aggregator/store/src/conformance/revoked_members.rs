@@ -25,7 +25,7 @@ pub(super) async fn reused_name_inherits_no_jobs_or_studies(store: &Store) {
     let done = crate::Commit { state: Some((JobState::Done, "all".into())), ..Default::default() };
     store.commit("eve-1", &done).await.unwrap();
     assert!(store.put_study(&study(0x61)).await.unwrap());
-    let before = store.study_changes().await.unwrap();
+    let changes_before = store.study_changes().await.unwrap();
 
     // The name is revoked and reassigned within the same second.
     let orphaned =
@@ -36,9 +36,11 @@ pub(super) async fn reused_name_inherits_no_jobs_or_studies(store: &Store) {
         studies: vec![[0x61; 32]],
     };
     assert_eq!(orphaned, Some(expected));
-    assert_eq!(store.study_changes().await.unwrap(), (before.0, before.1 + 1));
+    assert_eq!(store.study_changes().await.unwrap(), (changes_before.0, changes_before.1 + 1));
     let refused = store.submit("eve-4", "toy", "spec", "researcher/eve", 200, None).await;
-    assert!(matches!(refused, Err(StoreError::MemberRevoked(who)) if who == "researcher/eve"));
+    assert!(
+        matches!(refused, Err(StoreError::MemberRevoked(member)) if member == "researcher/eve")
+    );
     assert!(!store.put_study(&study(0x62)).await.unwrap());
     enrol(0x52, 0xa1, 200).await;
     store.submit("eve-5", "toy", "spec", "researcher/eve", 200, None).await.unwrap();
@@ -59,8 +61,8 @@ pub(super) async fn reused_name_inherits_no_jobs_or_studies(store: &Store) {
     }
     let stored = store.studies().await.unwrap();
     let stored = stored.iter().find(|study| study.hash == [0x61; 32]).unwrap();
-    let former = "researcher/eve (revoked 1970-01-01)";
-    assert_eq!((stored.submitter.as_str(), stored.ended_at), (former, Some(200)));
+    let revoked_name = "researcher/eve (revoked 1970-01-01)";
+    assert_eq!((stored.submitter.as_str(), stored.ended_at), (revoked_name, Some(200)));
 
     // The next holder's job continues, because this revocation does not end jobs.
     let orphaned = store.revoke("researcher/eve", None, 90_000).await.unwrap().unwrap();

@@ -1,4 +1,4 @@
-//! Full and incremental backups, and copies of a state with lost objects.
+//! Tests of full and incremental backups, and of copying a state whose object store has lost objects.
 
 use super::tests::{dump, populated_store};
 use super::*;
@@ -6,9 +6,9 @@ use crate::testing::{KEY, on_sqlite_and_postgres};
 use crate::values::objects::object_name;
 use crate::{CertifiedState, Commit, JobState};
 
-/// The step that certifies a round, with a sum and a model that are several pieces long.
-fn round(job: &str, round: u32) -> Commit {
-    let bytes = |what: &str| format!("the {what} of round {round} of {job}").into_bytes();
+/// Returns the commit of a certified round, whose sum and model each span several storage pieces.
+fn round_commit(job: &str, round: u32) -> Commit {
+    let bytes = |label: &str| format!("the {label} of round {round} of {job}").into_bytes();
     let certified = CertifiedState { round, bytes: bytes("model"), certificate: bytes("proof") };
     Commit {
         log_entries: vec![(round.into(), format!("round {round} of {job}"))],
@@ -23,7 +23,7 @@ async fn train(store: &Store, job: &str, rounds: std::ops::Range<u32>) {
         store.submit(job, "toy", "spec", "local", 1, None).await.unwrap();
     }
     for number in rounds {
-        store.commit(job, &round(job, number)).await.unwrap();
+        store.commit(job, &round_commit(job, number)).await.unwrap();
     }
 }
 
@@ -36,7 +36,7 @@ async fn with_folder(store: Store, folder: &Path) -> Store {
     Store { piece_size: 2, ..store }.with_objects(Objects::folder(folder.join("o"))).await.unwrap()
 }
 
-async fn count(file: &Path, table: &str) -> u64 {
+async fn count_rows(file: &Path, table: &str) -> u64 {
     let store = Store::open(file).await.unwrap();
     let select = query_scalar(format!("SELECT count(*) FROM {table}"));
     let count = select.fetch_one(&store.pool).await.unwrap();
@@ -92,7 +92,7 @@ async fn incremental_backups_hold_only_what_is_new_and_merge_into_a_full_one() {
             for (table, rows) in
                 [("job", 4), ("record", 10), ("published_sum", 10), ("state", 2), ("own_record", 1)]
             {
-                assert_eq!(count(&file("first"), table).await, rows, "{table}");
+                assert_eq!(count_rows(&file("first"), table).await, rows, "{table}");
             }
         })
         .await;
@@ -100,7 +100,7 @@ async fn incremental_backups_hold_only_what_is_new_and_merge_into_a_full_one() {
 }
 
 #[tokio::test]
-async fn every_table_survives_a_merge_and_another_history_gets_a_full_backup() {
+async fn merge_preserves_every_table_and_unrelated_base_gives_full_backup() {
     let dir = tempfile::tempdir().unwrap();
     let file = |name: &str| dir.path().join(name);
     let empty = Store::open(&file("empty")).await.unwrap();
@@ -125,7 +125,7 @@ async fn a_lost_object_is_named_in_backups_and_copies_and_can_be_put_back() {
         let store = with_folder(store, dir.path()).await;
         train(&store, "damaged", 0..2).await;
         train(&store, "intact", 0..1).await;
-        let model = round("damaged", 1).certified.unwrap().bytes;
+        let model = round_commit("damaged", 1).certified.unwrap().bytes;
         let piece = &model[16..];
         let object = |store: &Store| {
             Path::new(&store.objects_location().unwrap()).join(hex::encode(object_name(piece)))
@@ -134,8 +134,8 @@ async fn a_lost_object_is_named_in_backups_and_copies_and_can_be_put_back() {
 
         let base = store.snapshot(&file("base")).await.unwrap();
         assert_eq!(base.incomplete_jobs().collect::<Vec<_>>(), [("damaged", 1)]);
-        let still = store.snapshot_since(&file("still"), Some(&base)).await.unwrap();
-        assert_eq!(still.incomplete_jobs().count(), 1);
+        let unchanged_backup = store.snapshot_since(&file("still"), Some(&base)).await.unwrap();
+        assert_eq!(unchanged_backup.incomplete_jobs().count(), 1);
 
         // The loss survives a restore and a move, and the other pieces are kept.
         fs::copy(file("base"), file("restored")).unwrap();
@@ -155,9 +155,9 @@ async fn a_lost_object_is_named_in_backups_and_copies_and_can_be_put_back() {
         // The next incremental backup completes the chain once the object is back.
         fs::write(object(&store), piece).unwrap();
         store.recheck_lost_objects().await.unwrap();
-        let mended = store.snapshot_since(&file("mended"), Some(&base)).await.unwrap();
-        assert_eq!(mended.incomplete_jobs().count(), 0);
-        mended.merge(&file("base"), &file("mended")).await.unwrap();
+        let repaired_backup = store.snapshot_since(&file("mended"), Some(&base)).await.unwrap();
+        assert_eq!(repaired_backup.incomplete_jobs().count(), 0);
+        repaired_backup.merge(&file("base"), &file("mended")).await.unwrap();
         let merged = Store::open(&file("base")).await.unwrap();
         assert_eq!(merged.state("damaged").await.unwrap().unwrap().bytes, model);
     })

@@ -1,7 +1,7 @@
 //! The index of a backup's contents. An incremental backup compares it with the state to find the changes.
 //!
 //! Logs are append-only and hash-chained, so an equal last line proves an equal prefix. A sum is written once, together
-//! with its job log entry.
+//! with its job log entry. In table and field names, `record` is a job log and `own_record` is the audit log.
 
 use std::collections::BTreeMap;
 
@@ -11,19 +11,19 @@ use serde::{Deserialize, Serialize};
 use super::tables::{Filter, Table};
 use super::walk::hash_value;
 use crate::model::StoreError;
-use crate::schema::STEPS;
+use crate::schema::MIGRATIONS;
 use crate::sql::{ToValue, Transaction, Value, query, query_as, query_scalar};
 use crate::values::objects::object_name;
 
 /// Bytes of a hash that the index keeps.
 const DIGEST_BYTES: usize = 12;
 
-/// The length of a job log and the number of its rounds, as expressions on a row of `job`.
-pub(super) const LENGTHS: &str =
+/// SQL expressions, on a row of `job`, for the length of the job's log and its number of rounds.
+pub(super) const JOB_LENGTHS_SQL: &str =
     "(SELECT coalesce(max(sequence), -1) + 1 FROM record WHERE record.job = job.id),
      (SELECT coalesce(max(round), -1) + 1 FROM published_sum WHERE published_sum.job = job.id)";
 
-/// A summary of the state that a backup and its bases restore.
+/// A summary of the state that results from restoring a backup on top of the earlier backups on which it is based.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupIndex {
     /// The migrations that the database had.
@@ -44,14 +44,15 @@ pub(super) struct JobIndex {
     row: String,
     pub(super) record: LogHead,
     pub(super) rounds: u64,
-    /// A digest of its model's certificate.
+    /// A digest of the round certificate of the job's model.
     model: String,
-    /// The objects that the backup lacks, in hex.
+    /// The hexadecimal hashes of the objects that the backup lacks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) lost: Vec<String>,
 }
 
-/// The rows of an incremental backup. Tables that are not named here are in it whole.
+/// The rows that an incremental backup contains. Tables other than the audit log and the per-job tables are included in
+/// full.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Changes {
     /// Sequence number of the first included audit log entry.
@@ -69,65 +70,66 @@ struct JobChange {
 const WHOLE_JOB: JobChange = JobChange { first_line: 0, first_round: 0, has_model: true };
 
 impl BackupIndex {
-    /// Whether the backup needs a base.
+    /// Returns whether the backup is incremental, and so needs its base backup to be restored.
     #[must_use]
     pub fn is_incremental(&self) -> bool {
         self.changes.is_some()
     }
 
-    /// The jobs of which the backup lacks objects, each with their number.
+    /// Returns each job for which the backup lacks objects, with the number of missing objects.
     pub fn incomplete_jobs(&self) -> impl Iterator<Item = (&str, usize)> {
         let counts = self.jobs.iter().map(|(id, job)| (id.as_str(), job.lost.len()));
         counts.filter(|(_, count)| *count > 0)
     }
 
-    /// The index of a full backup of what a transaction sees. `jobs` is the table `job`.
+    /// Builds the index of a full backup of the transaction's snapshot. `jobs` describes the `job` table.
     pub(super) async fn read(tx: &mut Transaction, jobs: &Table) -> Result<Self, StoreError> {
         let last = "SELECT sequence + 1, line FROM own_record ORDER BY sequence DESC LIMIT 1";
         let last = query_as::<(u64, String)>(last).fetch_optional(&mut *tx).await?;
         let own_record = last.map(|(length, line)| LogHead(length, digest(line.as_bytes())));
         let mut index = Self {
-            schema: STEPS.iter().map(|step| step.0).collect(),
+            schema: MIGRATIONS.iter().map(|step| step.0).collect(),
             own_record: own_record.unwrap_or_default(),
             jobs: BTreeMap::new(),
             changes: None,
         };
         let select = format!(
-            "SELECT id, {LENGTHS},
+            "SELECT id, {JOB_LENGTHS_SQL},
                  (SELECT line FROM record WHERE record.job = job.id ORDER BY sequence DESC LIMIT 1),
                  (SELECT certificate FROM state WHERE state.job = job.id),
                  (SELECT max(sequence) FROM source WHERE source.job = job.id)
              FROM job WHERE rowid BETWEEN $1 AND $2 ORDER BY rowid"
         );
-        let mut after = Vec::new();
+        let mut last_key = Vec::new();
         loop {
-            let rows = jobs.rows(tx, &after, None).await?;
+            let rows = jobs.rows(tx, &last_key, None).await?;
             let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return Ok(index) };
-            after = jobs.key_of(last);
-            let range = query(select.clone()).bind_all(jobs.key_of(first)).bind_all(after.clone());
-            for (row, more) in rows.iter().zip(range.fetch_all(&mut *tx).await?) {
+            last_key = jobs.key_of(last);
+            let range =
+                query(select.clone()).bind_all(jobs.key_of(first)).bind_all(last_key.clone());
+            for (row, details) in rows.iter().zip(range.fetch_all(&mut *tx).await?) {
                 let mut hash = Context::new(&SHA256);
-                // The first value is the row's number, which a copy may change.
+                // Skip the first value, the `rowid`, which a copy may change.
                 row.iter().skip(1).for_each(|value| hash_value(&mut hash, value));
-                hash_value(&mut hash, &Value::Integer(more.try_get(5)?));
-                let line: Option<String> = more.try_get(3)?;
+                hash_value(&mut hash, &Value::Integer(details.try_get(5)?));
+                let line: Option<String> = details.try_get(3)?;
                 let line = line.map(|line| digest(line.as_bytes())).unwrap_or_default();
-                let certificate: Option<Vec<u8>> = more.try_get(4)?;
+                let certificate: Option<Vec<u8>> = details.try_get(4)?;
                 let job = JobIndex {
                     row: digest(hash.finish().as_ref()),
-                    record: LogHead(more.try_get(1)?, line),
-                    rounds: more.try_get(2)?,
+                    record: LogHead(details.try_get(1)?, line),
+                    rounds: details.try_get(2)?,
                     model: certificate.as_deref().map(digest).unwrap_or_default(),
                     lost: Vec::new(),
                 };
-                index.jobs.insert(more.try_get(0)?, job);
+                index.jobs.insert(details.try_get(0)?, job);
             }
         }
     }
 
-    /// Makes this the index of an incremental backup, unless `base` has another schema or is no earlier version of this
-    /// state.
-    pub(super) async fn subtract(
+    /// Turns this index into that of an incremental backup relative to `base`. The backup stays full if `base` has a
+    /// different schema or is not an earlier version of this state.
+    pub(super) async fn make_incremental(
         &mut self,
         base: &Self,
         tx: &mut Transaction,
@@ -141,18 +143,24 @@ impl BackupIndex {
         let mut jobs: BTreeMap<_, _> = removed.map(|id| (id.clone(), WHOLE_JOB)).collect();
         for (id, job) in &mut self.jobs {
             // An object that the base lacks may have been put back since.
-            let is_usable =
-                |old: &&JobIndex| old.lost.iter().all(|name| lost.binary_search(name).is_ok());
+            let is_usable = |base_job: &&JobIndex| {
+                base_job.lost.iter().all(|name| lost.binary_search(name).is_ok())
+            };
             let mut change = WHOLE_JOB;
-            if let Some(old) = base.jobs.get(id).filter(is_usable) {
-                job.lost.clone_from(&old.lost);
-                if job == old {
+            if let Some(base_job) = base.jobs.get(id).filter(is_usable) {
+                job.lost.clone_from(&base_job.lost);
+                if job == base_job {
                     continue;
                 }
-                if old.rounds <= job.rounds && old.record.is_prefix_of_log(Some(id), tx).await? {
-                    let has_model = old.model != job.model;
-                    change =
-                        JobChange { first_line: old.record.0, first_round: old.rounds, has_model };
+                if base_job.rounds <= job.rounds
+                    && base_job.record.is_prefix_of_log(Some(id), tx).await?
+                {
+                    let has_model = base_job.model != job.model;
+                    change = JobChange {
+                        first_line: base_job.record.0,
+                        first_round: base_job.rounds,
+                        has_model,
+                    };
                 } else {
                     job.lost.clear();
                 }
@@ -184,7 +192,7 @@ impl LogHead {
 }
 
 impl Changes {
-    /// The rows of a table that the backup replaces; `None` stands for all rows.
+    /// Returns filters for the rows of a table that the backup replaces. `None` selects all rows.
     pub(super) fn filters(&self, table: &str) -> Vec<Option<Filter>> {
         let condition = match table {
             "own_record" => {
@@ -195,7 +203,7 @@ impl Changes {
             "source" | "state" => "job = $1",
             "record" => "job = $1 AND sequence >= $2",
             "published_sum" => "job = $1 AND round >= $2",
-            // `what` is "state", or "sum" and a round.
+            // The `what` column holds "state", or "sum" followed by a round number.
             "piece" | "object" => {
                 "job = $1 AND CASE WHEN what = 'state' THEN $3 = 1
                                    ELSE CAST(substr(what, 5) AS BIGINT) >= $2 END"

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use super::index::{BackupIndex, Changes, LENGTHS};
+use super::index::{BackupIndex, Changes, JOB_LENGTHS_SQL};
 use super::tables::Filter;
 use crate::model::StoreError;
 use crate::sql::{Pool, Transaction, query, query_as, query_scalar, sqlite};
@@ -15,9 +15,10 @@ impl BackupIndex {
     /// unusable, so it has to be a scratch copy.
     ///
     /// # Errors
-    /// If a file cannot be read or written, or the result is not what the index describes.
+    /// If a file cannot be read or written, or the result does not match the index.
     pub async fn merge(&self, base: &Path, changes: &Path) -> Result<(), StoreError> {
-        let rows = self.changes.as_ref().ok_or(StoreError::Corrupt("the backup's index"))?;
+        let changed_rows =
+            self.changes.as_ref().ok_or(StoreError::Corrupt("the backup's index"))?;
         let pool = Pool::Sqlite(sqlite::open_scratch(base).await?);
         let merged = async {
             let path = changes.to_str().ok_or(StoreError::Corrupt("the path of the backup"))?;
@@ -28,7 +29,7 @@ impl BackupIndex {
                  WHERE type = 'table' AND name NOT GLOB 'sqlite_*' AND name <> '_sqlx_migrations'",
             );
             for table in tables.fetch_all(&mut tx).await? {
-                merge_table(&mut tx, &table, rows).await?;
+                merge_table(&mut tx, &table, changed_rows).await?;
             }
             self.check_lengths(&mut tx).await?;
             tx.commit().await
@@ -39,7 +40,7 @@ impl BackupIndex {
     }
 
     async fn check_lengths(&self, tx: &mut Transaction) -> Result<(), StoreError> {
-        let select = format!("SELECT id, {LENGTHS} FROM job ORDER BY id");
+        let select = format!("SELECT id, {JOB_LENGTHS_SQL} FROM job ORDER BY id");
         let found = query_as::<(String, u64, u64)>(select).fetch_all(&mut *tx).await?;
         let expected = self.jobs.iter().map(|(id, job)| (id.clone(), job.record.0, job.rounds));
         let audit_log_length =
@@ -52,13 +53,17 @@ impl BackupIndex {
     }
 }
 
-async fn merge_table(tx: &mut Transaction, name: &str, rows: &Changes) -> Result<(), StoreError> {
-    let table = quoted(name);
+async fn merge_table(
+    tx: &mut Transaction,
+    name: &str,
+    changed_rows: &Changes,
+) -> Result<(), StoreError> {
+    let table = quote_identifier(name);
     if name == "job" {
-        // The order of the rows is that of submission, so a changed job keeps its row number.
+        // Row order is submission order, so a changed job keeps its `rowid`.
         let columns = query_scalar::<String>("SELECT name FROM pragma_table_info('job')");
         let columns: Vec<_> =
-            columns.fetch_all(&mut *tx).await?.iter().map(|c| quoted(c)).collect();
+            columns.fetch_all(&mut *tx).await?.iter().map(|c| quote_identifier(c)).collect();
         let columns = columns.join(", ");
         let replace = format!(
             "INSERT OR REPLACE INTO main.job (rowid, {columns})
@@ -66,14 +71,14 @@ async fn merge_table(tx: &mut Transaction, name: &str, rows: &Changes) -> Result
              FROM changes.job AS new ORDER BY new.rowid"
         );
         query(replace).execute(&mut *tx).await?;
-        let removed =
+        let delete_removed =
             "DELETE FROM main.job WHERE id = $1 AND id NOT IN (SELECT id FROM changes.job)";
-        for filter in rows.filters(name).into_iter().flatten() {
-            query(removed).bind_all(filter.values).execute(&mut *tx).await?;
+        for filter in changed_rows.filters(name).into_iter().flatten() {
+            query(delete_removed).bind_all(filter.values).execute(&mut *tx).await?;
         }
         return Ok(());
     }
-    for filter in rows.filters(name) {
+    for filter in changed_rows.filters(name) {
         let Filter { condition, values } =
             filter.unwrap_or(Filter { condition: "1 = 1", values: Vec::new() });
         let delete = query(format!("DELETE FROM main.{table} WHERE {condition}"));
@@ -83,6 +88,6 @@ async fn merge_table(tx: &mut Transaction, name: &str, rows: &Changes) -> Result
     query(insert).execute(tx).await.map(drop)
 }
 
-fn quoted(name: &str) -> String {
+fn quote_identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }

@@ -1,4 +1,4 @@
-//! Copies the whole state from one store into an empty one.
+//! Copies the aggregator's whole state from one store into an empty one.
 //!
 //! The source is read from one snapshot. The target is written, read back and compared in one transaction, and a file
 //! gets its final name only afterwards, so an interrupted copy leaves no state. The source is then marked as moved, to
@@ -23,7 +23,7 @@ use tributary_files::{sync_folder, with_suffix};
 pub use self::index::BackupIndex;
 
 use self::tables::Table;
-use self::walk::{CopyEndpoint, walk};
+use self::walk::{CopyEndpoint, hash_and_copy_table};
 use crate::model::StoreError;
 use crate::sql::postgres::{APPLICATION, Server};
 use crate::sql::{Transaction, query, query_as, query_scalar};
@@ -39,7 +39,7 @@ const SQLITE_SUFFIXES: [&str; 4] = ["", "-wal", "-shm", "-journal"];
 pub enum Destination {
     /// An SQLite file that does not exist yet.
     File(PathBuf),
-    /// A database without a state.
+    /// An empty PostgreSQL database.
     Server(Server),
 }
 
@@ -55,7 +55,7 @@ pub struct CopySummary {
     /// Total size of the large values, in bytes.
     pub bytes: u64,
     /// Number of logs: one job log per job, and the audit log.
-    pub records: usize,
+    pub logs: usize,
     /// The display name of the destination database.
     pub database: String,
     /// The destination's object store, if any.
@@ -68,7 +68,8 @@ impl Store {
     ///
     /// # Errors
     /// If the destination is not empty, another process uses this state, or anything cannot be read, written or read
-    /// back. Then the destination holds no state, unless the error says that only the mark has failed.
+    /// back. Then the destination holds no state, unless the error reports that only marking the source as moved
+    /// failed.
     pub async fn copy_to(
         &self,
         destination: &Destination,
@@ -76,33 +77,33 @@ impl Store {
         signing_key: &[u8; 32],
     ) -> Result<CopySummary, StoreError> {
         self.ensure_exclusive().await?;
-        let before = log_heads(&mut self.pool.begin_reading().await?).await?;
-        let copied = match destination {
+        let heads_before = log_heads(&mut self.pool.begin_reading().await?).await?;
+        let summary = match destination {
             Destination::File(path) => self.copy_to_file(path, objects, signing_key).await?,
             Destination::Server(server) => {
                 let target = Self::connect_empty(server, &self.folder).await?;
-                self.fill_and_close(target, objects, signing_key).await?
+                self.copy_into_and_close(target, objects, signing_key).await?
             }
         };
-        let why = match self.mark_moved(&copied.database, &before).await {
-            Ok(true) => return Ok(copied),
+        let why = match self.mark_moved(&summary.database, &heads_before).await {
+            Ok(true) => return Ok(summary),
             Ok(false) => "it was changed while it was copied".to_owned(),
             Err(error) => error.to_string(),
         };
         Err(self.unsuitable(format!(
             "it is not marked as moved ({why}). Delete the copy, {}, and copy again",
-            copied.database
+            summary.database
         )))
     }
 
-    /// Marks the state as moved. Returns false if a log has grown since the heads `before` were read.
+    /// Marks the state as moved. Returns false if a log has grown since `heads_before` was read.
     async fn mark_moved(
         &self,
         to: &str,
-        before: &[(String, Option<i64>)],
+        heads_before: &[(String, Option<i64>)],
     ) -> Result<bool, StoreError> {
         let mut tx = self.pool.begin().await?;
-        if log_heads(&mut tx).await? != before {
+        if log_heads(&mut tx).await? != heads_before {
             return Ok(false);
         }
         let clock = self.pool.clock();
@@ -119,50 +120,53 @@ impl Store {
         signing_key: &[u8; 32],
     ) -> Result<CopySummary, StoreError> {
         let database = path.display().to_string();
-        if SQLITE_SUFFIXES.iter().any(|end| with_suffix(path, end).exists()) {
-            let problem =
-                "it already exists, and nothing was changed. Move it away, with its -wal and -shm";
+        if SQLITE_SUFFIXES.iter().any(|suffix| with_suffix(path, suffix).exists()) {
+            let problem = "it already exists, and nothing was changed. Move it away, with its -wal and -shm files";
             return Err(StoreError::Unsuitable { database, problem: problem.to_owned() });
         }
         let partial = with_suffix(path, ".partial");
-        // Most of these files do not exist.
-        let clear = || {
-            SQLITE_SUFFIXES.iter().for_each(|end| drop(fs::remove_file(with_suffix(&partial, end))))
+        // Removal errors are ignored, because most of these files do not exist.
+        let remove_partial_files = || {
+            SQLITE_SUFFIXES
+                .iter()
+                .for_each(|suffix| drop(fs::remove_file(with_suffix(&partial, suffix))))
         };
-        clear();
-        let copied = self.fill_and_close(Self::open(&partial).await?, objects, signing_key).await;
-        let rename_into_place = |copied: CopySummary| -> io::Result<CopySummary> {
+        remove_partial_files();
+        let summary =
+            self.copy_into_and_close(Self::open(&partial).await?, objects, signing_key).await;
+        let rename_into_place = |summary: CopySummary| -> io::Result<CopySummary> {
             fs::rename(&partial, path)?;
             sync_folder(path.parent().unwrap_or(Path::new("")))?;
-            Ok(CopySummary { database: database.clone(), ..copied })
+            Ok(CopySummary { database: database.clone(), ..summary })
         };
-        let failed = |error: io::Error| StoreError::Unsuitable {
+        let to_store_error = |error: io::Error| StoreError::Unsuitable {
             database: database.clone(),
             problem: error.to_string(),
         };
-        let copied = copied.and_then(|copied| rename_into_place(copied).map_err(failed));
-        clear();
-        copied
+        let summary =
+            summary.and_then(|summary| rename_into_place(summary).map_err(to_store_error));
+        remove_partial_files();
+        summary
     }
 
-    async fn fill_and_close(
+    async fn copy_into_and_close(
         &self,
         target: Self,
         objects: Option<Objects>,
         signing_key: &[u8; 32],
     ) -> Result<CopySummary, StoreError> {
-        let copied = self.fill(target.clone(), objects, signing_key).await;
+        let summary = self.copy_tables_into(target.clone(), objects, signing_key).await;
         target.close().await;
-        copied.map_err(|error| error.in_folder(&target.folder))
+        summary.map_err(|error| error.in_folder(&target.folder))
     }
 
-    async fn fill(
+    async fn copy_tables_into(
         &self,
         mut target: Self,
         objects: Option<Objects>,
         signing_key: &[u8; 32],
     ) -> Result<CopySummary, StoreError> {
-        let tables = tables::all().await?;
+        let tables = tables::without_pieces().await?;
         if let Some(objects) = objects {
             // Attaching objects records their folder in the target, so first check that it holds no other state.
             drop(CopyEndpoint::lock_empty(target.clone(), &tables).await?);
@@ -175,26 +179,26 @@ impl Store {
             bind.execute(&mut to.tx).await?;
         }
         let mut from = CopyEndpoint { store: self.clone(), tx: self.pool.begin_reading().await? };
-        let mut all = Vec::new();
+        let mut table_contents = Vec::new();
         for table in &tables {
-            all.push(walk(table, &mut from, Some(&mut to)).await?);
+            table_contents.push(hash_and_copy_table(table, &mut from, Some(&mut to)).await?);
         }
         drop(from);
         let (database, objects) = (to.store.name(), to.store.objects_location());
-        let mut copied =
+        let mut summary =
             CopySummary { tables: tables.len(), database, objects, ..CopySummary::default() };
-        for (table, contents) in tables.iter().zip(all) {
-            if walk(table, &mut to, None).await? != contents {
+        for (table, contents) in tables.iter().zip(table_contents) {
+            if hash_and_copy_table(table, &mut to, None).await? != contents {
                 let problem =
                     format!("the table {} does not read back as it was written", table.name);
                 return Err(to.unsuitable(&problem));
             }
-            copied.rows += contents.rows;
-            copied.values += table.first_piece.map_or(0, |_| contents.rows);
-            copied.bytes += contents.bytes;
+            summary.rows += contents.rows;
+            summary.values += table.first_piece.map_or(0, |_| contents.rows);
+            summary.bytes += contents.bytes;
         }
         let target_heads = log_heads(&mut to.tx).await?;
-        copied.records = target_heads.len();
+        summary.logs = target_heads.len();
         let mut source_tx = self.pool.begin_reading().await?;
         if log_heads(&mut source_tx).await? != target_heads {
             let problem =
@@ -206,21 +210,24 @@ impl Store {
         }
         to.claim(signing_key, self).await?;
         to.finish().await?;
-        Ok(copied)
+        Ok(summary)
     }
 
-    /// Refuses a database to which another aggregator is connected, from whichever machine.
+    /// Fails if another aggregator process, on any machine, is connected to the database.
     pub(crate) async fn ensure_exclusive(&self) -> Result<(), StoreError> {
         if !self.is_shared() {
             return Ok(());
         }
-        let others = "SELECT count(DISTINCT application_name) FROM pg_stat_activity
+        let count_other_processes = "SELECT count(DISTINCT application_name) FROM pg_stat_activity
              WHERE datname = current_database() AND starts_with(application_name, $1)
                  AND application_name <> current_setting('application_name')";
         let mut count = 0;
         // The connections of a process that has just exited take a moment to close.
         for _ in 0..10 {
-            count = query_scalar::<i64>(others).bind(APPLICATION).fetch_one(&self.pool).await?;
+            count = query_scalar::<i64>(count_other_processes)
+                .bind(APPLICATION)
+                .fetch_one(&self.pool)
+                .await?;
             if count == 0 {
                 return Ok(());
             }
@@ -237,20 +244,20 @@ impl CopyEndpoint {
     /// Takes a store's write lock and checks that the store is empty.
     async fn lock_empty(store: Store, tables: &[Table]) -> Result<Self, StoreError> {
         let tx = store.pool.begin().await?;
-        let mut side = Self { store, tx };
-        if side.store.is_shared() {
+        let mut endpoint = Self { store, tx };
+        if endpoint.store.is_shared() {
             // The transaction idles while it waits for the source and objects. The database is empty, so this blocks
             // no service.
             let set_timeout = "SET LOCAL idle_in_transaction_session_timeout = '10min'";
-            query(set_timeout).execute(&mut side.tx).await?;
+            query(set_timeout).execute(&mut endpoint.tx).await?;
         }
         for Table { name, .. } in tables {
-            let any = query(format!("SELECT 1 FROM {name} LIMIT 1"));
-            if any.fetch_optional(&mut side.tx).await?.is_some() {
-                return Err(side.store.not_empty());
+            let select_any_row = query(format!("SELECT 1 FROM {name} LIMIT 1"));
+            if select_any_row.fetch_optional(&mut endpoint.tx).await?.is_some() {
+                return Err(endpoint.store.not_empty());
             }
         }
-        Ok(side)
+        Ok(endpoint)
     }
 
     /// Binds the target to this federation, unless the copied rows belong to another.

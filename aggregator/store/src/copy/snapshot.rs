@@ -1,8 +1,8 @@
-//! The state, or what has changed since an earlier backup, as one SQLite file.
+//! Writes a full or incremental backup of the state as one SQLite file.
 //!
-//! The rows are copied in one read transaction. The objects that they name are fetched afterwards, several at a time,
-//! which is safe because a replaced object stays for a day. An object that is lost keeps its row in `object`, so the
-//! restored state knows what it lacks.
+//! The rows are copied in one read transaction. The objects that they reference are then fetched from the object store,
+//! several at a time. This is safe because a replaced object is kept for a day. A lost object keeps its row in the
+//! `object` table, so the restored state records what is missing.
 
 use std::fs;
 use std::path::Path;
@@ -24,14 +24,14 @@ impl Store {
     /// writes are allowed.
     ///
     /// # Errors
-    /// If the file exists or cannot be written, or the object store is not the state's or cannot be reached. Then there
-    /// is no new file.
+    /// If the file exists or cannot be written, or the object store belongs to another state or cannot be reached. Then
+    /// there is no new file.
     pub async fn snapshot(&self, path: &Path) -> Result<BackupIndex, StoreError> {
         self.snapshot_since(path, None).await
     }
 
-    /// As [`Store::snapshot`], with only the changes since `base`. The copy is a full one if `base` has another schema or
-    /// another history.
+    /// As [`Store::snapshot`], with only the changes since `base`. The copy is a full one if `base` has a different
+    /// schema or is not an earlier version of this state.
     ///
     /// # Errors
     /// As [`Store::snapshot`].
@@ -44,12 +44,12 @@ impl Store {
             let (database, problem) = (path.display().to_string(), "it already exists");
             return Err(StoreError::Unsuitable { database, problem: problem.to_owned() });
         }
-        let written = self.write_snapshot(path, base).await;
-        if written.is_err() {
-            // It may not have been created.
+        let result = self.write_snapshot(path, base).await;
+        if result.is_err() {
+            // The error is ignored, because the file may not have been created.
             let _ = fs::remove_file(path);
         }
-        written
+        result
     }
 
     async fn write_snapshot(
@@ -63,10 +63,10 @@ impl Store {
         };
         let file = sqlite::open_scratch(path).await?;
         let copy = Pool::Sqlite(file.clone());
-        let written = async {
-            let tables = tables::verbatim().await?;
+        let result = async {
+            let tables = tables::including_pieces().await?;
             let jobs = tables.iter().find(|table| table.name == "job");
-            let jobs = jobs.ok_or(StoreError::Corrupt("the schema: it has no jobs"))?;
+            let jobs = jobs.ok_or(StoreError::Corrupt("the schema: it has no job table"))?;
             if !is_copied_by_sqlite {
                 schema::sqlite_migrator().run(&file).await?;
             }
@@ -92,9 +92,9 @@ impl Store {
             }
             Ok(index)
         };
-        let written = written.await;
+        let result = result.await;
         copy.close().await;
-        written
+        result
     }
 
     async fn copy_rows(
@@ -107,7 +107,7 @@ impl Store {
         let mut from = self.pool.begin_reading().await?;
         let mut index = BackupIndex::read(&mut from, jobs).await?;
         if let Some(base) = base {
-            index.subtract(base, &mut from).await?;
+            index.make_incremental(base, &mut from).await?;
         }
         for table in tables {
             let filters = index.changes.as_ref().map(|changes| changes.filters(&table.name));
@@ -118,7 +118,7 @@ impl Store {
         Ok(index)
     }
 
-    /// Replaces the copy's rows of `object` by the objects' bytes.
+    /// Replaces the backup's references in the `object` table by the contents of the objects.
     async fn embed_objects(&self, to: &mut Transaction) -> Result<(), StoreError> {
         let select = query(format!("{} ORDER BY job, what, number", Object::SELECT));
         let objects = Object::from_rows(&select.fetch_all(&mut *to).await?)?;
@@ -126,19 +126,22 @@ impl Store {
         let keys = query_as::<(String, String, i64)>(keys).fetch_all(&mut *to).await?;
         for (objects, keys) in objects.chunks(PARALLEL_READS).zip(keys.chunks(PARALLEL_READS)) {
             let results = self.read_objects(objects).await?;
-            for ((object, (job, what, number)), result) in objects.iter().zip(keys).zip(results) {
+            for ((object, (job, value_name, number)), result) in
+                objects.iter().zip(keys).zip(results)
+            {
                 if object.is_lost && result.is_ok() {
-                    object.forget_loss().execute(&mut *to).await?;
+                    object.clear_loss().execute(&mut *to).await?;
                 }
                 let statement = match result {
-                    Ok(bytes) => piecewise::put((job, what), *number, bytes),
+                    Ok(bytes) => piecewise::put((job, value_name), *number, bytes),
                     Err(fault) => object.record_loss(fault),
                 };
                 statement.execute(&mut *to).await?;
             }
         }
-        let embedded = "DELETE FROM object WHERE sha256 NOT IN (SELECT sha256 FROM lost_object)";
-        query(embedded).execute(to).await.map(drop)
+        let delete_embedded =
+            "DELETE FROM object WHERE sha256 NOT IN (SELECT sha256 FROM lost_object)";
+        query(delete_embedded).execute(to).await.map(drop)
     }
 }
 
@@ -148,11 +151,11 @@ async fn copy_table(
     from: &mut Transaction,
     to: &mut Transaction,
 ) -> Result<(), StoreError> {
-    let mut after = Vec::new();
+    let mut last_key = Vec::new();
     loop {
-        let rows = table.rows(from, &after, filter).await?;
+        let rows = table.rows(from, &last_key, filter).await?;
         let Some(last) = rows.last() else { return Ok(()) };
-        after = table.key_of(last);
+        last_key = table.key_of(last);
         table.insert(to, rows).await?;
     }
 }

@@ -16,14 +16,14 @@ const MAX_BATCH_BYTES: u64 = 1 << 20;
 pub(super) const LOCAL_TABLES: [&str; 5] =
     ["moved", "outage", "unnamed_object", "object_folder", "object_store"];
 
-/// Tables that describe how large values are split. A copy rebuilds them.
+/// Tables that describe how large values (round sums and model states) are split into pieces. A copy rebuilds them.
 const PIECE_TABLES: [&str; 3] = ["piece", "object", "lost_object"];
 
 /// Columns that hold the first piece of a large value. Those values are copied separately.
 const FIRST_PIECES: [(&str, &str); 2] = [("published_sum", "lanes"), ("state", "bytes")];
 
 /// Tables whose insertion order matters.
-const WITH_ROWID: [&str; 2] = ["job", "study"];
+const ROWID_ORDERED_TABLES: [&str; 2] = ["job", "study"];
 
 /// A table's definition. Its names come from the schema, never from external input.
 #[derive(Debug)]
@@ -47,32 +47,36 @@ pub(super) struct Filter {
 }
 
 /// Returns the tables to copy, without their large values, in foreign-key order.
-pub(super) async fn all() -> Result<Vec<Table>, StoreError> {
+pub(super) async fn without_pieces() -> Result<Vec<Table>, StoreError> {
     from_schema(false).await
 }
 
 /// Returns the tables to copy, including the stored pieces of large values.
-pub(super) async fn verbatim() -> Result<Vec<Table>, StoreError> {
+pub(super) async fn including_pieces() -> Result<Vec<Table>, StoreError> {
     from_schema(true).await
 }
 
 async fn from_schema(with_pieces: bool) -> Result<Vec<Table>, StoreError> {
-    let empty = SqlitePoolOptions::new().max_connections(1);
-    let empty = empty.connect_with(SqliteConnectOptions::new().in_memory(true)).await?;
-    schema::sqlite_migrator().run(&empty).await?;
-    let (empty, mut tables) = (Pool::Sqlite(empty), Vec::new());
+    let memory_database = SqlitePoolOptions::new().max_connections(1);
+    let memory_database =
+        memory_database.connect_with(SqliteConnectOptions::new().in_memory(true)).await?;
+    schema::sqlite_migrator().run(&memory_database).await?;
+    let (memory_database, mut tables) = (Pool::Sqlite(memory_database), Vec::new());
     let names = "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT GLOB '*sql*_*' ORDER BY rowid";
-    for name in query_scalar::<String>(names).fetch_all(&empty).await? {
+    for name in query_scalar::<String>(names).fetch_all(&memory_database).await? {
         if LOCAL_TABLES.contains(&name.as_str())
             || (!with_pieces && PIECE_TABLES.contains(&name.as_str()))
         {
             continue;
         }
         let select = "SELECT name, type, pk FROM pragma_table_info($1) ORDER BY pk = 0, pk, cid";
-        let found = query_as::<(String, String, i64)>(select).bind(&name).fetch_all(&empty).await?;
-        tables.push(Table::new(name, found, with_pieces)?);
+        let column_info = query_as::<(String, String, i64)>(select)
+            .bind(&name)
+            .fetch_all(&memory_database)
+            .await?;
+        tables.push(Table::new(name, column_info, with_pieces)?);
     }
-    empty.close().await;
+    memory_database.close().await;
     Ok(tables)
 }
 
@@ -80,19 +84,19 @@ impl Table {
     /// Creates a table from each column's name, type and position in the primary key.
     fn new(
         name: String,
-        found: Vec<(String, String, i64)>,
+        column_info: Vec<(String, String, i64)>,
         with_pieces: bool,
     ) -> Result<Self, StoreError> {
         let first_piece = FIRST_PIECES
             .iter()
             .find(|(table, _)| *table == name && !with_pieces)
-            .map(|found| found.1);
-        let (mut columns, mut key) =
-            (Vec::new(), found.iter().filter(|column| column.2 > 0).count());
-        if WITH_ROWID.contains(&name.as_str()) {
-            (columns, key) = (vec![("rowid".to_owned(), Value::Integer(None))], 1);
+            .map(|column_info| column_info.1);
+        let (mut columns, mut key_column_count) =
+            (Vec::new(), column_info.iter().filter(|column| column.2 > 0).count());
+        if ROWID_ORDERED_TABLES.contains(&name.as_str()) {
+            (columns, key_column_count) = (vec![("rowid".to_owned(), Value::Integer(None))], 1);
         }
-        for (column, kind, _) in found {
+        for (column, kind, _) in column_info {
             let null = match kind.as_str() {
                 "TEXT" => Value::Text(None),
                 "BLOB" => Value::Bytes(None),
@@ -102,9 +106,9 @@ impl Table {
                 columns.push((column, null));
             }
         }
-        match key {
+        match key_column_count {
             0 => Err(StoreError::Corrupt("the schema: a table has no primary key")),
-            _ => Ok(Self { name, columns, key_column_count: key, first_piece }),
+            _ => Ok(Self { name, columns, key_column_count: key_column_count, first_piece }),
         }
     }
 
@@ -115,21 +119,21 @@ impl Table {
         after: &[Value],
         filter: Option<&Filter>,
     ) -> Result<Vec<Vec<Value>>, StoreError> {
-        let (name, key) = (&self.name, self.names(self.key_column_count));
+        let (name, key) = (&self.name, self.column_list(self.key_column_count));
         let (condition, values) =
             filter.map_or(("1 = 1", &[][..]), |filter| (filter.condition, &filter.values));
         let after_key = match after.len() {
             0 => String::new(),
             count => format!("AND ({key}) > ({})", placeholders(values.len(), count)),
         };
-        let select = |what: &str, limit: usize| {
+        let select = |select_list: &str, limit: usize| {
             let select = query(format!(
-                "SELECT {what} FROM {name} WHERE {condition} {after_key} ORDER BY {key} LIMIT {limit}"
+                "SELECT {select_list} FROM {name} WHERE {condition} {after_key} ORDER BY {key} LIMIT {limit}"
             ));
             select.bind_all([values, after].concat())
         };
         let (mut batch_rows, mut bytes) = (0, 0);
-        for row in select(&self.size(), MAX_BATCH_ROWS).fetch_all(&mut *from).await? {
+        for row in select(&self.row_size_sql(), MAX_BATCH_ROWS).fetch_all(&mut *from).await? {
             bytes += row.try_get::<u64, _>(0)?;
             batch_rows += usize::from(batch_rows == 0 || bytes <= MAX_BATCH_BYTES);
         }
@@ -137,7 +141,8 @@ impl Table {
         if batch_rows == 0 {
             return Ok(rows);
         }
-        for row in select(&self.names(self.columns.len()), batch_rows).fetch_all(from).await? {
+        for row in select(&self.column_list(self.columns.len()), batch_rows).fetch_all(from).await?
+        {
             let mut values = Vec::new();
             for (number, (_, null)) in self.columns.iter().enumerate() {
                 let value = row.value(number)?;
@@ -158,7 +163,8 @@ impl Table {
         to: &mut Transaction,
         rows: Vec<Vec<Value>>,
     ) -> Result<(), StoreError> {
-        let more = self.first_piece.map_or_else(String::new, |column| format!(", {column}"));
+        let first_piece_column =
+            self.first_piece.map_or_else(String::new, |column| format!(", {column}"));
         let (mut tuples, mut values) = (Vec::new(), Vec::new());
         for mut row in rows {
             row.extend(self.first_piece.map(|_| Value::Bytes(Some(Vec::new()))));
@@ -166,22 +172,24 @@ impl Table {
             values.extend(row);
         }
         let (name, columns, tuples) =
-            (&self.name, self.names(self.columns.len()), tuples.join(", "));
-        let insert = query(format!("INSERT INTO {name} ({columns}{more}) VALUES {tuples}"));
+            (&self.name, self.column_list(self.columns.len()), tuples.join(", "));
+        let insert =
+            query(format!("INSERT INTO {name} ({columns}{first_piece_column}) VALUES {tuples}"));
         insert.bind_all(values).execute(to).await.map(drop)
     }
 
     /// Returns the first `count` column names, separated by commas.
-    fn names(&self, count: usize) -> String {
+    fn column_list(&self, count: usize) -> String {
         let names: Vec<_> =
             self.columns.iter().take(count).map(|(name, _)| name.as_str()).collect();
         names.join(", ")
     }
 
-    /// An expression for the bytes of a row's texts and blobs.
-    fn size(&self) -> String {
-        let long = self.columns.iter().filter(|(_, null)| *null != Value::Integer(None));
-        long.fold("0".to_owned(), |sum, (name, _)| {
+    /// Returns an SQL expression for the total size in bytes of a row's text and blob columns.
+    fn row_size_sql(&self) -> String {
+        let variable_length_columns =
+            self.columns.iter().filter(|(_, null)| *null != Value::Integer(None));
+        variable_length_columns.fold("0".to_owned(), |sum, (name, _)| {
             format!("{sum} + coalesce(octet_length({name}), 0)")
         })
     }
@@ -189,6 +197,7 @@ impl Table {
 
 /// Returns `count` placeholders `$n`, numbered from `before + 1`.
 fn placeholders(before: usize, count: usize) -> String {
-    let places: Vec<_> = (before + 1..=before + count).map(|number| format!("${number}")).collect();
-    places.join(", ")
+    let numbered: Vec<_> =
+        (before + 1..=before + count).map(|number| format!("${number}")).collect();
+    numbered.join(", ")
 }

@@ -16,10 +16,15 @@ pub(super) async fn populated_store(folder: &Path) -> Store {
     store.submit("large", "a\0b", "spec", "local", 1, None).await.unwrap();
     let bytes = (0..1_200_000_u32).map(|number| (number % 251) as u8).collect();
     let certified = Some(CertifiedState { round: 1, bytes, certificate: vec![1] });
-    let mut record: Vec<_> = (0..150).map(|number| (number, format!("line {number}"))).collect();
-    record[70].1 = "é".repeat(600_000);
-    let step =
-        Commit { certified, log_entries: record, sum: Some((0, Vec::new())), ..Commit::default() };
+    let mut log_entries: Vec<_> =
+        (0..150).map(|number| (number, format!("line {number}"))).collect();
+    log_entries[70].1 = "é".repeat(600_000);
+    let step = Commit {
+        certified,
+        log_entries: log_entries,
+        sum: Some((0, Vec::new())),
+        ..Commit::default()
+    };
     store.commit("large", &step).await.unwrap();
     store
 }
@@ -36,7 +41,7 @@ pub(super) async fn dump(store: &Store) -> Vec<(String, Vec<Vec<Value>>)> {
         "published_sum",
         "state",
     ];
-    let mut all = Vec::new();
+    let mut tables = Vec::new();
     for name in query_scalar::<String>(names).fetch_all(&store.pool).await.unwrap() {
         let rows = query(format!("SELECT * FROM {name}")).fetch_all(&store.pool).await.unwrap();
         let rows =
@@ -44,7 +49,7 @@ pub(super) async fn dump(store: &Store) -> Vec<(String, Vec<Vec<Value>>)> {
         let mut rows: Vec<Vec<Value>> =
             rows.filter(|_| !skipped_tables.contains(&name.as_str())).collect();
         rows.sort_by_cached_key(|row| format!("{row:?}"));
-        all.push((name, rows));
+        tables.push((name, rows));
     }
     for job in store.list_jobs().await.unwrap() {
         let state = store.state(&job.id).await.unwrap();
@@ -53,9 +58,9 @@ pub(super) async fn dump(store: &Store) -> Vec<(String, Vec<Vec<Value>>)> {
         let row = |(round, bytes): (u32, _)| {
             vec![Value::Integer(Some(round.into())), Value::Bytes(Some(bytes))]
         };
-        all.push((job.id, values.map(row).collect()));
+        tables.push((job.id, values.map(row).collect()));
     }
-    all
+    tables
 }
 
 #[tokio::test]
@@ -75,15 +80,16 @@ async fn postgres_and_sqlite_schemas_match() {
          WHERE table_schema = 'public' AND table_name <> '_sqlx_migrations' AND column_name <> 'rowid'
          UNION SELECT CAST(indexname AS TEXT) FROM pg_indexes
          WHERE schemaname = 'public' AND indexname NOT IN (SELECT conname FROM pg_constraint)";
-    let all = async |select: &'static str, store: &Store| {
+    let read_schema = async |select: &'static str, store: &Store| {
         BTreeSet::from_iter(query_scalar::<String>(select).fetch_all(&store.pool).await.unwrap())
     };
     let (sqlite_schema, postgres_schema) =
-        (all(sqlite_schema, &file).await, all(postgres_schema, &server).await);
+        (read_schema(sqlite_schema, &file).await, read_schema(postgres_schema, &server).await);
     assert!(sqlite_schema.contains("job.id text not null") && sqlite_schema.contains("job_open"));
     assert_eq!(sqlite_schema.symmetric_difference(&postgres_schema).collect::<Vec<_>>(), [""; 0]);
     // A copy omits only the tables that locate large values.
-    let copied: Vec<_> = tables::all().await.unwrap().into_iter().map(|table| table.name).collect();
+    let copied: Vec<_> =
+        tables::without_pieces().await.unwrap().into_iter().map(|table| table.name).collect();
     let tables = sqlite_schema.iter().filter_map(|column| Some(column.split_once('.')?.0));
     let omitted: BTreeSet<_> =
         tables.filter(|table| copied.iter().all(|name| name != table)).collect();
@@ -100,8 +106,8 @@ async fn copy_to_postgres_with_objects_and_back_preserves_the_state() {
         (Destination::Server(server.clone()), Objects::folder(dir.path().join("o")));
     let copied = first.copy_to(&to_server, Some(objects.clone()), &KEY).await.unwrap();
     assert!(copied.bytes > 1_200_000 && copied.rows > 150, "{copied:?}");
-    let again = first.copy_to(&to_server, None, &KEY).await.unwrap_err().to_string();
-    assert!(again.contains("not empty"), "{again}");
+    let second_copy_error = first.copy_to(&to_server, None, &KEY).await.unwrap_err().to_string();
+    assert!(second_copy_error.contains("not empty"), "{second_copy_error}");
 
     let connect = async || Store::connect(&server, dir.path(), &KEY).await.unwrap();
     let second = connect().await.with_objects(objects).await.unwrap();
@@ -112,11 +118,11 @@ async fn copy_to_postgres_with_objects_and_back_preserves_the_state() {
         let sources = vec![StoredSource { agency: "nih".into(), text: "later".into() }];
         store.commit("later", &Commit { sources, ..Commit::default() }).await.unwrap();
     }
-    let back = dir.path().join("back.db");
-    let (to_file, serving) = (Destination::File(back.clone()), connect().await);
+    let round_trip_file = dir.path().join("back.db");
+    let (to_file, serving) = (Destination::File(round_trip_file.clone()), connect().await);
     serving.queue().await.unwrap();
     let in_service = second.copy_to(&to_file, None, &KEY).await.unwrap_err().to_string();
-    assert!(in_service.contains("in service") && !back.exists(), "{in_service}");
+    assert!(in_service.contains("in service") && !round_trip_file.exists(), "{in_service}");
     let backup = dir.path().join("backup.db");
     second.snapshot(&backup).await.unwrap();
     serving.close().await;
@@ -127,7 +133,7 @@ async fn copy_to_postgres_with_objects_and_back_preserves_the_state() {
         second.copy_to(&to_file, None, &KEY).await.unwrap_err().to_string().contains("already")
     );
     let expected = dump(&first).await;
-    for file in [back, backup] {
+    for file in [round_trip_file, backup] {
         let found = dump(&Store::open(&file).await.unwrap()).await;
         assert_eq!(found.len(), expected.len());
         for (found, expected) in found.iter().zip(&expected) {
@@ -186,20 +192,21 @@ async fn a_state_that_has_moved_is_not_opened_until_that_is_undone() {
     let first = Store::open(&old).await.unwrap();
     first.snapshot(&backup).await.unwrap();
     first.copy_to(&Destination::File(backup.clone()), None, &KEY).await.unwrap_err();
-    let before = log_heads(&mut first.pool.begin_reading().await.unwrap()).await.unwrap();
+    let heads_before = log_heads(&mut first.pool.begin_reading().await.unwrap()).await.unwrap();
     first.append_audit_entry(None, |_| Ok((0, "a revocation".to_owned()))).await.unwrap();
-    assert!(!first.mark_moved("a copy that lacks it", &before).await.unwrap());
+    assert!(!first.mark_moved("a copy that lacks it", &heads_before).await.unwrap());
     Store::open(&old).await.unwrap();
 
     first.copy_to(&Destination::File(new.clone()), None, &KEY).await.unwrap();
-    let (message, place) =
+    let (message, new_location) =
         (Store::open(&old).await.unwrap_err().to_string(), new.display().to_string());
     assert!(
-        message.contains(&format!("moved to {place} at 20")) && message.contains("store reopen"),
+        message.contains(&format!("moved to {new_location} at 20"))
+            && message.contains("store reopen"),
         "{message}"
     );
     let second = Store::open(&new).await.unwrap();
-    assert_eq!(Store::reopen_file(&old).await.unwrap(), Some(place));
+    assert_eq!(Store::reopen_file(&old).await.unwrap(), Some(new_location));
     assert_eq!(Store::reopen_file(&old).await.unwrap(), None);
     assert_eq!(Store::open(&old).await.unwrap().audit_log().await.unwrap(), ["a revocation"]);
 

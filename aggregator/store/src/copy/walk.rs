@@ -1,7 +1,7 @@
-//! Hashes a state in one pass, and optionally writes it to another store.
+//! Hashes a store's tables in one pass, and optionally writes it to another store.
 //!
-//! Hashes do not depend on where large values are stored or how they are split. At most a megabyte of rows, or one
-//! piece of a value, is in memory at a time.
+//! Hashes do not depend on where large values (round sums and model states) are stored or how they are split. At most a
+//! megabyte of rows, or one piece of a value, is in memory at a time.
 
 use aws_lc_rs::digest::{Context, SHA256};
 
@@ -28,28 +28,29 @@ pub(super) struct Contents {
     sha256: Vec<u8>,
 }
 
-pub(super) async fn walk(
+pub(super) async fn hash_and_copy_table(
     table: &Table,
     from: &mut CopyEndpoint,
     mut to: Option<&mut CopyEndpoint>,
 ) -> Result<Contents, StoreError> {
     // Two separate hashes make the result independent of the batch size.
     let (mut hash, mut values_hash) = (Context::new(&SHA256), Context::new(&SHA256));
-    let (mut count, mut bytes, mut after) = (0, 0, Vec::new());
+    let (mut count, mut bytes, mut last_key) = (0, 0, Vec::new());
     loop {
-        let rows = table.rows(&mut from.tx, &after, None).await?;
+        let rows = table.rows(&mut from.tx, &last_key, None).await?;
         let Some(last) = rows.last() else { break };
-        (after, count) = (table.key_of(last), count + rows.len() as u64);
+        (last_key, count) = (table.key_of(last), count + rows.len() as u64);
         let mut values = Vec::new();
         for row in &rows {
             row.iter().for_each(|value| hash_value(&mut hash, value));
-            values.extend(table.first_piece.map(|_| value_of(table, row)).transpose()?);
+            values.extend(table.first_piece.map(|_| large_value_key(table, row)).transpose()?);
         }
         if let Some(to) = to.as_deref_mut() {
             table.insert(&mut to.tx, rows).await?;
         }
         for (job, value) in values {
-            bytes += walk_value((&job, value), from, to.as_deref_mut(), &mut values_hash).await?;
+            bytes += hash_and_copy_value((&job, value), from, to.as_deref_mut(), &mut values_hash)
+                .await?;
         }
     }
     hash.update(values_hash.finish().as_ref());
@@ -57,13 +58,13 @@ pub(super) async fn walk(
 }
 
 /// Hashes and optionally copies one large value, and returns its size.
-async fn walk_value(
+async fn hash_and_copy_value(
     (job, value): (&str, LargeValue),
     from: &mut CopyEndpoint,
     mut to: Option<&mut CopyEndpoint>,
     hash: &mut Context,
 ) -> Result<u64, StoreError> {
-    let (mut size, mut piece, mut written) = (0_u64, Vec::new(), 0);
+    let (mut size, mut piece, mut pieces_written) = (0_u64, Vec::new(), 0);
     for number in 0.. {
         let part = match from.read((job, value), number).await? {
             Part::Bytes(part) => part,
@@ -71,12 +72,12 @@ async fn walk_value(
                 hash.update(&object.name);
                 let Some(to) = to.as_deref_mut() else { continue };
                 if !piece.is_empty() {
-                    to.write((job, value), written, std::mem::take(&mut piece)).await?;
-                    written += 1;
+                    to.write((job, value), pieces_written, std::mem::take(&mut piece)).await?;
+                    pieces_written += 1;
                 }
-                object.insert((job, &value.name()), written).execute(&mut to.tx).await?;
+                object.insert((job, &value.name()), pieces_written).execute(&mut to.tx).await?;
                 object.record_loss(fault).execute(&mut to.tx).await?;
-                written += 1;
+                pieces_written += 1;
                 continue;
             }
             Part::End => break,
@@ -86,26 +87,26 @@ async fn walk_value(
         let Some(to) = to.as_deref_mut() else { continue };
         let (max_size, mut rest) = (to.max_piece_size(), part.as_slice());
         while !rest.is_empty() {
-            let (fits, more) = rest.split_at(rest.len().min(max_size - piece.len()));
-            piece.extend_from_slice(fits);
-            rest = more;
+            let (head, tail) = rest.split_at(rest.len().min(max_size - piece.len()));
+            piece.extend_from_slice(head);
+            rest = tail;
             if piece.len() == max_size {
-                to.write((job, value), written, std::mem::take(&mut piece)).await?;
-                written += 1;
+                to.write((job, value), pieces_written, std::mem::take(&mut piece)).await?;
+                pieces_written += 1;
             }
         }
     }
     if let Some(to) = to.filter(|_| !piece.is_empty()) {
-        to.write((job, value), written, piece).await?;
+        to.write((job, value), pieces_written, piece).await?;
     }
     hash.update(&size.to_le_bytes());
     Ok(size)
 }
 
-/// A piece of a value as it is found.
+/// The result of reading one piece of a large value.
 enum Part {
     Bytes(Vec<u8>),
-    /// The copy names the object as lost too, so that it can still be put back.
+    /// The piece's object is lost. The copy records the loss too, so that the object can still be restored later.
     Lost(Object, &'static str),
     End,
 }
@@ -150,8 +151,8 @@ impl CopyEndpoint {
     }
 }
 
-/// The large value of a row, which begins with its key.
-fn value_of(table: &Table, row: &[Value]) -> Result<(String, LargeValue), StoreError> {
+/// Returns the job and the large value that a row refers to. The row starts with its key columns.
+fn large_value_key(table: &Table, row: &[Value]) -> Result<(String, LargeValue), StoreError> {
     let corrupt = || StoreError::Corrupt("the key of a sum or a state");
     match (table.name.as_str(), row) {
         ("state", [Value::Text(Some(job)), ..]) => Ok((job.clone(), LargeValue::State)),

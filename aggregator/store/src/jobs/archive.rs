@@ -1,24 +1,26 @@
-//! Removing the job log, sums and model of a finished job. Its row stays, with a summary that the store does not read.
+//! Archives a finished job by removing its job log, round sums and model. The job's row stays, with a summary that is
+//! opaque to the store.
 
 use crate::Store;
 use crate::model::StoreError;
 use crate::sql::{Transaction, query, query_scalar};
 
 impl Store {
-    /// The jobs that continue training from a job's model and are not archived. Their evidence needs that model.
+    /// Returns the unarchived jobs that continue training from this job's model. Verifying them requires that model.
     pub async fn successors(&self, job: &str) -> Result<Vec<String>, StoreError> {
         let select = "SELECT id FROM job WHERE from_job = $1 AND archive IS NULL ORDER BY id";
         query_scalar(select).bind(job).fetch_all(&self.pool).await
     }
 
-    /// Replaces a finished job's data by a summary and hides the job from lists. Its objects are swept a day later.
+    /// Replaces a finished job's data by a summary and hides the job from lists. Its objects are deleted from the
+    /// object store a day later.
     ///
-    /// Returns false and changes nothing if the job is open, is archived already, has a successor, or its job log no
-    /// longer has `record_length` lines.
+    /// Returns false and changes nothing if the job is unfinished, is archived already, has a successor, or its job log
+    /// no longer has `log_length` lines.
     pub async fn archive_job(
         &self,
         job: &str,
-        record_length: u64,
+        log_length: u64,
         summary: &str,
         now: i64,
     ) -> Result<bool, StoreError> {
@@ -31,7 +33,7 @@ impl Store {
         let updated = update.bind(job).bind(summary).execute(&mut tx).await?.rows_affected();
         let length = "SELECT coalesce(max(sequence), -1) + 1 FROM record WHERE job = $1";
         let length: u64 = query_scalar(length).bind(job).fetch_one(&mut tx).await?;
-        if updated == 0 || length != record_length {
+        if updated == 0 || length != log_length {
             return Ok(false);
         }
         delete_data(&mut tx, job).await?;
@@ -43,8 +45,8 @@ impl Store {
         tx.commit().await.map(|()| true)
     }
 
-    /// Prepares an archived job for getting its data back through [`Store::commit`], by deleting what an interrupted
-    /// attempt has left. Returns false if the job is not archived.
+    /// Prepares an archived job for the restoration of its data through [`Store::commit`], by deleting any remains of
+    /// an interrupted restoration. Returns false if the job is not archived.
     pub async fn begin_unarchive(&self, job: &str) -> Result<bool, StoreError> {
         let mut tx = self.pool.begin_with_row_locks().await?;
         let lock = query("UPDATE job SET term = term + 1 WHERE id = $1 AND archive IS NOT NULL");
@@ -55,7 +57,7 @@ impl Store {
         tx.commit().await.map(|()| true)
     }
 
-    /// Makes a job whose data is back an ordinary one, which lists show again.
+    /// Marks a job whose data has been restored as no longer archived, so that lists show it again.
     pub async fn finish_unarchive(&self, job: &str) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
         for update in [
@@ -92,12 +94,12 @@ mod tests {
             let archive = async |job, lines| store.archive_job(job, lines, "{}", 5).await.unwrap();
             store.submit("a", "toy", "spec", "local", 1, None).await.unwrap();
             store.commit("a", &step).await.unwrap();
-            assert!(!archive("a", 1).await, "it is open");
+            assert!(!archive("a", 1).await, "the job is unfinished");
             store.commit("a", &end).await.unwrap();
-            assert!(!archive("a", 0).await, "its record has grown");
+            assert!(!archive("a", 0).await, "the job log has grown");
             store.submit("b", "toy", "spec", "local", 2, Some("a")).await.unwrap();
             store.commit("b", &end).await.unwrap();
-            assert!(!archive("a", 1).await, "it has a successor");
+            assert!(!archive("a", 1).await, "the job has a successor");
             assert!(!store.begin_unarchive("a").await.unwrap());
             assert_eq!(store.sum("a", 0).await.unwrap(), Some(vec![1]));
 
@@ -107,7 +109,7 @@ mod tests {
             assert_eq!(store.state("a").await.unwrap(), None);
             assert_eq!(store.retired_jobs().await.unwrap().len(), 2);
 
-            // The first attempt to bring it back is interrupted.
+            // Run the restoration twice, as if the first one had been interrupted.
             for _ in 0..2 {
                 assert!(store.begin_unarchive("a").await.unwrap());
                 store.commit("a", &step).await.unwrap();

@@ -25,10 +25,12 @@ impl Store {
         commit: &Commit<impl PiecewiseValue>,
     ) -> Result<(), StoreError> {
         match self.write(job, commit).await {
-            Err(StoreError::Duplicate(_)) if self.has_lines(job, &commit.log_entries).await? => {
+            Err(StoreError::Duplicate(_))
+                if self.has_log_entries(job, &commit.log_entries).await? =>
+            {
                 Ok(())
             }
-            done => done.map_err(|error| error.in_folder(&self.folder)),
+            result => result.map_err(|error| error.in_folder(&self.folder)),
         }
     }
 
@@ -38,13 +40,13 @@ impl Store {
         commit: &Commit<impl PiecewiseValue>,
     ) -> Result<(), StoreError> {
         // Upload objects first, because the transaction must not wait for another server.
-        let began = SystemTime::now();
+        let upload_started_at = SystemTime::now();
         let (sum, state) = (commit.sum.as_ref(), commit.certified.as_ref());
         let (sum, state) = (sum.map(|sum| &sum.1), state.map(|state| &state.bytes));
         let (sum_objects, state_objects) =
             (self.put_objects(sum).await?, self.put_objects(state).await?);
         let mut tx = self.pool.begin_with_row_locks().await?;
-        self.check_upload_age(began)?;
+        self.check_upload_age(upload_started_at)?;
         update_job(&mut tx, job, commit).await?;
         for (sequence, line) in &commit.log_entries {
             let sequence =
@@ -52,25 +54,39 @@ impl Store {
             let insert = query("INSERT INTO record (job, sequence, line) VALUES ($1, $2, $3)");
             insert.bind(job).bind(sequence).bind(line).execute(&mut tx).await?;
         }
-        if let Some((round, lanes)) = &commit.sum {
-            let what = LargeValue::Sum(*round).name();
-            let first =
-                piecewise::write(&mut tx, (job, &what), (lanes, sum_objects), self.piece_size)
-                    .await?;
+        if let Some((round, sum_bytes)) = &commit.sum {
+            let value_name = LargeValue::Sum(*round).name();
+            let first_piece = piecewise::write(
+                &mut tx,
+                (job, &value_name),
+                (sum_bytes, sum_objects),
+                self.piece_size,
+            )
+            .await?;
             let insert = query("INSERT INTO published_sum (job, round, lanes) VALUES ($1, $2, $3)");
-            insert.bind(job).bind(round).bind(first).execute(&mut tx).await?;
+            insert.bind(job).bind(round).bind(first_piece).execute(&mut tx).await?;
         }
         if let Some(CertifiedState { round, bytes, certificate }) = &commit.certified {
-            let what = LargeValue::State.name();
-            let first =
-                piecewise::write(&mut tx, (job, &what), (bytes, state_objects), self.piece_size)
-                    .await?;
+            let value_name = LargeValue::State.name();
+            let first_piece = piecewise::write(
+                &mut tx,
+                (job, &value_name),
+                (bytes, state_objects),
+                self.piece_size,
+            )
+            .await?;
             let replace = query(
                 "INSERT INTO state (job, round, bytes, certificate) VALUES ($1, $2, $3, $4)
                  ON CONFLICT (job) DO UPDATE SET round = excluded.round,
                      bytes = excluded.bytes, certificate = excluded.certificate",
             );
-            replace.bind(job).bind(round).bind(first).bind(certificate).execute(&mut tx).await?;
+            replace
+                .bind(job)
+                .bind(round)
+                .bind(first_piece)
+                .bind(certificate)
+                .execute(&mut tx)
+                .await?;
         }
         for source in &commit.sources {
             origins::insert(job, source).execute(&mut tx).await?;
@@ -79,7 +95,11 @@ impl Store {
     }
 
     /// Returns whether `lines` is non-empty and the job log has exactly these entries at their sequence numbers.
-    async fn has_lines(&self, job: &str, lines: &[(u64, String)]) -> Result<bool, StoreError> {
+    async fn has_log_entries(
+        &self,
+        job: &str,
+        lines: &[(u64, String)],
+    ) -> Result<bool, StoreError> {
         for (number, line) in lines {
             let found = self.job_log_range(job, *number..number.saturating_add(1)).await?;
             if found.first() != Some(line) {
@@ -90,7 +110,7 @@ impl Store {
     }
 }
 
-/// Changes the job's own row, which is locked from here on.
+/// Updates the job's row, which stays locked until the transaction ends.
 async fn update_job(
     tx: &mut Transaction,
     job: &str,

@@ -25,7 +25,7 @@ impl Store {
         now: i64,
         from_job: Option<&str>,
     ) -> Result<(), StoreError> {
-        let done = query(
+        let result = query(
             "INSERT INTO job (id, name, specification, submitter, submitted_at, from_job, state)
              SELECT $1, $2, $3, $4, $5, $6, 'waiting'
              WHERE NOT EXISTS (SELECT 1 FROM person WHERE member = $4 AND revoked_at IS NOT NULL)",
@@ -38,7 +38,7 @@ impl Store {
         .bind(from_job)
         .execute(&self.pool)
         .await?;
-        match done.rows_affected() {
+        match result.rows_affected() {
             0 => Err(StoreError::MemberRevoked(submitter.to_owned())),
             _ => Ok(()),
         }
@@ -60,7 +60,7 @@ impl Store {
         row.map(|row| Ok((row.try_get::<String, _>(0)?.parse()?, row.try_get(1)?))).transpose()
     }
 
-    /// One job.
+    /// Returns the job with this identifier, if it exists.
     pub async fn job(&self, id: &str) -> Result<Option<Job>, StoreError> {
         let row =
             query("SELECT * FROM job WHERE id = $1").bind(id).fetch_optional(&self.pool).await?;

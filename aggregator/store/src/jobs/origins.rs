@@ -11,7 +11,7 @@ use crate::sql::{Query, array, map_rows, query, query_as};
 pub struct StoredWithdrawal {
     /// The agency.
     pub agency: String,
-    /// Its dataset.
+    /// The dataset's name.
     pub dataset: String,
     /// Time of the withdrawal, in Unix seconds.
     pub at: i64,
@@ -32,7 +32,7 @@ pub struct ModelExport {
     pub at: i64,
 }
 
-/// A waiver of the fairness gate for a job's model.
+/// An operator's waiver of the fairness gate (the limit on metric differences between groups) for a job's model.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredWaiver {
     /// The job.
@@ -59,14 +59,14 @@ impl Store {
         let insert =
             "INSERT INTO withdrawal (agency, dataset, at, signature) VALUES ($1, $2, $3, $4)
              ON CONFLICT DO NOTHING";
-        let done = query(insert)
+        let result = query(insert)
             .bind(&withdrawal.agency)
             .bind(&withdrawal.dataset)
             .bind(withdrawal.at)
             .bind(withdrawal.signature)
             .execute(&self.pool)
             .await?;
-        Ok(done.rows_affected() > 0)
+        Ok(result.rows_affected() > 0)
     }
 
     /// All withdrawals, by agency and dataset.
@@ -84,14 +84,14 @@ impl Store {
     pub async fn put_waiver(&self, waiver: &StoredWaiver) -> Result<bool, StoreError> {
         let insert = "INSERT INTO waiver (job, member, reason, at) VALUES ($1, $2, $3, $4)
              ON CONFLICT (job) DO NOTHING";
-        let done = query(insert)
+        let result = query(insert)
             .bind(&waiver.job)
             .bind(&waiver.member)
             .bind(&waiver.reason)
             .bind(waiver.at)
             .execute(&self.pool)
             .await?;
-        Ok(done.rows_affected() > 0)
+        Ok(result.rows_affected() > 0)
     }
 
     /// The waiver of a job.

@@ -12,14 +12,14 @@ use crate::model::StoreError;
 use crate::sql::{map_rows, query};
 use crate::values::objects::{new_folder_name, object_name};
 
-/// A bucket that has not stored a few bytes after this long counts as unavailable.
+/// Timeout of the small test write that checks whether the object store is available.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The storage that a process cannot write to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum OutageKind {
-    /// The disk of its data directory.
+    /// The disk of the process's data directory.
     Disk,
     /// The bucket or folder for models and sums.
     ObjectStore,
@@ -45,7 +45,7 @@ impl OutageKind {
         }
     }
 
-    fn stored(self) -> &'static str {
+    fn stored_name(self) -> &'static str {
         match self {
             Self::Disk => "disk",
             Self::ObjectStore => "object-store",
@@ -53,32 +53,37 @@ impl OutageKind {
     }
 
     fn from_stored(text: &str) -> Result<Self, StoreError> {
-        let found = [Self::Disk, Self::ObjectStore].into_iter().find(|kind| kind.stored() == text);
+        let found =
+            [Self::Disk, Self::ObjectStore].into_iter().find(|kind| kind.stored_name() == text);
         found.ok_or(StoreError::Corrupt("outage.kind"))
     }
 }
 
 impl Store {
-    /// Reports a process's outage. The report expires after `valid`, in case the process dies.
-    pub async fn report_outage(&self, outage: &Outage, valid: Duration) -> Result<(), StoreError> {
+    /// Reports a process's outage. The report expires after `lifetime`, in case the process dies.
+    pub async fn report_outage(
+        &self,
+        outage: &Outage,
+        lifetime: Duration,
+    ) -> Result<(), StoreError> {
         let upsert = format!(
             "INSERT INTO outage (process, kind, problem, until) VALUES ($1, $2, $3, {} + $4)
              ON CONFLICT (process) DO UPDATE SET kind = excluded.kind, problem = excluded.problem, until = excluded.until",
             self.pool.clock()
         );
-        let upsert = query(upsert).bind(&outage.process).bind(outage.kind.stored());
-        let millis = i64::try_from(valid.as_millis()).unwrap_or(i64::MAX);
+        let upsert = query(upsert).bind(&outage.process).bind(outage.kind.stored_name());
+        let millis = i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX);
         self.execute_without_write_lock(upsert.bind(&outage.problem).bind(millis)).await.map(drop)
     }
 
-    /// Withdraws a process's report, and removes reports that no longer count.
+    /// Withdraws a process's outage report, and deletes expired reports.
     pub async fn end_outage(&self, process: &str) -> Result<(), StoreError> {
         let clock = self.pool.clock();
         let delete = format!("DELETE FROM outage WHERE process = $1 OR until <= {clock}");
         self.execute_without_write_lock(query(delete).bind(process)).await.map(drop)
     }
 
-    /// The outages that processes report now, by process.
+    /// Returns the current outages, ordered by process.
     pub async fn outages(&self) -> Result<Vec<Outage>, StoreError> {
         let clock = self.pool.clock();
         // The report of a process that has died ends with its lease.
@@ -94,22 +99,22 @@ impl Store {
 
     /// Returns the started jobs that cannot store a round, each with a cause that any member may see.
     pub async fn stalled_jobs(&self) -> Result<BTreeMap<String, String>, StoreError> {
-        let (common, outages) = (self.write_obstacle().await, self.outages().await?);
-        if common.is_none() && outages.is_empty() {
+        let (database_obstacle, outages) = (self.write_obstacle().await, self.outages().await?);
+        if database_obstacle.is_none() && outages.is_empty() {
             return Ok(BTreeMap::new());
         }
         let cause = |owner: Option<&String>| {
             let affects_job =
                 |outage: &&Outage| !self.is_shared() || Some(&outage.process) == owner;
             let reported = outages.iter().find(affects_job).map(|outage| outage.kind.describe());
-            common.as_deref().or(reported).map(str::to_owned)
+            database_obstacle.as_deref().or(reported).map(str::to_owned)
         };
-        let begun = self.owners().await?.into_iter().filter(|job| job.has_begun);
-        Ok(begun.filter_map(|job| Some((job.job, cause(job.owner.as_ref())?))).collect())
+        let started_jobs = self.owners().await?.into_iter().filter(|job| job.has_started);
+        Ok(started_jobs.filter_map(|job| Some((job.job, cause(job.owner.as_ref())?))).collect())
     }
 
-    /// Writes a few bytes among the state's objects and deletes them again; returns why that failed. `None` also where there
-    /// is no object store.
+    /// Tests the object store by writing and deleting a small object, and returns the error if the write fails. Returns
+    /// `None` if there is no object store.
     pub async fn object_store_problem(&self) -> Option<StoreError> {
         let objects = self.objects.as_ref()?;
         let bytes = new_folder_name().ok()?.into_bytes();
@@ -132,7 +137,8 @@ impl Store {
         let written = tokio::time::timeout(PROBE_TIMEOUT, write).await;
         let problem = written.unwrap_or_else(timed_out).err();
         if problem.is_none() {
-            // Rounds need no deletion, and the sweeper removes an object that is left.
+            // A failed deletion is harmless: rounds need only writes, and the periodic cleanup removes unreferenced
+            // objects.
             let _ = tokio::time::timeout(PROBE_TIMEOUT, objects.delete(&name)).await;
         }
         problem
@@ -153,9 +159,12 @@ mod tests {
                 store.submit(job, "n", "spec", "local", 1, None).await.unwrap();
                 let state = (job != "waits").then(|| (JobState::Training, String::new()));
                 store.commit(job, &Commit { state, ..Commit::default() }).await.unwrap();
-                let all = store.owners().await.unwrap();
+                let ownerships = store.owners().await.unwrap();
                 store
-                    .claim_job(all.iter().find(|one| one.job == job).unwrap(), owner)
+                    .claim_job(
+                        ownerships.iter().find(|ownership| ownership.job == job).unwrap(),
+                        owner,
+                    )
                     .await
                     .unwrap();
             }
@@ -163,7 +172,11 @@ mod tests {
             let (process, problem) = ("a".to_owned(), "s3://bucket: refused".to_owned());
             let outage = Outage { process, kind: OutageKind::ObjectStore, problem };
             store.report_outage(&outage, LONG_LEASE).await.unwrap();
-            assert_eq!(store.outages().await.unwrap(), [], "it holds no lease");
+            assert_eq!(
+                store.outages().await.unwrap(),
+                [],
+                "a report is ignored while its process has no lease"
+            );
             store.acquire_lease(&owners::tests::process("a"), LONG_LEASE).await.unwrap();
             assert_eq!(store.outages().await.unwrap(), std::slice::from_ref(&outage));
             let expected = if store.is_shared() { &["here"][..] } else { &["here", "there"] };
@@ -179,14 +192,14 @@ mod tests {
     #[tokio::test]
     async fn the_probe_finds_an_object_store_that_accepts_nothing_and_leaves_nothing_behind() {
         let dir = tempfile::tempdir().unwrap();
-        let (place, away) = (dir.path().join("objects"), dir.path().join("away"));
-        std::fs::create_dir(&place).unwrap();
+        let (objects_folder, moved_folder) = (dir.path().join("objects"), dir.path().join("away"));
+        std::fs::create_dir(&objects_folder).unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
-        let store = store.with_objects(Objects::folder(place.clone())).await.unwrap();
+        let store = store.with_objects(Objects::folder(objects_folder.clone())).await.unwrap();
         assert!(store.object_store_problem().await.is_none());
         assert!(store.objects.as_ref().unwrap().list().await.unwrap().is_empty());
-        std::fs::rename(&place, &away).unwrap();
-        std::fs::write(&place, "no folder").unwrap();
+        std::fs::rename(&objects_folder, &moved_folder).unwrap();
+        std::fs::write(&objects_folder, "no folder").unwrap();
         assert!(matches!(store.object_store_problem().await, Some(StoreError::Objects { .. })));
     }
 }

@@ -16,16 +16,16 @@ pub struct Process {
     /// The process's cluster address, or else its host and data directory. It is stable across restarts.
     pub name: String,
     /// An identifier that changes with each start.
-    pub run: i64,
+    pub run_id: i64,
     /// Whether the process runs without `[cluster]`, and so cannot relay sessions.
-    pub is_alone: bool,
-    /// When it started, Unix seconds.
+    pub is_standalone: bool,
+    /// The process's start time, in Unix seconds.
     pub since: i64,
     /// Version of its software.
     pub software: String,
-    /// Fingerprint of the authorities that it trusts.
+    /// Fingerprint of the certificate authorities that the process trusts.
     pub authority: String,
-    /// Fingerprint of its key for releases; empty if it has none.
+    /// Fingerprint of the key with which the process signs model releases; empty if it has none.
     pub release_key: String,
 }
 
@@ -34,9 +34,10 @@ pub struct Process {
 pub struct Ownership {
     /// The job.
     pub job: String,
-    /// Whether it has begun.
-    pub has_begun: bool,
-    /// The process that last claimed the job, unless it released it. Its lease may have expired.
+    /// Whether the job has started.
+    pub has_started: bool,
+    /// The process that last claimed the job, or `None` if the job is unclaimed or was released. The owner's lease may
+    /// have expired.
     pub owner: Option<String>,
     /// The fencing token, incremented with each change of owner.
     pub term: i64,
@@ -64,7 +65,7 @@ impl Store {
     /// Releases a lease, so that other processes can claim the jobs immediately.
     pub async fn release_lease(&self, process: &Process) -> Result<(), StoreError> {
         let delete = query("DELETE FROM process WHERE name = $1 AND run = $2");
-        self.execute_without_write_lock(delete.bind(&process.name).bind(process.run))
+        self.execute_without_write_lock(delete.bind(&process.name).bind(process.run_id))
             .await
             .map(drop)
     }
@@ -78,7 +79,15 @@ impl Store {
         );
         let rows = query(select).fetch_all(&self.pool).await?;
         map_rows(&rows, |(name, run, is_alone, since, software, authority, release_key)| {
-            Ok(Process { name, run, is_alone, since, software, authority, release_key })
+            Ok(Process {
+                name,
+                run_id: run,
+                is_standalone: is_alone,
+                since,
+                software,
+                authority,
+                release_key,
+            })
         })
     }
 
@@ -88,7 +97,7 @@ impl Store {
                       ORDER BY submitted_at, id";
         let rows = query(select).fetch_all(&self.pool).await?;
         map_rows(&rows, |(job, state, owner, term): (_, String, _, _)| {
-            Ok(Ownership { job, has_begun: state == "training", owner, term })
+            Ok(Ownership { job, has_started: state == "training", owner, term })
         })
     }
 
@@ -99,10 +108,10 @@ impl Store {
         ownership: &Ownership,
         name: &str,
     ) -> Result<Option<i64>, StoreError> {
-        let skip = if self.is_shared() { "FOR UPDATE SKIP LOCKED" } else { "" };
+        let skip_locked = if self.is_shared() { "FOR UPDATE SKIP LOCKED" } else { "" };
         let claim = format!(
             "UPDATE job SET owner = $1, term = term + 1
-             WHERE id = (SELECT id FROM job WHERE id = $2 {skip}) AND term = $3 AND NOT EXISTS (
+             WHERE id = (SELECT id FROM job WHERE id = $2 {skip_locked}) AND term = $3 AND NOT EXISTS (
                  SELECT 1 FROM process WHERE name = job.owner AND name <> $1 AND until > {})
              RETURNING term",
             self.pool.clock()
@@ -126,8 +135,8 @@ impl Store {
         statement: Query,
     ) -> Result<bool, StoreError> {
         let mut tx = self.pool.begin_with_row_locks().await?;
-        let done = statement.execute(&mut tx).await?;
-        tx.commit().await.map(|()| done.rows_affected() > 0)
+        let result = statement.execute(&mut tx).await?;
+        tx.commit().await.map(|()| result.rows_affected() > 0)
     }
 
     async fn upsert_lease(
@@ -144,7 +153,8 @@ impl Store {
                  release_key = excluded.release_key, until = excluded.until {condition}",
             self.pool.clock()
         );
-        let upsert = query(upsert).bind(&process.name).bind(process.run).bind(process.is_alone);
+        let upsert =
+            query(upsert).bind(&process.name).bind(process.run_id).bind(process.is_standalone);
         let upsert = upsert.bind(process.since).bind(&process.software).bind(&process.authority);
         let millis = i64::try_from(lease.as_millis()).unwrap_or(i64::MAX);
         self.execute_without_write_lock(upsert.bind(&process.release_key).bind(millis)).await
@@ -162,7 +172,15 @@ pub(crate) mod tests {
     pub(crate) fn process(name: &str) -> Process {
         let (name, text) = (name.to_owned(), String::new);
         let (software, authority, release_key) = (text(), text(), text());
-        Process { name, run: 1, is_alone: false, since: 5, software, authority, release_key }
+        Process {
+            name,
+            run_id: 1,
+            is_standalone: false,
+            since: 5,
+            software,
+            authority,
+            release_key,
+        }
     }
 
     #[tokio::test]
@@ -181,14 +199,14 @@ pub(crate) mod tests {
             assert_eq!(
                 store.claim_job(&ownership().await, "b").await.unwrap(),
                 None,
-                "its lease holds"
+                "the owner's lease is still valid"
             );
             assert!(store.renew_lease(&process("a"), Duration::ZERO).await.unwrap());
             assert_eq!(store.claim_job(&ownership().await, "b").await.unwrap(), Some(2));
             // The process renews its lease, but has lost its job.
             assert!(store.renew_lease(&process("a"), LONG_LEASE).await.unwrap());
-            let late = store.commit("j", &step(1, "late")).await;
-            assert!(matches!(late, Err(StoreError::NotOwner(_))), "{late:?}");
+            let stale_commit = store.commit("j", &step(1, "late")).await;
+            assert!(matches!(stale_commit, Err(StoreError::NotOwner(_))), "{stale_commit:?}");
             store.release_job("j", 1).await.unwrap();
             store.commit("j", &step(2, "new")).await.unwrap();
             assert_eq!(store.job_log("j").await.unwrap(), ["new"]);
@@ -218,15 +236,15 @@ pub(crate) mod tests {
     async fn exactly_one_concurrent_claim_succeeds() {
         on_sqlite_and_postgres(async |store| {
             store.submit("j", "n", "spec", "local", 1, None).await.unwrap();
-            let mut takers = tokio::task::JoinSet::new();
+            let mut claimants = tokio::task::JoinSet::new();
             let ownership = store.owners().await.unwrap().remove(0);
             for name in 0..40 {
                 let (store, ownership) = (store.clone(), ownership.clone());
-                takers.spawn(async move {
+                claimants.spawn(async move {
                     store.claim_job(&ownership, &name.to_string()).await.unwrap()
                 });
             }
-            assert_eq!(takers.join_all().await.into_iter().flatten().collect::<Vec<_>>(), [1]);
+            assert_eq!(claimants.join_all().await.into_iter().flatten().collect::<Vec<_>>(), [1]);
         })
         .await;
     }
@@ -234,14 +252,14 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn restarted_process_replaces_its_previous_lease() {
         on_sqlite_and_postgres(async |store| {
-            let (before, again) = (process("a"), Process { run: 2, ..process("a") });
-            for process in [&before, &again] {
+            let (first_run, second_run) = (process("a"), Process { run_id: 2, ..process("a") });
+            for process in [&first_run, &second_run] {
                 store.acquire_lease(process, LONG_LEASE).await.unwrap();
             }
-            assert!(!store.renew_lease(&before, LONG_LEASE).await.unwrap());
-            store.release_lease(&before).await.unwrap();
-            assert_eq!(store.processes().await.unwrap(), std::slice::from_ref(&again));
-            store.release_lease(&again).await.unwrap();
+            assert!(!store.renew_lease(&first_run, LONG_LEASE).await.unwrap());
+            store.release_lease(&first_run).await.unwrap();
+            assert_eq!(store.processes().await.unwrap(), std::slice::from_ref(&second_run));
+            store.release_lease(&second_run).await.unwrap();
             assert_eq!(store.processes().await.unwrap(), []);
         })
         .await;

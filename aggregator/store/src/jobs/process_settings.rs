@@ -14,7 +14,7 @@ impl Store {
         upsert.bind(name).bind(digests).execute(&self.pool).await.map(drop)
     }
 
-    /// Name and settings of every process whose lease holds.
+    /// Returns the name and settings of every process with a valid lease.
     pub async fn process_settings(&self) -> Result<Vec<(String, String)>, StoreError> {
         if !self.has_table("process_settings").await? {
             return Ok(Vec::new());

@@ -1,4 +1,5 @@
-//! The job queue, with manual holds, priorities and retirement.
+//! The job queue, with manual holds, priorities and retirement (hiding finished jobs from lists), which the
+//! `arrangement` table stores.
 //!
 //! This module is independent of wait reasons and of which agencies are connected.
 
@@ -8,7 +9,7 @@ use crate::sql::{map_rows, query, query_scalar};
 
 /// Selects unfinished jobs in queue order. The `state` condition must match the partial index; otherwise each poll
 /// reads every job.
-const QUEUE: &str =
+const SELECT_QUEUE: &str =
     "SELECT job.id, job.state, coalesce(arrangement.held, 0), coalesce(arrangement.place, 0),
          job.submitter, job.submitted_at
      FROM job LEFT JOIN arrangement ON arrangement.job = job.id
@@ -25,11 +26,11 @@ pub struct QueuedJob {
     /// Whether a user has put the job on hold.
     pub held: bool,
     /// Whether the job was moved to the front of the queue.
-    pub first: bool,
+    pub is_prioritised: bool,
     /// The submitter's role and name, or `local`.
     pub submitter: String,
-    /// 0, or negative for a job that was put first: the lower the further ahead.
-    pub place: i64,
+    /// The queue sort key: 0 by default, and negative for a job that was moved to the front. Lower values come first.
+    pub position: i64,
     /// When it was submitted, Unix seconds.
     pub submitted_at: i64,
 }
@@ -37,19 +38,27 @@ pub struct QueuedJob {
 impl Store {
     /// Returns the unfinished jobs in queue order. This is cheap enough to poll.
     pub async fn queue(&self) -> Result<Vec<QueuedJob>, StoreError> {
-        let rows = query(QUEUE).fetch_all(&self.pool).await?;
+        let rows = query(SELECT_QUEUE).fetch_all(&self.pool).await?;
         map_rows(
             &rows,
             |(id, state, held, place, submitter, submitted_at): (_, String, _, i64, _, _)| {
                 let (state, first) = (state.parse()?, place < 0);
-                Ok(QueuedJob { id, state, held, first, submitter, place, submitted_at })
+                Ok(QueuedJob {
+                    id,
+                    state,
+                    held,
+                    is_prioritised: first,
+                    submitter,
+                    position: place,
+                    submitted_at,
+                })
             },
         )
     }
 
     /// Holds or resumes a waiting job. Returns false if no such job waits.
     pub async fn hold(&self, job: &str, held: bool) -> Result<bool, StoreError> {
-        let done = query(
+        let result = query(
             "INSERT INTO arrangement (job, held)
              SELECT id, $1 FROM job WHERE id = $2 AND state = 'waiting'
              ON CONFLICT (job) DO UPDATE SET held = excluded.held",
@@ -58,12 +67,12 @@ impl Store {
         .bind(job)
         .execute(&self.pool)
         .await?;
-        Ok(done.rows_affected() > 0)
+        Ok(result.rows_affected() > 0)
     }
 
-    /// Puts a waiting job before all others; false if no such job waits.
+    /// Moves a waiting job to the front of the queue. Returns false if no such job is waiting.
     pub async fn put_first(&self, job: &str) -> Result<bool, StoreError> {
-        let done = query(
+        let result = query(
             "INSERT INTO arrangement (job, place)
              SELECT id, (SELECT coalesce(min(place), 0) - 1 FROM arrangement)
              FROM job WHERE id = $1 AND state = 'waiting'
@@ -72,12 +81,12 @@ impl Store {
         .bind(job)
         .execute(&self.pool)
         .await?;
-        Ok(done.rows_affected() > 0)
+        Ok(result.rows_affected() > 0)
     }
 
     /// Hides a finished job from lists without deleting anything. Returns false if there is no such finished job.
     pub async fn retire(&self, job: &str, now: i64) -> Result<bool, StoreError> {
-        let done = query(
+        let result = query(
             "INSERT INTO arrangement (job, retired_at)
              SELECT id, $1 FROM job WHERE id = $2 AND state IN ('done', 'failed')
              ON CONFLICT (job) DO UPDATE SET retired_at = excluded.retired_at",
@@ -86,7 +95,7 @@ impl Store {
         .bind(job)
         .execute(&self.pool)
         .await?;
-        Ok(done.rows_affected() > 0)
+        Ok(result.rows_affected() > 0)
     }
 
     /// Returns the identifiers of retired jobs.
@@ -113,7 +122,7 @@ mod tests {
         assert!(store.put_first("b").await.unwrap());
         assert!(store.put_first("c").await.unwrap());
         assert!(store.hold("a", true).await.unwrap());
-        assert!(!store.retire("a", 9).await.unwrap(), "it is not over");
+        assert!(!store.retire("a", 9).await.unwrap(), "an unfinished job cannot be retired");
         for unknown in [store.hold("x", true).await, store.put_first("x").await] {
             assert!(!unknown.unwrap());
         }
@@ -127,12 +136,16 @@ mod tests {
         let job = |id: &str, held| (id.to_owned(), held);
         assert_eq!(order().await, [job("c", false), job("b", false), job("a", true)]);
         let queue = store.queue().await.unwrap();
-        assert!(queue.iter().all(|job| job.first != (job.id == "a") && job.submitter == "local"));
+        assert!(
+            queue
+                .iter()
+                .all(|job| job.is_prioritised != (job.id == "a") && job.submitter == "local")
+        );
         assert!(store.hold("a", false).await.unwrap());
         let state = Some((JobState::Failed, "cancelled".to_owned()));
         store.commit("c", &Commit { state, ..Commit::default() }).await.unwrap();
         assert_eq!(order().await, [job("b", false), job("a", false)]);
-        assert!(!store.hold("c", true).await.unwrap(), "it is over");
+        assert!(!store.hold("c", true).await.unwrap(), "an ended job cannot be held");
         assert!(store.retire("c", 9).await.unwrap());
         assert_eq!(store.retired_jobs().await.unwrap(), ["c"]);
         assert!(store.job("c").await.unwrap().is_some(), "nothing is deleted");
@@ -142,7 +155,7 @@ mod tests {
     async fn queue_query_uses_the_index_of_open_jobs() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
-        let plan = query(format!("EXPLAIN QUERY PLAN {QUEUE}"));
+        let plan = query(format!("EXPLAIN QUERY PLAN {SELECT_QUEUE}"));
         let steps = plan.fetch_all(&store.pool).await.unwrap();
         let steps: Vec<String> = steps.iter().map(|step| step.try_get("detail").unwrap()).collect();
         assert!(steps.iter().any(|step| step.contains("USING INDEX job_open")), "{steps:?}");

@@ -7,7 +7,7 @@ use crate::model::{JobState, StoreError};
 use crate::sql::{map_rows, query, query_as};
 
 /// Selects all jobs, newest first. Insertion order breaks ties within one second.
-const LISTED: &str =
+const SELECT_JOB_LIST: &str =
     "SELECT job.id, job.name, job.submitter, job.submitted_at, job.state, coalesce(topic.dataset, ''), coalesce(topic.purpose, ''),
          arrangement.retired_at IS NOT NULL, project_job.project
      FROM job LEFT JOIN topic ON topic.job = job.id LEFT JOIN arrangement ON arrangement.job = job.id
@@ -36,7 +36,7 @@ pub struct ListedJob {
     pub submitted_at: i64,
     /// The lifecycle state.
     pub state: JobState,
-    /// Whether the job is retired.
+    /// Whether the job is retired, which hides it from default lists.
     pub retired: bool,
     /// The dataset and purpose; empty until they are stored.
     pub topic: Topic,
@@ -47,7 +47,7 @@ pub struct ListedJob {
 impl Store {
     /// All jobs, the newest first.
     pub async fn list_jobs(&self) -> Result<Vec<ListedJob>, StoreError> {
-        let rows = query(LISTED).fetch_all(&self.pool).await?;
+        let rows = query(SELECT_JOB_LIST).fetch_all(&self.pool).await?;
         map_rows(
             &rows,
             |(id, name, submitter, submitted_at, state, dataset, purpose, retired, project)| {
@@ -94,19 +94,22 @@ mod tests {
         let topic = Topic { dataset: "flights".to_owned(), purpose: "How many?".to_owned() };
         assert_eq!(store.jobs_without_topic(9).await.unwrap().len(), 4);
         store.put_topics(&[("z".to_owned(), topic.clone())]).await.unwrap();
-        let mut left = store.jobs_without_topic(9).await.unwrap();
-        left.sort();
-        assert_eq!(left[0], ("a".to_owned(), "spec".to_owned()));
-        assert_eq!((left.len(), store.jobs_without_topic(2).await.unwrap().len()), (3, 2));
-        let over = Some((JobState::Done, String::new()));
-        store.commit("a", &crate::Commit { state: over, ..Default::default() }).await.unwrap();
+        let mut without_topic = store.jobs_without_topic(9).await.unwrap();
+        without_topic.sort();
+        assert_eq!(without_topic[0], ("a".to_owned(), "spec".to_owned()));
+        assert_eq!((without_topic.len(), store.jobs_without_topic(2).await.unwrap().len()), (3, 2));
+        let done_state = Some((JobState::Done, String::new()));
+        store
+            .commit("a", &crate::Commit { state: done_state, ..Default::default() })
+            .await
+            .unwrap();
         store.retire("a", 5).await.unwrap();
         let listed = store.list_jobs().await.unwrap();
         let ids: Vec<_> = listed.iter().map(|job| job.id.as_str()).collect();
         assert_eq!(ids, ["c", "z", "a", "b"]);
         assert_eq!((&listed[1].topic, listed[2].retired, listed[3].retired), (&topic, true, false));
 
-        let plan = query(format!("EXPLAIN QUERY PLAN {LISTED}"));
+        let plan = query(format!("EXPLAIN QUERY PLAN {SELECT_JOB_LIST}"));
         let steps = plan.fetch_all(&store.pool).await.unwrap();
         let steps: Vec<String> = steps.iter().map(|step| step.try_get("detail").unwrap()).collect();
         let index = "COVERING INDEX job_listed";

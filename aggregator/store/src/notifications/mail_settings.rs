@@ -1,29 +1,30 @@
-//! Whether a person wants mail, and the address that they have confirmed.
+//! Stores each user's email preference and address. A new address is pending until the user enters its confirmation
+//! code.
 
 use crate::Store;
 use crate::model::StoreError;
 use crate::sql::{map_rows, query};
 
-const CREATE: &str =
+const INSERT_DEFAULT_ROW: &str =
     "INSERT INTO mail_setting (member) VALUES ($1) ON CONFLICT (member) DO NOTHING";
 
 /// A person's mail settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MailSetting {
-    /// False after they have opted out.
+    /// Whether the user wants notifications by email; false after an opt-out.
     pub wants_mail: bool,
-    /// The address that they have confirmed.
+    /// The user's confirmed email address.
     pub address: Option<String>,
     /// An address that waits for its confirmation.
     pub pending_address: Option<String>,
-    /// When they gave that address, Unix seconds.
+    /// When the user entered the pending address, in Unix seconds.
     pub pending_since: i64,
-    /// Whether its code has been made.
+    /// Whether a confirmation code has been generated for the pending address.
     pub has_code: bool,
 }
 
 impl Store {
-    /// A person's settings. Without any they want mail and have no address.
+    /// Returns a user's mail settings. By default, email is enabled and there is no address.
     pub async fn mail_setting(&self, member: &str) -> Result<MailSetting, StoreError> {
         let select = "SELECT wants_mail, address, pending_address, pending_since, code
              FROM mail_setting WHERE member = $1";
@@ -42,17 +43,17 @@ impl Store {
         }))
     }
 
-    /// Opts a person in or out.
+    /// Enables or disables email notifications for a user.
     pub async fn put_wants_mail(&self, member: &str, wants_mail: bool) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
-        query(CREATE).bind(member).execute(&mut tx).await?;
+        query(INSERT_DEFAULT_ROW).bind(member).execute(&mut tx).await?;
         let update = query("UPDATE mail_setting SET wants_mail = $1 WHERE member = $2");
         update.bind(wants_mail).bind(member).execute(&mut tx).await?;
         tx.commit().await
     }
 
-    /// Stores an address that has to be confirmed. Returns false if the person has given `max_requests` addresses in a period
-    /// that began after `since`. Times are Unix seconds.
+    /// Stores a pending address. Returns false if the user has already entered `max_requests` addresses in a
+    /// rate-limiting window that began after `since`. Times are Unix seconds.
     pub async fn request_address(
         &self,
         member: &str,
@@ -61,10 +62,10 @@ impl Store {
         (since, max_requests): (i64, u32),
     ) -> Result<bool, StoreError> {
         let mut tx = self.pool.begin().await?;
-        query(CREATE).bind(member).execute(&mut tx).await?;
-        let restart = "UPDATE mail_setting SET requests = 0, requests_since = $1
+        query(INSERT_DEFAULT_ROW).bind(member).execute(&mut tx).await?;
+        let reset_window = "UPDATE mail_setting SET requests = 0, requests_since = $1
              WHERE member = $2 AND requests_since <= $3";
-        query(restart).bind(now).bind(member).bind(since).execute(&mut tx).await?;
+        query(reset_window).bind(now).bind(member).bind(since).execute(&mut tx).await?;
         let update =
             "UPDATE mail_setting SET pending_address = $1, pending_since = $2, code = NULL,
                  requests = requests + 1
@@ -98,7 +99,8 @@ impl Store {
         query(update).bind(member).bind(address).execute(&self.pool).await.map(drop)
     }
 
-    /// Confirms the pending address, if this is the hash of its code and it was given after `since`.
+    /// Confirms the pending address if `code` is the hash of its confirmation code and the address was entered after
+    /// `since`. Returns whether the address was confirmed.
     pub async fn confirm_address(
         &self,
         member: &str,
@@ -108,7 +110,7 @@ impl Store {
         let update =
             "UPDATE mail_setting SET address = pending_address, pending_address = NULL, code = NULL
              WHERE member = $1 AND code = $2 AND pending_since > $3";
-        let done = query(update).bind(member).bind(code).bind(since).execute(&self.pool).await?;
-        Ok(done.rows_affected() > 0)
+        let result = query(update).bind(member).bind(code).bind(since).execute(&self.pool).await?;
+        Ok(result.rows_affected() > 0)
     }
 }

@@ -9,11 +9,11 @@ use crate::Store;
 use crate::model::StoreError;
 use crate::sql::{Transaction, array, map_rows, query, query_scalar};
 
-/// Notifications that are kept for each person.
+/// Maximum number of notifications kept per user.
 pub const MAX_NOTIFICATIONS: u32 = 200;
 
-/// Events of each kind that are read at a time.
-const BATCH: u32 = 64;
+/// Maximum number of events of each kind that are read at a time.
+const EVENT_BATCH_SIZE: u32 = 64;
 
 /// A notification for one user.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub struct Notification {
     pub id: String,
     /// The recipient.
     pub member: String,
-    /// When it was made, Unix seconds.
+    /// Creation time, in Unix seconds.
     pub at: i64,
     /// The notification's type, as a status word.
     pub kind: String,
@@ -30,20 +30,20 @@ pub struct Notification {
     pub subject: String,
     /// The project of the job or study, or empty.
     pub project: String,
-    /// The agency that has decided, or empty.
+    /// The agency that decided on the study, or empty.
     pub agency: String,
     /// The dataset.
     pub dataset: String,
     /// The description of the event.
     pub text: String,
-    /// Whether it has yet to be mailed.
+    /// Whether the notification still has to be sent by email.
     pub mail_due: bool,
 }
 
 /// An event about which the owner of a job or study may need a notification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// A job is over.
+    /// A job has ended.
     JobEnded {
         /// The job's identifier.
         job: String,
@@ -58,7 +58,7 @@ pub enum Event {
         submitter: String,
         /// The agency.
         agency: String,
-        /// The answer's word.
+        /// The answer's status word, such as `approved`.
         answer: String,
     },
 }
@@ -68,7 +68,7 @@ impl Store {
     pub async fn unnotified_events(&self) -> Result<Vec<Event>, StoreError> {
         let answers = "SELECT study, submitter, agency, answer
              FROM study_answer JOIN study ON study.hash = study_answer.study WHERE notified = 0 LIMIT $1";
-        let answers = query(answers).bind(BATCH).fetch_all(&self.pool).await?;
+        let answers = query(answers).bind(EVENT_BATCH_SIZE).fetch_all(&self.pool).await?;
         let mut events = map_rows(&answers, |(study, submitter, agency, answer)| {
             let study = array(study, "study_answer.study")?;
             Ok(Event::StudyAnswered { study, submitter, agency, answer })
@@ -76,7 +76,7 @@ impl Store {
         let jobs =
             "SELECT id, submitter FROM job WHERE end_notified = 0 AND state IN ('done', 'failed')
              ORDER BY submitted_at, id LIMIT $1";
-        let jobs = query(jobs).bind(BATCH).fetch_all(&self.pool).await?;
+        let jobs = query(jobs).bind(EVENT_BATCH_SIZE).fetch_all(&self.pool).await?;
         events.extend(map_rows(&jobs, |(job, submitter)| Ok(Event::JobEnded { job, submitter }))?);
         Ok(events)
     }
@@ -145,7 +145,7 @@ impl Store {
         query_scalar(select).fetch_all(&self.pool).await
     }
 
-    /// Records that these notifications need no mail any more.
+    /// Records that these notifications no longer need to be sent by email.
     pub async fn clear_mail_due(&self, ids: &[String]) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
         for id in ids {
@@ -157,7 +157,10 @@ impl Store {
 }
 
 /// Deletes a revoked person's notifications and address, so that a later holder of the name gets neither.
-pub(crate) async fn forget(tx: &mut Transaction, member: &str) -> Result<(), StoreError> {
+pub(crate) async fn delete_for_member(
+    tx: &mut Transaction,
+    member: &str,
+) -> Result<(), StoreError> {
     for delete in
         ["DELETE FROM notification WHERE member = $1", "DELETE FROM mail_setting WHERE member = $1"]
     {
@@ -166,11 +169,11 @@ pub(crate) async fn forget(tx: &mut Transaction, member: &str) -> Result<(), Sto
     Ok(())
 }
 
-async fn insert(tx: &mut Transaction, new: &Notification) -> Result<(), StoreError> {
+async fn insert(tx: &mut Transaction, notification: &Notification) -> Result<(), StoreError> {
     let insert = "INSERT INTO notification (id, member, kind, subject, project, agency, dataset, text, at, mail_due)
          VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) ON CONFLICT (id) DO NOTHING";
     let Notification { id, member, at, kind, subject, project, agency, dataset, text, mail_due } =
-        new;
+        notification;
     let texts = [id, member, kind, subject, project, agency, dataset, text];
     let insert = texts.into_iter().fold(query(insert), |insert, text| insert.bind(text));
     insert.bind(*at).bind(*mail_due).execute(&mut *tx).await?;
@@ -202,11 +205,12 @@ mod tests {
             let events = store.unnotified_events().await.unwrap();
             for (at, event) in (0..).zip(events.iter().chain(&events)) {
                 let (id, member) = (format!("n{at}"), ADA.to_owned());
-                let new = Notification { id, member, at, mail_due: true, ..Default::default() };
-                store.notify(event, Some(&new)).await.unwrap();
+                let notification =
+                    Notification { id, member, at, mail_due: true, ..Default::default() };
+                store.notify(event, Some(&notification)).await.unwrap();
             }
-            let all = store.notifications(ADA).await.unwrap();
-            let ids: Vec<String> = all.into_iter().map(|one| one.id).collect();
+            let notifications = store.notifications(ADA).await.unwrap();
+            let ids: Vec<String> = notifications.into_iter().map(|stored| stored.id).collect();
             assert_eq!(ids, ["n1", "n0"]);
             assert_eq!(store.members_with_mail_due().await.unwrap(), [ADA]);
             store.clear_mail_due(&ids).await.unwrap();

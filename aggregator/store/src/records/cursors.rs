@@ -1,4 +1,5 @@
-//! Paged reads of the audit log, and each notification target's cursor in it.
+//! Paged reads of the audit log, and the position up to which each notification target (such as a webhook) has received
+//! it.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The hash-chained logs: the job logs and the aggregator's audit log.
+//! The hash-chained logs: the job logs (table `record`) and the aggregator's audit log (table `own_record`).
 //!
 //! Entries are opaque to this module.
 
@@ -22,14 +22,14 @@ impl Store {
         query_scalar(select).bind(job).fetch_all(&self.pool).await
     }
 
-    /// Appends an entry to the audit log under the write lock, unless its event is already logged. `make` receives the
-    /// last entry and returns the next with its sequence number.
+    /// Appends an entry to the audit log under the write lock, unless its event is already logged. `build_entry`
+    /// receives the last entry and returns the next with its sequence number.
     pub async fn append_audit_entry(
         &self,
         event: Option<&PendingEvent>,
-        make: impl FnOnce(Option<&str>) -> Result<(u64, String), StoreError> + Send,
+        build_entry: impl FnOnce(Option<&str>) -> Result<(u64, String), StoreError> + Send,
     ) -> Result<(), StoreError> {
-        self.append(event, make).await.map_err(|error| error.in_folder(&self.folder))
+        self.append(event, build_entry).await.map_err(|error| error.in_folder(&self.folder))
     }
 
     /// Returns the audit log's entries in order.
@@ -40,23 +40,23 @@ impl Store {
     async fn append(
         &self,
         event: Option<&PendingEvent>,
-        make: impl FnOnce(Option<&str>) -> Result<(u64, String), StoreError> + Send,
+        build_entry: impl FnOnce(Option<&str>) -> Result<(u64, String), StoreError> + Send,
     ) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
         if let Some(event) = event
-            && !event.mark(&mut tx).await?
+            && !event.mark_logged(&mut tx).await?
         {
             return tx.commit().await;
         }
         let last = query_scalar("SELECT line FROM own_record ORDER BY sequence DESC LIMIT 1");
         let last: Option<String> = last.fetch_optional(&mut tx).await?;
-        let (sequence, line) = make(last.as_deref())?;
+        let (sequence, line) = build_entry(last.as_deref())?;
         let sequence = i64::try_from(sequence).map_err(|_| StoreError::Corrupt("own_record"))?;
         let insert = query("INSERT INTO own_record (sequence, line) VALUES ($1, $2)");
         insert.bind(sequence).bind(&line).execute(&mut tx).await?;
-        let done = tx.commit().await;
+        let commit_result = tx.commit().await;
         // Check whether the commit succeeded, because a retry would log the event twice.
-        if matches!(done, Err(StoreError::CommitUnconfirmed { .. })) {
+        if matches!(commit_result, Err(StoreError::CommitUnconfirmed { .. })) {
             for _ in 0..MAX_COMMIT_CHECKS {
                 match self.audit_entry(sequence).await {
                     Ok(found) if found.as_ref() == Some(&line) => return Ok(()),
@@ -65,7 +65,7 @@ impl Store {
                 }
             }
         }
-        done
+        commit_result
     }
 
     /// Reads an audit log entry after any concurrent writer has finished.

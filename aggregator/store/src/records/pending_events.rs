@@ -16,19 +16,20 @@ const MAX_BATCH_ROWS: u32 = 64;
 /// An event to log. It is marked as logged in the transaction that appends its entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PendingEvent {
-    /// This job is over.
+    /// This job has ended.
     JobEnd(String),
     /// An agency has answered a study.
     Answer(UnloggedAnswer),
     /// This agency has withdrawn this dataset.
     Withdrawal(String, String),
-    /// The named condition has started.
+    /// The named alert condition, such as a disconnected agency, has started.
     ConditionStart(String),
     /// The named condition has ended.
     ConditionEnd(String),
-    /// This member's certificates and sessions end at this time, Unix seconds. Marking ends them, if there are any.
+    /// This member loses a role at this time, in Unix seconds. Marking the event as logged also ends the member's
+    /// certificates and sessions.
     RoleEnd(String, i64),
-    /// This study ends at this time. Marking closes it, if it is open.
+    /// This study ends at this time. Marking the event as logged also closes the study, if it is open.
     StudyEnd([u8; 32], i64),
 }
 
@@ -50,7 +51,7 @@ pub struct JobStateRow {
     pub id: String,
     /// The lifecycle state.
     pub state: JobState,
-    /// Why it failed, or what is waited for.
+    /// The reason why the job failed or is waiting.
     pub reason: String,
     /// The typed form of `reason`, as JSON; `None` if older software wrote the row.
     pub reason_code: Option<String>,
@@ -60,7 +61,7 @@ pub struct JobStateRow {
 
 impl PendingEvent {
     /// Marks the event as logged, and returns whether it was still pending.
-    pub(crate) async fn mark(&self, tx: &mut Transaction) -> Result<bool, StoreError> {
+    pub(crate) async fn mark_logged(&self, tx: &mut Transaction) -> Result<bool, StoreError> {
         let mark = match self {
             Self::JobEnd(job) => {
                 query("UPDATE job SET end_noted = 1 WHERE id = $1 AND end_noted = 0").bind(job)
@@ -93,7 +94,7 @@ impl Store {
     /// Marks an event as handled without logging it.
     pub async fn skip_event(&self, event: &PendingEvent) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
-        event.mark(&mut tx).await?;
+        event.mark_logged(&mut tx).await?;
         tx.commit().await
     }
 
@@ -119,11 +120,11 @@ impl Store {
         query_as(select).bind(MAX_BATCH_ROWS).fetch_all(&self.pool).await
     }
 
-    /// The conditions that have begun and not ended.
+    /// Returns the alert conditions that have started and not yet ended.
     pub async fn active_conditions(&self) -> Result<BTreeSet<String>, StoreError> {
         let select = query_scalar("SELECT subject FROM noted_condition");
-        let all: Vec<String> = select.fetch_all(&self.pool).await?;
-        Ok(all.into_iter().collect())
+        let conditions: Vec<String> = select.fetch_all(&self.pool).await?;
+        Ok(conditions.into_iter().collect())
     }
 
     /// Returns the unfinished jobs that are not on hold.
@@ -185,21 +186,23 @@ mod tests {
                 let ends = store.unlogged_job_ends().await.unwrap().into_iter();
                 let answers = store.unlogged_answers("yes").await.unwrap().into_iter();
                 let withdrawn = store.unlogged_withdrawals().await.unwrap().into_iter();
-                let all = ends
+                let events = ends
                     .map(|job| PendingEvent::JobEnd(job.id))
                     .chain(answers.map(PendingEvent::Answer));
-                all.chain(
-                    withdrawn.map(|(agency, dataset)| PendingEvent::Withdrawal(agency, dataset)),
-                )
-                .collect::<Vec<_>>()
+                events
+                    .chain(
+                        withdrawn
+                            .map(|(agency, dataset)| PendingEvent::Withdrawal(agency, dataset)),
+                    )
+                    .collect::<Vec<_>>()
             };
-            let mut all = unlogged().await;
-            all.extend([
+            let mut events = unlogged().await;
+            events.extend([
                 PendingEvent::ConditionStart("away".into()),
                 PendingEvent::ConditionEnd("away".into()),
             ]);
-            assert_eq!(all.len(), 5);
-            for (number, event) in (0..).zip(&all) {
+            assert_eq!(events.len(), 5);
+            for (number, event) in (0..).zip(&events) {
                 let refused =
                     store.append_audit_entry(Some(event), |_| Err(StoreError::Corrupt("line")));
                 refused.await.unwrap_err();
@@ -218,7 +221,7 @@ mod tests {
             assert_eq!(store.audit_entries_from(2, 2).await.unwrap(), ["first"; 2]);
             assert_eq!(unlogged().await, []);
             store.put_answer(&hash, &StoredAnswer { until: 9, ..approval }).await.unwrap();
-            assert_eq!(unlogged().await.len(), 1, "another approval is news again");
+            assert_eq!(unlogged().await.len(), 1, "a changed approval must be logged again");
             assert_eq!(store.unheld_jobs().await.unwrap()[0].id, "waits");
             assert!(store.valid_certificates(0).await.unwrap().is_empty());
             for (target, cursor) in [("a", Some(1)), ("b", Some(1)), ("a", Some(2)), ("b", None)] {

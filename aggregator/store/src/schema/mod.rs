@@ -10,8 +10,9 @@ use tributary_daemon::database;
 
 pub(crate) use server::postgres_migrator;
 
-/// Number, name and SQL of each migration in `migrations/`. A released migration never changes.
-pub(crate) const STEPS: &[(i64, &str, &str)] = &[
+/// Number, name and SQL of each migration in `migrations/`. A released migration, including its stored name, never
+/// changes.
+pub(crate) const MIGRATIONS: &[(i64, &str, &str)] = &[
     (1, "initial", include_str!("../../migrations/0001_initial.sql")),
     (10, "identity", include_str!("../../migrations/0010_identity.sql")),
     (40, "own record", include_str!("../../migrations/0040_own_record.sql")),
@@ -45,5 +46,5 @@ pub(crate) const STEPS: &[(i64, &str, &str)] = &[
 ];
 
 pub(crate) fn sqlite_migrator() -> Migrator {
-    database::migrator(STEPS)
+    database::migrator(MIGRATIONS)
 }

@@ -3,7 +3,7 @@
 use sqlx::migrate::{Migration, MigrationType, Migrator};
 use sqlx::{AssertSqlSafe, SqlSafeStr as _};
 
-use super::STEPS;
+use super::MIGRATIONS;
 
 /// The baseline, equivalent to the SQLite migrations up to its number.
 const BASE: (i64, &str, &str) = (98, "base", include_str!("base.sql"));
@@ -13,14 +13,14 @@ const TYPES: [(&str, &str); 3] =
     [(" TEXT", " TEXT COLLATE \"C\""), (" BLOB", " BYTEA"), (" INTEGER", " BIGINT")];
 
 pub(crate) fn postgres_migrator() -> Migrator {
-    let steps = [&BASE].into_iter().chain(STEPS.iter().filter(|step| step.0 > BASE.0));
-    let steps = steps.map(|(number, name, statements)| {
-        let typed = |text: String, (sqlite_type, postgres_type): (&str, &str)| {
+    let migrations = [&BASE].into_iter().chain(MIGRATIONS.iter().filter(|step| step.0 > BASE.0));
+    let migrations = migrations.map(|(number, name, statements)| {
+        let translate_type = |text: String, (sqlite_type, postgres_type): (&str, &str)| {
             text.replace(sqlite_type, postgres_type)
         };
-        let statements = TYPES.into_iter().fold((*statements).to_owned(), typed);
+        let statements = TYPES.into_iter().fold((*statements).to_owned(), translate_type);
         let statements = AssertSqlSafe(statements).into_sql_str();
         Migration::new(*number, (*name).into(), MigrationType::Simple, statements, false)
     });
-    Migrator::with_migrations(steps.collect())
+    Migrator::with_migrations(migrations.collect())
 }

@@ -24,11 +24,11 @@ use crate::model::StoreError;
 /// The boxed future of a database operation.
 pub(crate) type DbFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send + 'a>>;
 
-/// A statement with its values, whose rows become `T`.
+/// A statement with its bound values, whose result rows are decoded as `T`.
 #[must_use]
 pub(crate) struct Query<T = Row> {
     statement: Statement,
-    read: fn(Row) -> Result<T, StoreError>,
+    decode_row: fn(Row) -> Result<T, StoreError>,
 }
 
 /// The number of rows that a statement changed.
@@ -65,8 +65,8 @@ pub(crate) fn query_as<T: FromRow>(text: impl Into<Cow<'static, str>>) -> Query<
 }
 
 impl<T> Query<T> {
-    fn new(text: Cow<'static, str>, read: fn(Row) -> Result<T, StoreError>) -> Self {
-        Self { statement: Statement { text, values: Vec::new(), wants_rows: true }, read }
+    fn new(text: Cow<'static, str>, decode_row: fn(Row) -> Result<T, StoreError>) -> Self {
+        Self { statement: Statement { text, values: Vec::new(), wants_rows: true }, decode_row }
     }
 
     /// Binds the next `$n` placeholder.
@@ -87,13 +87,13 @@ impl<T: Send + 'static> Query<T> {
         self,
         target: impl Into<QueryTarget<'a>>,
     ) -> DbFuture<'a, RowsAffected> {
-        let answer = target.into().run(Statement { wants_rows: false, ..self.statement });
-        Box::pin(async move { Ok(RowsAffected(answer.await?.changed)) })
+        let result = target.into().run(Statement { wants_rows: false, ..self.statement });
+        Box::pin(async move { Ok(RowsAffected(result.await?.changed)) })
     }
 
     pub(crate) fn fetch_all<'a>(self, target: impl Into<QueryTarget<'a>>) -> DbFuture<'a, Vec<T>> {
-        let (answer, read) = (target.into().run(self.statement), self.read);
-        Box::pin(async move { answer.await?.rows.into_iter().map(read).collect() })
+        let (result, decode_row) = (target.into().run(self.statement), self.decode_row);
+        Box::pin(async move { result.await?.rows.into_iter().map(decode_row).collect() })
     }
 
     /// Returns the first row, if any. All rows are fetched, so the result should be small.

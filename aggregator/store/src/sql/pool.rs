@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use sqlx::{Sqlite, SqlitePool};
 
-use super::postgres::{self, Begin};
+use super::postgres::{self, TransactionMode};
 use super::{DbFuture, Statement, StatementResult, sqlite};
 use crate::model::StoreError;
 
@@ -34,22 +34,22 @@ pub(crate) enum QueryTarget<'a> {
 impl Pool {
     /// Begins a transaction that takes the write lock immediately, so that it cannot fail on the lock midway.
     pub(crate) fn begin(&self) -> DbFuture<'_, Transaction> {
-        self.begin_as(Begin::Locked)
+        self.begin_as(TransactionMode::WriteLock)
     }
 
     /// Begins a write transaction that uses only row locks on PostgreSQL. It must start with an `UPDATE` of the row
     /// that guards its changes, such as the job's row for a step. That row stays locked until the end, which takes many
     /// seconds for a large model.
     pub(crate) fn begin_with_row_locks(&self) -> DbFuture<'_, Transaction> {
-        self.begin_as(Begin::Rows)
+        self.begin_as(TransactionMode::RowLocks)
     }
 
     /// Begins a read-only snapshot transaction, which blocks no writer.
     pub(crate) fn begin_reading(&self) -> DbFuture<'_, Transaction> {
-        self.begin_as(Begin::Reading)
+        self.begin_as(TransactionMode::ReadOnly)
     }
 
-    /// An expression for the database's clock, Unix milliseconds: the same for all processes.
+    /// Returns an SQL expression for the database's clock in Unix milliseconds, which all processes share.
     pub(crate) fn clock(&self) -> &'static str {
         match self {
             Self::Sqlite(_) => "CAST(unixepoch('subsec') * 1000 AS BIGINT)",
@@ -57,7 +57,7 @@ impl Pool {
         }
     }
 
-    /// A statement that has a row if there is a table of the name `$1`.
+    /// Returns a statement that yields a row if a table named `$1` exists.
     pub(crate) fn find_table(&self) -> &'static str {
         match self {
             Self::Sqlite(_) => "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = $1",
@@ -72,10 +72,12 @@ impl Pool {
         }
     }
 
-    fn begin_as(&self, mode: Begin) -> DbFuture<'_, Transaction> {
+    fn begin_as(&self, mode: TransactionMode) -> DbFuture<'_, Transaction> {
         Box::pin(async move {
             Ok(match (self, mode) {
-                (Self::Sqlite(pool), Begin::Reading) => Transaction::Sqlite(pool.begin().await?),
+                (Self::Sqlite(pool), TransactionMode::ReadOnly) => {
+                    Transaction::Sqlite(pool.begin().await?)
+                }
                 (Self::Sqlite(pool), _) => {
                     Transaction::Sqlite(pool.begin_with("BEGIN IMMEDIATE").await?)
                 }
@@ -86,8 +88,10 @@ impl Pool {
 }
 
 impl Transaction {
+    /// Commits the transaction.
+    ///
     /// # Errors
-    /// Only after [`StoreError::CommitUnconfirmed`] may the transaction have been committed.
+    /// After [`StoreError::CommitUnconfirmed`], the outcome is unknown. After any other error, nothing was committed.
     pub(crate) fn commit(self) -> DbFuture<'static, ()> {
         Box::pin(async move {
             match self {

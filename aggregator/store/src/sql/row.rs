@@ -13,42 +13,42 @@ pub(crate) enum Row {
     Postgres(PgRow),
 }
 
-/// A column, by its number from 0 or its name.
+/// A column selector: a 0-based index or a name.
 pub(crate) trait Column {
-    fn number(self, row: &Row) -> Result<usize, sqlx::Error>;
+    fn index(self, row: &Row) -> Result<usize, sqlx::Error>;
 }
 
-/// A tuple of a row's first columns.
+/// A tuple that can be decoded from a row's leading columns.
 pub(crate) trait FromRow: Sized {
     fn from_row(row: &Row) -> Result<Self, StoreError>;
 }
 
 impl Row {
     pub(crate) fn try_get<T: FromValue, C: Column>(&self, column: C) -> Result<T, StoreError> {
-        let number = column.number(self)?;
-        T::from_value(self.value(number)?).ok_or_else(|| {
+        let index = column.index(self)?;
+        T::from_value(self.value(index)?).ok_or_else(|| {
             let source = format!("it is no {}", std::any::type_name::<T>()).into();
-            sqlx::Error::ColumnDecode { index: number.to_string(), source }.into()
+            sqlx::Error::ColumnDecode { index: index.to_string(), source }.into()
         })
     }
 
-    /// A column, whatever its kind.
-    pub(crate) fn value(&self, number: usize) -> Result<Value, StoreError> {
+    /// Returns a column's value, of any type.
+    pub(crate) fn value(&self, index: usize) -> Result<Value, StoreError> {
         Ok(match self {
-            Self::Sqlite(row) => sqlite::value(row, number)?,
-            Self::Postgres(row) => postgres::value(row, number)?,
+            Self::Sqlite(row) => sqlite::value(row, index)?,
+            Self::Postgres(row) => postgres::value(row, index)?,
         })
     }
 }
 
 impl Column for usize {
-    fn number(self, _: &Row) -> Result<usize, sqlx::Error> {
+    fn index(self, _: &Row) -> Result<usize, sqlx::Error> {
         Ok(self)
     }
 }
 
 impl Column for &str {
-    fn number(self, row: &Row) -> Result<usize, sqlx::Error> {
+    fn index(self, row: &Row) -> Result<usize, sqlx::Error> {
         Ok(match row {
             Row::Sqlite(row) => row.try_column(self)?.ordinal(),
             Row::Postgres(row) => row.try_column(self)?.ordinal(),

@@ -1,6 +1,7 @@
-//! The embedded default: one SQLite file in WAL mode, every commit synced.
+//! The default backend: one SQLite file in WAL mode, with every commit synced to disk.
 //!
-//! The daemon and the operator's command line open the same file at the same time; SQLite's own locks order them.
+//! The daemon and the operator's commands may open the same file concurrently. SQLite's own locks serialise their
+//! writes.
 
 use std::path::Path;
 use std::time::Duration;
@@ -48,7 +49,7 @@ pub(crate) async fn open_scratch(path: &Path) -> Result<SqlitePool, sqlx::Error>
 }
 
 pub(super) async fn run(
-    on: &mut SqliteConnection,
+    connection: &mut SqliteConnection,
     statement: Statement,
 ) -> Result<StatementResult, sqlx::Error> {
     let mut query = sqlx::query(AssertSqlSafe(statement.text));
@@ -59,21 +60,21 @@ pub(super) async fn run(
             Value::Bytes(bytes) => query.bind(bytes),
         };
     }
-    let mut answer = StatementResult::default();
+    let mut result = StatementResult::default();
     if statement.wants_rows {
-        answer.rows = query.fetch_all(on).await?.into_iter().map(Row::Sqlite).collect();
+        result.rows = query.fetch_all(connection).await?.into_iter().map(Row::Sqlite).collect();
     } else {
-        answer.changed = query.execute(on).await?.rows_affected();
+        result.changed = query.execute(connection).await?.rows_affected();
     }
-    Ok(answer)
+    Ok(result)
 }
 
 /// Decodes a column. NULL takes the column's declared type.
-pub(super) fn value(row: &SqliteRow, number: usize) -> Result<Value, sqlx::Error> {
-    let kind = row.try_get_raw(number)?.type_info().into_owned();
+pub(super) fn value(row: &SqliteRow, index: usize) -> Result<Value, sqlx::Error> {
+    let kind = row.try_get_raw(index)?.type_info().into_owned();
     Ok(match kind.name() {
-        "TEXT" => Value::Text(row.try_get(number)?),
-        "BLOB" => Value::Bytes(row.try_get(number)?),
-        _ => Value::Integer(row.try_get(number)?),
+        "TEXT" => Value::Text(row.try_get(index)?),
+        "BLOB" => Value::Bytes(row.try_get(index)?),
+        _ => Value::Integer(row.try_get(index)?),
     })
 }

@@ -24,7 +24,7 @@ pub(crate) trait ToValue {
 
 /// A type that can be decoded from a column.
 pub(crate) trait FromValue: Sized {
-    /// `None` if it is of another kind, out of range or NULL.
+    /// Returns `None` if the value has another type, is out of range or is NULL.
     fn from_value(value: Value) -> Option<Self>;
 }
 

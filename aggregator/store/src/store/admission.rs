@@ -1,4 +1,5 @@
-//! Checks before a migration: which federation owns the state, whether it has moved, and which processes serve it.
+//! Checks before a migration: which federation owns the state, whether `aggregator store copy` has marked it as moved,
+//! and which processes serve it.
 //!
 //! These checks run on any schema version, so migrations must not change the columns read here.
 
@@ -36,13 +37,15 @@ impl Store {
     /// Checks the federation and the moved mark, without changing anything.
     pub(super) async fn check(&self, expected: ExpectedFederation<'_>) -> Result<(), StoreError> {
         self.check_federation(expected).await?;
-        let Some((destination, at)) = self.moved().await? else { return Ok(()) };
-        let at =
-            OffsetDateTime::from_unix_timestamp(at).ok().and_then(|at| at.format(&Rfc3339).ok());
+        let Some((destination, moved_at)) = self.moved().await? else { return Ok(()) };
+        let moved_at = OffsetDateTime::from_unix_timestamp(moved_at)
+            .ok()
+            .and_then(|moved_at| moved_at.format(&Rfc3339).ok());
         Err(self.unsuitable(format!(
-            "its state has moved to {destination} at {}: name that under [store] in aggregator.toml. To continue \
-             from here instead, and lose all that was done there, revocations too: `aggregator store reopen`",
-            at.unwrap_or_default()
+            "its state has moved to {destination} at {}: name that database under [store] in aggregator.toml. To use \
+             this database instead, losing all changes since the move, including revocations, run `aggregator store \
+             reopen`",
+            moved_at.unwrap_or_default()
         )))
     }
 
@@ -50,19 +53,18 @@ impl Store {
         &self,
         expected: ExpectedFederation<'_>,
     ) -> Result<(), StoreError> {
-        let known = if self.has_table("federation").await? {
-            let known = query_scalar::<Vec<u8>>("SELECT signing_key FROM federation");
-            known.fetch_optional(&self.pool).await?
+        let stored_key = if self.has_table("federation").await? {
+            let stored_key = query_scalar::<Vec<u8>>("SELECT signing_key FROM federation");
+            stored_key.fetch_optional(&self.pool).await?
         } else {
             None
         };
-        match (expected, known) {
+        match (expected, stored_key) {
             (ExpectedFederation::Own(_), None) => Err(StoreError::NoState(self.name())),
-            (ExpectedFederation::Own(key) | ExpectedFederation::OwnOrNone(key), Some(known))
-                if known != *key =>
-            {
-                Err(StoreError::OtherFederation(self.name()))
-            }
+            (
+                ExpectedFederation::Own(key) | ExpectedFederation::OwnOrNone(key),
+                Some(stored_key),
+            ) if stored_key != *key => Err(StoreError::OtherFederation(self.name())),
             (ExpectedFederation::Empty, Some(_)) => Err(self.not_empty()),
             _ => Ok(()),
         }
@@ -113,22 +115,25 @@ impl Store {
             return Ok(());
         }
         let clock = self.pool.clock();
-        let serving = format!(
+        let running_processes = format!(
             "SELECT name || ' (version ' || software || ')' FROM process WHERE until > {clock} ORDER BY name"
         );
         // Read leases first: a process of this version migrates before it takes a lease.
-        let serving = query_scalar::<String>(serving).fetch_all(&self.pool).await?;
+        let running_processes =
+            query_scalar::<String>(running_processes).fetch_all(&self.pool).await?;
         let applied = query_scalar::<i64>("SELECT version FROM _sqlx_migrations");
         let applied = applied.fetch_all(&self.pool).await?;
-        let steps =
+        let migrator =
             if self.is_shared() { schema::postgres_migrator() } else { schema::sqlite_migrator() };
-        if serving.is_empty() || steps.iter().all(|step| applied.contains(&step.version)) {
+        if running_processes.is_empty()
+            || migrator.iter().all(|step| applied.contains(&step.version))
+        {
             return Ok(());
         }
         Err(self.unsuitable(format!(
             "this program would change its schema while an older one serves it: {}. Stop that first, or use the \
              older program. Nothing was changed",
-            serving.join(", ")
+            running_processes.join(", ")
         )))
     }
 

@@ -38,24 +38,25 @@ async fn full_disk_error_names_the_folder_and_is_temporary() {
     let path = dir.path().join("a.db");
     let store = Store::open(&path).await.unwrap();
     store.submit("j", "n", "spec", "local", 5, None).await.unwrap();
-    let small = sqlite::options(&path).pragma("max_page_count", "100");
-    let small = Store { pool: Pool::Sqlite(sqlite::open(small).await.unwrap()), ..store.clone() };
+    let size_limited = sqlite::options(&path).pragma("max_page_count", "100");
+    let size_limited =
+        Store { pool: Pool::Sqlite(sqlite::open(size_limited).await.unwrap()), ..store.clone() };
     let sum = |bytes| Commit { sum: Some((0, vec![7; bytes])), ..Commit::default() };
     // Fail more often than the pool has connections, to show that none stays stuck in a transaction that SQLite rolled
     // back.
     for _ in 0..9 {
-        let full = small.commit("j", &sum(1 << 20)).await.unwrap_err();
-        assert_eq!(full.failure_cause(), FailureCause::Full, "{full}");
-        assert!(full.failure_cause().is_temporary());
-        let message = full.to_string();
+        let disk_full_error = size_limited.commit("j", &sum(1 << 20)).await.unwrap_err();
+        assert_eq!(disk_full_error.failure_cause(), FailureCause::Full, "{disk_full_error}");
+        assert!(disk_full_error.failure_cause().is_temporary());
+        let message = disk_full_error.to_string();
         assert!(message.contains(dir.path().to_str().unwrap()), "{message}");
         assert!(message.contains("Free disk space") && !message.contains("backup"), "{message}");
     }
-    small.commit("j", &Commit::default()).await.unwrap();
+    size_limited.commit("j", &Commit::default()).await.unwrap();
     store.commit("j", &sum(1 << 20)).await.unwrap();
     // A duplicate round is an error of that job only, not a store outage.
-    let twice = store.commit("j", &sum(1)).await.unwrap_err();
-    assert_eq!(twice.failure_cause(), FailureCause::Operation);
+    let duplicate_error = store.commit("j", &sum(1)).await.unwrap_err();
+    assert_eq!(duplicate_error.failure_cause(), FailureCause::Operation);
 }
 
 #[tokio::test]
@@ -67,8 +68,8 @@ async fn job_log_persists_after_reopening() {
     let commit = Commit { log_entries: vec![(0, "line".into())], ..Commit::default() };
     store.commit("j", &commit).await.unwrap();
     store.close().await;
-    let again = Store::open(&path).await.unwrap();
-    assert_eq!(again.job_log("j").await.unwrap(), ["line"]);
+    let reopened = Store::open(&path).await.unwrap();
+    assert_eq!(reopened.job_log("j").await.unwrap(), ["line"]);
 }
 
 #[tokio::test]
@@ -79,8 +80,11 @@ async fn snapshot_is_consistent_during_concurrent_writes() {
     let writer = store.clone();
     let writes = tokio::spawn(async move {
         for i in 0..200_u64 {
-            let record = vec![(i, format!("line {i}"))];
-            writer.commit("j", &Commit { log_entries: record, ..Commit::default() }).await.unwrap();
+            let log_entries = vec![(i, format!("line {i}"))];
+            writer
+                .commit("j", &Commit { log_entries: log_entries, ..Commit::default() })
+                .await
+                .unwrap();
         }
     });
     let copy = dir.path().join("copy.db");
@@ -91,22 +95,23 @@ async fn snapshot_is_consistent_during_concurrent_writes() {
     let copied = Store::open(&copy).await.unwrap().job_log("j").await.unwrap();
     assert!((20..=200).contains(&copied.len()), "{}", copied.len());
     for (i, line) in copied.iter().enumerate() {
-        assert_eq!(*line, format!("line {i}"), "a record without a gap");
+        assert_eq!(*line, format!("line {i}"), "the job log has no gap");
     }
 }
 
-/// The schema of version 0.1.0, filled, opened by this version.
+/// Populates a database with the schema of version 0.1.0, and opens it with this version.
 #[tokio::test]
 async fn migration_from_the_first_schema_preserves_all_data() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.db");
     let options = SqliteConnectOptions::new().filename(&path).create_if_missing(true);
     let pool = SqlitePoolOptions::new().connect_with(options).await.unwrap();
-    let mut previous = database::migrator(schema::STEPS);
-    let old: Vec<_> = previous.migrations.iter().filter(|m| m.version <= 1).cloned().collect();
-    assert_eq!(old.len(), 1);
-    previous.migrations = old.into();
-    previous.run(&pool).await.unwrap();
+    let mut old_migrator = database::migrator(schema::MIGRATIONS);
+    let old_migrations: Vec<_> =
+        old_migrator.migrations.iter().filter(|m| m.version <= 1).cloned().collect();
+    assert_eq!(old_migrations.len(), 1);
+    old_migrator.migrations = old_migrations.into();
+    old_migrator.run(&pool).await.unwrap();
     for statement in [
         "INSERT INTO agency VALUES ('nih', x'0101010101010101010101010101010101010101010101010101010101010101', 7, NULL)",
         "INSERT INTO job VALUES ('j', 'toy', 'name = 1', 5, 'training', '', '{}', '{}', x'02')",
@@ -135,9 +140,9 @@ async fn agencies_with_offers_from_before_the_upgrade_count_as_manifest_version_
     let path = dir.path().join("a.db");
     let options = SqliteConnectOptions::new().filename(&path).create_if_missing(true);
     let pool = SqlitePoolOptions::new().connect_with(options).await.unwrap();
-    let mut previous = database::migrator(schema::STEPS);
-    previous.migrations.to_mut().retain(|migration| migration.version <= 150);
-    previous.run(&pool).await.unwrap();
+    let mut old_migrator = database::migrator(schema::MIGRATIONS);
+    old_migrator.migrations.to_mut().retain(|migration| migration.version <= 150);
+    old_migrator.run(&pool).await.unwrap();
     for statement in [
         "INSERT INTO agency (name, signing_key, enrolled_at) VALUES ('nih', x'01', 7), ('va', x'02', 7)",
         "INSERT INTO offer (agency, dataset, records) VALUES ('nih', 'toy', 300)",
@@ -166,7 +171,7 @@ async fn a_schema_from_the_future_is_refused() {
 }
 
 #[tokio::test]
-async fn a_file_that_is_no_database_is_an_error_and_stays_as_it_was() {
+async fn non_database_file_is_rejected_and_left_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.db");
     std::fs::write(&path, b"something of somebody's that is not a database at all").unwrap();

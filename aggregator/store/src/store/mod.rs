@@ -1,4 +1,7 @@
 //! Opens the store on an SQLite file or a PostgreSQL server.
+//!
+//! `aggregator store copy` leaves a *moved mark* in the source database, which prevents that stale copy from being
+//! opened.
 
 mod admission;
 #[cfg(test)]
@@ -32,18 +35,18 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens the file, makes it if absent, and brings its schema up to date.
+    /// Opens an SQLite file, creating it if necessary, and brings its schema up to date.
     ///
     /// # Errors
     /// If the file cannot be opened, its schema is newer than this software, its state has moved, or an older program
     /// serves it.
     pub async fn open(path: &Path) -> Result<Self, StoreError> {
-        let first =
+        let migrated =
             Self::open_unchecked(path).await?.check_and_migrate(ExpectedFederation::Any).await?;
         // Reconnect, because a connection that saw the old schema would expand `SELECT *` to the old columns.
-        let fresh = Self::open_unchecked(path).await;
-        first.close().await;
-        fresh
+        let reopened = Self::open_unchecked(path).await;
+        migrated.close().await;
+        reopened
     }
 
     /// Opens the state that a server keeps for the federation with this public key, and brings its schema up to date.
@@ -63,7 +66,7 @@ impl Store {
             .await
     }
 
-    /// As [`Store::connect`]; an empty database becomes this federation's.
+    /// Connects like [`Store::connect`], and also initialises an empty database for this federation.
     ///
     /// # Errors
     /// If the server is unreachable or refuses the connection, or the database is another federation's.
@@ -93,11 +96,11 @@ impl Store {
         checked
     }
 
-    /// As [`Store::check_server`], and checks the object store as [`Store::check_objects`] does. Returns its warning,
-    /// and [`Store::process_settings`].
+    /// Runs the checks of [`Store::check_server`] and [`Store::check_objects`]. Returns the object store's warning, if
+    /// any, and the result of [`Store::process_settings`].
     ///
     /// # Errors
-    /// As those two.
+    /// Returns the error of either check.
     pub async fn check_server_and_objects(
         server: &Server,
         signing_key: &[u8; 32],
@@ -116,7 +119,7 @@ impl Store {
     /// Clears the moved mark of an SQLite state, and returns the destination that it had moved to.
     ///
     /// # Errors
-    /// From the database.
+    /// Returns any database error.
     pub async fn reopen_file(path: &Path) -> Result<Option<String>, StoreError> {
         Self::open_unchecked(path).await?.unmark_moved(ExpectedFederation::Any).await
     }
@@ -135,7 +138,7 @@ impl Store {
             .await
     }
 
-    /// Whether other processes, on other machines too, can use the same state: true on a server.
+    /// Returns whether processes on other machines can share this state, which is true for PostgreSQL.
     #[must_use]
     pub fn is_shared(&self) -> bool {
         matches!(self.pool, Pool::Postgres(_))
@@ -163,11 +166,14 @@ impl Store {
         let select = query_scalar::<bool>("SELECT current_setting('transaction_read_only') = 'on'");
         let (database, cause) = (self.name(), FailureCause::ReadOnly);
         let read_only = StoreError::Server { database, cause, error: "it is read-only".to_owned() };
-        select.fetch_one(&self.pool).await.map_or_else(Some, |is| is.then_some(read_only))
+        select
+            .fetch_one(&self.pool)
+            .await
+            .map_or_else(Some, |is_read_only| is_read_only.then_some(read_only))
     }
 
-    /// Returns why the database rejects writes, without paths or addresses so that any member may see it. No process
-    /// can store this as an [`Outage`](crate::Outage).
+    /// Returns why the database rejects writes, without paths or addresses so that any member may see it. A process
+    /// that cannot write is unable to store this as an [`Outage`](crate::Outage).
     pub(crate) async fn write_obstacle(&self) -> Option<String> {
         let disk = if self.is_shared() { None } else { disk::find_write_problem(&self.folder) };
         let disk = disk.map(|problem| problem.cause);
@@ -183,12 +189,12 @@ impl Store {
         Some(description.to_owned())
     }
 
-    /// The database's clock, Unix milliseconds.
+    /// Returns the database's clock in Unix milliseconds.
     pub async fn clock(&self) -> Result<i64, StoreError> {
         query_scalar(format!("SELECT {}", self.pool.clock())).fetch_one(&self.pool).await
     }
 
-    /// Closes the connections; a file's log is checkpointed.
+    /// Closes the connections. With SQLite, this checkpoints the write-ahead log.
     pub async fn close(&self) {
         self.pool.close().await;
     }

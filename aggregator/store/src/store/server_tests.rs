@@ -13,7 +13,7 @@ use crate::testing::{KEY, database, on_sqlite_and_postgres};
 use crate::{Commit, JobState, NewCertificate, StoredStudy};
 
 /// Opens `count` stores concurrently on an empty database.
-async fn processes(postgres: &Postgres, count: usize) -> Vec<Store> {
+async fn open_stores(postgres: &Postgres, count: usize) -> Vec<Store> {
     let (server, mut starting) = (database(postgres), JoinSet::new());
     for _ in 0..count {
         let server = server.clone();
@@ -22,14 +22,14 @@ async fn processes(postgres: &Postgres, count: usize) -> Vec<Store> {
     starting.join_all().await
 }
 
-fn line(number: u64, line: &str) -> Commit {
+fn log_commit(number: u64, line: &str) -> Commit {
     Commit { log_entries: vec![(number, line.to_owned())], ..Commit::default() }
 }
 
 #[tokio::test]
 async fn concurrent_processes_share_one_audit_log_and_redeem_a_token_once() {
     let Some(postgres) = Postgres::shared().unwrap() else { return };
-    let stores = processes(&postgres, 4).await;
+    let stores = open_stores(&postgres, 4).await;
     assert!(stores[0].is_shared());
     stores[0].put_token(&[1; 32], "nih", 100).await.unwrap();
     let mut running = JoinSet::new();
@@ -62,33 +62,39 @@ async fn concurrent_processes_share_one_audit_log_and_redeem_a_token_once() {
 #[tokio::test]
 async fn a_step_waits_for_no_other_job_and_a_frozen_process_loses_its_locks() {
     let Some(postgres) = Postgres::shared().unwrap() else { return };
-    let stores = processes(&postgres, 2).await;
+    let stores = open_stores(&postgres, 2).await;
     let (frozen, other) = (&stores[0], &stores[1]);
     for job in ["a", "b"] {
         other.submit(job, "toy", "spec", "local", 1, None).await.unwrap();
     }
-    let mut held = frozen.pool.begin().await.unwrap();
-    query("UPDATE job SET reason = 'late' WHERE id = 'a'").execute(&mut held).await.unwrap();
-    other.commit("b", &line(0, "goes on")).await.unwrap();
+    let mut open_transaction = frozen.pool.begin().await.unwrap();
+    query("UPDATE job SET reason = 'late' WHERE id = 'a'")
+        .execute(&mut open_transaction)
+        .await
+        .unwrap();
+    other.commit("b", &log_commit(0, "goes on")).await.unwrap();
     // The transaction is still open, so the step did not wait for it.
     let select_timeout = "SELECT current_setting('idle_in_transaction_session_timeout')";
-    assert_eq!(query_scalar::<String>(select_timeout).fetch_one(&mut held).await.unwrap(), "10s");
+    assert_eq!(
+        query_scalar::<String>(select_timeout).fetch_one(&mut open_transaction).await.unwrap(),
+        "10s"
+    );
     let shorten_timeout = "SET LOCAL idle_in_transaction_session_timeout = '300ms'";
-    query(shorten_timeout).execute(&mut held).await.unwrap();
+    query(shorten_timeout).execute(&mut open_transaction).await.unwrap();
     other.put_token(&[1; 32], "nih", 5).await.unwrap();
-    other.commit("a", &line(0, "goes on, too")).await.unwrap();
-    assert!(held.commit().await.unwrap_err().failure_cause().is_temporary());
+    other.commit("a", &log_commit(0, "goes on, too")).await.unwrap();
+    assert!(open_transaction.commit().await.unwrap_err().failure_cause().is_temporary());
     assert_eq!(frozen.job_state("a").await.unwrap(), Some((JobState::Waiting, String::new())));
 }
 
 #[tokio::test]
 async fn cancelled_waiter_does_not_hold_the_write_lock() {
     let Some(postgres) = Postgres::shared().unwrap() else { return };
-    let stores = processes(&postgres, 2).await;
-    let held = stores[0].pool.begin().await.unwrap();
+    let stores = open_stores(&postgres, 2).await;
+    let open_transaction = stores[0].pool.begin().await.unwrap();
     let waiting = stores[1].put_token(&[1; 32], "nih", 5);
     assert!(tokio::time::timeout(Duration::from_millis(200), waiting).await.is_err());
-    drop(held);
+    drop(open_transaction);
     for (token, store) in [(1, &stores[1]), (2, &stores[0])] {
         store.put_token(&[token; 32], "nih", 5).await.unwrap();
     }
@@ -104,11 +110,11 @@ async fn connect_rejects_empty_and_other_federations_databases() {
     Store::create(&server, folder, &KEY).await.unwrap();
     Store::connect(&server, folder, &KEY).await.unwrap();
     let other = [8; 32];
-    let both = [
+    let results = [
         Store::connect(&server, folder, &other).await,
         Store::create(&server, folder, &other).await,
     ];
-    assert!(both.iter().all(|opened| matches!(opened, Err(StoreError::OtherFederation(_)))));
+    assert!(results.iter().all(|opened| matches!(opened, Err(StoreError::OtherFederation(_)))));
 }
 
 #[tokio::test]
@@ -118,26 +124,28 @@ async fn unreachable_or_full_server_is_a_temporary_error() {
     let store = Store::create(&server, folder, &KEY).await.unwrap();
     store.submit("j", "toy", "spec", "local", 1, None).await.unwrap();
     postgres.stop().unwrap();
-    let at_start = Store::connect(&server, folder, &KEY).await.unwrap_err();
+    let connect_error = Store::connect(&server, folder, &KEY).await.unwrap_err();
     let probe_error = store.server_problem().await.unwrap();
-    for error in [at_start, probe_error, store.commit("j", &line(0, "a")).await.unwrap_err()] {
+    for error in
+        [connect_error, probe_error, store.commit("j", &log_commit(0, "a")).await.unwrap_err()]
+    {
         assert_eq!(error.failure_cause(), FailureCause::Unreachable, "{error}");
         assert!(error.failure_cause().is_temporary() && error.to_string().contains(&store.name()));
     }
     postgres.resume().unwrap();
-    store.commit("j", &line(0, "a")).await.unwrap();
+    store.commit("j", &log_commit(0, "a")).await.unwrap();
     assert!(store.server_problem().await.is_none());
-    // The server's own error for a full disk, without filling one.
+    // Make the server raise its disk-full error without filling a disk.
     for statement in [
         "CREATE FUNCTION no_room() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END'",
         "CREATE TRIGGER no_room BEFORE INSERT ON record EXECUTE FUNCTION no_room()",
     ] {
         query(statement).execute(&store.pool).await.unwrap();
     }
-    let full = store.commit("j", &line(1, "b")).await.unwrap_err();
-    assert_eq!(full.failure_cause(), FailureCause::Full, "{full}");
+    let disk_full_error = store.commit("j", &log_commit(1, "b")).await.unwrap_err();
+    assert_eq!(disk_full_error.failure_cause(), FailureCause::Full, "{disk_full_error}");
     query("DROP TRIGGER no_room ON record").execute(&store.pool).await.unwrap();
-    store.commit("j", &line(1, "b")).await.unwrap();
+    store.commit("j", &log_commit(1, "b")).await.unwrap();
     assert_eq!(store.job_log("j").await.unwrap(), ["a", "b"]);
 }
 
@@ -150,20 +158,21 @@ async fn commit_dropping_proxy(socket: PathBuf, armed: Arc<AtomicBool>) -> u16 {
         while let Ok((mut client, _)) = listener.accept().await {
             let (mut server, armed) = (UnixStream::connect(&socket).await.unwrap(), armed.clone());
             tokio::spawn(async move {
-                let (mut up, mut down, mut drops_response) = (vec![0; 4096], vec![0; 4096], false);
+                let (mut request_buffer, mut response_buffer, mut drops_response) =
+                    (vec![0; 4096], vec![0; 4096], false);
                 loop {
-                    let passed = tokio::select! {
-                        read = client.read(&mut up) => {
-                            let request = &up[..read.ok().filter(|read| *read > 0)?];
+                    let forwarded = tokio::select! {
+                        read = client.read(&mut request_buffer) => {
+                            let request = &request_buffer[..read.ok().filter(|read| *read > 0)?];
                             let commits = request.windows(7).any(|word| word == b"COMMIT\0");
                             drops_response |= commits && armed.swap(false, Ordering::SeqCst);
                             server.write_all(request).await
                         }
-                        read = server.read(&mut down) => {
-                            client.write_all(&down[..read.ok().filter(|read| *read > 0 && !drops_response)?]).await
+                        read = server.read(&mut response_buffer) => {
+                            client.write_all(&response_buffer[..read.ok().filter(|read| *read > 0 && !drops_response)?]).await
                         }
                     };
-                    if passed.is_err() {
+                    if forwarded.is_err() {
                         return Some(());
                     }
                 }
@@ -183,13 +192,18 @@ async fn unconfirmed_commit_is_stored_exactly_once() {
     let server = Server::parse(address.split('?').next().unwrap()).unwrap();
     let store = Store::create(&server, Path::new("."), &KEY).await.unwrap();
     store.submit("j", "toy", "spec", "local", 1, None).await.unwrap();
-    let step = Commit { sum: Some((0, vec![1, 2])), ..line(0, "first") };
+    let step = Commit { sum: Some((0, vec![1, 2])), ..log_commit(0, "first") };
     armed.store(true, Ordering::SeqCst);
-    let lost = store.commit("j", &step).await.unwrap_err();
+    let unconfirmed_error = store.commit("j", &step).await.unwrap_err();
     assert!(
-        matches!(lost, StoreError::CommitUnconfirmed { .. }) && lost.failure_cause().is_temporary()
+        matches!(unconfirmed_error, StoreError::CommitUnconfirmed { .. })
+            && unconfirmed_error.failure_cause().is_temporary()
     );
-    assert_eq!(store.job_log("j").await.unwrap(), ["first"], "it has arrived");
+    assert_eq!(
+        store.job_log("j").await.unwrap(),
+        ["first"],
+        "the commit was stored although its response was lost"
+    );
     store.commit("j", &step).await.unwrap();
     armed.store(true, Ordering::SeqCst);
     store.append_audit_entry(None, |_| Ok((0, "own".to_owned()))).await.unwrap();
@@ -201,11 +215,11 @@ async fn unconfirmed_commit_is_stored_exactly_once() {
 async fn retried_commit_is_idempotent() {
     on_sqlite_and_postgres(async |store| {
         store.submit("j", "toy", "spec", "local", 1, None).await.unwrap();
-        let step = Commit { sum: Some((0, vec![1, 2])), ..line(0, "first") };
+        let step = Commit { sum: Some((0, vec![1, 2])), ..log_commit(0, "first") };
         for _ in 0..2 {
             store.commit("j", &step).await.unwrap();
         }
-        let other = store.commit("j", &line(0, "another")).await.unwrap_err();
+        let other = store.commit("j", &log_commit(0, "another")).await.unwrap_err();
         assert_eq!(other.failure_cause(), FailureCause::Operation);
         assert_eq!(store.job_log("j").await.unwrap(), ["first"]);
     })

@@ -1,4 +1,4 @@
-//! Large values, which are stored in pieces in the database or in an object store.
+//! Large values (round sums and model states), which are stored in pieces in the database or in an object store.
 
 pub(crate) mod object_rows;
 pub(crate) mod objects;

@@ -1,4 +1,4 @@
-//! Reads large values, whole or in parts for streaming.
+//! Reads large values (round sums and model states), whole or in parts for streaming.
 
 use crate::Store;
 use crate::model::{CertifiedState, StoreError};
@@ -10,7 +10,7 @@ use crate::values::object_rows::Object;
 pub enum LargeValue {
     /// The published sum of a round.
     Sum(u32),
-    /// The newest certified state.
+    /// The latest model state that a quorum of agencies has signed.
     State,
 }
 
@@ -24,7 +24,7 @@ impl LargeValue {
     }
 
     /// Builds the query for the first piece, or for an SQL `function` of it.
-    fn first<T: FromValue>(self, job: &str, function: &'static str) -> Query<T> {
+    fn first_piece<T: FromValue>(self, job: &str, function: &'static str) -> Query<T> {
         match self {
             Self::Sum(round) => {
                 let from = "FROM published_sum WHERE job = $1 AND round = $2";
@@ -40,7 +40,7 @@ impl LargeValue {
     /// Builds the query for the 0-based piece `number`.
     pub(crate) fn piece(self, job: &str, number: u32) -> Query<Vec<u8>> {
         if number == 0 {
-            return self.first(job, "");
+            return self.first_piece(job, "");
         }
         let select = "SELECT bytes FROM piece WHERE job = $1 AND what = $2 AND number = $3";
         query_scalar(select).bind(job).bind(self.name()).bind(number)
@@ -86,8 +86,8 @@ impl Store {
         self.read_whole(self.pool.begin_reading().await?, job, LargeValue::Sum(round)).await
     }
 
-    /// The published sums by round, all of them in memory: for large models take one [`Store::sum`] at a time, or
-    /// [`Store::part`].
+    /// Returns all published sums by round, loading them into memory. For large models, read one [`Store::sum`] or
+    /// [`Store::part`] at a time instead.
     pub async fn sums(&self, job: &str) -> Result<Vec<(u32, Vec<u8>)>, StoreError> {
         let mut sums = Vec::new();
         for round in self.summed_rounds(job).await? {
@@ -119,14 +119,15 @@ impl Store {
         let Some(size) = size(&mut tx, job, value).await? else { return Ok(None) };
         let size = usize::try_from(size).unwrap_or_default();
         let mut objects = Object::all(&mut tx, (job, &value.name())).await?.into_iter().peekable();
-        // A value from a backup or a copy is in the database, apart from those of its objects that were lost.
-        let (mut bytes, mut gaps) = (Vec::new(), Vec::new());
+        // Pieces and objects can be mixed: a restored or copied value is stored in the database, except for its lost
+        // objects.
+        let (mut bytes, mut object_ranges) = (Vec::new(), Vec::new());
         for number in 0.. {
             if let Some(object) = objects.next_if(|object| object.number == number) {
                 let start = bytes.len();
                 bytes.reserve_exact(size.saturating_sub(start));
                 bytes.resize(start + usize::try_from(object.size).unwrap_or_default(), 0);
-                gaps.push((start..bytes.len(), object));
+                object_ranges.push((start..bytes.len(), object));
                 continue;
             }
             let Some(piece) = value.piece(job, number).fetch_optional(&mut tx).await? else {
@@ -139,12 +140,13 @@ impl Store {
                 bytes.extend(piece);
             }
         }
-        // Objects stay for a day after a step has replaced them.
+        // The transaction can end before the objects are read, because a replaced object is kept for a day.
         drop(tx);
-        for (range, object) in gaps {
-            let read = self.read_object(&object).await?;
-            let gap = bytes.get_mut(range).filter(|gap| gap.len() == read.len());
-            gap.ok_or(StoreError::Corrupt("object.size"))?.copy_from_slice(&read);
+        for (range, object) in object_ranges {
+            let object_bytes = self.read_object(&object).await?;
+            let destination =
+                bytes.get_mut(range).filter(|destination| destination.len() == object_bytes.len());
+            destination.ok_or(StoreError::Corrupt("object.size"))?.copy_from_slice(&object_bytes);
         }
         Ok(Some(bytes))
     }
@@ -155,7 +157,8 @@ async fn size(
     job: &str,
     value: LargeValue,
 ) -> Result<Option<u64>, StoreError> {
-    let Some(first) = value.first::<u64>(job, "length").fetch_optional(&mut *tx).await? else {
+    let Some(first) = value.first_piece::<u64>(job, "length").fetch_optional(&mut *tx).await?
+    else {
         return Ok(None);
     };
     let rest = "SELECT (SELECT coalesce(sum(length(bytes)), 0) FROM piece WHERE job = $1 AND what = $2)

@@ -1,7 +1,7 @@
-//! Writing a large value that is not in memory as a whole.
+//! Writes a large value (a round sum or model state) piece by piece, without holding all of it in memory.
 //!
-//! Neither database takes a value above 1 GB. The first piece lies in the value's own column and the rest in the table
-//! `piece`, so a small value, and one that an early version wrote whole, has no rest.
+//! Neither database accepts a value above 1 GB. The first piece is stored in the value's own column and the remaining
+//! pieces in the `piece` table. A small value, or one that an early version wrote whole, has no rows in that table.
 
 use std::io;
 
@@ -17,10 +17,10 @@ pub trait PiecewiseValue: Sync {
     /// Returns the size in bytes.
     fn size(&self) -> usize;
 
-    /// Fills `into` with the bytes starting at offset `first`.
+    /// Fills `buffer` with the bytes starting at `offset`.
     ///
     /// # Errors
-    /// If they cannot be read.
+    /// Fails if the bytes cannot be read.
     fn read(&self, first: usize, into: &mut [u8]) -> io::Result<()>;
 }
 
@@ -29,38 +29,40 @@ impl PiecewiseValue for Vec<u8> {
         self.len()
     }
 
-    fn read(&self, first: usize, into: &mut [u8]) -> io::Result<()> {
-        io::Read::read_exact(&mut self.get(first..).unwrap_or_default(), into)
+    fn read(&self, offset: usize, buffer: &mut [u8]) -> io::Result<()> {
+        io::Read::read_exact(&mut self.get(offset..).unwrap_or_default(), buffer)
     }
 }
 
 /// Replaces the value stored under `value_key`. Records its `objects` if it was uploaded, and otherwise stores all
-/// pieces of `piece` bytes except the first. Returns the bytes for the value's own column.
+/// pieces of `piece_size` bytes except the first. Returns the bytes for the value's own column.
 pub(crate) async fn write(
-    to: &mut Transaction,
+    tx: &mut Transaction,
     (job, value_key): (&str, &str),
     (value, objects): (&impl PiecewiseValue, Option<Vec<Object>>),
-    piece: usize,
+    piece_size: usize,
 ) -> Result<Vec<u8>, StoreError> {
     for delete in [
         "DELETE FROM piece WHERE job = $1 AND what = $2",
         "DELETE FROM object WHERE job = $1 AND what = $2",
     ] {
-        query(delete).bind(job).bind(value_key).execute(&mut *to).await?;
+        query(delete).bind(job).bind(value_key).execute(&mut *tx).await?;
     }
     if let Some(objects) = objects {
         for (number, object) in (0_i64..).zip(objects) {
-            object.insert((job, value_key), number).execute(&mut *to).await?;
+            object.insert((job, value_key), number).execute(&mut *tx).await?;
         }
         return Ok(Vec::new());
     }
-    for (number, first) in (1_i64..).zip((piece..value.size()).step_by(piece)) {
-        insert((job, value_key), number, read(value, first, piece)?).execute(&mut *to).await?;
+    for (number, offset) in (1_i64..).zip((piece_size..value.size()).step_by(piece_size)) {
+        insert((job, value_key), number, read(value, offset, piece_size)?)
+            .execute(&mut *tx)
+            .await?;
     }
-    read(value, 0, piece)
+    read(value, 0, piece_size)
 }
 
-/// The statement that stores a piece, counted from 0, of a value whose row exists.
+/// Builds the statement that stores the 0-based piece `number` of a value whose row already exists.
 pub(crate) fn put((job, value_key): (&str, &str), number: i64, bytes: Vec<u8>) -> Query {
     match (number, value_key) {
         (0, "state") => query("UPDATE state SET bytes = $1 WHERE job = $2").bind(bytes).bind(job),
@@ -72,20 +74,20 @@ pub(crate) fn put((job, value_key): (&str, &str), number: i64, bytes: Vec<u8>) -
     }
 }
 
-/// The statement that adds a piece to the rest of a value; they are numbered from 1.
+/// Builds the statement that inserts a row into the `piece` table, where pieces are numbered from 1.
 fn insert((job, value_key): (&str, &str), number: i64, bytes: Vec<u8>) -> Query {
     let insert = query("INSERT INTO piece (job, what, number, bytes) VALUES ($1, $2, $3, $4)");
     insert.bind(job).bind(value_key).bind(number).bind(bytes)
 }
 
-/// Reads up to `max_bytes` bytes starting at offset `first`.
+/// Reads up to `max_bytes` bytes starting at `offset`.
 pub(crate) fn read(
     value: &impl PiecewiseValue,
-    first: usize,
+    offset: usize,
     max_bytes: usize,
 ) -> Result<Vec<u8>, StoreError> {
-    let mut bytes = vec![0; max_bytes.min(value.size() - first)];
-    value.read(first, &mut bytes).map(|()| bytes).map_err(StoreError::Unreadable)
+    let mut bytes = vec![0; max_bytes.min(value.size() - offset)];
+    value.read(offset, &mut bytes).map(|()| bytes).map_err(StoreError::Unreadable)
 }
 
 #[cfg(test)]
@@ -101,8 +103,12 @@ mod tests {
             3 * MAX_PIECE_BYTES
         }
 
-        fn read(&self, first: usize, _: &mut [u8]) -> io::Result<()> {
-            if first < 2 * MAX_PIECE_BYTES { Ok(()) } else { Err(io::Error::other("a bad sector")) }
+        fn read(&self, offset: usize, _: &mut [u8]) -> io::Result<()> {
+            if offset < 2 * MAX_PIECE_BYTES {
+                Ok(())
+            } else {
+                Err(io::Error::other("a bad sector"))
+            }
         }
     }
 
@@ -110,19 +116,19 @@ mod tests {
     async fn unreadable_value_fails_permanently_and_keeps_the_old_state() {
         crate::testing::on_sqlite_and_postgres(async |store| {
             store.submit("j", "n", "spec", "local", 5, None).await.unwrap();
-            let before = CertifiedState {
+            let old_state = CertifiedState {
                 round: 0,
                 bytes: vec![7; MAX_PIECE_BYTES + 1],
                 certificate: vec![1],
             };
-            let certified = Some(before.clone());
+            let certified = Some(old_state.clone());
             store.commit("j", &Commit { certified, ..Commit::default() }).await.unwrap();
             let certified = Some(CertifiedState { round: 1, bytes: Damaged, certificate: vec![2] });
             let step = Commit { certified, ..Commit::default() };
             let error = store.commit_piecewise("j", &step).await.unwrap_err();
             assert_eq!(error.failure_cause(), FailureCause::Damaged);
             assert!(error.to_string().contains("a bad sector"), "{error}");
-            assert!(store.state("j").await.unwrap() == Some(before));
+            assert!(store.state("j").await.unwrap() == Some(old_state));
         })
         .await;
     }

@@ -1,5 +1,5 @@
-//! `aggregator doctor`: everything that still prevents work in the federation, as far as the aggregator can see it, each with
-//! the command that fixes it. It changes nothing.
+//! The `aggregator doctor` command, which lists the setup problems that the aggregator can detect, each with the
+//! command that fixes it. It changes nothing.
 
 mod members;
 
@@ -19,8 +19,9 @@ use tributary_value::calendar::format_utc;
 use super::{check, status, store};
 use crate::DataDirArg;
 
-/// Seconds by which a stored time may lie ahead of the clock, as between the machines of a cluster.
-const CLOCK_TOLERANCE: i64 = 300;
+/// Maximum number of seconds by which a stored timestamp may be ahead of the clock. It allows for clock skew within a
+/// cluster.
+const CLOCK_TOLERANCE_SECONDS: i64 = 300;
 
 // The options of `doctor`.
 #[derive(Debug, clap::Args)]
@@ -31,11 +32,11 @@ pub(crate) struct Doctor {
     options: DoctorOptions,
 }
 
-/// An aggregator under examination.
-struct Examination<'a> {
+/// The data directory, configuration and time that the checks use.
+struct DoctorContext<'a> {
     dir: &'a DataDir,
     config: &'a Config,
-    /// Unix seconds.
+    /// The current time in Unix seconds.
     now: i64,
 }
 
@@ -62,7 +63,7 @@ async fn examine(path: &Path, now: i64) -> Report {
             return report;
         }
     };
-    let aggregator = Examination { dir: &dir, config: &config, now };
+    let aggregator = DoctorContext { dir: &dir, config: &config, now };
     aggregator.check_settings(&mut report);
     if let Err(error) = aggregator.check_state(&mut report).await {
         report.problem("state", error, edit_command(&dir.config_file()));
@@ -71,17 +72,17 @@ async fn examine(path: &Path, now: i64) -> Report {
 }
 
 /// Formats an `aggregator` command line for this data directory.
-fn command(data_dir: &Path, words: &str) -> String {
-    format!("aggregator {words} --data-dir {}", quoted(data_dir))
+fn command(data_dir: &Path, subcommand: &str) -> String {
+    format!("aggregator {subcommand} --data-dir {}", quoted(data_dir))
 }
 
 fn edit_command(file: &Path) -> String {
     format!("${{EDITOR:-vi}} {}", quoted(file))
 }
 
-impl Examination<'_> {
-    fn command(&self, words: &str) -> String {
-        command(self.dir.path(), words)
+impl DoctorContext<'_> {
+    fn command(&self, subcommand: &str) -> String {
+        command(self.dir.path(), subcommand)
     }
 
     fn check_settings(&self, report: &mut Report) {
@@ -138,9 +139,11 @@ impl Examination<'_> {
         for line in store::describe_lost_objects(&store.lost_objects().await?) {
             report.note("lost-object", line);
         }
-        let newest =
+        let latest_issued_at =
             store.certificates().await?.iter().map(|certificate| certificate.issued_at).max();
-        if let Some(issued) = newest.filter(|issued| *issued > self.now + CLOCK_TOLERANCE) {
+        if let Some(issued) =
+            latest_issued_at.filter(|issued| *issued > self.now + CLOCK_TOLERANCE_SECONDS)
+        {
             let message = format!(
                 "the clock shows {}, but a certificate was issued at {}",
                 format_utc(self.now),
@@ -173,13 +176,13 @@ impl Examination<'_> {
             if ends <= self.now {
                 let message =
                     format!("the certificate of {holder} expired at {}", format_utc(ends));
-                report.problem("certificate", message, fix).about(subject);
+                report.problem("certificate", message, fix).with_subject(subject);
             } else if is_due {
                 let message = format!(
                     "the certificate of {holder} expires at {}; its holder has to renew it",
                     format_utc(ends)
                 );
-                report.note("certificate", message).about(subject).fix(fix);
+                report.note("certificate", message).with_subject(subject).with_fix(fix);
             }
         }
         Ok(())
@@ -218,7 +221,7 @@ mod tests {
                 .iter()
                 .map(Finding::name)
                 .collect::<Vec<_>>();
-            // The port of the settings may be in use on this machine.
+            // Ignore `settings` problems, because the configured port may be in use on the test machine.
             names.into_iter().filter(|name| name != "settings").collect::<Vec<_>>().join(" ")
         };
         assert_eq!(problems(now).await, "service invitation:va too-few-agencies card:nih/visits");

@@ -31,10 +31,11 @@ pub struct RemoteAnalysis<R: Args> {
     /// Run in this project, or `none`. The default is your only project that has the dataset.
     #[arg(long)]
     project: Option<String>,
-    /// Run an analysis again, at the full cost. Without this option a repeated analysis gets the stored sums, at no cost.
+    /// Run an analysis again, at the full privacy cost. Without this option a repeated analysis gets the stored sums,
+    /// at no cost.
     #[arg(long)]
     again: bool,
-    /// Show the result of an earlier analysis, or wait for it. JOB is the identifier that came with it.
+    /// Show the result of an earlier analysis, or wait for it. JOB is the identifier that was printed for it.
     #[arg(long, value_name = "JOB", conflicts_with_all = ["epsilon", "condition", "person", "plan", "study", "project", "again"])]
     job: Option<String>,
 }
@@ -45,11 +46,11 @@ struct UnlessJob<R>(Option<R>);
 
 impl<R: Args + Request> RemoteAnalysis<R> {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
-        let finished = match &self.request.0 {
+        let output = match &self.request.0 {
             Some(request) => self.analyse(&AnalysisQuestion::new(request, &self.options)?).await?,
-            None => self.show_earlier(self.job.as_deref().unwrap_or_default()).await?,
+            None => self.fetch_earlier_result(self.job.as_deref().unwrap_or_default()).await?,
         };
-        finished.print(self.options.format, self.options.svg.as_deref())
+        output.print(self.options.format, self.options.svg.as_deref())
     }
 
     async fn analyse(&self, question: &AnalysisQuestion<'_>) -> anyhow::Result<AnalysisOutput> {
@@ -66,17 +67,23 @@ impl<R: Args + Request> RemoteAnalysis<R> {
                 schema.agencies.into_iter().map(|(name, _)| name).collect(),
             ));
         }
-        // The multiplier of an exact analysis is not used.
+        // An analysis without epsilon adds no noise, so this multiplier is ignored.
         let noise = self.options.epsilon().map_or(Noise::Multiplier(0.0), Noise::Epsilon);
         let (study, project) = (self.study.as_deref(), self.project.as_deref());
-        let request = QueryRequest { question, noise, person: self.options.unit(), study, project };
-        let prepared =
+        let request = QueryRequest {
+            query: question,
+            noise,
+            person: self.options.privacy_unit(),
+            study,
+            project,
+        };
+        let prepared_query =
             driver::prepare_query(&mut ask::Backend::new(&mut client), request, &entries).await?;
-        prepared.remarks.iter().for_each(|remark| eprintln!("note: {remark}"));
+        prepared_query.remarks.iter().for_each(|remark| eprintln!("note: {remark}"));
         if self.options.plan {
-            let connected = prepared.connected_agencies();
-            let (spec, plan) = (prepared.job(&connected)?, prepared.plan(&connected)?);
-            ask::report_omitted_agencies(&prepared, &connected, &mut BTreeSet::new());
+            let connected = prepared_query.connected_agencies();
+            let (spec, plan) = (prepared_query.job(&connected)?, prepared_query.plan(&connected)?);
+            ask::report_omitted_agencies(&prepared_query, &connected, &mut BTreeSet::new());
             ask::warn_of_few_agencies(connected.len());
             super::warn(&mixed_units(&spec, &entries));
             schema.agencies.retain(|(name, _)| connected.contains(name));
@@ -84,42 +91,50 @@ impl<R: Args + Request> RemoteAnalysis<R> {
                 spec.query.as_ref().ok_or_else(|| anyhow::anyhow!("the job contains no query"))?;
             return AnalysisOutput::from_plan(question, &schema, query, Some(&plan));
         }
-        let QueryOutcome { answer: verified, is_stored, agency_count } =
-            ask::run_query(&mut client, &self.target.to_cli_option(), prepared, self.again).await?;
-        schema.agencies.retain(|(name, _)| verified.spec().agencies.contains(name));
+        let QueryOutcome { answer: verified_answer, is_stored, agency_count } =
+            ask::run_query(&mut client, &self.target.to_cli_option(), prepared_query, self.again)
+                .await?;
+        schema.agencies.retain(|(name, _)| verified_answer.spec().agencies.contains(name));
         let suffix = if is_stored {
             format!(
                 "{}: the stored sums of {}, at no further cost. --again reruns the analysis.",
-                verified.job,
-                verified.day()
+                verified_answer.job,
+                verified_answer.day()
             )
         } else {
-            format!("{}.", verified.job)
+            format!("{}.", verified_answer.job)
         };
-        finish(&verified, Some(agency_count), &suffix, &entries, |outcome| {
+        finish(&verified_answer, Some(agency_count), &suffix, &entries, |outcome| {
             question.request.finish(&schema, outcome)
         })
     }
 
-    async fn show_earlier(&self, job: &str) -> anyhow::Result<AnalysisOutput> {
+    async fn fetch_earlier_result(&self, job: &str) -> anyhow::Result<AnalysisOutput> {
         let mut client = self.target.open().await?;
-        let verified = ask::await_answer(&mut client, &self.target.to_cli_option(), job).await?;
-        let entries = super::find_entries(&mut client, &verified.spec().dataset).await?;
-        finish(&verified, None, &format!("{job}, {}.", verified.day()), &entries, Outcome::report)
+        let verified_answer =
+            ask::await_answer(&mut client, &self.target.to_cli_option(), job).await?;
+        let entries = super::find_entries(&mut client, &verified_answer.spec().dataset).await?;
+        finish(
+            &verified_answer,
+            None,
+            &format!("{job}, {}.", verified_answer.day()),
+            &entries,
+            Outcome::report,
+        )
     }
 }
 
 /// Computes the result of a verified analysis. `agency_count` is the number of agencies that have the dataset, and
 /// `suffix` is appended to the footer.
 pub(super) fn finish(
-    verified: &VerifiedAnswer,
+    verified_answer: &VerifiedAnswer,
     agency_count: Option<usize>,
     suffix: &str,
     catalogue: &[Entry],
     report: impl FnOnce(&Outcome) -> anyhow::Result<Report>,
 ) -> anyhow::Result<AnalysisOutput> {
-    let job = &verified.job;
-    let AnswerContent::Analysis(outcome) = &verified.content else {
+    let job = &verified_answer.job;
+    let AnswerContent::Analysis(outcome) = &verified_answer.content else {
         anyhow::bail!("{job} is an SQL query: `aggregator query --job {job}` shows its answer");
     };
     let mut report = report(outcome).map_err(|error| {
@@ -127,20 +142,20 @@ pub(super) fn finish(
             "{error:#}\nThe sums are stored as job {job}, so the same request costs nothing more"
         )
     })?;
-    report.warnings.extend(mixed_units(verified.spec(), catalogue));
-    let cost = verified.cost()?;
+    report.warnings.extend(mixed_units(verified_answer.spec(), catalogue));
+    let cost = verified_answer.cost()?;
     let privacy = cost.map_or_else(
         || "No noise was added.".to_owned(),
         |cost| format!("Cost to each agency: {cost}."),
     );
     let footer = format!(
         "{}.{} {privacy} {suffix}",
-        verified.describe_agencies(agency_count),
-        verified.describe_person_limit()
+        verified_answer.describe_agencies(agency_count),
+        verified_answer.describe_person_limit()
     );
     Ok(AnalysisOutput {
         report,
-        agencies: verified.spec().agencies.clone(),
+        agencies: verified_answer.spec().agencies.clone(),
         cost,
         job: Some(job.clone()),
         footer,
@@ -149,10 +164,12 @@ pub(super) fn finish(
 
 impl<R: Args> Args for UnlessJob<R> {
     fn augment_args(command: Command) -> Command {
-        let own = R::augment_args(Command::new("own"));
-        let is_own = |id: &clap::Id| own.get_arguments().any(|argument| argument.get_id() == id);
+        let analysis_arguments = R::augment_args(Command::new("own"));
+        let is_analysis_argument = |id: &clap::Id| {
+            analysis_arguments.get_arguments().any(|argument| argument.get_id() == id)
+        };
         R::augment_args(command).mut_args(|argument| {
-            if !is_own(argument.get_id()) {
+            if !is_analysis_argument(argument.get_id()) {
                 return argument;
             }
             let argument = argument.conflicts_with(JOB);

@@ -35,57 +35,59 @@ pub(super) struct QueryOutcome {
 pub(super) async fn run_query(
     client: &mut Client,
     target_option: &str,
-    mut prepared: PreparedQuery,
+    mut prepared_query: PreparedQuery,
     again: bool,
 ) -> anyhow::Result<QueryOutcome> {
-    let agency_count = prepared.agencies.len() + prepared.left_out.len();
+    let agency_count = prepared_query.agencies.len() + prepared_query.left_out.len();
     let requested_reuse = if again { Reuse::Never } else { Reuse::Allowed };
     let (mut backend, mut reuse) = (Backend::new(client), requested_reuse);
     loop {
         let QueryJob { id, spec, source } =
-            driver::submit_or_reuse(&mut backend, &mut prepared, reuse).await?;
-        report_omitted_agencies(&prepared, &spec.agencies, &mut backend.printed_notes);
-        let (client, is_earlier) = (&mut *backend.client, source != JobSource::Submitted);
+            driver::submit_or_reuse(&mut backend, &mut prepared_query, reuse).await?;
+        report_omitted_agencies(&prepared_query, &spec.agencies, &mut backend.printed_notes);
+        let (client, is_reused_job) = (&mut *backend.client, source != JobSource::Submitted);
         let outcome = interruptible(
             &id,
             target_option,
             poll_until_ended(client, target_option, &id, Some(RECONNECT_GRACE)),
         )
         .await?;
-        // Every further pass has fewer agencies or replaces an earlier job by a new one, so the loop ends.
+        // The loop terminates because every further iteration has fewer agencies or replaces a reused job with a new
+        // one.
         reuse = Reuse::Never;
         let Some((agencies, why)) = outcome.blocking_agencies() else {
-            let verified = interruptible(&id, target_option, fetch_answer(client, &id)).await?;
-            if *verified.spec() == spec {
+            let verified_answer =
+                interruptible(&id, target_option, fetch_answer(client, &id)).await?;
+            if *verified_answer.spec() == spec {
                 return Ok(QueryOutcome {
-                    answer: verified,
+                    answer: verified_answer,
                     is_stored: source == JobSource::Stored,
                     agency_count,
                 });
             }
             ensure!(
-                is_earlier,
+                is_reused_job,
                 "{id} differs from the query that was submitted: tell the agencies"
             );
             continue;
         };
         if matches!(outcome, WaitOutcome::Missing(_)) {
-            // An earlier job may be another user's, and keeps waiting.
-            if is_earlier {
+            // Do not cancel a reused job, because it may belong to another user.
+            if is_reused_job {
                 continue;
             }
             client.cancel(&id).await?;
         }
-        let has_fewer = prepared.leave_out(&agencies, &why);
-        ensure!(has_fewer || is_earlier, "no answer: {}: {why}", agencies.join(", "));
+        let removed_agencies = prepared_query.leave_out(&agencies, &why);
+        ensure!(removed_agencies || is_reused_job, "no answer: {}: {why}", agencies.join(", "));
         // The remaining agencies may have a stored answer from an earlier run that the same agency refused.
-        if has_fewer && matches!(outcome, WaitOutcome::Refused(_)) {
+        if removed_agencies && matches!(outcome, WaitOutcome::Refused(_)) {
             reuse = requested_reuse;
         }
     }
 }
 
-/// The aggregator behind a client. Progress is reported on standard error.
+/// A query backend that reaches the aggregator through a client and reports progress on standard error.
 pub(super) struct Backend<'a> {
     client: &'a mut Client,
     /// The notes about left-out agencies that were printed already.
@@ -113,18 +115,22 @@ impl QueryBackend for Backend<'_> {
         self.client.jobs().await
     }
 
-    /// The client does not trust the aggregator here: [`run_query`] compares the specification in the verified
-    /// evidence.
+    /// Always returns true. Instead of trusting the aggregator's claim, [`run_query`] compares the specification in the
+    /// verified evidence.
     async fn has_spec(&mut self, _: &str, _: &JobSpec) -> anyhow::Result<bool> {
         Ok(true)
     }
 
-    async fn submit(&mut self, prepared: &PreparedQuery, spec: &JobSpec) -> anyhow::Result<String> {
+    async fn submit(
+        &mut self,
+        prepared_query: &PreparedQuery,
+        spec: &JobSpec,
+    ) -> anyhow::Result<String> {
         ensure!(
-            self.client.is_served()?,
+            self.client.is_service_running()?,
             "the service is not running, so no agency can be queried: start it with `aggregator serve`"
         );
-        report_omitted_agencies(prepared, &spec.agencies, &mut self.printed_notes);
+        report_omitted_agencies(prepared_query, &spec.agencies, &mut self.printed_notes);
         warn_of_few_agencies(spec.agencies.len());
         eprintln!("asking {} agencies", spec.agencies.len());
         Ok(self.client.submit(spec, None).await?.0)
@@ -153,7 +159,7 @@ pub(super) async fn await_answer(
             bail!(
                 "{}: {}. Run the query again to send it to the other agencies",
                 missing.agencies.join(", "),
-                missing.why
+                missing.reason
             )
         }
     }
@@ -161,11 +167,11 @@ pub(super) async fn await_answer(
 
 /// Prints each omitted agency with the reason, unless that note was printed before.
 pub(super) fn report_omitted_agencies(
-    prepared: &PreparedQuery,
+    prepared_query: &PreparedQuery,
     agencies: &[String],
     printed_notes: &mut BTreeSet<String>,
 ) {
-    for why in prepared.omission_reasons(agencies) {
+    for why in prepared_query.omission_reasons(agencies) {
         if !printed_notes.contains(&why) {
             eprintln!("note: without {why}");
             printed_notes.insert(why);
@@ -209,8 +215,8 @@ async fn poll_until_ended(
     loop {
         let status = client.status(job).await.with_context(|| resume_hint(job, target_option))?;
         let elapsed = started.elapsed();
-        let is_late = timeout.is_some_and(|timeout| elapsed >= timeout);
-        if let Some(outcome) = WaitOutcome::from_status(&status, is_late)? {
+        let has_timed_out = timeout.is_some_and(|timeout| elapsed >= timeout);
+        if let Some(outcome) = WaitOutcome::from_status(&status, has_timed_out)? {
             return Ok(outcome);
         }
         progress.new_lines(&status, elapsed).iter().for_each(|line| eprintln!("{line}"));

@@ -69,7 +69,8 @@ pub struct Query {
     /// dataset.
     #[arg(long)]
     project: Option<String>,
-    /// Only show what leaves an agency, what it costs, and how exact the answer will be.
+    /// Show the data that would leave each agency, the privacy cost and the expected accuracy, without running the
+    /// query.
     #[arg(long)]
     plan: bool,
     /// Rerun an earlier query at the full privacy cost. By default its stored answer is shown at no cost.
@@ -100,36 +101,42 @@ impl Query {
         let mut client = self.target.open().await?;
         let target_option = self.target.to_cli_option();
         if let Some(job) = &self.job {
-            let verified = ask::await_answer(&mut client, &target_option, job).await?;
-            let entries = find_entries(&mut client, &verified.spec().dataset).await?;
-            return self.show(&verified, None, &format!("{job}, {}.", verified.day()), &entries);
+            let verified_answer = ask::await_answer(&mut client, &target_option, job).await?;
+            let entries = find_entries(&mut client, &verified_answer.spec().dataset).await?;
+            return self.show(
+                &verified_answer,
+                None,
+                &format!("{job}, {}.", verified_answer.day()),
+                &entries,
+            );
         }
-        let (prepared, entries) = self.prepare_query(&mut client).await?;
-        prepared.remarks.iter().for_each(|remark| eprintln!("note: {remark}"));
-        let connected = prepared.connected_agencies();
+        let (prepared_query, entries) = self.prepare_query(&mut client).await?;
+        prepared_query.remarks.iter().for_each(|remark| eprintln!("note: {remark}"));
+        let connected = prepared_query.connected_agencies();
         if self.plan {
-            let forecast = prepared.forecast(&connected)?;
-            ask::report_omitted_agencies(&prepared, &connected, &mut BTreeSet::new());
+            let forecast = prepared_query.forecast(&connected)?;
+            ask::report_omitted_agencies(&prepared_query, &connected, &mut BTreeSet::new());
             ask::warn_of_few_agencies(connected.len());
-            warn(&mixed_units(&prepared.job(&connected)?, &entries));
+            warn(&mixed_units(&prepared_query.job(&connected)?, &entries));
             match self.format {
                 AnswerFormat::Report => println!("{}", report::forecast(&forecast)),
                 _ => print!("{}", show::forecast(&forecast)),
             }
             return Ok(());
         }
-        let received = ask::run_query(&mut client, &target_option, prepared, self.again).await?;
-        let QueryOutcome { answer: verified, is_stored, agency_count } = received;
-        let job = &verified.job;
+        let outcome =
+            ask::run_query(&mut client, &target_option, prepared_query, self.again).await?;
+        let QueryOutcome { answer: verified_answer, is_stored, agency_count } = outcome;
+        let job = &verified_answer.job;
         let suffix = if is_stored {
-            let day = verified.day();
+            let day = verified_answer.day();
             format!(
                 "{job}: the stored answer of {day}, at no further cost. --again reruns the query."
             )
         } else {
             format!("{job}, {:.1} s.", started.elapsed().as_secs_f64())
         };
-        self.show(&verified, Some(agency_count), &suffix, &entries)
+        self.show(&verified_answer, Some(agency_count), &suffix, &entries)
     }
 
     /// Parses the query and selects the agencies that can answer it. Also returns the table's catalogue entries.
@@ -143,63 +150,71 @@ impl Query {
                 Noise::multiplier(self.noise).map_err(|problem| anyhow!("--noise: {problem}"))?
             }
         };
-        let question = ParsedQuery::parse(self.sql.as_deref().unwrap_or_default())?;
-        let entries = find_current_entries(client, question.table()).await?;
+        let parsed_query = ParsedQuery::parse(self.sql.as_deref().unwrap_or_default())?;
+        let entries = find_current_entries(client, parsed_query.table()).await?;
         let records = self.records_per_person;
         let person = self.person.clone().map(|column| Person { column, records });
         let (study, project) = (self.study.as_deref(), self.project.as_deref());
-        let request = QueryRequest { question: &question, noise, person, study, project };
-        let prepared =
+        let request = QueryRequest { query: &parsed_query, noise, person, study, project };
+        let prepared_query =
             driver::prepare_query(&mut ask::Backend::new(client), request, &entries).await?;
-        Ok((prepared, entries))
+        Ok((prepared_query, entries))
     }
 
     /// Prints an answer and a summary line with the contributing agencies, the cost and `suffix`. `agency_count` is the
-    /// number of agencies that have the table, and `catalogue` has the queried agencies' cards.
+    /// number of agencies that have the table, and `catalogue` has the queried agencies' dataset cards.
     fn show(
         &self,
-        verified: &VerifiedAnswer,
+        verified_answer: &VerifiedAnswer,
         agency_count: Option<usize>,
         suffix: &str,
         catalogue: &[Entry],
     ) -> anyhow::Result<()> {
-        let AnswerContent::Table(answer) = &verified.content else {
+        let AnswerContent::Table(answer) = &verified_answer.content else {
             let format = match self.format {
                 AnswerFormat::Table => OutputFormat::Table,
                 AnswerFormat::Csv => OutputFormat::Csv,
                 AnswerFormat::Json | AnswerFormat::Report => OutputFormat::Json,
             };
-            return analysis::finish(verified, agency_count, suffix, catalogue, Outcome::report)?
-                .print(format, None);
+            return analysis::finish(
+                verified_answer,
+                agency_count,
+                suffix,
+                catalogue,
+                Outcome::report,
+            )?
+            .print(format, None);
         };
-        let (agencies, cost) = (verified.describe_agencies(agency_count), verified.cost()?);
+        let (agencies, cost) =
+            (verified_answer.describe_agencies(agency_count), verified_answer.cost()?);
         let cost = cost.map(|cost| format!(" Cost to each agency: {cost}.")).unwrap_or_default();
-        let line = format!("{agencies}.{}{cost} {suffix}", verified.describe_person_limit());
-        match verified.failed_attempts() {
+        let summary_line =
+            format!("{agencies}.{}{cost} {suffix}", verified_answer.describe_person_limit());
+        match verified_answer.failed_attempts() {
             0 => {}
             failed => {
                 eprintln!("note: it took {} attempts, each costing at most this much", failed + 1)
             }
         }
-        let warnings = mixed_units(verified.spec(), catalogue);
+        let warnings = mixed_units(verified_answer.spec(), catalogue);
         warn(&warnings);
         match self.format {
-            AnswerFormat::Table => println!("{}{line}", show::table(answer)),
+            AnswerFormat::Table => println!("{}{summary_line}", show::table(answer)),
             AnswerFormat::Csv => print!("{}", show::csv(answer)),
             AnswerFormat::Json => print!("{}", show::json(answer, &warnings)),
             AnswerFormat::Report => {
                 let report = Report {
                     answer,
-                    cost: verified.cost()?,
-                    agencies: verified.survivor_count(),
-                    job: Some(&verified.job),
+                    cost: verified_answer.cost()?,
+                    agencies: verified_answer.survivor_count(),
+                    job: Some(&verified_answer.job),
                     warnings: &warnings,
                 };
                 println!("{}", report.to_json());
             }
         }
         if self.format != AnswerFormat::Table {
-            eprintln!("{line}");
+            eprintln!("{summary_line}");
         }
         Ok(())
     }
@@ -209,7 +224,7 @@ impl Query {
 /// stale.
 async fn find_current_entries(client: &mut Client, table: &str) -> anyhow::Result<Vec<Entry>> {
     let mut entries = find_entries(client, table).await?;
-    if !client.is_served()? {
+    if !client.is_service_running()? {
         entries.iter_mut().for_each(|entry| entry.report.away = false);
     }
     Ok(entries)

@@ -1,5 +1,5 @@
 //! Keyword search over datasets. The in-memory index is rebuilt for each search, because a federation has only hundreds
-//! of cards.
+//! of dataset cards.
 
 mod words;
 
@@ -25,24 +25,24 @@ struct Index(BTreeMap<String, BTreeMap<usize, u32>>);
 /// returns all entries in their original order.
 pub fn rank_entries(entries: Vec<Entry>, words: &str) -> Vec<Entry> {
     let Some(scores) = Index::from_entries(&entries).scores(words) else { return entries };
-    let mut found: Vec<(u32, usize, Entry)> = entries
+    let mut matches: Vec<(u32, usize, Entry)> = entries
         .into_iter()
         .enumerate()
         .filter_map(|(position, entry)| Some((*scores.get(&position)?, position, entry)))
         .collect();
-    found.sort_by_key(|(score, position, _)| (Reverse(*score), *position));
-    found.into_iter().map(|(.., entry)| entry).collect()
+    matches.sort_by_key(|(score, position, _)| (Reverse(*score), *position));
+    matches.into_iter().map(|(.., entry)| entry).collect()
 }
 
-/// Columns of a card that have one of these words, by name.
+/// Returns the visible columns of a dataset card whose name or description matches a search word, ordered by name.
 pub fn matching_columns<'a>(card: &'a DatasetCard, words: &str) -> Vec<(&'a str, &'a ColumnCard)> {
-    let wanted = search_terms(words);
+    let terms = search_terms(words);
     let has_term = |text: &str| {
-        index_terms(text).iter().any(|term| wanted.iter().any(|word| matches_term(term, word)))
+        index_terms(text).iter().any(|term| terms.iter().any(|word| matches_term(term, word)))
     };
     let visible = card.columns.iter().filter(|(_, column)| !column.hidden);
-    let found = visible.filter(|(name, column)| has_term(name) || has_term(&column.about));
-    found.map(|(name, column)| (name.as_str(), column)).collect()
+    let matches = visible.filter(|(name, column)| has_term(name) || has_term(&column.about));
+    matches.map(|(name, column)| (name.as_str(), column)).collect()
 }
 
 impl Index {
@@ -69,16 +69,16 @@ impl Index {
 
     fn add(&mut self, position: usize, weight: u32, text: &str) {
         for word in index_terms(text) {
-            let known = self.0.entry(word).or_default().entry(position).or_default();
-            *known = weight.max(*known);
+            let best_weight = self.0.entry(word).or_default().entry(position).or_default();
+            *best_weight = weight.max(*best_weight);
         }
     }
 
     /// Returns the score of each entry that contains all words, by position, or `None` for an empty search.
     fn scores(&self, words: &str) -> Option<BTreeMap<usize, u32>> {
-        let mut all: Option<BTreeMap<usize, u32>> = None;
+        let mut total_scores: Option<BTreeMap<usize, u32>> = None;
         for word in search_terms(words) {
-            let mut best: BTreeMap<usize, u32> = BTreeMap::new();
+            let mut word_scores: BTreeMap<usize, u32> = BTreeMap::new();
             let singular_term =
                 singular(&word).and_then(|singular_term| self.0.get_key_value(&singular_term));
             let known = self.0.range(word.clone()..);
@@ -86,18 +86,20 @@ impl Index {
                 known.take_while(|(term, _)| term.starts_with(&word)).chain(singular_term)
             {
                 for (position, weight) in positions {
-                    let known = best.entry(*position).or_default();
+                    let known = word_scores.entry(*position).or_default();
                     *known = (*weight).max(*known);
                 }
             }
-            all = Some(match all {
-                None => best,
-                Some(before) => before
+            total_scores = Some(match total_scores {
+                None => word_scores,
+                Some(previous_scores) => previous_scores
                     .into_iter()
-                    .filter_map(|(position, score)| Some((position, score + best.get(&position)?)))
+                    .filter_map(|(position, score)| {
+                        Some((position, score + word_scores.get(&position)?))
+                    })
                     .collect(),
             });
         }
-        all
+        total_scores
     }
 }

@@ -1,5 +1,5 @@
 //! Normalises words for search, ignoring case, accents, plurals and hyphens. Only English plurals are handled, since
-//! most cards are in English; prefix matching covers other languages.
+//! most dataset cards are in English; prefix matching covers other languages.
 
 use tributary_value::matching::unaccented;
 
@@ -12,30 +12,31 @@ pub fn search_terms(text: &str) -> Vec<String> {
 /// COVID-19, COVID 19 and COVID19 match each other.
 pub fn index_terms(text: &str) -> Vec<String> {
     let text = unaccented(text);
-    let (mut all, mut previous_part) = (Vec::new(), "");
+    let (mut terms, mut previous_part) = (Vec::new(), "");
     for word in text.split_whitespace() {
         let parts: Vec<&str> = tokens(word).collect();
         let Some((first, last)) = parts.first().zip(parts.last()) else { continue };
         if parts.len() > 1 {
-            all.push(parts.concat());
+            terms.push(parts.concat());
         }
         if previous_part.ends_with(char::is_alphabetic) && first.starts_with(char::is_numeric) {
-            all.push(format!("{previous_part}{first}"));
+            terms.push(format!("{previous_part}{first}"));
         }
         previous_part = last;
         for part in parts {
-            all.push(part.to_owned());
-            all.extend(singular(part));
-            let number = part.find(char::is_numeric).filter(|at| *at > 0);
-            all.extend(number.and_then(|at| part.get(at..)).map(str::to_owned));
+            terms.push(part.to_owned());
+            terms.extend(singular(part));
+            let first_digit = part.find(char::is_numeric).filter(|at| *at > 0);
+            terms.extend(first_digit.and_then(|at| part.get(at..)).map(str::to_owned));
         }
     }
-    all
+    terms
 }
 
 /// Whether an index term starts with the search term or equals its singular.
-pub fn matches_term(term: &str, wanted: &str) -> bool {
-    term.starts_with(wanted) || singular(wanted).is_some_and(|singular_form| term == singular_form)
+pub fn matches_term(term: &str, search_term: &str) -> bool {
+    term.starts_with(search_term)
+        || singular(search_term).is_some_and(|singular_form| term == singular_form)
 }
 
 /// Splits a text into runs of letters and digits.
@@ -43,14 +44,16 @@ fn tokens(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty())
 }
 
-/// The singular of what looks like a plural.
+/// Returns the singular of a word that has an English plural ending, or `None` for other words.
 pub fn singular(word: &str) -> Option<String> {
-    let stem = |end: &str| word.strip_suffix(end).filter(|stem| stem.chars().count() > 2);
+    let stem = |suffix: &str| word.strip_suffix(suffix).filter(|stem| stem.chars().count() > 2);
     if let Some(stem) = stem("ies") {
         return Some(format!("{stem}y"));
     }
     let sibilants = ["ss", "sh", "ch", "x", "z"];
-    if let Some(stem) = stem("es").filter(|stem| sibilants.iter().any(|end| stem.ends_with(end))) {
+    if let Some(stem) =
+        stem("es").filter(|stem| sibilants.iter().any(|suffix| stem.ends_with(suffix)))
+    {
         return Some(stem.to_owned());
     }
     stem("s").filter(|stem| !stem.ends_with(['s', 'u', 'i'])).map(str::to_owned)

@@ -8,8 +8,8 @@ use std::collections::{HashMap, HashSet};
 use tributary_ledger::{Entry, Head, verify_lines_after};
 use tributary_secagg::VerifyingKey;
 
-/// The kinds of entries with which a state continues from an earlier point.
-const ROLLBACKS: [&str; 2] = ["backup-restored", "state-reopened"];
+/// The audit event kinds that mark a rollback of the aggregator's state to an earlier point.
+const ROLLBACK_KINDS: [&str; 2] = ["backup-restored", "state-reopened"];
 
 /// A copy of the audit log, split at its restores.
 #[derive(Debug)]
@@ -21,14 +21,14 @@ pub struct Branches {
 }
 
 impl Branches {
-    /// Splits a copy. Returns `None` unless every line is signed and follows an earlier one, and every branch begins with a
-    /// restore. Lines may be repeated, because a restored state sends some again.
+    /// Splits a copy. Returns `None` unless every line is signed and follows an earlier one, and every branch begins
+    /// with a restore. Lines may be repeated, because the aggregator resends some entries after a restore.
     pub fn split(lines: &[String], key: &VerifyingKey) -> Option<Self> {
         let mut entries: Vec<(Entry, &String)> = Vec::new();
         let mut by_hash = HashMap::new();
         for line in lines {
             let entry: Entry = serde_json::from_str(line).ok()?;
-            let parent = by_hash.get(&entry.previous).and_then(|&at: &usize| entries.get(at));
+            let parent = by_hash.get(&entry.previous).and_then(|&index: &usize| entries.get(index));
             let head = parent.map_or_else(Head::default, |(parent, _)| Head {
                 length: parent.sequence + 1,
                 hash: parent.hash.clone(),
@@ -37,20 +37,21 @@ impl Branches {
             if by_hash.contains_key(&entry.hash) {
                 continue;
             }
-            let continues = entries.last().is_none_or(|(last, _)| last.hash == entry.previous);
-            if !continues && !ROLLBACKS.contains(&entry.kind.as_str()) {
+            let extends_last_entry =
+                entries.last().is_none_or(|(last, _)| last.hash == entry.previous);
+            if !extends_last_entry && !ROLLBACK_KINDS.contains(&entry.kind.as_str()) {
                 return None;
             }
             by_hash.insert(entry.hash.clone(), entries.len());
             entries.push((entry, line));
         }
-        entries.iter().find(|(entry, _)| ROLLBACKS.contains(&entry.kind.as_str()))?;
-        let parent = |&at: &usize| by_hash.get(&entries.get(at)?.0.previous).copied();
+        entries.iter().find(|(entry, _)| ROLLBACK_KINDS.contains(&entry.kind.as_str()))?;
+        let parent = |&index: &usize| by_hash.get(&entries.get(index)?.0.previous).copied();
         let current_branch: HashSet<_> =
             std::iter::successors(entries.len().checked_sub(1), parent).collect();
         let mut branches = Self { current: Vec::new(), lost: Vec::new() };
-        for (at, (entry, line)) in entries.into_iter().enumerate() {
-            if current_branch.contains(&at) {
+        for (index, (entry, line)) in entries.into_iter().enumerate() {
+            if current_branch.contains(&index) {
                 branches.current.push(line.clone());
             } else {
                 branches.lost.push(entry);
@@ -93,19 +94,20 @@ mod tests {
             Branches::split(&lines, &identity.verifying_key())
         };
 
-        let found = split(&[&first, &second, &revoked, &second, &restore, &next]).unwrap();
-        assert_eq!(found.current, [&first, &second, &restore, &next].map(String::clone));
-        assert_eq!(found.describe_lost(), "  entry 3  2026-01-01T00:00:00Z  revoked  {}\n");
+        let branches = split(&[&first, &second, &revoked, &second, &restore, &next]).unwrap();
+        assert_eq!(branches.current, [&first, &second, &restore, &next].map(String::clone));
+        assert_eq!(branches.describe_lost(), "  entry 3  2026-01-01T00:00:00Z  revoked  {}\n");
 
-        // A newer backup turns up and is restored, which abandons the first restore's branch.
-        let again = append(&mut chain, "backup-restored");
-        let found = split(&[&first, &second, &revoked, &restore, &next, &again]).unwrap();
-        assert_eq!((found.current.len(), found.lost.len()), (4, 2));
+        // A newer backup is then restored, which abandons the first restore's branch.
+        let second_restore = append(&mut chain, "backup-restored");
+        let branches =
+            split(&[&first, &second, &revoked, &restore, &next, &second_restore]).unwrap();
+        assert_eq!((branches.current.len(), branches.lost.len()), (4, 2));
 
-        let other = append(&mut forged, "admitted");
-        let changed = revoked.replace("revoked", "renewed");
-        assert!(split(&[&first, &second, &revoked, &other, &restore]).is_none());
-        assert!(split(&[&first, &second, &changed, &restore]).is_none());
+        let forged_entry = append(&mut forged, "admitted");
+        let tampered_entry = revoked.replace("revoked", "renewed");
+        assert!(split(&[&first, &second, &revoked, &forged_entry, &restore]).is_none());
+        assert!(split(&[&first, &second, &tampered_entry, &restore]).is_none());
         assert!(split(&[&first, &revoked, &restore]).is_none(), "a line is missing");
         assert!(split(&[&first, &second, &second]).is_none(), "nothing was restored");
     }

@@ -10,7 +10,8 @@ use tributary_store::BackupIndex;
 
 /// The database of a full backup.
 pub(super) const STATE: &str = "aggregator.db";
-/// The database of an incremental backup. Its other name keeps older software from restoring it as a state.
+/// The database of an incremental backup. The distinct file name prevents older software from restoring it as a
+/// complete database.
 pub(super) const CHANGES: &str = "changes.db";
 /// The [`BackupIndex`]. Its hash identifies the backup.
 pub(super) const INDEX: &str = "index.json";
@@ -19,14 +20,14 @@ pub(super) const BASE: &str = "base.json";
 
 /// Maximum number of backups in one chain. The next one is a full backup again, which bounds the time and the risk of a
 /// restore.
-const MAX_CHAIN: usize = 500;
+const MAX_CHAIN_LENGTH: usize = 500;
 
 /// The base of an incremental backup.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct BaseReference {
     /// The base's path when the incremental backup was made.
     path: PathBuf,
-    /// The SHA-256 of its index, in hex.
+    /// The SHA-256 of the base's index, in hex.
     index_sha256: String,
 }
 
@@ -58,19 +59,19 @@ impl BackupFile {
         index.with_context(|| format!("{INDEX} of backup {}", self.path.display()))
     }
 
-    /// The files that a restore of this one needs, from the full backup to this one.
+    /// Returns the backups needed to restore this backup, ordered from the full backup to this one.
     pub(super) fn chain(self) -> anyhow::Result<Vec<Self>> {
         let mut chain = vec![self];
         while let Some(base) = chain.last().map(Self::find_base).transpose()?.flatten() {
-            ensure!(chain.len() < MAX_CHAIN, "{} has too many bases", base.path.display());
+            ensure!(chain.len() < MAX_CHAIN_LENGTH, "{} has too many bases", base.path.display());
             chain.push(base);
         }
         chain.reverse();
         Ok(chain)
     }
 
-    /// Whether both files are in one folder, however their paths spell it.
-    pub fn is_beside(&self, other: &Self) -> bool {
+    /// Returns whether both files are in the same folder, comparing canonical paths.
+    pub fn is_in_same_folder(&self, other: &Self) -> bool {
         let folder = |file: &Self| fs::canonicalize(file.path.with_file_name(".")).ok();
         folder(self) == folder(other)
     }
@@ -88,7 +89,8 @@ impl BackupFile {
         self.contents.files.get(INDEX).map(|item| &item.sha256)
     }
 
-    /// Looks beside this file, then for a renamed file in its folder, then in the original place.
+    /// Finds this backup's base: by name in the same folder, then by index hash among that folder's files, then at its
+    /// original path. Returns `None` for a full backup.
     fn find_base(&self) -> anyhow::Result<Option<Self>> {
         let Some(base) = &self.base else { return Ok(None) };
         let name = base.path.file_name().unwrap_or_default();
@@ -109,8 +111,9 @@ impl BackupFile {
     }
 }
 
-/// The base for a new backup: this file, or the newest backup in this folder. The inner error says why the new backup has
-/// to be a full one. The whole chain is read, because a backup on a damaged base could not be restored.
+/// Selects the base for a new backup: the file `path`, or the newest backup in the folder `path`. The inner error is
+/// the reason why a full backup is needed instead. The whole chain is verified, because a backup with a damaged base
+/// could not be restored.
 ///
 /// # Errors
 /// If the path is neither a folder nor a backup.
@@ -136,8 +139,8 @@ pub(super) fn choose_base(
     };
     let reference = BaseReference { path: std::path::absolute(&file.path)?, index_sha256 };
     Ok(match file.verified_chain() {
-        Ok(chain) if chain.len() < MAX_CHAIN => Ok((reference, index)),
-        Ok(_) => Err(format!("the chain has reached {MAX_CHAIN} backups")),
+        Ok(chain) if chain.len() < MAX_CHAIN_LENGTH => Ok((reference, index)),
+        Ok(_) => Err(format!("the chain has reached {MAX_CHAIN_LENGTH} backups")),
         Err(error) => Err(format!("{error:#}")),
     })
 }
@@ -154,11 +157,11 @@ pub(super) async fn merge(chain: &[BackupFile], scratch: &Path) -> anyhow::Resul
     let (full, incremental) = chain.split_first().context("there is no backup")?;
     archive::unpack_file(&full.path, STATE, &state)?;
     for file in incremental {
-        let applying = || format!("applying {}", file.path.display());
+        let error_context = || format!("applying {}", file.path.display());
         archive::unpack_file(&file.path, CHANGES, &changes)?;
-        let index = file.index()?.with_context(applying)?;
-        index.merge(&state, &changes).await.with_context(applying)?;
-        fs::remove_file(&changes).with_context(applying)?;
+        let index = file.index()?.with_context(error_context)?;
+        index.merge(&state, &changes).await.with_context(error_context)?;
+        fs::remove_file(&changes).with_context(error_context)?;
     }
     fs::File::open(&state)?.sync_all().with_context(|| format!("writing {}", state.display()))?;
     Ok(state)

@@ -1,9 +1,8 @@
-//! A backup of the aggregator: the state database, the configuration, the authority's certificate and, if they are
-//! asked for, the keys.
+//! Backups of the aggregator: the database, the configuration, the CA certificate and, on request, the secret keys.
 //!
-//! The state is one SQLite file there, wherever it is kept, copied at one moment, also while the service runs. An
-//! incremental backup holds only what has changed since its base. This module must stay independent of the database
-//! schema.
+//! A backup holds the state as one SQLite file, whichever database and object store are in use. The file is a
+//! consistent snapshot, even while the service runs. An incremental backup holds only the changes since an earlier
+//! backup, its base. This module must stay independent of the database schema.
 
 pub mod branches;
 mod chain;
@@ -20,11 +19,11 @@ pub use self::chain::BackupFile;
 use self::chain::{BASE, CHANGES, INDEX, STATE};
 use crate::data_dir::DataDir;
 
-/// The authority that is replacing the present one, and its key.
+/// File names of the new certificate authority's certificate and key during a rotation.
 const NEXT_AUTHORITY: &str = "ca-next.pem";
 const NEXT_KEY: &str = "ca-next-key.pem";
 
-/// A backup that was made.
+/// The result of creating a backup.
 #[derive(Debug)]
 pub struct CreatedBackup {
     /// The files in the backup.
@@ -48,7 +47,7 @@ fn parts(dir: &DataDir, is_rotating: bool) -> Vec<BackupPart> {
     let part = |name, rule, secret| BackupPart { name, path: dir.path().join(name), rule, secret };
     let mut parts = vec![
         part(STATE, RestoreRule::MustBeAbsent, false),
-        // The operator's configuration wins over an older one.
+        // An existing configuration takes precedence over the one in the backup.
         part(crate::config::FILE, RestoreRule::KeepExisting, false),
         part("ca.pem", RestoreRule::MustMatch, false),
         // The release key is created for the first release, so an existing one has signed releases and must be kept.
@@ -73,7 +72,7 @@ fn parts(dir: &DataDir, is_rotating: bool) -> Vec<BackupPart> {
 pub async fn create(
     dir: &DataDir,
     (out, base): (&Path, Option<&Path>),
-    keys: bool,
+    with_keys: bool,
     now: i64,
 ) -> anyhow::Result<CreatedBackup> {
     let staging = StagingFolder::create_beside(out)?;
@@ -82,9 +81,9 @@ pub async fn create(
         Some(Err(why)) => (None, Some(why)),
         None => (None, None),
     };
-    let copy = staging.path().join(STATE);
+    let snapshot_path = staging.path().join(STATE);
     let store = dir.store().await?;
-    let index = store.snapshot_since(&copy, base.as_ref().map(|(_, index)| index)).await;
+    let index = store.snapshot_since(&snapshot_path, base.as_ref().map(|(_, index)| index)).await;
     store.close().await;
     let uses_external_storage = store.is_shared() || store.objects_location().is_some();
     let disk_hint = if uses_external_storage { "" } else { "; is the disk full?" };
@@ -93,11 +92,11 @@ pub async fn create(
 
     let is_rotating = [NEXT_AUTHORITY, NEXT_KEY].iter().all(|name| dir.path().join(name).exists());
     let mut parts = parts(dir, is_rotating);
-    let mut extra = vec![(INDEX, serde_json::to_vec(&index)?)];
+    let mut metadata_files = vec![(INDEX, serde_json::to_vec(&index)?)];
     let base = match base {
         Some((base, _)) if index.is_incremental() => {
             parts.iter_mut().filter(|part| part.name == STATE).for_each(|part| part.name = CHANGES);
-            extra.push((BASE, serde_json::to_vec(&base)?));
+            metadata_files.push((BASE, serde_json::to_vec(&base)?));
             Some(base.path().to_owned())
         }
         Some((base, _)) => {
@@ -108,12 +107,12 @@ pub async fn create(
         }
         None => None,
     };
-    for (name, json) in extra {
+    for (name, json) in metadata_files {
         let path = staging.path().join(name);
         std::fs::write(&path, json).with_context(|| format!("writing {}", path.display()))?;
         parts.push(BackupPart { name, path, rule: RestoreRule::MustMatch, secret: false });
     }
-    let contents = staging.finish(out, &parts, &copy, (keys, now))?;
+    let contents = staging.finish(out, &parts, &snapshot_path, (with_keys, now))?;
     Ok(CreatedBackup { contents, index, base, why_full })
 }
 
@@ -125,11 +124,12 @@ pub fn verify(file: &Path) -> anyhow::Result<Vec<BackupFile>> {
     BackupFile::open(file)?.verified_chain()
 }
 
-/// Puts a backup back into a directory without a database. `keys` is a folder with the keys, for
-/// a backup without them; keys that lie in the directory already stay.
+/// Restores a backup into a directory that has no database. `keys` is a folder with the secret keys, needed if the
+/// backup omits them. Keys that are already in the directory are kept.
 ///
 /// # Errors
-/// If the file or a base of it is damaged, or the directory has something else already; then nothing is changed.
+/// The backup or one of its bases is damaged, or the directory has conflicting files. Nothing is changed in either
+/// case.
 pub async fn restore(file: &Path, dir: &DataDir, keys: Option<&Path>) -> anyhow::Result<Contents> {
     let backup = BackupFile::open(file)?;
     let parts = parts_to_restore(dir, &backup.contents);
@@ -156,10 +156,11 @@ pub async fn restore(file: &Path, dir: &DataDir, keys: Option<&Path>) -> anyhow:
 /// Lists the files to restore. If the backup was made during a CA rotation that the directory has since finished, the
 /// directory keeps its authority.
 fn parts_to_restore(dir: &DataDir, contents: &Contents) -> Vec<BackupPart> {
-    let present = std::fs::read(dir.path().join("ca.pem")).ok().map(|pem| sha256(&pem));
-    let next = contents.files.get(NEXT_AUTHORITY).map(|item| &item.sha256);
-    if next.is_none() || next != present.as_ref() || !dir.ca_key().exists() {
-        return parts(dir, next.is_some());
+    let current_ca_hash = std::fs::read(dir.path().join("ca.pem")).ok().map(|pem| sha256(&pem));
+    let next_ca_hash = contents.files.get(NEXT_AUTHORITY).map(|item| &item.sha256);
+    if next_ca_hash.is_none() || next_ca_hash != current_ca_hash.as_ref() || !dir.ca_key().exists()
+    {
+        return parts(dir, next_ca_hash.is_some());
     }
     let mut parts = parts(dir, false);
     parts.retain(|part| !["ca.pem", "ca-key.pem"].contains(&part.name));

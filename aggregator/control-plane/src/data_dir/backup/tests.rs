@@ -25,18 +25,18 @@ async fn backup_round_trips_without_overwriting_files() {
     let root = tempfile::tempdir().unwrap();
     let dir = populated_data_dir(&root.path().join("a")).await;
     let file = root.path().join("b.tar");
-    let made = create(&dir, (&file, None), true, 7).await.unwrap().contents;
-    assert_eq!((made.keys, made.files.len()), (true, 7));
+    let contents = create(&dir, (&file, None), true, 7).await.unwrap().contents;
+    assert_eq!((contents.keys, contents.files.len()), (true, 7));
     assert!(
         create(&dir, (&file, None), true, 7).await.unwrap_err().to_string().contains("already")
     );
-    // The directory itself still has its database.
+    // Restoring into the original directory fails, because it still has its database.
     assert!(restore(&file, &dir, None).await.unwrap_err().to_string().contains("move that file"));
-    let new = DataDir::new_unchecked(&root.path().join("new"));
-    assert_eq!(restore(&file, &new, None).await.unwrap(), made);
-    assert_eq!(job_count(&new).await, 1);
-    assert_eq!(*tributary_files::read_secret(&new.ca_key()).unwrap(), "ca-key.pem");
-    assert_eq!(fs::read_dir(root.path()).unwrap().count(), 3, "no scratch is left");
+    let restored_dir = DataDir::new_unchecked(&root.path().join("new"));
+    assert_eq!(restore(&file, &restored_dir, None).await.unwrap(), contents);
+    assert_eq!(job_count(&restored_dir).await, 1);
+    assert_eq!(*tributary_files::read_secret(&restored_dir.ca_key()).unwrap(), "ca-key.pem");
+    assert_eq!(fs::read_dir(root.path()).unwrap().count(), 3, "no staging folder remains");
 }
 
 #[tokio::test]
@@ -46,12 +46,12 @@ async fn restoring_a_keyless_backup_requires_a_key_folder() {
     let file = root.path().join("b.tar");
     create(&dir, (&file, None), false, 7).await.unwrap();
     assert!(!fs::read(&file).unwrap().windows(10).any(|w| w == b"ca-key.pem"));
-    let new = DataDir::new_unchecked(&root.path().join("new"));
-    let error = restore(&file, &new, None).await.unwrap_err().to_string();
-    assert!(error.contains("--keys") && !new.path().exists(), "{error}");
-    restore(&file, &new, Some(dir.path())).await.unwrap();
-    assert_eq!(job_count(&new).await, 1);
-    // Another authority's directory is not mixed with this state.
+    let restored_dir = DataDir::new_unchecked(&root.path().join("new"));
+    let error = restore(&file, &restored_dir, None).await.unwrap_err().to_string();
+    assert!(error.contains("--keys") && !restored_dir.path().exists(), "{error}");
+    restore(&file, &restored_dir, Some(dir.path())).await.unwrap();
+    assert_eq!(job_count(&restored_dir).await, 1);
+    // A directory that has a different certificate authority is rejected.
     let other = populated_data_dir(&root.path().join("other")).await;
     fs::remove_file(other.database()).unwrap();
     fs::write(other.path().join("ca.pem"), "another").unwrap();
@@ -65,19 +65,20 @@ async fn a_damaged_backup_changes_nothing() {
     let dir = populated_data_dir(&root.path().join("a")).await;
     let file = root.path().join("b.tar");
     create(&dir, (&file, None), true, 7).await.unwrap();
-    let good = fs::read(&file).unwrap();
-    let at = good.windows(4).rposition(|w| w == b"spec").unwrap();
-    let mut flipped = good.clone();
+    let intact_bytes = fs::read(&file).unwrap();
+    let at = intact_bytes.windows(4).rposition(|w| w == b"spec").unwrap();
+    let mut flipped = intact_bytes.clone();
     flipped[at] ^= 1;
-    for bad in [&flipped[..], &good[..good.len() / 2], b"no archive", b""] {
-        fs::write(&file, bad).unwrap();
-        let new = DataDir::new_unchecked(&root.path().join("new"));
-        let error = format!("{:#}", restore(&file, &new, None).await.unwrap_err());
-        assert!(error.contains("damaged") && !new.path().exists(), "{error}");
+    for damaged_bytes in [&flipped[..], &intact_bytes[..intact_bytes.len() / 2], b"no archive", b""]
+    {
+        fs::write(&file, damaged_bytes).unwrap();
+        let restored_dir = DataDir::new_unchecked(&root.path().join("new"));
+        let error = format!("{:#}", restore(&file, &restored_dir, None).await.unwrap_err());
+        assert!(error.contains("damaged") && !restored_dir.path().exists(), "{error}");
     }
 }
 
-/// Submits a job and backs up into `folder`, on the newest backup there.
+/// Submits a job and creates a backup in `folder`, using the newest backup there as the base.
 async fn next_backup(dir: &DataDir, folder: &Path, number: i64) -> CreatedBackup {
     let store = dir.store().await.unwrap();
     store.submit(&format!("j{number}"), "n", "spec", "local", 5, None).await.unwrap();
@@ -89,35 +90,37 @@ async fn next_backup(dir: &DataDir, folder: &Path, number: i64) -> CreatedBackup
 #[tokio::test]
 async fn a_chain_is_restored_from_its_newest_file_and_a_broken_one_is_not_continued() {
     let root = tempfile::tempdir().unwrap();
-    let at = |name: &str| root.path().join(name);
-    let dir = populated_data_dir(&at("a")).await;
-    fs::create_dir(at("backups")).unwrap();
-    assert!(next_backup(&dir, &at("backups"), 1).await.why_full.is_some());
+    let path_of = |name: &str| root.path().join(name);
+    let dir = populated_data_dir(&path_of("a")).await;
+    fs::create_dir(path_of("backups")).unwrap();
+    assert!(next_backup(&dir, &path_of("backups"), 1).await.why_full.is_some());
     for number in [2, 3] {
-        let base = next_backup(&dir, &at("backups"), number).await.base;
-        assert_eq!(base, Some(at(&format!("backups/{}.tar", number - 1))));
+        let base = next_backup(&dir, &path_of("backups"), number).await.base;
+        assert_eq!(base, Some(path_of(&format!("backups/{}.tar", number - 1))));
     }
-    fs::rename(at("backups"), at("moved")).unwrap();
-    fs::rename(at("moved/1.tar"), at("moved/renamed")).unwrap();
-    assert_eq!(verify(&at("moved/3.tar")).unwrap().len(), 3);
+    fs::rename(path_of("backups"), path_of("moved")).unwrap();
+    fs::rename(path_of("moved/1.tar"), path_of("moved/renamed")).unwrap();
+    assert_eq!(verify(&path_of("moved/3.tar")).unwrap().len(), 3);
     for (name, count) in [("2", 3), ("3", 4)] {
-        let new = DataDir::new_unchecked(&at(name));
-        restore(&at(&format!("moved/{name}.tar")), &new, None).await.unwrap();
-        assert_eq!(job_count(&new).await, count);
+        let restored_dir = DataDir::new_unchecked(&path_of(name));
+        restore(&path_of(&format!("moved/{name}.tar")), &restored_dir, None).await.unwrap();
+        assert_eq!(job_count(&restored_dir).await, count);
     }
-    let error = restore(&at("moved/3.tar"), &dir, None).await.unwrap_err().to_string();
+    let error = restore(&path_of("moved/3.tar"), &dir, None).await.unwrap_err().to_string();
     assert!(error.contains("move that file"), "{error}");
 
-    let (good, new) = (fs::read(at("moved/2.tar")).unwrap(), DataDir::new_unchecked(&at("new")));
-    let mut flipped = good.clone();
-    flipped[good.len() / 2] ^= 1;
-    for bad in [&flipped[..], &good[..good.len() / 2]] {
-        fs::write(at("moved/2.tar"), bad).unwrap();
-        verify(&at("moved/3.tar")).unwrap_err();
-        let error = restore(&at("moved/3.tar"), &new, None).await.unwrap_err().to_string();
-        assert!(error.contains("2.tar") && !new.path().exists(), "{error}");
+    let (intact_bytes, restored_dir) =
+        (fs::read(path_of("moved/2.tar")).unwrap(), DataDir::new_unchecked(&path_of("new")));
+    let mut flipped = intact_bytes.clone();
+    flipped[intact_bytes.len() / 2] ^= 1;
+    for damaged_bytes in [&flipped[..], &intact_bytes[..intact_bytes.len() / 2]] {
+        fs::write(path_of("moved/2.tar"), damaged_bytes).unwrap();
+        verify(&path_of("moved/3.tar")).unwrap_err();
+        let error =
+            restore(&path_of("moved/3.tar"), &restored_dir, None).await.unwrap_err().to_string();
+        assert!(error.contains("2.tar") && !restored_dir.path().exists(), "{error}");
     }
-    let full = next_backup(&dir, &at("moved"), 4).await;
+    let full = next_backup(&dir, &path_of("moved"), 4).await;
     assert!(full.base.is_none() && full.why_full.unwrap().contains("2.tar"));
 }
 
@@ -149,28 +152,33 @@ async fn a_backup_during_a_rotation_restores_both_authorities_unless_the_rotatio
     use crate::identity::authorities::{self, Authorities};
 
     let root = tempfile::tempdir().unwrap();
-    let at = |name: &str| root.path().join(name);
-    let (dir, now) = (populated_data_dir(&at("a")).await, std::time::SystemTime::now());
+    let path_of = |name: &str| root.path().join(name);
+    let (dir, now) = (populated_data_dir(&path_of("a")).await, std::time::SystemTime::now());
     let first = authorities::create(&dir, "test", now).unwrap().fingerprint();
     let next = authorities::rotate(&dir, "test", now).unwrap();
-    create(&dir, (&at("keys.tar"), None), true, 7).await.unwrap();
-    let without = create(&dir, (&at("plain.tar"), None), false, 7).await.unwrap().contents;
-    assert!(was_made_during_rotation(&without) && !without.files.contains_key(NEXT_KEY));
-    let error =
-        restore(&at("plain.tar"), &DataDir::new_unchecked(&at("none")), None).await.unwrap_err();
+    create(&dir, (&path_of("keys.tar"), None), true, 7).await.unwrap();
+    let keyless_contents =
+        create(&dir, (&path_of("plain.tar"), None), false, 7).await.unwrap().contents;
+    assert!(
+        was_made_during_rotation(&keyless_contents)
+            && !keyless_contents.files.contains_key(NEXT_KEY)
+    );
+    let error = restore(&path_of("plain.tar"), &DataDir::new_unchecked(&path_of("none")), None)
+        .await
+        .unwrap_err();
     assert!(error.to_string().contains(NEXT_KEY), "{error}");
-    let loaded = |dir: &DataDir| {
+    let authority_fingerprints = |dir: &DataDir| {
         let found = Authorities::load(dir).unwrap();
         (found.serving().fingerprint(), found.issuing().fingerprint())
     };
     for (name, keys) in [("keys", None), ("plain", Some(dir.path()))] {
-        let new = DataDir::new_unchecked(&at(name));
-        restore(&at(&format!("{name}.tar")), &new, keys).await.unwrap();
-        assert_eq!(loaded(&new), (first, next));
+        let restored_dir = DataDir::new_unchecked(&path_of(name));
+        restore(&path_of(&format!("{name}.tar")), &restored_dir, keys).await.unwrap();
+        assert_eq!(authority_fingerprints(&restored_dir), (first, next));
     }
 
     authorities::retire(&dir).unwrap();
-    fs::rename(dir.database(), at("old.db")).unwrap();
-    restore(&at("keys.tar"), &dir, None).await.unwrap();
-    assert_eq!((loaded(&dir), job_count(&dir).await), ((next, next), 1));
+    fs::rename(dir.database(), path_of("old.db")).unwrap();
+    restore(&path_of("keys.tar"), &dir, None).await.unwrap();
+    assert_eq!((authority_fingerprints(&dir), job_count(&dir).await), ((next, next), 1));
 }

@@ -14,7 +14,7 @@ use tributary_transport::{EnrolmentToken, Fingerprint, Member};
 use super::Secret;
 use crate::unix_now;
 
-/// The page where a code is typed.
+/// The portal page on which the user enters a code.
 pub const PAGE_PATH: &str = "/connect";
 /// The endpoint that issues a code. It takes a form with the field `machine`.
 pub const BEGIN_PATH: &str = "/connect/begin";
@@ -29,8 +29,8 @@ const TOKEN_SECONDS: u32 = 300;
 
 /// The code alphabet has no vowels, to avoid words, and no look-alike characters (RFC 8628, 6.1). Eight letters give
 /// 34.5 bits.
-const LETTERS: &[u8; 20] = b"BCDFGHJKLMNPQRSTVWXZ";
-const LENGTH: usize = 8;
+const CODE_ALPHABET: &[u8; 20] = b"BCDFGHJKLMNPQRSTVWXZ";
+const CODE_LENGTH: usize = 8;
 
 /// Maximum length of a command's description of its machine.
 const MAX_MACHINE_CHARS: usize = 100;
@@ -38,8 +38,8 @@ const MAX_MACHINE_CHARS: usize = 100;
 /// Delay before each code is issued. Unauthenticated clients can request codes, and each is a row in the store that
 /// rounds also use. Issuing them one at a time bounds the rows to 6,000 per process, and a flood never evicts another
 /// user's code.
-const PAUSE: Duration = Duration::from_millis(100);
-static ISSUING: Semaphore = Semaphore::const_new(1);
+const ISSUE_DELAY: Duration = Duration::from_millis(100);
+static ISSUE_PERMIT: Semaphore = Semaphore::const_new(1);
 
 /// The response that starts the device flow.
 #[derive(Serialize, Deserialize)]
@@ -80,10 +80,11 @@ impl Code {
     pub fn parse(typed: &str) -> Option<Self> {
         let letters = typed.chars().filter(|c| !c.is_whitespace() && *c != '-');
         let mut code: String = letters.map(|c| c.to_ascii_uppercase()).collect();
-        if code.len() != LENGTH || !code.bytes().all(|letter| LETTERS.contains(&letter)) {
+        if code.len() != CODE_LENGTH || !code.bytes().all(|letter| CODE_ALPHABET.contains(&letter))
+        {
             return None;
         }
-        code.insert(LENGTH / 2, '-');
+        code.insert(CODE_LENGTH / 2, '-');
         Some(Self(code))
     }
 
@@ -100,14 +101,14 @@ impl Code {
     /// Derives the code from a command's secret. Using 128 bits makes the modulo bias negligible.
     fn from_secret(secret: &Secret) -> Self {
         let hash = secret.hash("letters");
-        let mut rest =
-            hash.iter().take(16).fold(0, |all: u128, byte| (all << 8) | u128::from(*byte));
+        let mut remaining_bits =
+            hash.iter().take(16).fold(0, |value: u128, byte| (value << 8) | u128::from(*byte));
         let mut code = String::new();
-        for _ in 0..LENGTH {
-            code.extend(LETTERS.get((rest % 20) as usize).copied().map(char::from));
-            rest /= 20;
+        for _ in 0..CODE_LENGTH {
+            code.extend(CODE_ALPHABET.get((remaining_bits % 20) as usize).copied().map(char::from));
+            remaining_bits /= 20;
         }
-        code.insert(LENGTH / 2, '-');
+        code.insert(CODE_LENGTH / 2, '-');
         Self(code)
     }
 }
@@ -115,13 +116,13 @@ impl Code {
 /// Issues a code for a command that claims to run on `machine`.
 ///
 /// # Errors
-/// From the store, or if there is no randomness.
+/// The store or the random generator fails.
 pub async fn issue_code(store: &Store, machine: &str) -> anyhow::Result<DeviceAuthorisation> {
-    let _permit = ISSUING.acquire().await?;
+    let _permit = ISSUE_PERMIT.acquire().await?;
     // Sleep first, so that a client cannot skip the delay by disconnecting.
-    tokio::time::sleep(PAUSE).await;
-    let plain = |c: char| if c == ' ' || c.is_ascii_graphic() { c } else { '?' };
-    let machine = machine.chars().take(MAX_MACHINE_CHARS).map(plain).collect();
+    tokio::time::sleep(ISSUE_DELAY).await;
+    let sanitise = |c: char| if c == ' ' || c.is_ascii_graphic() { c } else { '?' };
+    let machine = machine.chars().take(MAX_MACHINE_CHARS).map(sanitise).collect();
     let command = WaitingCommand { machine, begun_at: unix_now() };
     let expires_at = command.begun_at + i64::from(VALID_SECONDS);
     loop {

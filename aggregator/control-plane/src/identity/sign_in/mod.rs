@@ -18,7 +18,7 @@ pub use tributary_daemon::sign_in::{CALLBACK_PATH, Claims, Refusal, Secret, limi
 
 /// The client of the provider, with the aggregator's rules about roles.
 pub struct SignIn {
-    /// The client.
+    /// The OpenID Connect client.
     pub provider: RelyingParty,
     settings: SignInConfig,
 }
@@ -38,12 +38,12 @@ impl SignIn {
         Ok(Some(Self { provider, settings: settings.clone() }))
     }
 
-    /// The section of the configuration.
+    /// Returns the `[sign_in]` settings.
     pub fn settings(&self) -> &SignInConfig {
         &self.settings
     }
 
-    /// As [`RelyingParty::try_provider`]. Blocks.
+    /// Tests the connection to the provider with [`RelyingParty::try_provider`]. This call blocks.
     ///
     /// # Errors
     /// With a description of the problem for the operator.

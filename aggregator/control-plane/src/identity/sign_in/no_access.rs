@@ -17,7 +17,7 @@ pub(super) enum NoAccess {
         "Your organisation has authenticated you, but none of your groups grants a role at this aggregator."
     )]
     NoRole,
-    /// The role that was asked for is not theirs.
+    /// The user does not hold the requested role.
     #[error("None of your groups grants the role {0} at this aggregator.")]
     NotThatRole(Role),
     /// The operator role requires this authentication method.
@@ -26,7 +26,7 @@ pub(super) enum NoAccess {
          there, then sign in again with it."
     )]
     NeedsMethod(String),
-    /// An operator has revoked them, under this name.
+    /// An operator has revoked the user, who has this account name.
     #[error("Your access as {0} was revoked at this aggregator.")]
     Revoked(String),
 }

@@ -1,4 +1,5 @@
-//! Maps the provider's claims to a member, with a role from groups or individual assignment and a permanent name.
+//! Maps the OpenID Connect provider's claims to a member, with a role from groups or individual assignment and a
+//! permanent name.
 //!
 //! A user is identified by issuer and subject. The member name is the display name at first sign-in plus digits derived
 //! from those two, so users cannot choose all of it, and it survives renaming. No token or link is issued for such a
@@ -49,25 +50,25 @@ pub async fn sign_in_user(
 ) -> Result<SignedInUser, Refusal> {
     let groups = claims.groups.as_deref().unwrap_or_default();
     // An overlong group list leaves membership unknown: the sign-in is refused, but the user's work continues.
-    let is_unlisted = has_unlisted_groups(settings, claims);
-    let roles = if is_unlisted {
+    let groups_are_unknown = has_unlisted_groups(settings, claims);
+    let roles = if groups_are_unknown {
         Vec::new()
     } else {
         settings.roles_of_person(&claims.subject, &claims.email, groups)
     };
     let group_roles: Vec<&str> =
-        settings.roles_of(groups).iter().map(|role| role.as_str()).collect();
-    // A failure of UserInfo also leaves membership unknown. Only the roles that the ID token confirms keep their
-    // credentials.
+        settings.roles_of_groups(groups).iter().map(|role| role.as_str()).collect();
+    // A failed request to the provider's UserInfo endpoint also leaves membership unknown. Only the roles that the ID
+    // token confirms keep their credentials.
     let failure = claims.user_info_failure.as_ref();
     let groups_failure = failure.filter(|failure| claims.groups.as_ref().err() == Some(*failure));
-    let chosen = match groups_failure {
+    let chosen_role = match groups_failure {
         Some(failure) => Err(failure.clone()),
         None => choose_role(settings, claims, &roles, requested_role)
             .map_err(|refusal| failure.cloned().unwrap_or(refusal)),
     };
     let (issuer, subject) = (settings.issuer.clone(), claims.subject.clone());
-    let held: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
+    let held_roles: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
     let names = candidate_names(&issuer, claims);
     let assertion = ProviderClaims {
         issuer: &issuer,
@@ -75,17 +76,17 @@ pub async fn sign_in_user(
         display_name: &claims.display_name,
         email: &claims.email,
         groups,
-        group_roles: (!is_unlisted && groups_failure.is_none()).then_some(&group_roles),
-        roles: &held,
-        sign_in_role: chosen.as_ref().ok().map(|(role, _)| role.as_str()),
+        group_roles: (!groups_are_unknown && groups_failure.is_none()).then_some(&group_roles),
+        roles: &held_roles,
+        sign_in_role: chosen_role.as_ref().ok().map(|(role, _)| role.as_str()),
         names: &names,
     };
     let account_state = store.record_sign_in(&assertion, unix_now()).await?;
-    for member in account_state.iter().flat_map(|account_state| &account_state.ended) {
+    for member in account_state.iter().flat_map(|account_state| &account_state.ended_members) {
         service.log_event(store, AuditEvent::RoleEnded { member: member.clone() }).await?;
     }
     let account = account_state.as_ref().map(|account_state| account_state.name.clone());
-    // After a failure of UserInfo the claims are incomplete, and the earlier ones stay.
+    // After a failed UserInfo request the claims are incomplete, so the stored contact details are kept.
     if let Some(account) = account.as_ref().filter(|_| failure.is_none()) {
         let details = PersonDetails {
             subject: account.clone(),
@@ -96,7 +97,7 @@ pub async fn sign_in_user(
         };
         store.put_details(&details).await?;
     }
-    let outcome = match (account_state, chosen) {
+    let outcome = match (account_state, chosen_role) {
         (Some(account_state), _) if account_state.is_revoked => {
             Err(NoAccess::Revoked(account_state.name).into())
         }
@@ -105,7 +106,7 @@ pub async fn sign_in_user(
             let member = member.map_err(|error| Refusal::Internal(error.to_string()))?;
             Ok(SignedInUser { member, operator_refusal })
         }
-        (_, chosen) => Err(chosen.err().unwrap_or_else(|| NoAccess::NoRole.into())),
+        (_, chosen_role) => Err(chosen_role.err().unwrap_or_else(|| NoAccess::NoRole.into())),
     };
     let event = match &outcome {
         Ok(SignedInUser { member, .. }) => {
@@ -165,8 +166,10 @@ fn choose_role(
         }
         claims.groups.as_ref().map_err(Refusal::clone)?;
     }
-    let missing_method =
-        settings.operators_need.as_ref().filter(|need| !claims.methods.contains(need));
+    let missing_method = settings
+        .operators_need
+        .as_ref()
+        .filter(|required_method| !claims.methods.contains(required_method));
     let mut operator_refusal = None;
     for role in roles
         .iter()
@@ -174,8 +177,8 @@ fn choose_role(
         .filter(|role| requested_role.is_none_or(|requested_role| requested_role == *role))
     {
         match missing_method {
-            Some(need) if role == Role::Operator => {
-                operator_refusal = Some(NoAccess::NeedsMethod(need.clone()).into());
+            Some(required_method) if role == Role::Operator => {
+                operator_refusal = Some(NoAccess::NeedsMethod(required_method.clone()).into());
             }
             _ => return Ok((role, operator_refusal)),
         }
@@ -204,9 +207,9 @@ mod tests {
 
     #[test]
     fn any_display_name_yields_a_valid_unique_member_name() {
-        let first = |issuer: &str, subject: &str, display_name: &str| {
+        let shortest_name = |issuer: &str, subject: &str, display_name: &str| {
             let (subject, display_name) = (subject.to_owned(), display_name.to_owned());
-            let all = candidate_names(
+            let candidates = candidate_names(
                 issuer,
                 &Claims {
                     subject,
@@ -219,8 +222,11 @@ mod tests {
                     user_info_failure: None,
                 },
             );
-            assert!(all.iter().all(|name| PersonName::new(name.as_str()).is_ok()), "{all:?}");
-            all[0].clone()
+            assert!(
+                candidates.iter().all(|name| PersonName::new(name.as_str()).is_ok()),
+                "{candidates:?}"
+            );
+            candidates[0].clone()
         };
         for (display_name, prefix) in [
             ("Ada.Byron@example.gov", "ada-byron"),
@@ -229,11 +235,11 @@ mod tests {
             ("李", "person"),
             (&"a".repeat(200), &"a".repeat(MAX_NAME_PREFIX_CHARS)),
         ] {
-            let name = first("here", "1", display_name);
-            let (before, digits) = name.rsplit_once('-').unwrap();
-            assert_eq!((before, digits.len()), (prefix, 8));
+            let name = shortest_name("here", "1", display_name);
+            let (name_prefix, digits) = name.rsplit_once('-').unwrap();
+            assert_eq!((name_prefix, digits.len()), (prefix, 8));
         }
-        assert_ne!(first("here", "1", "ada"), first("here", "2", "ada"));
-        assert_ne!(first("here", "1", "ada"), first("there", "1", "ada"));
+        assert_ne!(shortest_name("here", "1", "ada"), shortest_name("here", "2", "ada"));
+        assert_ne!(shortest_name("here", "1", "ada"), shortest_name("there", "1", "ada"));
     }
 }

@@ -9,7 +9,7 @@ use tributary_model_files::description::KEY_FROM_JOB;
 use tributary_model_files::{ModelCard, ModelDescription};
 use tributary_store::{CertifiedState, Job, LargeValue, Store};
 
-use crate::jobs::archived::require_data;
+use crate::jobs::archived::check_not_archived;
 use crate::models::fairness::gate;
 use crate::models::published_sums::{evaluation_sums, fairness_sums, state_without_parameters};
 use crate::models::transfer::file_receiver::MODEL;
@@ -24,7 +24,7 @@ use crate::unix_now;
 /// # Errors
 /// If the job has no manifest yet or is archived, or from the store.
 pub async fn evidence(store: &Store, job: &Job) -> anyhow::Result<FileSender> {
-    require_data(job)?;
+    check_not_archived(job)?;
     let mut files = FileSender::new(store.clone());
     files.add(MANIFEST, manifest_text(job)?.to_owned());
     let mut job_log = store.job_log(&job.id).await?.join("\n");
@@ -58,7 +58,7 @@ pub(super) fn sum_path(round: u32) -> String {
     format!("sums/{round:04}.bin")
 }
 
-/// Exports a job's model and card to `member`. Also returns the number of certified rounds.
+/// Exports a job's model and model card to `member`. Also returns the number of certified rounds.
 ///
 /// # Errors
 /// As [`trained_model`].
@@ -67,8 +67,8 @@ pub async fn model(store: &Store, job: &Job, member: &str) -> anyhow::Result<(u3
     let mut files = FileSender::new(store.clone());
     // `Bytes` is reference-counted, so hashing a large model on another thread does not copy it.
     let model = Bytes::from(model);
-    let hashed = model.clone();
-    let hash = move || tributary_model_files::provenance::sha256(&hashed);
+    let bytes_to_hash = model.clone();
+    let hash = move || tributary_model_files::provenance::sha256(&bytes_to_hash);
     let sha256 = tokio::task::spawn_blocking(hash).await?;
     record_export(store, job, &sha256, member).await?;
     files.add(MODEL, model);
@@ -110,15 +110,15 @@ pub struct TrainedModel {
     pub card: ModelCard,
 }
 
-/// The model of the newest certified state (of the best evaluation, where the job keeps that one) and its
-/// card. Tensors that stay at the agencies are not in it.
+/// Builds a job's model file and model card from the newest certified state, or from the best evaluation if the job
+/// keeps that one. Personalised tensors, which stay at the agencies, are not included.
 ///
 /// # Errors
 /// If there is no model, the job has not ended, or the model failed its fairness gate and has no waiver.
 pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedModel> {
-    let planned = finished_training_job(job)?;
-    let fairness_results = gate::check_exportable(store, &job.id, &planned).await?;
-    let (spec, plan) = (planned.spec(), planned.plan());
+    let planned_job = finished_training_job(job)?;
+    let fairness_results = gate::check_exportable(store, &job.id, &planned_job).await?;
+    let (spec, plan) = (planned_job.spec(), planned_job.plan());
     let Some(CertifiedState { bytes, certificate, .. }) = store.state(&job.id).await? else {
         bail!("job {} has no certified round yet", job.id);
     };
@@ -127,7 +127,7 @@ pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedMo
     drop(bytes);
     (state.momentum, state.second_moment, state.control) = (Vec::new(), None, None);
     let description = ModelDescription {
-        job: Some(planned.hash().to_string()),
+        job: Some(planned_job.hash().to_string()),
         data: spec.data.without_groups(),
         model: spec.model.clone(),
         normalisation: state.normalisation.clone(),
@@ -136,21 +136,24 @@ pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedMo
     };
     let mut metadata = description.to_metadata()?;
     let sums = evaluation_sums(store, &job.id, plan).await?;
-    if let Some(quality) = held_out_quality(&sums, &state, &planned) {
+    if let Some(quality) = held_out_quality(&sums, &state, &planned_job) {
         metadata.insert("tributary.held_out".into(), serde_json::to_string(&quality)?);
     }
-    let card = build_card(store, job, &planned, &state, &sums)
+    let card = build_card(store, job, &planned_job, &state, &sums)
         .await?
         .with_stated_fairness(fairness_results);
     metadata.insert("tributary.training_rounds".into(), card.training.rounds.to_string());
     metadata.insert("tributary.choice".into(), card.training.choice.clone());
     metadata.insert("tributary.rounds".into(), state.completed.to_string());
-    if let Some(start) = &planned.manifest().start {
+    if let Some(start) = &planned_job.manifest().start {
         metadata.insert(KEY_FROM_JOB.into(), start.job.clone());
     }
     metadata.insert("tributary.certificate".into(), hex::encode(&certificate));
-    let model =
-        tributary_model_files::export::encode_model(&plan.layout, state.released(), &metadata)?;
+    let model = tributary_model_files::export::encode_model(
+        &plan.layout,
+        state.released_parameters(),
+        &metadata,
+    )?;
     Ok(TrainedModel { rounds: state.completed, description, model, card })
 }
 
@@ -159,15 +162,15 @@ pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedMo
 /// # Errors
 /// As [`trained_model`].
 pub async fn card(store: &Store, job: &Job) -> anyhow::Result<ModelCard> {
-    let planned = finished_training_job(job)?;
-    let fairness_results = gate::check_exportable(store, &job.id, &planned).await?;
-    let Some(last) = lineage::last_round(store, &job.id).await? else {
+    let planned_job = finished_training_job(job)?;
+    let fairness_results = gate::check_exportable(store, &job.id, &planned_job).await?;
+    let Some(last_round) = lineage::last_round(store, &job.id).await? else {
         bail!("job {} has no certified round yet", job.id);
     };
-    let sums = evaluation_sums(store, &job.id, planned.plan()).await?;
-    let group_sums = fairness_sums(store, &job.id, planned.plan()).await?;
-    let state = state_without_parameters(planned.plan(), last + 1, &sums, &group_sums);
-    Ok(build_card(store, job, &planned, &state, &sums)
+    let sums = evaluation_sums(store, &job.id, planned_job.plan()).await?;
+    let group_sums = fairness_sums(store, &job.id, planned_job.plan()).await?;
+    let state = state_without_parameters(planned_job.plan(), last_round + 1, &sums, &group_sums);
+    Ok(build_card(store, job, &planned_job, &state, &sums)
         .await?
         .with_stated_fairness(fairness_results))
 }
@@ -175,7 +178,7 @@ pub async fn card(store: &Store, job: &Job) -> anyhow::Result<ModelCard> {
 /// Parses the manifest of a finished, unarchived training job, and rejects any other job.
 fn finished_training_job(job: &Job) -> anyhow::Result<tributary_job::Job> {
     use tributary_store::JobState::{Done, Failed};
-    require_data(job)?;
+    check_not_archived(job)?;
     ensure!(
         matches!(job.state, Done | Failed),
         "job {} is {}: its model can be exported once the job has ended. Wait for that, or end it with `aggregator \
@@ -183,21 +186,21 @@ fn finished_training_job(job: &Job) -> anyhow::Result<tributary_job::Job> {
         job.id,
         job.state
     );
-    let planned = tributary_job::Job::from_canonical(manifest_text(job)?)?;
-    let is_query = planned.spec().query.is_some();
+    let planned_job = tributary_job::Job::from_canonical(manifest_text(job)?)?;
+    let is_query = planned_job.spec().query.is_some();
     ensure!(!is_query, "job {} is a query: it has an answer and no model", job.id);
-    Ok(planned)
+    Ok(planned_job)
 }
 
 async fn build_card(
     store: &Store,
     job: &Job,
-    planned: &tributary_job::Job,
+    planned_job: &tributary_job::Job,
     state: &ModelState,
     sums: &[(u32, Vec<u8>)],
 ) -> anyhow::Result<ModelCard> {
     let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
-    let card = ModelCard::from_state(planned, state, sums)?;
+    let card = ModelCard::from_state(planned_job, state, sums)?;
     // Cards include the lineage only after a dataset's withdrawal, so that all other cards stay readable by older
     // software.
     Ok(match lineage::load_if_withdrawn(store, job).await? {
@@ -214,7 +217,7 @@ fn held_out_quality(
 ) -> Option<Quality> {
     let plan = job.plan();
     let (_, sum) = sums.get(plan.model_selection(state).evaluation? as usize)?;
-    // Assume the noise of the whole roster, which gives a conservative interval.
+    // Assume that every agency of the roster added noise, which gives a conservative interval.
     job.quality(sum, usize::from(plan.thresholds.n))
 }
 
@@ -222,8 +225,8 @@ fn manifest_text(job: &Job) -> anyhow::Result<&str> {
     job.manifest.as_deref().with_context(|| format!("job {} has not begun: {}", job.id, job.reason))
 }
 
-fn json_lines(all: &[impl serde::Serialize]) -> anyhow::Result<String> {
-    all.iter().map(|one| Ok(canonical_json(one)? + "\n")).collect()
+fn json_lines(items: &[impl serde::Serialize]) -> anyhow::Result<String> {
+    items.iter().map(|item| Ok(canonical_json(item)? + "\n")).collect()
 }
 
 #[cfg(test)]

@@ -18,16 +18,18 @@ use super::*;
 use crate::fixtures::jobs::manifest;
 use crate::models::transfer::file_receiver::FileReceiver;
 
-const BABBLE: &str = include_str!("../../../../../simulations/scenarios/babble-job.toml");
+const LANGUAGE_MODEL_JOB: &str =
+    include_str!("../../../../../simulations/scenarios/babble-job.toml");
 const TOY: &str = include_str!("../../../../../simulations/scenarios/toy-job.toml");
-const GAPS: &str = include_str!("../../../../../simulations/scenarios/gaps-job.toml");
+const MASKED_LANGUAGE_MODEL_JOB: &str =
+    include_str!("../../../../../simulations/scenarios/gaps-job.toml");
 
-/// Adds a job that is over, with its first state and one sum.
+/// Stores a finished job with its initial model state and one round sum.
 async fn add_finished_job(store: &Store, id: &str, job: &str, from_job: Option<&str>) -> Job {
     let text = manifest(JobSpec::from_toml(job).unwrap());
     let bytes = tributary_job::Job::from_canonical(&text).unwrap().initial_state().encode();
     store.submit(id, "n", job, "local", 1, from_job).await.unwrap();
-    let step = Commit {
+    let commit = Commit {
         state: Some((JobState::Done, String::new())),
         manifest: Some(text),
         log_entries: vec![(0, "zero".into()), (1, "one".into())],
@@ -35,14 +37,14 @@ async fn add_finished_job(store: &Store, id: &str, job: &str, from_job: Option<&
         certified: Some(CertifiedState { round: 0, bytes, certificate: vec![3] }),
         ..Commit::default()
     };
-    store.commit(id, &step).await.unwrap();
+    store.commit(id, &commit).await.unwrap();
     store.job(id).await.unwrap().unwrap()
 }
 
 /// Returns a receiver for the chunks as a remote client would get them.
 fn as_remote_download(files: FileSender) -> FileReceiver {
-    let through_wire = |piece: anyhow::Result<FileChunk>| -> anyhow::Result<FileChunk> {
-        Ok(v1::FileChunk::from(piece?).try_into()?)
+    let through_wire = |chunk: anyhow::Result<FileChunk>| -> anyhow::Result<FileChunk> {
+        Ok(v1::FileChunk::from(chunk?).try_into()?)
     };
     FileReceiver::new(files.stream().map(through_wire))
 }
@@ -64,7 +66,7 @@ async fn local_and_remote_exports_include_the_same_companion_files() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
     let base = format!("positions = 32\nbase = \"{}\"", "0".repeat(64));
-    let adapters = GAPS
+    let adapters = MASKED_LANGUAGE_MODEL_JOB
         .replace(
             "[data.text]",
             "[data.label]\ncolumn = \"y\"\nclasses = [\"a\", \"b\"]\n\n[data.text]",
@@ -78,7 +80,7 @@ async fn local_and_remote_exports_include_the_same_companion_files() {
         );
     let card = ["model-card.json", "model-card.md", "model.safetensors"];
     for (id, job, companion_files) in [
-        ("whole", BABBLE, vec!["config.json"]),
+        ("whole", LANGUAGE_MODEL_JOB, vec!["config.json"]),
         ("adapters", adapters.as_str(), vec!["adapter_config.json", "adapter_model.safetensors"]),
     ] {
         let job = add_finished_job(&store, id, job, None).await;
@@ -97,7 +99,8 @@ async fn local_and_remote_exports_include_the_same_companion_files() {
         // The export is recorded with its recipient and the model's hash.
         let hash = provenance::sha256(&fs::read(local.join(MODEL)).unwrap());
         let exports = store.exports(Some(id)).await.unwrap().into_iter();
-        let exports: Vec<_> = exports.map(|g| (g.member, hex::encode(g.sha256))).collect();
+        let exports: Vec<_> =
+            exports.map(|export| (export.member, hex::encode(export.sha256))).collect();
         let expected = ["local", "researcher/ada"].map(|who| (who.to_owned(), hash.clone()));
         assert_eq!(exports, expected);
     }
@@ -107,14 +110,11 @@ async fn local_and_remote_exports_include_the_same_companion_files() {
 async fn model_export_needs_a_finished_job_but_evidence_does_not() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
-    let finished = add_finished_job(&store, "babble", BABBLE, None).await;
+    let finished = add_finished_job(&store, "babble", LANGUAGE_MODEL_JOB, None).await;
     for state in [JobState::Waiting, JobState::Training] {
         let job = Job { state, ..finished.clone() };
-        let refused = trained_model(&store, &job).await.err().unwrap().to_string();
-        assert!(
-            refused.contains(&state.to_string()) && refused.contains("job cancel"),
-            "{refused}"
-        );
+        let error = trained_model(&store, &job).await.err().unwrap().to_string();
+        assert!(error.contains(&state.to_string()) && error.contains("job cancel"), "{error}");
         evidence(&store, &job).await.unwrap();
     }
     assert!(store.exports(None).await.unwrap().is_empty());
@@ -126,8 +126,8 @@ async fn model_export_needs_a_finished_job_but_evidence_does_not() {
 async fn evidence_includes_the_predecessors_state() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
-    let old = add_finished_job(&store, "old", BABBLE, None).await;
-    let next = add_finished_job(&store, "next", BABBLE, Some("old")).await;
+    let old = add_finished_job(&store, "old", LANGUAGE_MODEL_JOB, None).await;
+    let next = add_finished_job(&store, "next", LANGUAGE_MODEL_JOB, Some("old")).await;
     let out = dir.path().join("evidence");
     let text = r#"{"from_round":0,"signature":"","statement":"{}"}"#.to_owned();
     let source = StoredSource { agency: "north".into(), text: text.clone() };
@@ -149,7 +149,8 @@ async fn evidence_includes_the_predecessors_state() {
     assert!(!out.join(SOURCES).exists());
 }
 
-/// The model that is released is not the last one: the card follows from the evaluations.
+/// With `keep = "best"` the exported model is not the latest one, so the model card must be derived from the evaluation
+/// sums.
 #[tokio::test]
 async fn card_built_without_the_model_equals_the_exported_card() {
     let dir = tempfile::tempdir().unwrap();
@@ -158,21 +159,21 @@ async fn card_built_without_the_model_equals_the_exported_card() {
     let spec = format!("{spec}\n[evaluation]\nevery = 2\nkeep = \"best\"\n");
     store.submit("toy", "toy", &spec, "local", 1, None).await.unwrap();
     let text = manifest(JobSpec::from_toml(&spec).unwrap());
-    let planned = tributary_job::Job::from_canonical(&text).unwrap();
-    let (mut state, mut chain) = (planned.initial_state(), Chain::new());
+    let planned_job = tributary_job::Job::from_canonical(&text).unwrap();
+    let (mut state, mut chain) = (planned_job.initial_state(), Chain::new());
     let key = Identity::generate().unwrap();
     // Run a statistics round, two training rounds, an evaluation, and one more training round.
     for round in 0..5 {
-        let operation = planned.plan().operation(round).unwrap();
+        let operation = planned_job.plan().operation(round).unwrap();
         let records = if operation.operation.is_evaluation() { 50.0 } else { 0.0 };
         let sum = vec![(records * operation.scale()) as i64; operation.vector_len as usize];
-        state = planned.apply(&state, &sum, 5).unwrap();
+        state = planned_job.apply(&state, &sum, 5).unwrap();
         let body = json!({"round": round, "attempt": 0, "operation": "", "cohort": [], "survivors": [],
             "dropped": [], "ctx": "", "sum_root": "", "state_hash": "", "certificate": "",
             "bytes_up": 0, "millis": 0});
         let entry = chain.append("2026-01-01T00:00:00Z", KIND_ROUND, body, |bytes| key.sign(bytes));
         let certified = CertifiedState { round, bytes: state.encode(), certificate: vec![3] };
-        let step = Commit {
+        let commit = Commit {
             state: Some((JobState::Done, String::new())),
             manifest: Some(text.clone()),
             log_entries: vec![(round.into(), entry.unwrap().to_line().unwrap())],
@@ -180,10 +181,14 @@ async fn card_built_without_the_model_equals_the_exported_card() {
             certified: Some(certified),
             ..Commit::default()
         };
-        store.commit("toy", &step).await.unwrap();
+        store.commit("toy", &commit).await.unwrap();
     }
     let job = store.job("toy").await.unwrap().unwrap();
-    let released = trained_model(&store, &job).await.unwrap().card;
-    assert_eq!(card(&store, &job).await.unwrap(), released);
-    assert_eq!((released.training.rounds, released.training.rounds_run), (2, 3), "{released}");
+    let exported_card = trained_model(&store, &job).await.unwrap().card;
+    assert_eq!(card(&store, &job).await.unwrap(), exported_card);
+    assert_eq!(
+        (exported_card.training.rounds, exported_card.training.rounds_run),
+        (2, 3),
+        "{exported_card}"
+    );
 }

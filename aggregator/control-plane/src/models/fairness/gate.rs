@@ -1,5 +1,6 @@
-//! The fairness gate. A model may be exported if it passed the gate, or if an operator other than the submitter
-//! recorded a waiver, whose reason appears on the model card.
+//! The fairness gate, a job's limits on how much metrics may differ between groups. A model may be exported if it
+//! passed the gate, or if an operator other than the submitter recorded a waiver, whose reason appears on the model
+//! card.
 
 use std::cmp::Reverse;
 
@@ -21,7 +22,7 @@ use tributary_wire::limits::MAX_TEXT_CHARS;
 use super::{load_results, models_tried};
 use crate::audit::{Actor, AuditEvent};
 use crate::error::OperationError;
-use crate::jobs::archived::require_data;
+use crate::jobs::archived::check_not_archived;
 use crate::jobs::job_names;
 use crate::models::lineage;
 use crate::unix_now;
@@ -32,14 +33,14 @@ pub(super) async fn with_stored_facts(
     store: &Store,
     id: &str,
     spec: &JobSpec,
-    found: Fairness,
+    results: Fairness,
 ) -> Result<Fairness, StoreError> {
     let waiver =
         |StoredWaiver { member, reason, at, .. }| Waiver { by: member, at: format_utc(at), reason };
     let waiver = store.waiver(id).await?.map(waiver);
-    let earlier =
-        if found.passes() { models_tried::count_earlier_jobs(store, id, spec).await? } else { 0 };
-    Ok(Fairness { waiver, earlier, ..found })
+    let earlier_model_count =
+        if results.passes() { models_tried::count_earlier_jobs(store, id, spec).await? } else { 0 };
+    Ok(Fairness { waiver, earlier: earlier_model_count, ..results })
 }
 
 /// Checks that a job's model may be exported. Returns its fairness results, or `None` if it compares no groups.
@@ -51,9 +52,9 @@ pub async fn check_exportable(
     id: &str,
     job: &tributary_job::Job,
 ) -> anyhow::Result<Option<Fairness>> {
-    let Some(found) = load_results(store, id, job).await? else { return Ok(None) };
-    ensure!(found.may_release(), "{}", refusal(id, &found));
-    Ok(Some(found))
+    let Some(results) = load_results(store, id, job).await? else { return Ok(None) };
+    ensure!(results.may_release(), "{}", refusal_message(id, &results));
+    Ok(Some(results))
 }
 
 /// Checks that `next` may continue a job's model. That model must be exportable, or `next` must have the same gate, so
@@ -67,8 +68,8 @@ pub async fn check_continuation(
     job: &tributary_job::Job,
     next: &JobSpec,
 ) -> Result<(), OperationError> {
-    let found = load_results(store, id, job).await?;
-    if found.is_none_or(|found| found.may_release()) || keeps_gate(job.spec(), next) {
+    let results = load_results(store, id, job).await?;
+    if results.is_none_or(|results| results.may_release()) || keeps_gate(job.spec(), next) {
         return Ok(());
     }
     Err(OperationError::Refused(format!(
@@ -78,12 +79,12 @@ pub async fn check_continuation(
 }
 
 /// Returns the remedies for a blocked model, or `None` if it may be exported.
-pub fn blocked_model_advice(job: &str, found: &Fairness) -> Option<String> {
-    if found.may_release() {
+pub fn blocked_model_advice(job: &str, results: &Fairness) -> Option<String> {
+    if results.may_release() {
         return None;
     }
-    // A repair needs the group counts.
-    let repair = found
+    // A repair job, which rebalances the training records, needs the group counts.
+    let repair = results
         .checked
         .as_ref()
         .map(|_| format!(" To reduce the gap in another job: `aggregator fairness repair {job}`."));
@@ -116,18 +117,18 @@ pub fn parse_waiver_reason(text: &str) -> Result<Text, OperationError> {
 pub async fn waive(
     store: &Store,
     id: &str,
-    why: &str,
+    reason: &str,
     member: Option<&Member>,
     actor: &Actor,
 ) -> Result<(), OperationError> {
-    let why = parse_waiver_reason(why)?.into_string();
-    let job = job_names::resolve_job(&View::whole(store), id).await?;
+    let reason = parse_waiver_reason(reason)?.into_string();
+    let job = job_names::resolve_job(&View::unrestricted(store), id).await?;
     let id = job.id.as_str();
     let refuse = |problem: String| Err(OperationError::Refused(format!("job {id} {problem}")));
-    let who = member.map_or_else(|| actor.name().to_owned(), Member::to_string);
+    let caller_name = member.map_or_else(|| actor.name().to_owned(), Member::to_string);
     let submitters = submitters(store, &job).await?;
     if let Some(same_person) =
-        submitters.iter().find(|submitter| person_name(submitter) == person_name(&who))
+        submitters.iter().find(|submitter| person_name(submitter) == person_name(&caller_name))
     {
         return refuse(format!(
             "was submitted by {same_person}: another operator must decide, under their own name here or with `--identity`"
@@ -136,33 +137,35 @@ pub async fn waive(
     if !matches!(job.state, JobState::Done | JobState::Failed) {
         return refuse(format!("is {}: a waiver is possible only after it has ended", job.state));
     }
-    require_data(&job)?;
-    let Some(found) = load_results(store, id, &lineage::planned_job(&job)?).await? else {
+    check_not_archived(&job)?;
+    let Some(results) = load_results(store, id, &lineage::planned_job(&job)?).await? else {
         return refuse("compares no groups: its model needs no waiver".to_owned());
     };
     if store.summed_rounds(id).await?.is_empty() {
         return refuse("has no certified round, and so no model".to_owned());
     }
-    if found.passes() {
+    if results.passes() {
         return refuse("has passed its fairness gate: its model needs no waiver".to_owned());
     }
     let (member, at) = (actor.name().to_owned(), unix_now());
-    let waiver = StoredWaiver { job: job.id.clone(), member, reason: why.clone(), at };
+    let waiver = StoredWaiver { job: job.id.clone(), member, reason: reason.clone(), at };
     if !store.put_waiver(&waiver).await? {
-        let by = found.waiver.map(|waiver| format!(" by {}", waiver.by)).unwrap_or_default();
+        let by = results.waiver.map(|waiver| format!(" by {}", waiver.by)).unwrap_or_default();
         return refuse(format!("was already waived{by}: its model can be exported"));
     }
     tracing::info!(job = %id, by = actor.name(), "a fairness gate was waived");
-    Ok(actor.log_event(store, AuditEvent::ModelWaived { job: job.id.clone(), reason: why }).await?)
+    Ok(actor
+        .log_event(store, AuditEvent::ModelWaived { job: job.id.clone(), reason: reason })
+        .await?)
 }
 
 /// Builds the refusal message. The remedy comes first, because the message may be truncated for remote clients.
-fn refusal(id: &str, found: &Fairness) -> String {
+fn refusal_message(id: &str, results: &Fairness) -> String {
     let advice =
-        "(`aggregator fairness show` has the figures, `aggregator model waive` allows the export)";
-    let mut lines = found.lines();
-    lines.retain(|line| line.verdict != Verdict::Pass);
-    lines.sort_by_key(|line| Reverse(line.verdict));
+        "(`aggregator fairness show` has the metrics, `aggregator model waive` allows the export)";
+    let mut lines = results.lines();
+    lines.retain(|criterion| criterion.verdict != Verdict::Pass);
+    lines.sort_by_key(|criterion| Reverse(criterion.verdict));
     if lines.is_empty() {
         return format!("job {id} ended before its groups were compared {advice}");
     }
@@ -177,30 +180,31 @@ fn keeps_gate(earlier_job: &JobSpec, next: &JobSpec) -> bool {
     old.threshold == new.threshold
         && earlier_job.dataset == next.dataset
         && earlier_job.agencies.iter().all(|agency| next.agencies.contains(agency))
-        && old.gate.iter().all(|line| new.gate.contains(line))
+        && old.gate.iter().all(|criterion| new.gate.contains(criterion))
         && earlier_job.data.groups.iter().all(|groups| next.data.groups.contains(groups))
 }
 
 /// Returns the names of a job's submitter. For a locally submitted job, only the audit log has the system user.
 async fn submitters(store: &Store, job: &Job) -> Result<Vec<String>, StoreError> {
-    let mut who = vec![job.submitter.clone()];
+    let mut names = vec![job.submitter.clone()];
     if job.submitter == LOCAL {
         let lines = store.search_audit_log(&job.id).await?;
-        who.extend(lines.iter().filter_map(|line| {
-            let Entry { kind, body, .. } = serde_json::from_str(line).ok()?;
+        names.extend(lines.iter().filter_map(|log_line| {
+            let Entry { kind, body, .. } = serde_json::from_str(log_line).ok()?;
             let field = |name: &str| body.get(name).and_then(Value::as_str);
             let is_submission = kind == "job-submitted" && field("job") == Some(job.id.as_str());
             field("by").filter(|_| is_submission).map(str::to_owned)
         }));
     }
-    Ok(who)
+    Ok(names)
 }
 
-/// The name of a person, who has one in all roles: `ada` for `researcher/ada` and for `local/ada (uid 1000)`.
-fn person_name(who: &str) -> &str {
+/// Returns a user's name without the role, so that one person is recognised across roles: `ada` for both
+/// `researcher/ada` and `local/ada (uid 1000)`.
+fn person_name(member: &str) -> &str {
     // A revoked submitter counts too, because the name's current holder may be the same person in another role.
-    let who = member_of(who);
-    let name = who.split_once('/').map_or(who, |(_, name)| name);
+    let member = member_of(member);
+    let name = member.split_once('/').map_or(member, |(_, name)| name);
     name.split_once(" (uid ").map_or(name, |(name, _)| name)
 }
 
@@ -211,12 +215,12 @@ mod tests {
 
     #[test]
     fn advice_offers_repair_only_with_group_counts() {
-        let found = |verdict| {
+        let advice_for = |verdict| {
             let checked = Some(GateResult { verdict, lines: Vec::new(), figures: Vec::new() });
             blocked_model_advice("toy-1", &Fairness { checked, ..Fairness::default() })
         };
-        assert_eq!(found(Verdict::Pass), None);
-        let advice = found(Verdict::Fail).unwrap();
+        assert_eq!(advice_for(Verdict::Pass), None);
+        let advice = advice_for(Verdict::Fail).unwrap();
         assert!(
             advice.contains("fairness repair toy-1") && advice.contains("an operator who"),
             "{advice}"

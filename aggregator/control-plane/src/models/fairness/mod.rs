@@ -1,4 +1,5 @@
-//! The fairness results of stored jobs, and the gate on exporting their models.
+//! The fairness results of stored jobs, and the fairness gate, which blocks the export of a model whose metrics differ
+//! too much between groups.
 //!
 //! Commands, the portal and remote calls share this code. `tributary-job` computes the metrics from the certified sums,
 //! and `tributary-model-files` formats them.
@@ -24,10 +25,11 @@ use crate::view::View;
 
 /// Limits concurrent computations of results. Each derives a plan and solves equations, and must leave processor time
 /// for running rounds.
-static COMPUTATIONS: Semaphore = Semaphore::const_new(2);
+static COMPUTATION_PERMITS: Semaphore = Semaphore::const_new(2);
 
 /// Loads a job's fairness results and waiver, or returns `None` if it compares no groups. The state may be gigabytes,
-/// so it is read only for small models whose attribution needs the clip norm.
+/// so it is read only for small models whose attribution (each agency's estimated influence on the gap between groups)
+/// needs the clip norm.
 ///
 /// # Errors
 /// From the store.
@@ -66,7 +68,8 @@ pub async fn results_visible_to(
     job: &StoredJob,
     member: Option<&Member>,
 ) -> Result<Option<Fairness>, OperationError> {
-    // The status of a damaged job is still shown. Its model is held back by the gate, which reads the manifest.
+    // Return no results for a damaged job instead of failing, so that its status can be shown. The gate still blocks
+    // its export, because the gate reads the manifest.
     if job.archive.is_some() || !job.spec().is_ok_and(|spec| spec.fairness.is_some()) {
         return Ok(None);
     }
@@ -78,7 +81,7 @@ pub async fn results_visible_to(
     }
     let results = if job.manifest.is_some() {
         // The semaphore is never closed, so this cannot fail.
-        let _permit = COMPUTATIONS.acquire().await;
+        let _permit = COMPUTATION_PERMITS.acquire().await;
         match load_results(store, &job.id, &lineage::planned_job(job)?).await {
             // The job's status reports the lost object.
             Err(StoreError::BadObject { .. }) => None,
@@ -87,8 +90,8 @@ pub async fn results_visible_to(
     } else {
         Some(Fairness::default())
     };
-    let is_over = matches!(job.state, JobState::Done | JobState::Failed);
-    Ok(results.filter(|results| is_over || results.checked.is_some()))
+    let is_finished = matches!(job.state, JobState::Done | JobState::Failed);
+    Ok(results.filter(|results| is_finished || results.checked.is_some()))
 }
 
 /// Returns a job's status. For a finished job with fairness results, it includes them and the job file.

@@ -1,4 +1,5 @@
-//! Counts the models that were trained before one passed the gate, because with enough tries one passes by chance.
+//! Counts the models that were trained before one passed the fairness gate, because with enough tries one passes by
+//! chance.
 
 use crate::jobs::StoredJob;
 use tributary_job::JobSpec;
@@ -14,13 +15,13 @@ pub(super) async fn count_earlier_jobs(
     id: &str,
     spec: &JobSpec,
 ) -> Result<u32, StoreError> {
-    let is_the_same = |other: &JobSpec| {
+    let is_comparable_spec = |other: &JobSpec| {
         let same_target = other.dataset == spec.dataset && other.data.label == spec.data.label;
         let is_visible = other.project.is_none() || other.project == spec.project;
         same_target && is_visible && other.fairness.is_some()
     };
     let is_comparable_job =
-        |job: &&StoredJob| job.manifest.is_some() && job.spec().is_ok_and(is_the_same);
+        |job: &&StoredJob| job.manifest.is_some() && job.spec().is_ok_and(is_comparable_spec);
     let submitted_at = store.job(id).await?.map_or(i64::MAX, |job| job.submitted_at);
     let is_earlier = |job: &&StoredJob| (job.submitted_at, job.id.as_str()) < (submitted_at, id);
     let jobs: Vec<_> =

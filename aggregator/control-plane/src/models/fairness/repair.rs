@@ -13,8 +13,8 @@ use tributary_job::fairness::{
 use tributary_job::spec::printable;
 use tributary_model_files::card::Fairness;
 
-/// Longest name of a job, characters.
-const MAX_NAME: usize = 63;
+/// Maximum length of a job name, in characters.
+const MAX_NAME_CHARS: usize = 63;
 
 /// The suffix of the repair job's name.
 const SUFFIX: &str = "-repaired";
@@ -22,27 +22,27 @@ const SUFFIX: &str = "-repaired";
 /// Rates are rounded to four decimals, because the counts are no more precise.
 const RATE_SCALE: f64 = 1e4;
 
-/// If all rates are above this, leaving records out changes less than another draw of the noise.
+/// If all keep rates are at least this high, omitting records changes the model less than the privacy noise does.
 const INEFFECTIVE_KEEP_RATE: f64 = 0.95;
 
 /// Returns the repair job's file, given the original job's file and fairness results.
 ///
 /// # Errors
 /// With the reason why omitting records cannot reduce the gap.
-pub fn write_repair_job(id: &str, file: &str, found: &Fairness) -> anyhow::Result<String> {
+pub fn write_repair_job(id: &str, file: &str, results: &Fairness) -> anyhow::Result<String> {
     let mut spec = JobSpec::from_toml(file).with_context(|| format!("the file of job {id}"))?;
-    let checked = found.checked.as_ref();
-    let checked = checked.with_context(|| {
+    let gate_result = results.checked.as_ref();
+    let gate_result = gate_result.with_context(|| {
         format!("job {id} ended before its groups were compared: there are no counts to base a repair on")
     })?;
-    let figures = first_failing_column(checked).with_context(|| {
+    let figures = first_failing_column(gate_result).with_context(|| {
         format!("job {id} has passed its fairness gate: there is nothing to repair")
     })?;
-    let by = &figures.column;
-    let is_already_repaired = spec.repair.as_ref().is_some_and(|repair| repair.by == *by);
+    let group_column = &figures.column;
+    let is_already_repaired = spec.repair.as_ref().is_some_and(|repair| repair.by == *group_column);
     ensure!(
         !is_already_repaired,
-        "job {id} already left records out by {by}, and would leave out the same ones again: the remaining gap has \
+        "job {id} already left records out by {group_column}, and would leave out the same ones again: the remaining gap has \
          other causes"
     );
     let repair = keep_rates(figures)?;
@@ -54,16 +54,16 @@ pub fn write_repair_job(id: &str, file: &str, found: &Fairness) -> anyhow::Resul
             printable(&old.by)
         )
     });
-    let kept = spec.name.chars().take(MAX_NAME - SUFFIX.len());
-    spec.name = kept.chain(SUFFIX.chars()).collect();
+    let name_prefix = spec.name.chars().take(MAX_NAME_CHARS - SUFFIX.len());
+    spec.name = name_prefix.chain(SUFFIX.chars()).collect();
     spec.repair = Some(repair);
     spec.validate().context("the job with [repair] cannot run")?;
-    let (by, replaced_repair_warning) =
-        (printable(by), replaced_repair_warning.unwrap_or_default());
+    let (group_column, replaced_repair_warning) =
+        (printable(group_column), replaced_repair_warning.unwrap_or_default());
     Ok(format!(
         "# Job {id} once more. Training leaves records out ([repair]), so that positive labels are as frequent in \
          one group\n\
-         # of {by} as in another; it sees about {share:.0} % of the records. The rates follow from counts that job \
+         # of {group_column} as in another; it sees about {share:.0} % of the records. The rates follow from counts that job \
          {id} has\n\
          # published: no records were read for them. This job's gate shows whether the repair helps. The job has a \
          cost of its\n\
@@ -74,28 +74,28 @@ pub fn write_repair_job(id: &str, file: &str, found: &Fairness) -> anyhow::Resul
 }
 
 /// Returns the group metrics for the first gate criterion that did not pass.
-fn first_failing_column(checked: &GateResult) -> Option<&GroupFigures> {
-    let failing = checked.lines.iter().find(|line| line.verdict != Verdict::Pass)?;
-    checked.figures.iter().find(|figures| figures.column == failing.line.by)
+fn first_failing_column(gate_result: &GateResult) -> Option<&GroupFigures> {
+    let failing = gate_result.lines.iter().find(|line| line.verdict != Verdict::Pass)?;
+    gate_result.figures.iter().find(|figures| figures.column == failing.line.by)
 }
 
 /// Computes the fraction of each group's negative and positive records to keep: `P(group) P(label) / P(group, label)`,
 /// scaled so that the largest is 1.
 fn keep_rates(figures: &GroupFigures) -> anyhow::Result<RepairSpec> {
-    let by = figures.column.clone();
+    let group_column = figures.column.clone();
     // The last entry counts the records outside all of the job's groups. They are all kept.
-    let (others, groups) = match figures.groups.split_last() {
+    let (ungrouped_records, groups) = match figures.groups.split_last() {
         Some((last, groups)) if last.name == OTHER => (last.records.max(0.0), groups),
-        _ => bail!("nothing was counted by {by}"),
+        _ => bail!("nothing was counted by {group_column}"),
     };
     let counts = groups.iter().map(counts).collect::<anyhow::Result<Vec<[f64; 2]>>>()?;
-    let sums = counts.iter().fold([0.0; 2], |[negatives, positives], group| {
+    let label_totals = counts.iter().fold([0.0; 2], |[negatives, positives], group| {
         [negatives + group[0], positives + group[1]]
     });
-    let all = sums[0] + sums[1];
+    let grouped_records = label_totals[0] + label_totals[1];
     let weigh = |[negatives, positives]: &[f64; 2]| {
-        let share = (negatives + positives) / all;
-        [share * sums[0] / negatives, share * sums[1] / positives]
+        let share = (negatives + positives) / grouped_records;
+        [share * label_totals[0] / negatives, share * label_totals[1] / positives]
     };
     let weights: Vec<[f64; 2]> = counts.iter().map(weigh).collect();
     let largest = weights.iter().flatten().copied().fold(0.0, f64::max);
@@ -105,13 +105,17 @@ fn keep_rates(figures: &GroupFigures) -> anyhow::Result<RepairSpec> {
         weights.iter().map(|group| group.map(|weight| rounded(weight / largest))).collect();
     if keep.iter().flatten().all(|share| *share >= INEFFECTIVE_KEEP_RATE) {
         bail!(
-            "positive labels are about as frequent in all groups of {by}: the gap has other causes, and leaving records out \
+            "positive labels are about as frequent in all groups of {group_column}: the gap has other causes, and leaving records out \
              would not close it"
         );
     }
-    let kept = counts.iter().flatten().zip(keep.iter().flatten());
-    let kept: f64 = kept.map(|(records, share)| records * share).sum();
-    Ok(RepairSpec { by, keep, share: rounded((kept + others) / (all + others)) })
+    let kept_records = counts.iter().flatten().zip(keep.iter().flatten());
+    let kept_records: f64 = kept_records.map(|(records, share)| records * share).sum();
+    Ok(RepairSpec {
+        by: group_column,
+        keep,
+        share: rounded((kept_records + ungrouped_records) / (grouped_records + ungrouped_records)),
+    })
 }
 
 /// Returns a group's negative and positive counts, clamped because noise can push one above the total. Fails if either

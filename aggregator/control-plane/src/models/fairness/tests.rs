@@ -1,4 +1,5 @@
-//! Tests of blocked models: export, waivers and repair jobs.
+//! Tests of models that the fairness gate blocks: their export, waivers by an operator, and repair jobs that rebalance
+//! the training records.
 
 use maud::Render as _;
 use tributary_job::JobSpec;
@@ -26,15 +27,15 @@ async fn store() -> (tempfile::TempDir, Store) {
 /// Requests a waiver as the user `who`.
 async fn waive_as(store: &Store, id: &str, who: &str) -> Result<(), String> {
     let member: Member = who.parse().unwrap();
-    let done = waive(store, id, "A pilot", Some(&member), &actor(who)).await;
-    done.map_err(|error| error.to_string())
+    let result = waive(store, id, "A pilot", Some(&member), &actor(who)).await;
+    result.map_err(|error| error.to_string())
 }
 
 #[tokio::test]
 async fn failed_model_is_blocked_until_another_operator_waives_the_gate() {
     let (_dir, store) = store().await;
     let job = add_finished_job(&store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
-    for refused in [
+    for error in [
         export::trained_model(&store, &job).await.err().unwrap().to_string(),
         export::card(&store, &job).await.unwrap_err().to_string(),
     ] {
@@ -45,24 +46,27 @@ async fn failed_model_is_blocked_until_another_operator_waives_the_gate() {
             "true positive rate by sex: male 0.800, female 0.500; difference 0.3",
             "at most 0.1: fail",
         ] {
-            assert!(refused.contains(part), "{part}: {refused}");
+            assert!(error.contains(part), "{part}: {error}");
         }
     }
     export::evidence(&store, &job).await.unwrap();
 
-    for own in ["operator/ada", "researcher/ada"] {
-        let refused = waive_as(&store, "unfair", own).await.unwrap_err();
-        assert!(refused.contains("submitted by researcher/ada"), "{refused}");
+    for submitter_identity in ["operator/ada", "researcher/ada"] {
+        let error = waive_as(&store, "unfair", submitter_identity).await.unwrap_err();
+        assert!(error.contains("submitted by researcher/ada"), "{error}");
     }
     for text in ["", " \t ", "two\nlines", "a\u{202e}b", &"x".repeat(257)] {
-        let refused = waive(&store, "unfair", text, None, &actor("local/x")).await.unwrap_err();
-        assert!(refused.to_string().contains("on one line"), "{refused}");
+        let error = waive(&store, "unfair", text, None, &actor("local/x")).await.unwrap_err();
+        assert!(error.to_string().contains("on one line"), "{error}");
     }
     waive_as(&store, "unfair", "operator/bob").await.unwrap();
-    let again = waive_as(&store, "unfair", "operator/joe").await.unwrap_err();
-    assert!(again.contains("already waived by operator/bob"), "{again}");
-    let record = store.audit_log().await.unwrap().join("\n");
-    assert!(record.contains("model-waived") && record.contains("A pilot"), "{record}");
+    let second_waiver_error = waive_as(&store, "unfair", "operator/joe").await.unwrap_err();
+    assert!(
+        second_waiver_error.contains("already waived by operator/bob"),
+        "{second_waiver_error}"
+    );
+    let audit_log = store.audit_log().await.unwrap().join("\n");
+    assert!(audit_log.contains("model-waived") && audit_log.contains("A pilot"), "{audit_log}");
 
     let card = export::trained_model(&store, &job).await.unwrap().card;
     let waiver = card.fairness.as_ref().unwrap().waiver.as_ref().unwrap();
@@ -70,7 +74,7 @@ async fn failed_model_is_blocked_until_another_operator_waives_the_gate() {
     assert_eq!(export::card(&store, &job).await.unwrap(), card);
 }
 
-/// Only the state holds the clip norm that adaptive clipping has reached.
+/// Only the stored model state holds the clip norm that adaptive clipping has reached.
 #[tokio::test]
 async fn attribution_uses_the_adaptive_clip_norm_of_the_state() {
     let (_dir, store) = store().await;
@@ -80,14 +84,18 @@ async fn attribution_uses_the_adaptive_clip_norm_of_the_state() {
         .replace("hidden = [8]", "hidden = []")
         .replace("[[fairness.gate]]", "[fairness]\nattribution = true\n\n[[fairness.gate]]");
     let job = add_finished_job_from(&store, "adaptive", "local", &file, Some([0.5, 0.8])).await;
-    let planned = lineage::planned_job(&job).unwrap();
+    let planned_job = lineage::planned_job(&job).unwrap();
     let stored = store.state("adaptive").await.unwrap().unwrap();
-    let state = planned.plan().read_state(&stored.bytes).unwrap();
-    let attribution = planned.attribution(&state).unwrap();
-    let found = load_results(&store, "adaptive", &planned).await.unwrap().unwrap();
-    assert_eq!(found.attribution.as_ref(), Some(&attribution));
-    let fixed = planned.attribution(&ModelState { clip_factor: None, ..state });
-    assert_ne!(fixed, Some(attribution), "the clip norm does not matter here");
+    let state = planned_job.plan().read_state(&stored.bytes).unwrap();
+    let attribution = planned_job.attribution(&state).unwrap();
+    let results = load_results(&store, "adaptive", &planned_job).await.unwrap().unwrap();
+    assert_eq!(results.attribution.as_ref(), Some(&attribution));
+    let with_fixed_clip_norm = planned_job.attribution(&ModelState { clip_factor: None, ..state });
+    assert_ne!(
+        with_fixed_clip_norm,
+        Some(attribution),
+        "the test case must be sensitive to the clip norm"
+    );
 }
 
 /// All local users submit as `local`.
@@ -98,11 +106,14 @@ async fn submitter_cannot_waive_through_another_role_or_locally() {
     add_finished_job(&store, "there", "researcher/ada", Some([0.5, 0.8])).await;
     let submitted = AuditEvent::JobSubmitted { job: "here".into(), epsilon: None, from_job: None };
     actor("local/ada (uid 1000)").log_event(&store, submitted).await.unwrap();
-    let refused = waive_as(&store, "here", "operator/ada").await.unwrap_err();
-    assert!(refused.contains("submitted by local/ada (uid 1000)"), "{refused}");
+    let error = waive_as(&store, "here", "operator/ada").await.unwrap_err();
+    assert!(error.contains("submitted by local/ada (uid 1000)"), "{error}");
     for job in ["here", "there"] {
-        let own = waive(&store, job, "A pilot", None, &actor("local/ada (uid 1000)")).await;
-        assert!(own.unwrap_err().to_string().contains("another operator must decide"), "{job}");
+        let self_waiver = waive(&store, job, "A pilot", None, &actor("local/ada (uid 1000)")).await;
+        assert!(
+            self_waiver.unwrap_err().to_string().contains("another operator must decide"),
+            "{job}"
+        );
         waive(&store, job, "A pilot", None, &actor("local/bob (uid 1001)")).await.unwrap();
     }
 }
@@ -113,20 +124,20 @@ async fn only_a_blocked_model_can_be_waived() {
     let passing_job = add_finished_job(&store, "fair", "local", Some([0.7, 0.71])).await;
     let card = export::trained_model(&store, &passing_job).await.unwrap().card;
     assert!(card.fairness.unwrap().passes());
-    let refused = waive_as(&store, "fair", "operator/bob").await.unwrap_err();
-    assert!(refused.contains("has passed its fairness gate"), "{refused}");
-    let refused = waive_as(&store, "fair", "operator/local").await.unwrap_err();
-    assert!(refused.contains("submitted by local"), "{refused}");
+    let error = waive_as(&store, "fair", "operator/bob").await.unwrap_err();
+    assert!(error.contains("has passed its fairness gate"), "{error}");
+    let error = waive_as(&store, "fair", "operator/local").await.unwrap_err();
+    assert!(error.contains("submitted by local"), "{error}");
     lineage::tests::add_job_with_rounds(&store, "plain", None, &[&["north", "east"]]).await;
-    let refused = waive_as(&store, "plain", "operator/bob").await.unwrap_err();
-    assert!(refused.contains("compares no groups"), "{refused}");
+    let error = waive_as(&store, "plain", "operator/bob").await.unwrap_err();
+    assert!(error.contains("compares no groups"), "{error}");
 
     // No fairness round has run, so the verdict is unknown.
-    let short = add_finished_job(&store, "short", "local", None).await;
-    let refused = export::trained_model(&store, &short).await.err().unwrap().to_string();
-    assert!(refused.contains("ended before its groups were compared"), "{refused}");
+    let unevaluated_job = add_finished_job(&store, "short", "local", None).await;
+    let error = export::trained_model(&store, &unevaluated_job).await.err().unwrap().to_string();
+    assert!(error.contains("ended before its groups were compared"), "{error}");
     waive(&store, "short", "A pilot", None, &actor("local/root (uid 0)")).await.unwrap();
-    let card = export::trained_model(&store, &short).await.unwrap().card;
+    let card = export::trained_model(&store, &unevaluated_job).await.unwrap().card;
     assert!(card.to_string().contains("local/root (uid 0) let it out on"), "{card}");
 }
 
@@ -149,25 +160,25 @@ async fn card_counts_earlier_jobs_on_the_same_target() {
 async fn continuing_a_blocked_model_requires_the_same_gate() {
     let (_dir, store) = store().await;
     add_finished_job(&store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
-    let same = JobSpec::from_toml(&job_file_with_gate()).unwrap();
+    let same_gate = JobSpec::from_toml(&job_file_with_gate()).unwrap();
     let check = async |spec: &JobSpec| {
-        let done = crate::models::predecessor::check_can_continue(&store, "unfair", spec).await;
-        done.map_err(|error| error.to_string())
+        let result = crate::models::predecessor::check_can_continue(&store, "unfair", spec).await;
+        result.map_err(|error| error.to_string())
     };
-    check(&same).await.unwrap();
-    let mut laxer = same.clone();
-    laxer.fairness.as_mut().unwrap().gate[0].difference = Some(0.5);
+    check(&same_gate).await.unwrap();
+    let mut laxer_gate = same_gate.clone();
+    laxer_gate.fairness.as_mut().unwrap().gate[0].difference = Some(0.5);
     // Jobs with fewer agencies or another dataset evaluate a different population.
-    let mut fewer = same.clone();
-    fewer.agencies.pop();
-    let elsewhere = JobSpec { dataset: "other".into(), ..same.clone() };
-    let without = JobSpec { fairness: None, ..same };
-    for spec in [&laxer, &fewer, &elsewhere, &without] {
+    let mut fewer_agencies = same_gate.clone();
+    fewer_agencies.agencies.pop();
+    let other_dataset = JobSpec { dataset: "other".into(), ..same_gate.clone() };
+    let without_gate = JobSpec { fairness: None, ..same_gate };
+    for spec in [&laxer_gate, &fewer_agencies, &other_dataset, &without_gate] {
         let refused = check(spec).await.unwrap_err();
         assert!(refused.contains("needs the same [fairness]"), "{refused}");
     }
     waive_as(&store, "unfair", "operator/bob").await.unwrap();
-    check(&without).await.unwrap();
+    check(&without_gate).await.unwrap();
 }
 
 #[tokio::test]
@@ -184,13 +195,13 @@ async fn status_of_a_finished_job_includes_fairness_results() {
     );
     let json = serde_json::to_string(&status).unwrap();
     let remote = JobStatus::from_remote_json(&json).unwrap();
-    let found: Fairness = serde_json::from_value(remote.fairness.unwrap()).unwrap();
-    assert_eq!(found.verdict(), Some(Verdict::Fail));
+    let results: Fairness = serde_json::from_value(remote.fairness.unwrap()).unwrap();
+    assert_eq!(results.verdict(), Some(Verdict::Fail));
     assert_eq!(remote.specification.as_deref(), Some(job_file_with_gate().as_str()));
     waive_as(&store, "unfair", "operator/bob").await.unwrap();
     let text = super::status(&store, "unfair", None).await.unwrap().section().to_string();
     assert!(text.contains("groups        fail, let out by operator/bob (`"), "{text}");
-    let listed = queue::statuses(&View::whole(&store)).await.unwrap();
+    let listed = queue::statuses(&View::unrestricted(&store)).await.unwrap();
     assert!(listed.iter().all(|status| status.fairness.is_none()));
 }
 
@@ -215,8 +226,8 @@ fn failed_gate(women: [f64; 2], men: [f64; 2]) -> Fairness {
             (Metric::TruePositiveRate, positives),
             (Metric::FalsePositiveRate, records - positives),
         ];
-        let known = rates.into_iter().filter(|(_, records)| *records > 100.0);
-        let figures = known.map(|(metric, _)| (metric, figure)).collect();
+        let estimable_rates = rates.into_iter().filter(|(_, records)| *records > 100.0);
+        let figures = estimable_rates.map(|(metric, _)| (metric, figure)).collect();
         GroupFigure { name: name.into(), records, positives, figures }
     };
     let groups = vec![group("female", women), group("male", men), group(OTHER, [0.0, 0.0])];
@@ -228,11 +239,15 @@ fn failed_gate(women: [f64; 2], men: [f64; 2]) -> Fairness {
 /// Covers the chart, the table and the text.
 #[test]
 fn bidi_controls_are_removed_from_group_names() {
-    let mut odd = failed_gate([1000.0, 200.0], [1000.0, 400.0]);
-    let checked = odd.checked.as_mut().unwrap();
+    let mut unusual_results = failed_gate([1000.0, 200.0], [1000.0, 400.0]);
+    let checked = unusual_results.checked.as_mut().unwrap();
     checked.lines[0].line.metric = Metric::TruePositiveRate;
     checked.figures[0].groups[0].name = "fe\u{202e}male".into();
-    let page = odd.sections().iter().map(|part| part.render().into_string()).collect::<String>();
+    let page = unusual_results
+        .sections()
+        .iter()
+        .map(|part| part.render().into_string())
+        .collect::<String>();
     assert!(page.contains("<svg") && page.contains("fe male"), "{page}");
     assert!(!page.contains('\u{202e}'), "{page}");
 }
@@ -249,40 +264,48 @@ fn repair_job_equalises_label_rates_between_groups() {
     let next = JobSpec::from_toml(&text).unwrap();
     let repair = next.repair.clone().unwrap();
     assert_eq!((next.name.as_str(), repair.by.as_str()), ("toy-repaired", "sex"));
-    // P(female) P(negative) / P(female, negative) = 0.5 0.7 / 0.4, over 0.5 0.3 / 0.1.
+    // Negative female records have the weight P(female) P(negative) / P(female, negative) = 0.5 * 0.7 / 0.4. Their
+    // keep rate is that weight divided by the largest weight, 0.5 * 0.3 / 0.1.
     assert_eq!(repair.keep, [[0.5833, 1.0], [0.7778, 0.5]]);
     assert_eq!(repair.share, 0.6667);
-    let plain = JobSpec { name: "toy".into(), repair: None, ..next };
-    assert_eq!(plain, JobSpec::from_toml(&job_file_with_gate()).unwrap());
+    let without_repair = JobSpec { name: "toy".into(), repair: None, ..next };
+    assert_eq!(without_repair, JobSpec::from_toml(&job_file_with_gate()).unwrap());
 
-    // After a repair by another column.
-    let other = job_file_with_gate()
+    // A repair replaces an earlier repair by another column, with a warning.
+    let repaired_file = job_file_with_gate()
         .replace("[evaluation]", "[[data.groups]]\ncolumn = \"x1\"\nedges = [0.0]\n\n[evaluation]");
-    let other =
-        format!("{other}\n[repair]\nby = \"x1\"\nkeep = [[0.5, 1.0], [1.0, 0.5]]\nshare = 0.7\n");
+    let repaired_file = format!(
+        "{repaired_file}\n[repair]\nby = \"x1\"\nkeep = [[0.5, 1.0], [1.0, 0.5]]\nshare = 0.7\n"
+    );
     let next =
-        write_repair_job("toy-1", &other, &failed_gate([1000.0, 200.0], [1000.0, 400.0])).unwrap();
+        write_repair_job("toy-1", &repaired_file, &failed_gate([1000.0, 200.0], [1000.0, 400.0]))
+            .unwrap();
     assert!(next.contains("\n# ATTENTION: job toy-1 left records out by x1, and"), "{next}");
     assert_eq!(JobSpec::from_toml(&next).unwrap().repair.unwrap().by, "sex");
 
-    // Noise may have counted more positive records than there are.
-    let (first, odd) = (job_file_with_gate(), failed_gate([1000.0, 1200.0], [1000.0, 400.0]));
-    for (file, found, expected) in [
+    // With noise, a group's positive count can exceed its total count.
+    let (original_file, unusual_results) =
+        (job_file_with_gate(), failed_gate([1000.0, 1200.0], [1000.0, 400.0]));
+    for (file, results, expected) in [
         (
             text.as_str(),
             failed_gate([1000.0, 200.0], [1000.0, 400.0]),
             "already left records out by sex",
         ),
-        (first.as_str(), odd, "too few negative records of female"),
+        (original_file.as_str(), unusual_results, "too few negative records of female"),
         (
-            first.as_str(),
+            original_file.as_str(),
             failed_gate([1000.0, 50.0], [1000.0, 400.0]),
             "too few positive records of female",
         ),
-        (first.as_str(), failed_gate([1000.0, 300.0], [2000.0, 610.0]), "about as frequent"),
-        (first.as_str(), Fairness::default(), "before its groups were compared"),
+        (
+            original_file.as_str(),
+            failed_gate([1000.0, 300.0], [2000.0, 610.0]),
+            "about as frequent",
+        ),
+        (original_file.as_str(), Fairness::default(), "before its groups were compared"),
     ] {
-        let refused = format!("{:#}", write_repair_job("toy-1", file, &found).unwrap_err());
-        assert!(refused.contains(expected), "{expected}: {refused}");
+        let error = format!("{:#}", write_repair_job("toy-1", file, &results).unwrap_err());
+        assert!(error.contains(expected), "{expected}: {error}");
     }
 }

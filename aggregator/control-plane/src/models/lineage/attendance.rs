@@ -62,28 +62,28 @@ impl Attendance {
             let lines = store.job_log_range(id, first..end).await?;
             Arc::make_mut(&mut attendance).append_lines(lines, end)?;
         }
-        let mut all = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
-        all.retain(|(other, _)| other != id);
-        all.push_front((id.to_owned(), attendance.clone()));
-        all.truncate(MAX_CACHED_JOBS);
+        let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+        cache.retain(|(other, _)| other != id);
+        cache.push_front((id.to_owned(), attendance.clone()));
+        cache.truncate(MAX_CACHED_JOBS);
         Ok(attendance)
     }
 
     /// Number of the last certified round.
-    pub fn last(&self) -> Option<u32> {
+    pub fn last_round(&self) -> Option<u32> {
         self.rounds.last().copied()
     }
 
     /// Returns the number of rounds before `end`, and each agency's rounds among them.
-    pub fn before(&self, end: u32) -> (u32, BTreeMap<&str, &[u32]>) {
+    pub fn rounds_before(&self, end: u32) -> (u32, BTreeMap<&str, &[u32]>) {
         fn until(rounds: &[u32], end: u32) -> &[u32] {
             rounds.split_at(rounds.partition_point(|round| *round < end)).0
         }
-        let each = self
+        let rounds_by_agency = self
             .by_agency
             .iter()
             .map(|(agency, agency_rounds)| (agency.as_str(), until(agency_rounds, end)));
-        (until(&self.rounds, end).len() as u32, each.collect())
+        (until(&self.rounds, end).len() as u32, rounds_by_agency.collect())
     }
 
     /// Adds the next batch of lines, which ends before line `end`.
@@ -103,8 +103,8 @@ impl Attendance {
 }
 
 fn cached(id: &str) -> Option<Arc<Attendance>> {
-    let all = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
-    all.iter().find(|(other, _)| other == id).map(|(_, attendance)| attendance.clone())
+    let cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    cache.iter().find(|(other, _)| other == id).map(|(_, attendance)| attendance.clone())
 }
 
 #[cfg(test)]
@@ -127,30 +127,44 @@ mod tests {
 
     #[tokio::test]
     async fn incremental_mode_reads_only_new_lines_and_whole_mode_reads_all() {
-        let (_dir, whole) = store().await;
+        let (_dir, source_store) = store().await;
         let (both, north): (&[&str], &[&str]) = (&["north", "east"], &["north"]);
-        add_job_with_rounds(&whole, "one", None, &[both, north, both, north, both]).await;
-        add_job_with_rounds(&whole, "other", None, &[north; 5]).await;
-        let (one, other) =
-            (whole.job_log("one").await.unwrap(), whole.job_log("other").await.unwrap());
-        let all = read(&one, ReadMode::Whole).await.unwrap();
+        add_job_with_rounds(&source_store, "one", None, &[both, north, both, north, both]).await;
+        add_job_with_rounds(&source_store, "other", None, &[north; 5]).await;
+        let (job_log, other) = (
+            source_store.job_log("one").await.unwrap(),
+            source_store.job_log("other").await.unwrap(),
+        );
+        let full_attendance = read(&job_log, ReadMode::Whole).await.unwrap();
         let expected = [("east", &[0, 2][..]), ("north", &[0, 1, 2, 3][..])];
-        assert_eq!((all.last(), all.before(4)), (Some(4), (4, expected.into())));
+        assert_eq!(
+            (full_attendance.last_round(), full_attendance.rounds_before(4)),
+            (Some(4), (4, expected.into()))
+        );
 
-        let mut corrupted = one.clone();
+        let mut corrupted = job_log.clone();
         corrupted[1] = "this text does not parse".to_owned();
         assert!(read(&corrupted, ReadMode::Whole).await.is_err());
         // Concurrent tests may have evicted this job from the cache.
         let mut used_cache = false;
         for _ in 0..5 {
-            assert_eq!(read(&one[..3], ReadMode::Incremental).await.unwrap().last(), Some(2));
-            used_cache |=
-                read(&corrupted, ReadMode::Incremental).await.is_ok_and(|found| found == all);
+            assert_eq!(
+                read(&job_log[..3], ReadMode::Incremental).await.unwrap().last_round(),
+                Some(2)
+            );
+            used_cache |= read(&corrupted, ReadMode::Incremental)
+                .await
+                .is_ok_and(|found| found == full_attendance);
         }
-        assert!(used_cache, "lines that were read before are read again");
+        assert!(used_cache, "incremental mode must not reread cached lines");
         // Simulate a job log that diverged after a backup was restored.
         assert!(
-            !read(&other, ReadMode::Incremental).await.unwrap().before(9).1.contains_key("east")
+            !read(&other, ReadMode::Incremental)
+                .await
+                .unwrap()
+                .rounds_before(9)
+                .1
+                .contains_key("east")
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Finds the models and answers that used a dataset.
+//! Finds the models and query results ("answers") that used a dataset.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
@@ -19,7 +19,7 @@ use crate::view::View;
 pub struct DatasetUses {
     /// Agency and name, as in `nih/flights`.
     pub dataset: String,
-    /// The day on which its agency has withdrawn it, if it has.
+    /// The date on which the agency withdrew the dataset, if it did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withdrawn: Option<String>,
     /// Models, the oldest first.
@@ -28,12 +28,12 @@ pub struct DatasetUses {
     pub answers: Vec<DatasetUse>,
 }
 
-/// A model or an answer.
+/// A model or query result that used the dataset.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatasetUse {
     /// The job's identifier.
     pub job: String,
-    /// The job whose model brought the dataset in, if its own rounds did not.
+    /// The predecessor job that trained on the dataset, if this job inherited it only by continuing that job's model.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub through: Option<String>,
     /// The model's exports, oldest first.
@@ -59,14 +59,14 @@ pub async fn find_uses(
     for export in store.exports(None).await? {
         exports.entry(export.job.clone()).or_default().push(ExportEntry::from_export(&export));
     }
-    let mut found = DatasetUses {
+    let mut uses = DatasetUses {
         dataset: format!("{agency}/{dataset}"),
         withdrawn: withdrawal.map(|withdrawal| format_utc_date(withdrawal.at)),
         models: Vec::new(),
         answers: Vec::new(),
     };
     let jobs = view.jobs().await?;
-    let mut direct: BTreeSet<&str> = BTreeSet::new();
+    let mut direct_job_ids: BTreeSet<&str> = BTreeSet::new();
     for job in &jobs {
         if !requests_dataset(job, agency, dataset) {
             continue;
@@ -76,15 +76,17 @@ pub async fn find_uses(
             None => rounds::has_contributed(store, &job.id, &planned_job(job)?, agency).await?,
         };
         if has_contributed {
-            direct.insert(&job.id);
+            direct_job_ids.insert(&job.id);
         }
     }
     let by_id: BTreeMap<&str, &StoredJob> = jobs.iter().map(|job| (job.id.as_str(), job)).collect();
     for job in &jobs {
         let predecessor_of = |job: &&StoredJob| by_id.get(job.from_job.as_deref()?).copied();
         let mut ancestry = successors(Some(job), predecessor_of);
-        let Some(first) = ancestry.find(|job| direct.contains(job.id.as_str())) else { continue };
-        let through = (first.id != job.id).then(|| first.id.clone());
+        let Some(source_job) = ancestry.find(|job| direct_job_ids.contains(job.id.as_str())) else {
+            continue;
+        };
+        let through = (source_job.id != job.id).then(|| source_job.id.clone());
         // A continuing job has its own model only from its first round on.
         if through.is_some()
             && ArchiveSummary::from_job(job)?.is_none_or(|summary| summary.rounds == 0)
@@ -93,10 +95,10 @@ pub async fn find_uses(
             continue;
         }
         let exports = exports.remove(&job.id).unwrap_or_default();
-        let list = if job.is_known_query() { &mut found.answers } else { &mut found.models };
+        let list = if job.is_known_query() { &mut uses.answers } else { &mut uses.models };
         list.push(DatasetUse { job: job.id.clone(), through, given: exports });
     }
-    Ok(found)
+    Ok(uses)
 }
 
 /// Finds the uses of a dataset that a user has named. An unknown name is an error, so that a typo is not reported as an
@@ -109,15 +111,15 @@ pub(super) async fn find_uses_of_known(
     agency: &str,
     dataset: &str,
 ) -> Result<DatasetUses, OperationError> {
-    let found = find_uses(view, agency, dataset).await?;
-    let (offered, hidden) = (view.offered().await?, view.hidden_datasets().await?);
-    let is_known = (found.withdrawn.is_some() && !hidden.contains(agency, dataset))
-        || !(found.models.is_empty() && found.answers.is_empty())
+    let uses = find_uses(view, agency, dataset).await?;
+    let (offered, hidden) = (view.offered_datasets().await?, view.hidden_datasets().await?);
+    let is_known = (uses.withdrawn.is_some() && !hidden.contains(agency, dataset))
+        || !(uses.models.is_empty() && uses.answers.is_empty())
         || offered.iter().any(|offer| offer.agency == agency && offer.dataset == dataset);
     if is_known {
-        return Ok(found);
+        return Ok(uses);
     }
-    let name = &found.dataset;
+    let name = &uses.dataset;
     let names = offered.iter().map(|offer| format!("{}/{}", offer.agency, offer.dataset));
     let names: Vec<String> = names.collect();
     let suggestion = nearest(name, names.iter().map(String::as_str));
@@ -128,11 +130,11 @@ pub(super) async fn find_uses_of_known(
     )))
 }
 
-/// Whether a job that has begun asked this agency for this dataset.
+/// Returns whether a job has started and names this agency and dataset.
 fn requests_dataset(job: &StoredJob, agency: &str, dataset: &str) -> bool {
-    let asks =
+    let names_dataset =
         |spec: &JobSpec| spec.dataset == dataset && spec.agencies.iter().any(|name| name == agency);
     // Searching the text first saves parsing the jobs of all other datasets.
     job.manifest.as_ref().is_some_and(|manifest| manifest.contains(dataset))
-        && job.spec().is_ok_and(asks)
+        && job.spec().is_ok_and(names_dataset)
 }

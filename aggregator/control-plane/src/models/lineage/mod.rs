@@ -1,4 +1,5 @@
-//! Assembles from the store the lineage of models and answers, and the uses of a dataset.
+//! Assembles from the store the lineage (provenance) of models and query results ("answers"), and the uses of a
+//! dataset.
 //!
 //! Local and remote calls share this code. `tributary-model-files` defines a lineage and what a model inherits. This
 //! module does not decide who may use a dataset.
@@ -31,7 +32,7 @@ pub use dataset::{DatasetUse, DatasetUses, find_uses};
 pub use rounds::last_round;
 
 /// Limits concurrent lineage requests. Each may read whole job logs, and must leave processor time for running rounds.
-static TRACES: Semaphore = Semaphore::const_new(2);
+static LINEAGE_PERMITS: Semaphore = Semaphore::const_new(2);
 
 /// Maximum report size in bytes, which leaves room for the enclosing message.
 const MAX_REPORT_BYTES: usize = MAX_MESSAGE_BYTES - 1024;
@@ -58,7 +59,8 @@ pub struct ExportEntry {
     pub at: String,
 }
 
-/// A report as one JSON object, as `aggregator lineage --json` prints it: a [`LineageReport`], or [`DatasetUses`].
+/// Returns a report as one JSON object, as `aggregator lineage --json` prints it: a [`LineageReport`], or
+/// [`DatasetUses`].
 ///
 /// # Errors
 /// [`OperationError::Unknown`] for an unknown job or dataset, and as [`load_lineage`].
@@ -72,9 +74,8 @@ pub async fn report(view: &View, subject: &LineageSubject) -> Result<String, Ope
             serde_json::to_string(&load_report(store, find_by_hash(view, hash).await?).await?)
         }
         LineageSubject::Dataset(agency, dataset) => {
-            let found =
-                dataset::find_uses_of_known(view, agency.as_str(), dataset.as_str()).await?;
-            serde_json::to_string(&found)
+            let uses = dataset::find_uses_of_known(view, agency.as_str(), dataset.as_str()).await?;
+            serde_json::to_string(&uses)
         }
     };
     json.map_err(|error| OperationError::Refused(error.to_string()))
@@ -89,7 +90,7 @@ pub async fn report_for_api(
     subject: &LineageSubject,
 ) -> Result<String, OperationError> {
     // The semaphore is never closed, so this cannot fail.
-    let _permit = TRACES.acquire().await;
+    let _permit = LINEAGE_PERMITS.acquire().await;
     let json = report(view, subject).await?;
     if json.len() > MAX_REPORT_BYTES {
         return Err(OperationError::Refused(format!(
@@ -103,11 +104,16 @@ pub async fn report_for_api(
 /// Loads the lineage and the exports of a job's model or answer.
 async fn load_report(store: &Store, job: StoredJob) -> Result<LineageReport, OperationError> {
     let mut lineage = load_cached(store, &job).await?;
-    let earlier = lineage.earlier.iter_mut().flat_map(|job| &mut job.datasets);
-    let cards = lineage.datasets.iter_mut().chain(earlier).filter_map(|used| used.card.as_mut());
+    let inherited_datasets = lineage.earlier.iter_mut().flat_map(|job| &mut job.datasets);
+    let cards = lineage
+        .datasets
+        .iter_mut()
+        .chain(inherited_datasets)
+        .filter_map(|dataset_use| dataset_use.card.as_mut());
     cards.for_each(|card| card.columns.clear());
-    let given = store.exports(Some(&job.id)).await?.iter().map(ExportEntry::from_export).collect();
-    Ok(LineageReport { id: job.id.clone(), lineage, given })
+    let exports =
+        store.exports(Some(&job.id)).await?.iter().map(ExportEntry::from_export).collect();
+    Ok(LineageReport { id: job.id.clone(), lineage, given: exports })
 }
 
 /// Loads the current lineage of a job's model or answer, including its predecessors.
@@ -115,7 +121,7 @@ async fn load_report(store: &Store, job: StoredJob) -> Result<LineageReport, Ope
 /// # Errors
 /// [`OperationError::Refused`] if the job has no certified round, or the stored data is invalid.
 pub async fn load_lineage(store: &Store, job: &Job) -> Result<Lineage, OperationError> {
-    read(store, job, ReadMode::Whole).await
+    load_with_predecessors(store, job, ReadMode::Whole).await
 }
 
 /// Loads the lineage for display, reading only the job log lines that are not cached yet. Signed documents use
@@ -124,32 +130,38 @@ pub async fn load_lineage(store: &Store, job: &Job) -> Result<Lineage, Operation
 /// # Errors
 /// As [`load_lineage`].
 pub async fn load_cached(store: &Store, job: &Job) -> Result<Lineage, OperationError> {
-    read(store, job, ReadMode::Incremental).await
+    load_with_predecessors(store, job, ReadMode::Incremental).await
 }
 
-async fn read(store: &Store, job: &Job, read_mode: ReadMode) -> Result<Lineage, OperationError> {
+async fn load_with_predecessors(
+    store: &Store,
+    job: &Job,
+    read_mode: ReadMode,
+) -> Result<Lineage, OperationError> {
     let withdrawals = store.withdrawals().await?;
-    let mut earlier: Vec<StoredJob> = Vec::new();
+    let mut predecessors: Vec<StoredJob> = Vec::new();
     let mut next = job.from_job.clone();
     while let Some(id) = next {
         // A viewer of a job may also see its predecessors, because a model never leaves its project.
-        let other = job_names::find_by_id(&View::whole(store), &id).await?;
-        next = other.from_job.clone();
-        earlier.push(other);
+        let predecessor = job_names::find_by_id(&View::unrestricted(store), &id).await?;
+        next = predecessor.from_job.clone();
+        predecessors.push(predecessor);
     }
-    let mut from = None;
-    for other in earlier.iter().rev() {
-        from = Some(extend_lineage(store, other, &withdrawals, from, read_mode).await?);
+    let mut parent_lineage = None;
+    for predecessor in predecessors.iter().rev() {
+        parent_lineage = Some(
+            extend_lineage(store, predecessor, &withdrawals, parent_lineage, read_mode).await?,
+        );
     }
-    extend_lineage(store, job, &withdrawals, from, read_mode).await
+    extend_lineage(store, job, &withdrawals, parent_lineage, read_mode).await
 }
 
-/// Builds one job's lineage on top of its predecessor's, `from`.
+/// Builds one job's lineage on top of its predecessor's, `parent_lineage`.
 async fn extend_lineage(
     store: &Store,
     job: &Job,
     withdrawals: &[StoredWithdrawal],
-    from: Option<Lineage>,
+    parent_lineage: Option<Lineage>,
     read_mode: ReadMode,
 ) -> Result<Lineage, OperationError> {
     let planned = planned_job(job)?;
@@ -161,8 +173,9 @@ async fn extend_lineage(
         (summary.rounds, rounds_by_agency.collect())
     } else {
         attendance = Attendance::load(store, &job.id, read_mode).await?;
-        attendance
-            .before(rounds::contributing_rounds(store, &job.id, &planned, attendance.last()).await?)
+        attendance.rounds_before(
+            rounds::contributing_rounds(store, &job.id, &planned, attendance.last_round()).await?,
+        )
     };
     if round_count == 0 {
         let problem =
@@ -181,7 +194,7 @@ async fn extend_lineage(
         &rounds_by_agency,
         &sources,
         &withdrawn,
-        from,
+        parent_lineage,
     )
     .map_err(|error| OperationError::Refused(format!("job {}: {error}", job.id)))
 }
@@ -193,10 +206,14 @@ pub(super) async fn attendance_to_archive(
     job: &Job,
 ) -> Result<(u32, BTreeMap<String, Vec<u32>>), OperationError> {
     let attendance = Attendance::load(store, &job.id, ReadMode::Whole).await?;
-    let contributing =
-        rounds::max_contributing_rounds(store, &job.id, &planned_job(job)?, attendance.last())
-            .await?;
-    let (round_count, rounds_by_agency) = attendance.before(contributing);
+    let contributing = rounds::max_contributing_rounds(
+        store,
+        &job.id,
+        &planned_job(job)?,
+        attendance.last_round(),
+    )
+    .await?;
+    let (round_count, rounds_by_agency) = attendance.rounds_before(contributing);
     Ok((
         round_count,
         rounds_by_agency
@@ -218,7 +235,8 @@ pub async fn load_if_withdrawn(
         return Ok(None);
     }
     let lineage = load_cached(store, job).await?;
-    let has_withdrawal = lineage.datasets_in_model().any(|(_, used)| used.withdrawn.is_some());
+    let has_withdrawal =
+        lineage.datasets_in_model().any(|(_, dataset_use)| dataset_use.withdrawn.is_some());
     Ok(has_withdrawal.then_some(lineage))
 }
 
@@ -230,7 +248,7 @@ pub fn planned_job(job: &Job) -> Result<tributary_job::Job, OperationError> {
     tributary_job::Job::from_canonical(manifest).map_err(|error| refuse(error.to_string()))
 }
 
-/// The job with this hash, which exported models carry.
+/// Finds a visible job by its manifest hash, which exported model files contain.
 async fn find_by_hash(view: &View, hash: &[u8; 32]) -> Result<StoredJob, OperationError> {
     let hash = hex::encode(hash);
     let has_hash = |job: &StoredJob| job_names::hash_of(job).as_ref() == Some(&hash);
@@ -251,7 +269,7 @@ impl ExportEntry {
         }
     }
 
-    /// The day, `YYYY-MM-DD`.
+    /// Returns the date of the export, `YYYY-MM-DD`.
     pub fn day(&self) -> &str {
         self.at.get(..10).unwrap_or(&self.at)
     }

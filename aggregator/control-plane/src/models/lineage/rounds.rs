@@ -21,22 +21,22 @@ pub(super) async fn contributing_rounds(
     store: &Store,
     id: &str,
     job: &Job,
-    last: Option<u32>,
+    last_round: Option<u32>,
 ) -> Result<u32, StoreError> {
-    let completed = last.map_or(0, |round| round + 1);
-    Ok(job.plan().rounds_behind(completed, &evaluations(store, id, job).await?))
+    let completed = last_round.map_or(0, |round| round + 1);
+    Ok(job.plan().contributing_rounds(completed, &evaluations(store, id, job).await?))
 }
 
-/// As [`contributing_rounds`], but every round counts if the evaluations that would leave some out are lost. An agency
-/// that asks which models have seen its data must not get too few.
+/// Like [`contributing_rounds`], but counts every round if the evaluation sums that would exclude later rounds are
+/// lost. The list of models that used an agency's data must never be incomplete.
 pub(super) async fn max_contributing_rounds(
     store: &Store,
     id: &str,
     job: &Job,
-    last: Option<u32>,
+    last_round: Option<u32>,
 ) -> Result<u32, StoreError> {
-    match contributing_rounds(store, id, job, last).await {
-        Err(StoreError::BadObject { .. }) => Ok(last.map_or(0, |round| round + 1)),
+    match contributing_rounds(store, id, job, last_round).await {
+        Err(StoreError::BadObject { .. }) => Ok(last_round.map_or(0, |round| round + 1)),
         found => found,
     }
 }
@@ -98,7 +98,8 @@ pub(super) fn parse_round_entry(line: &str) -> Result<Option<(u32, Vec<String>)>
     Ok(Some((round, survivors)))
 }
 
-/// Sums of the evaluations by which a job chooses its model, in integer units; none where it does not choose.
+/// Loads the fixed-point evaluation sums by which a job selects its best model. Returns an empty list if the job keeps
+/// its last model.
 async fn evaluations(store: &Store, id: &str, job: &Job) -> Result<Vec<Vec<i64>>, StoreError> {
     let plan = job.plan();
     if plan.rules.is_none_or(|rules| rules.keep != Keep::Best) {
@@ -126,14 +127,15 @@ mod tests {
             let entry = Chain::new().append("2026-01-01T00:00:00Z", kind, body, |_| [0; 64]);
             entry.unwrap().to_line().unwrap()
         };
-        for others in [0, BATCH_LINES - 1, BATCH_LINES, 2 * BATCH_LINES + 3] {
-            let id = format!("job-{others}");
+        for trailing_entries in [0, BATCH_LINES - 1, BATCH_LINES, 2 * BATCH_LINES + 3] {
+            let id = format!("job-{trailing_entries}");
             store.submit(&id, "toy", "", "researcher/ada", 1, None).await.unwrap();
             assert_eq!(last_round(&store, &id).await.unwrap(), None);
             let lines =
                 ["this text does not parse".into(), line(KIND_ROUND, 6), line(KIND_ROUND, 7)];
-            let record = (0..).zip(lines.into_iter().chain((0..others).map(|_| line("abort", 8))));
-            let commit = Commit { log_entries: record.collect(), ..Commit::default() };
+            let entries =
+                (0..).zip(lines.into_iter().chain((0..trailing_entries).map(|_| line("abort", 8))));
+            let commit = Commit { log_entries: entries.collect(), ..Commit::default() };
             store.commit(&id, &commit).await.unwrap();
             assert_eq!(last_round(&store, &id).await.unwrap(), Some(7));
         }

@@ -1,4 +1,5 @@
-//! Loads the agencies' source statements and dataset withdrawals for a job.
+//! Loads a job's source statements, in which each agency signs the dataset version and approval that it used, and the
+//! withdrawals of its datasets.
 
 use tributary_job::Job;
 use tributary_job::catalogue::card_digest;
@@ -11,7 +12,7 @@ use tributary_store::{Store, StoreError, StoredSource, StoredWithdrawal};
 /// # Errors
 /// From the store.
 pub async fn load_statements(store: &Store, job: &str) -> Result<Vec<SignedSource>, StoreError> {
-    let mut all = Vec::new();
+    let mut statements = Vec::new();
     for source in store.sources(job).await? {
         let mut source = parse_statement(&source)?;
         if source.card.is_none()
@@ -19,9 +20,9 @@ pub async fn load_statements(store: &Store, job: &str) -> Result<Vec<SignedSourc
         {
             source.card = find_card(store, &statement).await?;
         }
-        all.push(source);
+        statements.push(source);
     }
-    Ok(all)
+    Ok(statements)
 }
 
 /// Loads the withdrawals of the datasets in this manifest. One that is signed with a key other than the roster's is
@@ -33,20 +34,20 @@ pub async fn load_withdrawals(
     store: &Store,
     manifest: &str,
 ) -> anyhow::Result<Vec<SignedWithdrawal>> {
-    let all = store.withdrawals().await?;
-    if all.is_empty() {
+    let withdrawals = store.withdrawals().await?;
+    if withdrawals.is_empty() {
         return Ok(Vec::new());
     }
     let job = Job::from_canonical(manifest)?;
-    let signed = |withdrawal: StoredWithdrawal| SignedWithdrawal {
+    let to_signed = |withdrawal: StoredWithdrawal| SignedWithdrawal {
         agency: withdrawal.agency,
         dataset: withdrawal.dataset,
         at: u64::try_from(withdrawal.at).unwrap_or_default(),
         signature: hex::encode(withdrawal.signature),
     };
-    Ok(all
+    Ok(withdrawals
         .into_iter()
-        .map(signed)
+        .map(to_signed)
         .filter(|withdrawal| withdrawal.verify_in(&job).is_ok())
         .collect())
 }
@@ -67,8 +68,8 @@ pub async fn find_card(
     store: &Store,
     statement: &SourceStatement,
 ) -> Result<Option<String>, StoreError> {
-    let Some(named) = &statement.card else { return Ok(None) };
+    let Some(card_hash) = &statement.card else { return Ok(None) };
     let card = store.card(&statement.agency, &statement.dataset).await?;
-    let card = card.filter(|card| card_digest(card.text.as_bytes()).to_string() == *named);
+    let card = card.filter(|card| card_digest(card.text.as_bytes()).to_string() == *card_hash);
     Ok(card.map(|card| card.text))
 }

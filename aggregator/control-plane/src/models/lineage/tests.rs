@@ -25,7 +25,8 @@ pub(crate) async fn store() -> (tempfile::TempDir, Store) {
     (dir, store)
 }
 
-/// Adds a job that is over, with the survivors of each of its rounds; `from` is its predecessor.
+/// Stores a finished job. `rounds` lists the agencies in each round's sum, and `from` is the job whose model it
+/// continues.
 pub(crate) async fn add_job_with_rounds(
     store: &Store,
     id: &str,
@@ -68,14 +69,14 @@ pub(crate) async fn add_job_with_rounds(
         };
         let body = serde_json::to_value(entry).unwrap();
         let entry = chain.append("2026-12-01T00:00:00Z", KIND_ROUND, body, |b| signer.sign(b));
-        let step = Commit {
+        let commit = Commit {
             state: Some((JobState::Done, String::new())),
             manifest: Some(job.text().to_owned()),
             log_entries: vec![(round.into(), entry.unwrap().to_line().unwrap())],
             sum: Some((round, vec![0])),
             ..Commit::default()
         };
-        store.commit(id, &step).await.unwrap();
+        store.commit(id, &commit).await.unwrap();
     }
     job
 }
@@ -103,7 +104,7 @@ fn source_statement(job: &Planned, card: &[u8]) -> StoredSource {
 async fn lineage_by_hash_has_each_agencys_rounds_statement_and_card() {
     let (_dir, store) = store().await;
     let job = add_job_with_rounds(&store, "old", None, &[&["north", "east"], &["north"]]).await;
-    // The card came after the acceptance.
+    // The dataset card is stored only after the agency has accepted the job.
     let (card, signature) = published_card(&key(0), "north", "toy");
     let commit = Commit { sources: vec![source_statement(&job, &card)], ..Commit::default() };
     store.commit("old", &commit).await.unwrap();
@@ -115,24 +116,27 @@ async fn lineage_by_hash_has_each_agencys_rounds_statement_and_card() {
 
     let subject = LineageSubject::JobHash(job.hash().0);
     let found: LineageReport =
-        serde_json::from_str(&report(&View::whole(&store), &subject).await.unwrap()).unwrap();
+        serde_json::from_str(&report(&View::unrestricted(&store), &subject).await.unwrap())
+            .unwrap();
     assert_eq!((found.id.as_str(), found.lineage.rounds), ("old", 2));
-    let [north, east, south, ..] = &found.lineage.datasets[..] else { panic!("three at least") };
+    let [north, east, south, ..] = &found.lineage.datasets[..] else {
+        panic!("the lineage must have at least three datasets")
+    };
     assert_eq!((north.rounds, east.rounds, south.rounds), (2, 1, 0));
     assert_eq!((north.approval, east.approval), (Some(ApprovalKind::Steward), None));
     let card = north.card.as_ref().unwrap();
     assert!(card.marking == "CUI//SP-PRVCY" && card.columns.is_empty(), "{card:?}");
     assert_eq!(found.lineage.terms.modifiers, ["NCU"]);
 
-    let unknown = report(&View::whole(&store), &LineageSubject::JobHash([7; 32]))
+    let unknown = report(&View::unrestricted(&store), &LineageSubject::JobHash([7; 32]))
         .await
         .unwrap_err()
         .to_string();
     assert!(unknown.contains("another aggregator"), "{unknown}");
     store.submit("new", "toy", JOB, "local", 9, None).await.unwrap();
-    let waits = LineageSubject::Job(JobName::parse("job", "new".to_owned()).unwrap());
+    let waiting_job = LineageSubject::Job(JobName::parse("job", "new".to_owned()).unwrap());
     assert!(
-        report(&View::whole(&store), &waits)
+        report(&View::unrestricted(&store), &waiting_job)
             .await
             .unwrap_err()
             .to_string()
@@ -153,21 +157,36 @@ async fn continued_model_inherits_its_predecessors_datasets() {
     };
     store.put_export(&export).await.unwrap();
     store.put_export(&export).await.unwrap();
-    let given = vec![ExportEntry::from_export(&export); 2];
-    let found = find_uses(&View::whole(&store), "north", "toy").await.unwrap();
+    let exports = vec![ExportEntry::from_export(&export); 2];
+    let found = find_uses(&View::unrestricted(&store), "north", "toy").await.unwrap();
     let expected = [
         DatasetUse { job: "old".into(), through: None, given: Vec::new() },
-        DatasetUse { job: "next".into(), through: Some("old".into()), given },
+        DatasetUse { job: "next".into(), through: Some("old".into()), given: exports },
     ];
     assert_eq!((&found.models[..], found.answers.len()), (&expected[..], 0));
     let text = text::format_uses(&found);
-    for words in ["in 2 models and 0 answers", "from old: given to researcher/ada on 1970-01-02"] {
-        assert!(text.contains(words), "{text}");
+    for expected_text in
+        ["in 2 models and 0 answers", "from old: given to researcher/ada on 1970-01-02"]
+    {
+        assert!(text.contains(expected_text), "{text}");
     }
-    assert_eq!(text.matches("researcher/ada").count(), 1, "on one day: {text}");
-    assert_eq!(find_uses(&View::whole(&store), "south", "toy").await.unwrap().models.len(), 1);
+    assert_eq!(
+        text.matches("researcher/ada").count(),
+        1,
+        "two exports on the same day are listed once: {text}"
+    );
+    assert_eq!(
+        find_uses(&View::unrestricted(&store), "south", "toy").await.unwrap().models.len(),
+        1
+    );
     for (agency, dataset) in [("isle", "toy"), ("north", "other")] {
-        assert!(find_uses(&View::whole(&store), agency, dataset).await.unwrap().models.is_empty());
+        assert!(
+            find_uses(&View::unrestricted(&store), agency, dataset)
+                .await
+                .unwrap()
+                .models
+                .is_empty()
+        );
     }
 }
 
@@ -175,12 +194,16 @@ async fn continued_model_inherits_its_predecessors_datasets() {
 async fn job_log_search_stops_at_the_agencys_first_round() {
     let (_dir, store) = store().await;
     add_job_with_rounds(&store, "old", None, &[&["north", "east"], &["north"]]).await;
-    let later = Commit { log_entries: vec![(2, "unreadable".into())], ..Commit::default() };
-    store.commit("old", &later).await.unwrap();
-    assert_eq!(find_uses(&View::whole(&store), "north", "toy").await.unwrap().models.len(), 1);
+    let corrupt_commit =
+        Commit { log_entries: vec![(2, "unreadable".into())], ..Commit::default() };
+    store.commit("old", &corrupt_commit).await.unwrap();
+    assert_eq!(
+        find_uses(&View::unrestricted(&store), "north", "toy").await.unwrap().models.len(),
+        1
+    );
     assert!(
-        find_uses(&View::whole(&store), "south", "toy").await.is_err(),
-        "it is in none of the rounds"
+        find_uses(&View::unrestricted(&store), "south", "toy").await.is_err(),
+        "south is in no round, so the search reaches the unreadable line"
     );
 }
 
@@ -191,7 +214,7 @@ async fn mistyped_dataset_is_an_error_with_a_suggestion() {
     store.put_offers("nih", &[offer]).await.unwrap();
     let report_for = async |dataset: &str| {
         let subject = LineageSubject::Dataset("nih".parse().unwrap(), dataset.parse().unwrap());
-        report(&View::whole(&store), &subject).await.map_err(|error| error.to_string())
+        report(&View::unrestricted(&store), &subject).await.map_err(|error| error.to_string())
     };
     assert!(report_for("flights").await.unwrap().contains("\"models\":[]"));
     let mistyped = report_for("flight").await.unwrap_err();
@@ -204,7 +227,7 @@ async fn a_withdrawn_dataset_marks_the_models_that_have_it_and_no_other() {
     add_job_with_rounds(&store, "old", None, &[&["north", "east"]]).await;
     let job = store.job("old").await.unwrap().unwrap();
     assert!(load_if_withdrawn(&store, &job).await.unwrap().is_none());
-    for (agency, marks) in [("isle", false), ("north", true)] {
+    for (agency, is_marked) in [("isle", false), ("north", true)] {
         let withdrawal = StoredWithdrawal {
             agency: agency.into(),
             dataset: "toy".into(),
@@ -212,9 +235,9 @@ async fn a_withdrawn_dataset_marks_the_models_that_have_it_and_no_other() {
             signature: [0; 64],
         };
         store.put_withdrawal(&withdrawal).await.unwrap();
-        assert_eq!(load_if_withdrawn(&store, &job).await.unwrap().is_some(), marks, "{agency}");
+        assert_eq!(load_if_withdrawn(&store, &job).await.unwrap().is_some(), is_marked, "{agency}");
     }
-    let found = find_uses(&View::whole(&store), "north", "toy").await.unwrap();
+    let found = find_uses(&View::unrestricted(&store), "north", "toy").await.unwrap();
     assert_eq!(found.withdrawn.as_deref(), Some("1970-01-02"));
     assert!(text::format_uses(&found).contains("withdrawn on 1970-01-02"));
 }
@@ -223,7 +246,7 @@ async fn a_withdrawn_dataset_marks_the_models_that_have_it_and_no_other() {
 async fn evidence_includes_verified_withdrawals_of_the_jobs_dataset() {
     let (_dir, store) = store().await;
     let planned = add_job_with_rounds(&store, "old", None, &[&["north", "east"]]).await;
-    // West had another key in the job.
+    // The withdrawal by `west` is signed with a key that differs from its key in the job's roster.
     for (agency, dataset, signer) in
         [("north", "toy", 0), ("north", "other", 0), ("west", "toy", 7)]
     {

@@ -14,13 +14,13 @@ const HASH_DIGITS: usize = 8;
 
 /// Formats the lineage of a model or answer.
 pub fn format_lineage(report: &LineageReport) -> String {
-    let LineageReport { id, lineage, given } = report;
+    let LineageReport { id, lineage, given: exports } = report;
     let mut out = String::new();
     if lineage.is_question {
         push_line(&mut out, "answer", id);
     } else {
         push_line(&mut out, "model", id);
-        push_line(&mut out, "given to", &format_recipients(given));
+        push_line(&mut out, "given to", &format_recipients(exports));
     }
     format!("{out}\n{lineage}")
 }
@@ -35,10 +35,14 @@ pub fn format_uses(uses: &DatasetUses) -> String {
         let text = format!("on {day}. It stays in these models: train again without it");
         push_line(&mut out, "withdrawn", &text);
     }
-    for DatasetUse { job, through, given } in models {
-        let through = through.as_ref().map(|other| format!(", which continued from {other}"));
-        let text =
-            format!("{job}{}: given to {}", through.unwrap_or_default(), format_recipients(given));
+    for DatasetUse { job, through, given: exports } in models {
+        let through =
+            through.as_ref().map(|predecessor| format!(", which continued from {predecessor}"));
+        let text = format!(
+            "{job}{}: given to {}",
+            through.unwrap_or_default(),
+            format_recipients(exports)
+        );
         push_line(&mut out, "model", &text);
     }
     push_line(
@@ -49,27 +53,33 @@ pub fn format_uses(uses: &DatasetUses) -> String {
     out
 }
 
-fn format_recipients(given: &[ExportEntry]) -> String {
-    if given.is_empty() {
+fn format_recipients(exports: &[ExportEntry]) -> String {
+    if exports.is_empty() {
         return "nobody yet".to_owned();
     }
-    let one = |given: &ExportEntry| {
-        let file = given.sha256.get(..HASH_DIGITS).unwrap_or_default();
-        format!("{} on {} (file {file})", given.to, given.day())
+    let describe_export = |exports: &ExportEntry| {
+        let file = exports.sha256.get(..HASH_DIGITS).unwrap_or_default();
+        format!("{} on {} (file {file})", exports.to, exports.day())
     };
     // List a recipient once per file and day.
-    let mut named = BTreeSet::new();
-    format_list(given.iter().map(one).filter(|one| named.insert(one.clone())).collect())
+    let mut seen = BTreeSet::new();
+    format_list(
+        exports
+            .iter()
+            .map(describe_export)
+            .filter(|describe_export| seen.insert(describe_export.clone()))
+            .collect(),
+    )
 }
 
 /// Joins the first items and counts the rest.
-fn format_list(mut all: Vec<String>) -> String {
-    let more = all.len().saturating_sub(MAX_LISTED);
-    all.truncate(MAX_LISTED);
-    if more > 0 {
-        all.push(format!("and {more} more (--json has them)"));
+fn format_list(mut items: Vec<String>) -> String {
+    let omitted_count = items.len().saturating_sub(MAX_LISTED);
+    items.truncate(MAX_LISTED);
+    if omitted_count > 0 {
+        items.push(format!("and {omitted_count} more (--json has them)"));
     }
-    all.join(", ")
+    items.join(", ")
 }
 
 fn push_line(out: &mut String, label: &str, text: &str) {

@@ -54,7 +54,8 @@ impl ReleaseSigner for Signer {
     }
 }
 
-/// SHA-256 of the public key as releases have it in `release-key.pem`, hex; `None` as long as nothing was released.
+/// Returns the hex SHA-256 of the public release key as it appears in a release's `release-key.pem`, or `None` if the
+/// key has not been created yet.
 ///
 /// # Errors
 /// If the key's file cannot be read, or others may read it.

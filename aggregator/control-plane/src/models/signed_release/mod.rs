@@ -41,8 +41,8 @@ pub async fn files(
     let TrainedModel { description, model, card, .. } = export::trained_model(store, job).await?;
     let lineage = lineage::load_lineage(store, job).await?;
     let signer = Signer::open(key, identity)?;
-    let at = format_utc(unix_now());
-    let make = move || {
+    let timestamp = format_utc(unix_now());
+    let build_release = move || {
         let hash = sha256(&model);
         let mut files = vec![(SIGNED_KEY.to_owned(), signer.certified_key_json()?.into_bytes())];
         for (name, file) in
@@ -51,10 +51,10 @@ pub async fn files(
             files.push((name.to_owned(), file));
         }
         files.push((MODEL.to_owned(), model));
-        anyhow::Ok((hash, release_files(&lineage, &card, files, &signer, &at)?))
+        anyhow::Ok((hash, release_files(&lineage, &card, files, &signer, &timestamp)?))
     };
     // Hashing a model of gigabytes takes seconds.
-    let (hash, files) = tokio::task::spawn_blocking(make).await??;
+    let (hash, files) = tokio::task::spawn_blocking(build_release).await??;
     export::record_export(store, job, &hash, member).await?;
     let mut sender = FileSender::new(store.clone());
     for (name, content) in files {

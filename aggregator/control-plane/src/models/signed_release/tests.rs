@@ -19,15 +19,15 @@ async fn release_has_all_documents_and_a_certified_signing_key() {
         add_job_with_rounds(&store, "old", None, &[&["north", "east"]]).await.initial_state();
     state.completed = 1;
     let certified = CertifiedState { round: 0, bytes: state.encode(), certificate: vec![3] };
-    let step = Commit { certified: Some(certified), ..Commit::default() };
-    store.commit("old", &step).await.unwrap();
+    let commit = Commit { certified: Some(certified), ..Commit::default() };
+    store.commit("old", &commit).await.unwrap();
     let job = store.job("old").await.unwrap().unwrap();
     let (identity, key) = (Arc::new(Identity::generate().unwrap()), dir.path().join("key.pem"));
     let mut keys = Vec::new();
     for out in ["one", "two"] {
         let out = dir.path().join(out);
-        let sent = files(&store, &job, "researcher/ada", &key, identity.clone()).await.unwrap();
-        FileReceiver::new(sent.stream()).save_signed_release(&out).await.unwrap();
+        let sender = files(&store, &job, "researcher/ada", &key, identity.clone()).await.unwrap();
+        FileReceiver::new(sender.stream()).save_signed_release(&out).await.unwrap();
         for name in FILES.into_iter().chain([MODEL, card::JSON, card::MARKDOWN]) {
             assert!(out.join(name).is_file(), "{name}");
         }
@@ -40,7 +40,7 @@ async fn release_has_all_documents_and_a_certified_signing_key() {
         identity.verifying_key().verify(&digest.0, &signature).unwrap();
         keys.push(pem);
     }
-    assert_eq!(keys[0], keys[1], "it is made once");
-    let given = store.exports(Some("old")).await.unwrap();
-    assert!(given.len() == 2 && given.iter().all(|given| given.member == "researcher/ada"));
+    assert_eq!(keys[0], keys[1], "the release key is created once and reused");
+    let exports = store.exports(Some("old")).await.unwrap();
+    assert!(exports.len() == 2 && exports.iter().all(|exports| exports.member == "researcher/ada"));
 }

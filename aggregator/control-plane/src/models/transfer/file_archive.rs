@@ -12,7 +12,7 @@ use tributary_wire::control::FileChunk;
 
 use crate::models::transfer::file_sender::FileSender;
 
-/// Bytes of a header. Files begin at multiples of it.
+/// The tar block size in bytes. A header is one block, and file contents are padded to whole blocks.
 const BLOCK: u64 = 512;
 
 /// Two empty blocks, which end a tar.
@@ -25,10 +25,11 @@ pub fn tar(
     folder: String,
     modified_at: u64,
 ) -> (u64, impl Stream<Item = anyhow::Result<Bytes>> + Send + 'static) {
-    let all: VecDeque<(String, u64)> =
+    let file_sizes: VecDeque<(String, u64)> =
         files.files().map(|(path, bytes)| (path.to_owned(), bytes)).collect();
-    let bytes = all.iter().map(|(_, bytes)| BLOCK + bytes.next_multiple_of(BLOCK)).sum::<u64>();
-    let mut packer = Packer { folder, modified_at, files: all, bytes: 0, remaining: 0 };
+    let bytes =
+        file_sizes.iter().map(|(_, bytes)| BLOCK + bytes.next_multiple_of(BLOCK)).sum::<u64>();
+    let mut packer = Packer { folder, modified_at, files: file_sizes, bytes: 0, remaining: 0 };
     let chunks = files.stream().map(move |chunk| packer.pack(chunk?));
     let end = tokio_stream::once(Ok(Bytes::from_static(&END)));
     (bytes + 2 * BLOCK, chunks.chain(end))
@@ -38,7 +39,7 @@ pub fn tar(
 struct Packer {
     folder: String,
     modified_at: u64,
-    /// Files that have not begun.
+    /// The path and size of each file whose header has not been written yet.
     files: VecDeque<(String, u64)>,
     /// The current file's size and its remaining bytes.
     bytes: u64,
@@ -55,10 +56,10 @@ impl Packer {
             out.extend_from_slice(self.header(&path, bytes)?.as_bytes());
             (self.bytes, self.remaining) = (bytes, bytes);
         }
-        let found = chunk.data.len() as u64;
-        ensure!(found <= self.remaining, "{} is longer than expected", chunk.path);
+        let chunk_bytes = chunk.data.len() as u64;
+        ensure!(chunk_bytes <= self.remaining, "{} is longer than expected", chunk.path);
         out.extend_from_slice(&chunk.data);
-        self.remaining -= found;
+        self.remaining -= chunk_bytes;
         if self.remaining == 0 {
             let padding = self.bytes.next_multiple_of(BLOCK) - self.bytes;
             out.resize(out.len() + padding as usize, 0);
@@ -88,10 +89,10 @@ mod tests {
     use super::*;
     use tributary_store::Store;
 
-    /// Paths and contents of what the `tar` crate finds.
-    fn unpacked(whole: &[u8]) -> Vec<(String, Vec<u8>)> {
+    /// Unpacks an archive with the `tar` crate, and returns each file's path and contents.
+    fn unpacked(archive: &[u8]) -> Vec<(String, Vec<u8>)> {
         let mut found = Vec::new();
-        for entry in tar::Archive::new(whole).entries().unwrap() {
+        for entry in tar::Archive::new(archive).entries().unwrap() {
             let mut entry = entry.unwrap();
             let path = entry.path().unwrap().to_str().unwrap().to_owned();
             let mut content = Vec::new();
@@ -106,9 +107,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         let mut files = FileSender::new(store);
-        let long = "a".repeat(63);
-        let sizes =
-            [("none", 0), ("one", 1), ("block", 512), (long.as_str(), 513), ("large", 2_500_000)];
+        let long_name = "a".repeat(63);
+        let sizes = [
+            ("none", 0),
+            ("one", 1),
+            ("block", 512),
+            (long_name.as_str(), 513),
+            ("large", 2_500_000),
+        ];
         let content = |size: usize| (0..size).map(|i| (i % 251) as u8).collect::<Vec<u8>>();
         for (path, size) in sizes {
             files.add(path, content(size));
@@ -116,9 +122,9 @@ mod tests {
         let folder = "b".repeat(120);
         let (bytes, chunks) = tar(files, folder.clone(), 86_400);
         let chunks: Vec<_> = chunks.collect().await;
-        let whole: Vec<u8> = chunks.into_iter().flat_map(Result::unwrap).collect();
-        assert_eq!(whole.len() as u64, bytes);
+        let archive: Vec<u8> = chunks.into_iter().flat_map(Result::unwrap).collect();
+        assert_eq!(archive.len() as u64, bytes);
         let expected = sizes.map(|(path, size)| (format!("{folder}/{path}"), content(size)));
-        assert!(unpacked(&whole) == expected, "another content");
+        assert!(unpacked(&archive) == expected, "the unpacked files differ from the originals");
     }
 }

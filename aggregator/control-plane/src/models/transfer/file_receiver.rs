@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use tokio_stream::{Stream, StreamExt as _};
-use tributary_evidence::{MANIFEST, RECORD, SOURCES, START, SUMS, WITHDRAWALS};
+use tributary_evidence::{JOB_LOG_FILE, MANIFEST, SOURCES, START, SUMS, WITHDRAWALS};
 use tributary_files::{PartialFile, if_exists, save};
 use tributary_model_files::provenance::SIGNATURE;
 use tributary_model_files::{card, hugging_face};
@@ -26,7 +26,7 @@ const INCOMPLETE: &str = ".incomplete";
 /// Interval between progress messages.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Longest file of a card, bytes.
+/// Maximum size of a model card file, in bytes.
 const MAX_CARD_BYTES: usize = 16 << 20;
 
 /// The receiving end of a chunked file transfer.
@@ -68,8 +68,8 @@ impl FileReceiver {
     /// # Errors
     /// From the sender or the file system.
     pub async fn save_evidence(mut self, out: &Path) -> anyhow::Result<()> {
-        let staged = StagingArea::within(out)?;
-        let paths = self.stage(&staged, is_evidence).await?;
+        let staging_area = StagingArea::within(out)?;
+        let paths = self.stage(&staging_area, is_evidence).await?;
         for name in [SOURCES, WITHDRAWALS] {
             if !paths.iter().any(|path| path == name) {
                 // These files are optional, so leftovers from another job could be mistaken for this job's.
@@ -77,7 +77,7 @@ impl FileReceiver {
                     .with_context(|| format!("replacing the contents of {}", out.display()))?;
             }
         }
-        staged.put_in_place(paths, out, MANIFEST)?;
+        staging_area.put_in_place(paths, out, MANIFEST)?;
         create_folder(&out.join(SUMS))
     }
 
@@ -87,16 +87,16 @@ impl FileReceiver {
     /// As for [`Self::save_evidence`], and if the folder is not empty.
     pub async fn save_signed_release(mut self, out: &Path) -> anyhow::Result<()> {
         check_empty_folder(out)?;
-        let staged = StagingArea::within(out)?;
+        let staging_area = StagingArea::within(out)?;
         // Any file name is safe, because the folder has nothing to overwrite.
-        let paths = self.stage(&staged, |path| !path.contains('/')).await?;
-        staged.put_in_place(paths, out, SIGNATURE)
+        let paths = self.stage(&staging_area, |path| !path.contains('/')).await?;
+        staging_area.put_in_place(paths, out, SIGNATURE)
     }
 
     /// Writes the wanted files into the staging folder, and returns their paths.
     async fn stage(
         &mut self,
-        staged: &StagingArea,
+        staging_area: &StagingArea,
         is_wanted: impl Fn(&str) -> bool,
     ) -> anyhow::Result<Vec<String>> {
         let mut paths: Vec<String> = Vec::new();
@@ -105,14 +105,14 @@ impl FileReceiver {
             if path != last {
                 file = None;
                 if is_wanted(&path) {
-                    file = Some(staged.create(&path)?);
+                    file = Some(staging_area.create(&path)?);
                     paths.push(path.clone());
                 }
                 last = path;
             }
             if let Some(file) = &mut file {
-                let writing = || format!("writing into {}", staged.0.display());
-                file.write_all(&data).with_context(writing)?;
+                let error_context = || format!("writing into {}", staging_area.0.display());
+                file.write_all(&data).with_context(error_context)?;
             }
         }
         Ok(paths)
@@ -158,12 +158,12 @@ impl FileReceiver {
 /// # Errors
 /// If it has files, or cannot be read.
 pub fn check_empty_folder(folder: &Path) -> anyhow::Result<()> {
-    let shown = folder.display();
-    let entries = if_exists(fs::read_dir(folder)).with_context(|| shown.to_string())?;
+    let folder_name = folder.display();
+    let entries = if_exists(fs::read_dir(folder)).with_context(|| folder_name.to_string())?;
     for entry in entries.into_iter().flatten() {
         ensure!(
             entry?.file_name() == INCOMPLETE,
-            "{shown} has files in it, which the signature would not cover: name a new folder"
+            "{folder_name} has files in it, which the signature would not cover: name a new folder"
         );
     }
     Ok(())
@@ -176,7 +176,7 @@ fn is_evidence(path: &str) -> bool {
         round.len() >= 4 && round.bytes().all(|b| b.is_ascii_digit())
     };
     match path.split_once('/') {
-        None => [MANIFEST, RECORD, SOURCES, WITHDRAWALS].contains(&path),
+        None => [MANIFEST, JOB_LOG_FILE, SOURCES, WITHDRAWALS].contains(&path),
         Some((SUMS, name)) => is_sum(name),
         Some((START, name)) => [MANIFEST, "state.bin", "certificate.bin"].contains(&name),
         Some(_) => false,
@@ -198,7 +198,7 @@ impl StagingArea {
     fn create(&self, path: &str) -> anyhow::Result<File> {
         let path = self.0.join(path);
         path.parent().map(create_folder).transpose()?;
-        File::create_new(&path).with_context(|| format!("making {}", path.display()))
+        File::create_new(&path).with_context(|| format!("creating {}", path.display()))
     }
 
     /// Moves the staged files to `out`. The manifest or signature goes last: a folder is invalid without it, so a
@@ -220,13 +220,13 @@ impl StagingArea {
 
 impl Drop for StagingArea {
     fn drop(&mut self) {
-        // The next export removes what this one cannot.
+        // Ignore errors, because the next export removes any leftovers.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
 
 fn create_folder(folder: &Path) -> anyhow::Result<()> {
-    fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))
+    fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))
 }
 
 /// Formats a progress message.
@@ -245,7 +245,7 @@ fn progress(received: u64, total: Option<u64>) -> String {
 mod tests {
     use super::*;
 
-    fn piece(path: &str, data: &str, total_bytes: Option<u64>) -> anyhow::Result<FileChunk> {
+    fn chunk(path: &str, data: &str, total_bytes: Option<u64>) -> anyhow::Result<FileChunk> {
         Ok(FileChunk { path: path.into(), data: data.into(), total_bytes })
     }
 
@@ -265,27 +265,27 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let out = dir.path().join("evidence");
         let read = |path: &str| fs::read_to_string(out.join(path)).unwrap();
-        let whole = |sum: &str, total| {
-            let manifest = piece(MANIFEST, "{}", total);
+        let download = |sum: &str, total| {
+            let manifest = chunk(MANIFEST, "{}", total);
             receiver(vec![
                 manifest,
-                piece("sums/0000.bin", "a", None),
-                piece("sums/0000.bin", sum, None),
+                chunk("sums/0000.bin", "a", None),
+                chunk("sums/0000.bin", sum, None),
             ])
         };
         // Older aggregators do not send the total size.
-        whole("b", None).save_evidence(&out).await.unwrap();
+        download("b", None).save_evidence(&out).await.unwrap();
         assert_eq!(
             (names(&out), read("sums/0000.bin")),
             (vec![MANIFEST.into(), "sums".into()], "ab".into())
         );
-        let broken = [
-            vec![piece(MANIFEST, "{1}", Some(9)), piece("sums/0000.bin", "x", None)],
-            vec![piece(MANIFEST, "{1}", None), Err(anyhow::anyhow!("the line is gone"))],
-            vec![piece("rounds.jsonl", "", None)],
-            vec![piece(MANIFEST, "{", None), piece("a", "", None), piece(MANIFEST, "}", None)],
+        let failed_downloads = [
+            vec![chunk(MANIFEST, "{1}", Some(9)), chunk("sums/0000.bin", "x", None)],
+            vec![chunk(MANIFEST, "{1}", None), Err(anyhow::anyhow!("the line is gone"))],
+            vec![chunk("rounds.jsonl", "", None)],
+            vec![chunk(MANIFEST, "{", None), chunk("a", "", None), chunk(MANIFEST, "}", None)],
         ];
-        for chunks in broken {
+        for chunks in failed_downloads {
             receiver(chunks).save_evidence(&out).await.unwrap_err();
             assert_eq!(
                 (names(&out).len(), read(MANIFEST), read("sums/0000.bin")),
@@ -294,7 +294,7 @@ mod tests {
         }
         // Files left by an interrupted export do not block a new one.
         fs::create_dir_all(out.join(INCOMPLETE).join("sums")).unwrap();
-        whole("c", Some(4)).save_evidence(&out).await.unwrap();
+        download("c", Some(4)).save_evidence(&out).await.unwrap();
         assert_eq!((names(&out).len(), read("sums/0000.bin")), (2, "ac".into()));
     }
 
@@ -306,11 +306,11 @@ mod tests {
             [MANIFEST, "rounds.jsonl", "sums/0012.bin", "start/state.bin", "start/manifest.json"];
         let others = ["job.toml", "sums/12.bin", "sums/0012.sh", "start/run", "bin/0012.bin"];
         let chunks = files.iter().zip(others).flat_map(|(file, other)| [*file, other]);
-        let chunks = chunks.map(|path| piece(path, "theirs", None)).collect();
+        let chunks = chunks.map(|path| chunk(path, "theirs", None)).collect();
         receiver(chunks).save_evidence(dir.path()).await.unwrap();
         assert_eq!(fs::read_to_string(dir.path().join("job.toml")).unwrap(), "mine");
-        let there = names(dir.path());
-        assert_eq!(there, ["job.toml", MANIFEST, "rounds.jsonl", "start", "sums"]);
+        let file_names = names(dir.path());
+        assert_eq!(file_names, ["job.toml", MANIFEST, "rounds.jsonl", "start", "sums"]);
         assert_eq!(names(&dir.path().join("sums")), ["0012.bin"]);
         assert_eq!(names(&dir.path().join("start")), [MANIFEST, "state.bin"]);
     }
@@ -319,16 +319,17 @@ mod tests {
     async fn release_download_is_atomic_and_needs_an_empty_folder() {
         let dir = tempfile::tempdir().unwrap();
         let out = dir.path().join("release");
-        let whole = |last: &str| {
-            let model = piece(MODEL, "bytes", None);
-            receiver(vec![model, piece("../bad", "x", None), piece(last, "signed", None)])
+        let download = |last: &str| {
+            let model = chunk(MODEL, "bytes", None);
+            receiver(vec![model, chunk("../bad", "x", None), chunk(last, "signed", None)])
         };
-        whole("prov.json").save_signed_release(&out).await.unwrap_err();
+        download("prov.json").save_signed_release(&out).await.unwrap_err();
         assert_eq!(names(&out), [""; 0]);
-        whole(SIGNATURE).save_signed_release(&out).await.unwrap();
+        download(SIGNATURE).save_signed_release(&out).await.unwrap();
         assert_eq!(names(&out), [MODEL, SIGNATURE]);
-        let again = whole(SIGNATURE).save_signed_release(&out).await.unwrap_err().to_string();
-        assert!(again.contains("name a new folder"), "{again}");
+        let second_error =
+            download(SIGNATURE).save_signed_release(&out).await.unwrap_err().to_string();
+        assert!(second_error.contains("name a new folder"), "{second_error}");
     }
 
     #[tokio::test]
@@ -336,9 +337,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let out = dir.path().join("heart.safetensors");
         fs::write(&out, "the last one").unwrap();
-        let half = vec![piece(MODEL, "half", Some(8)), piece(card::JSON, "{}", None)];
-        let none = vec![piece("../model.safetensors", "x", None)];
-        for chunks in [half, none] {
+        let truncated = vec![chunk(MODEL, "half", Some(8)), chunk(card::JSON, "{}", None)];
+        let without_model = vec![chunk("../model.safetensors", "x", None)];
+        for chunks in [truncated, without_model] {
             receiver(chunks).save_model(&out).await.unwrap_err();
             assert_eq!(fs::read_to_string(&out).unwrap(), "the last one");
             assert_eq!(names(dir.path()), ["heart.safetensors"]);

@@ -24,15 +24,15 @@ pub struct FileSender {
 
 struct File {
     path: String,
-    /// Bytes that are still to come.
+    /// Number of bytes not sent yet.
     remaining: u64,
     /// The unsent bytes that are in memory.
-    ready: Bytes,
+    buffered: Bytes,
     /// The location of the remaining bytes in the store.
     stored: Option<StoreCursor>,
 }
 
-/// A value in the store, and the number of its part that comes next.
+/// A read position in a model state or sum that the store keeps in parts. `next` is the index of the next part.
 struct StoreCursor {
     job: String,
     value: LargeValue,
@@ -47,12 +47,12 @@ impl FileSender {
 
     /// Adds a file that is in memory.
     pub fn add(&mut self, path: impl Into<String>, content: impl Into<Bytes>) {
-        let ready = content.into();
-        let remaining = ready.len() as u64;
-        self.files.push_back(File { path: path.into(), remaining, ready, stored: None });
+        let buffered = content.into();
+        let remaining = buffered.len() as u64;
+        self.files.push_back(File { path: path.into(), remaining, buffered, stored: None });
     }
 
-    /// Adds a value of a job as a file, if the job has it.
+    /// Adds a job's stored model state or sum as a file. Does nothing if the value does not exist.
     ///
     /// # Errors
     /// From the store.
@@ -64,7 +64,7 @@ impl FileSender {
     ) -> Result<(), StoreError> {
         if let Some(remaining) = self.store.size(job, value).await? {
             let stored = Some(StoreCursor { job: job.to_owned(), value, next: 0 });
-            self.files.push_back(File { path, remaining, ready: Bytes::new(), stored });
+            self.files.push_back(File { path, remaining, buffered: Bytes::new(), stored });
         }
         Ok(())
     }
@@ -104,15 +104,16 @@ impl FileSender {
     /// Returns the next chunk with its file's path. An empty file yields one empty chunk.
     async fn next(&mut self) -> anyhow::Result<Option<(String, Vec<u8>)>> {
         let Some(mut file) = self.files.pop_front() else { return Ok(None) };
-        if let Some(stored) = file.stored.as_mut().filter(|_| file.ready.is_empty()) {
+        if let Some(stored) = file.stored.as_mut().filter(|_| file.buffered.is_empty()) {
             let part = self.store.part(&stored.job, stored.value, stored.next).await?;
             stored.next += 1;
-            file.ready = part.unwrap_or_default().into();
-            let found = file.ready.len() as u64;
-            let fits = found <= file.remaining && (found > 0 || file.remaining == 0);
-            ensure!(fits, "{} changed while it was being read", file.path);
+            file.buffered = part.unwrap_or_default().into();
+            let part_bytes = file.buffered.len() as u64;
+            let has_expected_size =
+                part_bytes <= file.remaining && (part_bytes > 0 || file.remaining == 0);
+            ensure!(has_expected_size, "{} changed while it was being read", file.path);
         }
-        let chunk = file.ready.split_to(file.ready.len().min(MAX_FILE_CHUNK_BYTES)).to_vec();
+        let chunk = file.buffered.split_to(file.buffered.len().min(MAX_FILE_CHUNK_BYTES)).to_vec();
         file.remaining = file.remaining.saturating_sub(chunk.len() as u64);
         let path = file.path.clone();
         if file.remaining > 0 {
@@ -135,8 +136,8 @@ mod tests {
         let bytes = |length: usize| (0..length).map(|i| (i % 251) as u8).collect::<Vec<u8>>();
         let certified =
             Some(CertifiedState { round: 0, bytes: bytes(state), certificate: vec![1] });
-        let step = Commit { certified, sum: Some((0, bytes(sum))), ..Commit::default() };
-        store.commit("j", &step).await.unwrap();
+        let commit = Commit { certified, sum: Some((0, bytes(sum))), ..Commit::default() };
+        store.commit("j", &commit).await.unwrap();
         store
     }
 

@@ -1,6 +1,8 @@
-//! Fits a draft's family, epsilon, delta, rounds and thresholds to the published limits, the study and the project.
+//! Adjusts a draft job's model family, epsilon, delta, rounds and secure aggregation thresholds to the agencies'
+//! published policy limits, the study and the project.
 //!
-//! The result is checked with the same [`forecast`] as a submitted job. Agencies that no setting satisfies are reported.
+//! The result is checked with the same [`forecast`] as a submitted job. Agencies that no setting satisfies are
+//! reported.
 
 use std::collections::BTreeMap;
 
@@ -13,18 +15,18 @@ use super::{DraftRequest, Scope, dataset_entries};
 use crate::planning::forecast::{self, Allowance, Finding};
 use crate::studies::catalogue_text::group_by_key;
 
-/// The fraction of a shared epsilon limit that one draft may use. Agencies charge a job at their own delta, and
-/// slightly above its plan.
+/// The fraction of a shared epsilon limit that one draft may use. The margin is needed because agencies account for a
+/// job at their own delta, and charge slightly above its plan.
 const HEADROOM: f64 = 0.9;
 
 /// The smallest epsilon to which a draft is lowered. An agency with less budget remaining is excluded instead, because
 /// it would degrade the model.
 const MIN_EPSILON: f64 = 0.05;
 
-/// Adjustments after which a draft is taken as it is. Two or three are usual.
+/// Maximum number of adjustment passes over a draft. Two or three are typical.
 const MAX_ADJUSTMENTS: usize = 12;
 
-/// Evaluations of a learning curve.
+/// Number of evaluations on a learning curve.
 const CURVE_POINTS: u32 = 8;
 
 /// The outcome of drafting for one set of agencies.
@@ -45,24 +47,24 @@ pub(super) struct Fitting<'a> {
     pub(super) delta: f64,
     /// The limit that most recently lowered epsilon.
     epsilon_reason: Option<String>,
-    /// Training rounds, if the usual ones are too many.
+    /// The reduced number of training rounds, if the default exceeds an agency's limit.
     rounds: Option<u32>,
-    /// Thresholds, if the usual ones are too weak.
+    /// Stricter secure aggregation thresholds, if the defaults do not satisfy an agency's policy.
     thresholds: Option<SecureAggregationSpec>,
 }
 
 impl<'a> Fitting<'a> {
-    /// The settings that follow from the limits without a plan.
+    /// Derives the initial settings from those limits that can be applied without computing the job's plan.
     pub(super) fn new(
         request: &'a DraftRequest,
         scope: &'a Scope<'a>,
         agencies: &[String],
         delta: f64,
     ) -> Self {
-        let own = dataset_entries(scope.entries, &request.dataset);
-        let own =
-            own.filter(|entry| agencies.iter().any(|name| name == entry.report.agency.as_str()));
-        let limits: Vec<Limits> = own.filter_map(|entry| entry.limits()).collect();
+        let agency_entries = dataset_entries(scope.entries, &request.dataset);
+        let agency_entries = agency_entries
+            .filter(|entry| agencies.iter().any(|name| name == entry.report.agency.as_str()));
+        let limits: Vec<Limits> = agency_entries.filter_map(|entry| entry.limits()).collect();
         let mut fitting = Self {
             request,
             scope,
@@ -88,12 +90,20 @@ impl<'a> Fitting<'a> {
 
     /// The family that was asked for, or else the one that the most agencies allow.
     pub(super) fn family(&self) -> &str {
-        let other = if self.request.duration.is_some() { "cox" } else { "mlp" };
-        let allowing = |family: &str| {
-            let allows = |limits: &&Limits| limits.model_families.iter().any(|own| own == family);
+        let alternative_family = if self.request.duration.is_some() { "cox" } else { "mlp" };
+        let count_allowing_agencies = |family: &str| {
+            let allows = |limits: &&Limits| {
+                limits.model_families.iter().any(|allowed_family| allowed_family == family)
+            };
             self.limits.iter().filter(allows).count()
         };
-        let best = if allowing(other) > allowing(DEFAULT_FAMILY) { other } else { DEFAULT_FAMILY };
+        let best = if count_allowing_agencies(alternative_family)
+            > count_allowing_agencies(DEFAULT_FAMILY)
+        {
+            alternative_family
+        } else {
+            DEFAULT_FAMILY
+        };
         self.request.family.as_deref().unwrap_or(best)
     }
 
@@ -118,14 +128,15 @@ impl<'a> Fitting<'a> {
                 break;
             }
         }
-        let certain = findings.iter().filter(|finding| finding.is_certain);
-        let refusing =
-            group_by_key(certain.map(|finding| (finding.agency.clone(), finding.text.as_str())));
+        let certain_refusals = findings.iter().filter(|finding| finding.is_certain);
+        let refusing = group_by_key(
+            certain_refusals.map(|finding| (finding.agency.clone(), finding.text.as_str())),
+        );
         if !refusing.is_empty() {
             let joined = refusing.into_iter().map(|(agency, texts)| (agency, texts.join("; ")));
             return Ok(Attempt::RefusedBy(joined.collect()));
         }
-        let possible_refusals = forecast::lines(findings.iter()).into_iter();
+        let possible_refusals = forecast::format_findings(findings.iter()).into_iter();
         notes.extend(
             possible_refusals
                 .map(|possible_refusal| format!("warning: it may be refused {possible_refusal}")),
@@ -145,11 +156,11 @@ impl<'a> Fitting<'a> {
             text +=
                 &format!("\n# Within the agencies' max_rounds.\n[training]\nrounds = {rounds}\n");
         }
-        if let Some(own) = &self.thresholds {
+        if let Some(thresholds) = &self.thresholds {
             text += &format!(
                 "\n# What the agencies' policies require.\n[secure_aggregation]\nmin_survivors = {}\n\
                  corrupt_fraction = {:?}\ndropout_fraction = {:?}\n",
-                own.min_survivors, own.corrupt_fraction, own.dropout_fraction
+                thresholds.min_survivors, thresholds.corrupt_fraction, thresholds.dropout_fraction
             );
         }
         text
@@ -208,10 +219,12 @@ impl<'a> Fitting<'a> {
     /// Whether a learning curve is wanted and allowed. Evaluation rounds cannot measure times to an event.
     fn draws_learning_curve(&self) -> bool {
         let is_allowed = |kind: Operation| {
-            let lists = |limits: &Limits| limits.operations.iter().any(|own| own == kind.name());
+            let allows_operation = |limits: &Limits| {
+                limits.operations.iter().any(|allowed_operation| allowed_operation == kind.name())
+            };
             let study = self.scope.named_study();
             study.is_none_or(|status| status.study.operations.contains(&kind))
-                && self.limits.iter().all(lists)
+                && self.limits.iter().all(allows_operation)
         };
         self.request.learning_curve
             && self.request.duration.is_none()
@@ -226,13 +239,13 @@ impl<'a> Fitting<'a> {
             let entry = entries.find(|entry| entry.report.agency.as_str() == agency);
             entry.map_or(PLACEHOLDER_RECORDS, |entry| entry.report.declared_records)
         };
-        let declared: Vec<u64> = spec.agencies.iter().map(records).collect();
-        Ok((spec.with_resolved_defaults(&declared), declared))
+        let declared_records: Vec<u64> = spec.agencies.iter().map(records).collect();
+        Ok((spec.with_resolved_defaults(&declared_records), declared_records))
     }
 
     fn plan(&self, text: &str) -> Result<(JobSpec, Plan), String> {
-        let (spec, declared) = self.resolve_spec(text)?;
-        let plan = Plan::expected(&spec, &declared, false);
+        let (spec, declared_records) = self.resolve_spec(text)?;
+        let plan = Plan::expected(&spec, &declared_records, false);
         Ok((spec, plan.map_err(|error| format!("no job fits the agencies' limits: {error}"))?))
     }
 
@@ -241,7 +254,7 @@ impl<'a> Fitting<'a> {
         let Some(status) = self.scope.named_study() else { return Ok(Vec::new()) };
         let mut uncovered =
             status.study.uncovered_columns(&parse(text)?, self.request.person.as_deref());
-        let (left_out, short) = (&mut draft.left_out, status.short_hash());
+        let (left_out, short_hash) = (&mut draft.left_out, status.short_hash());
         draft.features.retain(|feature| {
             let (FeatureSpec::Numeric { column, .. } | FeatureSpec::Category { column, .. }) =
                 feature
@@ -252,17 +265,17 @@ impl<'a> Fitting<'a> {
             else {
                 return true;
             };
-            left_out.push((uncovered.remove(at), format!("study {short} does not name it")));
+            left_out.push((uncovered.remove(at), format!("study {short_hash} does not name it")));
             false
         });
         if draft.features.is_empty() {
             return Err(format!(
-                "study {short} names no column to predict from: ask for access to more columns"
+                "study {short_hash} names no column to predict from: ask for access to more columns"
             ));
         }
         let warning = |column| {
             format!(
-                "warning: study {short} does not name {column}: the job waits for data stewards"
+                "warning: study {short_hash} does not name {column}: the job waits for data stewards"
             )
         };
         Ok(uncovered.into_iter().map(warning).collect())
@@ -270,10 +283,10 @@ impl<'a> Fitting<'a> {
 
     fn check_study_operations(&self, plan: &Plan) -> Result<(), String> {
         let Some(status) = self.scope.named_study() else { return Ok(()) };
-        let short = status.short_hash();
+        let short_hash = status.short_hash();
         if self.epsilon.is_none() {
             return Err(format!(
-                "study {short} has a limit in epsilon, so its jobs need an epsilon"
+                "study {short_hash} has a limit in epsilon, so its jobs need an epsilon"
             ));
         }
         let missing =
@@ -283,7 +296,7 @@ impl<'a> Fitting<'a> {
             return Ok(());
         }
         Err(format!(
-            "study {short} does not allow {}, which the job needs: ask for access with these `operations`, too",
+            "study {short_hash} does not allow {}, which the job needs: ask for access with these `operations`, too",
             missing.join(", ")
         ))
     }
@@ -292,23 +305,25 @@ impl<'a> Fitting<'a> {
     /// changed.
     fn shrink_epsilon(&mut self, findings: &[Finding]) -> bool {
         let Some(epsilon) = self.epsilon else { return false };
-        let smaller = findings.iter().filter_map(|finding| {
-            let smaller =
+        let reduced_epsilon = findings.iter().filter_map(|finding| {
+            let reduced_epsilon =
                 floor_to_two_digits(epsilon * finding.epsilon_factor?.min(1.0) * HEADROOM);
-            (smaller >= MIN_EPSILON).then_some((smaller, &finding.agency))
+            (reduced_epsilon >= MIN_EPSILON).then_some((reduced_epsilon, &finding.agency))
         });
-        smaller.min_by(|a, b| a.0.total_cmp(&b.0)).is_some_and(|(smaller, agency)| {
-            self.lower_epsilon(
-                smaller,
-                &format!("what is left of the budget, study or project at {agency}"),
-            )
-        })
+        reduced_epsilon.min_by(|a, b| a.0.total_cmp(&b.0)).is_some_and(
+            |(reduced_epsilon, agency)| {
+                self.lower_epsilon(
+                    reduced_epsilon,
+                    &format!("what is left of the budget, study or project at {agency}"),
+                )
+            },
+        )
     }
 
     /// Lowers epsilon to `limit`, unless the researcher has set it explicitly. Returns whether it changed.
     fn lower_epsilon(&mut self, limit: f64, reason: &str) -> bool {
         let is_lowered =
-            self.request.epsilon.is_none() && self.epsilon.is_some_and(|own| own > limit);
+            self.request.epsilon.is_none() && self.epsilon.is_some_and(|epsilon| epsilon > limit);
         if is_lowered {
             (self.epsilon, self.epsilon_reason) = (Some(limit), Some(reason.to_owned()));
         }
@@ -356,14 +371,15 @@ fn thresholds(limits: &[Limits], agencies: usize) -> Option<SecureAggregationSpe
         limits.iter().map(|limits| limits.min_survivors).filter(|minimum| *minimum <= n);
     let colluders =
         limits.iter().map(|limits| limits.colluders(n)).filter(|minimum| *minimum <= n / 2);
-    // A job allows for ceil(fraction * n) colluders, so half an agency less is safe from rounding.
+    // A job tolerates ceil(fraction * n) colluders. Aiming at `minimum - 0.5` gives exactly `minimum` despite
+    // floating-point rounding.
     let fraction = |minimum: u16| ((f64::from(minimum) - 0.5) / f64::from(n) * 1e4).ceil() / 1e4;
-    let own = SecureAggregationSpec {
+    let required = SecureAggregationSpec {
         min_survivors: survivors.fold(defaults.min_survivors, u16::max),
         corrupt_fraction: colluders.map(fraction).fold(defaults.corrupt_fraction, f64::max),
         ..defaults.clone()
     };
-    (own != defaults).then_some(own)
+    (required != defaults).then_some(required)
 }
 
 /// Rounds down to two significant digits.

@@ -14,7 +14,7 @@ pub(super) enum MergedColumn {
 }
 
 pub(super) fn merge_columns(descriptions: &[(&str, &ColumnCard)]) -> Result<MergedColumn, String> {
-    let mut all: Option<MergedColumn> = None;
+    let mut merged: Option<MergedColumn> = None;
     for (agency, column) in descriptions {
         let next = match column {
             ColumnCard { hidden: true, .. } => return Err(format!("hidden by {agency}")),
@@ -32,14 +32,14 @@ pub(super) fn merge_columns(descriptions: &[(&str, &ColumnCard)]) -> Result<Merg
             }
             _ => return Err(format!("the card of {agency} has neither bounds nor values")),
         };
-        all = Some(match (all, next) {
+        merged = Some(match (merged, next) {
             (None, next) => next,
             (
                 Some(MergedColumn::Number { min, max }),
                 MergedColumn::Number { min: low, max: high },
             ) => MergedColumn::Number { min: min.min(low), max: max.max(high) },
-            (Some(MergedColumn::Category(mut values)), MergedColumn::Category(more)) => {
-                values.extend(more);
+            (Some(MergedColumn::Category(mut values)), MergedColumn::Category(other_values)) => {
+                values.extend(other_values);
                 let mut known = std::collections::HashSet::new();
                 values.retain(|value| known.insert(value.trim().to_lowercase()));
                 MergedColumn::Category(values)
@@ -47,10 +47,10 @@ pub(super) fn merge_columns(descriptions: &[(&str, &ColumnCard)]) -> Result<Merg
             _ => return Err(format!("its type at {agency} differs from that at other agencies")),
         });
     }
-    all.ok_or_else(|| "no card describes it".to_owned())
+    merged.ok_or_else(|| "no card describes it".to_owned())
 }
 
-pub(super) fn feature(name: &str, column: MergedColumn) -> FeatureSpec {
+pub(super) fn derive_feature(name: &str, column: MergedColumn) -> FeatureSpec {
     match column {
         MergedColumn::Number { min, max } => {
             FeatureSpec::numeric(name, min, max, Transform::Identity)
@@ -59,13 +59,16 @@ pub(super) fn feature(name: &str, column: MergedColumn) -> FeatureSpec {
     }
 }
 
-/// The other `--kind` that the cards allow for the target, if there is one.
-pub(super) fn other_kind(column: &MergedColumn, request: &DraftRequest) -> Option<&'static str> {
+/// Returns another `--kind` that the dataset cards allow for the target column, if there is one.
+pub(super) fn alternative_target_kind(
+    column: &MergedColumn,
+    request: &DraftRequest,
+) -> Option<&'static str> {
     let MergedColumn::Number { min, max } = column else { return None };
-    let is_pair = (*min, *max) == (0.0, 1.0);
+    let is_binary = (*min, *max) == (0.0, 1.0);
     match request.kind.or(request.exposure.as_ref().map(|_| Kind::Count)) {
         Some(Kind::Count | Kind::Classes) => Some("number"),
-        None if is_pair => Some("number"),
+        None if is_binary => Some("number"),
         None | Some(Kind::Number) => (*min >= 0.0).then_some("count"),
     }
 }
@@ -77,27 +80,27 @@ pub(super) fn derive_target(
     exposure: Option<String>,
     ask: Ask<'_>,
 ) -> Result<Target, String> {
-    let named = request.event.as_deref().or(request.positive.as_deref());
-    let is_event = request.duration.is_some();
-    let mut pair = |values: [&str; 2]| {
-        if is_event {
-            event_pair(name, values, named, ask)
+    let positive_value = request.event.as_deref().or(request.positive.as_deref());
+    let is_survival = request.duration.is_some();
+    let mut binary_target = |values: [&str; 2]| {
+        if is_survival {
+            event_pair(name, values, positive_value, ask)
         } else {
-            class_pair(name, values, named)
+            class_pair(name, values, positive_value)
         }
     };
     let refuse = |why: &str| Err(format!("the target {name:?} {why}"));
     let kind = request.kind.or(exposure.is_some().then_some(Kind::Count));
     let target = match (column, kind) {
-        // Yes and no are often kept as numbers.
+        // Binary labels are often stored as the numbers 0 and 1.
         (MergedColumn::Number { min: 0.0, max: 1.0 }, None | Some(Kind::Classes)) => {
-            pair(["0", "1"])
+            binary_target(["0", "1"])
         }
-        // R codes a status as 1 and 2.
+        // R codes a survival status as 1 (censored) and 2 (event).
         (MergedColumn::Number { min: 1.0, max: 2.0 }, None | Some(Kind::Classes))
-            if is_event || named.is_some() =>
+            if is_survival || positive_value.is_some() =>
         {
-            pair(["1", "2"])
+            binary_target(["1", "2"])
         }
         (MergedColumn::Number { min, max }, None | Some(Kind::Number)) => {
             Ok(Target::Number { min, max })
@@ -115,16 +118,16 @@ pub(super) fn derive_target(
             refuse("has a list of values on its cards, but regression needs bounds")
         }
         (MergedColumn::Category(values), None | Some(Kind::Classes)) => match values.as_slice() {
-            [one] => {
-                refuse(&format!("has only one value, {one:?}: classification needs at least two"))
-            }
-            [first, second] => pair([first, second]),
+            [only_value] => refuse(&format!(
+                "has only one value, {only_value:?}: classification needs at least two"
+            )),
+            [first, second] => binary_target([first, second]),
             _ => Ok(Target::Classes(values)),
         },
     }?;
     match target {
         Target::Pair { .. } => Ok(target),
-        _ if named.is_some() => {
+        _ if positive_value.is_some() => {
             refuse("does not have two values on its cards, which --positive and --event need")
         }
         _ => Ok(target),

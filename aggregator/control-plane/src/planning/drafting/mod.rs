@@ -1,7 +1,8 @@
-//! Drafts a job file from what agencies publish, for `aggregator job new` and the portal.
+//! Drafts a job file from the dataset cards and policy limits that agencies publish, for `aggregator job new` and the
+//! portal.
 //!
-//! Bounds and values are those of the cards, so the job names nothing that is not public. Agencies, epsilon, rounds and
-//! thresholds are fitted to the published limits, the study and the project.
+//! Column bounds and categories come from the dataset cards, so the job contains only public information. The agencies,
+//! epsilon, rounds and secure aggregation thresholds are adjusted to the published limits, the study and the project.
 
 mod fitting;
 mod merged_column;
@@ -18,7 +19,9 @@ use tributary_process::shell::quoted;
 use tributary_settings::nearest::nearest;
 
 use self::fitting::{Attempt, Fitting};
-use self::merged_column::{MergedColumn, derive_target, feature, merge_columns, other_kind};
+use self::merged_column::{
+    MergedColumn, alternative_target_kind, derive_feature, derive_target, merge_columns,
+};
 use crate::catalogue::Entry;
 use crate::planning::forecast::Spending;
 use crate::projects::ProjectStatus;
@@ -65,13 +68,14 @@ pub struct DraftRequest {
 /// The options of a job that tunes a pretrained language model.
 #[derive(Debug, Clone, Default)]
 pub struct Tuning {
-    /// Tune this pretrained language model on the texts of the target: a name on the Hugging Face hub, or a folder.
+    /// The pretrained language model to fine-tune on the text in the target column: a name on the Hugging Face hub, or
+    /// a folder.
     pub base: Option<String>,
     /// With `base`, the target holds answers to this prompt, which has columns in braces: "Summarize: {report}".
     pub prompt: Option<String>,
     /// With `base`, the target holds conversations. The default: if it is called "messages".
     pub conversations: bool,
-    /// With `base`, the tokens of a record. The default: 256, or 512 for conversations.
+    /// With `base`, the maximum number of tokens per record. The default: 256, or 512 for conversations.
     pub context: Option<u32>,
 }
 
@@ -84,7 +88,8 @@ pub struct Scope<'a> {
     pub project: Option<&'a ProjectStatus>,
     /// The job's study.
     pub study: Option<&'a StudyStatus>,
-    /// Whether the researcher has not named that study. The job then only keeps within its epsilon, and does not name it.
+    /// Whether `study` was selected by default and not by the researcher. The draft then stays within the study's
+    /// epsilon, but does not refer to the study.
     pub is_study_implied: bool,
     /// The privacy budget that the study's earlier jobs have used.
     pub spending: Option<&'a Spending>,
@@ -111,11 +116,12 @@ pub fn dataset_entries<'a>(entries: &'a [Entry], name: &str) -> impl Iterator<It
     entries.iter().filter(move |e| e.report.dataset.as_str().eq_ignore_ascii_case(name))
 }
 
-/// The job file, and the lines that tell its author what was decided. `ask` is called if the event is unclear.
+/// Drafts a job file, and returns it with notes on the choices made. `ask` prompts the user if it is unclear which
+/// target value marks a survival event.
 ///
 /// # Errors
-/// If no agency offers the dataset, or fewer than three describe the target and would accept the job; says what each of
-/// them lacks.
+/// No agency offers the dataset, or fewer than three describe the target and would accept the job. The message lists
+/// the reason for each excluded agency.
 pub fn write(
     request: &DraftRequest,
     scope: &Scope<'_>,
@@ -126,19 +132,20 @@ pub fn write(
         entries
             .retain(|e| status.project.covers(e.report.agency.as_str(), e.report.dataset.as_str()));
     }
-    let mut refusing = BTreeMap::new();
+    let mut refusal_reasons = BTreeMap::new();
     if let Some(status) = scope.named_study() {
         check_study(status, &request.dataset)?;
-        refusing.extend(dataset_entries(&entries, &request.dataset).filter_map(|entry| {
+        refusal_reasons.extend(dataset_entries(&entries, &request.dataset).filter_map(|entry| {
             let agency = entry.report.agency.as_str();
             Some((agency.to_owned(), refusal_at(status, agency, entry.card.as_ref())?))
         }));
     }
     // Each attempt that fails leaves out at least one more agency.
     loop {
-        match attempt(request, &Scope { entries: &entries, ..*scope }, &refusing, &mut *ask)? {
+        match attempt(request, &Scope { entries: &entries, ..*scope }, &refusal_reasons, &mut *ask)?
+        {
             Attempt::Fits(text, notes) => return Ok((text, notes)),
-            Attempt::RefusedBy(agencies) => refusing.extend(agencies),
+            Attempt::RefusedBy(agencies) => refusal_reasons.extend(agencies),
         }
     }
 }
@@ -151,23 +158,23 @@ impl<'a> Scope<'a> {
 }
 
 fn check_study(status: &StudyStatus, dataset: &str) -> Result<(), String> {
-    let (short, study_dataset) = (status.short_hash(), &status.study.dataset);
+    let (short_hash, study_dataset) = (status.short_hash(), &status.study.dataset);
     if status.is_over {
-        return Err(format!("study {short} has ended: {}", status.summary()));
+        return Err(format!("study {short_hash} has ended: {}", status.summary()));
     }
     if !study_dataset.eq_ignore_ascii_case(dataset) {
         return Err(format!(
-            "study {short} is about the dataset {study_dataset}, and the job about {dataset}"
+            "study {short_hash} is about the dataset {study_dataset}, and the job about {dataset}"
         ));
     }
     Ok(())
 }
 
-/// Drafts the job for all agencies but those in `refusing`, which has the reason for each.
+/// Drafts the job for all agencies but those in `refusal_reasons`, which has the reason for each.
 fn attempt(
     request: &DraftRequest,
     scope: &Scope<'_>,
-    refusing: &BTreeMap<String, String>,
+    refusal_reasons: &BTreeMap<String, String>,
     ask: Ask<'_>,
 ) -> Result<Attempt, String> {
     let entries = scope.entries;
@@ -187,7 +194,9 @@ fn attempt(
         let agency = entry.report.agency.as_str();
         let why = match &entry.card {
             Some(card) => {
-                match exclusion_reason(card, request).or_else(|| refusing.get(agency).cloned()) {
+                match exclusion_reason(card, request)
+                    .or_else(|| refusal_reasons.get(agency).cloned())
+                {
                     Some(why) => why,
                     None => {
                         cards.push((agency, entry.report.declared_records, card));
@@ -201,9 +210,10 @@ fn attempt(
     }
     if cards.len() < MIN_AGENCIES {
         let reasons: String = notes.iter().map(|note| format!("\n  {note}")).collect();
-        let accept = if refusing.is_empty() { "" } else { " and would accept the job" };
+        let acceptance_clause =
+            if refusal_reasons.is_empty() { "" } else { " and would accept the job" };
         return Err(format!(
-            "{} agencies describe {:?} of the dataset {:?}{accept}, and a job needs {MIN_AGENCIES}: `aggregator \
+            "{} agencies describe {:?} of the dataset {:?}{acceptance_clause}, and a job needs {MIN_AGENCIES}: `aggregator \
              catalogue search` lists the available datasets{reasons}",
             cards.len(),
             request.target,
@@ -211,22 +221,23 @@ fn attempt(
         ));
     }
     let records = cards.iter().fold(0u64, |sum, (_, records, _)| sum.saturating_add(*records));
-    let first =
+    let dataset_name =
         cards.first().map_or(request.dataset.as_str(), |(_, _, card)| card.facts.dataset.as_str());
     let origin =
         format!("Written by `aggregator job new` from the cards of {} agencies.", cards.len());
     let agencies: Vec<String> = cards.iter().map(|(agency, ..)| (*agency).to_owned()).collect();
     let fitting = Fitting::new(request, scope, &agencies, default_delta(records));
-    let (dataset, delta, epsilon) = (sanitise_name(first), fitting.delta, fitting.epsilon);
+    let (dataset, delta, epsilon) = (sanitise_name(dataset_name), fitting.delta, fitting.epsilon);
     let notes = notes.iter().map(|note| format!("note: {note}"));
     if let Some(base) = request.tuning.base.clone() {
         let (texts, context, person) =
             (request.tuning.texts(&request.target), request.tuning.context, request.person.clone());
         let draft =
             TuningDraft { origin, dataset, agencies, base, texts, context, person, epsilon, delta };
-        let pin = "Before you submit it, pin its base: `simulate pin JOB.toml --out pinned.toml`."
-            .to_owned();
-        let notes = notes.chain(fitting.notes()).chain([draft.texts.describe(), pin]);
+        let pin_hint =
+            "Before you submit it, pin its base: `simulate pin JOB.toml --out pinned.toml`."
+                .to_owned();
+        let notes = notes.chain(fitting.notes()).chain([draft.texts.describe(), pin_hint]);
         return Ok(Attempt::Fits(fitting.complete(&draft.to_toml()), notes.collect()));
     }
     let columns = group_columns(cards.iter().map(|(agency, _, card)| (*agency, *card)));
@@ -234,7 +245,7 @@ fn attempt(
     if let Some(name) =
         request.ignore.iter().find(|name| !columns.contains_key(&name.to_lowercase()))
     {
-        return Err(format!("no card describes {name:?}, which --ignore names"));
+        return Err(format!("no dataset card describes {name:?}, which --ignore names"));
     }
     let (mut features, mut left_out) = (Vec::new(), Vec::new());
     let (mut target, mut duration, mut exposure) = (None, None, None);
@@ -262,13 +273,13 @@ fn attempt(
             left_out.push(((*name).to_owned(), "was not chosen".to_owned()));
         } else {
             match merged {
-                Ok(column) => features.push(feature(name, column)),
+                Ok(column) => features.push(derive_feature(name, column)),
                 Err(why) => left_out.push(((*name).to_owned(), why)),
             }
         }
     }
     let (column, target) =
-        target.ok_or_else(|| format!("no card describes {:?}", request.target))?;
+        target.ok_or_else(|| format!("no dataset card describes {:?}", request.target))?;
     let exposure = match (&request.exposure, exposure) {
         (None, _) => None,
         (Some(_), Some((name, MergedColumn::Number { max, .. }))) if max > 0.0 => {
@@ -277,15 +288,17 @@ fn attempt(
         (Some(name), Some(_)) => {
             return Err(format!("{name:?} has no numbers above 0, which an exposure requires"));
         }
-        (Some(name), None) => return Err(format!("no card describes {name:?}, the exposure")),
+        (Some(name), None) => {
+            return Err(format!("no dataset card describes {name:?}, the exposure"));
+        }
     };
-    let other_kind = other_kind(&target, request);
+    let other_kind = alternative_target_kind(&target, request);
     let mut target = derive_target((column, target), request, exposure, ask)?;
-    if let Some(wanted) = &request.duration {
+    if let Some(duration_column) = &request.duration {
         let (name, ends) = match duration {
             Some((name, MergedColumn::Number { max, .. })) => (name, intervals_up_to(max)),
-            Some((name, _)) => return Err(format!("{name:?} is not numeric on the cards")),
-            None => return Err(format!("no card describes {wanted:?}")),
+            Some((name, _)) => return Err(format!("{name:?} is not numeric on the dataset cards")),
+            None => return Err(format!("no dataset card describes {duration_column:?}")),
         };
         target = target.with_duration(name, ends).map_err(|why| format!("{column:?} {why}"))?;
     }
@@ -304,16 +317,17 @@ fn attempt(
         records,
         family: fitting.family().to_owned(),
     };
-    let (text, fitted) = match fitting.fit(&mut draft)? {
-        Attempt::Fits(text, fitted) => (text, fitted),
+    let (text, fitting_notes) = match fitting.fit(&mut draft)? {
+        Attempt::Fits(text, fitting_notes) => (text, fitting_notes),
         refused @ Attempt::RefusedBy(_) => return Ok(refused),
     };
     let decisions = decisions(&draft, other_kind);
     let lines = decisions.iter().map(|decision| decision.line(|value| quoted(value)));
-    Ok(Attempt::Fits(text, notes.chain(fitted).chain(lines).collect()))
+    Ok(Attempt::Fits(text, notes.chain(fitting_notes).chain(lines).collect()))
 }
 
-/// The kind of target, its positive class, event or exposure, and every column that is left out.
+/// Returns the choices to report to the user: the target's kind, its positive class, event value or exposure, and every
+/// omitted column.
 fn decisions(draft: &Draft, other_kind: Option<&str>) -> Vec<Decision> {
     let other_kind = other_kind.filter(|_| !matches!(draft.target, Target::Event { .. }));
     let left_out = draft.left_out.iter().map(|(column, why)| {
@@ -366,9 +380,11 @@ fn describe_missing_column(
     per_agency: &[(&str, &ColumnCard)],
     cards: &[(&str, u64, &DatasetCard)],
 ) -> String {
-    let others = cards.iter().map(|(agency, ..)| *agency);
-    let others = others.filter(|agency| per_agency.iter().all(|(known, _)| known != agency));
-    format!("not on the card of {}", others.collect::<Vec<_>>().join(", "))
+    let missing_agencies = cards.iter().map(|(agency, ..)| *agency);
+    let missing_agencies = missing_agencies.filter(|agency| {
+        per_agency.iter().all(|(describing_agency, _)| describing_agency != agency)
+    });
+    format!("not on the card of {}", missing_agencies.collect::<Vec<_>>().join(", "))
 }
 
 #[cfg(test)]

@@ -41,31 +41,33 @@ fn draft_request(target: &str) -> DraftRequest {
     DraftRequest { dataset, target: target.into(), family, ..DraftRequest::default() }
 }
 
-/// Drafts the job without a terminal.
-fn write(request: &DraftRequest, entries: &[Entry]) -> Result<(String, Vec<String>), String> {
+/// Drafts the job non-interactively, and returns the job file and the notes for the user.
+fn draft_job(request: &DraftRequest, entries: &[Entry]) -> Result<(String, Vec<String>), String> {
     super::write(request, &Scope { entries, ..Scope::default() }, &mut |_| None)
 }
 
-fn port(values: &str) -> String {
+fn port_column_toml(values: &str) -> String {
     format!("[columns.port]\ncategory = {{ values = [{values}] }}\n[columns.tail]\nhidden = true\n")
 }
 
 #[test]
 fn survival_intervals_end_at_the_published_maximum_duration() {
-    let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port("\"EWR\"")), "record"));
-    let with = |duration: &str| DraftRequest {
+    let entries = ["ua", "dl", "aa"]
+        .map(|agency| entry(agency, Some(&port_column_toml("\"EWR\"")), "record"));
+    let survival_request = |duration: &str| DraftRequest {
         duration: Some(duration.into()),
         family: Some("trees".into()),
         ..draft_request("late")
     };
-    let job = JobSpec::from_toml(&write(&with("Distance"), &entries).unwrap().0).unwrap();
+    let job =
+        JobSpec::from_toml(&draft_job(&survival_request("Distance"), &entries).unwrap().0).unwrap();
     assert_eq!(job.data.label.duration.as_deref(), Some("distance"));
     assert_eq!(job.model.family().intervals().last(), Some(&5000.0));
     assert_eq!(job.data.features.len(), 1);
     for (duration, expected) in
-        [("port", "is not numeric"), ("day", "holds dates"), ("weeks", "no card")]
+        [("port", "is not numeric"), ("day", "holds dates"), ("weeks", "no dataset card")]
     {
-        let error = write(&with(duration), &entries).unwrap_err();
+        let error = draft_job(&survival_request(duration), &entries).unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
 }
@@ -73,17 +75,20 @@ fn survival_intervals_end_at_the_published_maximum_duration() {
 #[test]
 fn the_job_has_the_bounds_and_values_that_agencies_publish() {
     let entries = [
-        entry("ua", Some(&port("\"EWR\"")), "record"),
-        entry("dl", Some(&port("\"JFK\", \"ewr\"")), "record"),
+        entry("ua", Some(&port_column_toml("\"EWR\"")), "record"),
+        entry("dl", Some(&port_column_toml("\"JFK\", \"ewr\"")), "record"),
         entry(
             "aa",
-            Some(&format!("{}[columns.own]\nnumber = {{ min = 0, max = 1 }}\n", port("\"LGA\""))),
+            Some(&format!(
+                "{}[columns.own]\nnumber = {{ min = 0, max = 1 }}\n",
+                port_column_toml("\"LGA\"")
+            )),
             "record",
         ),
         entry("wn", None, "record"),
         entry("b6", Some(""), "person"),
     ];
-    let (text, notes) = write(&draft_request("late"), &entries).unwrap();
+    let (text, notes) = draft_job(&draft_request("late"), &entries).unwrap();
     let job = JobSpec::from_toml(&text).unwrap();
     assert_eq!(
         (job.dataset.as_str(), job.agencies.as_slice()),
@@ -114,21 +119,22 @@ fn the_job_has_the_bounds_and_values_that_agencies_publish() {
 #[test]
 fn drafting_errors_give_the_reason() {
     let entries = ["ua", "dl"].map(|agency| entry(agency, Some(""), "record"));
-    let error = write(&draft_request("late"), &entries).unwrap_err();
+    let error = draft_job(&draft_request("late"), &entries).unwrap_err();
     assert!(error.starts_with("2 agencies describe \"late\""), "{error}");
-    let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port("\"x\"")), "record"));
-    let error = write(&draft_request("lat"), &entries).unwrap_err();
+    let entries =
+        ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port_column_toml("\"x\"")), "record"));
+    let error = draft_job(&draft_request("lat"), &entries).unwrap_err();
     assert!(error.contains("ua: its card does not describe \"lat\", but \"Late\""), "{error}");
     let other = DraftRequest { dataset: "flihgts".into(), ..draft_request("late") };
-    let error = write(&other, &entries).unwrap_err();
+    let error = draft_job(&other, &entries).unwrap_err();
     assert!(error.contains("no agency offers") && error.contains("mean \"flights\"?"), "{error}");
-    assert!(write(&draft_request("tail"), &entries).unwrap_err().contains("it hides"));
+    assert!(draft_job(&draft_request("tail"), &entries).unwrap_err().contains("it hides"));
     assert!(
-        write(&draft_request("port"), &entries)
+        draft_job(&draft_request("port"), &entries)
             .unwrap_err()
             .contains("classification needs at least two")
     );
-    assert!(write(&draft_request("day"), &entries).unwrap_err().contains("holds dates"));
+    assert!(draft_job(&draft_request("day"), &entries).unwrap_err().contains("holds dates"));
 }
 
 #[test]
@@ -138,29 +144,31 @@ fn exposure_makes_a_numeric_target_a_count() {
     let label = |target: &str, kind, exposure: Option<&str>| {
         let exposure = exposure.map(str::to_owned);
         let request = DraftRequest { kind, exposure, ..draft_request(target) };
-        write(&request, &entries).map(|(text, _)| JobSpec::from_toml(&text).unwrap().data)
+        draft_job(&request, &entries).map(|(text, _)| JobSpec::from_toml(&text).unwrap().data)
     };
-    let found = label("distance", None, None).unwrap();
-    assert_eq!(found.label.values, LabelValues::Number { min: 50.0, max: 5000.0 });
-    let found = label("distance", None, Some("Hours")).unwrap();
-    assert_eq!(found.label.values, LabelValues::Count { max: 5000.0 });
-    assert_eq!((found.label.exposure.as_deref(), found.features.len()), (Some("hours"), 1));
+    let data_spec = label("distance", None, None).unwrap();
+    assert_eq!(data_spec.label.values, LabelValues::Number { min: 50.0, max: 5000.0 });
+    let data_spec = label("distance", None, Some("Hours")).unwrap();
+    assert_eq!(data_spec.label.values, LabelValues::Count { max: 5000.0 });
+    assert_eq!((data_spec.label.exposure.as_deref(), data_spec.features.len()), (Some("hours"), 1));
     assert!(
         label("distance", Some(Kind::Classes), None)
             .unwrap_err()
             .contains("needs a list of values")
     );
     assert!(label("late", Some(Kind::Count), None).unwrap_err().contains("needs bounds"));
-    assert!(label("distance", None, Some("hour")).unwrap_err().contains("no card describes"));
+    assert!(
+        label("distance", None, Some("hour")).unwrap_err().contains("no dataset card describes")
+    );
 }
 
 #[test]
 fn the_event_does_not_depend_on_the_order_of_values_on_the_cards() {
-    let event = |values: &str, named: Option<&str>| {
+    let event = |values: &str, event_option: Option<&str>| {
         let status = format!("[columns.status]\ncategory = {{ values = [{values}] }}\n");
         let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&status), "record"));
-        let (duration, event) = (Some("distance".into()), named.map(str::to_owned));
-        let (text, notes) = write(
+        let (duration, event) = (Some("distance".into()), event_option.map(str::to_owned));
+        let (text, notes) = draft_job(
             &DraftRequest { duration, event, family: None, ..draft_request("status") },
             &entries,
         )?;
@@ -178,13 +186,14 @@ fn the_event_does_not_depend_on_the_order_of_values_on_the_cards() {
 
 #[test]
 fn decisions_are_printed_with_the_options_that_change_them() {
-    let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port("'x'")), "record"));
-    let asked = DraftRequest {
+    let entries =
+        ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port_column_toml("'x'")), "record"));
+    let request = DraftRequest {
         positive: Some("0".into()),
         ignore: vec!["PORT".into()],
         ..draft_request("late")
     };
-    let (text, notes) = write(&asked, &entries).unwrap();
+    let (text, notes) = draft_job(&request, &entries).unwrap();
     for line in [
         "The target \"Late\" is learned as two classes.",
         "The positive class is \"0\", not \"1\". [--positive 1]",
@@ -195,25 +204,27 @@ fn decisions_are_printed_with_the_options_that_change_them() {
     }
     assert_eq!(JobSpec::from_toml(&text).unwrap().data.bounds_from, BoundsFrom::Public);
     let unknown = DraftRequest { ignore: vec!["prot".into()], ..draft_request("late") };
-    assert!(write(&unknown, &entries).unwrap_err().contains("--ignore"));
+    assert!(draft_job(&unknown, &entries).unwrap_err().contains("--ignore"));
 }
 
 #[test]
 fn base_model_yields_an_unpinned_fine_tuning_job() {
-    let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port("\"x\"")), "record"));
+    let entries =
+        ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port_column_toml("\"x\"")), "record"));
     let tuning = Tuning {
         base: Some("maker/model".into()),
         prompt: Some("{late}: ".into()),
         ..Tuning::default()
     };
-    let (text, notes) = write(&DraftRequest { tuning, ..draft_request("port") }, &entries).unwrap();
+    let (text, notes) =
+        draft_job(&DraftRequest { tuning, ..draft_request("port") }, &entries).unwrap();
     for line in [
         "base = \"maker/model\"",
         "prompt = \"{late}: \"",
         "answer = \"port\"",
         "mode = \"record\"",
     ] {
-        assert!(text.lines().any(|own| own == line), "{line}: {text}");
+        assert!(text.lines().any(|job_line| job_line == line), "{line}: {text}");
     }
     assert!(notes.last().unwrap().contains("simulate pin"), "{notes:?}");
 }
@@ -221,7 +232,7 @@ fn base_model_yields_an_unpinned_fine_tuning_job() {
 /// Entries of five agencies, of which the first ones publish these limits.
 fn entries_with_limits(limits: &[Limits]) -> [Entry; 5] {
     let mut entries = ["ua", "aa", "b6", "wn", "dl"]
-        .map(|agency| entry(agency, Some(&port("'x', 'y'")), "record"));
+        .map(|agency| entry(agency, Some(&port_column_toml("'x', 'y'")), "record"));
     for (entry, limits) in entries.iter_mut().zip(limits) {
         entry.report.limits = Some(limits.to_json().into_bytes());
     }
@@ -229,7 +240,7 @@ fn entries_with_limits(limits: &[Limits]) -> [Entry; 5] {
 }
 
 /// Drafts a job and asserts that no refusal is forecast.
-fn accepted(request: &DraftRequest, scope: &Scope<'_>) -> (JobSpec, String) {
+fn draft_accepted_job(request: &DraftRequest, scope: &Scope<'_>) -> (JobSpec, String) {
     let (text, notes) = super::write(request, scope, &mut |_| None).unwrap();
     let spec = JobSpec::from_toml(&text).unwrap();
     let declared = vec![20_000; spec.agencies.len()];
@@ -250,7 +261,7 @@ fn a_draft_keeps_within_the_strictest_of_each_published_limit() {
     for (family, learning_curve) in [("trees", false), ("mlp", true)] {
         let request =
             DraftRequest { family: Some(family.into()), learning_curve, ..draft_request("late") };
-        let (job, notes) = accepted(&request, &scope);
+        let (job, notes) = draft_accepted_job(&request, &scope);
         assert_eq!(
             (job.agencies.len(), job.privacy.epsilon, job.privacy.delta),
             (5, Some(1.0), 1e-8)
@@ -258,8 +269,8 @@ fn a_draft_keeps_within_the_strictest_of_each_published_limit() {
         assert_eq!(job.evaluation.is_some(), learning_curve);
         assert!(notes.contains("max_rounds") && notes.contains("max_epsilon_per_job"), "{notes}");
     }
-    // An epsilon that was asked for stays.
-    let (job, notes) = accepted(
+    // An explicitly requested epsilon is kept; agencies that would refuse it are left out.
+    let (job, notes) = draft_accepted_job(
         &DraftRequest { epsilon: Some(EpsilonTarget(Some(1.5))), ..draft_request("late") },
         &scope,
     );
@@ -273,12 +284,15 @@ fn a_draft_fits_the_remaining_budget_and_leaves_out_agencies_without_any() {
     let entries =
         entries_with_limits(&[with_remaining(0.0, false), with_remaining(0.01, false), only_mlp]);
     let scope = Scope { entries: &entries, ..Scope::default() };
-    let (job, notes) = accepted(&DraftRequest { family: None, ..draft_request("late") }, &scope);
+    let (job, notes) =
+        draft_accepted_job(&DraftRequest { family: None, ..draft_request("late") }, &scope);
     assert_eq!((job.agencies.len(), job.model.policy_name()), (4, "mlp"), "{notes}");
     assert!((0.4..1.0).contains(&job.privacy.epsilon.unwrap()), "{notes}");
-    let error =
-        write(&draft_request("late"), &entries_with_limits(&vec![with_remaining(0.0, false); 3]))
-            .unwrap_err();
+    let error = draft_job(
+        &draft_request("late"),
+        &entries_with_limits(&vec![with_remaining(0.0, false); 3]),
+    )
+    .unwrap_err();
     assert!(error.contains("would accept the job") && error.contains("0.0 % is left"), "{error}");
 }
 
@@ -287,11 +301,12 @@ fn a_draft_keeps_to_its_study() {
     let (entries, mut status) = (entries_with_limits(&[]), approved(&["ua", "aa", "b6"]));
     (status.study.epsilon, status.study.columns) = (1.0, vec!["late".into(), "Distance".into()]);
     let scope = Scope { entries: &entries, study: Some(&status), ..Scope::default() };
-    let (job, notes) = accepted(&draft_request("late"), &scope);
+    let (job, notes) = draft_accepted_job(&draft_request("late"), &scope);
     assert_eq!((job.study.as_ref(), job.privacy.epsilon), (Some(&status.hash), Some(0.9)));
     assert_eq!((job.agencies.len(), job.data.features.len()), (4, 1), "{notes}");
     assert!(notes.contains("without dl: study 777777777777 is refused"), "{notes}");
-    let (job, _) = accepted(&draft_request("late"), &Scope { is_study_implied: true, ..scope });
+    let (job, _) =
+        draft_accepted_job(&draft_request("late"), &Scope { is_study_implied: true, ..scope });
     assert_eq!((job.study, job.privacy.epsilon, job.agencies.len()), (None, Some(0.9), 5));
     let too_much =
         DraftRequest { epsilon: Some(EpsilonTarget(Some(2.0))), ..draft_request("late") };

@@ -7,7 +7,7 @@ use tributary_dp::{GaussianLimit, JobPrivacy, Part, ReleaseSeries};
 use tributary_job::Plan;
 use tributary_job::catalogue::Budget;
 
-/// Prices one job, once for each distinct budget.
+/// Computes the privacy cost ("price") of one job, and caches it for each distinct budget.
 pub(super) struct Pricer<'a> {
     privacy: Option<&'a JobPrivacy>,
     /// Cached prices, keyed by the bit patterns of a budget's epsilon and delta.
@@ -15,10 +15,10 @@ pub(super) struct Pricer<'a> {
 }
 
 /// The composed cost of a job and earlier jobs.
-pub(super) struct Total {
-    /// Their epsilon at the budget's delta.
+pub(super) struct ComposedCost {
+    /// The composed epsilon at the budget's delta.
     pub(super) epsilon: f64,
-    /// About the factor by which the job's epsilon has to shrink to stay within the limit.
+    /// The approximate factor to multiply the job's epsilon by to stay within the limit.
     pub(super) factor: f64,
 }
 
@@ -27,23 +27,32 @@ impl<'a> Pricer<'a> {
         Self { privacy: plan.privacy.as_ref(), prices: BTreeMap::new() }
     }
 
-    /// The share of a whole budget that the job takes; `None` for a job without noise.
+    /// Returns the job's cost as a fraction of an unspent budget, or `None` for a job without noise.
     pub(super) fn share(&mut self, budget: Budget) -> Option<f64> {
         let (terms, cost) = self.price(budget)?;
         Some(terms.share_of_remaining(&Spent::default(), &cost))
     }
 
-    /// Composes the job's cost with `earlier`, which is mu squared of Gaussian differential privacy.
-    pub(super) fn total(&mut self, budget: Budget, earlier: f64, limit: f64) -> Option<Total> {
+    /// Composes the job's cost with `earlier`, the cost of earlier jobs as mu squared of Gaussian differential privacy.
+    /// `limit` is an epsilon.
+    pub(super) fn total(
+        &mut self,
+        budget: Budget,
+        earlier: f64,
+        limit: f64,
+    ) -> Option<ComposedCost> {
         let (terms, cost) = self.price(budget)?;
         if earlier <= 0.0 {
             let epsilon = terms.epsilon_at(&cost);
-            return Some(Total { epsilon, factor: limit / epsilon });
+            return Some(ComposedCost { epsilon, factor: limit / epsilon });
         }
         let epsilon = terms.epsilon_at(&cost.plus(Spent { rdp: UNPRICED, gaussian: earlier }));
-        let room =
-            GaussianLimit::new(limit, budget.delta).map_or(0.0, |all| all.mu_squared - earlier);
-        Some(Total { epsilon, factor: (room.max(0.0) / cost.gaussian).sqrt() })
+        let remaining_mu_squared = GaussianLimit::new(limit, budget.delta)
+            .map_or(0.0, |gaussian_limit| gaussian_limit.mu_squared - earlier);
+        Some(ComposedCost {
+            epsilon,
+            factor: (remaining_mu_squared.max(0.0) / cost.gaussian).sqrt(),
+        })
     }
 
     fn price(&mut self, budget: Budget) -> Option<(AccountTerms, Spent)> {

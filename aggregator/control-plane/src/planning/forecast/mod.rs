@@ -12,7 +12,7 @@ use tributary_dp::Unit;
 use tributary_job::catalogue::{Budget, Limits};
 use tributary_job::{JobSpec, Plan};
 
-use self::cost::{Pricer, Total};
+use self::cost::{ComposedCost, Pricer};
 pub use self::spending::Spending;
 use crate::catalogue::Entry;
 use crate::jobs::open_settings::short_list;
@@ -24,15 +24,16 @@ const DEFAULT_BUDGET: Budget = Budget { epsilon: 4.0, delta: 1e-6, remaining: No
 /// delta is refused by any sensible agency.
 const LENIENT_BUDGET: Budget = Budget { delta: 1e-4, ..DEFAULT_BUDGET };
 
-/// Relative error of a price: an agency's account may have been lowered, or the job may get an older manifest version.
+/// Relative tolerance of a predicted privacy cost: an agency's budget may have been lowered, or the job may get an
+/// older manifest version.
 const TOLERANCE: f64 = 1e-3;
 
-/// The epsilon that all jobs of a study or a project may take together.
+/// The limit on the total epsilon of all jobs of a study or a project.
 #[derive(Debug, Clone)]
 pub struct Allowance {
     /// The display name, such as `study 0123456789ab`.
     pub name: String,
-    /// The limit.
+    /// The epsilon limit.
     pub epsilon: f64,
     /// The budget that the study's or project's other jobs have spent.
     pub spending: Spending,
@@ -47,7 +48,7 @@ pub struct Finding {
     pub text: String,
     /// False if the agency may accept the job all the same: the finding is an estimate, or its limits may be outdated.
     pub is_certain: bool,
-    /// If a smaller epsilon helps, about the factor by which it has to shrink.
+    /// If a smaller epsilon would avoid the refusal, the approximate factor to multiply the job's epsilon by.
     pub epsilon_factor: Option<f64>,
 }
 
@@ -61,7 +62,7 @@ pub fn findings(
 ) -> Vec<Finding> {
     let mut pricer = Pricer::new(plan);
     let epsilon = plan.epsilon().ok().flatten().map(|planned| planned.epsilon);
-    let mut all = Vec::new();
+    let mut all_findings = Vec::new();
     for agency in &spec.agencies {
         let entry = entries.iter().find(|entry| {
             entry.report.agency.as_str() == agency && entry.report.dataset.as_str() == spec.dataset
@@ -79,23 +80,23 @@ pub fn findings(
             agency_findings.extend(over_budget(&mut pricer, limits));
         }
         // A disconnected node may reconnect with a different policy.
-        let is_away = entry.is_some_and(|entry| entry.report.away);
-        agency_findings.iter_mut().for_each(|finding| finding.is_certain &= !is_away);
+        let is_disconnected = entry.is_some_and(|entry| entry.report.away);
+        agency_findings.iter_mut().for_each(|finding| finding.is_certain &= !is_disconnected);
         let budget = limits.and_then(|limits| limits.budget);
         agency_findings.extend(
             allowances.iter().filter_map(|one| over_allowance(&mut pricer, one, agency, budget)),
         );
-        all.extend(
+        all_findings.extend(
             agency_findings
                 .into_iter()
                 .map(|finding| Finding { agency: agency.clone(), ..finding }),
         );
     }
-    all
+    all_findings
 }
 
-/// One line for each distinct finding, with the agencies that it concerns.
-pub fn lines<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<String> {
+/// Formats one line per distinct finding, listing the agencies that it applies to.
+pub fn format_findings<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<String> {
     let pairs = findings.map(|finding| (finding.text.as_str(), finding.agency.as_str()));
     let groups = crate::studies::catalogue_text::group_by_key(pairs).into_iter();
     groups.map(|(text, agencies)| format!("at {}: {text}", short_list(&agencies))).collect()
@@ -103,7 +104,7 @@ pub fn lines<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<String> {
 
 /// Returns the agencies whose published limits refuse a job, each with the reason. If there are policy refusals, only
 /// those are returned, because they do not change as budgets are spent.
-pub fn refusing(spec: &JobSpec, plan: &Plan, entries: &[Entry]) -> Vec<(String, String)> {
+pub fn refusing_agencies(spec: &JobSpec, plan: &Plan, entries: &[Entry]) -> Vec<(String, String)> {
     let mut found = findings(spec, plan, entries, &[]);
     found.retain(|finding| finding.is_certain);
     if found.iter().any(|finding| finding.epsilon_factor.is_none()) {
@@ -133,7 +134,8 @@ fn privacy_unit_mismatch(spec: &JobSpec, entry: &Entry) -> Option<String> {
         Unit::Person => "person",
         Unit::Silo => "silo",
     };
-    // Whether a job protects windows of a text depends on the manifest's version.
+    // A budget per text window is not checked, because whether a job uses that privacy unit depends on the manifest
+    // version.
     (spec.privacy.mode.is_private() && budget_unit != job_unit && budget_unit != "window").then(
         || {
             format!(
@@ -146,21 +148,22 @@ fn privacy_unit_mismatch(spec: &JobSpec, entry: &Entry) -> Option<String> {
 fn over_budget(pricer: &mut Pricer<'_>, limits: &Limits) -> Option<Finding> {
     let budget = limits.budget?;
     let share = pricer.share(budget)?;
-    if let Some(left) = budget.remaining.filter(|left| share > left.unreserved_share) {
-        let (needed, is_certain) = (share * 100.0, share > left.share * (1.0 + TOLERANCE));
-        let (available, which) = if share > left.share {
-            (left.share, "is left")
+    if let Some(remaining) = budget.remaining.filter(|remaining| share > remaining.unreserved_share)
+    {
+        let (needed, is_certain) = (share * 100.0, share > remaining.share * (1.0 + TOLERANCE));
+        let (available, availability) = if share > remaining.share {
+            (remaining.share, "is left")
         } else {
-            (left.unreserved_share, "is not reserved")
+            (remaining.unreserved_share, "is not reserved")
         };
         let text = format!(
-            "the job takes {needed:.1} % of the budget, and {:.1} % {which}",
+            "the job takes {needed:.1} % of the budget, and {:.1} % {availability}",
             available * 100.0
         );
         return Some(Finding::too_costly(
             &text,
             is_certain,
-            (left.unreserved_share / share).sqrt(),
+            (remaining.unreserved_share / share).sqrt(),
         ));
     }
     let (limit, name) = if limits.max_epsilon_per_year < budget.epsilon {
@@ -168,7 +171,7 @@ fn over_budget(pricer: &mut Pricer<'_>, limits: &Limits) -> Option<Finding> {
     } else {
         (budget.epsilon, "the whole budget")
     };
-    let Total { epsilon, factor } = pricer.total(budget, 0.0, limit)?;
+    let ComposedCost { epsilon, factor } = pricer.total(budget, 0.0, limit)?;
     let text = format!("the job counts as epsilon {epsilon:.3}, and {name} is {limit}");
     (epsilon > limit * (1.0 + TOLERANCE)).then(|| Finding::too_costly(&text, true, factor))
 }
@@ -179,14 +182,14 @@ fn over_allowance(
     agency: &str,
     budget: Option<Budget>,
 ) -> Option<Finding> {
-    let (at_least, estimate) = spending.at(agency);
-    let Total { epsilon, factor } =
+    let (lower_bound, estimate) = spending.for_agency(agency);
+    let ComposedCost { epsilon, factor } =
         pricer.total(budget.unwrap_or(DEFAULT_BUDGET), estimate, *limit)?;
     if epsilon <= *limit {
         return None;
     }
-    let min_epsilon = pricer.total(budget.unwrap_or(LENIENT_BUDGET), at_least, *limit)?.epsilon;
-    let what = if estimate > 0.0 { "its jobs with this one count" } else { "this job counts" };
-    let text = format!("{name} allows epsilon {limit}, and {what} as about {epsilon:.3}");
+    let min_epsilon = pricer.total(budget.unwrap_or(LENIENT_BUDGET), lower_bound, *limit)?.epsilon;
+    let subject = if estimate > 0.0 { "its jobs with this one count" } else { "this job counts" };
+    let text = format!("{name} allows epsilon {limit}, and {subject} as about {epsilon:.3}");
     Some(Finding::too_costly(&text, min_epsilon > limit * (1.0 + TOLERANCE), factor))
 }

@@ -1,6 +1,8 @@
-//! An estimate of what the jobs of a study or a project have taken at each agency, from their files and their progress.
+//! Estimates the privacy budget that the jobs of a study or project have spent at each agency, from their job files and
+//! progress.
 //!
-//! Amounts are mu squared of Gaussian differential privacy, which adds up over jobs. Only the agencies know the exact ones.
+//! Costs are mu squared of Gaussian differential privacy, which is additive over jobs. Only the agencies' ledgers hold
+//! the exact costs.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +15,11 @@ use tributary_store::{JobState, StoreError};
 use crate::jobs::StoredJob;
 use crate::view::View;
 
-/// The share of its plan that a finished job has certainly been charged. The plan also covers attempts that were not needed.
-const CERTAIN_SHARE: f64 = 0.8;
+/// Lower bound on the fraction of the planned cost of its rounds that a finished job was charged. It is below 1 because
+/// the plan also budgets for retries.
+const MIN_CHARGED_FRACTION: f64 = 0.8;
 
-/// By agency: a lower bound for the finished jobs, and an estimate for all jobs including the open ones.
+/// Privacy cost by agency: a lower bound for the finished jobs, and an estimate for all jobs including unfinished ones.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Spending(pub(super) BTreeMap<String, (f64, f64)>);
 
@@ -24,7 +27,7 @@ impl Spending {
     /// Estimates the spending of the study with this full hash.
     ///
     /// # Errors
-    /// From the store.
+    /// Fails if the store cannot be read.
     pub async fn for_study(view: &View, hash: &str) -> Result<Self, StoreError> {
         let jobs = view.jobs_containing(hash).await?;
         Ok(Self::from_jobs(&jobs, |spec| spec.study.as_deref() == Some(hash)))
@@ -33,7 +36,7 @@ impl Spending {
     /// Estimates the spending of a project on one of its datasets.
     ///
     /// # Errors
-    /// From the store.
+    /// Fails if the store cannot be read.
     pub async fn for_project(view: &View, name: &str, dataset: &str) -> Result<Self, StoreError> {
         let jobs = view.jobs_containing(&format!("project = \"{name}\"")).await?;
         Ok(Self::from_jobs(&jobs, |spec| {
@@ -42,7 +45,7 @@ impl Spending {
     }
 
     /// The lower bound and the estimate at one agency.
-    pub(super) fn at(&self, agency: &str) -> (f64, f64) {
+    pub(super) fn for_agency(&self, agency: &str) -> (f64, f64) {
         self.0.get(agency).copied().unwrap_or_default()
     }
 
@@ -52,16 +55,17 @@ impl Spending {
             let Some(spec) = job.spec().ok().filter(|spec| is_included(spec)) else { continue };
             let progress: Progress = serde_json::from_str(&job.progress).unwrap_or_default();
             let planned = planned_cost(spec, progress.rounds);
-            let (at_least, estimate) = if matches!(job.state, JobState::Done | JobState::Failed) {
+            let (lower_bound, estimate) = if matches!(job.state, JobState::Done | JobState::Failed)
+            {
                 let charged =
                     planned * f64::from(progress.round) / f64::from(progress.rounds.max(1));
-                (CERTAIN_SHARE * charged, charged)
+                (MIN_CHARGED_FRACTION * charged, charged)
             } else {
                 (0.0, planned)
             };
             for agency in &spec.agencies {
                 let sums = spending.0.entry(agency.clone()).or_default();
-                *sums = (sums.0 + at_least, sums.1 + estimate);
+                *sums = (sums.0 + lower_bound, sums.1 + estimate);
             }
         }
         spending

@@ -60,7 +60,7 @@ fn every_broken_limit_is_named_once_with_its_agencies() {
     };
     let mut entries = [entry("nih", &strict), entry("va", &generous()), entry("doe", &strict)];
     let all = forecast(&entries, &[]);
-    let messages = lines(all.iter());
+    let messages = format_findings(all.iter());
     let keys = "project_required modes model_families operations max_rounds max_parameters min_survivors \
                 min_colluders max_delta max_epsilon_per_job budget";
     assert_eq!(messages.len(), keys.split(' ').count(), "{messages:#?}");
@@ -81,7 +81,7 @@ fn study_overrun_is_certain_only_if_the_lower_bound_exceeds_the_limit() {
         all.iter().map(|finding| finding.is_certain).collect()
     };
     assert_eq!(certainties(1.0, (0.0, 0.0)), [true; 3]);
-    // Only nih has published the delta at which it counts.
+    // Only nih has published its budget's delta, so only its finding is certain.
     assert_eq!(certainties(1.9, (0.0, 0.0)), [true, false, false]);
     assert!(certainties(2.3, (0.0, 0.0)).is_empty());
     assert_eq!(certainties(2.3, (0.2, 0.25)), [true], "finished jobs");
@@ -96,9 +96,13 @@ fn malformed_limits_count_as_none_and_newer_fields_are_ignored() {
         Some(generous())
     );
     let escape = Limits { modes: vec!["\u{1b}[2J".into()], ..generous() };
-    for wrong in [escape, with_remaining(7.0, false), Limits { max_delta: -1.0, ..generous() }] {
+    for invalid_limits in
+        [escape, with_remaining(7.0, false), Limits { max_delta: -1.0, ..generous() }]
+    {
         assert_eq!(
-            catalogue::limits::normalise(format!("{{\"d\":{}}}", wrong.to_json()).as_bytes()),
+            catalogue::limits::normalise(
+                format!("{{\"d\":{}}}", invalid_limits.to_json()).as_bytes()
+            ),
             None
         );
     }
@@ -106,15 +110,15 @@ fn malformed_limits_count_as_none_and_newer_fields_are_ignored() {
 }
 
 #[tokio::test]
-async fn a_remaining_budget_is_withheld_where_an_unseen_project_pays_from_it() {
+async fn remaining_budget_is_withheld_if_a_hidden_project_spends_it() {
     let (_dir, store) = store_with_agency(&Identity::generate().unwrap()).await;
     let offer = |dataset: &str| Offer { dataset: dataset.into(), records: 300, card: None };
     store.put_offers("nih", &["flights", "own", "shared", "toy"].map(offer)).await.unwrap();
     let [own, shared] = [false, true].map(|is_shared| with_remaining(0.5, is_shared));
     let json = serde_json::json!({ "flights": own, "own": own, "shared": shared }).to_string();
     store.put_limits("nih", Some(&json)).await.unwrap();
-    let seen = async |who: &str| {
-        let all = catalogue::all(&View::for_submitter(&store, who)).await.unwrap();
+    let visible_budgets = async |viewer: &str| {
+        let all = catalogue::all(&View::for_submitter(&store, viewer)).await.unwrap();
         let remaining = |entry: &Entry| -> Option<Remaining> { entry.limits()?.budget?.remaining };
         let with_budget = all.iter().filter(|entry| remaining(entry).is_some());
         let mut names: Vec<String> =
@@ -122,11 +126,11 @@ async fn a_remaining_budget_is_withheld_where_an_unseen_project_pays_from_it() {
         names.sort();
         (all.iter().filter_map(Entry::limits).count(), names.join(" "))
     };
-    assert_eq!(seen(EVE).await, (3, "flights own shared".to_owned()));
+    assert_eq!(visible_budgets(EVE).await, (3, "flights own shared".to_owned()));
     create(&store, "delays", "").await.unwrap();
-    assert_eq!(seen(EVE).await, (3, "own".to_owned()));
-    for who in [ADA, "operator/joe", "auditor/kim"] {
-        assert_eq!(seen(who).await, (3, "flights own shared".to_owned()), "{who}");
+    assert_eq!(visible_budgets(EVE).await, (3, "own".to_owned()));
+    for viewer in [ADA, "operator/joe", "auditor/kim"] {
+        assert_eq!(visible_budgets(viewer).await, (3, "flights own shared".to_owned()), "{viewer}");
     }
-    assert_eq!(seen("not signed in").await, (0, String::new()));
+    assert_eq!(visible_budgets("not signed in").await, (0, String::new()));
 }

@@ -27,19 +27,22 @@ struct Grouping<'a> {
 pub fn build_charts(query: &QuerySpec, answer: &Answer) -> Vec<(usize, Chart)> {
     let groupings = groupings(query);
     let axis = axis(query, answer, &groupings);
-    let groups = groups(answer, &groupings, axis.as_ref());
+    let groups = label_marks(answer, &groupings, axis.as_ref());
     let title_suffix = grouping_suffix(&groupings);
-    let figures = |at: usize| answer.rows.iter().filter_map(move |row| figure(row, at));
+    let figures = |column: usize| answer.rows.iter().filter_map(move |row| figure(row, column));
     // In a noisy answer, a column without intervals is derived from the group labels and gets no chart.
-    let has_interval = |at: usize| figures(at).any(|figure| figure.within.is_some());
+    let has_interval = |column: usize| figures(column).any(|figure| figure.within.is_some());
     let is_noisy = (0..answer.columns.len()).any(has_interval);
-    let chart = |(at, name): (usize, &String)| {
-        let marks = groups.iter().zip(figures(at)).map(|(group, figure)| mark(group, figure));
+    let chart = |(column, name): (usize, &String)| {
+        let marks = groups.iter().zip(figures(column)).map(|(group, figure)| mark(group, figure));
         let axis = axis.as_ref().map(|(grouping, _)| grouping.name.to_owned()).unwrap_or_default();
-        (at, Chart { marks: marks.collect(), ..Chart::new(format!("{name}{title_suffix}"), &axis) })
+        (
+            column,
+            Chart { marks: marks.collect(), ..Chart::new(format!("{name}{title_suffix}"), &axis) },
+        )
     };
     let columns = answer.columns.iter().enumerate();
-    let charts = columns.filter(|(at, _)| !is_noisy || has_interval(*at)).map(chart);
+    let charts = columns.filter(|(column, _)| !is_noisy || has_interval(*column)).map(chart);
     charts.filter(|(_, chart)| !chart.is_empty()).collect()
 }
 
@@ -49,7 +52,7 @@ pub fn title(query: &QuerySpec) -> String {
         query.answer.columns.iter().filter(|one| !matches!(one.formula, Formula::Group(_)));
     let figures: Vec<&str> = figures.map(|output| output.name.as_str()).collect();
     let figures = if figures.is_empty() { "Groups".to_owned() } else { figures.join(", ") };
-    let filter_suffix = if query.filter.is_some() { ", of some rows" } else { "" };
+    let filter_suffix = if query.filter.is_some() { ", filtered" } else { "" };
     printable(&format!("{figures}{}{filter_suffix}", grouping_suffix(&groupings(query))))
 }
 
@@ -60,7 +63,7 @@ fn grouping_suffix(groupings: &[Grouping<'_>]) -> String {
 
 fn mark(group: &Mark, figure: Figure) -> Mark {
     let (shown, interval) = match figure {
-        Figure { value: None, within: None } => ("no figure".to_owned(), String::new()),
+        Figure { value: None, within: None } => ("no value".to_owned(), String::new()),
         _ => show::format_figure(&figure),
     };
     let interval = if interval.is_empty() { interval } else { format!("95 % interval {interval}") };
@@ -73,8 +76,8 @@ fn mark(group: &Mark, figure: Figure) -> Mark {
     }
 }
 
-fn figure(row: &[AnswerValue], at: usize) -> Option<Figure> {
-    match row.get(at)? {
+fn figure(row: &[AnswerValue], column: usize) -> Option<Figure> {
+    match row.get(column)? {
         AnswerValue::Figure(figure) => Some(*figure),
         AnswerValue::Group(_) => None,
     }
@@ -89,23 +92,24 @@ fn group_label(row: &[AnswerValue], grouping: &Grouping<'_>) -> String {
 
 /// Returns a group's label, prefixed with the column name if it would be ambiguous beside other groupings.
 fn qualified_label(row: &[AnswerValue], grouping: &Grouping<'_>) -> String {
-    let words = group_label(row, grouping);
-    let is_bare = words.parse::<f64>().is_ok() || ["true", "false", "(missing)"].contains(&&*words);
-    if is_bare { format!("{} {words}", grouping.name) } else { words }
+    let label = group_label(row, grouping);
+    let is_ambiguous =
+        label.parse::<f64>().is_ok() || ["true", "false", "(missing)"].contains(&&*label);
+    if is_ambiguous { format!("{} {label}", grouping.name) } else { label }
 }
 
-/// Each key that the answer shows, once.
+/// Returns the distinct grouping keys that appear as columns of the answer.
 fn groupings(query: &QuerySpec) -> Vec<Grouping<'_>> {
     let mut seen = BTreeSet::new();
-    let grouping = query.answer.columns.iter().enumerate().filter_map(|(at, output)| {
+    let grouping = query.answer.columns.iter().enumerate().filter_map(|(column, output)| {
         let Formula::Group(number) = output.formula else { return None };
         let key = query.groups.get(number as usize).filter(|_| seen.insert(number))?;
-        Some(Grouping { index: at, name: &output.name, key })
+        Some(Grouping { index: column, name: &output.name, key })
     });
     grouping.collect()
 }
 
-/// A grouping along an axis, with the place of each of its groups by name.
+/// The grouping that forms a chart's axis, with each group's position by label.
 type Axis<'a> = (&'a Grouping<'a>, BTreeMap<String, AxisPosition>);
 
 /// Selects the ordered grouping with the most groups as the axis.
@@ -160,16 +164,17 @@ fn axis_positions(query: &QuerySpec, key: &Key) -> Option<BTreeMap<String, AxisP
     )
 }
 
-/// Returns a mark without a value for each row.
-fn groups(answer: &Answer, groupings: &[Grouping<'_>], axis: Option<&Axis<'_>>) -> Vec<Mark> {
+/// Returns one mark (a bar or a point) per row, labelled but still without a value.
+fn label_marks(answer: &Answer, groupings: &[Grouping<'_>], axis: Option<&Axis<'_>>) -> Vec<Mark> {
     let Some(first) = axis.map(|(grouping, _)| *grouping).or(groupings.first()) else {
         let name = |row| if answer.rows.len() == 1 { "all".into() } else { format!("row {row}") };
         let mark = |row: usize| Mark { group: name(row), ..Mark::default() };
         return (1..=answer.rows.len()).map(mark).collect();
     };
     let mark = |row: &Vec<AnswerValue>| {
-        let is_alone = axis.is_some() || groupings.len() == 1;
-        let group = if is_alone { group_label(row, first) } else { qualified_label(row, first) };
+        let is_unambiguous = axis.is_some() || groupings.len() == 1;
+        let group =
+            if is_unambiguous { group_label(row, first) } else { qualified_label(row, first) };
         let is_others = row.get(first.index) == Some(&AnswerValue::Group(Label::Others));
         let rest = groupings.iter().filter(|grouping| grouping.index != first.index && !is_others);
         let series =
@@ -180,8 +185,8 @@ fn groups(answer: &Answer, groupings: &[Grouping<'_>], axis: Option<&Axis<'_>>) 
     let mut marks: Vec<Mark> = answer.rows.iter().map(mark).collect();
     // Use headings only if each heading's rows are consecutive and some heading has several.
     let headings = marks.chunk_by(|a, b| a.group == b.group).count();
-    let different = marks.iter().map(|mark| &mark.group).collect::<BTreeSet<_>>().len();
-    if axis.is_none() && (headings > different || headings == marks.len()) {
+    let distinct_groups = marks.iter().map(|mark| &mark.group).collect::<BTreeSet<_>>().len();
+    if axis.is_none() && (headings > distinct_groups || headings == marks.len()) {
         for mark in marks.iter_mut().filter(|mark| !mark.series.is_empty()) {
             mark.group = format!("{}, {}", mark.group, std::mem::take(&mut mark.series));
         }

@@ -4,11 +4,11 @@ use tributary_job::query::{Column, Order, Output, Selection, TimePart, TimeUnit}
 
 use super::*;
 
-fn listed(column: &str) -> Key {
+fn values_key(column: &str) -> Key {
     Key::Values { column: column.to_owned() }
 }
 
-/// A count by these keys, and an answer with every group that they list, in their order.
+/// Builds a count query grouped by these keys, and an answer with one row per group.
 fn count_query(groups: Vec<Key>) -> (QuerySpec, Answer) {
     let text = |values: &str| Column::Text { values: values.split(' ').map(Into::into).collect() };
     let part = TimePart::Unit(TimeUnit::Month);
@@ -31,11 +31,12 @@ fn count_query(groups: Vec<Key>) -> (QuerySpec, Answer) {
         let labels = (0..key.cells(&columns)).map(|cell| key.label(cell, &columns));
         let labels: Vec<Label> =
             labels.filter(|label| !matches!(label, Label::Others | Label::Missing)).collect();
-        let longer = |row: &Vec<AnswerValue>| {
-            let with = |label: &Label| [&row[..], &[AnswerValue::Group(label.clone())]].concat();
-            labels.iter().map(with).collect::<Vec<_>>()
+        let extend_row = |row: &Vec<AnswerValue>| {
+            let with_label =
+                |label: &Label| [&row[..], &[AnswerValue::Group(label.clone())]].concat();
+            labels.iter().map(with_label).collect::<Vec<_>>()
         };
-        rows = rows.iter().flat_map(longer).collect();
+        rows = rows.iter().flat_map(extend_row).collect();
     }
     let count = AnswerValue::Figure(Figure { value: Some(500.0), within: Some((430.0, 570.0)) });
     rows.iter_mut().for_each(|row| row.push(count.clone()));
@@ -70,10 +71,10 @@ fn only_ordered_groups_get_axis_positions() {
     for (key, group, place) in [
         (bands, "-15", at(1, -15.0)),
         (months, "1970-05-01", at(3, 4.0)),
-        (listed("hour"), "10", at(4, 10.0)),
-        (listed("port"), "JFK", None),
-        (listed("ward"), "2", None),
-        (listed("zip"), "10007", None),
+        (values_key("hour"), "10", at(4, 10.0)),
+        (values_key("port"), "JFK", None),
+        (values_key("ward"), "2", None),
+        (values_key("zip"), "10007", None),
     ] {
         let chart = only_chart(&count_query(vec![key]));
         let mark = chart.marks.iter().find(|mark| mark.group == group).unwrap();
@@ -88,30 +89,30 @@ fn only_ordered_groups_get_axis_positions() {
 #[test]
 fn second_grouping_becomes_series_except_in_a_ranking() {
     let names = |chart: &Chart| (chart.marks[1].group.clone(), chart.marks[1].series.clone());
-    let mut both = count_query(vec![listed("port"), listed("hour")]);
-    let lines = only_chart(&both);
+    let mut two_key_query = count_query(vec![values_key("port"), values_key("hour")]);
+    let lines = only_chart(&two_key_query);
     assert_eq!((&*lines.title, &*lines.axis), ("n by port and hour", "hour"));
-    assert_eq!(title(&both.0), lines.title);
+    assert_eq!(title(&two_key_query.0), lines.title);
     assert_eq!(names(&lines), ("11".into(), "EWR".into()));
-    let bars = only_chart(&count_query(vec![listed("port"), listed("ward")]));
+    let bars = only_chart(&count_query(vec![values_key("port"), values_key("ward")]));
     assert_eq!(names(&bars), ("EWR".into(), "ward 2".into()));
 
     let formula = Formula::Rows { table: 0 };
-    both.0.answer.order = vec![Order { formula, descending: true, missing_first: false }];
-    both.1.rows.swap(0, 20);
-    let ranking = only_chart(&both);
+    two_key_query.0.answer.order = vec![Order { formula, descending: true, missing_first: false }];
+    two_key_query.1.rows.swap(0, 20);
+    let ranking = only_chart(&two_key_query);
     assert!(ranking.marks.iter().all(|mark| mark.position.is_none()));
     assert_eq!(names(&ranking), ("EWR, hour 11".into(), String::new()));
 }
 
 #[test]
 fn suppressed_figure_is_drawn_without_a_value() {
-    let mut question = count_query(vec![listed("port"), listed("hour")]);
+    let mut query_and_answer = count_query(vec![values_key("port"), values_key("hour")]);
     let others = AnswerValue::Group(Label::Others);
-    for (within, shown) in [(Some((0.0, 116.0)), "fewer than 116"), (None, "no figure")] {
+    for (within, shown) in [(Some((0.0, 116.0)), "fewer than 116"), (None, "no value")] {
         let hidden = AnswerValue::Figure(Figure { value: None, within });
-        question.1.rows.push(vec![others.clone(), others.clone(), hidden]);
-        let last = only_chart(&question).marks.pop().unwrap();
+        query_and_answer.1.rows.push(vec![others.clone(), others.clone(), hidden]);
+        let last = only_chart(&query_and_answer).marks.pop().unwrap();
         assert_eq!((&*last.group, &*last.series, &*last.value_label), ("(other)", "", shown));
         assert_eq!((last.value, last.position), (None, None));
     }

@@ -12,7 +12,7 @@ use tributary_job::catalogue::ColumnCard;
 use tributary_job::draft::FAMILIES;
 use tributary_job::spec::{MAX_DESCRIPTION_CHARS, is_printable};
 
-use super::{JobText, find_study, in_field, non_blank};
+use super::{JobText, attribute_to_field, find_study, non_blank};
 use crate::request::error::{FieldError, PortalError};
 use crate::request::visitor::Visitor;
 
@@ -20,7 +20,7 @@ use crate::request::visitor::Visitor;
 #[derive(Debug, Clone, Default)]
 pub struct Choices(pub Vec<(String, String)>);
 
-/// A job file, and what its author should know about the decisions in it.
+/// A drafted job file, with notes on the decisions made while drafting it.
 pub struct DraftedJob {
     /// The job.
     pub job: JobText,
@@ -59,7 +59,7 @@ impl Choices {
     /// Writes the job file.
     ///
     /// # Errors
-    /// A mistake in one field, or in the field `job` if the choices do not fit the cards; or from the store.
+    /// A validation error for one field (`job` if the choices do not match the dataset cards), or a store error.
     pub async fn draft(
         &self,
         visitor: &Visitor,
@@ -70,8 +70,8 @@ impl Choices {
         let study_project = study.as_ref().and_then(|status| status.study.project.as_deref());
         let (all, wanted) =
             (projects::all(&view).await?, non_blank(self.value("project")).or(study_project));
-        let project =
-            projects::choose(&all, wanted, &request.dataset, &[]).map_err(in_field("project"))?;
+        let project = projects::choose_project(&all, wanted, &request.dataset, &[])
+            .map_err(attribute_to_field("project"))?;
         let spending = match &study {
             Some(status) => {
                 Some(Spending::for_study(&view, &status.hash).await.map_err(OperationError::from)?)
@@ -85,7 +85,8 @@ impl Choices {
             spending: spending.as_ref(),
             ..Scope::default()
         };
-        // An unanswered question becomes an error that lists the possible answers.
+        // The portal cannot prompt interactively, so a choice that needs a prompt becomes an error that lists the
+        // options.
         let written = drafting::write(&request, &scope, &mut |_| None);
         let (toml, notes) = written.map_err(|problem| FieldError::new("job", problem))?;
         let job = JobText {

@@ -20,14 +20,15 @@ use crate::request::visitor::Visitor;
 /// Serialises submissions, so that the second of two clicks finds the job of the first.
 static SUBMISSIONS: Mutex<()> = Mutex::const_new(());
 
-/// A job as a form has sent it.
+/// A job file as posted by a form, with the selected project and study.
 #[derive(Debug, Clone, Default)]
 pub struct JobText {
     /// The job file.
     pub toml: String,
-    /// The project's name, or `none`. Empty for that of the file, or else of the study, or else the visitor's only one.
+    /// The project's name, or `none`. If empty, it is taken from the job file, then from the study, then from the
+    /// user's only matching project.
     pub project: String,
-    /// The study's hash. Empty for that of the file, if it names one.
+    /// The study's hash. If empty, it is taken from the job file.
     pub study: String,
 }
 
@@ -35,7 +36,7 @@ pub struct JobText {
 pub struct Review {
     /// The job before its defaults are chosen, with its project and study.
     spec: JobSpec,
-    /// The settled job with its plan, notes and foreseeable refusals.
+    /// The job with resolved defaults, its plan, notes and predicted refusals.
     pub preview: Preview,
     /// The job's study, if it has one.
     pub study: Option<StudyStatus>,
@@ -46,7 +47,7 @@ pub struct Review {
 /// Checks a job without storing anything.
 ///
 /// # Errors
-/// A mistake in the field `job`, `project` or `study`, or from the store.
+/// A validation error for the field `job`, `project` or `study`, or a store error.
 pub async fn review(visitor: &Visitor, job: &JobText) -> Result<Review, PortalError> {
     let (view, (member, _)) = (visitor.view(), visitor.require_member()?);
     let (store, submitter) = (view.store(), member.to_string());
@@ -58,29 +59,30 @@ pub async fn review(visitor: &Visitor, job: &JobText) -> Result<Review, PortalEr
     let study_project = study.as_ref().and_then(|status| status.study.project.as_deref());
     let wanted = non_blank(&job.project).or(file_project.as_deref()).or(study_project);
     let all = projects::all(&view).await?;
-    let project = projects::choose(&all, wanted, &spec.dataset, &spec.agencies);
-    if let Some(project) = project.map_err(in_field("project"))? {
+    let project = projects::choose_project(&all, wanted, &spec.dataset, &spec.agencies);
+    if let Some(project) = project.map_err(attribute_to_field("project"))? {
         let named = spec.in_project(project.name());
         spec = named.map_err(|error| FieldError::new("job", error.to_string()))?;
     }
-    let mut preview =
-        submission::preview(store, &spec, None, &submitter).await.map_err(in_field("job"))?;
+    let mut preview = submission::preview(store, &spec, None, &submitter)
+        .await
+        .map_err(attribute_to_field("job"))?;
     if required_owner(member).is_some() {
         match submission::check_queue_quota(store, &submitter).await {
             Err(OperationError::Refused(why)) => preview.refusals.push(why),
             other => other?,
         }
     }
-    let duplicate = open_duplicate(visitor, &preview.spec, &submitter).await?;
+    let duplicate = find_open_duplicate(visitor, &preview.spec, &submitter).await?;
     Ok(Review { spec, preview, study, duplicate })
 }
 
 /// Queues a job and returns its identifier. If the visitor has the same job open, that one is returned instead.
 ///
 /// # Errors
-/// As [`review`], and the refusals as a mistake in the field `job`.
+/// As [`review`], and predicted refusals as a validation error for the field `job`.
 pub async fn submit(visitor: &Visitor, job: &JobText) -> Result<String, PortalError> {
-    let _only_submission = SUBMISSIONS.lock().await;
+    let _submission_guard = SUBMISSIONS.lock().await;
     let Review { spec, preview, duplicate, .. } = review(visitor, job).await?;
     if let Some(id) = duplicate {
         return Ok(id);
@@ -90,15 +92,15 @@ pub async fn submit(visitor: &Visitor, job: &JobText) -> Result<String, PortalEr
     }
     let (portal, actor) = (&visitor.portal, visitor.actor()?);
     let queued = submission::submit(&portal.store, &spec, None, actor.name(), &actor).await;
-    let id = queued.map_err(in_field("job"))?.id;
+    let id = queued.map_err(attribute_to_field("job"))?.id;
     portal.submitted.notify_one();
     Ok(id)
 }
 
-/// The visitor's studies that are not over.
+/// Returns the signed-in user's open studies.
 ///
 /// # Errors
-/// From the store.
+/// Fails if the store cannot be read.
 pub async fn own_studies(visitor: &Visitor) -> Result<Vec<StudyStatus>, OperationError> {
     let mut own = studies::all(&visitor.view()).await?;
     own.retain(|status| !status.is_over && visitor.owns(&status.submitter));
@@ -110,10 +112,10 @@ async fn find_study(
     hash: Option<&str>,
 ) -> Result<Option<StudyStatus>, PortalError> {
     let Some(hash) = hash else { return Ok(None) };
-    studies::status(&visitor.view(), hash).await.map(Some).map_err(in_field("study"))
+    studies::status(&visitor.view(), hash).await.map(Some).map_err(attribute_to_field("study"))
 }
 
-async fn open_duplicate(
+async fn find_open_duplicate(
     visitor: &Visitor,
     spec: &JobSpec,
     submitter: &str,
@@ -137,8 +139,8 @@ fn non_blank(text: &str) -> Option<&str> {
     Some(text.trim()).filter(|text| !text.is_empty())
 }
 
-/// Shows an error beside a field, unless the store has failed.
-fn in_field(field: &'static str) -> impl Fn(OperationError) -> PortalError {
+/// Returns a mapper that attributes an error to a form field, unless it is a store error.
+fn attribute_to_field(field: &'static str) -> impl Fn(OperationError) -> PortalError {
     move |error| match error {
         OperationError::Store(_) => error.into(),
         OperationError::InvalidField { field: own, problem, .. } if own == field => {

@@ -8,10 +8,10 @@ use tributary_store::access::codes::MAX_WRONG_CODES;
 use tributary_store::access::sessions::StoredSession;
 use tributary_transport::EnrolmentToken;
 
-use super::scene::{Page, Scene, WITH_SECRET};
+use super::scene::{Page, SignInFixture, WITH_SECRET};
 
 /// Starts a device flow and returns its code and secret.
-async fn begin(scene: &Scene) -> (String, String) {
+async fn begin(scene: &SignInFixture) -> (String, String) {
     let begun = scene.post("/connect/begin", "", "machine=%3Cb%3Edesk%1B").await;
     (
         begun.text_after("\"code\":\"", '"').to_owned(),
@@ -19,11 +19,11 @@ async fn begin(scene: &Scene) -> (String, String) {
     )
 }
 
-async fn poll(scene: &Scene, secret: &str) -> Page {
+async fn poll(scene: &SignInFixture, secret: &str) -> Page {
     scene.post("/connect/answer", "", &format!("secret={secret}")).await
 }
 
-async fn enter_code(scene: &Scene, session: &str, code: &str, decision: &str) -> Page {
+async fn enter_code(scene: &SignInFixture, session: &str, code: &str, decision: &str) -> Page {
     let page = scene.get("/connect", session).await;
     let token = page.text_after("name=\"token\" value=\"", '"');
     scene.post("/connect", session, &format!("token={token}&code={code}&decision={decision}")).await
@@ -31,17 +31,21 @@ async fn enter_code(scene: &Scene, session: &str, code: &str, decision: &str) ->
 
 #[tokio::test]
 async fn device_flow_issues_one_token_after_user_approval() {
-    let scene = Scene::start(WITH_SECRET).await;
+    let scene = SignInFixture::start(WITH_SECRET).await;
     let ada = scene.sign_in("", json!({"groups": ["research", "audit"]})).await;
     let ((code, secret), session) = (begin(&scene).await, ada.session());
     scene.get("/connect", &session).await.assert_contains("role=auditor\">Connect as auditor");
     let allow = format!("code={code}&decision=allow");
     for cookie in ["", session.as_str()] {
-        assert_eq!(scene.post("/connect", cookie, &allow).await.status(), 403, "without its token");
+        assert_eq!(
+            scene.post("/connect", cookie, &allow).await.status(),
+            403,
+            "a form without its CSRF token must be refused"
+        );
     }
-    let question = enter_code(&scene, &session, &code, "").await;
-    for words in [ada.member(), "12 hours", "&lt;b&gt;desk?", "started it yourself"] {
-        question.assert_contains(words);
+    let confirmation = enter_code(&scene, &session, &code, "").await;
+    for expected in [ada.member(), "12 hours", "&lt;b&gt;desk?", "started it yourself"] {
+        confirmation.assert_contains(expected);
     }
     poll(&scene, &secret).await.assert_contains("\"waiting\"");
     enter_code(&scene, &session, &code, "allow").await.assert_contains("is allowed");
@@ -66,7 +70,7 @@ async fn device_flow_issues_one_token_after_user_approval() {
 
 #[tokio::test]
 async fn wrong_codes_are_rate_limited_and_old_sessions_cannot_approve() {
-    let scene = Scene::start(WITH_SECRET).await;
+    let scene = SignInFixture::start(WITH_SECRET).await;
     let (ada, (code, secret)) = (scene.sign_in("", json!({})).await, begin(&scene).await);
     let (member, now) = (ada.member().to_owned(), unix_now());
     let old =

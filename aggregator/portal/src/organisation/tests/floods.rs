@@ -7,11 +7,11 @@ use tracing::Dispatch;
 use tributary_control_plane::identity::sign_in::limits::MAX_LOG_LINES;
 use tributary_control_plane::unix_now;
 
-use super::scene::{Scene, WITH_SECRET};
+use super::scene::{SignInFixture, WITH_SECRET};
 
 #[tokio::test]
 async fn replayed_callback_is_redeemed_once_and_logging_is_throttled() {
-    let scene = Scene::start(WITH_SECRET).await;
+    let scene = SignInFixture::start(WITH_SECRET).await;
     let path = scene.folder.path().join("log");
     let file = Arc::new(std::fs::File::create(&path).unwrap());
     // With a single dispatcher, a callsite that another test's thread reaches first would be disabled for all.
@@ -42,7 +42,7 @@ async fn replayed_callback_is_redeemed_once_and_logging_is_throttled() {
 
 #[tokio::test]
 async fn audit_log_has_each_refusal_of_a_known_user_once_a_day() {
-    let scene = Scene::start(WITH_SECRET).await;
+    let scene = SignInFixture::start(WITH_SECRET).await;
     let ada = scene.sign_in("", json!({})).await;
     for _ in 0..3 {
         for (subject, params) in [("1", ""), ("1", "role=auditor"), ("2", "")] {

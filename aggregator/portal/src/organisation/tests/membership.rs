@@ -1,4 +1,5 @@
-//! Jobs, studies and sessions end with the group, the role or the entry in the settings that they depend on.
+//! Tests that jobs, studies and sessions end when their user loses the group, role or configuration entry that they
+//! depend on.
 
 use serde_json::json;
 use tributary_control_plane::config::SignInConfig;
@@ -10,7 +11,7 @@ use tributary_store::{JobState, Offer};
 use tributary_wire::Text;
 use tributary_wire::control::ProjectChange;
 
-use super::scene::{Scene, WITH_SECRET};
+use super::scene::{SignInFixture, WITH_SECRET};
 use crate::fixtures::projects::{ADA, changed, file};
 
 const JOB: &str = include_str!("../../../../../simulations/scenarios/toy-job.toml");
@@ -22,8 +23,8 @@ struct Work {
 }
 
 /// Starts a test setup with the project `cardio`, whose member is the group `hearts`.
-async fn start(settings: &str) -> Scene {
-    let scene = Scene::start(&format!("{WITH_SECRET}\n{settings}")).await;
+async fn start(settings: &str) -> SignInFixture {
+    let scene = SignInFixture::start(&format!("{WITH_SECRET}\n{settings}")).await;
     let offer = Offer { dataset: "toy".to_owned(), records: 300, card: None };
     scene.store.put_offers("nih", &[offer]).await.unwrap();
     let project = file("cardio", "").replace(ADA, "group:hearts");
@@ -31,7 +32,7 @@ async fn start(settings: &str) -> Scene {
     scene
 }
 
-async fn submit(scene: &Scene, member: &str, project: Option<&str>) -> Work {
+async fn submit(scene: &SignInFixture, member: &str, project: Option<&str>) -> Work {
     let (mut spec, mut study) = (
         JobSpec::from_toml(JOB).unwrap(),
         "title = \"T\"\npurpose = \"P\"\ndataset = \"toy\"\nepsilon = 9\nuntil = \"2999-01-01\"\n"
@@ -47,8 +48,8 @@ async fn submit(scene: &Scene, member: &str, project: Option<&str>) -> Work {
     Work { job, study }
 }
 
-/// Whether job and study are open; they must agree.
-async fn is_open(scene: &Scene, work: &Work) -> bool {
+/// Returns whether the job and the study are open, and asserts that both have the same state.
+async fn is_open(scene: &SignInFixture, work: &Work) -> bool {
     let is_open = scene.store.job(&work.job).await.unwrap().unwrap().state == JobState::Waiting;
     let studies = scene.store.studies().await.unwrap();
     let study = studies.iter().find(|study| study.hash == work.study).unwrap();
@@ -57,7 +58,7 @@ async fn is_open(scene: &Scene, work: &Work) -> bool {
 }
 
 /// Simulates a restart of the service with changed settings.
-async fn restart(scene: &Scene, change: impl FnOnce(&mut SignInConfig)) {
+async fn restart(scene: &SignInFixture, change: impl FnOnce(&mut SignInConfig)) {
     let mut settings = scene.config.sign_in.clone().unwrap();
     change(&mut settings);
     membership::start(scene.store.clone(), Some(settings), scene.actor.clone())
@@ -71,8 +72,8 @@ async fn a_lost_group_ends_the_work_in_its_project_and_a_lost_role_ends_all() {
     let scene = start("").await;
     let ada = scene.sign_in("", json!({"groups": ["research", "hearts"]})).await;
     let bob = scene.sign_in("", json!({"sub": "2", "groups": ["research", "hearts"]})).await;
-    let inside = submit(&scene, ada.member(), Some("cardio")).await;
-    let outside = submit(&scene, ada.member(), None).await;
+    let project_work = submit(&scene, ada.member(), Some("cardio")).await;
+    let work_without_project = submit(&scene, ada.member(), None).await;
     let bobs_work = submit(&scene, bob.member(), Some("cardio")).await;
     let (project, remove) = (Text::clipped("cardio"), vec![Text::clipped(ada.member())]);
     let by_name =
@@ -82,16 +83,22 @@ async fn a_lost_group_ends_the_work_in_its_project_and_a_lost_role_ends_all() {
     let overage = json!({"groups": null, "_claim_names": {"groups": "a"}});
     scene.sign_in("", overage).await.assert_refused("more groups than");
     assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);
-    assert!(is_open(&scene, &inside).await, "nothing is known about her groups");
+    assert!(
+        is_open(&scene, &project_work).await,
+        "a token that omits groups because there are too many must not end her work"
+    );
 
     scene.sign_in("", json!({"groups": ["research"]})).await.session();
-    assert!(!is_open(&scene, &inside).await && is_open(&scene, &outside).await);
-    let reason = scene.store.job(&inside.job).await.unwrap().unwrap().reason;
+    assert!(!is_open(&scene, &project_work).await && is_open(&scene, &work_without_project).await);
+    let reason = scene.store.job(&project_work.job).await.unwrap().unwrap().reason;
     assert_eq!(reason, "cancelled by its submitter's leaving project cardio");
     scene.sign_in("", json!({"groups": ["ops"], "amr": ["mfa"]})).await.session();
-    assert!(is_open(&scene, &outside).await, "an operator still sees and controls it");
+    assert!(
+        is_open(&scene, &work_without_project).await,
+        "as an operator she keeps access to her job"
+    );
     scene.sign_in("", json!({"groups": null})).await.assert_refused("names no groups");
-    assert!(!is_open(&scene, &outside).await && is_open(&scene, &bobs_work).await);
+    assert!(!is_open(&scene, &work_without_project).await && is_open(&scene, &bobs_work).await);
     let audit_log = scene.audit_log().await;
     assert_eq!(
         [audit_log.matches("job-cancelled").count(), audit_log.matches("access-ended").count()],
@@ -104,7 +111,7 @@ async fn restart_ends_access_lost_through_settings_or_an_interrupted_change() {
     let scene = start("people = { 2 = \"researcher\" }").await;
     let ada = scene.sign_in("", json!({"groups": ["research", "hearts"]})).await;
     let bob = scene.sign_in("", json!({"sub": "2", "groups": null})).await;
-    let inside = submit(&scene, ada.member(), Some("cardio")).await;
+    let project_work = submit(&scene, ada.member(), Some("cardio")).await;
     let (adas_work, bobs_work) =
         (submit(&scene, ada.member(), None).await, submit(&scene, bob.member(), None).await);
     let sessions = async || {
@@ -129,12 +136,12 @@ async fn restart_ends_access_lost_through_settings_or_an_interrupted_change() {
     scene.store.record_sign_in(&claims, 1).await.unwrap().unwrap();
     restart(&scene, |_| {}).await;
     assert_eq!(sessions().await, [200, 200]);
-    assert!(is_open(&scene, &inside).await && is_open(&scene, &bobs_work).await);
+    assert!(is_open(&scene, &project_work).await && is_open(&scene, &bobs_work).await);
 
     scene.store.change_members("cardio", &[], &["group:hearts".to_owned()]).await.unwrap();
     restart(&scene, |settings| settings.people.clear()).await;
     assert_eq!(sessions().await, [200, 401]);
-    assert!(!is_open(&scene, &inside).await && !is_open(&scene, &bobs_work).await);
+    assert!(!is_open(&scene, &project_work).await && !is_open(&scene, &bobs_work).await);
 
     restart(&scene, |settings| {
         settings.roles = [("renamed".to_owned(), "researcher".to_owned())].into()
@@ -172,7 +179,10 @@ async fn unverified_email_ends_credentials_but_keeps_jobs_and_studies() {
     .await;
     assert!(is_open(&scene, &bobs_work).await);
     with_email("other@example.gov", true).await.assert_refused("have no role");
-    assert!(!is_open(&scene, &adas_work).await, "a verified address without an entry is a loss");
+    assert!(
+        !is_open(&scene, &adas_work).await,
+        "a verified email address that the settings do not list must end her work"
+    );
 }
 
 #[tokio::test]
@@ -181,7 +191,7 @@ async fn userinfo_failure_ends_unconfirmed_credentials_but_keeps_work() {
     scene.provider.responses().description["userinfo_endpoint"] =
         format!("{}/userinfo", scene.provider.issuer).into();
     scene.provider.responses().user_info.0 = axum::http::StatusCode::SERVICE_UNAVAILABLE;
-    // The token lacks only the address, on which her role does not depend.
+    // The token lacks only the email address, on which her role does not depend.
     let ada = scene.sign_in("", json!({"groups": ["research", "hearts"]})).await;
     let work = submit(&scene, ada.member(), Some("cardio")).await;
     scene.sign_in("", json!({"groups": null})).await.assert_refused("cannot be reached");
@@ -194,7 +204,7 @@ async fn neither_a_role_nor_a_study_ends_without_its_audit_entry() {
     let scene = start("people = { 1 = \"researcher\" }").await;
     let ada = scene.sign_in("", json!({"groups": null})).await;
     submit(&scene, ada.member(), None).await;
-    // No entry can follow a damaged one.
+    // Damage the audit log, so that appending another entry fails.
     scene.store.append_audit_entry(None, |_| Ok((1000, "damaged".to_owned()))).await.unwrap();
     let mut settings = scene.config.sign_in.clone().unwrap();
     settings.people.clear();

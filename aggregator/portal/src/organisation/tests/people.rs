@@ -7,11 +7,11 @@ use tributary_store::{NewCertificate, Offer};
 use tributary_transport::{Fingerprint, Member};
 use tributary_wire::control::Revoke;
 
-use super::scene::{Scene, WITH_SECRET};
+use super::scene::{SignInFixture, WITH_SECRET};
 
 #[tokio::test]
 async fn sign_in_returns_to_the_requested_page_across_processes() {
-    let scene = Scene::start(&format!("{WITH_SECRET}\ncertificate_hours = 2")).await;
+    let scene = SignInFixture::start(&format!("{WITH_SECRET}\ncertificate_hours = 2")).await;
     scene.get("/", "").await.assert_contains("href=\"/sign-in?next=/\"");
     scene.get("/studies", "").await.assert_contains("href=\"/sign-in?next=/studies\"");
     let page = scene.sign_in("next=/studies", json!({"groups": ["staff", "research"]})).await;
@@ -21,8 +21,11 @@ async fn sign_in_returns_to_the_requested_page_across_processes() {
     let studies = scene.get("/studies", &page.session()).await;
     assert!(studies.status() == 200 && !studies.0.contains("/sign-in"), "{studies:?}");
     assert_eq!(scene.store.groups_of(page.member()).await.unwrap(), ["research", "staff"]);
-    let record = scene.audit_log().await;
-    assert!(record.contains("signed-in-by-provider") && !record.contains("staff"), "{record}");
+    let audit_log = scene.audit_log().await;
+    assert!(
+        audit_log.contains("signed-in-by-provider") && !audit_log.contains("staff"),
+        "{audit_log}"
+    );
     let token = format!("token={}", studies.text_after("name=\"token\" value=\"", '"'));
     assert_eq!(scene.post("/leave", &page.session(), &token).await.status(), 303);
     assert_eq!(scene.get("/studies", &page.session()).await.status(), 401);
@@ -31,7 +34,7 @@ async fn sign_in_returns_to_the_requested_page_across_processes() {
 
 #[tokio::test]
 async fn user_is_identified_by_issuer_and_subject_not_by_name() {
-    let scene = Scene::start(WITH_SECRET).await;
+    let scene = SignInFixture::start(WITH_SECRET).await;
     let offer = Offer { dataset: "toy".to_owned(), records: 300, card: None };
     scene.store.put_offers("nih", &[offer]).await.unwrap();
     let ada = scene.sign_in("", json!({})).await;
@@ -65,15 +68,25 @@ async fn user_is_identified_by_issuer_and_subject_not_by_name() {
 
 #[tokio::test]
 async fn roles_follow_the_groups_and_a_revocation_holds_in_all() {
-    let scene = Scene::start(WITH_SECRET).await;
-    let all = |method: &str| json!({"groups": ["audit", "ops", "research"], "amr": [method]});
-    let researcher = scene.sign_in("", all("pwd")).await;
+    let scene = SignInFixture::start(WITH_SECRET).await;
+    let claims_with_all_groups =
+        |method: &str| json!({"groups": ["audit", "ops", "research"], "amr": [method]});
+    let researcher = scene.sign_in("", claims_with_all_groups("pwd")).await;
     researcher.assert_contains("You do not have the operator role");
     assert!(researcher.member().starts_with("researcher/") && !researcher.0.contains("refresh:"));
-    let operator = scene.sign_in("", all("mfa")).await;
+    let operator = scene.sign_in("", claims_with_all_groups("mfa")).await;
     assert!(operator.member().starts_with("operator/"));
-    assert!(scene.sign_in("role=auditor", all("mfa")).await.member().starts_with("auditor/"));
-    scene.sign_in("role=operator", all("pwd")).await.assert_refused("Operators have to");
+    assert!(
+        scene
+            .sign_in("role=auditor", claims_with_all_groups("mfa"))
+            .await
+            .member()
+            .starts_with("auditor/")
+    );
+    scene
+        .sign_in("role=operator", claims_with_all_groups("pwd"))
+        .await
+        .assert_refused("Operators have to");
 
     scene.sign_in("", json!({})).await.session();
     assert_eq!(scene.get("/jobs", &operator.session()).await.status(), 401);
@@ -82,15 +95,16 @@ async fn roles_follow_the_groups_and_a_revocation_holds_in_all() {
     assert_eq!(scene.get("/jobs", &researcher.session()).await.status(), 401);
     assert_eq!(scene.audit_log().await.matches("role-ended").count(), 3);
 
-    let what = Revoke::Member { member: researcher.member().parse().unwrap(), keep_jobs: false };
-    admission::revoke(&scene.store, &what, &scene.actor).await.unwrap();
+    let revocation =
+        Revoke::Member { member: researcher.member().parse().unwrap(), keep_jobs: false };
+    admission::revoke(&scene.store, &revocation, &scene.actor).await.unwrap();
     assert_eq!(scene.store.revoked_identities(unix_now()).await.unwrap().members.len(), 3);
-    scene.sign_in("", all("mfa")).await.assert_refused("was revoked");
+    scene.sign_in("", claims_with_all_groups("mfa")).await.assert_refused("was revoked");
 }
 
 #[tokio::test]
 async fn link_session_expires_with_its_certificate_and_cannot_approve_another() {
-    let scene = Scene::start(WITH_SECRET).await;
+    let scene = SignInFixture::start(WITH_SECRET).await;
     let ada = scene.sign_in("", json!({})).await;
     let certificate = NewCertificate {
         member: ada.member().to_owned(),
@@ -105,23 +119,23 @@ async fn link_session_expires_with_its_certificate_and_cannot_approve_another() 
     let link =
         links::issue_link(&scene.store, Some(""), &member, links::IMMEDIATE_VALIDITY, &scene.actor)
             .await;
-    let entered = scene.post(&link.unwrap().link, "", "").await;
-    assert!(entered.text_after("Max-Age=", ';').parse::<u32>().unwrap() <= 600, "{entered:?}");
-    let page = scene.get("/connect", &entered.session()).await;
+    let signed_in = scene.post(&link.unwrap().link, "", "").await;
+    assert!(signed_in.text_after("Max-Age=", ';').parse::<u32>().unwrap() <= 600, "{signed_in:?}");
+    let page = scene.get("/connect", &signed_in.session()).await;
     page.assert_contains("you must have just signed in");
     let form = format!(
         "token={}&code=BCDF-GHJK&decision=allow",
         page.text_after("name=\"token\" value=\"", '"')
     );
     scene
-        .post("/connect", &entered.session(), &form)
+        .post("/connect", &signed_in.session(), &form)
         .await
         .assert_contains("you must have just signed in");
 }
 
 #[tokio::test]
 async fn requester_details_have_latest_claims_and_only_verified_email() {
-    let scene = Scene::start(&format!("{WITH_SECRET}\norganisation_claim = \"org\"")).await;
+    let scene = SignInFixture::start(&format!("{WITH_SECRET}\norganisation_claim = \"org\"")).await;
     for (is_verified, address) in [(true, "ada@example.gov"), (false, "")] {
         let claims = json!({
             "name": "Full Name", "org": "Census", "email": "ada@example.gov", "email_verified": is_verified,

@@ -6,18 +6,18 @@ use serde_json::{Value, json};
 use tributary_control_plane::identity::sign_in::SignIn;
 use tributary_control_plane::unix_now;
 
-use super::scene::{Page, Scene, WITH_SECRET};
+use super::scene::{Page, SignInFixture, WITH_SECRET};
 use crate::fixtures::sign_in::Key;
 
-async fn start_with(settings: &str, endpoint: &str, path: &str) -> Scene {
-    let scene = Scene::start(&format!("{WITH_SECRET}\n{settings}")).await;
+async fn start_with(settings: &str, endpoint: &str, path: &str) -> SignInFixture {
+    let scene = SignInFixture::start(&format!("{WITH_SECRET}\n{settings}")).await;
     scene.provider.responses().description[endpoint] =
         format!("{}{path}", scene.provider.issuer).into();
     scene
 }
 
 /// Posts the sign-out form and returns the response.
-async fn sign_out(scene: &Scene, session: &str) -> Page {
+async fn sign_out(scene: &SignInFixture, session: &str) -> Page {
     let page = scene.get("/jobs", session).await;
     let token = format!("token={}", page.text_after("name=\"token\" value=\"", '"'));
     scene.post("/leave", session, &token).await
@@ -46,9 +46,12 @@ async fn groups_come_from_user_info_if_the_token_has_none() {
     assert_eq!(
         scene.store.groups_of(auditor.member()).await.unwrap(),
         ["audit"],
-        "an outage is no loss"
+        "a UserInfo outage must not remove stored groups"
     );
-    assert!(scene.sign_in("", json!({})).await.member().starts_with("researcher/"), "not asked");
+    assert!(
+        scene.sign_in("", json!({})).await.member().starts_with("researcher/"),
+        "UserInfo is not needed if the token has groups"
+    );
 
     let scene = start_with("userinfo = false", "userinfo_endpoint", "/userinfo").await;
     scene.sign_in("", json!({"groups": null})).await.assert_refused("names no groups");
@@ -58,7 +61,7 @@ async fn groups_come_from_user_info_if_the_token_has_none() {
 async fn a_person_gets_a_role_by_subject_or_verified_email_at_the_required_level() {
     let settings = "acr_values = \"level-2 level-3\"\nrequired_claims = { hd = [\"example.gov\"] }\n\
                     people = { 7 = \"auditor\", \"sub:8@idp\" = \"auditor\", \"Ada@example.gov\" = \"researcher\" }";
-    let scene = Scene::start(&format!("{WITH_SECRET}\n{settings}")).await;
+    let scene = SignInFixture::start(&format!("{WITH_SECRET}\n{settings}")).await;
     scene.get("/sign-in", "").await.assert_contains("&acr_values=level-2+level-3");
     let sign_in = async |changes: Value| {
         let mut claims = json!({
@@ -86,7 +89,7 @@ async fn a_person_gets_a_role_by_subject_or_verified_email_at_the_required_level
 
 #[tokio::test]
 async fn the_check_of_the_settings_finds_a_wrong_secret_and_an_unusable_key() {
-    let mut scene = Scene::start(WITH_SECRET).await;
+    let mut scene = SignInFixture::start(WITH_SECRET).await;
     let check = async || {
         let sign_in = SignIn::from_config(&scene.config, scene.folder.path()).unwrap().unwrap();
         tokio::task::spawn_blocking(move || sign_in.try_provider()).await.unwrap()
@@ -120,27 +123,28 @@ async fn sign_out_reaches_the_provider_and_next_sign_in_prompts_for_login() {
         let signed_out = sign_out(&scene, &ada.session()).await;
         signed_out.assert_contains("location: /sign-out\r");
         assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);
-        let onward = scene.get("/sign-out", &ada.cookie("tributary-id-token").unwrap()).await;
-        onward.assert_contains(expected);
-        onward.assert_contains("tributary-id-token=; Max-Age=0");
+        let sign_out_page =
+            scene.get("/sign-out", &ada.cookie("tributary-id-token").unwrap()).await;
+        sign_out_page.assert_contains(expected);
+        sign_out_page.assert_contains("tributary-id-token=; Max-Age=0");
 
-        let mark = signed_out.cookie("tributary-signed-out").unwrap();
-        scene.get("/sign-in", &mark).await.assert_contains("&prompt=login");
+        let signed_out_cookie = signed_out.cookie("tributary-signed-out").unwrap();
+        scene.get("/sign-in", &signed_out_cookie).await.assert_contains("&prompt=login");
         let (query, cookie) =
             scene.visit_provider("", &json!({}), |all| scene.provider.key.sign(all)).await;
         scene
-            .callback(&query, &format!("{cookie}; {mark}"))
+            .callback(&query, &format!("{cookie}; {signed_out_cookie}"))
             .await
             .assert_contains("tributary-signed-out=; Max-Age=0");
     }
-    let scene = Scene::start(WITH_SECRET).await;
+    let scene = SignInFixture::start(WITH_SECRET).await;
     scene.provider.responses().is_unavailable = true;
     scene.get("/sign-out", "").await.assert_contains("you may still be signed in there");
 }
 
 #[tokio::test]
 async fn a_logout_token_of_the_provider_ends_the_sessions_of_its_subject() {
-    let scene = Scene::start(WITH_SECRET).await;
+    let scene = SignInFixture::start(WITH_SECRET).await;
     let (ada, bob) =
         (scene.sign_in("", json!({})).await, scene.sign_in("", json!({"sub": "2"})).await);
     let post = async |key: &Key, claim: &str, value: Value| {
@@ -156,7 +160,7 @@ async fn a_logout_token_of_the_provider_ends_the_sessions_of_its_subject() {
     };
     let key = &scene.provider.key;
     assert_eq!(post(&Key::new("first"), "jti", json!("1")).await, 400);
-    // While the provider is away, a request that needs its keys is answered with 503.
+    // While the provider is unavailable, a request that needs its keys is answered with 503.
     scene.provider.responses().is_unavailable = true;
     assert_eq!(post(key, "jti", json!("1")).await, 503);
     assert_eq!(scene.post("/sign-in/logout", "", "logout_token=text").await.status(), 400);

@@ -6,17 +6,17 @@ use jsonwebtoken::{EncodingKey, Header};
 use serde_json::{Value, json};
 use tributary_control_plane::unix_now;
 
-use super::scene::{Page, Scene, WITH_SECRET};
+use super::scene::{Page, SignInFixture, WITH_SECRET};
 use crate::fixtures::sign_in::Key;
 
-async fn signed_by(scene: &Scene, sign: impl Fn(&Value) -> String) -> Page {
+async fn signed_by(scene: &SignInFixture, sign: impl Fn(&Value) -> String) -> Page {
     let (query, cookie) = scene.visit_provider("", &json!({}), sign).await;
     scene.callback(&query, &cookie).await
 }
 
 #[tokio::test]
 async fn id_token_with_invalid_claims_or_no_role_is_refused() {
-    let (scene, now) = (Scene::start(WITH_SECRET).await, unix_now());
+    let (scene, now) = (SignInFixture::start(WITH_SECRET).await, unix_now());
     for (changes, expected) in [
         (json!({"aud": "payroll"}), "another application"),
         (json!({"aud": null}), "another application"),
@@ -36,7 +36,7 @@ async fn id_token_with_invalid_claims_or_no_role_is_refused() {
     ] {
         scene.sign_in("", changes).await.assert_refused(expected);
     }
-    assert_eq!(scene.audit_log().await, "", "none of them is known to be anybody");
+    assert_eq!(scene.audit_log().await, "", "invalid tokens must not be written to the audit log");
     for (changes, expected) in [
         (json!({"groups": ["staff", "Research"]}), "none of your groups grants a role"),
         (json!({"groups": null}), "names no groups"),
@@ -49,7 +49,11 @@ async fn id_token_with_invalid_claims_or_no_role_is_refused() {
         .sign_in("role=operator", json!({"amr": ["mfa"]}))
         .await
         .assert_refused("the role operator");
-    assert_eq!(scene.audit_log().await, "", "nor has any of them been in");
+    assert_eq!(
+        scene.audit_log().await,
+        "",
+        "refusals of unknown users must not be written to the audit log"
+    );
     assert!(scene.store.accounts().await.unwrap().is_empty());
     let shared = json!({"aud": ["tributary", "payroll"], "azp": "tributary", "iat": now - 300});
     scene.sign_in("", shared).await.session();
@@ -57,7 +61,7 @@ async fn id_token_with_invalid_claims_or_no_role_is_refused() {
 
 #[tokio::test]
 async fn id_token_must_be_signed_by_a_currently_published_key() {
-    let scene = Scene::start(WITH_SECRET).await;
+    let scene = SignInFixture::start(WITH_SECRET).await;
     let (first, forged, next) = (scene.provider.key.clone(), Key::new("first"), Key::new("next"));
     let encoded = |part: &Value| URL_SAFE_NO_PAD.encode(part.to_string());
     let unsigned =
@@ -86,7 +90,7 @@ async fn id_token_must_be_signed_by_a_currently_published_key() {
 
 #[tokio::test]
 async fn callback_is_single_use_and_bound_to_the_initiating_browser() {
-    let scene = Scene::start(WITH_SECRET).await;
+    let scene = SignInFixture::start(WITH_SECRET).await;
     let begin_sign_in = async || {
         scene.visit_provider("", &json!({}), |claims| scene.provider.key.sign(claims)).await
     };
@@ -115,10 +119,10 @@ async fn callback_is_single_use_and_bound_to_the_initiating_browser() {
 
 #[tokio::test]
 async fn unreachable_or_misconfigured_provider_is_reported() {
-    let scene = Scene::start(WITH_SECRET).await;
+    let scene = SignInFixture::start(WITH_SECRET).await;
     let good = scene.provider.responses().description.clone();
     for (key, value, expected) in [
-        ("issuer", "https://other.example", "it calls itself"),
+        ("issuer", "https://other.example", "it reports the issuer"),
         ("token_endpoint", "ftp://127.0.0.1/token", "token_endpoint is not an https"),
         ("authorization_endpoint", "javascript:1", "authorization_endpoint is not an https"),
     ] {
@@ -147,7 +151,7 @@ async fn unreachable_or_misconfigured_provider_is_reported() {
 #[tokio::test]
 async fn client_uses_the_providers_token_endpoint_auth_method() {
     for (settings, method) in [(WITH_SECRET, "client_secret_post"), ("", "none")] {
-        let scene = Scene::start(settings).await;
+        let scene = SignInFixture::start(settings).await;
         scene.provider.responses().description["token_endpoint_auth_methods_supported"] =
             json!([method]);
         scene.sign_in("", json!({})).await.session();

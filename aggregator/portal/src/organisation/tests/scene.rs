@@ -18,7 +18,7 @@ use crate::{Portal, PortalListener};
 
 pub const WITH_SECRET: &str = "client_secret_file = \"secret\"";
 
-pub struct Scene {
+pub struct SignInFixture {
     pub provider: Mock,
     pub store: Store,
     pub actor: Actor,
@@ -31,7 +31,7 @@ pub struct Scene {
 #[derive(Debug)]
 pub struct Page(pub String);
 
-impl Scene {
+impl SignInFixture {
     /// Starts the setup with additional `[sign_in]` settings.
     pub async fn start(settings: &str) -> Self {
         let (provider, key) = (Mock::start().await, Arc::new(Identity::generate().unwrap()));
@@ -138,7 +138,7 @@ impl Page {
     }
 
     pub fn session(&self) -> String {
-        self.cookie("tributary-portal").unwrap_or_else(|| panic!("nobody is in: {}", self.0))
+        self.cookie("tributary-portal").unwrap_or_else(|| panic!("no session cookie: {}", self.0))
     }
 
     /// Returns the member who has just signed in.
@@ -147,14 +147,14 @@ impl Page {
     }
 
     #[track_caller]
-    pub fn assert_contains(&self, words: &str) {
-        assert!(self.0.contains(words), "{words}: {}", self.0);
+    pub fn assert_contains(&self, expected: &str) {
+        assert!(self.0.contains(expected), "{expected}: {}", self.0);
     }
 
     /// Asserts that the page shows this refusal and the contact, and that no session was created.
     #[track_caller]
-    pub fn assert_refused(&self, words: &str) {
-        self.assert_contains(words);
+    pub fn assert_refused(&self, expected: &str) {
+        self.assert_contains(expected);
         self.assert_contains("ask the help desk");
         assert!(self.status() >= 400 && self.cookie("tributary-portal").is_none(), "{}", self.0);
     }

@@ -16,7 +16,7 @@ use tributary_store::JobState;
 
 use super::cancel::may_cancel;
 use super::{progress, waiting};
-use crate::content::figures::JobFigures;
+use crate::content::job_metrics::JobMetrics;
 use crate::pages::training;
 use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::throttle::run_throttled;
@@ -43,7 +43,7 @@ impl RefreshParams {
 /// Renders the page, which refreshes itself until the job ends.
 ///
 /// # Errors
-/// If the job is unknown, or from the store.
+/// If the job is unknown, or on a store error.
 pub async fn page(
     visitor: Visitor,
     Path(id): Path<String>,
@@ -54,12 +54,12 @@ pub async fn page(
     let loaded = run_throttled(async move {
         let job = job_names::find_by_id(&view, &id).await?;
         let status = queue::status_of(&view, &job).await?;
-        let figures = JobFigures::load(&store, &job_logs, &job).await;
+        let metrics = JobMetrics::load(&store, &job_logs, &job).await;
         let fairness_results = fairness::results_visible_to(&store, &job, who.as_ref()).await?;
-        Ok::<_, OperationError>((job, status, figures, fairness_results))
+        Ok::<_, OperationError>((job, status, metrics, fairness_results))
     });
-    let (job, status, figures, fairness_results) = loaded.await??;
-    let (spec, is_question) = (job.spec(), job.is_known_query());
+    let (job, status, metrics, fairness_results) = loaded.await??;
+    let (spec, is_query) = (job.spec(), job.is_known_query());
     let is_open = matches!(status.state, JobState::Waiting | JobState::Training);
     let awaits_curve = is_open && spec.as_ref().is_ok_and(|spec| spec.evaluation.is_some());
     let cancel = html! {
@@ -69,28 +69,28 @@ pub async fn page(
     };
     let main = html! {
         (waiting::section(&status, &cancel))
-        @if status.state == JobState::Done && !is_question {
+        @if status.state == JobState::Done && !is_query {
             p.lead { "Training is finished: " a href={ "/models/" (status.id) } { "see the model and download it" } "." }
         }
-        (progress::section(&status, figures.as_ref().ok(), is_question))
+        (progress::section(&status, metrics.as_ref().ok(), is_query))
         // The page's title already names the job.
         (status.section().with_subject(&status.describe_state()))
         @if let Err(damage) = &spec { p.problem.text { (damage.to_string()) } }
         @if let Ok(spec) = spec {
-            @if spec.is_query() { (Section::new("What it asks").paragraphs(spec.describe_query())) }
-            (progress::agencies(&spec.agencies, &status, figures.as_ref().ok()))
-            (costs(spec, &figures))
+            @if spec.is_query() { (Section::new("Query description").paragraphs(spec.describe_query())) }
+            (progress::agencies(&spec.agencies, &status, metrics.as_ref().ok()))
+            (costs(spec, &metrics))
         }
-        @if let Ok(figures) = &figures { (quality(figures, awaits_curve)) }
+        @if let Ok(metrics) = &metrics { (quality(metrics, awaits_curve)) }
         @for part in fairness_results.iter().flat_map(Fairness::sections) { (part) }
         p {
-            @if is_question {
-                a href={ "/answers/" (status.id) } { "Its answer" }
+            @if is_query {
+                a href={ "/answers/" (status.id) } { "View answer" }
             } @else {
-                a href={ "/models/" (status.id) } { "Its model" }
+                a href={ "/models/" (status.id) } { "View model" }
             }
         }
-        @if !is_question {
+        @if !is_query {
             (training::button(&visitor, &[("dataset", &status.dataset)], "Train another model"))
         }
     };
@@ -103,19 +103,21 @@ pub async fn page(
     Ok(PageContent { reload, ..PageContent::new(status.id.clone(), main) })
 }
 
-fn costs(spec: &JobSpec, figures: &anyhow::Result<JobFigures>) -> Section {
-    let (section, guarantee) = (Section::new("What it costs"), spec.privacy.mode.guarantee());
-    let figures = match figures {
-        Ok(figures) => figures,
+fn costs(spec: &JobSpec, metrics: &anyhow::Result<JobMetrics>) -> Section {
+    let (section, guarantee) = (Section::new("Privacy cost"), spec.privacy.mode.guarantee());
+    let metrics = match metrics {
+        Ok(metrics) => metrics,
         Err(error) => return section.warn([format!("The cost is not available: {error:#}")]),
     };
-    let Some(reserved) = figures.reserved else {
-        return section.paragraph(format!("No budget, since no noise is added: it {guarantee}."));
+    let Some(reserved) = metrics.reserved else {
+        return section.paragraph(format!(
+            "No privacy budget is spent, since no noise is added: it {guarantee}."
+        ));
     };
     let (max_epsilon, delta) = (reserved.epsilon, reserved.delta);
-    let spent = figures.spent.last().map(|spent| format!("{spent:.3} of it, by the job log"));
-    let drawing = (figures.spent.len() > 1)
-        .then(|| rounds::spent_chart(&figures.spent, max_epsilon).html("spent"));
+    let spent = metrics.spent.last().map(|spent| format!("{spent:.3}, according to the job log"));
+    let drawing = (metrics.spent.len() > 1)
+        .then(|| rounds::spent_chart(&metrics.spent, max_epsilon).html("spent"));
     section
         .paragraph(format!("It {guarantee}."))
         .facts([
@@ -129,49 +131,50 @@ fn costs(spec: &JobSpec, figures: &anyhow::Result<JobFigures>) -> Section {
 }
 
 /// Renders the learning curve with the first available metric of AUC, accuracy, share explained, mean absolute error
-/// and squared error. Warnings about features and unreliable figures appear above it, even without evaluations.
-fn quality(figures: &JobFigures, awaits_curve: bool) -> Markup {
-    let measured = || figures.evaluations.iter().filter_map(|point| point.measured.as_ref());
-    let has = |figure: fn(&EvaluationMetrics) -> Option<Interval>| {
-        measured().any(|m| figure(m).is_some())
+/// and squared error. Warnings about features and unreliable metrics appear above it, even without evaluations.
+fn quality(metrics: &JobMetrics, awaits_curve: bool) -> Markup {
+    let measured = || metrics.evaluations.iter().filter_map(|point| point.measured.as_ref());
+    let has_metric = |select_metric: fn(&EvaluationMetrics) -> Option<Interval>| {
+        measured().any(|m| select_metric(m).is_some())
     };
-    let (measure, figure): (&str, fn(&EvaluationMetrics) -> Option<Interval>) = if has(|measured| {
-        measured.auc
-    }) {
-        ("AUC", |measured| measured.auc)
-    } else if has(|measured| measured.accuracy) {
-        ("accuracy", |measured| measured.accuracy)
-    } else if has(|measured| measured.misses?.explained) {
-        ("share explained", |measured| measured.misses?.explained)
-    } else if has(|measured| Some(measured.misses?.absolute)) {
-        ("mean absolute error, in standard deviations", |measured| Some(measured.misses?.absolute))
-    } else {
-        (SQUARED_ERROR, |measured| Some(measured.log_loss))
-    };
-    let reading = |point: &EvaluationPoint| {
-        let Interval { value, low, high } = figure(point.measured.as_ref()?)?;
+    let (metric_name, select_metric): (&str, fn(&EvaluationMetrics) -> Option<Interval>) =
+        if has_metric(|measured| measured.auc) {
+            ("AUC", |measured| measured.auc)
+        } else if has_metric(|measured| measured.accuracy) {
+            ("accuracy", |measured| measured.accuracy)
+        } else if has_metric(|measured| measured.misses?.explained) {
+            ("share explained", |measured| measured.misses?.explained)
+        } else if has_metric(|measured| Some(measured.misses?.absolute)) {
+            ("mean absolute error, in standard deviations", |measured| {
+                Some(measured.misses?.absolute)
+            })
+        } else {
+            (SQUARED_ERROR, |measured| Some(measured.log_loss))
+        };
+    let to_point = |point: &EvaluationPoint| {
+        let Interval { value, low, high } = select_metric(point.measured.as_ref()?)?;
         Some(MetricPoint { round: point.round + 1, value, low, high, released: false })
     };
-    let readings: Vec<MetricPoint> = figures.evaluations.iter().filter_map(reading).collect();
-    let rows = readings.iter();
+    let points: Vec<MetricPoint> = metrics.evaluations.iter().filter_map(to_point).collect();
+    let rows = points.iter();
     let rows = rows.map(|one| {
         [one.round.to_string(), rounds::format_with_margin(one.value, one.low, one.high)]
     });
-    let table = Table::new_numeric("Quality by round", ["after round", measure]).rows(rows);
+    let table = Table::new_numeric("Quality by round", ["after round", metric_name]).rows(rows);
     html! {
-        @if !readings.is_empty() || !figures.remarks.is_empty() || awaits_curve {
+        @if !points.is_empty() || !metrics.remarks.is_empty() || awaits_curve {
             section {
                 h2 { "Model quality" }
-                @for line in &figures.remarks { p.problem { (line) } }
-                @if !readings.is_empty() {
+                @for line in &metrics.remarks { p.problem { (line) } }
+                @if !points.is_empty() {
                     p.note { "Measured on the agencies' held-out records. The 95 % intervals cover sampling error and noise." }
                 }
-                @if readings.len() > 1 {
-                    @let chart = rounds::held_out_chart(&readings, measure);
+                @if points.len() > 1 {
+                    @let chart = rounds::held_out_chart(&points, metric_name);
                     h3 { (chart.title) }
                     (PreEscaped(chart.html("quality")))
                     details { summary { "Show as a table" } (table) }
-                } @else if !readings.is_empty() {
+                } @else if !points.is_empty() {
                     (table)
                 } @else if awaits_curve {
                     p { "The learning curve appears here after the first evaluation." }

@@ -43,7 +43,7 @@ pub struct ListParams {
 /// Renders the job list.
 ///
 /// # Errors
-/// From the store.
+/// Fails if the store cannot be read.
 pub async fn page(
     visitor: Visitor,
     Query(params): Query<ListParams>,
@@ -117,8 +117,9 @@ fn form(filter: &JobFilter, datasets: &BTreeSet<String>) -> Markup {
     let state = Field { name: "state", label: "State", value: &filter.state, ..words };
     let by =
         Field { name: "by", label: "Submitted by", hint: "A name, as in ada.", value: &filter.by };
-    let mut named = vec![("", "all")];
-    named.extend(datasets.iter().filter(|name| !name.is_empty()).map(|name| (&**name, &**name)));
+    let mut dataset_options = vec![("", "all")];
+    dataset_options
+        .extend(datasets.iter().filter(|name| !name.is_empty()).map(|name| (&**name, &**name)));
     let states = [
         ("", "all"),
         ("open", "waiting or running"),
@@ -130,7 +131,7 @@ fn form(filter: &JobFilter, datasets: &BTreeSet<String>) -> Markup {
     html! {
         form.filter role="search" action="/jobs" {
             (words.text_input())
-            (Field { hint: "", ..dataset }.select(&named))
+            (Field { hint: "", ..dataset }.select(&dataset_options))
             (Field { hint: "", ..state }.select(&states))
             (by.text_input())
             @if filter.retired { input type="hidden" name="all" value="yes"; }
@@ -177,7 +178,7 @@ fn pagination(filter: &JobFilter, found: &JobMatches, after: usize) -> Markup {
     };
     html! {
         @if found.matching > found.jobs.len() {
-            p { "Number " (after + 1) " to " (last) " of " (found.matching) "." }
+            p { "Jobs " (after + 1) " to " (last) " of " (found.matching) "." }
         }
         @if last < found.matching { (page_button("Earlier jobs", last)) }
         @if after > 0 { (page_button("Later jobs", after.saturating_sub(PAGE_SIZE))) }

@@ -27,7 +27,7 @@ use crate::request::visitor::{Visitor, sign_in_required};
 /// Renders the model's page.
 ///
 /// # Errors
-/// If the job is unknown, or from the store.
+/// If the job is unknown, or on a store error.
 pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageContent, ErrorPage> {
     let (job, who) = (authorise_results(&visitor, &id).await?, visitor.member().cloned());
     let store = visitor.portal.store.clone();
@@ -43,16 +43,16 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
         let fairness_results = fairness::results_visible_to(&store, &job, who.as_ref()).await?;
         Ok::<_, OperationError>((card, model_lineage, fairness_results))
     });
-    let (known, model_lineage, fairness_results) = loaded.await??;
-    let known = split_export_error(known)?;
+    let (model_card, model_lineage, fairness_results) = loaded.await??;
+    let model_card = split_export_error(model_card)?;
     let main = html! {
-        @match known {
-            Ok(known) => { (card(known)) (links(&visitor, &id)) },
-            Err(why) => { p.problem { "This model does not leave the aggregator: " (why) "." } },
+        @match model_card {
+            Ok(model_card) => { (card(model_card)) (links(&visitor, &id)) },
+            Err(why) => { p.problem { "This model cannot be exported from the aggregator: " (why) "." } },
         }
         @for part in fairness_results.iter().flat_map(Fairness::sections) { (part) }
         @for part in model_lineage.iter().flat_map(Lineage::sections) { (part) }
-        p { a href={ "/jobs/" (id) } { "Its job" } }
+        p { a href={ "/jobs/" (id) } { "View job" } }
     };
     Ok(PageContent::new(format!("The model of {id}"), main))
 }
@@ -70,7 +70,7 @@ fn card(card: ModelCard) -> Markup {
 /// Downloads one of the model's files.
 ///
 /// # Errors
-/// If the model cannot be exported or the file is unknown, or from the store.
+/// If the model cannot be exported or the file is unknown, or on a store error.
 pub async fn file(
     visitor: Visitor,
     Path((id, name)): Path<(String, String)>,
@@ -92,7 +92,7 @@ pub async fn file(
 /// The signed release as one file. Unpacked it is the folder that `aggregator model release` writes.
 ///
 /// # Errors
-/// If the model cannot be exported, or from the store.
+/// If the model cannot be exported, or on a store error.
 pub async fn release(visitor: Visitor, Path(id): Path<String>) -> Result<Response, ErrorPage> {
     let (portal, who) = (visitor.portal.clone(), visitor.require_member()?.0.to_string());
     let Ok(permit) = portal.releases.clone().try_acquire_owned() else {
@@ -174,7 +174,7 @@ fn links(visitor: &Visitor, id: &str) -> Markup {
     html! {
         @if visitor.may_open("/models/{job}/{*file}") {
             section {
-                h2 { "Its files" }
+                h2 { "Downloads" }
                 ul {
                     @for name in [MODEL, JSON, MARKDOWN] {
                         li { a href={ "/models/" (id) "/" (name) } { (name) } }

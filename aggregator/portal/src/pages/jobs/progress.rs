@@ -7,7 +7,7 @@ use tributary_store::JobState;
 use tributary_wire::reasons::RefusalReason;
 use tributary_wire::session::RefusalCode;
 
-use crate::content::figures::JobFigures;
+use crate::content::job_metrics::JobMetrics;
 
 /// Maximum number of agencies in a table that is expanded by default.
 const MAX_EXPANDED_AGENCIES: usize = 20;
@@ -29,7 +29,7 @@ pub fn tone(job: &JobStatus) -> Tone {
 pub fn describe_deferral(why: &RefusalReason) -> String {
     match why.cause() {
         Some(RefusalCode::NotApproved) => "waits for a data steward".to_owned(),
-        Some(RefusalCode::OutsideHours) => "waits for the hours of the policy".to_owned(),
+        Some(RefusalCode::OutsideHours) => "waits for the operating hours in its policy".to_owned(),
         _ => format!("waits ({why})"),
     }
 }
@@ -45,46 +45,49 @@ pub fn compact_status(job: &JobStatus) -> Markup {
 }
 
 /// Renders a job's stages, rounds and estimated remaining time.
-pub fn section(job: &JobStatus, figures: Option<&JobFigures>, is_question: bool) -> Markup {
+pub fn section(job: &JobStatus, metrics: Option<&JobMetrics>, is_query: bool) -> Markup {
     // A job that stopped early counts as complete.
     let (done, all) = (job.round, if job.state == JobState::Done { job.round } else { job.rounds });
-    let reached = match job.state {
+    let current_stage = match job.state {
         JobState::Done => 4,
         _ if job.hash.is_none() => 0,
         _ if done == 0 && (!job.asked.is_empty() || !job.deferrals.is_empty()) => 1,
         JobState::Failed if done == 0 => 1,
         _ => 2,
     };
-    let names = if is_question {
+    let names = if is_query {
         ["In the queue", "Agencies accept", "Secure sum", "Answer"]
     } else {
         ["In the queue", "Agencies accept", "Secure rounds", "Model"]
     };
     let step = |at: usize| match at {
-        _ if at < reached => Step::Done,
-        _ if at > reached => Step::Pending,
+        _ if at < current_stage => Step::Done,
+        _ if at > current_stage => Step::Pending,
         _ if job.state == JobState::Failed => Step::Failed,
         _ => Step::Current,
     };
     let stages: Vec<(&str, Step)> = names.into_iter().zip((0..).map(step)).collect();
-    let mut words = format!("{done} of {all} rounds are certified");
+    let mut label = format!("{done} of {all} rounds are certified");
     // No estimate is possible while the job is stalled or lacks an agency.
     let is_progressing = job.state == JobState::Training
         && !job.stalled
         && job.missing.is_empty()
         && job.deferrals.is_empty();
-    let pace = figures
-        .and_then(|figures| figures.mean_round_millis)
+    let pace = metrics
+        .and_then(|metrics| metrics.mean_round_millis)
         .filter(|pace| is_progressing && *pace > 0);
     if let Some(pace) = pace {
-        let left = pace.saturating_mul(u64::from(all.saturating_sub(done))) / 1000;
-        words += &format!("; the rest takes {} at the current pace", approximate_duration(left));
+        let remaining_seconds = pace.saturating_mul(u64::from(all.saturating_sub(done))) / 1000;
+        label += &format!(
+            "; the rest takes {} at the current pace",
+            approximate_duration(remaining_seconds)
+        );
     }
     html! {
         section {
             h2 { "Progress" }
             (steps("Steps of the job", &stages))
-            @if all > 1 { (progress(&words, f64::from(done), f64::from(all))) }
+            @if all > 1 { (progress(&label, f64::from(done), f64::from(all))) }
         }
     }
 }
@@ -101,23 +104,23 @@ fn approximate_duration(seconds: u64) -> String {
 }
 
 /// Renders a job's agencies, starting with those that may need attention.
-pub fn agencies(names: &[String], job: &JobStatus, figures: Option<&JobFigures>) -> Markup {
+pub fn agencies(names: &[String], job: &JobStatus, metrics: Option<&JobMetrics>) -> Markup {
     let mut all: Vec<(&String, Option<(Tone, String)>)> =
         names.iter().map(|name| (name, agency_status(name, job))).collect();
     all.sort_by_key(|(_, status)| !matches!(status, Some((Tone::Waiting | Tone::Bad, _))));
-    let rounds = figures.map_or(0, |figures| figures.spent.len()).max(job.round as usize);
+    let rounds = metrics.map_or(0, |metrics| metrics.spent.len()).max(job.round as usize);
     let row = |(name, status): &(&String, Option<(Tone, String)>)| {
         let round_count =
-            figures.map(|figures| figures.rounds_by_agency.get(*name).copied().unwrap_or(0));
+            metrics.map(|metrics| metrics.rounds_by_agency.get(*name).copied().unwrap_or(0));
         let round_count =
             round_count.map(|round_count| format!("{round_count} of {rounds}")).unwrap_or_default();
         let mut cells = vec![nowrap(name)];
         cells.extend((rounds > 0).then(|| html! { (round_count) }));
-        cells.push(status.as_ref().map(|(tone, words)| badge(*tone, words)).unwrap_or_default());
+        cells.push(status.as_ref().map(|(tone, label)| badge(*tone, label)).unwrap_or_default());
         cells
     };
     let mut columns = vec![Column::Name("agency")];
-    columns.extend((rounds > 0).then_some(Column::Text("in the sums of rounds")));
+    columns.extend((rounds > 0).then_some(Column::Text("rounds contributed")));
     columns.extend(all.iter().any(|(_, status)| status.is_some()).then_some(Column::Text("now")));
     let agency_table =
         table("Agencies of the job", &columns, &all.iter().map(row).collect::<Vec<_>>());
@@ -137,10 +140,10 @@ pub fn agencies(names: &[String], job: &JobStatus, figures: Option<&JobFigures>)
 
 fn agency_status(name: &String, job: &JobStatus) -> Option<(Tone, String)> {
     if let Some(why) = job.sits_out.get(name) {
-        return Some((Tone::Bad, format!("sits out: {why}")));
+        return Some((Tone::Bad, format!("not participating: {why}")));
     }
-    let waits = job.deferrals.iter().find(|one| one.agency == *name);
-    if let Some(deferral) = waits.filter(|_| job.state == JobState::Training) {
+    let agency_deferral = job.deferrals.iter().find(|one| one.agency == *name);
+    if let Some(deferral) = agency_deferral.filter(|_| job.state == JobState::Training) {
         return Some((Tone::Waiting, describe_deferral(&deferral.reason)));
     }
     let lists = [
@@ -150,7 +153,7 @@ fn agency_status(name: &String, job: &JobStatus) -> Option<(Tone, String)> {
         (&job.survivors_last, Tone::Good, "takes part"),
     ];
     let found = lists.into_iter().find(|(list, ..)| list.contains(name));
-    found.filter(|_| job.state == JobState::Training).map(|(_, tone, words)| (tone, words.into()))
+    found.filter(|_| job.state == JobState::Training).map(|(_, tone, label)| (tone, label.into()))
 }
 
 #[cfg(test)]
@@ -165,38 +168,43 @@ mod tests {
 
     #[test]
     fn a_job_is_at_one_step_and_says_how_long_the_rest_takes() {
-        let figures = JobFigures { mean_round_millis: Some(4000), ..JobFigures::default() };
-        let runs = job(JobState::Training, 25);
+        let metrics = JobMetrics { mean_round_millis: Some(4000), ..JobMetrics::default() };
+        let running = job(JobState::Training, 25);
         let asked = vec!["va".to_owned()];
         for (job, part, has_time) in [
             (JobStatus { hash: None, ..job(JobState::Waiting, 0) }, "queue <small>now", false),
             (
-                JobStatus { asked: asked.clone(), round: 0, ..runs.clone() },
+                JobStatus { asked: asked.clone(), round: 0, ..running.clone() },
                 "accept <small>now",
                 true,
             ),
-            (runs.clone(), "rounds <small>now", true),
-            (runs.clone(), "25 of 100 rounds are certified; the rest takes about 5 minutes", true),
-            (JobStatus { missing: asked, ..runs.clone() }, "value=\"0.250\"", false),
+            (running.clone(), "rounds <small>now", true),
+            (
+                running.clone(),
+                "25 of 100 rounds are certified; the rest takes about 5 minutes",
+                true,
+            ),
+            (JobStatus { missing: asked, ..running.clone() }, "value=\"0.250\"", false),
             (job(JobState::Failed, 25), "rounds <small>ended here", false),
             (job(JobState::Done, 60), "60 of 60 rounds", false),
         ] {
-            let page = section(&job, Some(&figures), false).into_string();
+            let page = section(&job, Some(&metrics), false).into_string();
             assert!(page.contains(part) && page.contains("the rest") == has_time, "{part}: {page}");
         }
     }
 
     #[test]
     fn blocking_agencies_are_listed_first_with_the_reason() {
-        let mut runs = job(JobState::Training, 25);
-        runs.sits_out.insert("va".to_owned(), "<refused>".to_owned());
-        runs.missing.push("va".to_owned());
-        let figures = JobFigures {
+        let mut running = job(JobState::Training, 25);
+        running.sits_out.insert("va".to_owned(), "<refused>".to_owned());
+        running.missing.push("va".to_owned());
+        let metrics = JobMetrics {
             rounds_by_agency: [("nih".to_owned(), 24)].into(),
-            ..JobFigures::default()
+            ..JobMetrics::default()
         };
-        let page = agencies(&["nih".into(), "va".into()], &runs, Some(&figures)).into_string();
-        let parts = [">va<", ">0 of 25<", "sits out: &lt;refused&gt;", ">24 of 25<", "takes part"];
+        let page = agencies(&["nih".into(), "va".into()], &running, Some(&metrics)).into_string();
+        let parts =
+            [">va<", ">0 of 25<", "not participating: &lt;refused&gt;", ">24 of 25<", "takes part"];
         assert!(parts.map(|part| page.find(part).unwrap()).is_sorted(), "{page}");
         assert!(!page.contains("not connected"), "{page}");
         let text = "any wording".to_owned();
@@ -205,6 +213,9 @@ mod tests {
             vec![tributary_wire::reasons::AgencyRefusal { agency: "nih".into(), reason }];
         let offered = JobStatus { deferrals, ..job(JobState::Training, 0) };
         let page = agencies(&["nih".into()], &offered, None).into_string();
-        assert!(page.contains("waits for a data steward") && !page.contains("sums"), "{page}");
+        assert!(
+            page.contains("waits for a data steward") && !page.contains("rounds contributed"),
+            "{page}"
+        );
     }
 }

@@ -72,15 +72,15 @@ fn while_running(job: &JobStatus) -> Vec<String> {
         Some(PauseReason::NotAccepted { agencies } | PauseReason::AgenciesBusy { agencies })
             if unexplained(agencies).is_empty() => {}
         Some(PauseReason::NotAccepted { agencies }) => {
-            let (absent, silent): (Vec<_>, Vec<_>) =
+            let (absent, unanswered): (Vec<_>, Vec<_>) =
                 unexplained(agencies).into_iter().partition(|name| job.missing.contains(name));
             if !absent.is_empty() {
                 reasons.push(format!("It waits for {} to connect. An operator can contact them.", names(&absent)));
             }
-            if !silent.is_empty() {
+            if !unanswered.is_empty() {
                 reasons.push(format!(
                     "It waits for {} to accept it. Nodes first check the job and read their table.",
-                    names(&silent)
+                    names(&unanswered)
                 ));
             }
         }
@@ -110,30 +110,31 @@ fn while_running(job: &JobStatus) -> Vec<String> {
 
 /// One sentence for each reason that agencies have given for not taking part yet.
 fn deferrals(job: &JobStatus) -> Vec<String> {
-    let (mut stewards, mut hours, mut occupied) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut awaiting_approval, mut outside_hours, mut occupied) =
+        (Vec::new(), Vec::new(), Vec::new());
     let mut others = BTreeMap::<&str, Vec<&str>>::new();
     for deferral in &job.deferrals {
         let group = match deferral.reason.cause() {
-            Some(RefusalCode::NotApproved) => &mut stewards,
-            Some(RefusalCode::OutsideHours) => &mut hours,
+            Some(RefusalCode::NotApproved) => &mut awaiting_approval,
+            Some(RefusalCode::OutsideHours) => &mut outside_hours,
             Some(RefusalCode::Busy) => &mut occupied,
             _ => others.entry(&deferral.reason.text).or_default(),
         };
         group.push(deferral.agency.as_str());
     }
     let mut sentences = Vec::new();
-    if !stewards.is_empty() {
+    if !awaiting_approval.is_empty() {
         sentences.push(format!(
             "It waits for a data steward at {} to approve it. Stewards see it as request {}; the dataset's page names \
              each agency's contact.",
-            names(&stewards),
+            names(&awaiting_approval),
             job.short_hash()
         ));
     }
-    if !hours.is_empty() {
+    if !outside_hours.is_empty() {
         sentences.push(format!(
             "It waits for the hours in which the policy of {} allows jobs.",
-            names(&hours)
+            names(&outside_hours)
         ));
     }
     if !occupied.is_empty() {
@@ -178,7 +179,7 @@ mod tests {
     #[test]
     fn a_queued_job_names_its_cause() {
         let reason = |code: &str| json!({"wait_reason": {"code": code, "agencies": ["nih", "va"]}});
-        for (fields, words) in [
+        for (fields, expected) in [
             (json!({}), "take it from the queue"),
             (json!({"held": true}), "held back"),
             (json!({"reason": "<new cause>"}), "queue: &lt;new cause&gt;"),
@@ -188,7 +189,7 @@ mod tests {
             (reason("no-capacity"), "other jobs to end"),
         ] {
             let page = page("waiting", &fields);
-            assert!(page.contains(words) && page.contains("ACTIONS"), "{words}: {page}");
+            assert!(page.contains(expected) && page.contains("ACTIONS"), "{expected}: {page}");
         }
         assert_eq!(page("done", &json!({})) + &page("failed", &json!({})), "");
     }
@@ -205,13 +206,13 @@ mod tests {
             ],
         });
         let waits = page("training", &fields);
-        for words in [
+        for expected in [
             "steward at nih, va to approve it. Stewards see it as request 603fdff3de6a;",
             "for cdc: &lt;why&gt;",
             "for ed to connect",
             "for doe to accept",
         ] {
-            assert!(waits.contains(words), "{words}: {waits}");
+            assert!(waits.contains(expected), "{expected}: {waits}");
         }
         assert!(page("training", &json!({})).contains("Nothing: the agencies are working"));
         let turn = page("training", &json!({"pause_reason": {"code": "turn"}}));

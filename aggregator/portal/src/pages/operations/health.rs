@@ -51,8 +51,11 @@ pub fn problems(state: &Operations, now: i64) -> Markup {
         absent(|agency| agency.report.certificate.is_some()),
         "Jobs continue without them if they can. `agency-node doctor` at the agency gives the cause.",
     );
-    let due = state.certificates.iter().filter(|one| one.is_due || one.ends <= now);
-    let due = join_truncated(due.map(|one| one.holder.to_string()), MAX_NAMES);
+    let due = state
+        .certificates
+        .iter()
+        .filter(|certificate| certificate.is_due || certificate.ends <= now);
+    let due = join_truncated(due.map(|certificate| certificate.holder.to_string()), MAX_NAMES);
     add(Tone::Waiting, "renewal due", due, "The list of certificates below says what to do.");
     let blocked = state.open_jobs.iter().filter(|job| {
         job.stalled
@@ -76,25 +79,27 @@ pub fn problems(state: &Operations, now: i64) -> Markup {
     }
 }
 
-/// The certificates that expire soon, and the dates of the aggregator's own.
+/// Renders the certificates that expire soon, and the expiry dates of the aggregator's own certificates.
 pub fn certificates(state: &Operations, now: i64) -> Markup {
-    let is_soon = |one: &&Expiry| {
-        one.is_due || (one.is_old && one.ends <= now + LISTED_DAYS * SECONDS_PER_DAY)
+    let is_soon = |certificate: &&Expiry| {
+        certificate.is_due
+            || (certificate.is_old && certificate.ends <= now + LISTED_DAYS * SECONDS_PER_DAY)
     };
-    let soon: Vec<&Expiry> = state.certificates.iter().filter(is_soon).collect();
-    let row = |one: &&Expiry| {
-        let left = match (one.ends - now).div_euclid(SECONDS_PER_DAY) {
+    let expiring: Vec<&Expiry> = state.certificates.iter().filter(is_soon).collect();
+    let row = |certificate: &&Expiry| {
+        let time_left = match (certificate.ends - now).div_euclid(SECONDS_PER_DAY) {
             ..0 => "expired".to_owned(),
             0 => "less than a day".to_owned(),
             1 => "1 day".to_owned(),
             days => format!("{days} days"),
         };
-        let tone = if one.is_due || one.ends <= now { Tone::Bad } else { Tone::Plain };
+        let tone =
+            if certificate.is_due || certificate.ends <= now { Tone::Bad } else { Tone::Plain };
         vec![
-            nowrap(&one.holder.to_string()),
-            nowrap(&format_utc_date(one.ends)),
-            badge(tone, &left),
-            html! { div { (Text::from_markdown(renewal(&one.holder))) } },
+            nowrap(&certificate.holder.to_string()),
+            nowrap(&format_utc_date(certificate.ends)),
+            badge(tone, &time_left),
+            html! { div { (Text::from_markdown(renewal(&certificate.holder))) } },
         ]
     };
     let columns = [
@@ -103,17 +108,17 @@ pub fn certificates(state: &Operations, now: i64) -> Markup {
         Column::Text("time left"),
         Column::Text("renewal"),
     ];
-    let rows: Vec<_> = soon.iter().take(MAX_ROWS).map(row).collect();
-    let later = state.certificates.iter().filter(|one| !is_soon(one));
+    let rows: Vec<_> = expiring.iter().take(MAX_ROWS).map(row).collect();
+    let later = state.certificates.iter().filter(|certificate| !is_soon(certificate));
     html! {
         section {
             h2 { "Certificates that expire soon" }
-            @if soon.is_empty() { p { "No certificate is close to expiry." } } @else {
+            @if expiring.is_empty() { p { "No certificate is close to expiry." } } @else {
                 (table("Certificates, by expiry date", &columns, &rows))
-                (omitted(soon.len(), "`aggregator certificate list` shows all."))
+                (omitted(expiring.len(), "`aggregator certificate list` shows all."))
             }
-            @for one in later.filter(|one| !matches!(one.holder, Holder::Member(_))) {
-                p.note { "The certificate of " (one.holder.to_string()) " is valid until " (format_utc_date(one.ends)) "." }
+            @for certificate in later.filter(|certificate| !matches!(certificate.holder, Holder::Member(_))) {
+                p.note { "The certificate of " (certificate.holder.to_string()) " is valid until " (format_utc_date(certificate.ends)) "." }
             }
         }
     }

@@ -28,7 +28,7 @@ pub fn agencies(all: &[AgencyState], search: &str) -> Markup {
             }
             (None, Some(since)) => (
                 Tone::Bad,
-                format!("away since {}: outdated budget ledger", format_utc_date(since)),
+                format!("disconnected since {}: outdated budget ledger", format_utc_date(since)),
             ),
             (None, None) => (Tone::Bad, "not connected".to_owned()),
         };
@@ -107,7 +107,7 @@ pub fn projects(all: &[ProjectStatus], search: &str) -> Markup {
     section("Projects", &columns, &found, row, "`aggregator project` creates and changes projects.")
 }
 
-/// A note that a table of `total` rows was cut; `remedy` is Markdown.
+/// Renders a note if a table of `total` rows was truncated. `remedy` is Markdown.
 pub fn omitted(total: usize, remedy: &str) -> Markup {
     html! {
         @if total > MAX_ROWS { p { "These are the first " (MAX_ROWS) " of " (format_thousands(total)) ". " (Text::from_markdown(remedy)) } }

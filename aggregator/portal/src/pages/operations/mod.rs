@@ -32,7 +32,7 @@ pub struct Search {
 /// Renders the operations page.
 ///
 /// # Errors
-/// From the store.
+/// Fails if the store cannot be read.
 pub async fn page(
     visitor: Visitor,
     Query(search): Query<Search>,

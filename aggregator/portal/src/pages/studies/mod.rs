@@ -14,13 +14,13 @@ use crate::request::visitor::Visitor;
 /// The page, with the visitor's own studies first.
 ///
 /// # Errors
-/// From the store.
+/// Fails if the store cannot be read.
 pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
     let all = studies::all(&visitor.view()).await?.into_iter();
     let (own, others): (Vec<_>, Vec<_>) = all.partition(|study| visitor.owns(&study.submitter));
     let main = html! {
         @if visitor.may_open("/studies/new") {
-            form action="/studies/new" { button type="submit" { "Ask for access to a dataset" } }
+            form action="/studies/new" { button type="submit" { "Request access to a dataset" } }
             section {
                 h2 { "Yours" }
                 @if own.is_empty() { p { "You have not requested a study yet." } } @else { (list("Your studies", &own)) }
@@ -44,6 +44,6 @@ fn list(caption: &str, studies: &[StudyStatus]) -> Table {
             Text::from(&status.submitter),
         ]
     };
-    let headings = ["study", "dataset", "stands", "asked by"];
+    let headings = ["study", "dataset", "stands", "requested by"];
     Table::new_text(caption, headings).rows(studies.iter().map(row))
 }

@@ -28,9 +28,9 @@ const FORM_PATH: &str = "/studies/new";
 
 /// The kinds of research, with their labels.
 const RESEARCH: [(&str, &str); 5] = [
-    ("general", "Anything"),
+    ("general", "General research"),
     ("health", "Health and medicine"),
-    ("disease", "One disease, by its number below"),
+    ("disease", "One disease, identified below"),
     ("ancestry", "Origins and ancestry of populations"),
     ("methods", "General methods"),
 ];
@@ -46,7 +46,7 @@ pub struct FormParams {
 /// Renders the form.
 ///
 /// # Errors
-/// From the store.
+/// Fails if the store cannot be read.
 pub async fn page(
     visitor: Visitor,
     Query(about): Query<FormParams>,
@@ -70,7 +70,7 @@ pub async fn page(
 /// Submits the study, or shows the form again with all errors.
 ///
 /// # Errors
-/// If the user's study quota is reached, or from the store.
+/// If the user's study quota is reached, or on a store error.
 pub async fn send(
     visitor: Visitor,
     Form(input): Form<Vec<(String, String)>>,
@@ -107,7 +107,7 @@ pub async fn send(
     }
 }
 
-/// A study that every agency's terms exclude stays in the form, where it can be corrected.
+/// Rejects a study that every agency's terms exclude, so that the user can correct it in the form.
 async fn check_terms(view: &View, file: &str, by: &str) -> Result<(), OperationError> {
     let requester = StudyRequester { by: by.to_owned(), on: format_utc_date(unix_now()) };
     let study = Study::from_toml(file, requester).map_err(invalid)?;
@@ -125,7 +125,7 @@ fn confirmation_page(
         ul {
             @for note in notes { li { (note.strip_prefix("note: ").unwrap_or(note)) } }
         }
-        p { a href={ "/studies/" (hash.to_string()) } { "See what the agencies say" } }
+        p { a href={ "/studies/" (hash.to_string()) } { "View agency decisions" } }
     };
     PageContent::new("The study has been sent", main)
 }
@@ -153,7 +153,7 @@ async fn render_page(
         (forms::post(FORM_PATH, token, &html! { (fields(draft, mistakes)) (project) }, "Send to the agencies"))
     };
     let status = if mistakes.is_empty() { StatusCode::OK } else { StatusCode::BAD_REQUEST };
-    Ok(PageContent { status, ..PageContent::new("Ask for access to a dataset", main) })
+    Ok(PageContent { status, ..PageContent::new("Request access to a dataset", main) })
 }
 
 fn fields(draft: &StudyForm, mistakes: &[Mistake]) -> Markup {
@@ -191,7 +191,7 @@ fn fields(draft: &StudyForm, mistakes: &[Mistake]) -> Markup {
         (research(&draft.research, problem("research")))
         (line(
             "disease",
-            "Number of the disease",
+            "Disease identifier",
             "In MONDO, as in MONDO:0005148. Only for research on a single disease.",
             &draft.disease
         ))
@@ -209,7 +209,7 @@ fn fields(draft: &StudyForm, mistakes: &[Mistake]) -> Markup {
             "The total that the study's jobs may spend of each dataset's privacy budget.",
             &draft.epsilon
         ))
-        (line("until", "Last day", "Year, month and day, as in 2027-06-30.", &draft.until))
+        (line("until", "End date", "Year, month and day, as in 2027-06-30.", &draft.until))
     }
 }
 
@@ -229,10 +229,10 @@ fn operations(input: &[String], problem: Option<&str>) -> Markup {
     let is_ticked = |name: &str| input.iter().any(|one| one == name);
     let choices = Operation::ALL.map(|kind| (kind.name(), kind.name(), is_ticked(kind.name())));
     let about = "An SQL query needs query. A model needs training, usually statistics for its columns, and evaluation if it is \
-     measured during training. Comparing groups of people needs fairness, and tracing a gap to agencies needs \
-     direction and attribution. Jobs that compute anything else are refused.";
+     measured during training. Comparing groups of people needs fairness, and attributing a fairness gap to agencies \
+     needs direction and attribution. Jobs that compute anything else are refused.";
     mark_invalid(
         problem,
-        &checkboxes("operations", "What its jobs may compute", &hint(problem, about), &choices),
+        &checkboxes("operations", "Permitted operations", &hint(problem, about), &choices),
     )
 }

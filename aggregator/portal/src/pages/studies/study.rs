@@ -20,7 +20,7 @@ use crate::request::visitor::Visitor;
 /// Renders the study's page.
 ///
 /// # Errors
-/// If the study is unknown, or from the store.
+/// If the study is unknown, or on a store error.
 pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageContent, ErrorPage> {
     let view = visitor.view();
     let loaded = run_throttled(async move {
@@ -29,23 +29,23 @@ pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageCont
         Ok::<_, OperationError>((study, jobs))
     });
     let (study, jobs) = loaded.await??;
-    let asks = !study.is_over
+    let may_submit = !study.is_over
         && !study.approved().is_empty()
         && visitor.owns(&study.submitter)
         && visitor.may_open("/ask");
     let main = html! {
         @for section in study.sections() { (section) }
         section {
-            h2 { "Its jobs" }
+            h2 { "Jobs" }
             @if jobs.is_empty() { p { "No job has named it yet." } } @else { (list(&jobs)) }
         }
-        @if asks {
+        @if may_submit {
             form action="/ask" {
                 input type="hidden" name="study" value=(study.hash);
                 button type="submit" { "Run a query under this study" }
             }
         }
-        @if asks && study.study.operations.contains(&Operation::MAIN) {
+        @if may_submit && study.study.operations.contains(&Operation::MAIN) {
             @let fields = [("dataset", study.study.dataset.as_str()), ("study", &study.hash)];
             (training::button(&visitor, &fields, "Train a model under this study"))
         }
@@ -67,8 +67,8 @@ async fn jobs(view: &View, hash: &str) -> Result<Vec<(JobStatus, bool)>, Operati
 }
 
 fn list(jobs: &[(JobStatus, bool)]) -> Table {
-    let row = |(status, asks): &(JobStatus, bool)| {
-        let section = if *asks { "answers" } else { "jobs" };
+    let row = |(status, is_query): &(JobStatus, bool)| {
+        let section = if *is_query { "answers" } else { "jobs" };
         let address = format!("/{section}/{}", status.id);
         [Text::link(&status.id, address), Text::from(status.describe_state())]
     };

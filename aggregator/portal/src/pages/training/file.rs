@@ -20,7 +20,7 @@ use crate::request::visitor::Visitor;
 /// Renders the page with an empty upload form.
 ///
 /// # Errors
-/// From the store.
+/// Fails if the store cannot be read.
 pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
     show(&visitor, &JobText::default(), Ok(Markup::default())).await
 }
@@ -28,7 +28,7 @@ pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
 /// Reviews the uploaded file or the edited text. It changes nothing.
 ///
 /// # Errors
-/// From the store.
+/// Fails if the store cannot be read.
 pub async fn check(
     visitor: Visitor,
     Extension(form): Extension<Upload>,
@@ -45,10 +45,10 @@ pub async fn check(
     checked.await?
 }
 
-/// Queues the job and leads to its page. If it is refused after all, the page keeps its text.
+/// Queues the job and redirects to its page. If the job is refused, the form is shown again with the job file's text.
 ///
 /// # Errors
-/// From the store.
+/// Fails on a store error.
 pub async fn submit(
     visitor: Visitor,
     Extension(form): Extension<Upload>,
@@ -67,7 +67,8 @@ pub async fn submit(
     submitted.await?
 }
 
-/// The job of a form, and whether its text could be read. The field `file` has an upload, and `job` typed text.
+/// Extracts the job file from a form, with any decoding error. The field `file` holds an upload, and `job` holds typed
+/// text.
 fn read(form: &Upload) -> (JobText, Result<(), FieldError>) {
     let field = if form.bytes("job").is_empty() { "file" } else { "job" };
     let (toml, readable) = match decode_job_file(form.bytes(field)) {
@@ -84,7 +85,9 @@ async fn show(
 ) -> Result<PageContent, ErrorPage> {
     let (outcome, field_error) = match outcome {
         Ok(review) => (review, None),
-        Err(PortalError::Field(field_error)) => (review::mistake(&field_error), Some(field_error)),
+        Err(PortalError::Field(field_error)) => {
+            (review::error_section(&field_error), Some(field_error))
+        }
         Err(PortalError::Other(problem)) => return Err(problem),
     };
     let (field_error, token) = (field_error.as_ref(), visitor.require_member()?.1);
@@ -103,7 +106,7 @@ async fn show(
     let main = html! {
         p { "You see the cost before anything is submitted. Without a file, " a href=(FORM) { "use the form" } "." }
         (upload::form(&action, token, &file_field(problem_of(field_error, "file")), "Upload"))
-        @if !job.toml.is_empty() { (upload::form(&action, token, &editor, "See what it costs")) }
+        @if !job.toml.is_empty() { (upload::form(&action, token, &editor, "Preview cost")) }
         (outcome)
     };
     let status = if field_error.is_some() { StatusCode::BAD_REQUEST } else { StatusCode::OK };

@@ -1,6 +1,6 @@
 //! `/train`: the guided form. It asks for the dataset first, and then for target, columns and epsilon.
 //!
-//! The choices are part of the address, so that a researcher can return to them or pass them on.
+//! The choices are part of the URL, so that a researcher can return to them or pass them on.
 
 use std::collections::BTreeMap;
 
@@ -28,8 +28,9 @@ use crate::request::visitor::Visitor;
 
 const TITLE: &str = "Train a model";
 
-/// If the columns' names are longer than this together, the form is posted: percent-encoded they may not fit an address.
-const MAX_NAME_BYTES_IN_ADDRESS: usize = 4096;
+/// If the column names total more bytes than this, the form uses POST, because they may not fit in a URL once
+/// percent-encoded.
+const MAX_NAME_BYTES_IN_URL: usize = 4096;
 
 /// The fields that are folded away until one of them is used.
 const FURTHER_FIELDS: [&str; 6] = ["family", "kind", "positive", "duration", "exposure", "person"];
@@ -37,7 +38,7 @@ const FURTHER_FIELDS: [&str; 6] = ["family", "kind", "positive", "duration", "ex
 /// The form, and below it the review of the job once the form has been sent.
 ///
 /// # Errors
-/// From the store.
+/// Fails if the store cannot be read.
 pub async fn page(
     visitor: Visitor,
     Query(fields): Query<Vec<(String, String)>>,
@@ -48,7 +49,7 @@ pub async fn page(
 /// Renders the same page for a form with many columns, which is posted. It changes nothing.
 ///
 /// # Errors
-/// From the store.
+/// Fails if the store cannot be read.
 pub async fn posted(
     visitor: Visitor,
     Extension(form): Extension<Upload>,
@@ -66,13 +67,13 @@ async fn show(visitor: &Visitor, mut choices: Choices) -> Result<PageContent, Er
     let mut studies = own_studies(visitor).await?;
     studies.retain(|status| status.study.dataset.eq_ignore_ascii_case(&dataset));
     let token = visitor.require_member()?.1;
-    let (mut wrong, mut outcome) = (None, Markup::default());
+    let (mut field_error, mut outcome) = (None, Markup::default());
     if choices.is_sent() {
         match draft_and_review(visitor, &choices, &entries).await {
             Ok(review) => outcome = review,
             Err(PortalError::Field(mistake)) => {
-                outcome = review::mistake(&mistake);
-                wrong = Some(mistake);
+                outcome = review::error_section(&mistake);
+                field_error = Some(mistake);
             }
             Err(PortalError::Other(problem)) => return Err(problem),
         }
@@ -80,8 +81,8 @@ async fn show(visitor: &Visitor, mut choices: Choices) -> Result<PageContent, Er
         preselect(&mut choices, &columns, &studies);
     }
     let scope = (choices.value("project"), choices.value("study"));
-    let scope = scope_fields(visitor, scope, &studies, "None", wrong.as_ref()).await?;
-    let form = Form { choices: &choices, columns: &columns, field_error: wrong.as_ref() };
+    let scope = scope_fields(visitor, scope, &studies, "None", field_error.as_ref()).await?;
+    let form = Form { choices: &choices, columns: &columns, field_error: field_error.as_ref() };
     let cards =
         drafting::dataset_entries(&entries, &dataset).filter_map(|entry| entry.card.as_ref());
     let needs_person = cards.into_iter().any(|card| card.facts.unit == "person");
@@ -92,13 +93,13 @@ async fn show(visitor: &Visitor, mut choices: Choices) -> Result<PageContent, Er
         (form.further_fields(needs_person))
     };
     let name_bytes: usize = columns.iter().map(|(name, _)| name.len()).sum();
-    let (action, button) = (format!("{FORM}#{}", review::ANCHOR), "See what it costs");
+    let (action, button) = (format!("{FORM}#{}", review::ANCHOR), "Preview cost");
     let main = html! {
         p {
             "On the dataset " strong { (dataset) } ". You can also " a href=(FORM) { "choose another dataset" }
             " or " a href=(FILE) { "upload a job file" } "."
         }
-        @if name_bytes > MAX_NAME_BYTES_IN_ADDRESS {
+        @if name_bytes > MAX_NAME_BYTES_IN_URL {
             (upload::form(&action, token, &fields, button))
         } @else {
             form action=(action) { (fields) button type="submit" { (button) } }
@@ -243,7 +244,7 @@ impl Form<'_> {
                        empty for the most that the published limits and the study allow, up to 2.";
         html! {
             (self.field("target", "Target", "The column that the model predicts.", |field| field.select(&targets)))
-            (mark_invalid(problem, &checkboxes("columns", "Columns that the model reads", &about, &features)))
+            (mark_invalid(problem, &checkboxes("columns", "Feature columns", &about, &features)))
             (self.field("epsilon", "Epsilon", epsilon, |field| field.text_input()))
             (self.field(
                 "purpose",
@@ -251,13 +252,13 @@ impl Form<'_> {
                 "What the model is for, in one sentence that data stewards read. Optional.",
                 |field| field.limited_text_input(MAX_DESCRIPTION_CHARS)
             ))
-            (checkboxes("curve", "Learning curve", "An eighth of the records is held out for this. Epsilon stays the same.", &curve))
+            (checkboxes("curve", "Learning curve", "An eighth of the records is held out for evaluation. Epsilon stays the same.", &curve))
         }
     }
 
     fn further_fields(&self, needs_person: bool) -> Markup {
         let is_used = |name: &&str| !self.choices.value(name).is_empty();
-        // A mistake of the whole job is often repaired by one of these fields.
+        // An error about the job as a whole can often be fixed with one of these fields.
         let is_open = needs_person
             || FURTHER_FIELDS.iter().any(is_used)
             || problem_of(self.field_error, "job").is_some();

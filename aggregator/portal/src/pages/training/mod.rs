@@ -35,7 +35,7 @@ pub fn button(visitor: &Visitor, fields: &[(&str, &str)], words: &str) -> Markup
     }
 }
 
-/// The problem with one field, if that field is the wrong one.
+/// Returns the error message if the error belongs to this field.
 fn problem_of<'a>(field_error: Option<&'a FieldError>, field: &str) -> Option<&'a str> {
     field_error
         .filter(|field_error| field_error.field == field)

@@ -18,8 +18,8 @@ pub const ANCHOR: &str = "review";
 /// Maximum number of agencies or columns that the summary names. The job file lists all of them.
 const MAX_NAMES: usize = 30;
 
-/// Takes the place of the review if a field is wrong.
-pub fn mistake(field_error: &FieldError) -> Markup {
+/// Renders a field's validation error in place of the review.
+pub fn error_section(field_error: &FieldError) -> Markup {
     html! {
         section.attention id=(ANCHOR) {
             h2 { "Nothing was submitted" }
@@ -51,7 +51,7 @@ pub fn section(job: &JobText, review: &Review, draft_notes: &[String], token: &s
                 }
             }
             section {
-                h2 { "What it costs" }
+                h2 { "Privacy cost" }
                 p { (cost(review)) }
                 (summary(review))
                 h3 { "Notes" }
@@ -60,7 +60,7 @@ pub fn section(job: &JobText, review: &Review, draft_notes: &[String], token: &s
                     p { "You have submitted this job already: " a href={ "/jobs/" (id) } { "follow it" } "." }
                 } @else if !is_refused {
                     p.note { "No refusal is expected. Agencies may have limits that they do not publish, and decide for themselves." }
-                    (upload::form(SUBMIT, token, &hidden(&shown), &button))
+                    (upload::form(SUBMIT, token, &hidden_fields(&shown), &button))
                 }
             }
         }
@@ -73,12 +73,12 @@ pub fn job_file(job: &JobText, token: &str) -> Markup {
         details {
             summary { "The job file" }
             pre.text { (job.toml) }
-            (upload::form(FILE, token, &hidden(job), "Edit the job file"))
+            (upload::form(FILE, token, &hidden_fields(job), "Edit the job file"))
         }
     }
 }
 
-fn hidden(job: &JobText) -> Markup {
+fn hidden_fields(job: &JobText) -> Markup {
     html! {
         @for (name, value) in [("job", &job.toml), ("project", &job.project), ("study", &job.study)] {
             input type="hidden" name=(name) value=(value);
@@ -93,7 +93,9 @@ fn cost(review: &Review) -> String {
             "At most epsilon {:.3} at delta {:e} of each agency's budget. The job {guarantee}.",
             cost.epsilon, cost.delta
         ),
-        Ok(None) => format!("No budget, since no noise is added: the job {guarantee}."),
+        Ok(None) => {
+            format!("No privacy budget is spent, since no noise is added: the job {guarantee}.")
+        }
         Err(error) => format!("The cost cannot be computed: {error}."),
     }
 }

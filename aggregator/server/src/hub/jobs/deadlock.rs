@@ -1,4 +1,6 @@
-//! Ends a deadlock that nodes do not resolve by themselves, as those of earlier releases cannot release a reservation.
+//! Breaks deadlocks in which each job holds a reservation at an agency that another job needs.
+//!
+//! Current nodes resolve such a deadlock themselves, but nodes of older versions cannot release a reservation.
 
 use std::time::{Duration, Instant};
 
@@ -7,11 +9,11 @@ use tributary_coordinator::precedence::{Claim, find_deadlock};
 use crate::hub::Hub;
 use crate::runner::messages::Command;
 
-/// A deadlock whose jobs have been offered again.
+/// A suspected deadlock whose jobs have been offered to the nodes again to confirm it.
 pub(in crate::hub) struct SuspectedDeadlock {
-    /// The job that would be ended.
+    /// The younger job, which fails if the deadlock is confirmed.
     younger: String,
-    /// Each blocked job, with the number of the command that repeats its offer.
+    /// Each blocked job, with the sequence number of the command that repeats its offer.
     reoffered: Vec<(String, u64)>,
     since: Instant,
 }
@@ -19,10 +21,11 @@ pub(in crate::hub) struct SuspectedDeadlock {
 impl Hub {
     /// Offers jobs that wait for each other again, and ends the younger one if the nodes answer as before.
     pub(in crate::hub) async fn break_deadlock(&mut self) -> anyhow::Result<()> {
-        // Check this before reading the claims, so that they are no older than the new offers.
+        // Check this before reading the jobs' reservations, so that the reservations are at least as recent as the
+        // repeated offers.
         let was_offered_again = self.suspected_deadlock.as_ref().is_some_and(|suspected| {
             suspected.reoffered.iter().all(|(id, command)| {
-                self.jobs.iter().all(|job| job.id != *id || job.view().handled >= *command)
+                self.jobs.iter().all(|job| job.id != *id || job.view().commands_handled >= *command)
             })
         });
         let claims = self.claims();
@@ -46,7 +49,8 @@ impl Hub {
             self.suspected_deadlock = Some(SuspectedDeadlock { younger, reoffered, since });
         } else if was_offered_again {
             self.suspected_deadlock = None;
-            // The other job may belong to a project that this one's submitter does not see, and the job log is signed.
+            // The reason does not name the older job, which may belong to a project that is hidden from this job's
+            // submitter. The signed job log cannot be redacted later.
             let reason = format!(
                 "it gives way to an older job: each held a reservation that the other needs, and the node of {} cannot \
                  release one. Submit it again when the older job has begun, and ask that agency to upgrade its node",

@@ -22,13 +22,14 @@ pub(super) struct RunningJob {
     pub(super) id: String,
     pub(super) spec: JobSpec,
     /// Estimated memory in bytes, if admission needed an estimate.
-    pub(super) estimate: Option<u64>,
-    /// Unbounded, so that the hub never waits for a job. Frames are limited by session, and ticks to one.
+    pub(super) memory_estimate: Option<u64>,
+    /// The task's command channel. It is unbounded so that the hub never waits for a job. Flow control limits the
+    /// queued frames of each session, and at most one tick is queued.
     commands: mpsc::UnboundedSender<Command>,
     view: watch::Receiver<View>,
     task: AbortHandle,
-    /// Number of commands sent, counting startup as one. The next two fields number the latest scheduling command and
-    /// tick.
+    /// Number of commands sent, counting startup as one. The next two fields hold the sequence numbers of the latest
+    /// scheduling command and the latest tick.
     commands_sent: u64,
     last_turn_command: u64,
     last_tick_command: u64,
@@ -58,7 +59,7 @@ impl RunningJob {
 
     /// Sends a tick, unless the previous one is still unhandled.
     pub(super) fn tick(&mut self, is_open: bool) {
-        if self.view().handled >= self.last_tick_command {
+        if self.view().commands_handled >= self.last_tick_command {
             self.send(Command::Tick { is_open });
             self.last_tick_command = self.commands_sent;
         }
@@ -66,7 +67,7 @@ impl RunningJob {
 
     /// Returns whether `view` reflects the latest scheduling command.
     pub(super) fn is_fresh(&self, view: &View) -> bool {
-        view.handled >= self.last_turn_command
+        view.commands_handled >= self.last_turn_command
     }
 
     pub(super) fn may_be_in_attempt(&self) -> bool {
@@ -76,36 +77,42 @@ impl RunningJob {
 
     #[cfg(test)]
     pub(super) fn is_idle(&self) -> bool {
-        self.view().handled == self.commands_sent
+        self.view().commands_handled == self.commands_sent
     }
 }
 
 impl Hub {
     /// Spawns a job's task and attaches the sessions of its agencies.
-    pub(super) fn start(
+    pub(super) fn spawn_job(
         &mut self,
         queued: &QueuedJob,
         spec: JobSpec,
-        estimate: Option<u64>,
-        opening: StartMode,
+        memory_estimate: Option<u64>,
+        start_mode: StartMode,
     ) {
         let id = queued.id.clone();
-        let ((commands, heard), (view_sender, view)) =
-            (mpsc::unbounded_channel(), watch::channel(View::OPENING));
+        let ((commands, command_receiver), (view_sender, view)) =
+            (mpsc::unbounded_channel(), watch::channel(View::INITIAL));
         let context = Context {
             writer: self.job_writer(&id),
             timeouts: self.timeouts,
             capacity: self.capacity,
-            rank: precedence::rank(queued.place, queued.submitted_at),
+            rank: precedence::rank(queued.position, queued.submitted_at),
             reports: self.reports.0.clone(),
         };
-        let task = self.tasks.spawn(runner::run(id.clone(), opening, context, heard, view_sender));
+        let task = self.tasks.spawn(runner::run(
+            id.clone(),
+            start_mode,
+            context,
+            command_receiver,
+            view_sender,
+        ));
         let (agencies, (commands_sent, last_turn_command, last_tick_command)) =
             (spec.agencies.clone(), (1, 1, 0));
         let job = RunningJob {
             id,
             spec,
-            estimate,
+            memory_estimate,
             commands,
             view,
             task,
@@ -128,7 +135,7 @@ impl Hub {
             session: session.id,
             hello: session.hello.clone(),
             frames: session.frames.downgrade(),
-            before_offer: self.studies.offers_for(&job.spec, agency),
+            study_offers: self.studies.offers_for(&job.spec, agency),
         };
         job.send(Command::Connected(Box::new(link)));
     }
@@ -146,14 +153,17 @@ impl Hub {
         for job in self.jobs.iter_mut().filter(|job| is_selected(job)) {
             let view = job.view();
             if view.is_offered {
-                let waits = |own: Arc<Claim>| claims.iter().any(|(_, other)| own.waits_for(other));
-                job.send(Command::RetryBusy { is_behind: view.claim.is_some_and(waits) });
+                let waits_for_another_job =
+                    |claim: Arc<Claim>| claims.iter().any(|(_, other)| claim.waits_for(other));
+                job.send(Command::RetryBusy {
+                    is_behind: view.claim.is_some_and(waits_for_another_job),
+                });
             }
         }
     }
 
-    /// Returns each training job's identifier and reservations at its agencies. A job that is set aside keeps its
-    /// reservations.
+    /// Returns each training job's identifier and reservations at its agencies. A job that is set aside after a failure
+    /// keeps its reservations.
     fn claims(&self) -> Vec<(String, Arc<Claim>)> {
         let running = self.jobs.iter().filter_map(|job| Some((job.id.clone(), job.view().claim?)));
         let mut claims: Vec<_> = running.collect();
@@ -177,12 +187,13 @@ impl Hub {
     /// Handles a task's exit. An unfinished job resumes on a later tick, with backoff if the task failed.
     ///
     /// # Errors
-    /// If the service is to stop, and the task could not store its last step.
+    /// Fails if the service is shutting down and the task could not store its last step.
     pub(super) fn on_exit(
         &mut self,
-        ended: Result<(Id, anyhow::Result<Exit>), JoinError>,
+        join_result: Result<(Id, anyhow::Result<Exit>), JoinError>,
     ) -> anyhow::Result<()> {
-        let (task, exit) = ended.unwrap_or_else(|panicked| (panicked.id(), Err(panicked.into())));
+        let (task, exit) =
+            join_result.unwrap_or_else(|panicked| (panicked.id(), Err(panicked.into())));
         let Some(index) = self.jobs.iter().position(|job| job.task.id() == task) else {
             return Ok(());
         };
@@ -190,16 +201,20 @@ impl Hub {
         let hash = job.view().hash;
         self.metrics.remove_job(&job.id);
         hash.into_iter().for_each(|hash| self.started_jobs.insert(hash, &job.id));
-        if let (Ok(Exit::Over(heard)), Some(hash)) = (&exit, hash) {
+        if let (Ok(Exit::Ended(notified_sessions)), Some(hash)) = (&exit, hash) {
             self.jobs_awaiting_end.remove(&job.id);
             // Notify agencies that connected while the job was ending.
             for agency in &job.spec.agencies {
-                if self.sessions.get(agency).is_some_and(|session| !heard.contains(&session.id)) {
+                if self
+                    .sessions
+                    .get(agency)
+                    .is_some_and(|session| !notified_sessions.contains(&session.id))
+                {
                     self.send_end(agency, hash);
                 }
             }
         }
-        if hash.is_some() && !matches!(exit, Ok(Exit::Over(_))) {
+        if hash.is_some() && !matches!(exit, Ok(Exit::Ended(_))) {
             self.interrupted_jobs.insert(job.id.clone());
             self.jobs_awaiting_end.insert(job.id.clone());
         }
@@ -210,7 +225,7 @@ impl Hub {
             }
             Err(error) => self.set_aside(&job.id, Some(&job.spec), &error),
             // The job failed before it had a runner to update the metrics.
-            Ok(Exit::Over(_)) if hash.is_none() && !job.spec.is_query() => {
+            Ok(Exit::Ended(_)) if hash.is_none() && !job.spec.is_query() => {
                 self.metrics.job_ended(false);
             }
             Ok(_) => {}

@@ -15,31 +15,32 @@ use tributary_wire::reasons::{PauseReason, WaitReason};
 
 use crate::hub::{Hub, ended_jobs, is_temporary};
 
-/// The pause after a job's first failure. Each further failure doubles it.
-const FIRST_PAUSE: Duration = Duration::from_secs(2);
+/// The retry delay after a job's first failure. Each further failure doubles the delay.
+const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// The longest pause: an object that is put back is found within this time.
-const MAX_PAUSE: Duration = Duration::from_secs(30);
+/// Maximum retry delay, so that a job resumes within this time after an operator restores a stored object.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// Maximum pause for a job whose task was running. Restarting it closes its agencies' sessions, which disturbs other
-/// jobs.
-const MAX_PAUSE_AFTER_RUNNING: Duration = Duration::from_secs(600);
+/// Maximum retry delay for a job whose task was running. Restarting the task closes its agencies' sessions, which
+/// disturbs other jobs.
+const MAX_RETRY_DELAY_AFTER_RUNNING: Duration = Duration::from_secs(600);
 
 /// Failed jobs by identifier. An entry stays until its job ends, so that the backoff grows.
 pub(in crate::hub) type SetAside = HashMap<String, FailedJob>;
 
 /// A job whose task has failed.
 pub(in crate::hub) struct FailedJob {
-    pause: Duration,
+    retry_delay: Duration,
     pub(in crate::hub) retry_at: Instant,
     /// The failure cause, until it has been stored.
-    unwritten: Option<(PauseReason, String)>,
+    unstored_cause: Option<(PauseReason, String)>,
     /// The reservations that a started training job may hold at its agencies.
     pub(super) claim: Option<Arc<Claim>>,
 }
 
 impl Hub {
-    /// Suspends a job after an error that affects only this job, or that its task could not wait out.
+    /// Suspends a job for a later retry, after an error that affects only this job or that its task could not recover
+    /// from by waiting.
     pub(in crate::hub) fn set_aside(
         &mut self,
         id: &str,
@@ -51,14 +52,18 @@ impl Hub {
             return;
         }
         let (reason, text) = describe_failure(id, error);
-        let max_pause = match reason {
-            PauseReason::StoreUnavailable => FIRST_PAUSE,
-            _ if self.interrupted_jobs.contains(id) => MAX_PAUSE_AFTER_RUNNING,
-            _ => MAX_PAUSE,
+        let max_delay = match reason {
+            PauseReason::StoreUnavailable => INITIAL_RETRY_DELAY,
+            _ if self.interrupted_jobs.contains(id) => MAX_RETRY_DELAY_AFTER_RUNNING,
+            _ => MAX_RETRY_DELAY,
         };
-        let before = self.set_aside.get(id);
-        let pause = before.map_or(FIRST_PAUSE, |before| (before.pause * 2).min(max_pause));
-        if before.is_none() || self.outage.admit_line(Instant::now()).is_some() {
+        let previous_failure = self.set_aside.get(id);
+        let retry_delay = previous_failure.map_or(INITIAL_RETRY_DELAY, |previous_failure| {
+            (previous_failure.retry_delay * 2).min(max_delay)
+        });
+        if previous_failure.is_none()
+            || self.outage_log_throttle.admit_line(Instant::now()).is_some()
+        {
             tracing::error!(job = %id, "the job will be retried while other jobs continue: {error:#}");
         }
         self.metrics.job_paused(id, Some(&reason));
@@ -71,15 +76,17 @@ impl Hub {
                     ..Claim::default()
                 })
             });
-        let (retry_at, unwritten) = (Instant::now() + pause, Some((reason, text)));
-        self.set_aside.insert(id.to_owned(), FailedJob { pause, retry_at, unwritten, claim });
+        let (retry_at, unstored_cause) = (Instant::now() + retry_delay, Some((reason, text)));
+        self.set_aside
+            .insert(id.to_owned(), FailedJob { retry_delay, retry_at, unstored_cause, claim });
     }
 
-    /// Sets a job aside if a step of the hub has failed for it alone.
+    /// Sets a job aside if a step of the hub has failed for that job alone.
     ///
     /// # Errors
-    /// Returns the step's error if the store is unavailable or the job is another process's: the next tick tries again.
-    pub(in crate::hub) fn isolate(
+    /// Returns the step's error if the store is unavailable or another process owns the job. The next tick retries the
+    /// step.
+    pub(in crate::hub) fn isolate_failure(
         &mut self,
         id: &str,
         step: anyhow::Result<()>,
@@ -91,7 +98,7 @@ impl Hub {
         Ok(())
     }
 
-    /// Whether a job's pause after a failure has yet to end.
+    /// Returns whether a failed job's retry delay is still running.
     pub(in crate::hub) fn is_set_aside(&self, id: &str) -> bool {
         self.set_aside.get(id).is_some_and(|failed| Instant::now() < failed.retry_at)
     }
@@ -102,19 +109,22 @@ impl Hub {
         jobs: &[QueuedJob],
     ) -> anyhow::Result<()> {
         for job in jobs {
-            let unwritten = self.set_aside.get(&job.id).and_then(|failed| failed.unwritten.clone());
-            let Some((reason, text)) = unwritten else { continue };
+            let unstored_cause =
+                self.set_aside.get(&job.id).and_then(|failed| failed.unstored_cause.clone());
+            let Some((reason, text)) = unstored_cause else { continue };
             let commit = if job.state == JobState::Waiting {
                 let reason_code = reasons::encode(&WaitReason::Damaged);
                 Commit { state: Some((JobState::Waiting, text)), reason_code, ..Commit::default() }
             } else {
-                // The row itself may be what cannot be read.
+                // Tolerate a read error, because an unreadable job row may be the cause of the failure.
                 let stored = match self.store.job(&job.id).await {
                     Err(error) if error.failure_cause().is_temporary() => return Err(error.into()),
                     stored => stored.ok().flatten(),
                 };
-                let before = stored.and_then(|stored| serde_json::from_str(&stored.progress).ok());
-                let Progress { round, rounds, survivors_last, .. } = before.unwrap_or_default();
+                let stored_progress =
+                    stored.and_then(|stored| serde_json::from_str(&stored.progress).ok());
+                let Progress { round, rounds, survivors_last, .. } =
+                    stored_progress.unwrap_or_default();
                 let progress = Progress {
                     phase: JobPhase::Waiting,
                     step: format!("stands still: {text}"),
@@ -129,7 +139,7 @@ impl Hub {
             if let Err(error) = self.job_writer(&job.id).try_commit(&job.id, commit).await {
                 tracing::debug!(job = %job.id, %error, "cannot store the job's failure cause yet");
             } else if let Some(failed) = self.set_aside.get_mut(&job.id) {
-                failed.unwritten = None;
+                failed.unstored_cause = None;
             }
         }
         Ok(())
@@ -144,12 +154,17 @@ impl Hub {
         for (agency, hash) in std::mem::take(&mut self.unsent_ends) {
             self.send_end(&agency, hash);
         }
-        let begun = queue.iter().filter(|job| job.state == JobState::Training);
-        self.jobs_awaiting_end.extend(begun.map(|job| job.id.clone()));
-        let open = queue.iter().map(|job| &job.id).chain(self.jobs.iter().map(|job| &job.id));
-        let open: HashSet<&String> = open.collect();
-        let ended: Vec<String> =
-            self.jobs_awaiting_end.iter().filter(|id| !open.contains(id)).cloned().collect();
+        let started_jobs = queue.iter().filter(|job| job.state == JobState::Training);
+        self.jobs_awaiting_end.extend(started_jobs.map(|job| job.id.clone()));
+        let unfinished_ids =
+            queue.iter().map(|job| &job.id).chain(self.jobs.iter().map(|job| &job.id));
+        let unfinished_ids: HashSet<&String> = unfinished_ids.collect();
+        let ended: Vec<String> = self
+            .jobs_awaiting_end
+            .iter()
+            .filter(|id| !unfinished_ids.contains(id))
+            .cloned()
+            .collect();
         for id in ended {
             let job = match self.store.job(&id).await {
                 Err(error) if error.failure_cause().is_temporary() => return Err(error.into()),
@@ -160,7 +175,7 @@ impl Hub {
             let Some(manifest) = failed.and_then(|job| job.manifest) else { continue };
             let hash = JobHash::from_canonical(manifest.as_bytes()).0;
             let agencies =
-                tributary_job::json::parse_manifest(&manifest).map(|read| read.spec.agencies);
+                tributary_job::json::parse_manifest(&manifest).map(|parsed| parsed.spec.agencies);
             let agencies = agencies.unwrap_or_default();
             agencies.iter().for_each(|agency| self.send_end(agency, hash));
             self.retry_busy_agencies(|other| {
@@ -181,7 +196,7 @@ impl Hub {
     }
 }
 
-/// Whether an error is about the store as a whole, and not about one job's data in it.
+/// Returns whether an error affects the whole store rather than one job's data.
 pub(in crate::hub) fn is_store_unavailable(error: &anyhow::Error) -> bool {
     match error.downcast_ref() {
         Some(StoreError::BadObject { .. }) | None => false,
@@ -189,7 +204,8 @@ pub(in crate::hub) fn is_store_unavailable(error: &anyhow::Error) -> bool {
     }
 }
 
-/// The typed reason and the sentence for a job's status. Every member may read that, so it names no path and no server.
+/// Returns the pause reason and the message for a job's status. Every federation member may read the status, so the
+/// message names no path and no server.
 fn describe_failure(id: &str, error: &anyhow::Error) -> (PauseReason, String) {
     if is_store_unavailable(error) {
         let text = "the aggregator cannot read the job's state now; the job resumes automatically";

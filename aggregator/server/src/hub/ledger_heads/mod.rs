@@ -1,8 +1,8 @@
-//! Tracks the head of each agency's budget ledger, to detect rollbacks.
+//! Tracks the head (entry count and digest) of each agency's privacy budget ledger, to detect rollbacks.
 //!
-//! The hub sends the last known head to each connecting node, and only the node can determine that it is an outdated
-//! copy. The hub prevents such a copy from replacing a node with a longer ledger. Once a head is known, it also refuses
-//! software without this check. It never sees ledger contents.
+//! The hub sends the last known head to each connecting node, and only the node can determine that its ledger is an
+//! outdated copy. The hub prevents a node with such a copy from replacing a node with a longer ledger. Once a head is
+//! known, the hub also refuses node software that lacks this check. The hub never sees ledger contents.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
@@ -29,7 +29,8 @@ pub(super) struct LedgerHeads {
     is_loaded: bool,
     /// Agencies whose latest head is not stored yet.
     unwritten: BTreeSet<String>,
-    /// Agencies whose node was sent a head that its ledger does not reach in this session, with the time.
+    /// For each agency whose ledger is behind the known head, the time at which that head was sent in the current
+    /// session.
     head_sent_at: HashMap<String, Instant>,
     /// Agencies whose node refuses to connect because its ledger is outdated.
     outdated_agencies: BTreeSet<String>,
@@ -73,7 +74,7 @@ impl Hub {
     }
 
     /// Records the head reported in the agency's current session. The latest report wins even if the ledger is shorter,
-    /// because the agency has accepted that.
+    /// because the agency has accepted the shorter ledger.
     pub(super) fn record_ledger_head(&mut self, agency: &str, head: LedgerMark) {
         self.ledgers.head_sent_at.remove(agency);
         if self.ledgers.known.insert(agency.to_owned(), head) != Some(head) {
@@ -86,10 +87,10 @@ impl Hub {
         &mut self,
         agency: &str,
         hello: &Hello,
-        known: Option<LedgerMark>,
+        known_head: Option<LedgerMark>,
         frames: &mpsc::Sender<ToNode>,
     ) {
-        if send_known_head(agency, hello, known, frames) {
+        if send_known_head(agency, hello, known_head, frames) {
             _ = self.ledgers.head_sent_at.insert(agency.to_owned(), Instant::now());
         } else {
             _ = self.ledgers.head_sent_at.remove(agency);
@@ -117,15 +118,15 @@ impl Hub {
 
     /// Stores changed ledger heads. A failed write is retried on the next tick.
     pub(super) async fn store_ledger_heads(&mut self) {
-        let new = self.ledgers.unwritten.iter().filter_map(|agency| {
+        let changed_heads = self.ledgers.unwritten.iter().filter_map(|agency| {
             let LedgerMark { entries, mark } = *self.ledgers.known.get(agency)?;
             Some(StoredLedgerHead { agency: agency.clone(), entries, mark })
         });
-        let new: Vec<StoredLedgerHead> = new.collect();
-        if new.is_empty() {
+        let changed_heads: Vec<StoredLedgerHead> = changed_heads.collect();
+        if changed_heads.is_empty() {
             return;
         }
-        match self.store.put_ledger_heads(&new).await {
+        match self.store.put_ledger_heads(&changed_heads).await {
             Ok(()) => self.ledgers.unwritten.clear(),
             Err(error) => {
                 tracing::debug!(%error, "cannot store ledger heads yet");
@@ -134,23 +135,34 @@ impl Hub {
     }
 }
 
-/// Describes how a node's ledger falls behind the known head, if it does. Only the agency can check whether it is a
-/// prefix.
-pub(super) fn shortfall(hello: &Hello, known: Option<LedgerMark>) -> Option<String> {
-    let known = known?;
-    let own = match hello.ledger {
-        Some(own) if own.entries > known.entries || own == known => return None,
-        Some(own) if own.entries == known.entries => "has a different last entry".to_owned(),
-        Some(own) => format!("has {} entries of {}", own.entries, known.entries),
+/// Describes how a node's ledger falls behind the known head, if it does. Only the agency can check whether one ledger
+/// is a prefix of the other.
+pub(super) fn describe_ledger_lag(hello: &Hello, known_head: Option<LedgerMark>) -> Option<String> {
+    let known_head = known_head?;
+    let node_ledger = match hello.ledger {
+        Some(node_ledger)
+            if node_ledger.entries > known_head.entries || node_ledger == known_head =>
+        {
+            return None;
+        }
+        Some(node_ledger) if node_ledger.entries == known_head.entries => {
+            "has a different last entry".to_owned()
+        }
+        Some(node_ledger) => {
+            format!("has {} entries of {}", node_ledger.entries, known_head.entries)
+        }
         None => "is kept by an earlier version".to_owned(),
     };
-    Some(format!("budget ledger {own}"))
+    Some(format!("budget ledger {node_ledger}"))
 }
 
-/// Returns the refusal for a node whose software cannot compare its ledger with the known head. It may run an old copy
-/// of the state and spend the same budget twice.
-pub(super) fn old_software_refusal(hello: &Hello, known: Option<LedgerMark>) -> Option<String> {
-    let LedgerMark { entries, .. } = known.filter(|_| hello.ledger.is_none())?;
+/// Returns the refusal for a node whose software cannot compare its ledger with the known head. Such a node may run an
+/// old copy of the state and spend the same budget twice.
+pub(super) fn old_software_refusal(
+    hello: &Hello,
+    known_head: Option<LedgerMark>,
+) -> Option<String> {
+    let LedgerMark { entries, .. } = known_head.filter(|_| hello.ledger.is_none())?;
     Some(format!(
         "this agency's budget ledger has {entries} entries, and the software of this node ({}, manifest version {}) \
          cannot tell whether its own is an older copy. Update agency-node to {} with manifest version \
@@ -165,21 +177,21 @@ pub(super) fn old_software_refusal(hello: &Hello, known: Option<LedgerMark>) -> 
 pub(super) fn send_known_head(
     agency: &str,
     hello: &Hello,
-    known: Option<LedgerMark>,
+    known_head: Option<LedgerMark>,
     frames: &mpsc::Sender<ToNode>,
 ) -> bool {
-    let shortfall = shortfall(hello, known);
-    if let Some(how) = &shortfall {
+    let ledger_lag = describe_ledger_lag(hello, known_head);
+    if let Some(description) = &ledger_lag {
         tracing::warn!(
             %agency,
-            "its {how}: the agency runs an older or different state. Its node joins no job until the agency resolves \
-             this"
+            "the node's {description}: the agency runs an older or different state. Its node joins no job until the \
+             agency resolves this"
         );
     }
     if hello.ledger.is_some() {
-        let _ = frames.try_send(ToNode::KnownLedger(known));
+        let _ = frames.try_send(ToNode::KnownLedger(known_head));
     }
-    shortfall.is_some()
+    ledger_lag.is_some()
 }
 
 #[cfg(test)]

@@ -23,7 +23,11 @@ fn ledger_head(entries: u64) -> LedgerMark {
 }
 
 /// Opens a session with this process and ledger head, and returns the frames sent to it.
-async fn open(hub: &mut Hub, process: u8, head: Option<LedgerMark>) -> mpsc::Receiver<ToNode> {
+async fn open_session(
+    hub: &mut Hub,
+    process: u8,
+    head: Option<LedgerMark>,
+) -> mpsc::Receiver<ToNode> {
     let hello = Hello {
         protocol_version: PROTOCOL_VERSION,
         software_version: Text::clipped("test"),
@@ -40,12 +44,12 @@ async fn open(hub: &mut Hub, process: u8, head: Option<LedgerMark>) -> mpsc::Rec
     let (frames, received) = mpsc::channel(8);
     let (agency, address) = ("nih".to_owned(), format!("10.0.0.{process}"));
     let (id, keep) = (process.into(), oneshot::channel().0);
-    let opened = FromSession::Opened { id, agency, address, hello, frames, keep };
+    let opened = FromSession::Opened { id, agency, address, hello, frames, close_guard: keep };
     hub.on_session(opened).await.unwrap();
     received
 }
 
-async fn close(hub: &mut Hub, process: u8) {
+async fn close_session(hub: &mut Hub, process: u8) {
     hub.on_session(FromSession::Closed { id: process.into(), agency: "nih".into() }).await.unwrap();
 }
 
@@ -61,13 +65,13 @@ fn is_replaced(received: &mut mpsc::Receiver<ToNode>, expected_text: &str) -> bo
 
 fn is_refused(
     received: &mut mpsc::Receiver<ToNode>,
-    wanted: SessionRefusalCode,
+    expected_code: SessionRefusalCode,
     expected_text: &str,
 ) -> bool {
     let mut frames = std::iter::from_fn(|| received.try_recv().ok());
     let refused = |frame| match frame {
         ToNode::Refused(Refused { code, text }) => {
-            code == wanted && text.to_string().contains(expected_text)
+            code == expected_code && text.to_string().contains(expected_text)
         }
         _ => false,
     };
@@ -78,23 +82,23 @@ fn is_refused(
 async fn node_receives_last_known_ledger_head_across_restarts() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("a.db");
-    let mut first = hub(Store::open(&file).await.unwrap());
-    let mut received = open(&mut first, 1, Some(ledger_head(5))).await;
+    let mut first_hub = hub(Store::open(&file).await.unwrap());
+    let mut received = open_session(&mut first_hub, 1, Some(ledger_head(5))).await;
     assert_eq!(received.try_recv(), Ok(ToNode::KnownLedger(None)));
-    // The head that the node reports after its check counts, not the one in its hello.
-    let mut received = open(&mut first, 1, Some(ledger_head(5))).await;
+    // The hub records the head that the node reports after checking its ledger, not the head in the hello frame.
+    let mut received = open_session(&mut first_hub, 1, Some(ledger_head(5))).await;
     assert_eq!(received.try_recv(), Ok(ToNode::KnownLedger(None)));
-    report_head(&mut first, 1, 9).await;
-    first.store_ledger_heads().await;
-    drop(first);
-    let mut again = hub(Store::open(&file).await.unwrap());
-    let mut received = open(&mut again, 2, Some(ledger_head(7))).await;
+    report_head(&mut first_hub, 1, 9).await;
+    first_hub.store_ledger_heads().await;
+    drop(first_hub);
+    let mut restarted = hub(Store::open(&file).await.unwrap());
+    let mut received = open_session(&mut restarted, 2, Some(ledger_head(7))).await;
     assert_eq!(received.try_recv(), Ok(ToNode::KnownLedger(Some(ledger_head(9)))));
     // The agency has accepted a shorter ledger as correct.
-    report_head(&mut again, 2, 7).await;
+    report_head(&mut restarted, 2, 7).await;
     // Reports from a superseded session are ignored.
-    report_head(&mut again, 1, 20).await;
-    let mut received = open(&mut again, 2, Some(ledger_head(7))).await;
+    report_head(&mut restarted, 1, 20).await;
+    let mut received = open_session(&mut restarted, 2, Some(ledger_head(7))).await;
     assert_eq!(received.try_recv(), Ok(ToNode::KnownLedger(Some(ledger_head(7)))));
 }
 
@@ -102,21 +106,21 @@ async fn node_receives_last_known_ledger_head_across_restarts() {
 async fn node_without_ledger_head_is_refused_once_a_head_is_known() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("a.db");
-    let mut first = hub(Store::open(&file).await.unwrap());
+    let mut first_hub = hub(Store::open(&file).await.unwrap());
     for _ in 0..2 {
-        let mut received = open(&mut first, 1, None).await;
-        assert!(received.try_recv().is_err(), "it would not know the frame");
-        assert!(first.sessions.contains_key("nih"));
+        let mut received = open_session(&mut first_hub, 1, None).await;
+        assert!(received.try_recv().is_err(), "an older node cannot parse the ledger head frame");
+        assert!(first_hub.sessions.contains_key("nih"));
     }
-    let mut received = open(&mut first, 2, Some(ledger_head(5))).await;
+    let mut received = open_session(&mut first_hub, 2, Some(ledger_head(5))).await;
     assert_eq!(received.try_recv(), Ok(ToNode::KnownLedger(None)));
-    report_head(&mut first, 2, 9).await;
-    first.store_ledger_heads().await;
-    close(&mut first, 2).await;
+    report_head(&mut first_hub, 2, 9).await;
+    first_hub.store_ledger_heads().await;
+    close_session(&mut first_hub, 2).await;
     // An older node state was restored, together with the older software.
-    let mut again = hub(Store::open(&file).await.unwrap());
-    for hub in [&mut first, &mut again] {
-        let mut older = open(hub, 3, None).await;
+    let mut restarted = hub(Store::open(&file).await.unwrap());
+    for hub in [&mut first_hub, &mut restarted] {
+        let mut older = open_session(hub, 3, None).await;
         let expected_text = "ledger has 9 entries";
         assert!(is_refused(&mut older, SessionRefusalCode::Version, expected_text));
         assert!(!hub.sessions.contains_key("nih"));
@@ -127,41 +131,46 @@ async fn node_without_ledger_head_is_refused_once_a_head_is_known() {
 async fn node_with_outdated_ledger_cannot_replace_connected_node() {
     let dir = tempfile::tempdir().unwrap();
     let mut hub = hub(Store::open(&dir.path().join("a.db")).await.unwrap());
-    let mut live = open(&mut hub, 1, Some(ledger_head(5))).await;
+    let mut live_node = open_session(&mut hub, 1, Some(ledger_head(5))).await;
     report_head(&mut hub, 1, 9).await;
     let forked = LedgerMark { mark: [0; 32], ..ledger_head(9) };
     for older in [Some(ledger_head(5)), Some(forked), None] {
-        let mut copy = open(&mut hub, 2, older).await;
-        assert!(is_replaced(&mut copy, "continues because this one's budget ledger"), "{older:?}");
-        assert!(!is_replaced(&mut live, ""), "{older:?}");
+        let mut copied_node = open_session(&mut hub, 2, older).await;
+        assert!(
+            is_replaced(&mut copied_node, "continues because this one's budget ledger"),
+            "{older:?}"
+        );
+        assert!(!is_replaced(&mut live_node, ""), "{older:?}");
     }
     // A node with the complete ledger is taken to be the agency's new machine.
-    let mut moved = open(&mut hub, 3, Some(ledger_head(9))).await;
-    assert!(!is_replaced(&mut moved, "") && is_replaced(&mut live, "started later"));
-    // A copy may also have spent budget itself. It first receives the other ledger's head, and reconnects if its own
-    // ledger contains that head.
-    let mut copy = open(&mut hub, 5, Some(ledger_head(12))).await;
-    assert_eq!(copy.try_recv(), Ok(ToNode::KnownLedger(Some(ledger_head(9)))));
-    assert!(is_refused(&mut copy, SessionRefusalCode::Busy, "and reconnects"));
-    assert!(!is_replaced(&mut moved, "") && hub.sessions["nih"].hello.process == Some([3; 16]));
-    let mut again = open(&mut hub, 5, Some(ledger_head(12))).await;
-    assert!(!is_refused(&mut again, SessionRefusalCode::Busy, ""));
-    assert!(is_replaced(&mut moved, "started later"));
-    // If no other node of the agency is connected, the node itself must decide.
-    close(&mut hub, 5).await;
-    let mut older = open(&mut hub, 4, Some(ledger_head(5))).await;
+    let mut moved_node = open_session(&mut hub, 3, Some(ledger_head(9))).await;
+    assert!(!is_replaced(&mut moved_node, "") && is_replaced(&mut live_node, "started later"));
+    // A copy of the node may have a longer ledger because it has spent budget itself. The copy first receives the
+    // connected node's head, and reconnects if its own ledger contains that head.
+    let mut copied_node = open_session(&mut hub, 5, Some(ledger_head(12))).await;
+    assert_eq!(copied_node.try_recv(), Ok(ToNode::KnownLedger(Some(ledger_head(9)))));
+    assert!(is_refused(&mut copied_node, SessionRefusalCode::Busy, "and reconnects"));
+    assert!(
+        !is_replaced(&mut moved_node, "") && hub.sessions["nih"].hello.process == Some([3; 16])
+    );
+    let mut restarted = open_session(&mut hub, 5, Some(ledger_head(12))).await;
+    assert!(!is_refused(&mut restarted, SessionRefusalCode::Busy, ""));
+    assert!(is_replaced(&mut moved_node, "started later"));
+    // If no other node of the agency is connected, the node itself must decide whether its ledger is outdated.
+    close_session(&mut hub, 5).await;
+    let mut older = open_session(&mut hub, 4, Some(ledger_head(5))).await;
     assert_eq!(older.try_recv(), Ok(ToNode::KnownLedger(Some(ledger_head(9)))));
     // The node therefore ends the session, and `status` does not report it as a connection problem.
     hub.store_ledger_heads().await;
-    close(&mut hub, 4).await;
+    close_session(&mut hub, 4).await;
     let outdated = hub.store.outdated_ledgers().await.unwrap();
     assert!(
         outdated.contains_key("nih")
             && describe_stale_ledger(outdated["nih"]).contains("out of date")
     );
     // The node's operator has resolved the conflict.
-    open(&mut hub, 6, Some(ledger_head(5))).await;
+    open_session(&mut hub, 6, Some(ledger_head(5))).await;
     report_head(&mut hub, 6, 6).await;
-    close(&mut hub, 6).await;
+    close_session(&mut hub, 6).await;
     assert!(hub.store.outdated_ledgers().await.unwrap().is_empty());
 }

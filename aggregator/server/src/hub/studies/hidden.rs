@@ -1,5 +1,6 @@
-//! Keeps a study from agencies whose dataset a project hides from its requester. Studies that are older than the project
-//! have not been checked for that.
+//! Withholds a study (data access request) from any agency whose dataset a project hides from the study's requester.
+//!
+//! This is needed for studies that were requested before the project existed, which were not checked against it.
 
 use std::collections::BTreeMap;
 
@@ -9,19 +10,20 @@ use tributary_store::{Store, StoreError};
 
 use super::KnownStudy;
 
-/// Seconds after which the projects' members are read again. New and closed projects are noticed at once, by their charters.
+/// Interval in seconds at which project members are reloaded. New and closed projects take effect immediately, because
+/// their charters are stored as studies.
 const REFRESH_SECONDS: u64 = 10;
 
 /// The datasets that projects hide from the requesters of open studies.
 #[derive(Debug, Default)]
 pub(super) struct HiddenFromRequesters {
     by_requester: BTreeMap<String, HiddenDatasets>,
-    /// The store's `study_changes` at the last reading, and its time in Unix seconds.
+    /// The store's `study_changes` value at the last refresh, and the time of that refresh in Unix seconds.
     last_refresh: ((u64, u64), i64),
 }
 
 impl HiddenFromRequesters {
-    /// Reads the projects again if studies have changed, or if the last reading is old.
+    /// Reloads the projects if studies have changed or the refresh interval has passed.
     pub(super) async fn refresh(
         &mut self,
         store: &Store,
@@ -32,10 +34,10 @@ impl HiddenFromRequesters {
         if changes == self.last_refresh.0 && now.abs_diff(self.last_refresh.1) < REFRESH_SECONDS {
             return Ok(());
         }
-        let open = studies
-            .iter()
-            .filter(|known| known.study.project.is_none() && known.delivery.ended.is_none());
-        let requesters = open.map(|known| known.submitter.clone()).collect();
+        let open_studies = studies.iter().filter(|known_study| {
+            known_study.study.project.is_none() && known_study.delivery.ended.is_none()
+        });
+        let requesters = open_studies.map(|known_study| known_study.submitter.clone()).collect();
         self.by_requester = projects::hidden_from(store, requesters).await?;
         self.last_refresh = (changes, now);
         Ok(())
@@ -43,10 +45,12 @@ impl HiddenFromRequesters {
 
     /// Returns whether a study must be withheld from an agency. An agency that already has the study still receives it,
     /// so that it can withdraw its approval.
-    pub(super) fn withholds(&self, known: &KnownStudy, agency: &str) -> bool {
-        let hidden =
-            self.by_requester.get(&known.submitter).filter(|_| known.study.project.is_none());
-        hidden.is_some_and(|hidden| hidden.contains(agency, &known.study.dataset))
-            && !known.is_known_to(agency)
+    pub(super) fn withholds(&self, known_study: &KnownStudy, agency: &str) -> bool {
+        let hidden = self
+            .by_requester
+            .get(&known_study.submitter)
+            .filter(|_| known_study.study.project.is_none());
+        hidden.is_some_and(|hidden| hidden.contains(agency, &known_study.study.dataset))
+            && !known_study.is_known_to(agency)
     }
 }

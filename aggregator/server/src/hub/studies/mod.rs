@@ -1,7 +1,9 @@
-//! Offers studies to the agencies concerned, when a session opens or a study is requested, and stores their answers.
+//! Offers studies (data access requests) to the agencies concerned, when a session opens or a study is requested, and
+//! stores the agencies' answers.
 //!
-//! Each tick sends and writes little, so that rounds are not delayed. A job's project and study are offered before the
-//! job. Project charters are handled as studies, and a project's other studies are held until the agency has joined.
+//! The work per tick is bounded, so that rounds are not delayed. A job's project and study are offered before the job.
+//! A project's charter, which an agency approves in order to join, is handled as a study. The project's other studies
+//! are withheld until the agency has joined.
 
 mod hidden;
 mod requesters;
@@ -26,7 +28,7 @@ use super::{Hub, Session};
 /// Studies are sent only while a node's queue is shorter than this, which leaves the rest for jobs.
 const MAX_QUEUED_FRAMES: usize = 16;
 
-/// Maximum answers stored per tick, because rounds wait for the disk meanwhile.
+/// Maximum number of answers stored per tick, because the hub routes no frames while it writes.
 const MAX_ANSWERS_PER_TICK: usize = 8;
 
 /// Maximum answer changes per agency and hour, beyond one per study. This keeps a faulty node from flooding the audit
@@ -48,7 +50,7 @@ pub(super) struct KnownStudies {
     /// Each agency's delivery state in its newest session.
     sessions: HashMap<String, SessionStudies>,
     /// Study index and agency of each answer that is not stored yet.
-    unwritten: VecDeque<(usize, String)>,
+    unstored_answers: VecDeque<(usize, String)>,
     /// Each agency's current hour and number of answers in it, for rate limiting.
     answer_counts: HashMap<String, (i64, usize)>,
     hidden: HiddenFromRequesters,
@@ -59,10 +61,10 @@ pub(super) struct KnownStudies {
 /// The delivery state of studies in one session.
 #[derive(Debug, Default)]
 struct SessionStudies {
-    /// The session's number.
+    /// The session identifier.
     id: u64,
     /// Index of the next study to consider. Earlier ones were sent, are held, or do not concern the agency.
-    next: usize,
+    next_index: usize,
     /// Indices of studies held until the agency joins their project, or while a project hides its dataset.
     held: BTreeSet<usize>,
     /// Indices of studies that were sent with outdated requester details.
@@ -75,8 +77,8 @@ pub(super) struct KnownStudy {
     pub(super) hash: [u8; 32],
     pub(super) study: Study,
     submitter: String,
-    /// When it was requested, Unix seconds.
-    at: i64,
+    /// When the study was requested, in Unix seconds.
+    requested_at: i64,
     pub(super) offer: StudyOffer,
     /// Each agency's latest answer.
     pub(super) answers: HashMap<String, StoredAnswer>,
@@ -88,9 +90,9 @@ impl KnownStudies {
     pub(super) fn reload_answer(&mut self, study: &[u8; 32], answer: StoredAnswer) {
         let index = self.index_by_hash.get(study).copied();
         let index =
-            index.filter(|index| !self.unwritten.contains(&(*index, answer.agency.clone())));
-        if let Some(known) = index.and_then(|index| self.all.get_mut(index)) {
-            known.answers.insert(answer.agency.clone(), answer);
+            index.filter(|index| !self.unstored_answers.contains(&(*index, answer.agency.clone())));
+        if let Some(known_study) = index.and_then(|index| self.all.get_mut(index)) {
+            known_study.answers.insert(answer.agency.clone(), answer);
         }
     }
 
@@ -112,7 +114,7 @@ impl KnownStudies {
             let is_charter = |study: &Study| {
                 study.charter_project() == Some(project) && study.dataset == spec.dataset
             };
-            self.all.iter().find(|known| is_charter(&known.study))
+            self.all.iter().find(|known_study| is_charter(&known_study.study))
         });
         let study = spec.study.as_ref().and_then(|study| {
             let mut hash = [0; 32];
@@ -124,15 +126,20 @@ impl KnownStudies {
         let is_member =
             recorded.is_some_and(|recorded| recorded.answer == StudyAnswer::Approved.as_str());
         let study = study.filter(|study| is_member || study.required_membership(agency).is_none());
-        let both = charter.into_iter().chain(study).filter(|known| known.includes_agency(agency));
-        both.map(|known| ToNode::StudyOffer(known.offer.clone())).collect()
+        let applicable_studies = charter
+            .into_iter()
+            .chain(study)
+            .filter(|known_study| known_study.includes_agency(agency));
+        applicable_studies
+            .map(|known_study| ToNode::StudyOffer(known_study.offer.clone()))
+            .collect()
     }
 }
 
 impl KnownStudy {
     /// Returns whether the study should be offered to an agency.
-    fn concerns(&self, agency: &str, hello: &Hello) -> bool {
-        self.is_for(agency, hello) && self.can_be_read(hello)
+    fn should_be_offered_to(&self, agency: &str, hello: &Hello) -> bool {
+        self.applies_to(agency, hello) && self.can_be_read(hello)
     }
 
     /// Returns whether the node's software can parse the study. Older software rejects unknown fields.
@@ -148,8 +155,8 @@ impl KnownStudy {
     /// Marks an agency whose software is too old for a study with columns or a project, and returns whether the mark is
     /// new. Other studies never get this mark.
     fn mark_if_outdated(&mut self, agency: &str, hello: &Hello) -> bool {
-        let is_plain = self.study.columns.is_empty() && self.study.project.is_none();
-        if is_plain || self.can_be_read(hello) || !self.is_for(agency, hello) {
+        let has_only_basic_fields = self.study.columns.is_empty() && self.study.project.is_none();
+        if has_only_basic_fields || self.can_be_read(hello) || !self.applies_to(agency, hello) {
             return false;
         }
         let (answer, at) = (OUTDATED.to_owned(), unix_now());
@@ -160,11 +167,11 @@ impl KnownStudy {
             at,
             message: String::new(),
         };
-        let before = self.answers.insert(agency.to_owned(), outdated);
-        before.is_none_or(|before| before.answer != OUTDATED)
+        let previous_answer = self.answers.insert(agency.to_owned(), outdated);
+        previous_answer.is_none_or(|previous_answer| previous_answer.answer != OUTDATED)
     }
 
-    fn is_for(&self, agency: &str, hello: &Hello) -> bool {
+    fn applies_to(&self, agency: &str, hello: &Hello) -> bool {
         self.delivery.ended.is_none()
             && hello.datasets.iter().any(|offered| offered.name.as_str() == self.study.dataset)
             && self.includes_agency(agency)
@@ -188,7 +195,8 @@ impl KnownStudy {
         (!self.is_known_to(agency)).then_some((project, self.study.dataset.as_str()))
     }
 
-    /// Whether it waits for an agency to join its project, or for the agency's dataset to be shown to its requester.
+    /// Returns whether the study is withheld until the agency joins its project, or until the agency's dataset becomes
+    /// visible to the requester.
     fn is_held(
         &self,
         agency: &str,
@@ -211,7 +219,7 @@ impl KnownStudy {
     }
 }
 
-/// Whether a study may go to a node now.
+/// Returns whether the session's frame queue has room for a study offer.
 pub(super) fn has_room(session: &Session) -> bool {
     let frames = &session.frames;
     frames.max_capacity().saturating_sub(frames.capacity()) < MAX_QUEUED_FRAMES
@@ -226,8 +234,8 @@ impl Hub {
         if let Err(error) = self.studies.refresh_requesters(&self.store).await {
             tracing::debug!(%error, "cannot read the requesters of studies yet");
         }
-        let KnownStudies { all, seen_changes: stored, hidden, .. } = &mut self.studies;
-        if let Err(error) = hidden.refresh(&self.store, all, *stored).await {
+        let KnownStudies { all, seen_changes: change_counts, hidden, .. } = &mut self.studies;
+        if let Err(error) = hidden.refresh(&self.store, all, *change_counts).await {
             tracing::debug!(%error, "cannot read the hidden datasets yet");
         }
         self.send_studies();
@@ -239,88 +247,94 @@ impl Hub {
 
     /// Loads studies that were requested or ended since the last read, including by commands in other processes.
     async fn read_studies(&mut self) -> Result<(), StoreError> {
-        let stored = self.store.study_changes().await?;
-        if stored == self.studies.seen_changes {
+        let change_counts = self.store.study_changes().await?;
+        if change_counts == self.studies.seen_changes {
             return Ok(());
         }
         let (all, now) = (self.store.studies().await?, unix_now());
-        // The newest comes first.
-        for new in all.into_iter().rev() {
-            let known = self.studies.index_by_hash.get(&new.hash);
-            if let Some(known) = known.and_then(|index| self.studies.all.get_mut(*index)) {
-                if new.ended_at.is_some() && known.delivery.ended.is_none() {
-                    known.delivery.end(&known.study, &new.submitter);
+        // The store lists the newest study first, so reverse the list into request order.
+        for stored_study in all.into_iter().rev() {
+            let known_study = self.studies.index_by_hash.get(&stored_study.hash);
+            if let Some(known_study) =
+                known_study.and_then(|index| self.studies.all.get_mut(*index))
+            {
+                if stored_study.ended_at.is_some() && known_study.delivery.ended.is_none() {
+                    known_study.delivery.end(&known_study.study, &stored_study.submitter);
                 }
                 continue;
             }
-            let Ok(study) = Study::from_canonical(&new.text) else {
-                let study = hex::encode(new.hash);
+            let Ok(study) = Study::from_canonical(&stored_study.text) else {
+                let study = hex::encode(stored_study.hash);
                 tracing::warn!(%study, "a study that this software cannot read is not offered");
                 continue;
             };
             if is_over(&study, now) {
                 continue;
             }
-            let recorded = self.store.answers(&new.hash).await?.into_iter();
+            let recorded = self.store.answers(&stored_study.hash).await?.into_iter();
             let recorded = recorded.map(|answer| (answer.agency.clone(), answer)).collect();
-            let signature = self.identity.sign(&study_digest(new.text.as_bytes()).0);
+            let signature = self.identity.sign(&study_digest(stored_study.text.as_bytes()).0);
             let offer = StudyOffer {
-                study: new.text.into_bytes(),
+                study: stored_study.text.into_bytes(),
                 signature,
                 ended: None,
                 requester: None,
             };
             let mut delivery_state = StudyDelivery::default();
-            if new.ended_at.is_some() {
-                delivery_state.end(&study, &new.submitter);
+            if stored_study.ended_at.is_some() {
+                delivery_state.end(&study, &stored_study.submitter);
             }
-            self.studies.index_by_hash.insert(new.hash, self.studies.all.len());
+            self.studies.index_by_hash.insert(stored_study.hash, self.studies.all.len());
             self.studies.all.push(KnownStudy {
-                hash: new.hash,
+                hash: stored_study.hash,
                 study,
-                submitter: new.submitter,
-                at: new.at,
+                submitter: stored_study.submitter,
+                requested_at: stored_study.at,
                 offer,
                 answers: recorded,
                 delivery: delivery_state,
             });
         }
-        self.studies.seen_changes = stored;
+        self.studies.seen_changes = change_counts;
         Ok(())
     }
 
     /// Sends each agency the studies that it has not received in its current session.
     pub(super) fn send_studies(&mut self) {
         let today = format_utc_date(unix_now());
-        let KnownStudies { all, sessions: delivery_state, unwritten, hidden, .. } =
-            &mut self.studies;
+        let KnownStudies {
+            all, sessions: delivery_state, unstored_answers: unwritten, hidden, ..
+        } = &mut self.studies;
         for (agency, session) in &self.sessions {
             let session_studies = delivery_state.entry(agency.clone()).or_default();
             if session_studies.id != session.id {
                 *session_studies = SessionStudies { id: session.id, ..SessionStudies::default() };
             }
-            let SessionStudies { next, held, outdated, joined, .. } = session_studies;
+            let SessionStudies { next_index: next, held, outdated, joined, .. } = session_studies;
             outdated.retain(|index| {
-                let Some(known) = all.get_mut(*index) else { return false };
-                let is_offered =
-                    known.study.until >= today && known.concerns(agency, &session.hello);
-                is_offered && !known.send(agency, session)
+                let Some(known_study) = all.get_mut(*index) else { return false };
+                let is_offered = known_study.study.until >= today
+                    && known_study.should_be_offered_to(agency, &session.hello);
+                is_offered && !known_study.send(agency, session)
             });
             held.retain(|index| {
-                let Some(known) = all.get_mut(*index) else { return false };
-                let is_open = known.study.until >= today && known.delivery.ended.is_none();
-                is_open && (known.is_held(agency, joined, hidden) || !known.send(agency, session))
+                let Some(known_study) = all.get_mut(*index) else { return false };
+                let is_open =
+                    known_study.study.until >= today && known_study.delivery.ended.is_none();
+                is_open
+                    && (known_study.is_held(agency, joined, hidden)
+                        || !known_study.send(agency, session))
             });
-            while let Some(known) = all.get_mut(*next) {
-                let is_open = known.study.until >= today;
-                if is_open && known.concerns(agency, &session.hello) {
-                    if known.is_held(agency, joined, hidden) {
+            while let Some(known_study) = all.get_mut(*next) {
+                let is_open = known_study.study.until >= today;
+                if is_open && known_study.should_be_offered_to(agency, &session.hello) {
+                    if known_study.is_held(agency, joined, hidden) {
                         held.insert(*next);
-                    } else if !known.send(agency, session) {
+                    } else if !known_study.send(agency, session) {
                         break;
                     }
                 }
-                if is_open && known.mark_if_outdated(agency, &session.hello) {
+                if is_open && known_study.mark_if_outdated(agency, &session.hello) {
                     unwritten.push_back((*next, agency.clone()));
                 }
                 *next += 1;
@@ -336,7 +350,7 @@ impl Hub {
             all,
             index_by_hash: study_indices,
             sessions: delivery_state,
-            unwritten,
+            unstored_answers: unwritten,
             answer_counts: hourly_counts,
             ..
         } = &mut self.studies;
@@ -348,24 +362,26 @@ impl Hub {
         };
         let max_answers = all.len() + MAX_CHANGES_PER_HOUR;
         let index = study_indices.get(&reply.study).copied();
-        let known = index.and_then(|index| Some((index, all.get_mut(index)?)));
+        let known_study = index.and_then(|index| Some((index, all.get_mut(index)?)));
         // Keep the last answer from before the study ended.
-        if known.as_ref().is_some_and(|(_, known)| known.delivery.ended.is_some()) {
+        if known_study.as_ref().is_some_and(|(_, known_study)| known_study.delivery.ended.is_some())
+        {
             return;
         }
-        let known = known.filter(|(index, known)| {
-            let is_past = *index < session_studies.next && !session_studies.held.contains(index);
-            let was_offered = is_past
-                && known.concerns(agency, &session.hello)
-                && known.required_membership(agency).is_none();
-            let is_gone = reply.answer == StudyAnswer::UnknownDataset;
-            was_offered || (is_gone && known.answers.contains_key(agency))
+        let known_study = known_study.filter(|(index, known_study)| {
+            let was_processed =
+                *index < session_studies.next_index && !session_studies.held.contains(index);
+            let was_offered = was_processed
+                && known_study.should_be_offered_to(agency, &session.hello)
+                && known_study.required_membership(agency).is_none();
+            let is_dataset_removed = reply.answer == StudyAnswer::UnknownDataset;
+            was_offered || (is_dataset_removed && known_study.answers.contains_key(agency))
         });
-        let Some((index, known)) = known else {
+        let Some((index, known_study)) = known_study else {
             tracing::warn!(%agency, ?reply, "ignored an answer to a study that was not offered");
             return;
         };
-        session_studies.joined.record_reply(&known.study, reply);
+        session_studies.joined.record_reply(&known_study.study, reply);
         let now = unix_now();
         let answer = StoredAnswer {
             agency: agency.to_owned(),
@@ -374,12 +390,12 @@ impl Hub {
             at: now,
             message: printable(reply.message.as_str()),
         };
-        let same = |recorded: &StoredAnswer| {
+        let is_same_answer = |recorded: &StoredAnswer| {
             (&recorded.answer, recorded.until, &recorded.message)
                 == (&answer.answer, answer.until, &answer.message)
         };
         // Nodes repeat all answers at the start of each session.
-        if known.answers.get(agency).is_some_and(same) {
+        if known_study.answers.get(agency).is_some_and(is_same_answer) {
             return;
         }
         let (hour, count) = hourly_counts.entry(agency.to_owned()).or_default();
@@ -393,7 +409,7 @@ impl Hub {
             }
             return;
         }
-        known.answers.insert(agency.to_owned(), answer);
+        known_study.answers.insert(agency.to_owned(), answer);
         let key = (index, agency.to_owned());
         if !unwritten.contains(&key) {
             unwritten.push_back(key);
@@ -402,13 +418,17 @@ impl Hub {
 
     async fn write_answers(&mut self) -> Result<(), StoreError> {
         for _ in 0..MAX_ANSWERS_PER_TICK {
-            let Some((index, agency)) = self.studies.unwritten.front() else { return Ok(()) };
-            let known = self.studies.all.get(*index);
-            if let Some((known, answer)) = known.and_then(|k| Some((k, k.answers.get(agency)?))) {
-                self.store.put_answer(&known.hash, answer).await?;
-                self.audit_decision(&known.hash, answer).await?;
+            let Some((index, agency)) = self.studies.unstored_answers.front() else {
+                return Ok(());
+            };
+            let known_study = self.studies.all.get(*index);
+            if let Some((known_study, answer)) =
+                known_study.and_then(|k| Some((k, k.answers.get(agency)?)))
+            {
+                self.store.put_answer(&known_study.hash, answer).await?;
+                self.audit_decision(&known_study.hash, answer).await?;
             }
-            self.studies.unwritten.pop_front();
+            self.studies.unstored_answers.pop_front();
         }
         Ok(())
     }

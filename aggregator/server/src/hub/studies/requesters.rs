@@ -6,33 +6,42 @@ use tributary_store::{Store, StoreError};
 
 use super::KnownStudies;
 
-/// Seconds after which the descriptions of people are read again.
+/// Interval in seconds at which user details are reloaded.
 const REFRESH_SECONDS: u64 = 5;
 
 impl KnownStudies {
-    /// Names the requester in new offers, and queues a study again for the agencies that have had other details.
+    /// Adds the requester's details to new offers, and queues a study again for each agency that received outdated
+    /// details.
     pub(super) async fn refresh_requesters(&mut self, store: &Store) -> Result<(), StoreError> {
         let now = unix_now();
-        let has_new = self.all.last().is_some_and(|known| known.offer.requester.is_none());
-        if self.all.is_empty() || (!has_new && now.abs_diff(self.requesters_read) < REFRESH_SECONDS)
+        let has_new_study =
+            self.all.last().is_some_and(|known_study| known_study.offer.requester.is_none());
+        if self.all.is_empty()
+            || (!has_new_study && now.abs_diff(self.requesters_read) < REFRESH_SECONDS)
         {
             return Ok(());
         }
         let (details, persons) = (store.all_details().await?, store.persons().await?);
         self.requesters_read = now;
-        for (index, known) in self.all.iter_mut().enumerate() {
-            let member = &known.study.asked.by;
-            // A project outlives the operator who made it, and another person may have that name by now.
-            let is_name_reused = known.study.charter
-                && persons.iter().any(|one| one.member == *member && one.enrolled_at > known.at);
-            let is_ended = known.delivery.ended.is_some();
-            let current =
+        for (index, known_study) in self.all.iter_mut().enumerate() {
+            let member = &known_study.study.asked.by;
+            // A project outlives the operator who created it, and another user may have enrolled under that name
+            // since.
+            let is_name_reused = known_study.study.charter
+                && persons.iter().any(|person| {
+                    person.member == *member && person.enrolled_at > known_study.requested_at
+                });
+            let is_ended = known_study.delivery.ended.is_some();
+            let current_requester =
                 requester(member, if is_name_reused || is_ended { &[] } else { &details });
-            if known.offer.requester.replace(current.clone()) == Some(current) || is_ended {
+            if known_study.offer.requester.replace(current_requester.clone())
+                == Some(current_requester)
+                || is_ended
+            {
                 continue;
             }
             for (agency, session) in &mut self.sessions {
-                if index < session.next && known.delivery.offered_to.contains(agency) {
+                if index < session.next_index && known_study.delivery.offered_to.contains(agency) {
                     session.outdated.insert(index);
                 }
             }

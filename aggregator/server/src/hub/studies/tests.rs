@@ -15,7 +15,7 @@ use crate::fixtures::catalogue::store_with_agency;
 use crate::fixtures::studies::study;
 use crate::hub::FromSession;
 
-/// A hub over a store in which `nih` is enrolled.
+/// Creates a hub whose store has the agency `nih` enrolled.
 async fn hub() -> (tempfile::TempDir, Hub) {
     let (dir, store) = store_with_agency(&Identity::generate().unwrap()).await;
     let timeouts = Timeouts { gather: 1, step: 1, train: 1, rejoin: 1 };
@@ -24,12 +24,12 @@ async fn hub() -> (tempfile::TempDir, Hub) {
 }
 
 /// Opens a session of `nih` with the dataset `flights`.
-async fn open(hub: &mut Hub, id: u64, manifest_version: u32) -> mpsc::Receiver<ToNode> {
-    open_with(hub, id, manifest_version, "flights").await
+async fn open_session(hub: &mut Hub, id: u64, manifest_version: u32) -> mpsc::Receiver<ToNode> {
+    open_session_with_dataset(hub, id, manifest_version, "flights").await
 }
 
 /// Opens a session of `nih` with this dataset.
-async fn open_with(
+async fn open_session_with_dataset(
     hub: &mut Hub,
     id: u64,
     manifest_version: u32,
@@ -51,13 +51,13 @@ async fn open_with(
     };
     let (frames, received) = mpsc::channel(64);
     let (agency, address, keep) = ("nih".to_owned(), "?".to_owned(), oneshot::channel().0);
-    let opened = FromSession::Opened { id, agency, address, hello, frames, keep };
+    let opened = FromSession::Opened { id, agency, address, hello, frames, close_guard: keep };
     hub.on_session(opened).await.unwrap();
     hub.offer_studies().await;
     received
 }
 
-/// Titles of the studies that a node was sent, each signed by the aggregator.
+/// Returns the titles of the studies sent to a node, after verifying the aggregator's signature on each.
 fn titles(hub: &Hub, received: &mut mpsc::Receiver<ToNode>) -> Vec<String> {
     let key = hub.identity.verifying_key();
     let frames = std::iter::from_fn(|| received.try_recv().ok());
@@ -72,7 +72,7 @@ fn titles(hub: &Hub, received: &mut mpsc::Receiver<ToNode>) -> Vec<String> {
     offers.map(title).collect()
 }
 
-async fn request(hub: &Hub, study: &Study) -> [u8; 32] {
+async fn request_study(hub: &Hub, study: &Study) -> [u8; 32] {
     let text = study.to_canonical().unwrap();
     let hash = study_digest(text.as_bytes()).0;
     let (submitter, at) = ("researcher/ada".to_owned(), unix_now());
@@ -96,9 +96,9 @@ async fn answers(hub: &Hub, study: [u8; 32]) -> Vec<String> {
 #[tokio::test]
 async fn study_is_offered_to_its_agencies_once_per_session() {
     let (_dir, mut hub) = hub().await;
-    let mut received = open(&mut hub, 1, MANIFEST_VERSION).await;
+    let mut received = open_session(&mut hub, 1, MANIFEST_VERSION).await;
     assert!(titles(&hub, &mut received).is_empty());
-    let named = |title: &str, dataset: &str, agencies: &[&str], until: &str| Study {
+    let make_study = |title: &str, dataset: &str, agencies: &[&str], until: &str| Study {
         title: title.into(),
         dataset: dataset.into(),
         agencies: agencies.iter().map(|&agency| agency.to_owned()).collect(),
@@ -106,26 +106,26 @@ async fn study_is_offered_to_its_agencies_once_per_session() {
         ..study()
     };
     for other in [
-        named("another dataset", "toys", &[], "2999-01-01"),
-        named("another agency", "flights", &["cdc"], "2999-01-01"),
-        named("over", "flights", &[], &study().asked.on),
+        make_study("another dataset", "toys", &[], "2999-01-01"),
+        make_study("another agency", "flights", &["cdc"], "2999-01-01"),
+        make_study("over", "flights", &[], &study().asked.on),
     ] {
-        request(&hub, &other).await;
+        request_study(&hub, &other).await;
     }
-    request(&hub, &named("all", "flights", &[], "2999-01-01")).await;
+    request_study(&hub, &make_study("all", "flights", &[], "2999-01-01")).await;
     hub.offer_studies().await;
     assert_eq!(titles(&hub, &mut received), ["all"]);
-    request(&hub, &named("nih", "flights", &["cdc", "nih"], "2999-01-01")).await;
+    request_study(&hub, &make_study("nih", "flights", &["cdc", "nih"], "2999-01-01")).await;
     for expected in [&["nih"][..], &[]] {
         hub.offer_studies().await;
         assert_eq!(titles(&hub, &mut received), expected);
     }
-    let mut received = open(&mut hub, 2, MANIFEST_VERSION).await;
-    let mut again = titles(&hub, &mut received);
-    again.sort();
-    assert_eq!(again, ["all", "nih"]);
+    let mut received = open_session(&mut hub, 2, MANIFEST_VERSION).await;
+    let mut resent_titles = titles(&hub, &mut received);
+    resent_titles.sort();
+    assert_eq!(resent_titles, ["all", "nih"]);
     // A node that does not support studies would abort the session.
-    let mut received = open(&mut hub, 3, Version::WITH_STUDY.number() - 1).await;
+    let mut received = open_session(&mut hub, 3, Version::WITH_STUDY.number() - 1).await;
     assert!(titles(&hub, &mut received).is_empty());
 }
 
@@ -133,9 +133,9 @@ async fn study_is_offered_to_its_agencies_once_per_session() {
 async fn study_offers_do_not_fill_a_slow_nodes_queue() {
     let (_dir, mut hub) = hub().await;
     for i in 0..2 * MAX_QUEUED_FRAMES {
-        request(&hub, &Study { title: i.to_string(), ..study() }).await;
+        request_study(&hub, &Study { title: i.to_string(), ..study() }).await;
     }
-    let mut received = open(&mut hub, 1, MANIFEST_VERSION).await;
+    let mut received = open_session(&mut hub, 1, MANIFEST_VERSION).await;
     hub.offer_studies().await;
     assert_eq!(titles(&hub, &mut received).len(), MAX_QUEUED_FRAMES);
     hub.offer_studies().await;
@@ -145,9 +145,9 @@ async fn study_offers_do_not_fill_a_slow_nodes_queue() {
 #[tokio::test]
 async fn latest_answer_is_stored_only_for_offered_studies() {
     let (_dir, mut hub) = hub().await;
-    let requested = request(&hub, &study()).await;
-    let other = request(&hub, &Study { agencies: vec!["cdc".into()], ..study() }).await;
-    let mut received = open(&mut hub, 1, MANIFEST_VERSION).await;
+    let requested = request_study(&hub, &study()).await;
+    let other = request_study(&hub, &Study { agencies: vec!["cdc".into()], ..study() }).await;
+    let mut received = open_session(&mut hub, 1, MANIFEST_VERSION).await;
     assert_eq!(titles(&hub, &mut received).len(), 1);
     for study in [other, [7; 32]] {
         send_answer(&mut hub, 1, study, StudyAnswer::Approved).await;
@@ -160,28 +160,34 @@ async fn latest_answer_is_stored_only_for_offered_studies() {
     // Repeat the same answer after a service restart.
     let (store, identity) = (hub.store.clone(), hub.identity.clone());
     let mut hub = Hub::new(store, identity, hub.timeouts, Capacity::default());
-    open(&mut hub, 1, MANIFEST_VERSION).await;
+    open_session(&mut hub, 1, MANIFEST_VERSION).await;
     send_answer(&mut hub, 1, requested, StudyAnswer::Approved).await;
-    let decisions =
-        |record: Vec<String>| record.iter().filter(|line| line.contains("access-decided")).count();
-    assert_eq!(decisions(hub.store.audit_log().await.unwrap()), 1);
+    let count_decisions = |audit_log: Vec<String>| {
+        audit_log.iter().filter(|line| line.contains("access-decided")).count()
+    };
+    assert_eq!(count_decisions(hub.store.audit_log().await.unwrap()), 1);
     send_answer(&mut hub, 1, requested, StudyAnswer::Refused).await;
     assert_eq!(answers(&hub, requested).await, ["refused"]);
-    assert_eq!(decisions(hub.store.audit_log().await.unwrap()), 2);
+    assert_eq!(count_decisions(hub.store.audit_log().await.unwrap()), 2);
 }
 
 #[tokio::test]
 async fn unknown_dataset_answer_is_accepted_without_an_offer() {
     let (_dir, mut hub) = hub().await;
-    let requested = request(&hub, &study()).await;
-    let never_offered = request(&hub, &Study { agencies: vec!["cdc".into()], ..study() }).await;
-    open(&mut hub, 1, MANIFEST_VERSION).await;
+    let requested = request_study(&hub, &study()).await;
+    let never_offered =
+        request_study(&hub, &Study { agencies: vec!["cdc".into()], ..study() }).await;
+    open_session(&mut hub, 1, MANIFEST_VERSION).await;
     send_answer(&mut hub, 1, requested, StudyAnswer::Approved).await;
-    // The next session is without the dataset, so nothing is offered in it.
-    let mut received = open_with(&mut hub, 2, MANIFEST_VERSION, "toys").await;
+    // The node no longer has the dataset in the next session, so no study is offered.
+    let mut received = open_session_with_dataset(&mut hub, 2, MANIFEST_VERSION, "toys").await;
     assert!(titles(&hub, &mut received).is_empty());
     send_answer(&mut hub, 2, requested, StudyAnswer::Refused).await;
-    assert_eq!(answers(&hub, requested).await, ["approved"], "that needs an offer");
+    assert_eq!(
+        answers(&hub, requested).await,
+        ["approved"],
+        "a refusal is accepted only after an offer"
+    );
     for study in [requested, never_offered] {
         send_answer(&mut hub, 2, study, StudyAnswer::UnknownDataset).await;
     }
@@ -192,9 +198,9 @@ async fn unknown_dataset_answer_is_accepted_without_an_offer() {
 #[tokio::test]
 async fn answer_changes_are_rate_limited_per_hour() {
     let (_dir, mut hub) = hub().await;
-    let study = request(&hub, &study()).await;
-    open(&mut hub, 1, MANIFEST_VERSION).await;
-    // The hour may end meanwhile.
+    let study = request_study(&hub, &study()).await;
+    open_session(&mut hub, 1, MANIFEST_VERSION).await;
+    // Send three times the limit, because the counter resets if the hour changes during the test.
     for until in 1..=3 * MAX_CHANGES_PER_HOUR as u64 {
         let reply =
             StudyReply { study, answer: StudyAnswer::Approved, until, message: Default::default() };
@@ -202,7 +208,7 @@ async fn answer_changes_are_rate_limited_per_hour() {
     }
     let recorded_until = hub.studies.all[0].answers["nih"].until;
     assert!(recorded_until < 3 * MAX_CHANGES_PER_HOUR as i64, "{recorded_until}");
-    assert_eq!(hub.studies.unwritten.len(), 1);
+    assert_eq!(hub.studies.unstored_answers.len(), 1);
 }
 
 /// Older software would reject the unknown fields without a visible reason.
@@ -210,13 +216,13 @@ async fn answer_changes_are_rate_limited_per_hour() {
 async fn a_study_that_names_columns_goes_to_software_that_can_read_it() {
     let (_dir, mut hub) = hub().await;
     let columns = vec!["dep_delay".to_owned()];
-    let hash = request(&hub, &Study { columns, title: "named".into(), ..study() }).await;
-    request(&hub, &Study { title: "any".into(), ..study() }).await;
+    let hash = request_study(&hub, &Study { columns, title: "named".into(), ..study() }).await;
+    request_study(&hub, &Study { title: "any".into(), ..study() }).await;
     let min_version = Version::WITH_STUDY_COLUMNS.number();
     for (id, version, sent) in
         [(1, min_version - 1, &["any"][..]), (2, min_version, &["any", "named"])]
     {
-        let mut received = open(&mut hub, id, version).await;
+        let mut received = open_session(&mut hub, id, version).await;
         let mut titles = titles(&hub, &mut received);
         titles.sort_unstable();
         assert_eq!(titles, sent);
@@ -229,21 +235,21 @@ async fn a_study_that_names_columns_goes_to_software_that_can_read_it() {
 /// Returns the end reason of each study that the node was notified of.
 fn end_reasons(received: &mut mpsc::Receiver<ToNode>) -> Vec<String> {
     let frames = std::iter::from_fn(|| received.try_recv().ok());
-    let end = |frame| match frame {
+    let end_reason_of = |frame| match frame {
         ToNode::StudyOffer(StudyOffer { ended, .. }) => {
             Some(ended.map(Text::into_string).unwrap_or_else(|| "open".into()))
         }
         _ => None,
     };
-    frames.filter_map(end).collect()
+    frames.filter_map(end_reason_of).collect()
 }
 
 #[tokio::test]
 async fn requester_revocation_reaches_only_agencies_that_have_the_study() {
     let (_dir, mut hub) = hub().await;
     hub.store.admit_person("researcher/ada", 1).await.unwrap();
-    let requested = request(&hub, &study()).await;
-    let mut received = open(&mut hub, 1, MANIFEST_VERSION).await;
+    let requested = request_study(&hub, &study()).await;
+    let mut received = open_session(&mut hub, 1, MANIFEST_VERSION).await;
     assert_eq!(end_reasons(&mut received), ["open"]);
     send_answer(&mut hub, 1, requested, StudyAnswer::Approved).await;
 
@@ -257,9 +263,9 @@ async fn requester_revocation_reaches_only_agencies_that_have_the_study() {
     hub.store.revoke("researcher/ada", None, unix_now()).await.unwrap().unwrap();
     hub.offer_studies().await;
     assert!(end_reasons(&mut received).is_empty());
-    let over = Some((tributary_store::JobState::Failed, String::new()));
-    let over = tributary_store::Commit { state: over, ..Default::default() };
-    hub.store.commit("toy-1", &over).await.unwrap();
+    let job_end = Some((tributary_store::JobState::Failed, String::new()));
+    let job_end = tributary_store::Commit { state: job_end, ..Default::default() };
+    hub.store.commit("toy-1", &job_end).await.unwrap();
     hub.check_queue().await.unwrap();
     let end_reason = "researcher/ada, who requested it, no longer has access";
     for expected in [&[end_reason][..], &[]] {
@@ -269,15 +275,15 @@ async fn requester_revocation_reaches_only_agencies_that_have_the_study() {
     // The agency's earlier answer stays visible, although the node now answers differently.
     send_answer(&mut hub, 1, requested, StudyAnswer::Refused).await;
     assert_eq!(answers(&hub, requested).await, ["approved"]);
-    let mut received = open(&mut hub, 2, MANIFEST_VERSION).await;
+    let mut received = open_session(&mut hub, 2, MANIFEST_VERSION).await;
     assert_eq!(end_reasons(&mut received), [end_reason]);
 
     // The end survives a service restart. An agency that never had the study is not notified.
     let (store, identity) = (hub.store.clone(), hub.identity.clone());
     let mut hub = Hub::new(store, identity, hub.timeouts, Capacity::default());
-    assert_eq!(end_reasons(&mut open(&mut hub, 1, MANIFEST_VERSION).await), [end_reason]);
+    assert_eq!(end_reasons(&mut open_session(&mut hub, 1, MANIFEST_VERSION).await), [end_reason]);
     hub.studies.all[0].answers.clear();
-    assert!(end_reasons(&mut open(&mut hub, 2, MANIFEST_VERSION).await).is_empty());
+    assert!(end_reasons(&mut open_session(&mut hub, 2, MANIFEST_VERSION).await).is_empty());
 }
 
 #[tokio::test]
@@ -285,13 +291,13 @@ async fn charter_is_offered_to_supporting_nodes_before_project_jobs() {
     let (_dir, mut hub) = hub().await;
     let project_study = Study { project: Some("cardio".into()), title: "study".into(), ..study() };
     let charter = Study { charter: true, title: "charter".into(), ..project_study.clone() };
-    let hashes = [request(&hub, &project_study).await, request(&hub, &charter).await];
-    let mut received = open(&mut hub, 1, Version::TWELVE.number() - 1).await;
+    let hashes = [request_study(&hub, &project_study).await, request_study(&hub, &charter).await];
+    let mut received = open_session(&mut hub, 1, Version::TWELVE.number() - 1).await;
     assert!(titles(&hub, &mut received).is_empty());
     for hash in hashes {
         assert_eq!(answers(&hub, hash).await, ["outdated"]);
     }
-    let mut received = open(&mut hub, 2, Version::TWELVE.number()).await;
+    let mut received = open_session(&mut hub, 2, Version::TWELVE.number()).await;
     assert_eq!(titles(&hub, &mut received), ["charter"]);
     send_answer(&mut hub, 2, hashes[1], StudyAnswer::Approved).await;
     assert_eq!(titles(&hub, &mut received), ["study"]);
@@ -319,10 +325,11 @@ async fn an_older_study_is_not_offered_while_a_project_hides_the_dataset_from_it
     use crate::fixtures::projects::{ADA, EVE, changed, file};
 
     let (_dir, mut hub) = hub().await;
-    request(&hub, &Study { title: "older".into(), dataset: "flights".into(), ..study() }).await;
+    request_study(&hub, &Study { title: "older".into(), dataset: "flights".into(), ..study() })
+        .await;
     let project = file("cardio", "hide_datasets = true").replace(ADA, EVE);
     changed(&hub.store, ProjectChange::Create(project)).await.unwrap();
-    let mut received = open(&mut hub, 1, MANIFEST_VERSION).await;
+    let mut received = open_session(&mut hub, 1, MANIFEST_VERSION).await;
     assert_eq!(titles(&hub, &mut received), ["Title of cardio"]);
     changed(&hub.store, ProjectChange::Close(Text::clipped("cardio"))).await.unwrap();
     hub.offer_studies().await;

@@ -19,7 +19,7 @@ impl HubFixture {
         self.tick().await;
     }
 
-    /// Replaces the snapshot of the job that trains, and returns the earlier one.
+    /// Replaces the training job's snapshot, and returns the previous snapshot.
     async fn replace_snapshot(&self, snapshot: Vec<u8>) -> Vec<u8> {
         let (store, snapshot) = (&self.hub.store, Some(snapshot));
         let earlier = store.job("long").await.unwrap().unwrap().snapshot.unwrap();
@@ -28,12 +28,12 @@ impl HubFixture {
     }
 
     async fn status(&self, job: &str) -> JobStatus {
-        queue::status(&View::whole(&self.hub.store), job).await.unwrap()
+        queue::status(&View::unrestricted(&self.hub.store), job).await.unwrap()
     }
 }
 
 #[tokio::test]
-async fn a_job_whose_predecessor_is_lost_waits_and_the_others_go_on() {
+async fn job_with_missing_predecessor_model_pauses_while_other_jobs_continue() {
     let (mut fixture, training_job, _) = HubFixture::with_training_and_query().await;
     fixture.cancel("short").await;
     let store = fixture.hub.store.clone();
@@ -57,7 +57,7 @@ async fn a_job_whose_predecessor_is_lost_waits_and_the_others_go_on() {
     fixture.all_accept(training_job).await;
     assert_eq!(
         fixture.take_frames(),
-        [ReceivedFrame::Offer(training_job), ReceivedFrame::Keys(training_job)]
+        [ReceivedFrame::Offer(training_job), ReceivedFrame::KeyAgreement(training_job)]
     );
 }
 
@@ -82,15 +82,15 @@ async fn a_lost_object_shows_in_status_and_metrics_and_a_cancellation_frees_the_
     let status = fixture.status("long").await;
     assert!(status.stalled && status.pause_reason == Some(PauseReason::Damaged), "{status:?}");
     assert!(status.step.contains("is missing") && !status.step.contains('/'), "{}", status.step);
-    let sample = r#"job_paused{job_id="long",reason="damaged"} 1"#;
-    assert!(fixture.hub.metrics.metrics().contains(sample));
+    let metric_sample = r#"job_paused{job_id="long",reason="damaged"} 1"#;
+    assert!(fixture.hub.metrics.metrics().contains(metric_sample));
     assert_eq!(fixture.take_frames(), []);
 
     fixture.cancel("long").await;
     assert_eq!(fixture.take_frames(), [ReceivedFrame::End(training_job)]);
-    assert!(!fixture.hub.metrics.metrics().contains(sample));
+    assert!(!fixture.hub.metrics.metrics().contains(metric_sample));
     fixture.tick().await;
-    assert_eq!(fixture.take_frames(), [], "they are told once");
+    assert_eq!(fixture.take_frames(), [], "nodes are notified only once");
 }
 
 #[tokio::test]
@@ -109,9 +109,9 @@ async fn a_job_with_a_damaged_snapshot_waits_and_resumes_after_the_repair() {
     let (mut fixture, training_job, _) = HubFixture::with_training_and_query().await;
     fixture.cancel("short").await;
     let intact = fixture.replace_snapshot(Vec::new()).await;
-    let mut ahead: serde_json::Value = serde_json::from_slice(&intact).unwrap();
-    ahead["completed"] = 1.into();
-    for damaged in ["no snapshot".to_owned(), ahead.to_string()] {
+    let mut snapshot_ahead_of_state: serde_json::Value = serde_json::from_slice(&intact).unwrap();
+    snapshot_ahead_of_state["completed"] = 1.into();
+    for damaged in ["no snapshot".to_owned(), snapshot_ahead_of_state.to_string()] {
         fixture.replace_snapshot(damaged.into_bytes()).await;
         fixture.restart_on(fixture.hub.store.clone()).await;
         let status = fixture.status("long").await;

@@ -1,4 +1,6 @@
 //! Tests of queries that run alongside a training job. Agencies are channels that the test drives.
+//!
+//! The fixture's training job has the identifier `long`, and its queries have the identifiers `short` and `next`.
 
 use tributary_job::catalogue::{Study, card_digest, study_digest};
 use tributary_job::manifest::MANIFEST_VERSION;
@@ -62,16 +64,17 @@ noise_multiplier = 20.0
 answer = { columns = [{ name = "n", formula = { rows = { table = 0 } } }] }
 "#;
 
-/// The key with which an agency signs.
+/// Returns the signing key of the agency with this index.
 fn key(agency: usize) -> Identity {
     Identity::from_seed(&[agency as u8 + 1; 32]).unwrap()
 }
 
-/// A frame that an agency received, with the job's hash.
+/// A frame that an agency received, with the job's hash: a job offer, the start of key agreement, or the end of the
+/// job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ReceivedFrame {
     Offer([u8; 32]),
-    Keys([u8; 32]),
+    KeyAgreement([u8; 32]),
     End([u8; 32]),
 }
 
@@ -103,43 +106,43 @@ impl HubFixture {
         store.submit("long", "toy", JOB, "local", 1, None).await.unwrap();
         let identity = Arc::new(Identity::generate().unwrap());
         let hub = hub(store, &identity);
-        let mut new = Self { _dir: dir, identity, hub, received: Vec::new() };
-        new.connect(&[]).await;
-        new.tick().await;
-        let [ReceivedFrame::Offer(training_job)] = new.take_frames()[..] else {
+        let mut fixture = Self { _dir: dir, identity, hub, received: Vec::new() };
+        fixture.connect(&[]).await;
+        fixture.tick().await;
+        let [ReceivedFrame::Offer(training_job)] = fixture.take_frames()[..] else {
             panic!("one offer expected")
         };
-        new.hub.store.submit("short", "query-toy", QUERY, "local", 2, None).await.unwrap();
-        new.tick().await;
-        let [ReceivedFrame::Offer(query_job)] = new.take_frames()[..] else {
+        fixture.hub.store.submit("short", "query-toy", QUERY, "local", 2, None).await.unwrap();
+        fixture.tick().await;
+        let [ReceivedFrame::Offer(query_job)] = fixture.take_frames()[..] else {
             panic!("one offer expected")
         };
         assert_ne!(training_job, query_job);
-        (new, training_job, query_job)
+        (fixture, training_job, query_job)
     }
 
     /// Sets up a query that all agencies but the last have accepted, and submits a second one. No job trains.
     async fn with_two_queries() -> (Self, [u8; 32]) {
-        let (mut new, training_job, first) = Self::with_training_and_query().await;
-        new.cancel("long").await;
-        assert_eq!(new.take_frames(), [ReceivedFrame::End(training_job)]);
+        let (mut fixture, training_job, first) = Self::with_training_and_query().await;
+        fixture.cancel("long").await;
+        assert_eq!(fixture.take_frames(), [ReceivedFrame::End(training_job)]);
         for agency in 0..AGENCIES.len() - 1 {
-            new.answer(agency, first, JobDecision::Accepted).await;
+            fixture.answer(agency, first, JobDecision::Accepted).await;
         }
-        new.hub.store.submit("next", "query-toy", QUERY, "local", 3, None).await.unwrap();
-        (new, first)
+        fixture.hub.store.submit("next", "query-toy", QUERY, "local", 3, None).await.unwrap();
+        (fixture, first)
     }
 
-    /// The last agency's data steward has yet to decide about the first query, and the next one is offered.
+    /// Sets up a first query that awaits approval by the last agency's data steward, and offers a second query.
     async fn with_query_awaiting_approval() -> (Self, [u8; 32], [u8; 32]) {
-        let (mut new, first) = Self::with_two_queries().await;
-        new.refuse(AGENCIES.len() - 1, first, RefusalCode::NotApproved).await;
-        new.tick().await;
-        let [ReceivedFrame::Offer(next)] = new.take_frames()[..] else {
+        let (mut fixture, first) = Self::with_two_queries().await;
+        fixture.refuse(AGENCIES.len() - 1, first, RefusalCode::NotApproved).await;
+        fixture.tick().await;
+        let [ReceivedFrame::Offer(next)] = fixture.take_frames()[..] else {
             panic!("one offer expected")
         };
         assert_ne!(first, next);
-        (new, first, next)
+        (fixture, first, next)
     }
 
     async fn tick(&mut self) {
@@ -147,7 +150,7 @@ impl HubFixture {
         self.settle().await;
     }
 
-    /// Goes on until the hub and all tasks have nothing more to do.
+    /// Handles reports and task exits until the hub and all job tasks are idle.
     async fn settle(&mut self) {
         let hub = &mut self.hub;
         loop {
@@ -191,7 +194,8 @@ impl HubFixture {
             let (frames, received) = frame_queue();
             let (agency, address) = (agency.to_owned(), "?".to_owned());
             let keep = oneshot::channel().0;
-            let opened = FromSession::Opened { id, agency, address, hello, frames, keep };
+            let opened =
+                FromSession::Opened { id, agency, address, hello, frames, close_guard: keep };
             self.hub.on_session(opened).await.unwrap();
             self.received.push(received);
         }
@@ -200,19 +204,19 @@ impl HubFixture {
 
     /// Returns the frames received since the last call, which must be the same for all agencies.
     fn take_frames(&mut self) -> Vec<ReceivedFrame> {
-        let read = |received: &mut mpsc::Receiver<ToNode>| {
+        let read_frames = |received: &mut mpsc::Receiver<ToNode>| {
             let frames = std::iter::from_fn(|| received.try_recv().ok());
             let job_frames = frames.filter_map(|frame| match frame {
                 ToNode::JobOffer(offer) => {
                     Some(ReceivedFrame::Offer(JobHash::from_canonical(&offer.manifest).0))
                 }
-                ToNode::Secagg(secagg) => Some(ReceivedFrame::Keys(secagg.job)),
+                ToNode::Secagg(secagg) => Some(ReceivedFrame::KeyAgreement(secagg.job)),
                 ToNode::JobEnd(end) => Some(ReceivedFrame::End(end.job)),
                 _ => None,
             });
             job_frames.collect::<Vec<_>>()
         };
-        let mut job_frames: Vec<_> = self.received.iter_mut().map(read).collect();
+        let mut job_frames: Vec<_> = self.received.iter_mut().map(read_frames).collect();
         let first = job_frames.pop().unwrap();
         assert!(job_frames.iter().all(|other| *other == first), "{first:?} {job_frames:?}");
         first
@@ -288,13 +292,13 @@ fn hub(store: Store, identity: &Arc<Identity>) -> Hub {
 async fn training_resumes_after_the_query_ends() {
     let (mut fixture, training_job, query_job) = HubFixture::with_training_and_query().await;
     fixture.all_accept(training_job).await;
-    assert_eq!(fixture.take_frames(), [], "it is the question's turn");
+    assert_eq!(fixture.take_frames(), [], "the query runs before the training job");
     fixture.all_accept(query_job).await;
-    assert_eq!(fixture.take_frames(), [ReceivedFrame::Keys(query_job)]);
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::KeyAgreement(query_job)]);
     fixture.cancel("short").await;
     assert_eq!(
         fixture.take_frames(),
-        [ReceivedFrame::End(query_job), ReceivedFrame::Keys(training_job)]
+        [ReceivedFrame::End(query_job), ReceivedFrame::KeyAgreement(training_job)]
     );
     assert_eq!(fixture.state("long").await.0, JobState::Training);
 }
@@ -310,13 +314,17 @@ async fn valid_source_statements_are_stored_before_the_first_round() {
         let signer = if agency == 2 { 0 } else { agency };
         fixture.accept_with(agency, training_job, ("1", None), signer).await;
     }
-    assert_eq!(fixture.sources("long").await, [""; 0], "no step of its own for each");
+    assert_eq!(
+        fixture.sources("long").await,
+        [""; 0],
+        "source statements are not committed one by one"
+    );
     fixture.accept_with(4, training_job, ("1", None), 4).await;
-    assert_eq!(fixture.take_frames(), [ReceivedFrame::Keys(training_job)]);
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::KeyAgreement(training_job)]);
     assert_eq!(fixture.sources("long").await, ["a", "b", "d", "e"]);
     assert_eq!(fixture.sources("short").await, ["a", "b", "c", "d", "e"]);
 
-    // After a restart of the service only what is new is stored.
+    // After a service restart, only new or changed source statements are stored.
     fixture.hub = hub(fixture.hub.store.clone(), &fixture.identity);
     fixture.tick().await;
     fixture.connect(&[]).await;
@@ -333,9 +341,9 @@ async fn study_job_requires_a_source_statement_from_every_agency() {
         fixture.cancel("short").await;
         fixture.cancel("long").await;
         fixture.take_frames();
-        let question = format!("study = \"{}\"\n{QUERY}", "77".repeat(32));
+        let query = format!("study = \"{}\"\n{QUERY}", "77".repeat(32));
         let store = &fixture.hub.store;
-        store.submit("studied", "query-toy", &question, "local", 3, None).await.unwrap();
+        store.submit("studied", "query-toy", &query, "local", 3, None).await.unwrap();
         fixture.tick().await;
         let [ReceivedFrame::Offer(job)] = fixture.take_frames()[..] else {
             panic!("one offer expected")
@@ -352,13 +360,13 @@ async fn study_job_requires_a_source_statement_from_every_agency() {
         }
         assert_eq!(fixture.take_frames(), [ReceivedFrame::End(job)]);
         let (state, reason) = fixture.state("studied").await;
-        let is_named = reason.starts_with("e refuses the job: unsupported: it has not signed");
-        assert!(state == JobState::Failed && is_named, "{reason}");
+        let names_agency = reason.starts_with("e refuses the job: unsupported: it has not signed");
+        assert!(state == JobState::Failed && names_agency, "{reason}");
     }
 }
 
 #[tokio::test]
-async fn a_card_that_comes_after_the_acceptance_is_stored_with_it() {
+async fn dataset_card_received_after_acceptance_is_stored_with_source_statement() {
     let (mut fixture, training_job, _) = HubFixture::with_training_and_query().await;
     let (card, signature) = published_card(&key(0), "a", "d");
     let hash = card_digest(&card);
@@ -381,12 +389,12 @@ async fn query_awaiting_approval_does_not_block_training() {
     let (mut fixture, training_job, query_job) = HubFixture::with_training_and_query().await;
     fixture.all_accept(training_job).await;
     fixture.refuse(2, query_job, RefusalCode::NotApproved).await;
-    assert_eq!(fixture.take_frames(), [ReceivedFrame::Keys(training_job)]);
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::KeyAgreement(training_job)]);
     fixture.all_accept(query_job).await;
     assert_eq!(
         fixture.take_frames(),
         [],
-        "its turn comes when the keys of the other are agreed on"
+        "the query waits until the training job's key agreement ends"
     );
 }
 
@@ -396,17 +404,17 @@ async fn query_awaiting_approval_yields_to_the_next_and_resumes() {
     let reported = fixture.hub.store.job("short").await.unwrap().unwrap().progress;
     assert!(reported.contains("not yet: e (not-approved)"), "{reported}");
     fixture.all_accept(next).await;
-    assert_eq!(fixture.take_frames(), [ReceivedFrame::Keys(next)]);
-    // Approved while the other one is answered.
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::KeyAgreement(next)]);
+    // The first query is approved while the second one runs.
     fixture.answer(4, first, JobDecision::Accepted).await;
     fixture.tick().await;
-    assert_eq!(fixture.take_frames(), [], "one at a time");
+    assert_eq!(fixture.take_frames(), [], "only one query runs at a time");
     fixture.cancel("next").await;
     fixture.tick().await;
     assert_eq!(
         fixture.take_frames(),
-        [ReceivedFrame::End(next), ReceivedFrame::Keys(first)],
-        "nobody is asked again"
+        [ReceivedFrame::End(next), ReceivedFrame::KeyAgreement(first)],
+        "the first query is not offered again"
     );
 }
 
@@ -434,7 +442,7 @@ async fn unaccepted_query_times_out_with_a_reason() {
 async fn unresponsive_agency_delays_the_next_query_only_until_timeout() {
     let (mut fixture, first) = HubFixture::with_two_queries().await;
     fixture.tick().await;
-    assert_eq!(fixture.take_frames(), [], "it has a moment");
+    assert_eq!(fixture.take_frames(), [], "the agency still has time to reply");
     fixture.hub.timeouts.step = 0;
     fixture.tick().await;
     let [ReceivedFrame::Offer(next)] = fixture.take_frames()[..] else {
@@ -447,7 +455,7 @@ async fn unresponsive_agency_delays_the_next_query_only_until_timeout() {
 async fn busy_agencies_are_reoffered_queries_when_a_query_ends() {
     let (mut fixture, first, next) = HubFixture::with_query_awaiting_approval().await;
     fixture.all_accept(next).await;
-    assert_eq!(fixture.take_frames(), [ReceivedFrame::Keys(next)]);
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::KeyAgreement(next)]);
     for agency in 0..AGENCIES.len() {
         fixture.refuse(agency, first, RefusalCode::Busy).await;
     }
@@ -466,15 +474,15 @@ async fn busy_agencies_are_periodically_reoffered_a_training_job() {
         fixture.refuse(agency, training_job, RefusalCode::Busy).await;
     }
     fixture.tick().await;
-    assert_eq!(fixture.take_frames(), [], "not with every tick");
+    assert_eq!(fixture.take_frames(), [], "the offer is not repeated on every tick");
     fixture.hub.last_busy_retry -= Duration::from_secs(61);
     fixture.tick().await;
     assert_eq!(fixture.take_frames(), [ReceivedFrame::Offer(training_job)]);
     fixture.all_accept(training_job).await;
-    assert_eq!(fixture.take_frames(), [ReceivedFrame::Keys(training_job)]);
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::KeyAgreement(training_job)]);
     fixture.hub.last_busy_retry -= Duration::from_secs(61);
     fixture.tick().await;
-    assert_eq!(fixture.take_frames(), [], "nobody is busy any more");
+    assert_eq!(fixture.take_frames(), [], "no agency is busy any more");
 }
 
 #[tokio::test]
@@ -509,11 +517,11 @@ async fn queries_awaiting_approval_survive_a_restart() {
     fixture.refuse(4, next, RefusalCode::NotApproved).await;
     fixture.all_accept(first).await;
     fixture.tick().await;
-    assert_eq!(fixture.take_frames(), [ReceivedFrame::Keys(first)]);
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::KeyAgreement(first)]);
     assert_eq!(fixture.state("next").await.0, JobState::Training);
 }
 
-/// Agencies refuse further queries as busy.
+/// The limit matters because agencies refuse further queries as busy.
 #[tokio::test]
 async fn waiting_query_limit_holds_across_a_restart() {
     let (mut fixture, _, mut newest) = HubFixture::with_query_awaiting_approval().await;
@@ -537,7 +545,7 @@ async fn waiting_query_limit_holds_across_a_restart() {
     assert_eq!(fixture.hub.jobs.len(), MAX_WAITING_QUERIES + 1);
 }
 
-/// Otherwise the agency refuses the job, which ends it for all agencies.
+/// An agency that has not received the study refuses the job, which ends the job for all agencies.
 #[tokio::test]
 async fn study_is_offered_before_the_job_that_names_it() {
     let (mut fixture, ..) = HubFixture::with_training_and_query().await;
@@ -560,14 +568,18 @@ async fn study_is_offered_before_the_job_that_names_it() {
         }
         for received in &mut fixture.received {
             let frames: Vec<_> = std::iter::from_fn(|| received.try_recv().ok()).collect();
-            let at = |is_it: fn(&ToNode) -> bool| frames.iter().position(is_it).unwrap();
-            let study = at(|frame| matches!(frame, ToNode::StudyOffer(_)));
-            assert!(study < at(|frame| matches!(frame, ToNode::JobOffer(_))), "{frames:?}");
+            let position_of =
+                |predicate: fn(&ToNode) -> bool| frames.iter().position(predicate).unwrap();
+            let study = position_of(|frame| matches!(frame, ToNode::StudyOffer(_)));
+            assert!(
+                study < position_of(|frame| matches!(frame, ToNode::JobOffer(_))),
+                "{frames:?}"
+            );
         }
     }
 }
 
-/// A node may lack the memory or the budget for both.
+/// A node may lack the memory or the privacy budget to run both jobs at once.
 #[tokio::test]
 async fn a_job_waits_for_agencies_that_are_busy_with_an_older_one_however_long_that_takes() {
     let (mut fixture, training_job, _) = HubFixture::with_training_and_query().await;

@@ -1,9 +1,10 @@
-//! The order of reservations in offers, and two jobs that wait for each other at nodes which ignore it.
+//! Tests of job ranks in offers, which tell nodes which reservation has priority, and of deadlocks at nodes that ignore
+//! the rank.
 
 use super::*;
 
-/// Two training jobs are offered. The first agency has accepted the older one, the second the younger one, and each is busy
-/// for the other job.
+/// Offers two training jobs that deadlock. The first agency accepts the older job, the second agency accepts the
+/// younger job, and each refuses the other job as busy.
 async fn deadlocked_jobs() -> (HubFixture, [u8; 32], [u8; 32]) {
     let (mut fixture, older, _) = HubFixture::with_training_and_query().await;
     fixture.cancel("short").await;
@@ -23,7 +24,7 @@ async fn deadlocked_jobs() -> (HubFixture, [u8; 32], [u8; 32]) {
     (fixture, older, younger)
 }
 
-/// The jobs and ranks of the offers that an agency has received since the last call.
+/// Returns the job hashes and ranks of the offers that an agency has received since the last call.
 fn offers(fixture: &mut HubFixture, agency: usize) -> Vec<([u8; 32], Option<u64>)> {
     let frames = std::iter::from_fn(|| fixture.received[agency].try_recv().ok());
     let offer = |frame| match frame {
@@ -37,11 +38,13 @@ fn offers(fixture: &mut HubFixture, agency: usize) -> Vec<([u8; 32], Option<u64>
 async fn the_younger_job_ends_if_nodes_answer_a_second_offer_as_before() {
     let (mut fixture, older, younger) = deadlocked_jobs().await;
     fixture.tick().await;
-    let [(first, Some(later))] = offers(&mut fixture, 0)[..] else { panic!("one offer expected") };
-    let [(second, Some(earlier))] = offers(&mut fixture, 1)[..] else {
+    let [(first, Some(younger_rank))] = offers(&mut fixture, 0)[..] else {
         panic!("one offer expected")
     };
-    assert!((first, second) == (younger, older) && earlier < later);
+    let [(second, Some(older_rank))] = offers(&mut fixture, 1)[..] else {
+        panic!("one offer expected")
+    };
+    assert!((first, second) == (younger, older) && older_rank < younger_rank);
     fixture.tick().await;
     assert_eq!(fixture.state("second").await.0, JobState::Training, "the nodes have yet to answer");
     fixture.refuse(0, younger, RefusalCode::Busy).await;
@@ -50,7 +53,7 @@ async fn the_younger_job_ends_if_nodes_answer_a_second_offer_as_before() {
     let (state, reason) = fixture.state("second").await;
     assert!(state == JobState::Failed && reason.contains("the node of b cannot"), "{reason}");
     assert_eq!(fixture.state("long").await.0, JobState::Training);
-    assert_eq!(offers(&mut fixture, 1), [(older, Some(earlier))]);
+    assert_eq!(offers(&mut fixture, 1), [(older, Some(older_rank))]);
 }
 
 #[tokio::test]

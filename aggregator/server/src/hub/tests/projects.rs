@@ -10,11 +10,11 @@ use crate::fixtures::projects::actor;
 const PROJECT: &str = "name = \"cardio\"\ntitle = \"charter\"\npurpose = \"Find out.\"\nmembers = []\n\
                        datasets = [\"d\"]\nepsilon = 9\nuntil = \"2999-01-01\"";
 
-/// The agency that is slow to join.
-const LAST: usize = AGENCIES.len() - 1;
+/// Index of the agency that joins the project last.
+const LAST_AGENCY: usize = AGENCIES.len() - 1;
 
 impl HubFixture {
-    /// Titles of the studies that an agency has received since the last call, and "job" for each job.
+    /// Returns the titles of the studies that an agency has received since the last call, and "job" for each job.
     fn offers(&mut self, agency: usize) -> Vec<String> {
         let frames = std::iter::from_fn(|| self.received[agency].try_recv().ok());
         let title = |frame| match frame {
@@ -60,25 +60,28 @@ async fn project_studies_and_jobs_are_offered_only_to_member_agencies() {
     let first = fixture.request_study("first").await;
     let job = format!("project = \"cardio\"\nstudy = \"{}\"{QUERY}", hex::encode(first));
     store.submit("next", "query-toy", &job, "local", 3, None).await.unwrap();
-    for agency in 0..LAST {
+    for agency in 0..LAST_AGENCY {
         fixture.answer_study(agency, charter, StudyAnswer::Approved).await;
     }
     assert_eq!(fixture.offers(0), ["charter", "first"]);
-    assert_eq!(fixture.offers(LAST), ["charter"]);
+    assert_eq!(fixture.offers(LAST_AGENCY), ["charter"]);
     for answer in [StudyAnswer::Waits, StudyAnswer::Refused] {
-        fixture.answer_study(LAST, charter, answer).await;
-        assert!(fixture.offers(LAST).is_empty());
+        fixture.answer_study(LAST_AGENCY, charter, answer).await;
+        assert!(fixture.offers(LAST_AGENCY).is_empty());
         assert!(fixture.state("next").await.1.starts_with("waiting for e to join project cardio"));
     }
     let spec = JobSpec::from_toml(&job).unwrap();
-    let before_job = |agency| fixture.hub.studies.offers_for(&spec, agency).len();
-    assert_eq!((before_job("a"), before_job("e")), (2, 1));
-    fixture.answer_study(LAST, first, StudyAnswer::Approved).await;
-    assert!(store.answers(&first).await.unwrap().is_empty(), "it was not asked");
+    let offers_before_job = |agency| fixture.hub.studies.offers_for(&spec, agency).len();
+    assert_eq!((offers_before_job("a"), offers_before_job("e")), (2, 1));
+    fixture.answer_study(LAST_AGENCY, first, StudyAnswer::Approved).await;
+    assert!(
+        store.answers(&first).await.unwrap().is_empty(),
+        "the study was not offered to the agency"
+    );
 
-    fixture.answer_study(LAST, charter, StudyAnswer::Approved).await;
-    assert_eq!(fixture.offers(LAST), ["first", "charter", "first", "job"]);
-    fixture.answer_study(LAST, first, StudyAnswer::Approved).await;
+    fixture.answer_study(LAST_AGENCY, charter, StudyAnswer::Approved).await;
+    assert_eq!(fixture.offers(LAST_AGENCY), ["first", "charter", "first", "job"]);
+    fixture.answer_study(LAST_AGENCY, first, StudyAnswer::Approved).await;
     fixture.cancel("next").await;
 
     // The agency leaves the project while it is disconnected from the aggregator.
@@ -86,9 +89,9 @@ async fn project_studies_and_jobs_are_offered_only_to_member_agencies() {
     fixture.request_study("second").await;
     fixture.connect(&[]).await;
     for study in [charter, first] {
-        fixture.answer_study(LAST, study, StudyAnswer::Refused).await;
+        fixture.answer_study(LAST_AGENCY, study, StudyAnswer::Refused).await;
     }
-    let mut offers = fixture.offers(LAST);
+    let mut offers = fixture.offers(LAST_AGENCY);
     offers.sort();
     assert_eq!(offers, ["charter", "first"]);
     assert_eq!(store.answers(&first).await.unwrap()[0].answer, "refused");

@@ -1,7 +1,8 @@
-//! One group's Kaplan-Meier curve, with a band that covers sampling error and noise.
+//! One group's Kaplan-Meier curve, with a confidence band that covers sampling error and privacy noise.
 //!
-//! The cumulative hazard `H = -ln S` is a smooth function of the cells. Its sampling variance and the variance of its
-//! noise both follow from its derivatives with respect to the cells; without weights the first is Greenwood's formula.
+//! The cumulative hazard `H = -ln S` is a smooth function of the cells (the entries of the published sum). Its sampling
+//! variance and the variance of its noise both follow from its derivatives with respect to the cells; without weights
+//! the sampling variance is Greenwood's formula.
 
 use serde::Serialize;
 use tributary_analyses::descriptive::CELLS_PER_INTERVAL;
@@ -10,18 +11,18 @@ use tributary_analyses::distributions::Z_95;
 use crate::descriptive::display::round_float_error;
 use crate::descriptive::totals::{Cell, MIN_COUNT_DEVIATIONS, score_interval};
 
-/// A curve ends where fewer records are at risk than this many standard deviations of the noise in their number.
+/// A curve ends when the number at risk falls below this many standard deviations of its noise.
 pub(super) const MIN_AT_RISK_DEVIATIONS: f64 = 4.0;
 
 /// One group's counts in one interval.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Interval {
     pub(super) events: Cell,
-    /// Censored records, each by the fraction of the interval in which it was observed.
+    /// The censored records, each weighted by the fraction of the interval during which it was observed.
     pub(super) observed: Cell,
-    /// The rest of the censored records.
+    /// The same censored records, each weighted by the remaining fraction of the interval.
     pub(super) unobserved: Cell,
-    /// The records of all later intervals.
+    /// The records whose event or censoring falls in a later interval.
     pub(super) later: Cell,
     /// The number of cells that `later` is the sum of.
     later_cells: usize,
@@ -79,7 +80,8 @@ impl Interval {
         self.later + self.observed + self.events + self.unobserved
     }
 
-    /// The number at risk of an event in the interval, in which censored records count in part.
+    /// Returns the effective number at risk in the interval, in which censored records count by their observed
+    /// fraction.
     pub(super) fn at_risk(&self) -> f64 {
         self.survivors() + self.events.sum
     }
@@ -100,13 +102,15 @@ impl Interval {
     }
 }
 
-/// Estimates the curve at the intervals' ends, for as long as enough records are at risk. `noise` is that of one cell.
+/// Estimates the curve at the intervals' ends, for as long as enough records are at risk. `noise` is the standard
+/// deviation of the noise in one cell.
 pub(super) fn estimate_curve(intervals: &[Interval], ends: &[f64], noise: f64) -> Vec<Point> {
     let mut points = Vec::new();
     let (mut hazards, mut lows, mut highs) = (Vec::new(), Vec::new(), Vec::new());
-    let start = intervals.first().map(Interval::entering).unwrap_or_default();
-    // `later_derivative` is the derivative of the hazard with respect to any cell of a later interval. The two
-    // variances are those that the cells up to this interval cause; the second is in units of the noise's variance.
+    let initial_at_risk = intervals.first().map(Interval::entering).unwrap_or_default();
+    // `later_derivative` is the derivative of the hazard with respect to any cell of a later interval. `past_sampling`
+    // and `past_noise` are the variances contributed by the cells up to this interval, the latter in units of one
+    // cell's noise variance.
     let (mut hazard, mut later_derivative, mut past_sampling, mut past_noise) =
         (0.0, 0.0, 0.0, 0.0);
     for (index, (interval, end)) in intervals.iter().zip(ends).enumerate() {
@@ -126,26 +130,28 @@ pub(super) fn estimate_curve(intervals: &[Interval], ends: &[f64], noise: f64) -
             past_sampling += derivative * derivative * cell.squared_weight_sum;
             past_noise += derivative * derivative;
         }
-        let sampling = (past_sampling
+        let sampling_variance = (past_sampling
             + later_derivative * later_derivative * interval.later.squared_weight_sum)
             .max(0.0);
         let noise_variance = noise
             * noise
             * (past_noise + later_derivative * later_derivative * interval.later_cells as f64);
         let (low, high, variance) = if noise > 0.0 {
-            // The sampling variance grows in proportion to the hazard. A hazard within its noise cannot give the factor.
+            // The sampling variance is proportional to the hazard. If the hazard is indistinguishable from noise,
+            // estimate the slope from the numbers at risk instead.
             let exceeds_noise = hazard > 2.0 * noise_variance.sqrt();
             let slope = if exceeds_noise {
-                sampling / hazard
+                sampling_variance / hazard
             } else {
-                start.squared_weight_sum.max(0.0) / (start.sum.max(at_risk) * at_risk)
+                initial_at_risk.squared_weight_sum.max(0.0)
+                    / (initial_at_risk.sum.max(at_risk) * at_risk)
             };
             let (low, high) = score_interval(hazard, slope, noise_variance);
-            (low, high, sampling + noise_variance)
+            (low, high, sampling_variance + noise_variance)
         } else if hazard > 0.0 && hazard.is_finite() {
-            // The log-log interval, which lifelines gives too.
-            let factor = (Z_95 * sampling.sqrt() / hazard).exp();
-            (hazard / factor, hazard * factor, sampling)
+            // Use the log-log interval, as the Python package lifelines does.
+            let factor = (Z_95 * sampling_variance.sqrt() / hazard).exp();
+            (hazard / factor, hazard * factor, sampling_variance)
         } else {
             (hazard, hazard, 0.0)
         };
@@ -168,8 +174,8 @@ pub(super) fn estimate_curve(intervals: &[Interval], ends: &[f64], noise: f64) -
         });
     }
     if noise > 0.0 {
-        // Noise can make a curve rise. Isotonic regression keeps the estimate between its bounds, and moves none of
-        // the three away from the true curve.
+        // Noise can make a survival curve rise. Isotonic regression keeps the estimate within its band, and moves
+        // neither the estimate nor the band's limits away from the true curve.
         [hazards, lows, highs] = [hazards, lows, highs].map(|values| non_decreasing(&values));
     }
     let survival = |hazard: f64| (-hazard.max(0.0)).exp();
@@ -182,20 +188,22 @@ pub(super) fn estimate_curve(intervals: &[Interval], ends: &[f64], noise: f64) -
     points
 }
 
-/// Returns the median. On a step curve it is the first time with a survival of at most one half. Otherwise it is
-/// interpolated, and its interval is widened to whole intervals of time, within which nothing is known.
+/// Returns the median survival time. On a step curve it is the first time at which survival is at most one half.
+/// Otherwise it is interpolated, and its confidence interval is widened to whole time intervals, because event times
+/// within an interval are unknown.
 pub(super) fn estimate_median(points: &[Point], is_step: bool) -> Median {
     // Returns the start and the end of the interval in which a line reaches one half, and the interpolated time.
     let crossing = |line: fn(&Point) -> f64| {
         let index = points.iter().position(|point| line(point) <= 0.5 + 1e-12)?;
         let previous = index.checked_sub(1).and_then(|index| points.get(index));
-        let ((start, before), point) =
+        let ((start, previous_survival), point) =
             (previous.map_or((0.0, 1.0), |point| (point.time, line(point))), points.get(index)?);
-        let within = start + (point.time - start) * (before - 0.5) / (before - line(point));
-        Some(if is_step { [point.time; 3] } else { [start, within, point.time] })
+        let interpolated = start
+            + (point.time - start) * (previous_survival - 0.5) / (previous_survival - line(point));
+        Some(if is_step { [point.time; 3] } else { [start, interpolated, point.time] })
     };
     Median {
-        estimate: crossing(|point| point.survival).map(|[_, within, _]| within),
+        estimate: crossing(|point| point.survival).map(|[_, interpolated, _]| interpolated),
         low: crossing(|point| point.low).map(|[start, _, _]| start),
         high: crossing(|point| point.high).map(|[_, _, end]| end),
     }

@@ -1,4 +1,4 @@
-//! The expected width of the bands, for `--plan`.
+//! Predicts the width of the survival curves' confidence bands, for `--plan`.
 
 use anyhow::Result;
 use serde_json::json;
@@ -11,7 +11,8 @@ use crate::descriptive::groups::assumed_weight;
 use crate::descriptive::totals::Cell;
 use crate::{Forecast, Report};
 
-/// Runs the estimator on groups in which half of the records have the event, evenly over the intervals.
+/// Runs the estimator on hypothetical groups in which half of the records have the event, spread evenly over the
+/// intervals.
 pub(super) fn report(survival: &Survival, forecast: &Forecast) -> Result<Report> {
     let context = &forecast.context;
     let ends = survival.interval_ends(context)?;
@@ -27,19 +28,19 @@ pub(super) fn report(survival: &Survival, forecast: &Forecast) -> Result<Report>
             estimate_curve(&Interval::from_cells(&cells.collect::<Vec<_>>()), &ends, noise);
         points.get(ends.len() - 1).map(|point| (point.high - point.low) / 2.0)
     };
-    let equal_share = forecast.rows as f64 / count_groups(&survival.groups, context)? as f64;
-    let sizes = [1.0, 10.0, 100.0].map(|divisor| (equal_share / divisor).round());
+    let mean_group_size = forecast.rows as f64 / count_groups(&survival.groups, context)? as f64;
+    let sizes = [1.0, 10.0, 100.0].map(|divisor| (mean_group_size / divisor).round());
     let sizes = sizes.into_iter().filter(|records| *records >= 1.0);
     let widths: Vec<_> = sizes
         .map(|records| (records, half_width(records, noise), half_width(records, 0.0)))
         .collect();
 
     let headings = ["records in a group", "95 % band", "without noise"];
-    let show =
+    let format_width =
         |width: Option<f64>| width.map_or("withheld".to_owned(), |width| format!("±{width:.4}"));
-    let rows = widths
-        .iter()
-        .map(|(records, noisy, exact)| [format_count(*records), show(*noisy), show(*exact)]);
+    let rows = widths.iter().map(|(records, noisy, exact)| {
+        [format_count(*records), format_width(*noisy), format_width(*exact)]
+    });
     let last_end = round_float_error(ends.last().copied().unwrap_or_default());
     let section = Section::new("Expected precision")
         .paragraph(format!("The curves have {} intervals up to {} = {last_end}.", ends.len(), survival.time))

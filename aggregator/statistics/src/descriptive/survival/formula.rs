@@ -4,12 +4,12 @@ use anyhow::{Result, anyhow, ensure};
 
 use crate::descriptive::groups::check_distinct;
 
-/// A formula's parts, before anything is known of the columns.
+/// A parsed formula, before its columns are checked against the schema.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Formula {
     pub(super) time: String,
     pub(super) event: String,
-    /// What follows `==` behind the event column.
+    /// The value that denotes an event, if the formula gives one as `event == value`.
     pub(super) event_level: Option<String>,
     pub(super) groups: Vec<String>,
 }
@@ -43,7 +43,8 @@ fn parse_parts(text: &str) -> Result<Formula, String> {
         _ => (event, None),
     };
     let terms = split_unquoted(right, "+").into_iter().filter(|term| *term != "1");
-    // Every grouping column is a factor, so R's and patsy's ways of saying so change nothing.
+    // Every grouping column is already a factor, so R's `factor(x)` and patsy's `C(x)` are accepted and have no
+    // effect.
     let groups = terms.map(|term| {
         column_name(call_argument(term, "factor").or(call_argument(term, "C")).unwrap_or(term))
     });
@@ -55,7 +56,7 @@ fn parse_parts(text: &str) -> Result<Formula, String> {
     })
 }
 
-/// Returns what stands in the brackets of `function(...)`.
+/// Returns the text inside the parentheses of `function(...)`.
 fn call_argument<'a>(text: &'a str, function: &str) -> Option<&'a str> {
     Some(text.strip_prefix(function)?.trim_start().strip_prefix('(')?.strip_suffix(')')?.trim())
 }
@@ -77,7 +78,7 @@ fn column_name(text: &str) -> Result<String, String> {
     }
 }
 
-/// Splits at the separators that stand outside quotation marks and backticks, and trims the parts.
+/// Splits at the separators outside quotation marks and backticks, and trims the parts.
 fn split_unquoted<'a>(text: &'a str, separator: &str) -> Vec<&'a str> {
     let (mut parts, mut start, mut open_quote) = (Vec::new(), 0, None);
     for (index, letter) in text.char_indices() {

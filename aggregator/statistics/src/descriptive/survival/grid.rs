@@ -1,4 +1,4 @@
-//! Chooses the intervals of time, from the options and the public description of the dataset.
+//! Chooses the time intervals (the grid) of a survival analysis, from the options and the dataset's public schema.
 
 use anyhow::{Result, bail, ensure};
 use tributary_analyses::descriptive::{
@@ -8,28 +8,29 @@ use tributary_analyses::descriptive::{
 use crate::descriptive::display::round_float_error;
 use crate::{ColumnKind, Schema};
 
-/// The most sums that the default grid takes without noise.
+/// Maximum length of the summed vector for the default grid of an analysis without noise.
 const MAX_DEFAULT_SUMS: usize = 250_000;
 
 /// The options that choose the intervals.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct GridArgs {
-    /// The width of the intervals of time. [default: a round width for up to 40 intervals; without noise, a very fine one]
+    /// The width of each time interval. [default: a round width that gives up to 40 intervals; without noise, a very
+    /// small width]
     #[arg(long, value_name = "WIDTH", conflicts_with_all = ["intervals", "breaks"])]
     every: Option<f64>,
-    /// The number of equal intervals of time. Each adds noise.
+    /// The number of equal time intervals. More intervals mean more noise.
     #[arg(long, value_name = "N", conflicts_with = "breaks", value_parser = clap::value_parser!(u32).range(1..))]
     intervals: Option<u32>,
-    /// The ends of the intervals of time, ascending.
+    /// The end points of the time intervals, in ascending order.
     #[arg(long, value_name = "T1,T2,...", value_delimiter = ',', conflicts_with = "until")]
     breaks: Vec<f64>,
-    /// The end of follow-up; later records are censored there. [default: the upper bound of the time column]
+    /// The end of follow-up; longer times are censored at this time. [default: the upper bound of the time column]
     #[arg(long, value_name = "TIME")]
     until: Option<f64>,
 }
 
 impl GridArgs {
-    /// Checks what needs no dataset.
+    /// Runs the checks that need no dataset.
     pub(super) fn check(&self) -> Result<()> {
         for (option, value) in [("--every", self.every), ("--until", self.until)] {
             ensure!(
@@ -91,7 +92,8 @@ impl GridArgs {
         if self.until.is_none() || ratio.fract() == 0.0 {
             return Ok(Intervals::Regular { width, count });
         }
-        // Follow-up must not go beyond --until. A long list of ends would not fit into a manifest.
+        // Follow-up must not extend beyond `--until`. A long list of explicit end points would not fit into a
+        // manifest, so a fine grid drops its partial last interval instead.
         if count as usize > MAX_NOISY_INTERVALS {
             return Ok(Intervals::Regular { width, count: count - 1 });
         }
@@ -101,18 +103,18 @@ impl GridArgs {
     }
 }
 
-/// Returns the most intervals of the default grid.
+/// Returns the maximum number of intervals in the default grid.
 fn default_count(schema: &Schema, groups: usize, is_weighted: bool) -> f64 {
     if schema.is_exact {
         let sums_per_interval = CELLS_PER_INTERVAL * groups * (1 + usize::from(is_weighted));
         return (MAX_DEFAULT_SUMS / sums_per_interval).min(MAX_EXACT_INTERVALS) as f64;
     }
-    // The variance of the noise grows with the number of intervals, so small groups get few.
+    // The variance of the noise grows with the number of intervals, so small groups get few intervals.
     let rows: f64 = schema.agencies.iter().map(|(_, rows)| *rows as f64).sum();
     ((rows / groups as f64).sqrt() / 4.0).clamp(8.0, 40.0)
 }
 
-/// Returns the least of 1, 2 or 5 times a power of ten that is at least `width`.
+/// Rounds `width` up to 1, 2 or 5 times a power of ten.
 fn round_width(width: f64) -> f64 {
     let power = 10_f64.powf(width.log10().floor());
     let mut candidates =

@@ -1,8 +1,8 @@
-//! The log-rank test, with the noise in its covariance.
+//! The log-rank test, with privacy noise included in its covariance.
 //!
 //! A group's score is its observed minus its expected events. The scores' covariance is the sum of a sampling part and
 //! a noise part. The sampling part is hypergeometric, or with weights the infinitesimal jackknife. The noise part
-//! follows from the scores' derivatives with respect to every cell.
+//! follows from the scores' derivatives with respect to every cell (entry) of the published sum.
 
 use serde::Serialize;
 use tributary_analyses::distributions::chi_square_p_value;
@@ -20,22 +20,23 @@ pub(super) struct LogRank {
 
 /// Tests whether the groups have the same hazard. Returns `None` unless two groups are at risk when an event occurs.
 pub(super) fn log_rank(groups: &[&[Interval]], noise: f64, is_weighted: bool) -> Option<LogRank> {
-    let size = groups.len();
-    let (mut scores, mut covariance) = (vec![0.0; size], Matrix::diagonal(size, 0.0));
+    let group_count = groups.len();
+    let (mut scores, mut covariance) = (vec![0.0; group_count], Matrix::diagonal(group_count, 0.0));
     // For each group, the scores' derivatives with respect to any of its cells in a later interval.
-    let mut later_derivatives = vec![vec![0.0; size]; size];
+    let mut later_derivatives = vec![vec![0.0; group_count]; group_count];
     let mut has_ended = false;
     for index in 0..groups.first()?.len() {
         let intervals: Vec<&Interval> =
             groups.iter().filter_map(|group| group.get(index)).collect();
         let at_risk: f64 = intervals.iter().map(|interval| interval.at_risk()).sum();
         let events: f64 = intervals.iter().map(|interval| interval.events.sum).sum();
-        // Beyond this point the shares are mostly noise. Later cells still add noise to the earlier numbers at risk.
+        // Once few records are at risk, the groups' shares of the risk set are mostly noise, so the scores stop
+        // accumulating. Later cells still add noise to the earlier numbers at risk.
         has_ended |= at_risk
             <= MIN_AT_RISK_DEVIATIONS
                 * intervals.first()?.at_risk_noise(noise)
-                * (size as f64).sqrt();
-        let shares: Vec<f64> =
+                * (group_count as f64).sqrt();
+        let risk_set_shares: Vec<f64> =
             intervals.iter().map(|interval| interval.at_risk() / at_risk).collect();
         let tie_correction = if at_risk > 1.0 {
             ((at_risk - events) / (at_risk - 1.0)).clamp(0.0, 1.0)
@@ -45,8 +46,9 @@ pub(super) fn log_rank(groups: &[&[Interval]], noise: f64, is_weighted: bool) ->
         for (group, (interval, later_derivatives)) in
             intervals.iter().zip(&mut later_derivatives).enumerate()
         {
-            let cell_variance =
-                |squares: f64| noise * noise + if is_weighted { squares } else { 0.0 };
+            let cell_variance = |squared_weight_sum: f64| {
+                noise * noise + if is_weighted { squared_weight_sum } else { 0.0 }
+            };
             add_outer_product(
                 &mut covariance,
                 cell_variance(interval.unobserved.squared_weight_sum),
@@ -54,7 +56,7 @@ pub(super) fn log_rank(groups: &[&[Interval]], noise: f64, is_weighted: bool) ->
             );
             let mut event_derivatives = later_derivatives.clone();
             if !has_ended && (events != 0.0 || noise > 0.0) {
-                let residual: Vec<f64> = shares
+                let residual: Vec<f64> = risk_set_shares
                     .iter()
                     .enumerate()
                     .map(|(other, share)| f64::from(other == group) - share)
@@ -83,12 +85,15 @@ pub(super) fn log_rank(groups: &[&[Interval]], noise: f64, is_weighted: bool) ->
         }
     }
     // The scores add up to 0, so one informative group is redundant.
-    let largest = (0..size).map(|group| covariance[(group, group)]).fold(0.0, f64::max);
-    let informative_groups: Vec<usize> =
-        (0..size).filter(|group| covariance[(*group, *group)] > 1e-12 * largest).skip(1).collect();
-    let original = |index: usize| informative_groups.get(index).copied().unwrap_or_default();
+    let largest_variance =
+        (0..group_count).map(|group| covariance[(group, group)]).fold(0.0, f64::max);
+    let informative_groups: Vec<usize> = (0..group_count)
+        .filter(|group| covariance[(*group, *group)] > 1e-12 * largest_variance)
+        .skip(1)
+        .collect();
+    let group_index = |index: usize| informative_groups.get(index).copied().unwrap_or_default();
     let inverse = Matrix::from_fn(informative_groups.len(), |row, column| {
-        covariance[(original(row), original(column))]
+        covariance[(group_index(row), group_index(column))]
     })
     .inverse()?;
     let scores: Vec<f64> =

@@ -1,4 +1,4 @@
-//! `tributary survival`: Kaplan-Meier curves by group, with bands and a log-rank test.
+//! `tributary survival`: Kaplan-Meier curves by group, with confidence bands and a log-rank test.
 
 mod curve;
 mod forecast;
@@ -77,7 +77,7 @@ impl Request for SurvivalArgs {
     }
 }
 
-/// Returns the cell of the event column that means an event.
+/// Returns the encoded value of the event column that denotes an event: a number, or a category's index.
 fn event_value(formula: &Formula, schema: &Schema) -> Result<f64> {
     let Formula { time, event, event_level, .. } = formula;
     let remedy = format!("say which value is the event, as in Surv({time}, {event} == VALUE)");

@@ -1,4 +1,4 @@
-//! The result of `survival` as tables, JSON, CSV and a figure.
+//! The result of `survival` as tables, JSON, CSV and a plot.
 
 use anyhow::Result;
 use serde_json::json;
@@ -17,12 +17,12 @@ use crate::descriptive::totals::{MIN_COUNT_DEVIATIONS, Totals};
 use crate::plot::{SurvivalPlot, SurvivalSeries, survival_curves};
 use crate::{Figure, Outcome, Report};
 
-/// The table and the figure label about this many times.
+/// Approximate number of time points that the table and the plot label.
 const LABELLED_TIMES: usize = 7;
 
 const TOO_FEW_RECORDS: &str = "too few records for this much noise";
 
-/// One group's result. It has no points if it is withheld.
+/// One group's survival curve. It has no points if it is withheld because noise dominates it.
 struct Curve {
     name: GroupName,
     intervals: Vec<Interval>,
@@ -36,8 +36,9 @@ struct Curve {
 struct Estimates<'a> {
     survival: &'a Survival,
     curves: Vec<Curve>,
-    test: Option<LogRank>,
-    /// Whether the times lie on the grid, or the grid is so fine that they nearly do.
+    log_rank_test: Option<LogRank>,
+    /// Whether curves are step functions: there is no noise, and the observed times lie on the grid or the grid is very
+    /// fine.
     is_step: bool,
     labelled_times: Vec<f64>,
 }
@@ -73,11 +74,11 @@ pub(crate) fn report(survival: &Survival, outcome: &Outcome) -> Result<Report> {
             "withheld": curve.points.is_empty().then_some(TOO_FEW_RECORDS), "points": curve.points,
         })
     });
-    let by: Vec<&String> = survival.groups.iter().map(|factor| &factor.column).collect();
+    let group_columns: Vec<&String> = survival.groups.iter().map(|factor| &factor.column).collect();
     let json = json!({
-        "analysis": "survival", "time": survival.time, "event": survival.event, "by": by, "weight": survival.weight,
+        "analysis": "survival", "time": survival.time, "event": survival.event, "by": group_columns, "weight": survival.weight,
         "formula": survival.title().split_once(": ").map(|(_, formula)| formula),
-        "curves": curves.collect::<Vec<_>>(), "log_rank": estimates.test, "left_out": totals.left_out,
+        "curves": curves.collect::<Vec<_>>(), "log_rank": estimates.log_rank_test, "left_out": totals.left_out,
     });
     Ok(Report {
         sections: vec![section, over_time],
@@ -134,16 +135,16 @@ impl<'a> Estimates<'a> {
         let times = if is_step {
             Scale::new((0.0, last_time), (0.0, 1.0)).ticks(LABELLED_TIMES)
         } else {
-            let later = ends
+            let later_ends = ends
                 .iter()
                 .copied()
                 .filter(|end| *end > 0.0 && round_float_error(*end) <= last_time);
-            let stride = later.clone().count().div_ceil(LABELLED_TIMES).max(1);
-            std::iter::once(0.0).chain(later).step_by(stride).collect()
+            let stride = later_ends.clone().count().div_ceil(LABELLED_TIMES).max(1);
+            std::iter::once(0.0).chain(later_ends).step_by(stride).collect()
         };
         let labelled_times =
             times.into_iter().map(round_float_error).filter(|time| *time <= last_time).collect();
-        Self { survival, curves, test, is_step, labelled_times }
+        Self { survival, curves, log_rank_test: test, is_step, labelled_times }
     }
 
     fn shown_curves(&self) -> impl Iterator<Item = &Curve> {
@@ -153,9 +154,12 @@ impl<'a> Estimates<'a> {
     /// Returns the number at risk at a time, and the survival with its band; `None` beyond the curve's end.
     fn at_time(&self, curve: &Curve, time: f64) -> Option<(f64, [f64; 3])> {
         let next = curve.points.iter().find(|point| point.time >= time)?;
-        let reached = curve.points.iter().take_while(|point| point.time <= time).last();
+        let last_point = curve.points.iter().take_while(|point| point.time <= time).last();
         let at_risk = if self.is_step || time == 0.0 { next.at_risk } else { next.remaining };
-        Some((at_risk, reached.map_or([1.0; 3], |point| [point.survival, point.low, point.high])))
+        Some((
+            at_risk,
+            last_point.map_or([1.0; 3], |point| [point.survival, point.low, point.high]),
+        ))
     }
 
     fn summary_table(&self) -> Table {
@@ -197,7 +201,7 @@ impl<'a> Estimates<'a> {
     }
 
     fn test_sentence(&self) -> String {
-        self.test.map_or_else(String::new, |LogRank { statistic, degrees_of_freedom, p_value }| {
+        self.log_rank_test.map_or_else(String::new, |LogRank { statistic, degrees_of_freedom, p_value }| {
             let p_value =
                 if p_value < 0.001 { "p < 0.001".to_owned() } else { format!("p = {p_value:.3}") };
             format!(
@@ -260,11 +264,11 @@ impl<'a> Estimates<'a> {
 
     fn warnings(&self, totals: &Totals) -> Vec<String> {
         let mut warnings = Vec::new();
-        let names = |is_named: fn(&Curve) -> bool| {
+        let names = |is_selected: fn(&Curve) -> bool| {
             let labels: Vec<&str> = self
                 .curves
                 .iter()
-                .filter(|curve| is_named(curve))
+                .filter(|curve| is_selected(curve))
                 .map(|curve| curve.name.label.as_str())
                 .collect();
             (!labels.is_empty()).then(|| labels.join("; "))
@@ -277,13 +281,13 @@ impl<'a> Estimates<'a> {
         }
         if let Some(names) = names(|curve| curve.records.is_some() && curve.events.is_none()) {
             warnings.push(format!(
-                "The number of events is withheld for {names}: noise could account for it. {remedy}"
+                "The number of events is withheld for {names}: it is indistinguishable from noise. {remedy}"
             ));
         }
         if self.curves.is_empty() {
             warnings.push("There is no curve, because no record passes the filter and has all the needed values.".to_owned());
         }
-        if self.test.is_none() && self.shown_curves().count() > 1 {
+        if self.log_rank_test.is_none() && self.shown_curves().count() > 1 {
             warnings.push("There is no log-rank test, because too few events occurred while two groups were at risk.".to_owned());
         }
         if let Some(count) = totals.left_out.filter(|count| *count > 0.0) {
@@ -297,7 +301,7 @@ impl<'a> Estimates<'a> {
     }
 }
 
-/// Writes a time with at most five significant digits.
+/// Formats a time with at most five significant digits.
 fn format_time(time: f64) -> String {
     format_fixed(time, decimals_for(time, 5)).parse().unwrap_or(time).to_string()
 }

@@ -1,4 +1,5 @@
-//! Tests of survival curves against lifelines' figures, and of their coverage by simulation.
+//! Tests of survival curves against reference values from the Python package lifelines, and of interval coverage by
+//! simulation.
 
 use super::*;
 use crate::descriptive::testing::{Random, Row, assert_close, covers, parse, run, schema};
@@ -44,7 +45,7 @@ fn exact_curves_equal_those_of_lifelines() {
     }
 }
 
-/// Both arms have the hazard 0.04, but arm b is smaller and censored much earlier.
+/// Simulates a cohort in which both arms have a hazard of 0.04, but arm b is smaller and is censored much earlier.
 fn cohort(random: &mut Random) -> Vec<Row> {
     let row = |index: u32| {
         let is_b = index.is_multiple_of(3);
@@ -96,9 +97,11 @@ fn a_group_that_noise_dominates_is_withheld() {
     let mut rows = cohort(&mut Random(2));
     rows.retain(|row| row[2] == 0.0 || row[4] < 0.1);
     let report = analyse(&["Surv(time, event) ~ arm"], &rows, 5.0, &mut Random(3)).unwrap();
-    let small = &report.json["curves"][1];
+    let small_group = &report.json["curves"][1];
     assert!(
-        small["n"].is_null() && small["withheld"].is_string() && report.json["log_rank"].is_null()
+        small_group["n"].is_null()
+            && small_group["withheld"].is_string()
+            && report.json["log_rank"].is_null()
     );
     assert!(report.warnings[0].contains("arm=b: too few records"), "{:?}", report.warnings);
 }
@@ -122,7 +125,7 @@ fn formulas_take_event_values_and_unusual_names() {
 
 #[test]
 fn mistakes_are_refused_with_a_remedy() {
-    let plain = "Surv(time, event) ~ 1";
+    let valid_formula = "Surv(time, event) ~ 1";
     for (options, expected) in [
         (&["Surv(time, event)"][..], "exactly one ~"),
         (&["time ~ arm"], "not Surv"),
@@ -136,10 +139,10 @@ fn mistakes_are_refused_with_a_remedy() {
         (&["Surv(time, stage) ~ 1"], "I, II, III"),
         (&["Surv(arm, event) ~ 1"], "duration"),
         (&["Surv(weight, event) ~ time"], "too many values"),
-        (&[plain, "--every", "1e-300"], "the limit is 200"),
-        (&[plain, "--every", "nan"], "positive number"),
-        (&[plain, "--breaks", "5,3"], "ascending"),
-        (&[plain, "--weight", "arm"], "column of numbers"),
+        (&[valid_formula, "--every", "1e-300"], "the limit is 200"),
+        (&[valid_formula, "--every", "nan"], "positive number"),
+        (&[valid_formula, "--breaks", "5,3"], "ascending"),
+        (&[valid_formula, "--weight", "arm"], "column of numbers"),
     ] {
         let error = analyse(options, &[], 1.0, &mut Random(0)).unwrap_err().to_string();
         assert!(error.contains(expected), "{options:?}: {error}");

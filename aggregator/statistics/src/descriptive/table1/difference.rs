@@ -9,7 +9,8 @@ use crate::descriptive::totals::{Cell, MIN_COUNT_DEVIATIONS, score_interval};
 /// The pooled variance must exceed this many standard deviations of its noise.
 const MIN_VARIANCE_DEVIATIONS: f64 = 4.0;
 
-/// A difference whose noise has a larger standard deviation says nothing about balance.
+/// Maximum standard deviation of the noise in a reported difference. A noisier difference is uninformative about
+/// covariate balance.
 const MAX_NOISE: f64 = 0.25;
 
 pub(super) const TOO_FEW_RECORDS: &str = "too few records";
@@ -19,38 +20,40 @@ const NO_VARIATION: &str = "the column does not vary within the groups";
 /// The estimate with the ends of its 95 % interval, or the reason why it is withheld.
 pub(super) type Difference = Result<[f64; 3], &'static str>;
 
-/// Returns the difference of the means, over the root of the mean of the two variances.
+/// Returns the difference of the means divided by the pooled standard deviation.
 pub(super) fn compare_means(group: &Moments, reference: &Moments) -> Difference {
-    let pooled = f64::midpoint(group.variance, reference.variance);
+    let pooled_variance = f64::midpoint(group.variance, reference.variance);
     let pooled_noise =
         (sum_squares(group.variance_noise) + sum_squares(reference.variance_noise)).sqrt() / 2.0;
-    if pooled.is_nan() {
+    if pooled_variance.is_nan() {
         return Err(TOO_FEW_RECORDS);
     }
-    if pooled <= MIN_VARIANCE_DEVIATIONS * pooled_noise {
+    if pooled_variance <= MIN_VARIANCE_DEVIATIONS * pooled_noise {
         return Err(if pooled_noise > 0.0 { TOO_MUCH_NOISE } else { NO_VARIATION });
     }
-    let estimate = (group.mean - reference.mean) / pooled.sqrt();
-    let variance_derivative = -estimate / (4.0 * pooled);
-    let (mut sampling, mut noise) = (0.0, 0.0);
+    let estimate = (group.mean - reference.mean) / pooled_variance.sqrt();
+    let variance_derivative = -estimate / (4.0 * pooled_variance);
+    let (mut sampling_variance, mut noise_variance) = (0.0, 0.0);
     for (moments, sign) in [(group, 1.0), (reference, -1.0)] {
-        sampling += moments.mean_sampling / pooled
-            + 2.0 * sign * variance_derivative * moments.sampling_covariance / pooled.sqrt()
+        sampling_variance += moments.mean_sampling / pooled_variance
+            + 2.0 * sign * variance_derivative * moments.sampling_covariance
+                / pooled_variance.sqrt()
             + variance_derivative * variance_derivative * moments.variance_sampling;
         let effects = moments.mean_noise.iter().zip(moments.variance_noise);
-        noise += effects
+        noise_variance += effects
             .map(|(mean, variance)| {
-                (sign * mean / pooled.sqrt() + variance_derivative * variance).powi(2)
+                (sign * mean / pooled_variance.sqrt() + variance_derivative * variance).powi(2)
             })
             .sum::<f64>();
     }
-    normal_interval(estimate, sampling, noise)
+    normal_interval(estimate, sampling_variance, noise_variance)
 }
 
 /// Returns the standardised difference of a categorical column, from the cells of its levels and of its unlisted values.
 /// With two levels it has the sign of the second level's difference; with more it is not negative.
 pub(super) fn compare_categories(group: &[Cell], reference: &[Cell], noise: f64) -> Difference {
-    // A level that noise dominates would divide by almost nothing. Such levels are merged, and dropped if still too rare.
+    // A level whose count is dominated by noise would give a denominator near zero. Such levels are merged, and
+    // dropped if still too rare.
     let is_common = |(a, b, variance): &(Cell, Cell, f64)| {
         a.sum + b.sum > MIN_COUNT_DEVIATIONS * (2.0 * variance).sqrt()
     };
@@ -60,7 +63,7 @@ pub(super) fn compare_categories(group: &[Cell], reference: &[Cell], noise: f64)
     let (mut levels, rare): (Vec<_>, Vec<_>) = levels.partition(is_common);
     levels.extend(
         rare.into_iter()
-            .reduce(|all, (a, b, variance)| (all.0 + a, all.1 + b, all.2 + variance))
+            .reduce(|merged, (a, b, variance)| (merged.0 + a, merged.1 + b, merged.2 + variance))
             .filter(is_common),
     );
     let group = Shares::new(levels.iter().map(|(cell, _, variance)| (*cell, *variance)).collect());
@@ -75,26 +78,30 @@ pub(super) fn compare_categories(group: &[Cell], reference: &[Cell], noise: f64)
 }
 
 fn compare_two_levels(group: &Shares, reference: &Shares) -> Difference {
-    let sides = [(group.share(1), 1.0), (reference.share(1), -1.0)];
-    let pooled = sides.iter().map(|((share, _), _)| share * (1.0 - share) / 2.0).sum::<f64>();
-    if pooled <= 0.0 {
+    let signed_shares = [(group.share(1), 1.0), (reference.share(1), -1.0)];
+    let pooled_variance =
+        signed_shares.iter().map(|((share, _), _)| share * (1.0 - share) / 2.0).sum::<f64>();
+    if pooled_variance <= 0.0 {
         return Err(NO_VARIATION);
     }
-    let estimate = sides.iter().map(|((share, _), sign)| sign * share).sum::<f64>() / pooled.sqrt();
-    let (mut sampling, mut noise) = (0.0, 0.0);
-    for ((share, variance), sign) in sides {
-        let derivative = sign / pooled.sqrt() - estimate * (1.0 - 2.0 * share) / (4.0 * pooled);
-        sampling += derivative * derivative * variance.sampling;
-        noise += derivative * derivative * variance.noise;
+    let estimate = signed_shares.iter().map(|((share, _), sign)| sign * share).sum::<f64>()
+        / pooled_variance.sqrt();
+    let (mut sampling_variance, mut noise_variance) = (0.0, 0.0);
+    for ((share, variance), sign) in signed_shares {
+        let derivative = sign / pooled_variance.sqrt()
+            - estimate * (1.0 - 2.0 * share) / (4.0 * pooled_variance);
+        sampling_variance += derivative * derivative * variance.sampling;
+        noise_variance += derivative * derivative * variance.noise;
     }
-    normal_interval(estimate, sampling, noise)
+    normal_interval(estimate, sampling_variance, noise_variance)
 }
 
-/// The Mahalanobis distance `D` of the two vectors of shares under their mean covariance. With `Q` as the sum over levels
-/// of the squared difference over the mean share, the Sherman-Morrison formula gives `D² = Q / (1 - Q / 4)`.
+/// Returns the Mahalanobis distance `D` between the two vectors of proportions under their mean covariance. Let `Q` be
+/// the sum over levels of the squared difference divided by the mean proportion. The Sherman-Morrison formula then
+/// gives `D² = Q / (1 - Q / 4)`.
 ///
-/// The estimate of `Q` is a non-central quadratic form. Errors raise its mean by the trace of their covariance: the
-/// estimate is corrected for the noise's part of that, and the interval for all of it.
+/// The estimate of `Q` is a non-central quadratic form. Sampling error and noise bias it upwards by the trace of their
+/// covariance. The estimate is corrected for the bias due to noise, and the interval for the total bias.
 fn compare_many_levels(group: &Shares, reference: &Shares) -> Difference {
     let (mut quadratic, mut trace, mut noise_trace, mut diagonal_squares) = (0.0, 0.0, 0.0, 0.0);
     let (mut group_derivatives, mut reference_derivatives) = (Vec::new(), Vec::new());
@@ -134,10 +141,10 @@ fn compare_many_levels(group: &Shares, reference: &Shares) -> Difference {
     Ok([estimate, low, high.max(estimate)].map(|q| (q / (1.0 - q / 4.0).max(1e-9)).sqrt()))
 }
 
-fn normal_interval(estimate: f64, sampling: f64, noise: f64) -> Difference {
-    if noise.sqrt() > MAX_NOISE * estimate.abs().max(1.0) {
+fn normal_interval(estimate: f64, sampling_variance: f64, noise_variance: f64) -> Difference {
+    if noise_variance.sqrt() > MAX_NOISE * estimate.abs().max(1.0) {
         return Err(TOO_MUCH_NOISE);
     }
-    let half_width = Z_95 * (sampling + noise).sqrt();
+    let half_width = Z_95 * (sampling_variance + noise_variance).sqrt();
     Ok([estimate, estimate - half_width, estimate + half_width])
 }

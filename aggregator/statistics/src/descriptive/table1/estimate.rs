@@ -1,4 +1,5 @@
-//! One group's means, standard deviations and shares, with their sampling variance and their noise.
+//! Estimates one group's means, standard deviations and shares (proportions), with the variances due to sampling and to
+//! privacy noise.
 
 use std::f64::consts::SQRT_2;
 
@@ -7,10 +8,11 @@ use tributary_analyses::distributions::Z_95;
 
 use crate::descriptive::totals::{Cell, MIN_COUNT_DEVIATIONS};
 
-/// A mean or a share needs a denominator of this many standard deviations of its noise.
+/// A mean or a share is reported only if its denominator exceeds this many standard deviations of the denominator's
+/// noise.
 pub(super) const MIN_DENOMINATOR_DEVIATIONS: f64 = 6.0;
 
-/// On the scale of [-1, 1], floating-point error can give a constant column a variance up to this.
+/// The largest variance that floating-point error can give a constant column, after scaling to [-1, 1].
 const ROUNDING_VARIANCE: f64 = 1e-12;
 
 /// Below this variance on the same scale, floating-point error hides the fourth moment.
@@ -30,8 +32,8 @@ pub(super) struct Moments {
     pub(super) variance_sampling: f64,
     /// The sampling covariance of the mean and the variance.
     pub(super) sampling_covariance: f64,
-    /// How one standard deviation of each of the three independent noises (in the sum, the squares and the count) moves
-    /// the mean.
+    /// The change in the mean caused by one standard deviation of each of three independent noise terms: in the sum,
+    /// the sum of squares and the count.
     pub(super) mean_noise: [f64; 3],
     /// The effect of the same three noise terms on the variance.
     pub(super) variance_noise: [f64; 3],
@@ -45,7 +47,7 @@ impl Moments {
         (min, max): (f64, f64),
         noise: f64,
     ) -> Option<Self> {
-        let (count, squares) = (
+        let (count, squared_weights) = (
             records.sum - missing.sum / SQRT_2,
             (records.squared_weight_sum - missing.squared_weight_sum / SQRT_2).max(0.0),
         );
@@ -54,40 +56,43 @@ impl Moments {
         if count <= (MIN_DENOMINATOR_DEVIATIONS * count_noise).max(1e-7 * records.sum.abs()) {
             return None;
         }
-        // The cells hold x in [-1, 1] and 2x² - 1.
+        // With values x scaled to [-1, 1], the first two cells hold the sums of x and of the Chebyshev polynomial
+        // 2x² - 1.
         let (mean, chebyshev, half_range) =
             (first.sum / count, second.sum / count, (max - min) / 2.0);
-        let inverse_size = squares / (count * count);
-        let bessel = if noise > 0.0 {
+        let inverse_effective_size = squared_weights / (count * count);
+        let bessel_correction = if noise > 0.0 {
             1.0
-        } else if inverse_size < 1.0 - 1e-6 {
-            1.0 / (1.0 - inverse_size)
+        } else if inverse_effective_size < 1.0 - 1e-6 {
+            1.0 / (1.0 - inverse_effective_size)
         } else {
             f64::NAN
         };
         let variance = (chebyshev + 1.0) / 2.0 - mean * mean;
         let [residual_squares, cubes, fourth_powers] = sum_central_powers(
-            squares,
+            squared_weights,
             [first, second, third, fourth].map(|cell| cell.squared_weight_sum),
             mean,
         );
         let residual_squares = residual_squares.max(0.0);
-        // A record with the residual r moves the mean by r and the variance by r² - variance. Noise can make the sums
-        // of their products impossible, so these are limited to what values within the bounds can give.
+        // A record with residual r has influence r on the mean and r² - variance on the variance. Noise can make the
+        // sums of their products infeasible, so these are clamped to the range that values within the bounds can
+        // produce.
         let (variance_squares, products) = if variance > MIN_VARIANCE_FOR_KURTOSIS {
             let fourth_powers = fourth_powers.min(residual_squares * (1.0 + mean.abs()).powi(2));
-            let own =
-                (fourth_powers - variance * (2.0 * residual_squares - variance * squares)).max(0.0);
-            let limit = (own * residual_squares).sqrt();
+            let influence_squares = (fourth_powers
+                - variance * (2.0 * residual_squares - variance * squared_weights))
+                .max(0.0);
+            let limit = (influence_squares * residual_squares).sqrt();
             (
-                own,
-                (cubes - variance * (first.squared_weight_sum - mean * squares))
+                influence_squares,
+                (cubes - variance * (first.squared_weight_sum - mean * squared_weights))
                     .max(-limit)
                     .min(limit),
             )
         } else {
-            // These are the values of a normal distribution.
-            (2.0 * variance * variance * squares, 0.0)
+            // Fall back to the moments of a normal distribution.
+            (2.0 * variance * variance * squared_weights, 0.0)
         };
         let variance_by_count = (2.0 * mean * mean - chebyshev / 2.0) * count_noise;
         Some(Self {
@@ -95,18 +100,22 @@ impl Moments {
             mean: min + half_range * (1.0 + mean.clamp(-1.0, 1.0)),
             variance: half_range
                 * half_range
-                * bessel
+                * bessel_correction
                 * if noise > 0.0 || variance > ROUNDING_VARIANCE { variance } else { 0.0 },
-            mean_sampling: half_range * half_range * bessel * residual_squares / (count * count),
-            variance_sampling: half_range.powi(4) * bessel * variance_squares / (count * count),
-            sampling_covariance: half_range.powi(3) * bessel * products / (count * count),
+            mean_sampling: half_range * half_range * bessel_correction * residual_squares
+                / (count * count),
+            variance_sampling: half_range.powi(4) * bessel_correction * variance_squares
+                / (count * count),
+            sampling_covariance: half_range.powi(3) * bessel_correction * products
+                / (count * count),
             mean_noise: [noise, 0.0, -mean * count_noise].map(|effect| effect * half_range / count),
             variance_noise: [-2.0 * mean * noise, noise / 2.0, variance_by_count]
                 .map(|effect| effect * half_range * half_range / count),
         })
     }
 
-    /// Returns the standard deviation of the values, unless noise could account for it or there is only one value.
+    /// Returns the standard deviation of the values, unless it is indistinguishable from noise or there is only one
+    /// value.
     pub(super) fn standard_deviation(&self) -> Option<f64> {
         (self.variance >= MIN_COUNT_DEVIATIONS * sum_squares(self.variance_noise).sqrt())
             .then(|| self.variance.sqrt())
@@ -138,8 +147,8 @@ pub(super) struct Shares {
     /// Each level's cell, with the variance of its noise.
     pub(super) levels: Vec<(Cell, f64)>,
     pub(super) total: f64,
-    total_squares: f64,
-    total_noise: f64,
+    total_squared_weights: f64,
+    total_noise_variance: f64,
 }
 
 /// The variance of an estimate, by its cause.
@@ -156,7 +165,7 @@ impl Variance {
 }
 
 impl Shares {
-    /// Returns `None` if there are too few records.
+    /// Creates the shares from each level's cell and noise variance. Returns `None` if there are too few records.
     pub(super) fn new(levels: Vec<(Cell, f64)>) -> Option<Self> {
         let total: f64 = levels.iter().map(|(cell, _)| cell.sum).sum();
         let total_squares = levels.iter().map(|(cell, _)| cell.squared_weight_sum).sum();
@@ -164,8 +173,8 @@ impl Shares {
         (total > MIN_DENOMINATOR_DEVIATIONS * total_noise.sqrt()).then_some(Self {
             levels,
             total,
-            total_squares,
-            total_noise,
+            total_squared_weights: total_squares,
+            total_noise_variance: total_noise,
         })
     }
 
@@ -173,30 +182,33 @@ impl Shares {
     pub(super) fn share(&self, level: usize) -> (f64, Variance) {
         let (cell, noise) = self.levels.get(level).copied().unwrap_or_default();
         let share = cell.sum / self.total;
-        let spread = |own: f64, all: f64| {
-            ((own * (1.0 - share).powi(2) + (all - own) * share * share) / self.total.powi(2))
-                .max(0.0)
+        let ratio_variance = |level_variance: f64, total_variance: f64| {
+            ((level_variance * (1.0 - share).powi(2)
+                + (total_variance - level_variance) * share * share)
+                / self.total.powi(2))
+            .max(0.0)
         };
         (
             share,
             Variance {
-                sampling: spread(cell.squared_weight_sum, self.total_squares),
-                noise: spread(noise, self.total_noise),
+                sampling: ratio_variance(cell.squared_weight_sum, self.total_squared_weights),
+                noise: ratio_variance(noise, self.total_noise_variance),
             },
         )
     }
 
-    /// Returns the 95 % interval of a level's share: Wilson's without noise, otherwise the normal one.
+    /// Returns the 95 % interval of a level's share: the Wilson score interval without noise, and the normal
+    /// approximation otherwise.
     pub(super) fn interval(&self, level: usize) -> (f64, f64) {
         let (share, variance) = self.share(level);
-        let inverse_size = if self.total_noise > 0.0 {
+        let inverse_effective_size = if self.total_noise_variance > 0.0 {
             0.0
         } else if variance.sampling > 0.0 {
             variance.sampling / (share * (1.0 - share))
         } else {
-            self.total_squares / self.total.powi(2)
+            self.total_squared_weights / self.total.powi(2)
         };
-        let shift = Z_95 * Z_95 * inverse_size / 2.0;
+        let shift = Z_95 * Z_95 * inverse_effective_size / 2.0;
         let half_width = (Z_95 * Z_95 * variance.total() + shift * shift).sqrt();
         let end = |offset: f64| ((share + shift + offset) / (1.0 + 2.0 * shift)).clamp(0.0, 1.0);
         (end(-half_width), end(half_width))

@@ -1,4 +1,4 @@
-//! The expected noise in a Table 1, for `--plan`.
+//! Predicts the noise in a Table 1 (the summary of a study population by group), for `--plan`.
 
 use anyhow::Result;
 use serde_json::json;
@@ -23,7 +23,7 @@ pub(super) fn report(summary: &Summary, forecast: &Forecast) -> Result<Report> {
         sum: share * records * weight,
         squared_weight_sum: share * records * weight * weight,
     };
-    let mut margins = vec![("n", "count", Some(Z_95 * noise))];
+    let mut noise_half_widths = vec![("n", "count", Some(Z_95 * noise))];
     for characteristic in &summary.characteristics {
         let (statistic, variance) = match characteristic {
             Characteristic::Number { min, max, .. } => {
@@ -41,31 +41,32 @@ pub(super) fn report(summary: &Summary, forecast: &Forecast) -> Result<Report> {
                 ("percent", shares.map(|shares| 1e4 * shares.share(0).1.noise))
             }
         };
-        margins.push((
+        noise_half_widths.push((
             characteristic.column(),
             statistic,
             variance.map(|variance| Z_95 * variance.sqrt()),
         ));
     }
-    let rows = |show: fn(Option<f64>) -> String| {
-        margins.iter().map(move |(column, statistic, margin)| {
-            vec![(*column).to_owned(), (*statistic).to_owned(), show(*margin)]
+    let rows = |format_width: fn(Option<f64>) -> String| {
+        noise_half_widths.iter().map(move |(column, statistic, half_width)| {
+            vec![(*column).to_owned(), (*statistic).to_owned(), format_width(*half_width)]
         })
     };
-    let shown = rows(|margin| {
-        margin.map_or("withheld".to_owned(), |margin| {
-            format!("±{}", format_fixed(margin, decimals_for(margin, 2)))
+    let formatted_rows = rows(|half_width| {
+        half_width.map_or("withheld".to_owned(), |half_width| {
+            format!("±{}", format_fixed(half_width, decimals_for(half_width, 2)))
         })
     });
     let table = Table {
         numeric_columns: 2..3,
-        ..Table::new_text("Expected noise", ["column", "figure", "noise (95 %)"]).rows(shown)
+        ..Table::new_text("Expected noise", ["column", "figure", "noise (95 %)"])
+            .rows(formatted_rows)
     };
     let section = Section::new("Expected precision")
         .table(table)
         .paragraph(format!("This is for a group of {} records. In a group of half the size, means and percentages have twice the noise.", format_count(records)))
         .paragraph(weight_note);
-    let objects = margins.iter().map(|(column, statistic, margin)| json!({"column": column, "statistic": statistic, "noise_half_width": margin}));
+    let objects = noise_half_widths.iter().map(|(column, statistic, half_width)| json!({"column": column, "statistic": statistic, "noise_half_width": half_width}));
     let header = ["column", "statistic", "noise_half_width"].map(str::to_owned).to_vec();
     Ok(Report {
         sections: vec![section],
@@ -73,7 +74,9 @@ pub(super) fn report(summary: &Summary, forecast: &Forecast) -> Result<Report> {
             json!({"analysis": "table1", "records_per_group": records, "widths": objects.collect::<Vec<_>>()}),
         ),
         csv: std::iter::once(header)
-            .chain(rows(|margin| margin.map(|margin| margin.to_string()).unwrap_or_default()))
+            .chain(rows(|half_width| {
+                half_width.map(|half_width| half_width.to_string()).unwrap_or_default()
+            }))
             .collect(),
         ..Report::default()
     })

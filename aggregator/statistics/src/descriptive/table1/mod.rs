@@ -20,7 +20,8 @@ pub struct Table1Args {
     /// The table, or the dataset's name in the catalogue.
     #[arg(value_name = "TABLE")]
     table: String,
-    /// The columns to summarise. Each adds noise to all. [default: all columns of numbers or listed texts]
+    /// The columns to summarise. Each additional column increases the noise in all of them. [default: all numeric and
+    /// categorical columns]
     #[arg(long, value_name = "A,B,...", value_delimiter = ',')]
     columns: Vec<String>,
     /// The column, or columns, whose groups are compared.
@@ -29,7 +30,7 @@ pub struct Table1Args {
     /// Numeric columns that hold codes, to be counted instead of averaged.
     #[arg(long, value_name = "A,B,...", value_delimiter = ',')]
     categorical: Vec<String>,
-    /// Narrower bounds for a numeric column, which reduce its noise. A value beyond them counts as the nearer one.
+    /// Narrower bounds for a numeric column, which reduce its noise. Values outside these bounds are clamped.
     #[arg(long, value_name = "COLUMN=LOW:HIGH", value_parser = parse_clip)]
     clip: Vec<Clip>,
     /// A column of survey weights.
@@ -83,7 +84,7 @@ impl Table1Args {
                     clip.map_or((min, max), |clip| (clip.low.max(min), clip.high.min(max)));
                 ensure!(
                     low < high,
-                    "--clip leaves nothing of {name}, which lies between {min} and {max}"
+                    "--clip does not overlap the range of {name}, which lies between {min} and {max}"
                 );
                 Ok(Characteristic::Number { column: name.clone(), min: low, max: high })
             }

@@ -1,4 +1,4 @@
-//! The result of `table1` as a formatted table, Markdown, CSV and JSON.
+//! Renders the result of `table1` (the summary of a study population by group) as a text table, Markdown, CSV and JSON.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use tributary_analyses::{Context, VariableKind};
 use tributary_render::{Section, Table, escape_markdown};
 
 use super::difference::Difference;
-use super::table::{Block, Entry, Figures, Group};
+use super::table::{CharacteristicBlock, Entry, Group, Table1Statistics};
 use crate::descriptive::display::{
     decimals_for, format_count, format_fixed, format_interval, into_fields,
 };
@@ -27,8 +27,8 @@ const WITHHELD: &str = "withheld";
 pub(crate) fn report(summary: &Summary, outcome: &Outcome) -> Result<Report> {
     let context = &outcome.context;
     let totals = Totals::decode(&summary.encoding(context)?, &outcome.sums)?;
-    let figures = Figures::new(summary, context, &totals);
-    let (rows, notes) = (formatted_rows(&figures), notes(summary, context, &figures));
+    let statistics = Table1Statistics::new(summary, context, &totals);
+    let (rows, notes) = (formatted_rows(&statistics), notes(summary, context, &statistics));
     let mut table = Table::new_text("Table 1", rows.first().cloned().unwrap_or_default())
         .rows(rows.iter().skip(1));
     table.numeric_columns = 2..table.headings.len();
@@ -37,8 +37,8 @@ pub(crate) fn report(summary: &Summary, outcome: &Outcome) -> Result<Report> {
     let mut markdown = table.markdown() + &markdown_notes;
     let mut sections = vec![Section::new("Table 1").table(table).paragraphs(&notes)];
 
-    let differences = listed_differences(&figures);
-    if pair_count(&figures) > 1 {
+    let differences = listed_differences(&statistics);
+    if pair_count(&statistics) > 1 {
         let pairs = differences.iter().map(|(block, reference, group, difference)| {
             [
                 block.column.clone(),
@@ -63,11 +63,11 @@ pub(crate) fn report(summary: &Summary, outcome: &Outcome) -> Result<Report> {
         })
     });
     let groups =
-        figures.groups.iter().map(|group| json!({"group": group.name.levels, "n": group.size}));
-    let by: Vec<&String> = summary.groups.iter().map(|factor| &factor.column).collect();
+        statistics.groups.iter().map(|group| json!({"group": group.name.levels, "n": group.size}));
+    let group_columns: Vec<&String> = summary.groups.iter().map(|factor| &factor.column).collect();
     let json = json!({
-        "analysis": "table1", "by": by, "weight": summary.weight, "groups": groups.collect::<Vec<_>>(),
-        "rows": figures.blocks.iter().flat_map(|block| block.lines.iter().flatten()).collect::<Vec<_>>(),
+        "analysis": "table1", "by": group_columns, "weight": summary.weight, "groups": groups.collect::<Vec<_>>(),
+        "rows": statistics.blocks.iter().flat_map(|block| block.lines.iter().flatten()).collect::<Vec<_>>(),
         "differences": differences.collect::<Vec<_>>(), "table": rows, "markdown": markdown, "left_out": totals.left_out,
     });
     Ok(Report {
@@ -75,51 +75,54 @@ pub(crate) fn report(summary: &Summary, outcome: &Outcome) -> Result<Report> {
         json: into_fields(json),
         csv: rows,
         figure: None,
-        warnings: warnings(&figures, &totals),
+        warnings: warnings(&statistics, &totals),
     })
 }
 
-fn pair_count(figures: &Figures) -> usize {
-    figures.blocks.first().map_or(0, |block| block.differences.len())
+fn pair_count(statistics: &Table1Statistics) -> usize {
+    statistics.blocks.first().map_or(0, |block| block.differences.len())
 }
 
-/// Returns the differences that are listed singly, each with its reference and its group.
-fn listed_differences(figures: &Figures) -> Vec<(&Block, &Group, &Group, Difference)> {
-    let lists_all = figures.groups.len() <= MAX_GROUPS_FOR_ALL_PAIRS + 1;
+/// Returns the pairwise standardised differences to list, each with its characteristic, reference group and compared
+/// group.
+fn listed_differences(
+    statistics: &Table1Statistics,
+) -> Vec<(&CharacteristicBlock, &Group, &Group, Difference)> {
+    let lists_all = statistics.groups.len() <= MAX_GROUPS_FOR_ALL_PAIRS + 1;
     let mut listed = Vec::new();
-    for block in &figures.blocks {
+    for block in &statistics.blocks {
         let first = block.differences.first().map(|(reference, ..)| *reference);
         for (reference, group, difference) in block
             .differences
             .iter()
             .filter(|(reference, ..)| lists_all || Some(*reference) == first)
         {
-            let pair = figures.groups.get(*reference).zip(figures.groups.get(*group));
+            let pair = statistics.groups.get(*reference).zip(statistics.groups.get(*group));
             listed.extend(pair.map(|(reference, group)| (block, reference, group, *difference)));
         }
     }
     listed
 }
 
-/// Returns the table for a paper, beginning with its header.
-fn formatted_rows(figures: &Figures) -> Vec<Vec<String>> {
-    let groups = &figures.groups;
+/// Returns the rows of the publication-ready table, beginning with its header.
+fn formatted_rows(statistics: &Table1Statistics) -> Vec<Vec<String>> {
+    let groups = &statistics.groups;
     let (pairs, count_noise) =
-        (pair_count(figures), groups.first().map_or(0.0, |overall| overall.noise));
+        (pair_count(statistics), groups.first().map_or(0.0, |overall| overall.noise));
     let row = |name: &str,
                level: &str,
                cells: Vec<String>,
                difference: &str,
                noise: &str|
      -> Vec<String> {
-        let extra = [(pairs > 0, difference), (count_noise > 0.0, noise)]
+        let optional_cells = [(pairs > 0, difference), (count_noise > 0.0, noise)]
             .into_iter()
             .filter(|(is_shown, _)| *is_shown);
         [name, level]
             .map(str::to_owned)
             .into_iter()
             .chain(cells)
-            .chain(extra.map(|(_, text)| text.to_owned()))
+            .chain(optional_cells.map(|(_, text)| text.to_owned()))
             .collect()
     };
     let labels = groups.iter().map(|group| group.name.label.clone()).collect();
@@ -135,7 +138,7 @@ fn formatted_rows(figures: &Figures) -> Vec<Vec<String>> {
         ),
         row("n", "", sizes, "", &count_noise_text),
     ];
-    for block in &figures.blocks {
+    for block in &statistics.blocks {
         for (index, line) in block.lines.iter().enumerate() {
             let Some(overall) = line.first() else { continue };
             let (statistic, unit, decimals) = match overall.level {
@@ -183,7 +186,7 @@ fn formatted_rows(figures: &Figures) -> Vec<Vec<String>> {
     rows
 }
 
-/// Writes a count, or the bound below which a withheld count lies in 39 of 40 cases.
+/// Formats a count, or a one-sided 97.5 % upper bound if the count is withheld.
 fn format_count_or_bound(count: Option<f64>, group: &Group) -> String {
     count.map_or_else(
         || format!("<{}", format_count(((MIN_COUNT_DEVIATIONS + Z_95) * group.noise).ceil())),
@@ -192,14 +195,15 @@ fn format_count_or_bound(count: Option<f64>, group: &Group) -> String {
 }
 
 fn format_entry(entry: &Entry, group: &Group, decimals: usize) -> String {
-    let absent = if group.noise > 0.0 { WITHHELD } else { "-" };
-    let number =
-        |value: Option<f64>| value.map_or(absent.to_owned(), |value| format_fixed(value, decimals));
+    let placeholder = if group.noise > 0.0 { WITHHELD } else { "-" };
+    let number = |value: Option<f64>| {
+        value.map_or(placeholder.to_owned(), |value| format_fixed(value, decimals))
+    };
     match (&entry.level, entry.count) {
         (Some(_), Some(count)) => format!("{} ({})", format_count(count), number(entry.percent)),
         (Some(_), None) => format_count_or_bound(None, group),
         (None, Some(_)) => format!("{} ({})", number(entry.mean), number(entry.sd)),
-        (None, None) => absent.to_owned(),
+        (None, None) => placeholder.to_owned(),
     }
 }
 
@@ -207,22 +211,22 @@ fn format_difference(difference: Difference) -> String {
     difference.map_or(WITHHELD.to_owned(), |values| format_interval(values, 3))
 }
 
-/// Writes the difference of two groups, or the mean absolute difference over all pairs of more.
-fn format_balance(block: &Block) -> String {
+/// Formats the standardised difference of two groups, or with more groups the mean absolute difference over all pairs.
+fn format_balance(block: &CharacteristicBlock) -> String {
     if let [(_, _, only)] = block.differences[..] {
         return format_difference(only);
     }
-    let sizes = block
+    let absolute_differences = block
         .differences
         .iter()
         .map(|(_, _, difference)| difference.map(|[estimate, ..]| estimate.abs()));
-    sizes
+    absolute_differences
         .sum::<Result<f64, _>>()
         .map_or(WITHHELD.to_owned(), |sum| format_fixed(sum / block.differences.len() as f64, 3))
 }
 
 /// Returns the footnotes.
-fn notes(summary: &Summary, context: &Context, figures: &Figures) -> Vec<String> {
+fn notes(summary: &Summary, context: &Context, statistics: &Table1Statistics) -> Vec<String> {
     let mut notes = Vec::new();
     if summary
         .characteristics
@@ -231,14 +235,15 @@ fn notes(summary: &Summary, context: &Context, figures: &Figures) -> Vec<String>
     {
         notes.push("Percentages are of the records that have a value.".to_owned());
     }
-    if pair_count(figures) > 0 {
+    if pair_count(statistics) > 0 {
         notes.push("SMD: standardised mean difference, the later group minus the earlier; it has no sign for more than two levels.".to_owned());
     }
     if !context.is_exact {
-        notes.push("Figures include privacy noise, so counts need not add up. Noise: its largest 95 % margin in the row.".to_owned());
-        notes.push("Intervals cover sampling error and noise. Counts that noise could account for are given as a bound.".to_owned());
+        notes.push("Statistics include privacy noise, so counts need not add up. The Noise column gives the largest 95 % noise \
+         margin in the row.".to_owned());
+        notes.push("Intervals cover sampling error and noise. Counts that are indistinguishable from noise are given as an upper bound.".to_owned());
     }
-    if let Some(count) = figures.ungrouped {
+    if let Some(count) = statistics.ungrouped {
         notes.push(format!(
             "Overall includes {} whose group is missing or not listed.",
             format_count(count)
@@ -257,12 +262,12 @@ fn notes(summary: &Summary, context: &Context, figures: &Figures) -> Vec<String>
     notes
 }
 
-/// Says which figures are withheld, and why.
-fn warnings(figures: &Figures, totals: &Totals) -> Vec<String> {
+/// Returns warnings that list the withheld statistics and the reasons.
+fn warnings(statistics: &Table1Statistics, totals: &Totals) -> Vec<String> {
     let mut columns_by_reason: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
-    for block in &figures.blocks {
+    for block in &statistics.blocks {
         let entries =
-            block.lines.iter().flatten().filter_map(|entry| Some(("Figures", entry.withheld?)));
+            block.lines.iter().flatten().filter_map(|entry| Some(("Statistics", entry.withheld?)));
         let differences = block
             .differences
             .iter()
@@ -274,8 +279,8 @@ fn warnings(figures: &Figures, totals: &Totals) -> Vec<String> {
             }
         }
     }
-    let sentences = columns_by_reason.iter().map(|((what, reason), columns)| {
-        format!("{what} of {} are withheld: {reason}.", columns.join(", "))
+    let sentences = columns_by_reason.iter().map(|((statistic_kind, reason), columns)| {
+        format!("{statistic_kind} of {} are withheld: {reason}.", columns.join(", "))
     });
     let mut warnings: Vec<String> = sentences.collect();
     if !warnings.is_empty() && totals.noise > 0.0 {

@@ -1,4 +1,5 @@
-//! All figures of a Table 1 in long form, read from the published sum.
+//! Computes all statistics of a Table 1 (the summary of a study population by group) from the published sum, in long
+//! format.
 
 use std::f64::consts::SQRT_2;
 
@@ -13,20 +14,20 @@ use crate::descriptive::display::round_float_error;
 use crate::descriptive::groups::{GroupName, group_names, level_names};
 use crate::descriptive::totals::{Cell, MIN_COUNT_DEVIATIONS, Totals};
 
-/// The level of values that a column does not list.
+/// The level that collects the values missing from a column's public list.
 const OTHER_LEVEL: &str = "(other)";
 
 /// A column of the table: all records, or one group.
 pub(super) struct Group {
     pub(super) name: GroupName,
-    /// The number of records; `None` if noise could account for it.
+    /// The number of records; `None` if it is indistinguishable from noise.
     pub(super) size: Option<f64>,
-    /// The standard deviation of the noise in each cell.
+    /// The standard deviation of the noise in each of the group's cells (entries of the published sum).
     pub(super) noise: f64,
     cells: Vec<Cell>,
 }
 
-/// The figures of one group for a numeric column, or for one level of a categorical column.
+/// The statistics of one group for a numeric column, or for one level of a categorical column.
 #[derive(Debug, Clone, Default, Serialize)]
 pub(super) struct Entry {
     pub(super) column: String,
@@ -43,54 +44,56 @@ pub(super) struct Entry {
     /// The half-width that noise alone would give that interval.
     pub(super) noise: Option<f64>,
     pub(super) missing: Option<f64>,
-    /// Why a figure is `None`.
+    /// The reason why a statistic is withheld.
     pub(super) withheld: Option<&'static str>,
 }
 
-/// One characteristic's figures.
-pub(super) struct Block {
+/// The statistics of one characteristic (summarised column).
+pub(super) struct CharacteristicBlock {
     pub(super) column: String,
-    /// One line for a numeric column, or one for each level. A line has an entry for each of [`Figures::groups`].
+    /// One line for a numeric column, or one for each level. A line has an entry for each of
+    /// [`Table1Statistics::groups`].
     pub(super) lines: Vec<Vec<Entry>>,
-    /// For each pair of groups their indices, the reference first, and their difference.
+    /// For each pair of groups: the reference group's index, the other group's index, and their standardised
+    /// difference.
     pub(super) differences: Vec<(usize, usize, Difference)>,
 }
 
 /// The whole table.
-pub(super) struct Figures {
+pub(super) struct Table1Statistics {
     /// All records, followed by the groups.
     pub(super) groups: Vec<Group>,
-    pub(super) blocks: Vec<Block>,
+    pub(super) blocks: Vec<CharacteristicBlock>,
     /// The number of records whose group is missing or not listed, if it is clearly above 0.
     pub(super) ungrouped: Option<f64>,
 }
 
-impl Figures {
+impl Table1Statistics {
     pub(super) fn new(summary: &Summary, context: &Context, totals: &Totals) -> Self {
         let names = if summary.groups.is_empty() {
             Vec::new()
         } else {
             group_names(&summary.groups, context)
         };
-        let parts: Vec<&[Cell]> =
+        let group_cells: Vec<&[Cell]> =
             totals.cells.chunks(totals.cells.len() / (names.len() + 1)).collect();
-        let add = |all: Vec<Cell>, part: Vec<Cell>| {
-            all.into_iter().zip(part).map(|(a, b)| a + b).collect()
+        let add = |total: Vec<Cell>, part: Vec<Cell>| {
+            total.into_iter().zip(part).map(|(a, b)| a + b).collect()
         };
-        let overall = parts.iter().map(|part| part.to_vec()).reduce(add).unwrap_or_default();
+        let overall = group_cells.iter().map(|part| part.to_vec()).reduce(add).unwrap_or_default();
         let mut groups = vec![Group::new(
             GroupName::overall(),
             overall,
-            totals.noise * (parts.len() as f64).sqrt(),
+            totals.noise * (group_cells.len() as f64).sqrt(),
         )];
         let last_size =
-            parts.last().and_then(|part| count_above_noise(part.first()?.sum, totals.noise));
+            group_cells.last().and_then(|part| count_above_noise(part.first()?.sum, totals.noise));
         let ungrouped = last_size.filter(|size| *size > 0.0 && !names.is_empty());
-        let listed = names
+        let listed_groups = names
             .into_iter()
-            .zip(&parts)
+            .zip(&group_cells)
             .map(|(name, part)| Group::new(name, part.to_vec(), totals.noise));
-        groups.extend(listed.filter(|group| group.size != Some(0.0)));
+        groups.extend(listed_groups.filter(|group| group.size != Some(0.0)));
 
         let mut offset = 1;
         let block = |characteristic: &Characteristic| {
@@ -135,7 +138,7 @@ impl Group {
     }
 }
 
-/// Returns a count, unless noise could account for it.
+/// Returns a count, or `None` if it is indistinguishable from noise.
 fn count_above_noise(count: f64, noise: f64) -> Option<f64> {
     (count >= MIN_COUNT_DEVIATIONS * noise)
         .then(|| if noise > 0.0 { round_float_error(count) } else { (count * 1e4).round() / 1e4 })
@@ -146,7 +149,7 @@ fn compare_pairs(
     groups: &[Group],
     compare: impl Fn(usize, usize) -> Difference,
 ) -> Vec<(usize, usize, Difference)> {
-    let shown = || {
+    let shown_groups = || {
         groups
             .iter()
             .enumerate()
@@ -154,13 +157,18 @@ fn compare_pairs(
             .filter(|(_, group)| group.size.is_some())
             .map(|(index, _)| index)
     };
-    let pairs = shown().flat_map(|reference| {
-        shown().filter(move |group| *group > reference).map(move |group| (reference, group))
+    let pairs = shown_groups().flat_map(|reference| {
+        shown_groups().filter(move |group| *group > reference).map(move |group| (reference, group))
     });
     pairs.map(|(reference, group)| (reference, group, compare(reference, group))).collect()
 }
 
-fn numeric_block(column: &str, bounds: (f64, f64), groups: &[Group], offset: usize) -> Block {
+fn numeric_block(
+    column: &str,
+    bounds: (f64, f64),
+    groups: &[Group],
+    offset: usize,
+) -> CharacteristicBlock {
     let estimate = |group: &Group| {
         Moments::new(
             group.cell(0),
@@ -203,10 +211,15 @@ fn numeric_block(column: &str, bounds: (f64, f64), groups: &[Group], offset: usi
             _ => Err(TOO_FEW_RECORDS),
         }
     });
-    Block { column: column.to_owned(), lines: vec![entries.collect()], differences }
+    CharacteristicBlock { column: column.to_owned(), lines: vec![entries.collect()], differences }
 }
 
-fn category_block(column: &str, levels: &[String], groups: &[Group], offset: usize) -> Block {
+fn category_block(
+    column: &str,
+    levels: &[String],
+    groups: &[Group],
+    offset: usize,
+) -> CharacteristicBlock {
     let cells = |group: &Group| -> Vec<Cell> {
         (0..=levels.len()).map(|level| group.cell(offset + level)).collect()
     };
@@ -248,7 +261,7 @@ fn category_block(column: &str, levels: &[String], groups: &[Group], offset: usi
             groups.get(group).zip(groups.get(reference)).ok_or(TOO_FEW_RECORDS)?;
         difference::compare_categories(&cells(group), &cells(reference), group.noise)
     });
-    Block {
+    CharacteristicBlock {
         column: column.to_owned(),
         lines: names.iter().enumerate().map(line).collect(),
         differences,

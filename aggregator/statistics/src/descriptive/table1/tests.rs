@@ -1,4 +1,4 @@
-//! Tests of Table 1 against the figures of Python's `tableone`, and of its intervals by simulation.
+//! Tests of Table 1 against reference values from Python's `tableone`, and of interval coverage by simulation.
 
 use super::*;
 use crate::descriptive::testing::{Random, Row, assert_close, covers, parse, run};
@@ -8,8 +8,8 @@ fn analyse(options: &str, rows: &[Row], noise: f64, random: &mut Random) -> Resu
         .report()
 }
 
-/// Thirty rows in a fixed pattern, of which one lacks its time.
-fn pattern() -> Vec<Row> {
+/// Returns 30 deterministic rows, one of which has a missing time.
+fn fixed_rows() -> Vec<Row> {
     let row =
         |i: u32| [i * i % 37, u32::from(i % 5 < 1 + i % 2), i % 2, i * i % 7 % 3, 1].map(f64::from);
     let mut rows: Vec<Row> = (0..30).map(row).collect();
@@ -18,10 +18,10 @@ fn pattern() -> Vec<Row> {
 }
 
 #[test]
-fn exact_figures_equal_those_of_tableone() {
+fn exact_statistics_match_tableone() {
     let report = analyse(
         "--by arm --columns time,event,stage --categorical event",
-        &pattern(),
+        &fixed_rows(),
         0.0,
         &mut Random(0),
     )
@@ -59,7 +59,7 @@ fn a_column_that_is_constant_in_each_group_has_no_difference() {
 #[test]
 fn a_weight_counts_like_copies_of_its_record() {
     let weighted: Vec<Row> =
-        pattern().into_iter().map(|[a, b, c, d, _]| [a, b, c, d, d + 1.0]).collect();
+        fixed_rows().into_iter().map(|[a, b, c, d, _]| [a, b, c, d, d + 1.0]).collect();
     let copies: Vec<Row> = weighted.iter().flat_map(|row| vec![*row; row[4] as usize]).collect();
     let rows = |options, rows: &[Row]| {
         analyse(options, rows, 0.0, &mut Random(0)).unwrap().json["rows"]
@@ -76,7 +76,7 @@ fn a_weight_counts_like_copies_of_its_record() {
         assert_close(&weighted[field], copies[field].as_f64().unwrap());
         assert!(
             weighted["high"].as_f64() > copies["high"].as_f64(),
-            "copies are not new information"
+            "a weighted record must give a wider interval than independent copies"
         );
     }
 }
@@ -84,9 +84,10 @@ fn a_weight_counts_like_copies_of_its_record() {
 #[test]
 fn intervals_cover_sampling_error_and_noise() {
     const REPEATS: u32 = 300;
-    // Times are uniform over a range of 30, shifted by 5 in arm b. Events have the chances 0.3 and 0.5, and the stages
-    // the shares (1/3, 1/3, 1/3) and (1/2, 1/4, 1/4), for which Q is 4/35.
-    let truths = [5.0 / 75_f64.sqrt(), 0.2 / 0.23_f64.sqrt(), (4.0_f64 / 34.0).sqrt()];
+    // Times are uniform over a range of 30, shifted by 5 in arm b. The arms have event probabilities 0.3 and 0.5, and
+    // stage proportions (1/3, 1/3, 1/3) and (1/2, 1/4, 1/4), for which the quadratic form Q of `compare_many_levels`
+    // is 4/35.
+    let true_differences = [5.0 / 75_f64.sqrt(), 0.2 / 0.23_f64.sqrt(), (4.0_f64 / 34.0).sqrt()];
     for (weight, noise) in [("", 0.0), ("", 5.0), (" --weight weight", 2.0)] {
         let (mut random, mut covered) = (Random(4), [0_u32; 5]);
         for _ in 0..REPEATS {
@@ -116,7 +117,7 @@ fn intervals_cover_sampling_error_and_noise() {
             .unwrap()
             .json;
             let differences =
-                (0..3).map(|index| covers(&json["differences"][index], truths[index]));
+                (0..3).map(|index| covers(&json["differences"][index], true_differences[index]));
             let hits =
                 differences.chain([covers(&json["rows"][1], 15.0), covers(&json["rows"][7], 30.0)]);
             covered.iter_mut().zip(hits).for_each(|(count, is_hit)| *count += u32::from(is_hit));
@@ -130,7 +131,8 @@ fn intervals_cover_sampling_error_and_noise() {
 
 #[test]
 fn the_interval_of_a_difference_allows_for_heavy_tails() {
-    // Times are uniform over a range of 2 and shifted by 3 in arm b. One in fifty is 30 larger.
+    // Times are uniform over a range of 2 and shifted by 3 in arm b. One time in fifty is an outlier that is larger
+    // by 30.
     let truth = 3.0 / (1.0_f64 / 3.0 + 900.0 * 0.02 * 0.98).sqrt();
     for (weight, noise) in [("", 0.0), ("", 0.5), (" --weight weight", 0.0)] {
         let (mut random, mut covered) = (Random(6), 0);
@@ -155,9 +157,9 @@ fn the_interval_of_a_difference_allows_for_heavy_tails() {
 }
 
 #[test]
-fn figures_that_noise_dominates_are_withheld() {
+fn statistics_dominated_by_noise_are_withheld() {
     let report =
-        analyse("--by arm --columns time,stage", &pattern(), 20.0, &mut Random(5)).unwrap();
+        analyse("--by arm --columns time,stage", &fixed_rows(), 20.0, &mut Random(5)).unwrap();
     let rows = report.json["rows"].as_array().unwrap();
     assert!(rows.iter().all(|row| row["mean"].is_null()
         && row["percent"].is_null()
@@ -176,7 +178,7 @@ fn mistakes_are_refused_with_a_remedy() {
         ("--columns time,time", "twice"),
         ("--columns age", "its columns are"),
         ("--columns arm --by time", "too many values"),
-        ("--columns time --clip time=50:60", "leaves nothing"),
+        ("--columns time --clip time=50:60", "does not overlap"),
         ("--columns time --clip time=9", "two ascending numbers"),
         ("--columns arm --clip arm=0:1", "counted by category"),
         ("--columns time --categorical event", "add it to --columns"),

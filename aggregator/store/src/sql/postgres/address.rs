@@ -15,16 +15,17 @@ pub(crate) const APPLICATION: &str = "tributary-aggregator";
 const ADDRESS_FORMAT: &str =
     "an address like postgres://USER@HOST:5432/DATABASE, with ?host=/FOLDER for a socket";
 
-/// A PostgreSQL database. Off this machine the connection is encrypted, and the server's certificate and name are
-/// checked. It holds no secret: files are read when connections are made.
+/// The address and TLS settings of a PostgreSQL database. A connection to another machine is encrypted, and the
+/// server's certificate and name are verified. This struct holds no secret, because secret files are read when a
+/// connection is made.
 #[derive(Clone)]
 pub struct Server {
-    /// Names, addresses or the folder of a socket, each with its port; never empty. Of several, the one that accepts
-    /// writes is used.
+    /// Host names, IP addresses or Unix socket directories, each with its port; never empty. If there are several, the
+    /// host that accepts writes is used.
     hosts: Vec<(String, u16)>,
     user: String,
     database: String,
-    /// Whether TLS is used on this machine, too.
+    /// Whether verified TLS is also used for loopback connections.
     always_verified: bool,
     authority: Option<PathBuf>,
     password_file: Option<PathBuf>,
@@ -100,10 +101,10 @@ impl Server {
         Self { client_certificate: Some([certificate, key]), always_verified: true, ..self }
     }
 
-    /// The options for each host, with the password as its file has it now.
+    /// Returns the connection options for each host, reading the current password from its file.
     ///
     /// # Errors
-    /// If a file cannot be read, or others can read a secret.
+    /// Fails if a file cannot be read, or if a secret file is readable by other users.
     pub(super) fn options(
         &self,
         application: &str,
@@ -123,11 +124,13 @@ impl Server {
             tributary_files::read_secret(key)?;
             options = options.ssl_client_cert(certificate).ssl_client_key(key);
         }
-        let has_variable = std::env::var_os("PGSSLROOTCERT").is_some_and(|file| file != "system");
+        let has_root_cert_variable =
+            std::env::var_os("PGSSLROOTCERT").is_some_and(|file| file != "system");
         if let Some(file) = &self.authority {
             tributary_files::read_text(file)?;
             options = options.ssl_root_cert(file);
-        } else if !has_variable && self.hosts.iter().any(|(host, _)| self.uses_tls(host)) {
+        } else if !has_root_cert_variable && self.hosts.iter().any(|(host, _)| self.uses_tls(host))
+        {
             options = options.ssl_root_cert_from_pem(system_authorities_pem());
         }
         let for_host = |(host, port): &(String, u16)| {
@@ -159,10 +162,10 @@ fn one_url_per_host(address: &str) -> Option<Vec<Url>> {
 
 impl fmt::Display for Server {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shown = |(host, port): &(String, u16)| {
+        let format_host = |(host, port): &(String, u16)| {
             if host.starts_with('/') { host.clone() } else { format!("{host}:{port}") }
         };
-        let hosts: Vec<_> = self.hosts.iter().map(shown).collect();
+        let hosts: Vec<_> = self.hosts.iter().map(format_host).collect();
         write!(f, "PostgreSQL database {} at {}", self.database, hosts.join(","))
     }
 }

@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::timeout;
 
-use super::{CONNECT_TIMEOUT, STATEMENT_TIMEOUT, errors, escaped};
+use super::{CONNECT_TIMEOUT, STATEMENT_TIMEOUT, errors, escape_nul};
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
 use crate::sql::{Row, Statement, StatementResult, Value};
@@ -32,7 +32,7 @@ struct InFlightGuard(Option<PoolConnection<Postgres>>);
 
 /// A request to the server.
 enum Request {
-    /// Several statements without values.
+    /// Several statements without bound values.
     Script(String),
     Statement(Statement),
 }
@@ -74,20 +74,20 @@ impl ConnectionGuard {
 
     async fn round_trip(&mut self, request: Request) -> Result<StatementResult, StoreError> {
         let mut in_flight = InFlightGuard(self.connection.take());
-        let answer = match &mut in_flight.0 {
+        let result = match &mut in_flight.0 {
             Some(connection) => timeout(STATEMENT_TIMEOUT, send(connection, request)).await.ok(),
             None => None,
         };
-        let answer = answer.unwrap_or_else(|| Err(errors::timeout_error()));
-        let answer = answer.map_err(|error| errors::to_store_error(&self.name, error));
+        let result = result.unwrap_or_else(|| Err(errors::timeout_error()));
+        let result = result.map_err(|error| errors::to_store_error(&self.name, error));
         // Discard the connection, so that the next one can reach a new primary.
         let is_lost = |error: &StoreError| {
             matches!(error.failure_cause(), FailureCause::Unreachable | FailureCause::ReadOnly)
         };
-        if !answer.as_ref().is_err_and(is_lost) {
+        if !result.as_ref().is_err_and(is_lost) {
             self.connection = in_flight.0.take();
         }
-        answer
+        result
     }
 }
 
@@ -123,24 +123,29 @@ impl Drop for InFlightGuard {
     }
 }
 
-async fn send(on: &mut PgConnection, request: Request) -> Result<StatementResult, sqlx::Error> {
-    let mut answer = StatementResult::default();
+async fn send(
+    connection: &mut PgConnection,
+    request: Request,
+) -> Result<StatementResult, sqlx::Error> {
+    let mut result = StatementResult::default();
     let statement = match request {
-        Request::Script(script) => return on.execute(AssertSqlSafe(script)).await.map(|_| answer),
+        Request::Script(script) => {
+            return connection.execute(AssertSqlSafe(script)).await.map(|_| result);
+        }
         Request::Statement(statement) => statement,
     };
     let mut query = sqlx::query(AssertSqlSafe(statement.text));
     for value in statement.values {
         query = match value {
             Value::Integer(integer) => query.bind(integer),
-            Value::Text(text) => query.bind(text.map(escaped)),
+            Value::Text(text) => query.bind(text.map(escape_nul)),
             Value::Bytes(bytes) => query.bind(bytes),
         };
     }
     if statement.wants_rows {
-        answer.rows = query.fetch_all(on).await?.into_iter().map(Row::Postgres).collect();
+        result.rows = query.fetch_all(connection).await?.into_iter().map(Row::Postgres).collect();
     } else {
-        answer.changed = query.execute(on).await?.rows_affected();
+        result.changed = query.execute(connection).await?.rows_affected();
     }
-    Ok(answer)
+    Ok(result)
 }

@@ -1,4 +1,4 @@
-//! Finds the options with which a connection succeeds now: the current password, and the host that accepts writes.
+//! Finds PostgreSQL connection options that currently work: the current password, and the host that accepts writes.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
@@ -19,9 +19,10 @@ const PER_HOST_TIMEOUT: Duration = Duration::from_secs(4);
 /// Connects outside the pool, which would keep retrying and not report the cause.
 pub(super) struct Dialer {
     server: Server,
-    /// The name of this store's connections at the server.
+    /// The `application_name` of this store's connections.
     application: String,
-    /// The host that was usable last. It is tried first, so that a former primary that returns is not preferred.
+    /// Index of the host that last worked. It is tried first, so that a former primary that comes back is not
+    /// preferred.
     last_host: AtomicUsize,
 }
 
@@ -36,18 +37,19 @@ impl Dialer {
         self.server.has_several_hosts()
     }
 
-    /// A new connection, and the options that made it.
+    /// Opens a connection, and returns it with the options that worked.
     ///
     /// # Errors
-    /// With the failure of every host.
+    /// Fails if no host is usable. The message lists each host's failure.
     pub(super) async fn connect(&self) -> Result<(PgConnection, PgConnectOptions), StoreError> {
-        let failed =
+        let server_error =
             |cause, error| StoreError::Server { database: self.server.to_string(), cause, error };
         let candidates = self.server.options(&self.application);
-        let candidates = candidates.map_err(|e| failed(FailureCause::Refused, e.to_string()))?;
+        let candidates =
+            candidates.map_err(|e| server_error(FailureCause::Refused, e.to_string()))?;
         let mut candidates: Vec<_> = candidates.into_iter().enumerate().collect();
         candidates.rotate_left(self.last_host.load(Ordering::Relaxed));
-        let (mut worst, mut problems) = (FailureCause::Unreachable, Vec::new());
+        let (mut overall_cause, mut problems) = (FailureCause::Unreachable, Vec::new());
         for (index, options) in candidates {
             let (cause, problem) = match self.connect_to(&options).await {
                 Ok(connection) => {
@@ -57,29 +59,29 @@ impl Dialer {
                 Err(error) => errors::classify(&error),
             };
             if !self.has_several_hosts() {
-                return Err(failed(cause, problem));
+                return Err(server_error(cause, problem));
             }
-            worst = if cause == FailureCause::Unreachable { worst } else { cause };
+            overall_cause = if cause == FailureCause::Unreachable { overall_cause } else { cause };
             problems.push(format!("{}:{}: {problem}", options.get_host(), options.get_port()));
         }
-        Err(failed(worst, problems.join("; ")))
+        Err(server_error(overall_cause, problems.join("; ")))
     }
 
     async fn connect_to(&self, options: &PgConnectOptions) -> Result<PgConnection, sqlx::Error> {
-        let has_choice = self.has_several_hosts();
+        let has_several_hosts = self.has_several_hosts();
         let connecting = async {
             let mut connection = PgConnection::connect_with(options).await?;
-            if has_choice {
+            if has_several_hosts {
                 expect_writable(&mut connection).await?;
             }
             Ok(connection)
         };
-        let limit = if has_choice { PER_HOST_TIMEOUT } else { CONNECT_TIMEOUT };
+        let limit = if has_several_hosts { PER_HOST_TIMEOUT } else { CONNECT_TIMEOUT };
         timeout(limit, connecting).await.map_err(|_| errors::timeout_error())?
     }
 }
 
-/// The test of libpq's `target_session_attrs=read-write`.
+/// Fails if the server is read-only, as libpq's `target_session_attrs=read-write` does.
 pub(super) async fn expect_writable(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
     let query = sqlx::query_scalar("SELECT current_setting('transaction_read_only') = 'off'");
     let is_writable: bool = query.fetch_one(connection).await?;

@@ -8,7 +8,7 @@ use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
 
 /// Converts an error, adding the database's name and the cause. The server's detail text is omitted, because it may
-/// quote a value.
+/// quote a value. SQLSTATE 23505 is a unique key violation.
 pub(super) fn to_store_error(database: &str, error: sqlx::Error) -> StoreError {
     if let Some(database_error) = error.as_database_error()
         && database_error.code().is_some_and(|code| code == "23505")
@@ -19,7 +19,7 @@ pub(super) fn to_store_error(database: &str, error: sqlx::Error) -> StoreError {
     StoreError::Server { database: database.to_owned(), cause, error }
 }
 
-/// The cause of an error, and its text.
+/// Returns an error's cause and message.
 pub(super) fn classify(error: &sqlx::Error) -> (FailureCause, String) {
     if let Some(text) = tls_trust::explain(error, "ca") {
         return (FailureCause::Refused, text);
@@ -30,7 +30,7 @@ pub(super) fn classify(error: &sqlx::Error) -> (FailureCause, String) {
             (classify_sqlstate(&code), format!("{} (SQLSTATE {code})", database_error.message()))
         }
         sqlx::Error::PoolTimedOut => (FailureCause::Unreachable, timeout_message().to_owned()),
-        // How rustls reports its other failures.
+        // rustls reports its remaining TLS failures as `InvalidData`.
         sqlx::Error::Io(io) if io.kind() == io::ErrorKind::InvalidData => {
             (FailureCause::Refused, io.to_string())
         }
@@ -57,14 +57,14 @@ fn classify_sqlstate(code: &str) -> FailureCause {
     match (code, code.get(..2).unwrap_or_default()) {
         ("53100", _) => FailureCause::Full,
         ("25006", _) => FailureCause::ReadOnly,
-        // Cancelled, a deadlock, a lock that is held, no memory or connection left.
+        // A cancelled query, a deadlock, an unavailable lock, or exhausted memory or connections.
         ("57014", _) | (_, "40" | "53" | "55") => FailureCause::Busy,
         // A transaction timeout, a connection failure, or a server that is stopping or starting.
         ("25P03" | "25P04", _) | (_, "08" | "57") => FailureCause::Unreachable,
-        // Rights, the password, no such database or schema.
+        // Insufficient privileges, failed authentication, or an unknown database or schema.
         ("42501", _) | (_, "28" | "3D" | "3F") => FailureCause::Refused,
         (_, "58") => FailureCause::Io,
-        // A table is gone, or its data are damaged.
+        // A missing table, or corrupt data.
         ("42P01", _) | (_, "XX") => FailureCause::Damaged,
         _ => FailureCause::Operation,
     }

@@ -42,7 +42,7 @@ const BEGIN_WRITE: &str = "BEGIN ISOLATION LEVEL READ COMMITTED;
     SET LOCAL idle_in_transaction_session_timeout = '10s'; SET LOCAL lock_timeout = '45s';
     SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'";
 
-/// Takes the write lock. Its key is "tributar" in ASCII.
+/// Takes the write lock, an advisory lock that serialises writers across processes. Its key is "tributar" in ASCII.
 const WRITE_LOCK: &str = "SELECT pg_advisory_xact_lock(8390884927342928242)";
 
 /// Begins a read-only snapshot. The timeout is long because a reader may be copying to slow storage, and blocks only
@@ -53,19 +53,19 @@ const BEGIN_READ: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
 /// The escape character for NUL, which PostgreSQL text cannot hold, and for itself.
 const ESCAPE: char = '\u{1}';
 
-/// The kinds of transactions, as [`Pool`](super::Pool) describes them.
+/// The transaction mode: with the global write lock, with row locks only, or read-only. See [`Pool`](super::Pool).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Begin {
-    Locked,
-    Rows,
-    Reading,
+pub(super) enum TransactionMode {
+    WriteLock,
+    RowLocks,
+    ReadOnly,
 }
 
 /// The connections of one process.
 pub(crate) struct Connections {
     pool: PgPool,
     dialer: Dialer,
-    /// Held while another host is looked for on behalf of a full pool.
+    /// Ensures that only one caller at a time searches for another host while the pool is full.
     host_search: Mutex<()>,
     /// The database's display name.
     pub(crate) name: Arc<str>,
@@ -75,14 +75,15 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    /// Connects, and changes nothing.
+    /// Connects and checks the database's encoding, without modifying the database.
     pub(crate) async fn open(server: &Server) -> Result<Self, StoreError> {
         let (name, dialer) = (Arc::<str>::from(server.to_string()), Dialer::new(server));
-        let failed = |error| errors::to_store_error(&name, error);
-        let (mut first, options) = dialer.connect().await?;
+        let convert_error = |error| errors::to_store_error(&name, error);
+        let (mut test_connection, options) = dialer.connect().await?;
         let encoding = sqlx::query_scalar("SELECT current_setting('server_encoding')");
-        let encoding: String = encoding.fetch_one(&mut first).await.map_err(failed)?;
-        first.close().await.map_err(failed)?;
+        let encoding: String =
+            encoding.fetch_one(&mut test_connection).await.map_err(convert_error)?;
+        test_connection.close().await.map_err(convert_error)?;
         if encoding != "UTF8" {
             let problem = format!("its encoding is {encoding}; create one with ENCODING 'UTF8'");
             return Err(StoreError::Unsuitable { database: name.to_string(), problem });
@@ -105,35 +106,36 @@ impl Connections {
     }
 
     /// Runs the migrations under the write lock.
-    pub(crate) async fn migrate(&self, mut steps: Migrator) -> Result<(), StoreError> {
-        let failed = |error| errors::to_store_error(&self.name, error);
+    pub(crate) async fn migrate(&self, mut migrator: Migrator) -> Result<(), StoreError> {
+        let convert_error = |error| errors::to_store_error(&self.name, error);
         let mut migration_connection = self.acquire().await?.detach();
         let begin =
             format!("{BEGIN_WRITE}; SET LOCAL client_min_messages = 'warning'; {WRITE_LOCK}");
-        let mut tx = migration_connection.begin_with(AssertSqlSafe(begin)).await.map_err(failed)?;
+        let mut tx =
+            migration_connection.begin_with(AssertSqlSafe(begin)).await.map_err(convert_error)?;
         // The migrator's own lock would outlast a frozen process's transaction.
-        steps.set_locking(false);
-        steps.run_direct(None, &mut *tx, false).await.map_err(|error| match error {
+        migrator.set_locking(false);
+        migrator.run_direct(None, &mut *tx, false).await.map_err(|error| match error {
             MigrateError::Execute(error) | MigrateError::ExecuteMigration(error, _) => {
-                failed(error)
+                convert_error(error)
             }
             other => other.into(),
         })?;
-        tx.commit().await.map_err(failed)?;
-        migration_connection.close().await.map_err(failed)
+        tx.commit().await.map_err(convert_error)?;
+        migration_connection.close().await.map_err(convert_error)
     }
 
-    pub(super) async fn begin(&self, mode: Begin) -> Result<ConnectionGuard, StoreError> {
+    pub(super) async fn begin(&self, mode: TransactionMode) -> Result<ConnectionGuard, StoreError> {
         let (write_permit, begin) = match mode {
-            Begin::Locked => {
+            TransactionMode::WriteLock => {
                 let write_permit =
                     timeout(STATEMENT_TIMEOUT, self.write_gate.clone().lock_owned()).await;
                 let write_permit = write_permit
                     .map_err(|_| errors::to_store_error(&self.name, errors::timeout_error()))?;
                 (Some(write_permit), format!("{BEGIN_WRITE}; {WRITE_LOCK}"))
             }
-            Begin::Rows => (None, BEGIN_WRITE.to_owned()),
-            Begin::Reading => (None, BEGIN_READ.to_owned()),
+            TransactionMode::RowLocks => (None, BEGIN_WRITE.to_owned()),
+            TransactionMode::ReadOnly => (None, BEGIN_READ.to_owned()),
         };
         let mut connection = self.check_out().await?;
         connection.begin(begin, write_permit).await?;
@@ -145,10 +147,10 @@ impl Connections {
         if statement.text.trim_start().starts_with("SELECT") {
             return self.check_out().await?.run(statement).await;
         }
-        let mut tx = self.begin(Begin::Locked).await?;
-        let answer = tx.run(statement).await?;
+        let mut tx = self.begin(TransactionMode::WriteLock).await?;
+        let result = tx.run(statement).await?;
         tx.commit().await?;
-        Ok(answer)
+        Ok(result)
     }
 
     /// Closes the pool, without waiting for an unresponsive server.
@@ -161,19 +163,19 @@ impl Connections {
     }
 
     async fn acquire(&self) -> Result<PoolConnection<Postgres>, StoreError> {
-        let failed = |error| errors::to_store_error(&self.name, error);
-        let first = tokio::select! {
+        let convert_error = |error| errors::to_store_error(&self.name, error);
+        let first_attempt = tokio::select! {
             connection = self.pool.acquire() => connection,
             Some(error) = self.diagnose_connection() => return Err(error),
         };
-        match first {
+        match first_attempt {
             Err(sqlx::Error::PoolTimedOut | sqlx::Error::PoolClosed) | Ok(_) => {
-                first.map_err(failed)
+                first_attempt.map_err(convert_error)
             }
-            // The password may have been rotated, or another host be the primary now.
+            // The password may have been rotated, or another host may have become the primary.
             Err(_) => {
                 self.renew_options().await?;
-                self.pool.acquire().await.map_err(failed)
+                self.pool.acquire().await.map_err(convert_error)
             }
         }
     }
@@ -193,11 +195,11 @@ impl Connections {
         None
     }
 
-    /// Gives the pool options with which a connection has just succeeded.
+    /// Finds connection options that currently work, and configures the pool with them.
     async fn renew_options(&self) -> Result<(), StoreError> {
         let (connection, options) = self.dialer.connect().await?;
         self.pool.set_connect_options(options);
-        // The connection has served its purpose, whether or not it closes in order.
+        // The test connection is no longer needed, so a failure to close it is ignored.
         let _ = timeout(CONNECT_TIMEOUT, connection.close()).await;
         Ok(())
     }
@@ -216,19 +218,19 @@ pub(super) fn value(row: &PgRow, number: usize) -> Result<Value, sqlx::Error> {
         "INT4" => Value::Integer(row.try_get::<Option<i32>, _>(number)?.map(i64::from)),
         "BOOL" => Value::Integer(row.try_get::<Option<bool>, _>(number)?.map(i64::from)),
         "BYTEA" => Value::Bytes(row.try_get(number)?),
-        _ => Value::Text(row.try_get::<Option<String>, _>(number)?.map(unescaped)),
+        _ => Value::Text(row.try_get::<Option<String>, _>(number)?.map(unescape_nul)),
     })
 }
 
 /// Escapes NUL characters, preserving the sort order.
-fn escaped(text: String) -> String {
+fn escape_nul(text: String) -> String {
     if !text.contains(['\0', ESCAPE]) {
         return text;
     }
     text.replace(ESCAPE, "\u{1}\u{2}").replace('\0', "\u{1}\u{1}")
 }
 
-fn unescaped(text: String) -> String {
+fn unescape_nul(text: String) -> String {
     if !text.contains(ESCAPE) {
         return text;
     }

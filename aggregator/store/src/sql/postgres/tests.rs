@@ -1,4 +1,5 @@
-//! Connections to real servers: rotated passwords, certificates, several hosts, and set-up without a superuser.
+//! Tests of connections to real PostgreSQL servers: rotated passwords, certificates, several hosts, and set-up without
+//! a superuser.
 
 use std::fs;
 use std::net::TcpListener;
@@ -11,18 +12,19 @@ use super::Server;
 use crate::testing::KEY;
 use crate::{FailureCause, Store};
 
-/// A server that also listens on the loopback, and its port.
-fn listening() -> Option<(Postgres, u16)> {
+/// Starts a server that also listens on the loopback interface, and returns it with its port.
+fn start_tcp_server() -> Option<(Postgres, u16)> {
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    // The socket's name has the port, so the launcher's `sql` no longer reaches this server: see `sql`.
+    // The Unix socket's name contains the port, so `Postgres::sql` cannot reach this server. Use `run_sql` instead.
     let settings = format!("listen_addresses = '127.0.0.1'\nport = {port}");
     Some((Postgres::start_with(&settings).unwrap()?, port))
 }
 
 /// Runs each statement by itself, as the superuser.
-fn sql(postgres: &Postgres, port: u16, statements: &[&str]) {
+fn run_sql(postgres: &Postgres, port: u16, statements: &[&str]) {
     let mut psql = postgres.psql(&postgres.path(""), port, "postgres");
-    let output = psql.args(statements.iter().flat_map(|one| ["-c", one])).output().unwrap();
+    let output =
+        psql.args(statements.iter().flat_map(|statement| ["-c", statement])).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
@@ -41,7 +43,7 @@ fn write_secret(path: &Path, text: &str) {
     tributary_files::save(path, text.as_bytes(), true).unwrap();
 }
 
-fn parameters(common_name: &str, host: &str, is_ca: bool) -> CertificateParams {
+fn certificate_parameters(common_name: &str, host: &str, is_ca: bool) -> CertificateParams {
     let mut parameters = CertificateParams::new([host.to_owned()]).unwrap();
     parameters.distinguished_name.push(DnType::CommonName, common_name);
     if is_ca {
@@ -52,12 +54,12 @@ fn parameters(common_name: &str, host: &str, is_ca: bool) -> CertificateParams {
 
 #[tokio::test]
 async fn documented_setup_needs_no_superuser_and_survives_password_rotation() {
-    let Some((postgres, port)) = listening() else { return };
+    let Some((postgres, port)) = start_tcp_server() else { return };
     let guide = include_str!("../../../../../docs/central/store.md");
     let set_up = guide.split("```sql\n").nth(1).unwrap().split("```").next().unwrap();
     let administrator =
         ["CREATE ROLE admin CREATEDB CREATEROLE", "SET SESSION AUTHORIZATION admin"];
-    sql(&postgres, port, &Vec::from_iter(administrator.into_iter().chain(set_up.lines())));
+    run_sql(&postgres, port, &Vec::from_iter(administrator.into_iter().chain(set_up.lines())));
     let rules = "local all all trust\nhost all all 127.0.0.1/32 scram-sha-256\n";
     restart_with(&postgres, &[("pg_hba.conf", rules)]);
 
@@ -70,7 +72,7 @@ async fn documented_setup_needs_no_superuser_and_survives_password_rotation() {
         Store::create(&server.with_password_file(file.clone()), dir.path(), &KEY).await.unwrap();
     let disconnect =
         "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = 'tributary'";
-    sql(&postgres, port, &["ALTER ROLE tributary PASSWORD 'hunter2'", disconnect]);
+    run_sql(&postgres, port, &["ALTER ROLE tributary PASSWORD 'hunter2'", disconnect]);
     let error = store.clock().await.unwrap_err().to_string();
     assert!(error.contains("28P01") && error.contains("password_file"), "{error}");
     fs::remove_file(&file).unwrap();
@@ -85,18 +87,22 @@ async fn documented_setup_needs_no_superuser_and_survives_password_rotation() {
 
 #[tokio::test]
 async fn a_client_certificate_replaces_the_password_and_certificate_errors_name_the_remedy() {
-    let Some((postgres, port)) = listening() else { return };
+    let Some((postgres, port)) = start_tcp_server() else { return };
     let key = || KeyPair::generate().unwrap();
     let authority =
-        CertifiedIssuer::self_signed(parameters("ca", "127.0.0.1", true), key()).unwrap();
+        CertifiedIssuer::self_signed(certificate_parameters("ca", "127.0.0.1", true), key())
+            .unwrap();
     let issue = |name: &str, host: &str| {
         let key_pair = key();
         (
-            parameters(name, host, false).signed_by(&key_pair, &authority).unwrap().pem(),
+            certificate_parameters(name, host, false)
+                .signed_by(&key_pair, &authority)
+                .unwrap()
+                .pem(),
             key_pair.serialize_pem(),
         )
     };
-    let serve = |(certificate, key): (String, String)| {
+    let install_server_certificate = |(certificate, key): (String, String)| {
         restart_with(
             &postgres,
             &[
@@ -110,14 +116,15 @@ async fn a_client_certificate_replaces_the_password_and_certificate_errors_name_
     };
     let dir = tempfile::tempdir().unwrap();
     let [ca, client_cert, client_key] = ["ca", "cert", "key"].map(|name| dir.path().join(name));
-    let identify = |(certificate, key): (String, String)| {
+    let install_client_certificate = |(certificate, key): (String, String)| {
         write_secret(&client_cert, &certificate);
         write_secret(&client_key, &key);
     };
     write_secret(&ca, &authority.pem());
     let plain = Server::parse(&format!("postgres://owner@127.0.0.1:{port}/postgres")).unwrap();
-    let identified = plain.clone().with_client_certificate(client_cert.clone(), client_key.clone());
-    let complete = identified.clone().with_authority(ca.clone());
+    let with_client_certificate =
+        plain.clone().with_client_certificate(client_cert.clone(), client_key.clone());
+    let with_certificate_and_ca = with_client_certificate.clone().with_authority(ca.clone());
     let expect_refusal = async |server: &Server, expected_text: &str| {
         let error = Store::create(server, dir.path(), &KEY).await.unwrap_err();
         assert_eq!(error.failure_cause(), FailureCause::Refused, "{error}");
@@ -127,18 +134,18 @@ async fn a_client_certificate_replaces_the_password_and_certificate_errors_name_
         );
     };
 
-    serve(issue("db", "127.0.0.1"));
-    identify((issue("owner", "client").0, key().serialize_pem()));
-    expect_refusal(&complete, "key does not belong").await;
-    identify(issue("owner", "client"));
-    expect_refusal(&identified, "`ca` names a file").await;
+    install_server_certificate(issue("db", "127.0.0.1"));
+    install_client_certificate((issue("owner", "client").0, key().serialize_pem()));
+    expect_refusal(&with_certificate_and_ca, "key does not belong").await;
+    install_client_certificate(issue("owner", "client"));
+    expect_refusal(&with_client_certificate, "`ca` names a file").await;
     expect_refusal(&plain.with_authority(ca.clone()), "client certificate").await;
-    Store::create(&complete, dir.path(), &KEY).await.unwrap().close().await;
+    Store::create(&with_certificate_and_ca, dir.path(), &KEY).await.unwrap().close().await;
 
-    serve(issue("db", "db.example.gov"));
-    expect_refusal(&complete, "not for this host").await;
-    serve((authority.pem(), authority.key().serialize_pem()));
-    expect_refusal(&complete, "CA:FALSE").await;
+    install_server_certificate(issue("db", "db.example.gov"));
+    expect_refusal(&with_certificate_and_ca, "not for this host").await;
+    install_server_certificate((authority.pem(), authority.key().serialize_pem()));
+    expect_refusal(&with_certificate_and_ca, "CA:FALSE").await;
 }
 
 #[tokio::test]
@@ -147,14 +154,15 @@ async fn of_several_hosts_the_one_that_accepts_writes_is_used() {
     else {
         return;
     };
-    let [at_first, at_second] =
+    let [first_socket, second_socket] =
         [&first, &second].map(|server| server.path("").display().to_string());
     let dir = tempfile::tempdir().unwrap();
-    let both =
-        Server::parse(&format!("postgres:///postgres?user=owner&host={at_second},{at_first}"))
-            .unwrap();
+    let both = Server::parse(&format!(
+        "postgres:///postgres?user=owner&host={second_socket},{first_socket}"
+    ))
+    .unwrap();
     let only_first =
-        Server::parse(&format!("postgres:///postgres?user=owner&host={at_first}")).unwrap();
+        Server::parse(&format!("postgres:///postgres?user=owner&host={first_socket}")).unwrap();
     Store::create(&only_first, dir.path(), &KEY).await.unwrap().close().await;
 
     // The second server becomes a streaming standby of the first.

@@ -1,8 +1,10 @@
-//! Ties an object store to its state, so that a wrong `objects` setting cannot split the state.
+//! Binds an object store to the aggregator's state (its database), so that a wrong `objects` setting cannot scatter the
+//! objects over two locations.
 //!
-//! The state's folder holds a marker file with a random name, which the database records together with the location. A
-//! location without the marker is refused. A new location with the marker may be an outdated copy, so it must also hold
-//! every object that the state names. A state from before markers adopts the first location that holds one of its objects.
+//! The state's folder in the object store holds a marker file with a random name, which the database records together
+//! with the location. A location without the marker is refused. A new location with the marker may be an outdated copy,
+//! so it must also hold every object that the state references. A state that predates marker files adopts the first
+//! location that holds one of its objects.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,7 +16,7 @@ use crate::model::StoreError;
 use crate::sql::{Query, query, query_as, query_scalar};
 use crate::values::objects::{Objects, new_folder_name};
 
-/// How long a start waits for an object store that does not answer, if the state has used that location before.
+/// Maximum wait at startup for an unresponsive object store, if the state has used that location before.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The remedy appended to every refusal.
@@ -23,22 +25,22 @@ const REMEDY: &str = "Correct `objects` under [store], or mount its folder. `agg
 
 /// How the configured object store relates to the state.
 enum BindingStatus {
-    /// It holds this marker and is the state's.
-    Own(String),
-    /// The state has no marker yet, and may adopt it.
+    /// The object store holds this marker and belongs to the state.
+    Bound(String),
+    /// The state has no marker yet, and may adopt the object store.
     Adoptable,
-    /// It is not the state's, for this reason.
+    /// The object store does not belong to the state, for this reason.
     Foreign(String),
 }
 
 impl Store {
-    /// Checks that the configured object store, or the lack of one, fits the state. Changes nothing.
+    /// Checks that the configured object store, or the absence of one, matches the state. Changes nothing.
     ///
-    /// A store that cannot be reached passes unless its location is new, and the reason is returned as a warning. Nothing
-    /// is written to it before the check has succeeded.
+    /// An unreachable object store passes unless its location is new, and the reason is returned as a warning. Nothing
+    /// is written to the object store before the check has succeeded.
     ///
     /// # Errors
-    /// If it does not fit, or from the database.
+    /// Fails if the object store does not match the state, or on a database error.
     pub async fn check_objects(&self) -> Result<Option<String>, StoreError> {
         let recorded = self.binding().await?.map(|(_, location)| location);
         let Some(objects) = &self.objects else {
@@ -51,35 +53,39 @@ impl Store {
                 "its models and sums are kept in {location}, but `objects` is not set. {REMEDY}"
             )));
         };
-        let finding = match recorded {
-            Some(location) if location != objects.location() => self.examine(objects).await?,
-            _ => match tokio::time::timeout(START_TIMEOUT, self.examine(objects)).await {
+        let status = match recorded {
+            Some(location) if location != objects.location() => {
+                self.binding_status(objects).await?
+            }
+            _ => match tokio::time::timeout(START_TIMEOUT, self.binding_status(objects)).await {
                 Ok(Err(error @ StoreError::Objects { .. })) => return Ok(Some(error.to_string())),
                 Err(_) => {
                     return Ok(Some(format!("{} does not answer", objects.display_location())));
                 }
-                Ok(finding) => finding?,
+                Ok(status) => status?,
             },
         };
-        match finding {
-            BindingStatus::Foreign(reason) => Err(foreign(objects, &reason)),
-            BindingStatus::Own(_) | BindingStatus::Adoptable => Ok(None),
+        match status {
+            BindingStatus::Foreign(reason) => Err(foreign_store_error(objects, &reason)),
+            BindingStatus::Bound(_) | BindingStatus::Adoptable => Ok(None),
         }
     }
 
-    /// Verifies the object store and, if the state has none yet, makes it the state's. Every write does this first.
+    /// Verifies the object store and binds it to the state, if the state has none yet. Every write calls this first.
     ///
     /// # Errors
-    /// If it is not the state's or cannot be reached, or from the database.
+    /// Fails if the object store does not belong to the state or is unreachable, or on a database error.
     pub async fn bind_objects(&self) -> Result<(), StoreError> {
         let Some(objects) = self.objects.as_ref().filter(|objects| objects.marker().is_none())
         else {
             return Ok(());
         };
         loop {
-            let (marker, statement) = match self.examine(objects).await? {
-                BindingStatus::Foreign(reason) => return Err(foreign(objects, &reason)),
-                BindingStatus::Own(marker) => {
+            let (marker, statement) = match self.binding_status(objects).await? {
+                BindingStatus::Foreign(reason) => {
+                    return Err(foreign_store_error(objects, &reason));
+                }
+                BindingStatus::Bound(marker) => {
                     let location = objects.location();
                     if self.binding().await?.is_some_and(|(_, known)| known != location) {
                         let update = query("UPDATE object_store SET location = $1").bind(location);
@@ -98,12 +104,13 @@ impl Store {
         }
     }
 
-    /// Makes the configured object store the state's whatever it holds, and records the objects that it lacks as lost.
-    /// The earlier location is refused from then on. Without a configured store, the state stops requiring one.
+    /// Binds the configured object store to the state regardless of its contents, and records the objects that it lacks
+    /// as lost. The previous location is refused from then on. If no object store is configured, the state stops
+    /// requiring one.
     ///
     /// # Errors
-    /// If another process uses the state, no store is configured although objects are named, or the store cannot be
-    /// reached.
+    /// Fails if another process uses the state, if objects are referenced but no object store is configured, or if the
+    /// object store is unreachable.
     pub async fn adopt_objects(&self) -> Result<(), StoreError> {
         self.ensure_exclusive().await?;
         let unbind = query("DELETE FROM object_store");
@@ -124,15 +131,15 @@ impl Store {
         tx.commit().await
     }
 
-    /// Fails unless the object store is the state's. An object is only called lost after this check, because a folder that
-    /// is not mounted lacks every object.
+    /// Fails unless the object store belongs to the state. An object is recorded as lost only after this check, because
+    /// an unmounted folder lacks every object.
     pub(crate) async fn confirm_objects(&self, objects: &Objects) -> Result<(), StoreError> {
         if objects.marker().is_some() {
             return objects.require_marker().await;
         }
-        match self.examine(objects).await? {
-            BindingStatus::Foreign(reason) => Err(foreign(objects, &reason)),
-            BindingStatus::Own(_) | BindingStatus::Adoptable => Ok(()),
+        match self.binding_status(objects).await? {
+            BindingStatus::Foreign(reason) => Err(foreign_store_error(objects, &reason)),
+            BindingStatus::Bound(_) | BindingStatus::Adoptable => Ok(()),
         }
     }
 
@@ -150,7 +157,7 @@ impl Store {
         Self { objects, ..self }.check_objects().await
     }
 
-    async fn examine(&self, objects: &Objects) -> Result<BindingStatus, StoreError> {
+    async fn binding_status(&self, objects: &Objects) -> Result<BindingStatus, StoreError> {
         let Some((marker, location)) = self.binding().await? else {
             let (referenced, missing) = self.count_missing(objects).await?;
             return Ok(if referenced > 0 && missing == referenced {
@@ -170,10 +177,10 @@ impl Store {
                 "it is an incomplete copy of {location}, without {missing} of {referenced} objects"
             )));
         }
-        Ok(BindingStatus::Own(marker))
+        Ok(BindingStatus::Bound(marker))
     }
 
-    /// The marker and the last location, if the state has an object store.
+    /// Returns the recorded marker and last location, if the state has an object store.
     async fn binding(&self) -> Result<Option<(String, String)>, StoreError> {
         if !self.has_table("object_store").await? {
             return Ok(None);
@@ -191,15 +198,16 @@ impl Store {
         query_scalar(select).fetch_all(&self.pool).await
     }
 
-    /// How many intact objects the state names, and how many of those the store lacks.
+    /// Returns the number of referenced objects not known to be lost, and how many of them the object store lacks.
     async fn count_missing(&self, objects: &Objects) -> Result<(usize, usize), StoreError> {
         let referenced = self.intact_objects().await?;
         if referenced.is_empty() {
             return Ok((0, 0));
         }
         let listed = objects.list().await?;
-        let is_missing =
-            |name: &&Vec<u8>| listed.binary_search_by(|one| one[..].cmp(name)).is_err();
+        let is_missing = |name: &&Vec<u8>| {
+            listed.binary_search_by(|listed_name| listed_name[..].cmp(name)).is_err()
+        };
         Ok((referenced.len(), referenced.iter().filter(is_missing).count()))
     }
 
@@ -218,7 +226,7 @@ impl Store {
     }
 }
 
-/// Writes a new marker. Returns it with the statement that records it unless the state has one.
+/// Writes a new marker file. Returns the marker and a statement that records it, unless the state already has a marker.
 pub(crate) async fn new_binding(objects: &Objects) -> Result<(String, Query), StoreError> {
     let marker = new_folder_name()?;
     objects.put_marker(&marker).await?;
@@ -229,7 +237,7 @@ pub(crate) async fn new_binding(objects: &Objects) -> Result<(String, Query), St
     Ok((marker, insert))
 }
 
-fn foreign(objects: &Objects, reason: &str) -> StoreError {
+fn foreign_store_error(objects: &Objects, reason: &str) -> StoreError {
     let problem = format!("it does not belong to this state: {reason}. {REMEDY}");
     StoreError::Objects { place: objects.display_location(), cause: FailureCause::Refused, problem }
 }

@@ -1,4 +1,4 @@
-//! Which object stores a state accepts, and how lost objects are found.
+//! Tests of which object stores a database accepts, and of how lost objects are detected.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,25 +7,25 @@ use super::*;
 use crate::Commit;
 use crate::testing::on_sqlite_and_postgres;
 
-/// The same state in a new process with this folder.
+/// Returns the same store as a new process would open it, with this folder as its object store.
 async fn with_object_folder(store: &Store, folder: &Path) -> Store {
     store.clone().with_objects(Objects::folder(folder.to_owned())).await.unwrap()
 }
 
-fn sum(round: u32) -> Commit {
+fn sum_commit(round: u32) -> Commit {
     Commit { sum: Some((round, vec![round as u8])), ..Commit::default() }
 }
 
-fn file(store: &Store, round: u8) -> PathBuf {
+fn object_path(store: &Store, round: u8) -> PathBuf {
     Path::new(&store.objects_location().unwrap()).join(hex::encode(object_name(&[round])))
 }
 
-/// A state with the sums of two rounds in the folder `right`.
+/// Returns a store that holds the sums of two rounds in the object folder `right`.
 async fn with_two_sums(store: &Store, dir: &Path) -> Store {
     let store = with_object_folder(store, &dir.join("right")).await;
     store.submit("j", "toy", "spec", "local", 1, None).await.unwrap();
     for round in 0..2 {
-        store.commit("j", &sum(round)).await.unwrap();
+        store.commit("j", &sum_commit(round)).await.unwrap();
     }
     store
 }
@@ -40,31 +40,39 @@ async fn an_empty_omitted_or_outdated_store_is_refused_and_a_moved_one_is_not() 
     on_sqlite_and_postgres(async |base_store| {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(base_store.check_objects().await.unwrap(), None);
-        let right = with_two_sums(&base_store, dir.path()).await;
+        let bound_store = with_two_sums(&base_store, dir.path()).await;
         assert_refused(&base_store, "`objects` is not set").await;
-        let wrong = with_object_folder(&base_store, &dir.path().join("wrong")).await;
-        assert_refused(&wrong, "marker file is missing").await;
-        wrong.commit("j", &sum(2)).await.unwrap_err();
-        wrong.sweep_objects().await.unwrap_err();
-        wrong.snapshot(&dir.path().join("backup")).await.unwrap_err();
+        let misconfigured_store = with_object_folder(&base_store, &dir.path().join("wrong")).await;
+        assert_refused(&misconfigured_store, "marker file is missing").await;
+        misconfigured_store.commit("j", &sum_commit(2)).await.unwrap_err();
+        misconfigured_store.sweep_objects().await.unwrap_err();
+        misconfigured_store.snapshot(&dir.path().join("backup")).await.unwrap_err();
         assert!(!dir.path().join("wrong").exists());
 
-        // For a running process this is a share that was unmounted.
+        // To a running process, renaming the folder looks like unmounting a network share.
         fs::rename(dir.path().join("right"), dir.path().join("moved")).unwrap();
-        assert!(right.commit("j", &sum(2)).await.unwrap_err().failure_cause().is_temporary());
-        assert!(matches!(right.sum("j", 0).await, Err(StoreError::Objects { .. })));
+        assert!(
+            bound_store
+                .commit("j", &sum_commit(2))
+                .await
+                .unwrap_err()
+                .failure_cause()
+                .is_temporary()
+        );
+        assert!(matches!(bound_store.sum("j", 0).await, Err(StoreError::Objects { .. })));
         assert!(!dir.path().join("right").exists());
-        assert_eq!(right.lost_objects().await.unwrap(), []);
+        assert_eq!(bound_store.lost_objects().await.unwrap(), []);
 
         let moved = with_object_folder(&base_store, &dir.path().join("moved")).await;
-        fs::remove_file(file(&moved, 1)).unwrap();
+        fs::remove_file(object_path(&moved, 1)).unwrap();
         assert_refused(&moved, "without 1 of 2 objects").await;
-        fs::write(file(&moved, 1), [1]).unwrap();
-        moved.commit("j", &sum(2)).await.unwrap();
+        fs::write(object_path(&moved, 1), [1]).unwrap();
+        moved.commit("j", &sum_commit(2)).await.unwrap();
         // At the known location a missing object concerns only its job.
-        fs::remove_file(file(&moved, 1)).unwrap();
-        let respelt = with_object_folder(&base_store, &dir.path().join("moved/./")).await;
-        assert_eq!(respelt.check_objects().await.unwrap(), None);
+        fs::remove_file(object_path(&moved, 1)).unwrap();
+        let store_with_equivalent_path =
+            with_object_folder(&base_store, &dir.path().join("moved/./")).await;
+        assert_eq!(store_with_equivalent_path.check_objects().await.unwrap(), None);
     })
     .await;
 }
@@ -73,19 +81,19 @@ async fn an_empty_omitted_or_outdated_store_is_refused_and_a_moved_one_is_not() 
 async fn a_state_from_before_markers_adopts_only_a_store_with_its_objects() {
     on_sqlite_and_postgres(async |base_store| {
         let dir = tempfile::tempdir().unwrap();
-        let right = with_two_sums(&base_store, dir.path()).await;
-        query("DELETE FROM object_store").execute(&right.pool).await.unwrap();
-        fs::remove_file(file(&right, 1)).unwrap();
+        let bound_store = with_two_sums(&base_store, dir.path()).await;
+        query("DELETE FROM object_store").execute(&bound_store.pool).await.unwrap();
+        fs::remove_file(object_path(&bound_store, 1)).unwrap();
         assert_refused(&base_store, "`objects` is not set").await;
-        let wrong = with_object_folder(&base_store, &dir.path().join("wrong")).await;
-        assert_refused(&wrong, "none of the state's 2 objects").await;
-        wrong.bind_objects().await.unwrap_err();
+        let misconfigured_store = with_object_folder(&base_store, &dir.path().join("wrong")).await;
+        assert_refused(&misconfigured_store, "none of the state's 2 objects").await;
+        misconfigured_store.bind_objects().await.unwrap_err();
 
         let upgraded = with_object_folder(&base_store, &dir.path().join("right")).await;
         assert_eq!(upgraded.check_objects().await.unwrap(), None);
         upgraded.sweep_objects().await.unwrap();
         assert_eq!(upgraded.lost_objects().await.unwrap()[0].round, Some(1));
-        assert_refused(&wrong, "marker file is missing").await;
+        assert_refused(&misconfigured_store, "marker file is missing").await;
     })
     .await;
 }
@@ -96,17 +104,17 @@ async fn adopting_a_store_records_what_it_lacks_and_retires_the_earlier_one() {
         let dir = tempfile::tempdir().unwrap();
         with_two_sums(&base_store, dir.path()).await;
         base_store.adopt_objects().await.unwrap_err();
-        let new = with_object_folder(&base_store, &dir.path().join("new")).await;
-        new.adopt_objects().await.unwrap();
-        assert_eq!(new.lost_objects().await.unwrap().len(), 2);
-        new.commit("j", &sum(2)).await.unwrap();
+        let adopted_store = with_object_folder(&base_store, &dir.path().join("new")).await;
+        adopted_store.adopt_objects().await.unwrap();
+        assert_eq!(adopted_store.lost_objects().await.unwrap().len(), 2);
+        adopted_store.commit("j", &sum_commit(2)).await.unwrap();
         assert_refused(&with_object_folder(&base_store, &dir.path().join("right")).await, "marker")
             .await;
 
-        fs::write(file(&new, 0), [0]).unwrap();
-        fs::write(file(&new, 2), [9]).unwrap();
-        assert_eq!(new.verify_objects(None).await.unwrap(), 3);
-        let lost = new.lost_objects().await.unwrap();
+        fs::write(object_path(&adopted_store, 0), [0]).unwrap();
+        fs::write(object_path(&adopted_store, 2), [9]).unwrap();
+        assert_eq!(adopted_store.verify_objects(None).await.unwrap(), 3);
+        let lost = adopted_store.lost_objects().await.unwrap();
         let lost: Vec<_> = lost.iter().map(|lost| (lost.round, lost.is_changed)).collect();
         assert_eq!(lost, [(Some(1), false), (Some(2), true)]);
     })

@@ -10,13 +10,16 @@ use crate::{BucketAccess, Commit, Credentials};
 
 /// Returns a bucket that accepts all writes and lists nothing, and a channel that yields a status sender for each
 /// deletion.
-async fn bucket() -> (Objects, mpsc::Receiver<oneshot::Sender<u16>>) {
+async fn mock_bucket() -> (Objects, mpsc::Receiver<oneshot::Sender<u16>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = Some(format!("http://{}", listener.local_addr().unwrap()));
     let (deletion_sender, deletions) = mpsc::channel(1);
     tokio::spawn(async move {
         loop {
-            tokio::spawn(answer(listener.accept().await.unwrap().0, deletion_sender.clone()));
+            tokio::spawn(handle_request(
+                listener.accept().await.unwrap().0,
+                deletion_sender.clone(),
+            ));
         }
     });
     let credentials = Credentials { key: "k".into(), secret: "s".to_owned().into(), token: None };
@@ -30,7 +33,7 @@ async fn bucket() -> (Objects, mpsc::Receiver<oneshot::Sender<u16>>) {
     (Objects::bucket("s3://b", access).unwrap(), deletions)
 }
 
-async fn answer(stream: TcpStream, deletion_sender: mpsc::Sender<oneshot::Sender<u16>>) {
+async fn handle_request(stream: TcpStream, deletion_sender: mpsc::Sender<oneshot::Sender<u16>>) {
     let (mut stream, mut head) = (BufReader::new(stream), String::new());
     while stream.read_line(&mut head).await.unwrap() > 2 {}
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
@@ -53,35 +56,38 @@ async fn answer(stream: TcpStream, deletion_sender: mpsc::Sender<oneshot::Sender
 #[tokio::test]
 async fn pending_deletion_blocks_writes_of_that_object_only() {
     on_sqlite_and_postgres(async |store| {
-        let (objects, mut deletions) = bucket().await;
+        let (objects, mut deletions) = mock_bucket().await;
         let store = store.with_objects(objects).await.unwrap();
         store.submit("j", "toy", "spec", "local", 1, None).await.unwrap();
         let sum = |round, byte| Commit { sum: Some((round, vec![byte])), ..Commit::default() };
         for (byte, status) in [(0_u8, 204), (1, 403), (2, 504)] {
-            let (same, other) = (sum(byte.into(), byte), sum(10 + u32::from(byte), 9));
+            let (same_object_commit, other_object_commit) =
+                (sum(byte.into(), byte), sum(10 + u32::from(byte), 9));
             let assert_blocked = async || {
-                let error = store.commit("j", &same).await.unwrap_err();
+                let error = store.commit("j", &same_object_commit).await.unwrap_err();
                 assert!(error.to_string().contains("is being deleted"), "{error}");
                 assert!(error.failure_cause().is_temporary());
             };
-            let due = query("INSERT INTO unnamed_object (sha256, since) VALUES ($1, 0)");
-            due.bind(object_name(&[byte])).execute(&store.pool).await.unwrap();
-            let meanwhile = async {
+            let insert_expired_mark =
+                query("INSERT INTO unnamed_object (sha256, since) VALUES ($1, 0)");
+            insert_expired_mark.bind(object_name(&[byte])).execute(&store.pool).await.unwrap();
+            let during_deletion = async {
                 let answer = deletions.recv().await.unwrap();
                 assert_blocked().await;
-                store.commit("j", &other).await.unwrap();
+                store.commit("j", &other_object_commit).await.unwrap();
                 assert_eq!(store.sweep_objects().await.unwrap(), 0, "one deletion at a time");
                 answer.send(status).unwrap();
             };
-            let (swept, ()) = tokio::join!(store.sweep_objects(), meanwhile);
+            let (swept, ()) = tokio::join!(store.sweep_objects(), during_deletion);
             assert_eq!(swept.ok(), (status == 204).then_some(1));
             if status == 504 {
-                assert!(deletions.try_recv().is_err(), "it is not tried again");
+                assert!(deletions.try_recv().is_err(), "a timed-out deletion is not retried");
                 assert_blocked().await;
-                let later = "UPDATE unnamed_object SET deleting_since = deleting_since - 3600001";
-                query(later).execute(&store.pool).await.unwrap();
+                let age_deletion =
+                    "UPDATE unnamed_object SET deleting_since = deleting_since - 3600001";
+                query(age_deletion).execute(&store.pool).await.unwrap();
             }
-            store.commit("j", &same).await.unwrap();
+            store.commit("j", &same_object_commit).await.unwrap();
         }
     })
     .await;

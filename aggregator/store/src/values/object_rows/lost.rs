@@ -1,4 +1,5 @@
-//! Objects that are missing or changed: finding them, and recording them so that every process can report them.
+//! Detects objects that are missing from the object store or corrupted, and records them as *lost* so that every
+//! process can report them.
 
 use super::Object;
 use crate::Store;
@@ -10,7 +11,7 @@ use crate::values::objects::{CHANGED, MISSING, Objects};
 /// An SQL condition on `object`: the object is not recorded as lost.
 pub(super) const NOT_LOST: &str = "object.sha256 NOT IN (SELECT sha256 FROM lost_object)";
 
-/// Objects that are read at the same time, each of up to 4 MiB.
+/// Maximum number of objects read concurrently. Each has up to 4 MiB.
 pub(crate) const PARALLEL_READS: usize = 16;
 
 /// An object that the state needs and cannot read.
@@ -22,7 +23,7 @@ pub struct LostObject {
     pub round: Option<u32>,
     /// Its file name in the state's folder, which is its SHA-256 in hex.
     pub name: String,
-    /// Whether it is there with other content. Otherwise it is missing.
+    /// Whether the object exists with different content. Otherwise it is missing.
     pub is_changed: bool,
 }
 
@@ -35,16 +36,17 @@ impl LostObject {
 }
 
 impl Store {
-    /// The objects that are known to be lost, by job. The object store is not asked.
+    /// Returns the objects recorded as lost, ordered by job, without contacting the object store.
     pub async fn lost_objects(&self) -> Result<Vec<LostObject>, StoreError> {
-        // SQLite would otherwise scan `object`, which has a row for every round that was ever run.
+        // `CROSS JOIN` fixes the join order. SQLite would otherwise scan `object`, which has a row for every round
+        // that was ever run.
         let select = query(
             "SELECT job, what, object.sha256, is_changed FROM lost_object CROSS JOIN object
              WHERE object.sha256 = lost_object.sha256 ORDER BY job, length(what), what, number",
         );
         let rows = select.fetch_all(&self.pool).await?;
-        map_rows(&rows, |(job, what, name, is_changed): (_, String, Vec<u8>, _)| {
-            let round = what.split_once(' ').and_then(|(_, round)| round.parse().ok());
+        map_rows(&rows, |(job, value_name, name, is_changed): (_, String, Vec<u8>, _)| {
+            let round = value_name.split_once(' ').and_then(|(_, round)| round.parse().ok());
             Ok(LostObject { job, round, name: hex::encode(name), is_changed })
         })
     }
@@ -52,14 +54,14 @@ impl Store {
     /// Reads every object of one job, or of all, and updates the list of lost ones. Returns how many were read.
     ///
     /// # Errors
-    /// If the object store is not the state's or cannot be reached, or from the database.
+    /// Fails if the object store does not belong to this state or is unreachable, or on a database error.
     pub async fn verify_objects(&self, job: Option<&str>) -> Result<usize, StoreError> {
         let select = query(format!("{} WHERE $1 IS NULL OR job = $1", Object::SELECT)).bind(job);
-        let named = Object::from_rows(&select.fetch_all(&self.pool).await?)?;
-        self.verify(&named).await.map(|()| named.len())
+        let referenced = Object::from_rows(&select.fetch_all(&self.pool).await?)?;
+        self.verify(&referenced).await.map(|()| referenced.len())
     }
 
-    /// Reads a sample of the lost objects again, and forgets those that were put back.
+    /// Reads a sample of the lost objects again, and clears the lost status of those that were restored.
     ///
     /// # Errors
     /// As [`Store::verify_objects`].
@@ -75,7 +77,7 @@ impl Store {
     pub(crate) async fn read_object(&self, object: &Object) -> Result<Vec<u8>, StoreError> {
         let read = self.fetch_object(object).await;
         let update = match &read {
-            Ok(_) if object.is_lost => object.forget_loss(),
+            Ok(_) if object.is_lost => object.clear_loss(),
             Err(StoreError::BadObject { fault, .. }) if !object.is_lost => {
                 object.record_loss(fault)
             }
@@ -86,7 +88,8 @@ impl Store {
         read
     }
 
-    /// As [`Store::read_object`] for up to [`PARALLEL_READS`] objects at once. A lost one gives its fault.
+    /// Calls [`Store::read_object`] concurrently for up to [`PARALLEL_READS`] objects. The result for a lost object is
+    /// a description of its fault.
     pub(crate) async fn read_objects(
         &self,
         objects: &[Object],
@@ -97,8 +100,8 @@ impl Store {
         };
         let mut results = Vec::new();
         for task in objects.iter().map(read).collect::<Vec<_>>() {
-            let ended = |error| StoreError::Unreadable(std::io::Error::other(error));
-            results.push(match task.await.map_err(ended)? {
+            let task_error = |error| StoreError::Unreadable(std::io::Error::other(error));
+            results.push(match task.await.map_err(task_error)? {
                 Ok(bytes) => Ok(bytes),
                 Err(StoreError::BadObject { fault, .. }) => Err(fault),
                 Err(error) => return Err(error),
@@ -129,12 +132,13 @@ impl Store {
         read
     }
 
-    /// Records the named objects that the store does not list. Returns the listing.
+    /// Records as lost the referenced objects that the object store does not list, and returns the listing.
     pub(super) async fn record_missing(
         &self,
         objects: &Objects,
     ) -> Result<Vec<[u8; 32]>, StoreError> {
-        // The rows come first: an object is written before the row that names it.
+        // Read the rows before the listing, because an object is uploaded before the row that references it is
+        // committed.
         let select = query(format!("{} WHERE {NOT_LOST}", Object::SELECT));
         let mut missing = Object::from_rows(&select.fetch_all(&self.pool).await?)?;
         let listed = objects.list().await?;
@@ -159,7 +163,7 @@ impl Object {
     }
 
     /// Builds the statement that clears this object's lost status.
-    pub(crate) fn forget_loss(&self) -> Query {
+    pub(crate) fn clear_loss(&self) -> Query {
         query("DELETE FROM lost_object WHERE sha256 = $1").bind(self.name)
     }
 }

@@ -1,4 +1,4 @@
-//! Values as objects, in a folder and in a bucket.
+//! Tests of storing large values as objects, in a folder and in a bucket.
 
 use std::fs;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ fn step(round: u32, state: &[u8]) -> Commit {
 }
 
 /// Attaches a temporary folder with 8-byte objects, and submits a job.
-async fn in_folder(store: Store) -> (Store, tempfile::TempDir) {
+async fn with_object_folder(store: Store) -> (Store, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let objects = Objects::folder(dir.path().join("objects"));
     let store = Store { piece_size: 1, ..store }.with_objects(objects).await.unwrap();
@@ -23,13 +23,13 @@ async fn in_folder(store: Store) -> (Store, tempfile::TempDir) {
     (store, dir)
 }
 
-fn file(store: &Store, bytes: &[u8]) -> PathBuf {
+fn object_path(store: &Store, bytes: &[u8]) -> PathBuf {
     PathBuf::from(store.objects_location().unwrap()).join(hex::encode(object_name(bytes)))
 }
 
 async fn age_marks_by_one_day(store: &Store) {
-    let earlier = query("UPDATE unnamed_object SET since = since - 86400001");
-    earlier.execute(&store.pool).await.unwrap();
+    let age_marks = query("UPDATE unnamed_object SET since = since - 86400001");
+    age_marks.execute(&store.pool).await.unwrap();
 }
 
 #[tokio::test]
@@ -49,9 +49,9 @@ async fn values_as_objects_pass_the_conformance_suite() {
 #[tokio::test]
 async fn changed_or_missing_object_gives_a_temporary_error_with_its_path() {
     on_sqlite_and_postgres(async |store| {
-        let (store, _dir) = in_folder(store).await;
+        let (store, _dir) = with_object_folder(store).await;
         store.commit("j", &step(1, b"12345678abc")).await.unwrap();
-        let second = file(&store, b"abc");
+        let second = object_path(&store, b"abc");
         for (content, expected_text) in
             [(Some("abd"), "was changed"), (Some("abcd"), "was changed"), (None, "is missing")]
         {
@@ -70,10 +70,12 @@ async fn changed_or_missing_object_gives_a_temporary_error_with_its_path() {
         }
         fs::write(&second, "abc").unwrap();
         assert_eq!(store.state("j").await.unwrap().unwrap().bytes, b"12345678abc");
-        let without = Store { objects: None, ..store.clone() };
-        assert!(without.state("j").await.unwrap_err().to_string().contains("names none"));
+        let store_without_objects = Store { objects: None, ..store.clone() };
+        assert!(
+            store_without_objects.state("j").await.unwrap_err().to_string().contains("names none")
+        );
         // A value in the database can replace one in the object store, and vice versa.
-        for (round, writer) in [(2, &without), (3, &store)] {
+        for (round, writer) in [(2, &store_without_objects), (3, &store)] {
             let bytes = [round as u8; 10];
             writer.commit("j", &step(round, &bytes)).await.unwrap();
             assert_eq!(store.state("j").await.unwrap().unwrap().bytes, bytes);
@@ -86,14 +88,14 @@ async fn changed_or_missing_object_gives_a_temporary_error_with_its_path() {
 #[tokio::test]
 async fn a_step_whose_objects_cannot_be_written_changes_nothing() {
     on_sqlite_and_postgres(async |store| {
-        let (store, dir) = in_folder(store).await;
+        let (store, dir) = with_object_folder(store).await;
         fs::write(dir.path().join("objects"), "a file in the folder's place").unwrap();
         let error = store.commit("j", &step(1, b"new")).await.unwrap_err();
         assert!(error.failure_cause().is_temporary(), "{error}");
         assert_eq!(store.state("j").await.unwrap(), None);
-        let frozen =
+        let stale_upload_error =
             store.check_upload_age(SystemTime::now() - UNREFERENCED_RETENTION).unwrap_err();
-        assert!(frozen.failure_cause().is_temporary());
+        assert!(stale_upload_error.failure_cause().is_temporary());
     })
     .await;
 }
@@ -101,18 +103,18 @@ async fn a_step_whose_objects_cannot_be_written_changes_nothing() {
 #[tokio::test]
 async fn sweep_deletes_only_objects_unreferenced_for_a_day() {
     on_sqlite_and_postgres(async |store| {
-        let (store, _dir) = in_folder(store).await;
+        let (store, _dir) = with_object_folder(store).await;
         for (round, state) in (1..).zip([b"old", b"two", b"new"]) {
             store.commit("j", &step(round, state)).await.unwrap();
         }
-        let foreign = file(&store, b"").with_file_name("README");
+        let foreign = object_path(&store, b"").with_file_name("README");
         fs::write(&foreign, "").unwrap();
         assert_eq!(store.sweep_objects().await.unwrap(), 0);
         age_marks_by_one_day(&store).await;
-        // Written again for a step that is not committed yet.
+        // Upload an object again for a step that is not committed yet, which protects the object from deletion.
         store.put_objects(Some(&b"two".to_vec())).await.unwrap();
         assert_eq!(store.sweep_objects().await.unwrap(), 1);
-        let exists = |bytes: &[u8; 3]| file(&store, bytes).exists();
+        let exists = |bytes: &[u8; 3]| object_path(&store, bytes).exists();
         assert_eq!([b"old", b"two", b"new"].map(exists), [false, true, true]);
         age_marks_by_one_day(&store).await;
         assert_eq!(store.sweep_objects().await.unwrap(), 1);
@@ -149,9 +151,9 @@ async fn a_real_bucket_passes_the_conformance_suite_and_refuses_a_wrong_key() {
         assert_eq!(store.sweep_objects().await.unwrap(), 0);
         age_marks_by_one_day(&store).await;
         assert!(store.sweep_objects().await.unwrap() > 0);
-        let named = query_scalar::<Vec<u8>>("SELECT DISTINCT sha256 FROM object ORDER BY 1");
+        let referenced = query_scalar::<Vec<u8>>("SELECT DISTINCT sha256 FROM object ORDER BY 1");
         assert_eq!(
-            named.fetch_all(&store.pool).await.unwrap(),
+            referenced.fetch_all(&store.pool).await.unwrap(),
             state_objects.list().await.unwrap()
         );
 

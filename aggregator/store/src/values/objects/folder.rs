@@ -1,4 +1,4 @@
-//! Objects as files.
+//! The folder backend of the object store, which keeps each object in a file.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _};
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tributary_files::{if_exists, sync_folder};
 
-use super::{Failure, Name, parse_name};
+use super::{Failure, ObjectHash, parse_name};
 use crate::failure_cause::FailureCause;
 
 /// Age after which a partially written file is assumed to be left by a killed process.
@@ -17,7 +17,7 @@ const ABANDONED_FILE_AGE: Duration = Duration::from_secs(24 * 3600);
 pub(super) struct Folder(pub(super) PathBuf);
 
 impl Folder {
-    /// The absolute path with links resolved, as far as the folder exists.
+    /// Returns the absolute path, with symbolic links resolved in the part of the path that exists.
     pub(super) fn real_path(&self) -> PathBuf {
         let path = std::path::absolute(&self.0).unwrap_or_else(|_| self.0.clone());
         let resolve = |ancestor: &Path| {
@@ -30,14 +30,14 @@ impl Folder {
     pub(super) async fn put(&self, key: &str, bytes: Vec<u8>) -> Result<(), Failure> {
         self.run_blocking(key, move |file| {
             let folder = file.parent().unwrap_or(file);
-            create(folder)?;
+            create_folder_durably(folder)?;
             tributary_files::replace(file, &bytes, Some(0o600))?;
             sync_folder(folder)
         })
         .await
     }
 
-    /// Reads an object, up to `size + 1` bytes.
+    /// Reads an object. At most `size + 1` bytes are read, which suffices to detect a file that has grown.
     pub(super) async fn read(&self, key: &str, size: u64) -> Result<Option<Vec<u8>>, Failure> {
         self.run_blocking(key, move |file| {
             let Some(file) = if_exists(File::open(file))? else { return Ok(None) };
@@ -53,7 +53,7 @@ impl Folder {
     }
 
     /// Lists the objects, and deletes abandoned temporary files.
-    pub(super) async fn list(&self, prefix: &str) -> Result<Vec<Name>, Failure> {
+    pub(super) async fn list(&self, prefix: &str) -> Result<Vec<ObjectHash>, Failure> {
         self.run_blocking(prefix, |folder| {
             let mut names = Vec::new();
             for entry in if_exists(fs::read_dir(folder))?.into_iter().flatten() {
@@ -80,8 +80,8 @@ impl Folder {
         operation: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
     ) -> Result<T, Failure> {
         let path = self.0.join(key);
-        let done = tokio::task::spawn_blocking(move || operation(&path)).await;
-        done.unwrap_or_else(|ended| Err(io::Error::other(ended))).map_err(|error| {
+        let result = tokio::task::spawn_blocking(move || operation(&path)).await;
+        result.unwrap_or_else(|join_error| Err(io::Error::other(join_error))).map_err(|error| {
             let cause = match error.kind() {
                 ErrorKind::StorageFull | ErrorKind::QuotaExceeded => FailureCause::Full,
                 ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
@@ -94,13 +94,13 @@ impl Folder {
     }
 }
 
-/// Makes a folder, and those above it, durably.
-fn create(folder: &Path) -> io::Result<()> {
+/// Creates a folder and its missing ancestors, and syncs each to disk.
+fn create_folder_durably(folder: &Path) -> io::Result<()> {
     if folder.as_os_str().is_empty() || folder.is_dir() {
         return Ok(());
     }
     let ancestor = folder.parent().unwrap_or(Path::new(""));
-    create(ancestor)?;
+    create_folder_durably(ancestor)?;
     tributary_files::create_folder(folder).map_err(io::Error::other)?;
     sync_folder(ancestor)
 }

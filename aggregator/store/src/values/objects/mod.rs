@@ -19,9 +19,9 @@ use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
 
 /// The SHA-256 of an object's bytes.
-pub(crate) type Name = [u8; 32];
+pub(crate) type ObjectHash = [u8; 32];
 
-/// The faults of [`StoreError::BadObject`].
+/// The fault descriptions of [`StoreError::BadObject`].
 pub(crate) const MISSING: &str = "is missing";
 pub(crate) const CHANGED: &str = "was changed: its SHA-256 is not its name";
 
@@ -35,13 +35,13 @@ pub struct Objects {
     address: String,
     /// The key prefix of this state's objects.
     prefix: String,
-    kind: Kind,
-    /// The state's marker, once this process has found it there.
+    backend: Backend,
+    /// The name of the marker file that binds this object store to the database, once this process has verified it.
     marker: Arc<OnceLock<String>>,
 }
 
 #[derive(Debug, Clone)]
-enum Kind {
+enum Backend {
     Folder(Folder),
     Bucket(Arc<Bucket>),
     /// A store that cannot be used, with the reason.
@@ -55,7 +55,7 @@ impl Objects {
     /// Uses a folder, which is created on demand.
     #[must_use]
     pub fn folder(path: PathBuf) -> Self {
-        Self::new(path.display().to_string(), Kind::Folder(Folder(path)))
+        Self::new(path.display().to_string(), Backend::Folder(Folder(path)))
     }
 
     /// Uses `s3://BUCKET/PREFIX`. No request is made yet, and only the configured endpoint is ever contacted.
@@ -64,13 +64,13 @@ impl Objects {
     /// With a message if the address or access settings are invalid.
     pub fn bucket(address: &str, access: BucketAccess) -> Result<Self, String> {
         let bucket = Bucket::new(address, access)?;
-        Ok(Self::new(address.trim_end_matches('/').to_owned(), Kind::Bucket(Arc::new(bucket))))
+        Ok(Self::new(address.trim_end_matches('/').to_owned(), Backend::Bucket(Arc::new(bucket))))
     }
 
     /// Returns a store on which every operation fails with this reason.
     #[must_use]
-    pub fn unusable(place: &str, why: String) -> Self {
-        Self::new(place.to_owned(), Kind::Unusable(why))
+    pub fn unusable(address: &str, why: String) -> Self {
+        Self::new(address.to_owned(), Backend::Unusable(why))
     }
 
     /// Writes, reads, lists and deletes a test object outside any state's folder.
@@ -91,12 +91,15 @@ impl Objects {
         Self { prefix, marker: Arc::default(), ..self }
     }
 
-    /// The bucket's address or the folder's real path, which is the same however the setting spells it.
+    /// Returns the canonical location: the bucket's address or the folder's resolved path, regardless of how the
+    /// setting spells it.
     #[must_use]
     pub fn location(&self) -> String {
-        match &self.kind {
-            Kind::Folder(folder) => folder.real_path().display().to_string(),
-            Kind::Bucket(_) | Kind::Unusable(_) => self.address.trim_end_matches('/').to_owned(),
+        match &self.backend {
+            Backend::Folder(folder) => folder.real_path().display().to_string(),
+            Backend::Bucket(_) | Backend::Unusable(_) => {
+                self.address.trim_end_matches('/').to_owned()
+            }
         }
     }
 
@@ -116,7 +119,7 @@ impl Objects {
         Ok(self.fetch(&self.marker_key(marker), 0).await?.is_some())
     }
 
-    /// Fails if the marker that this process has found is gone, as when a share is unmounted.
+    /// Fails if the previously verified marker file is missing, as when a network share is unmounted.
     pub(crate) async fn require_marker(&self) -> Result<(), StoreError> {
         match self.marker() {
             Some(marker) if !self.has_marker(marker).await? => {
@@ -137,25 +140,26 @@ impl Objects {
     }
 
     /// Writes an object durably. An existing object is overwritten, which repairs it.
-    pub(crate) async fn put(&self, name: &Name, bytes: Vec<u8>) -> Result<(), StoreError> {
+    pub(crate) async fn put(&self, name: &ObjectHash, bytes: Vec<u8>) -> Result<(), StoreError> {
         self.write(&self.key(name), bytes).await
     }
 
     async fn write(&self, key: &str, bytes: Vec<u8>) -> Result<(), StoreError> {
-        let done = match &self.kind {
-            // Writing would create the folders again on the disk below a share that is no longer mounted.
-            Kind::Folder(folder) => match self.require_marker().await {
+        let result = match &self.backend {
+            // Check the marker first. Otherwise a write to an unmounted network share would recreate the folders on
+            // the local disk.
+            Backend::Folder(folder) => match self.require_marker().await {
                 Err(StoreError::Objects { cause, problem, .. }) => Err((cause, problem)),
                 _ => folder.put(key, bytes).await,
             },
-            Kind::Bucket(bucket) => bucket.put(key, bytes).await,
-            Kind::Unusable(why) => Err(refused(why)),
+            Backend::Bucket(bucket) => bucket.put(key, bytes).await,
+            Backend::Unusable(why) => Err(refused(why)),
         };
-        done.map_err(|failure| self.store_error(failure))
+        result.map_err(|failure| self.store_error(failure))
     }
 
     /// Reads an object and verifies its hash.
-    pub(crate) async fn read(&self, name: &Name, size: u64) -> Result<Vec<u8>, StoreError> {
+    pub(crate) async fn read(&self, name: &ObjectHash, size: u64) -> Result<Vec<u8>, StoreError> {
         let key = self.key(name);
         let fault = match self.fetch(&key, size).await? {
             Some(bytes) if object_name(&bytes) == *name => return Ok(bytes),
@@ -166,42 +170,42 @@ impl Objects {
     }
 
     async fn fetch(&self, key: &str, size: u64) -> Result<Option<Vec<u8>>, StoreError> {
-        let found = match &self.kind {
-            Kind::Folder(folder) => folder.read(key, size).await,
-            Kind::Bucket(bucket) => bucket.read(key).await,
-            Kind::Unusable(why) => Err(refused(why)),
+        let found = match &self.backend {
+            Backend::Folder(folder) => folder.read(key, size).await,
+            Backend::Bucket(bucket) => bucket.read(key).await,
+            Backend::Unusable(why) => Err(refused(why)),
         };
         found.map_err(|failure| self.store_error(failure))
     }
 
     /// Deletes an object. A missing object is not an error.
-    pub(crate) async fn delete(&self, name: &Name) -> Result<(), StoreError> {
+    pub(crate) async fn delete(&self, name: &ObjectHash) -> Result<(), StoreError> {
         let key = self.key(name);
-        let done = match &self.kind {
-            Kind::Folder(folder) => folder.delete(&key).await,
-            Kind::Bucket(bucket) => bucket.delete(&key).await,
-            Kind::Unusable(why) => Err(refused(why)),
+        let result = match &self.backend {
+            Backend::Folder(folder) => folder.delete(&key).await,
+            Backend::Bucket(bucket) => bucket.delete(&key).await,
+            Backend::Unusable(why) => Err(refused(why)),
         };
-        done.map_err(|failure| self.store_error(failure))
+        result.map_err(|failure| self.store_error(failure))
     }
 
     /// Returns the sorted names of this state's objects, ignoring other files.
-    pub(crate) async fn list(&self) -> Result<Vec<Name>, StoreError> {
-        let found = match &self.kind {
-            Kind::Folder(folder) => folder.list(&self.prefix).await,
-            Kind::Bucket(bucket) => bucket.list(&self.prefix).await,
-            Kind::Unusable(why) => Err(refused(why)),
+    pub(crate) async fn list(&self) -> Result<Vec<ObjectHash>, StoreError> {
+        let found = match &self.backend {
+            Backend::Folder(folder) => folder.list(&self.prefix).await,
+            Backend::Bucket(bucket) => bucket.list(&self.prefix).await,
+            Backend::Unusable(why) => Err(refused(why)),
         };
         let mut names = found.map_err(|failure| self.store_error(failure))?;
         names.sort_unstable();
         Ok(names)
     }
 
-    fn new(place: String, kind: Kind) -> Self {
-        Self { address: place, prefix: String::new(), kind, marker: Arc::default() }
+    fn new(address: String, backend: Backend) -> Self {
+        Self { address: address, prefix: String::new(), backend, marker: Arc::default() }
     }
 
-    fn key(&self, name: &Name) -> String {
+    fn key(&self, name: &ObjectHash) -> String {
         format!("{}/{}", self.prefix, hex::encode(name))
     }
 
@@ -214,8 +218,8 @@ impl Objects {
     }
 }
 
-pub(crate) fn object_name(bytes: &[u8]) -> Name {
-    let mut name = Name::default();
+pub(crate) fn object_name(bytes: &[u8]) -> ObjectHash {
+    let mut name = ObjectHash::default();
     name.copy_from_slice(digest(&SHA256, bytes).as_ref());
     name
 }
@@ -229,7 +233,7 @@ pub(crate) fn new_folder_name() -> Result<String, StoreError> {
 }
 
 /// Parses an object name from a file name or key suffix.
-fn parse_name(text: &str) -> Option<Name> {
+fn parse_name(text: &str) -> Option<ObjectHash> {
     hex::decode(text).ok()?.try_into().ok()
 }
 

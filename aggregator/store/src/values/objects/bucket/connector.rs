@@ -36,11 +36,12 @@ impl Connector {
             "the endpoint must be an address like https://HOST:PORT; http:// only on this machine";
         let endpoint = Url::parse(endpoint).map_err(|_| FORM)?;
         let is_loopback = endpoint.host_str().is_some_and(is_loopback_host);
-        let is_bare = endpoint.as_str() == format!("{}/", endpoint.origin().ascii_serialization());
+        let is_origin_only =
+            endpoint.as_str() == format!("{}/", endpoint.origin().ascii_serialization());
         let mut config = base_agent_config(TIMEOUTS[1]).timeout_connect(Some(TIMEOUTS[0]));
         match endpoint.scheme() {
-            "https" if is_bare => config = config.tls_config(tls_settings(authorities)?),
-            "http" if is_bare && is_loopback => {}
+            "https" if is_origin_only => config = config.tls_config(tls_settings(authorities)?),
+            "http" if is_origin_only && is_loopback => {}
             _ => return Err(FORM.into()),
         }
         Ok(Self { agent: config.build().into(), endpoint })
@@ -50,7 +51,7 @@ impl Connector {
         self.endpoint.origin().ascii_serialization()
     }
 
-    /// Posts a form to the endpoint, and returns the answer, which may hold secrets. Blocks.
+    /// Posts a form to the endpoint, and returns the response, which may contain secrets. This call blocks.
     pub(super) fn post_form(
         &self,
         form: &[(&str, &str)],
@@ -67,17 +68,20 @@ impl Connector {
 
     /// Sends a request. The caller retries errors of kind `Request`, but not `Unknown`.
     fn send_request(&self, request: Request<Vec<u8>>) -> Result<HttpResponse, HttpError> {
-        let failed = |error: ureq::Error| match tls_trust::explain(&error, "objects_ca") {
+        let to_http_error = |error: ureq::Error| match tls_trust::explain(&error, "objects_ca") {
             Some(text) => HttpError::new(HttpErrorKind::Unknown, BucketError::refused(text)),
             None => HttpError::new(HttpErrorKind::Request, error),
         };
-        let answer = match *request.method() {
+        let response = match *request.method() {
             Method::GET | Method::DELETE => self.agent.run(request.map(drop)),
             _ => self.agent.run(request),
         };
-        let (head, body) = answer.map_err(failed)?.into_parts();
-        let mut body =
-            body.into_with_config().limit(MAX_RESPONSE_BYTES).read_to_vec().map_err(failed)?;
+        let (head, body) = response.map_err(to_http_error)?.into_parts();
+        let mut body = body
+            .into_with_config()
+            .limit(MAX_RESPONSE_BYTES)
+            .read_to_vec()
+            .map_err(to_http_error)?;
         if !head.status.is_success() {
             let code = error_code(&String::from_utf8_lossy(&body));
             if let Some(refusal) = BadCredentials::from_code(&code) {
@@ -101,21 +105,24 @@ impl HttpConnector for Connector {
 #[async_trait::async_trait]
 impl HttpService for Connector {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let to = Url::parse(&request.uri().to_string());
-        if !to.is_ok_and(|to| to.origin() == self.endpoint.origin()) {
-            let why = "only the bucket's endpoint is asked".into();
+        let target_url = Url::parse(&request.uri().to_string());
+        if !target_url.is_ok_and(|target_url| target_url.origin() == self.endpoint.origin()) {
+            let why = "only the bucket's endpoint may be contacted".into();
             return Err(HttpError::new_boxed(HttpErrorKind::Unknown, why));
         }
         let (head, body) = request.into_parts();
         let request = Request::from_parts(head, Vec::from(body.collect().await?.to_bytes()));
         let connector = self.clone();
-        // Not on the runtime's blocking threads: a program would wait for them before it exits, for minutes if the bucket
-        // is frozen.
-        let (answer, answered) = tokio::sync::oneshot::channel();
+        // Use a detached thread. The runtime waits for its own blocking threads at exit, which would take minutes if
+        // the bucket hangs.
+        let (response_sender, response_receiver) = tokio::sync::oneshot::channel();
         let thread = std::thread::Builder::new().name("bucket".to_owned());
-        let started = thread.spawn(move || drop(answer.send(connector.send_request(request))));
+        let started =
+            thread.spawn(move || drop(response_sender.send(connector.send_request(request))));
         started.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
-        answered.await.map_err(|ended| HttpError::new(HttpErrorKind::Unknown, ended))?
+        response_receiver
+            .await
+            .map_err(|receive_error| HttpError::new(HttpErrorKind::Unknown, receive_error))?
     }
 }
 
@@ -136,7 +143,7 @@ mod tests {
     #[tokio::test]
     async fn connector_contacts_only_its_endpoint() {
         let [endpoint, other] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let address = |of: &TcpListener| format!("http://{}", of.local_addr().unwrap());
+        let address = |listener: &TcpListener| format!("http://{}", listener.local_addr().unwrap());
         let connector = Connector::new(&address(&endpoint), None).unwrap();
         let request = Request::get(address(&other)).body(HttpRequestBody::empty()).unwrap();
         let error = connector.call(request).await.unwrap_err().to_string();

@@ -1,4 +1,4 @@
-//! Where a bucket's credentials come from. Files are read for each request, so that rotation needs no restart.
+//! The sources of a bucket's credentials. Files are read for each request, so that rotation needs no restart.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -14,9 +14,9 @@ use super::web_identity::{RoleSession, WebIdentity};
 /// An access key.
 #[derive(Clone)]
 pub struct Credentials {
-    /// Its identifier.
+    /// The access key identifier.
     pub key: String,
-    /// Its secret.
+    /// The secret access key.
     pub secret: Zeroizing<String>,
     /// The session token of temporary credentials.
     pub token: Option<Zeroizing<String>>,
@@ -34,7 +34,8 @@ pub enum CredentialSource {
 }
 
 impl Credentials {
-    /// From `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`, as `value` returns them.
+    /// Builds credentials by looking up `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN` with
+    /// `value`.
     pub fn from_lookup(value: &dyn Fn(&str) -> Option<String>) -> Option<Self> {
         Some(Self {
             key: value("AWS_ACCESS_KEY_ID")?,
@@ -96,7 +97,7 @@ pub(super) enum Provider {
 }
 
 impl Provider {
-    /// Checks what can be checked without a request.
+    /// Creates a provider, validating the source as far as possible without a network request.
     pub(super) fn new(
         source: CredentialSource,
         authorities: Option<&Path>,
@@ -112,7 +113,7 @@ impl Provider {
         }
     }
 
-    /// Discards cached credentials that the bucket has refused, and returns what the operator can do.
+    /// Discards cached credentials that the bucket has refused, and returns the remedy for the operator.
     pub(super) async fn on_refusal(&self) -> String {
         match self {
             Self::Fixed(_) => "Credentials from AWS_* variables last until a restart: put new ones into a file that \
@@ -122,7 +123,7 @@ impl Provider {
                 format!("Write new credentials to {}; they apply without a restart", file.display())
             }
             Self::Role(session) => {
-                session.forget().await;
+                session.clear_cache().await;
                 "New credentials of the role are requested for the next attempt".to_owned()
             }
         }

@@ -23,7 +23,7 @@ impl BucketError {
         Self { cause: FailureCause::Refused, text }
     }
 
-    /// The refusal with this error code, if the code has a remedy of its own.
+    /// Returns the error for an S3 error code that has a specific remedy.
     pub(super) fn from_code(code: &str) -> Option<Self> {
         let advice = match code {
             "NoSuchBucket" => "Create the bucket, or correct `objects` under [store]",
@@ -41,7 +41,7 @@ impl BucketError {
     }
 }
 
-/// The bucket does not accept the credentials themselves. The remedy depends on their source.
+/// The bucket rejects the credentials as expired or invalid. The remedy depends on their source.
 #[derive(Debug, thiserror::Error)]
 #[error("the credentials {problem} ({code})")]
 pub(super) struct BadCredentials {
@@ -64,12 +64,12 @@ impl BadCredentials {
 
 /// Returns the problem with the credentials, if they caused the error.
 pub(super) fn credentials_problem(error: &Error) -> Option<String> {
-    find::<BadCredentials>(error).map(ToString::to_string)
+    find_source::<BadCredentials>(error).map(ToString::to_string)
 }
 
-/// The cause and the remedy of any other error.
-pub(super) fn failure(error: Error) -> Failure {
-    if let Some(explained) = find::<BucketError>(&error) {
+/// Returns the cause and the message, including the remedy, of an error that does not concern the credentials.
+pub(super) fn classify_failure(error: Error) -> Failure {
+    if let Some(explained) = find_source::<BucketError>(&error) {
         return (explained.cause, explained.text.clone());
     }
     match error {
@@ -85,7 +85,7 @@ pub(super) fn failure(error: Error) -> Failure {
     }
 }
 
-fn find<T: StdError + 'static>(error: &Error) -> Option<&T> {
+fn find_source<T: StdError + 'static>(error: &Error) -> Option<&T> {
     let first: &(dyn StdError + 'static) = error;
     std::iter::successors(Some(first), |error| (*error).source())
         .find_map(|error| error.downcast_ref())

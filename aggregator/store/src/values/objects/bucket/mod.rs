@@ -23,17 +23,18 @@ pub use self::web_identity::WebIdentity;
 
 use self::connector::Connector;
 use self::credentials::{Provider, is_word};
-use super::{Failure, Name, parse_name};
+use super::{Failure, ObjectHash, parse_name};
 use crate::failure_cause::FailureCause;
 
 /// A bucket's connection settings.
 #[derive(Debug)]
 pub struct BucketAccess {
-    /// `https://HOST:PORT`, or `http://` on this machine; Amazon's for the region if there is none.
+    /// The endpoint: `https://HOST:PORT`, or `http://` for a loopback address. `None` selects Amazon's endpoint for the
+    /// region.
     pub endpoint: Option<String>,
     /// The region.
     pub region: String,
-    /// A PEM file with authorities that are trusted beside the system's.
+    /// A PEM file with certificate authorities to trust in addition to the system's.
     pub authorities: Option<PathBuf>,
     /// The source of its credentials.
     pub credentials: CredentialSource,
@@ -62,13 +63,15 @@ impl Bucket {
     pub(super) fn new(address: &str, access: BucketAccess) -> Result<Self, String> {
         const FORM: &str = "an address like s3://BUCKET/PREFIX, of letters, digits and . - _";
         let BucketAccess { endpoint, region, authorities, credentials, encryption } = access;
-        let plain =
+        let has_valid_characters =
             |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c));
-        let path =
-            address.strip_prefix("s3://").filter(|path| path.split('/').all(plain)).ok_or(FORM)?;
+        let path = address
+            .strip_prefix("s3://")
+            .filter(|path| path.split('/').all(has_valid_characters))
+            .ok_or(FORM)?;
         let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
         let prefix = Path::parse(prefix).ok().filter(|_| !bucket.is_empty()).ok_or(FORM)?;
-        if region.is_empty() || region.contains('.') || !plain(&region) {
+        if region.is_empty() || region.contains('.') || !has_valid_characters(&region) {
             return Err("the region must be a name like us-east-1".into());
         }
         let credentials = Arc::new(Provider::new(credentials, authorities.as_deref())?);
@@ -96,10 +99,15 @@ impl Bucket {
             }
             client = client.with_config(setting, algorithm);
         }
-        let once =
+        let no_retry_builder =
             client.clone().with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
         let build = |client: AmazonS3Builder| client.build().map_err(|error| error.to_string());
-        Ok(Self { client: build(client)?, without_retries: build(once)?, prefix, credentials })
+        Ok(Self {
+            client: build(client)?,
+            without_retries: build(no_retry_builder)?,
+            prefix,
+            credentials,
+        })
     }
 
     pub(super) async fn put(&self, key: &str, bytes: Vec<u8>) -> Result<(), Failure> {
@@ -119,13 +127,13 @@ impl Bucket {
     pub(super) async fn delete(&self, key: &str) -> Result<(), Failure> {
         match self.without_retries.delete(&self.path(key)).await {
             Err(Error::NotFound { .. }) => Ok(()),
-            done => self.explain_failure(done).await,
+            result => self.explain_failure(result).await,
         }
     }
 
-    pub(super) async fn list(&self, below: &str) -> Result<Vec<Name>, Failure> {
+    pub(super) async fn list(&self, key_prefix: &str) -> Result<Vec<ObjectHash>, Failure> {
         let (prefix, mut names, mut page_token) =
-            (format!("{}/", self.path(below)), Vec::new(), None);
+            (format!("{}/", self.path(key_prefix)), Vec::new(), None);
         loop {
             let options = PaginatedListOptions { page_token, ..PaginatedListOptions::default() };
             let page = self.client.list_paginated(Some(&prefix), options).await;
@@ -143,12 +151,12 @@ impl Bucket {
         Path::from(format!("{}/{key}", self.prefix))
     }
 
-    async fn explain_failure<T>(&self, done: Result<T, Error>) -> Result<T, Failure> {
-        if let Some(problem) = done.as_ref().err().and_then(errors::credentials_problem) {
+    async fn explain_failure<T>(&self, result: Result<T, Error>) -> Result<T, Failure> {
+        if let Some(problem) = result.as_ref().err().and_then(errors::credentials_problem) {
             let remedy = self.credentials.on_refusal().await;
             return Err((FailureCause::Refused, format!("{problem}. {remedy}")));
         }
-        done.map_err(errors::failure)
+        result.map_err(errors::classify_failure)
     }
 }
 

@@ -1,4 +1,5 @@
-//! Credentials, encryption and refusals, against a mock of S3 and STS on the loopback, written from their API references.
+//! Tests of credentials, encryption and error responses, against local mocks of S3 and the AWS Security Token Service
+//! (STS) that follow their API references.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -14,8 +15,9 @@ use super::*;
 /// A request's headers, with its first line under `request` and its body under `body`.
 type Request = BTreeMap<String, String>;
 
-/// Answers one request with each of these statuses and bodies. Returns its address, and the requests as they come.
-fn mock(answers: Vec<(u16, String)>) -> (String, Receiver<Request>) {
+/// Starts a mock server that sends these responses in order, one per request. Returns its address and a channel of the
+/// received requests.
+fn start_mock_server(answers: Vec<(u16, String)>) -> (String, Receiver<Request>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
     let (sender, requests) = mpsc::channel();
@@ -40,11 +42,11 @@ fn mock(answers: Vec<(u16, String)>) -> (String, Receiver<Request>) {
     (address, requests)
 }
 
-fn stored() -> (u16, String) {
+fn success_response() -> (u16, String) {
     (200, String::new())
 }
 
-fn refusal(status: u16, code: &str) -> (u16, String) {
+fn error_response(status: u16, code: &str) -> (u16, String) {
     (status, format!("<Error><Code>{code}</Code><Token-0>hunter2</Token-0></Error>"))
 }
 
@@ -64,7 +66,7 @@ fn access(endpoint: &str, credentials: CredentialSource) -> BucketAccess {
     BucketAccess { endpoint, region, authorities: None, credentials, encryption: None }
 }
 
-fn fixed() -> CredentialSource {
+fn fixed_credentials() -> CredentialSource {
     Credentials { key: "k".into(), secret: "s".to_owned().into(), token: None }.into()
 }
 
@@ -84,7 +86,8 @@ async fn a_rewritten_credentials_file_applies_to_the_next_request() {
             "[default]\naws_access_key_id = {key}\nAWS_SECRET_ACCESS_KEY=hunter2=\naws_session_token = {key}-token\n"
         )
     };
-    let (endpoint, requests) = mock(vec![refusal(400, "ExpiredToken"), stored()]);
+    let (endpoint, requests) =
+        start_mock_server(vec![error_response(400, "ExpiredToken"), success_response()]);
     write(&profile("old"));
     let source = CredentialSource::File(file.clone());
     let bucket = Bucket::new("s3://b/p", access(&endpoint, source)).unwrap();
@@ -92,9 +95,11 @@ async fn a_rewritten_credentials_file_applies_to_the_next_request() {
     assert_eq!(cause, FailureCause::Refused);
     assert!(text.contains("have expired") && text.contains(file.to_str().unwrap()), "{text}");
     assert!(!text.contains("hunter2") && !text.contains("objects_endpoint"), "{text}");
-    for (wrong, words) in [(profile("a").repeat(2), "one line"), (profile("a\u{e9}"), "one word")] {
+    for (wrong, expected_text) in
+        [(profile("a").repeat(2), "one line"), (profile("a\u{e9}"), "one word")]
+    {
         write(&wrong);
-        assert!(bucket.put("a", vec![]).await.unwrap_err().1.contains(words), "{wrong}");
+        assert!(bucket.put("a", vec![]).await.unwrap_err().1.contains(expected_text), "{wrong}");
     }
     write(&profile("new"));
     bucket.put("a", vec![]).await.unwrap();
@@ -106,9 +111,14 @@ async fn a_rewritten_credentials_file_applies_to_the_next_request() {
 #[tokio::test]
 async fn a_role_is_assumed_once_and_again_after_the_bucket_refuses_its_credentials() {
     let dir = tempfile::tempdir().unwrap();
-    let later = OffsetDateTime::now_utc() + Duration::from_secs(3600);
-    let (sts, exchanges) = mock(["one", "two"].map(|key| role_credentials(key, later)).into());
-    let (endpoint, requests) = mock(vec![stored(), refusal(400, "ExpiredToken"), stored()]);
+    let expires_at = OffsetDateTime::now_utc() + Duration::from_secs(3600);
+    let (sts, exchanges) =
+        start_mock_server(["one", "two"].map(|key| role_credentials(key, expires_at)).into());
+    let (endpoint, requests) = start_mock_server(vec![
+        success_response(),
+        error_response(400, "ExpiredToken"),
+        success_response(),
+    ]);
     let identity = identity(sts, dir.path().join("token"));
     let source = CredentialSource::WebIdentity(identity.clone());
     let bucket = Bucket::new("s3://b/p", access(&endpoint, source)).unwrap();
@@ -116,7 +126,8 @@ async fn a_role_is_assumed_once_and_again_after_the_bucket_refuses_its_credentia
     bucket.put("a", vec![]).await.unwrap_err();
     std::fs::write(&identity.token_file, "second.jwt").unwrap();
     bucket.put("a", vec![]).await.unwrap();
-    let tokens: Vec<_> = requests.iter().map(|one| one["x-amz-security-token"].clone()).collect();
+    let tokens: Vec<_> =
+        requests.iter().map(|request| request["x-amz-security-token"].clone()).collect();
     assert_eq!(tokens, ["one-token/+=", "one-token/+=", "two-token/+="]);
     for token in ["first.jwt", "second.jwt"] {
         let exchange = exchanges.recv().unwrap();
@@ -135,20 +146,21 @@ async fn a_role_is_assumed_once_and_again_after_the_bucket_refuses_its_credentia
 async fn credentials_are_renewed_early_and_outlast_a_failing_token_service_until_they_expire() {
     let dir = tempfile::tempdir().unwrap();
     let minute = |count: u64| OffsetDateTime::UNIX_EPOCH + Duration::from_secs(60 * count);
-    let (sts, _) = mock(vec![
+    let (sts, _) = start_mock_server(vec![
         role_credentials("one", minute(60)),
-        refusal(503, "ServiceUnavailable"),
+        error_response(503, "ServiceUnavailable"),
         role_credentials("two", minute(100)),
-        refusal(400, "ExpiredTokenException"),
+        error_response(400, "ExpiredTokenException"),
         (200, "<html>".to_owned()),
     ]);
     let session = RoleSession::new(identity(sts, dir.path().join("token")), None).unwrap();
     for (at, key) in [(0, "one"), (29, "one"), (31, "one"), (31, "one"), (40, "two")] {
         assert_eq!(session.credentials_at(minute(at)).await.unwrap().key_id, key, "minute {at}");
     }
-    for words in ["ExpiredTokenException. Check that the token", "no complete credentials"] {
+    for expected_text in ["ExpiredTokenException. Check that the token", "no complete credentials"]
+    {
         let text = session.credentials_at(minute(101)).await.unwrap_err().text;
-        assert!(text.contains(words) && !text.contains("first.jwt"), "{text}");
+        assert!(text.contains(expected_text) && !text.contains("first.jwt"), "{text}");
     }
 }
 
@@ -158,9 +170,9 @@ async fn writes_carry_signed_encryption_headers() {
     for (algorithm, kms_key) in
         [("aws:kms", Some("alias/models")), ("aws:kms", None), ("AES256", None)]
     {
-        let (endpoint, requests) = mock(vec![stored()]);
+        let (endpoint, requests) = start_mock_server(vec![success_response()]);
         let encryption = Some(Encryption { algorithm, kms_key: kms_key.map(str::to_owned) });
-        let access = BucketAccess { encryption, ..access(&endpoint, fixed()) };
+        let access = BucketAccess { encryption, ..access(&endpoint, fixed_credentials()) };
         Bucket::new("s3://b/p", access).unwrap().put("a", vec![1]).await.unwrap();
         let request = requests.recv().unwrap();
         assert_eq!(request[HEADER], algorithm);
@@ -179,8 +191,8 @@ async fn each_refusal_names_its_own_remedy_and_a_missing_bucket_is_no_missing_ob
         (403, "InvalidAccessKeyId", "objects_credentials_file"),
         (403, "AccessDenied", "objects_encryption"),
     ] {
-        let (endpoint, _) = mock(vec![refusal(status, code); 4]);
-        let bucket = Bucket::new("s3://b/p", access(&endpoint, fixed())).unwrap();
+        let (endpoint, _) = start_mock_server(vec![error_response(status, code); 4]);
+        let bucket = Bucket::new("s3://b/p", access(&endpoint, fixed_credentials())).unwrap();
         let failures = [
             bucket.read("a").await.unwrap_err(),
             bucket.put("a", vec![]).await.unwrap_err(),

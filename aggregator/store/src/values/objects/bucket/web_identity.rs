@@ -19,7 +19,7 @@ use super::credentials::Credentials;
 use super::errors::BucketError;
 use crate::failure_cause::FailureCause;
 
-/// The pause after a failed renewal, while the earlier credentials are still valid.
+/// The retry delay after a failed renewal, while the earlier credentials are still valid.
 const RENEWAL_RETRY: Duration = Duration::from_secs(10);
 
 /// A role and the token with which it is assumed.
@@ -27,7 +27,7 @@ const RENEWAL_RETRY: Duration = Duration::from_secs(10);
 pub struct WebIdentity {
     /// The token service, `https://HOST:PORT`.
     pub endpoint: String,
-    /// The role.
+    /// The Amazon Resource Name of the IAM role.
     pub role_arn: String,
     /// The name under which the cloud's logs show this process.
     pub session_name: String,
@@ -81,15 +81,17 @@ impl RoleSession {
         }
     }
 
-    pub(super) async fn forget(&self) {
+    pub(super) async fn clear_cache(&self) {
         *self.cached.lock().await = None;
     }
 
     async fn assume_role(&self, now: OffsetDateTime) -> Result<Lease, BucketError> {
         let (identity, connector) = (self.identity.clone(), self.connector.clone());
         let response =
-            tokio::task::spawn_blocking(move || request(&identity, &connector, now)).await;
-        let lease = response.unwrap_or_else(|ended| Err(BucketError::refused(ended.to_string())));
+            tokio::task::spawn_blocking(move || request_credentials(&identity, &connector, now))
+                .await;
+        let lease =
+            response.unwrap_or_else(|join_error| Err(BucketError::refused(join_error.to_string())));
         lease.map_err(|BucketError { cause, text }| {
             let (role, service) = (&self.identity.role_arn, self.connector.origin());
             BucketError { cause, text: format!("assuming the role {role} at {service}: {text}") }
@@ -97,7 +99,7 @@ impl RoleSession {
     }
 }
 
-fn request(
+fn request_credentials(
     identity: &WebIdentity,
     connector: &Connector,
     now: OffsetDateTime,
@@ -130,19 +132,20 @@ fn request(
             identity.token_file.display()
         )));
     }
-    let incomplete = || BucketError::refused("the answer has no complete credentials".to_owned());
-    let (credentials, expires_at) = parse_answer(&body).ok_or_else(incomplete)?;
+    let incomplete = || BucketError::refused("the response has no complete credentials".to_owned());
+    let (credentials, expires_at) = parse_response(&body).ok_or_else(incomplete)?;
     let credentials = credentials.validated().map_err(BucketError::refused)?;
     Ok(Lease { credentials, renew_at: now + (expires_at - now) / 2, expires_at })
 }
 
-/// The file's mode is not checked: the platform chooses it, and Kubernetes' default is 0644.
+/// Reads the web identity token. The file's permissions are not checked, because the platform sets them and Kubernetes'
+/// default is 0644.
 fn read_token(file: &Path) -> Result<Zeroizing<String>, String> {
     tributary_files::read_text(file).map(Zeroizing::new).map_err(|error| error.to_string())
 }
 
 /// Parses the STS response. Its four values contain no character that XML escapes.
-fn parse_answer(xml: &str) -> Option<(Credentials, OffsetDateTime)> {
+fn parse_response(xml: &str) -> Option<(Credentials, OffsetDateTime)> {
     let element = |name: &str| {
         let (_, rest) = xml.split_once(&format!("<{name}>"))?;
         Some(rest.split_once('<')?.0.trim().to_owned())

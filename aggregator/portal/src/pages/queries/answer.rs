@@ -22,12 +22,12 @@ use crate::request::page_content::{self, ErrorPage, PageContent};
 use crate::request::visitor::Visitor;
 
 /// The label of the button that repeats a query.
-pub const REPEAT_LABEL: &str = "Ask again, at the full cost";
+pub const REPEAT_LABEL: &str = "Run again, at the full cost";
 
 /// Renders the page, which refreshes itself until the query ends.
 ///
 /// # Errors
-/// If the job is unknown or not a query, if its evidence fails verification, or from the store.
+/// If the job is unknown or not a query, if its evidence fails verification, or on a store error.
 pub async fn page(
     visitor: Visitor,
     Path(id): Path<String>,
@@ -36,28 +36,28 @@ pub async fn page(
     let job = job_names::find_by_id(&visitor.view(), &id).await?;
     let (spec, status) = (query_spec(&job)?, queue::status_of(&visitor.view(), &job).await?);
     let age = u64::try_from(unix_now().saturating_sub(job.submitted_at)).unwrap_or(0);
-    let since = Duration::from_secs(age);
-    let ended = WaitOutcome::from_status(&status, since >= RECONNECT_GRACE);
+    let elapsed = Duration::from_secs(age);
+    let ended = WaitOutcome::from_status(&status, elapsed >= RECONNECT_GRACE);
     let (main, button) = match &ended {
         Ok(Some(WaitOutcome::Done)) => {
             let entries = catalogue::all(&visitor.view()).await?;
             (render_answer(&visitor, job.clone(), &entries).await?, Some(REPEAT_LABEL))
         }
-        Ok(Some(ended)) => (no_answer_section(ended), Some("Ask the others")),
+        Ok(Some(ended)) => (no_answer_section(ended), Some("Run at the other agencies")),
         Ok(None) => {
-            let offer = study_hint::while_waiting(&visitor, spec, &status).await?;
-            (html! { (waiting(&status, since)) (offer) }, None)
+            let study_suggestion = study_hint::while_waiting(&visitor, spec, &status).await?;
+            (html! { (waiting(&status, elapsed)) (study_suggestion) }, None)
         }
-        Err(error) => (html! { p.problem { (error.to_string()) "." } }, Some("Ask again")),
+        Err(error) => (html! { p.problem { (error.to_string()) "." } }, Some("Run again")),
     };
     let main = html! {
         (main)
-        @if let Some(words) = button { (repeat_button(&visitor, &id, words)) }
+        @if let Some(label) = button { (repeat_button(&visitor, &id, label)) }
         section {
-            h2 { "What was asked" }
+            h2 { "Query description" }
             @for line in spec.describe_query() { p { (line) } }
         }
-        p { a href={ "/jobs/" (id) } { "Its job" } ": " (id) }
+        p { a href={ "/jobs/" (id) } { "View job" } ": " (id) }
     };
     let is_open = matches!(status.state, JobState::Waiting | JobState::Training);
     let reload = (is_open && !params.is_refresh_disabled()).then(|| refresh_seconds(age));
@@ -95,7 +95,7 @@ pub async fn file(
 /// Renders a finished query's answer, with the contributing agencies and the cost.
 ///
 /// # Errors
-/// If the evidence fails verification, or from the store.
+/// If the evidence fails verification, or on a store error.
 pub async fn render_answer(
     visitor: &Visitor,
     job: StoredJob,
@@ -121,10 +121,10 @@ pub async fn render_answer(
 }
 
 /// Renders the button that repeats a query, if the visitor may submit one.
-pub fn repeat_button(visitor: &Visitor, id: &str, words: &str) -> Markup {
+pub fn repeat_button(visitor: &Visitor, id: &str, label: &str) -> Markup {
     html! {
         @if visitor.may_open("/answers/{job}/again") {
-            form action={ "/answers/" (id) "/again" } { button type="submit" { (words) } }
+            form action={ "/answers/" (id) "/again" } { button type="submit" { (label) } }
         }
     }
 }
@@ -140,8 +140,8 @@ fn no_answer_section(ended: &WaitOutcome) -> Markup {
     }
 }
 
-fn waiting(status: &JobStatus, since: Duration) -> Markup {
-    let lines = ProgressMessages::default().new_lines(status, since);
+fn waiting(status: &JobStatus, elapsed: Duration) -> Markup {
+    let lines = ProgressMessages::default().new_lines(status, elapsed);
     html! {
         section {
             h2 { "No answer yet" }

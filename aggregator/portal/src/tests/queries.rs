@@ -6,7 +6,7 @@ use tributary_store::Commit;
 use super::scene::SQL;
 use super::*;
 use crate::fixtures::catalogue::card_in_seconds;
-use crate::pages::questions::ask::form_url;
+use crate::pages::queries::ask::form_url;
 
 const COUNT: &str = "SELECT COUNT(*) AS n FROM flights WHERE dep_delay > 15";
 
@@ -20,22 +20,22 @@ async fn query_preview_shows_the_cost_and_submission_is_idempotent() {
     let site = Site::start("").await;
     let ada = site.sign_in("researcher/ada").await;
     let before = site.store.jobs().await.unwrap().len();
-    let plan = site.get(&form_url(COUNT), &ada).await;
+    let preview = site.get(&form_url(COUNT), &ada).await;
     for part in [
         "Cost to each agency: ",
         "How accurate the answer will be",
-        "Ask 6 agencies</button>",
+        "Run query at 6 agencies</button>",
         "name=\"sql\" value=\"SELECT COUNT(*) AS n FROM flights WHERE dep_delay &gt; 15\"",
     ] {
-        assert!(plan.contains(part), "{part}: {plan}");
+        assert!(preview.contains(part), "{part}: {preview}");
     }
-    assert_eq!(site.store.jobs().await.unwrap().len(), before, "a look is free");
+    assert_eq!(site.store.jobs().await.unwrap().len(), before, "a preview must not create a job");
 
-    let asked = site.post("/ask", &ada, &fields(COUNT)).await;
-    let answer = header(&asked, "location").to_owned();
-    assert!(status(&asked) == 303 && answer.starts_with("/answers/query-"), "{asked}");
+    let submitted = site.post("/ask", &ada, &fields(COUNT)).await;
+    let answer = header(&submitted, "location").to_owned();
+    assert!(status(&submitted) == 303 && answer.starts_with("/answers/query-"), "{submitted}");
     let twice = site.post("/ask", &ada, &fields(COUNT)).await;
-    assert_eq!(header(&twice, "location"), answer, "whoever presses a button twice asks once");
+    assert_eq!(header(&twice, "location"), answer, "a double submission must create only one job");
     assert_eq!(site.store.jobs().await.unwrap().len(), before + 1);
     let waits = site.get(&answer, &ada).await;
     assert!(waits.contains("No answer yet"), "{waits}");
@@ -47,19 +47,25 @@ async fn query_preview_shows_the_cost_and_submission_is_idempotent() {
 async fn refused_query_can_be_repeated_without_the_refusing_agency() {
     let site = Site::start("").await;
     let ada = site.sign_in("researcher/ada").await;
-    let asked = site.post("/ask", &ada, &fields(COUNT)).await;
-    let first = header(&asked, "location").to_owned();
+    let submitted = site.post("/ask", &ada, &fields(COUNT)).await;
+    let first = header(&submitted, "location").to_owned();
     let reason = "va refuses the job: policy-operation: operation query".to_owned();
     let refused = Commit { state: Some((JobState::Failed, reason)), ..Commit::default() };
     site.store.commit(first.trim_start_matches("/answers/"), &refused).await.unwrap();
     let page = site.get(&first, &ada).await;
-    assert!(page.contains("va: it refuses (policy-operation") && page.contains("Ask the others"));
-    assert_eq!(header(&page, "refresh"), "", "nothing more will come");
+    assert!(
+        page.contains("va: it refuses (policy-operation")
+            && page.contains("Run at the other agencies")
+    );
+    assert_eq!(header(&page, "refresh"), "", "the page of a failed query must not refresh");
     let again = format!("{first}/again");
-    let plan = site.get(&again, &ada).await;
-    assert!(plan.contains("Ask 5 agencies") && plan.contains("<li>va: it refuses"), "{plan}");
-    let asked = site.post(&again, &ada, "").await;
-    let second = header(&asked, "location").trim_start_matches("/answers/").to_owned();
+    let preview = site.get(&again, &ada).await;
+    assert!(
+        preview.contains("Run query at 5 agencies") && preview.contains("<li>va: it refuses"),
+        "{preview}"
+    );
+    let submitted = site.post(&again, &ada, "").await;
+    let second = header(&submitted, "location").trim_start_matches("/answers/").to_owned();
     let job = site.store.job(&second).await.unwrap().unwrap();
     assert!(!job.specification.contains("\"va\"") && job.specification.contains("\"nih\""));
     assert_eq!(job.submitter, "researcher/ada");
@@ -88,23 +94,28 @@ async fn validation_errors_appear_beside_their_fields() {
         ("&study=0000", "no study 0000"),
     ] {
         let page = site.get(&(form_url(COUNT) + more), &ada).await;
-        assert!(page.contains(expected) && !page.contains("Ask 6 agencies"), "{expected}: {page}");
+        assert!(
+            page.contains(expected) && !page.contains("Run query at 6 agencies"),
+            "{expected}: {page}"
+        );
     }
     let wrong = site.post("/ask", &ada, "sql=SELECT").await;
     assert_eq!(status(&wrong), 400, "{wrong}");
 }
 
 #[tokio::test]
-async fn people_with_a_role_see_the_answers_to_the_questions_of_others() {
+async fn every_role_sees_the_answers_to_other_users_queries() {
     let site = Site::start("").await;
     let job = site.store.job(&site.answered_query).await.unwrap().unwrap();
     let planned = tributary_job::Job::from_canonical(&job.manifest.unwrap()).unwrap();
     let sum = site.store.sum(&site.answered_query, 0).await.unwrap().unwrap();
     let answer = planned.answer(&sum, 6).unwrap();
     let cells = show::cells(&answer);
-    assert!(!cells.rows.is_empty(), "the answer says something");
+    assert!(!cells.rows.is_empty(), "the answer must have rows");
     let answer_url = format!("/answers/{}", site.answered_query);
-    for (who, asks) in [("researcher/ada", true), ("operator/joe", true), ("auditor/eve", false)] {
+    for (who, may_submit) in
+        [("researcher/ada", true), ("operator/joe", true), ("auditor/eve", false)]
+    {
         let cookie = site.sign_in(who).await;
         let page = site.get(&answer_url, &cookie).await;
         assert_eq!((status(&page), header(&page, "refresh")), (200, ""), "{page}");
@@ -112,12 +123,16 @@ async fn people_with_a_role_see_the_answers_to_the_questions_of_others() {
             assert!(page.contains(&format!(">{cell}</td>")), "{cell}: {page}");
         }
         assert!(page.contains("6 agencies, on 2026-12-01. Cost to each agency: "), "{page}");
-        assert_eq!(page.contains("Ask again"), asks, "{who}");
+        assert_eq!(page.contains("Run again"), may_submit, "{who}");
         let csv = site.get(&format!("{answer_url}/answer.csv"), &cookie).await;
         assert!(csv.ends_with(&show::csv(&answer)), "{csv}");
         assert!(header(&csv, "content-disposition").contains(&site.answered_query));
         assert_eq!(status(&site.get(&format!("{answer_url}/answer.exe"), &cookie).await), 404);
-        assert_eq!(status(&site.get("/answers/over", &cookie).await), 404, "it trains a model");
+        assert_eq!(
+            status(&site.get("/answers/over", &cookie).await),
+            404,
+            "a training job has no answer page"
+        );
     }
     let audit_log = site.store.audit_log().await.unwrap();
     assert!(audit_log.last().unwrap().contains("evidence-given"), "{audit_log:?}");
@@ -126,9 +141,9 @@ async fn people_with_a_role_see_the_answers_to_the_questions_of_others() {
     let ada = site.sign_in("researcher/ada").await;
     let known = site.get(&form_url(SQL), &ada).await;
     assert!(known.contains("at no further cost") && known.contains(&answer_url), "{known}");
-    let anew = site.post(&format!("{answer_url}/again"), &ada, "").await;
-    let new = header(&anew, "location");
-    assert!(new.starts_with("/answers/query-") && new != answer_url, "{anew}");
+    let repeated = site.post(&format!("{answer_url}/again"), &ada, "").await;
+    let new = header(&repeated, "location");
+    assert!(new.starts_with("/answers/query-") && new != answer_url, "{repeated}");
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ const RECENT_ROUNDS: usize = 20;
 
 /// The metrics on a job's page.
 #[derive(Debug, Default)]
-pub struct JobFigures {
+pub struct JobMetrics {
     /// The maximum epsilon, including all spare attempts. `None` for a job without noise.
     pub reserved: Option<Epsilon>,
     /// The cumulative epsilon after each logged round.
@@ -32,17 +32,17 @@ pub struct JobFigures {
     pub mean_round_millis: Option<u64>,
 }
 
-impl JobFigures {
+impl JobMetrics {
     /// Loads a job's current metrics. Before the job has a manifest, only the planned cost is available.
     ///
     /// # Errors
-    /// If what is stored cannot be read, or from the store.
+    /// Fails if the job's stored data cannot be read or parsed.
     pub async fn load(
         store: &Store,
         job_logs: &JobLogCache,
         job: &StoredJob,
     ) -> anyhow::Result<Self> {
-        tributary_control_plane::jobs::archived::require_data(job)?;
+        tributary_control_plane::jobs::archived::check_not_archived(job)?;
         let Some(manifest) = &job.manifest else {
             return Self::planned(&submission::provisional_plan(
                 job.spec()?,
@@ -55,8 +55,8 @@ impl JobFigures {
         // viewer of the job may see.
         let is_selected = |kind: Operation| !kind.is_training() && !kind.compares_groups();
         let sums = published_sums::load_sums(store, &job.id, plan, is_selected).await?;
-        let figures = |VerifiedLog { reader, spent, .. }: &VerifiedLog| {
-            let rounds = reader.record().rounds.iter().map(|one| &one.entry);
+        let metrics = |VerifiedLog { reader, spent, .. }: &VerifiedLog| {
+            let rounds = reader.log().rounds.iter().map(|one| &one.entry);
             let summands: BTreeMap<u32, _> =
                 rounds.map(|entry| (entry.round, entry.summands())).collect();
             let remarks = |(round, sum): &(u32, Vec<u8>)| {
@@ -67,13 +67,13 @@ impl JobFigures {
                     *summands.get(round)?,
                 ))
             };
-            let rounds = &reader.record().rounds;
+            let rounds = &reader.log().rounds;
             let mut rounds_by_agency: BTreeMap<&str, u32> = BTreeMap::new();
             for agency in rounds.iter().flat_map(|one| &one.entry.survivors) {
                 *rounds_by_agency.entry(agency).or_default() += 1;
             }
-            let empty_rounds = reader.record().remark_on_empty_rounds(plan);
-            let last = rounds.iter().rev().take(RECENT_ROUNDS).map(|one| one.entry.millis);
+            let empty_rounds = reader.log().remark_on_empty_rounds(plan);
+            let recent_millis = rounds.iter().rev().take(RECENT_ROUNDS).map(|one| one.entry.millis);
             Self {
                 spent: spent.clone(),
                 remarks: sums.iter().filter_map(remarks).flatten().chain(empty_rounds).collect(),
@@ -81,13 +81,13 @@ impl JobFigures {
                     .into_iter()
                     .map(|(name, n)| (name.to_owned(), n))
                     .collect(),
-                mean_round_millis: last
+                mean_round_millis: recent_millis
                     .fold(0, u64::saturating_add)
                     .checked_div(rounds.len().min(RECENT_ROUNDS) as u64),
                 ..Self::default()
             }
         };
-        let from_job_log = job_logs.with_log(store, (&job.id, &planned), figures).await?;
+        let from_job_log = job_logs.with_log(store, (&job.id, &planned), metrics).await?;
         let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
         let reserved = plan.epsilon()?;
         Ok(Self { reserved, evaluations: planned.evaluation_points(sums), ..from_job_log })
@@ -112,12 +112,12 @@ pub(crate) mod tests {
 
     const JOB: &str = include_str!("../../../../simulations/scenarios/toy-job.toml");
 
-    /// Adds a job that waits.
+    /// Adds a queued job.
     pub(crate) async fn add_queued_job(store: &Store, id: &str) {
         store.submit(id, "toy", JOB, "researcher/ada", 1, None).await.unwrap();
     }
 
-    /// Adds a job that has seen two secure rounds.
+    /// Adds a job with two certified rounds.
     pub(crate) async fn add_started_job(store: &Store, id: &str, state: JobState) {
         add_queued_job(store, id).await;
         let key = Identity::generate().unwrap();
@@ -163,19 +163,19 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn figures_show_reserved_and_spent_epsilon() {
+    async fn metrics_show_reserved_and_spent_epsilon() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         add_queued_job(&store, "waits").await;
         add_started_job(&store, "runs", JobState::Training).await;
-        let figures = async |id: &str| {
+        let metrics = async |id: &str| {
             let job = store.job(id).await.unwrap().unwrap();
-            JobFigures::load(&store, &JobLogCache::default(), &StoredJob::new(job)).await.unwrap()
+            JobMetrics::load(&store, &JobLogCache::default(), &StoredJob::new(job)).await.unwrap()
         };
-        let (waits, runs) = (figures("waits").await, figures("runs").await);
-        assert!(waits.spent.is_empty() && waits.reserved.unwrap().epsilon <= 2.0);
-        let (spent, reserved) = (&runs.spent, runs.reserved.unwrap().epsilon);
-        assert_eq!((spent.len(), runs.mean_round_millis), (2, Some(0)));
+        let (queued, started) = (metrics("waits").await, metrics("runs").await);
+        assert!(queued.spent.is_empty() && queued.reserved.unwrap().epsilon <= 2.0);
+        let (spent, reserved) = (&started.spent, started.reserved.unwrap().epsilon);
+        assert_eq!((spent.len(), started.mean_round_millis), (2, Some(0)));
         assert!(0.0 < spent[0] && spent[0] < spent[1] && spent[1] < reserved, "{spent:?}");
     }
 }

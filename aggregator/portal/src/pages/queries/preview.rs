@@ -8,14 +8,14 @@ use tributary_sql::show::{self, Cells, Heading};
 use crate::content::query_form::NewQuery;
 
 /// Renders the data that leaves each agency, the privacy cost, the expected accuracy and the omitted agencies.
-pub fn costs(question: &NewQuery) -> Markup {
-    let NewQuery { spec, forecast, omitted, warnings } = question;
+pub fn costs(new_query: &NewQuery) -> Markup {
+    let NewQuery { spec, forecast, omitted, warnings } = new_query;
     html! {
         @for line in &forecast.description { p { (line) } }
         p { "Cost to each agency: " (forecast.cost.to_string()) "." }
         (cells("How accurate the answer will be", &show::widths(forecast)))
         @for warning in warnings { p.problem { (warning) "." } }
-        @if let Some(few) = few_agencies_warning(spec.agencies.len()) { p.problem { "Note: " (few) "." } }
+        @if let Some(roster_warning) = few_agencies_warning(spec.agencies.len()) { p.problem { "Note: " (roster_warning) "." } }
         @if !omitted.is_empty() {
             h3 { "Omitted agencies" }
             ul { @for why in omitted { li { (why) } } }
@@ -25,13 +25,13 @@ pub fn costs(question: &NewQuery) -> Markup {
 
 /// Renders the terminal output's cells as an HTML table.
 pub fn cells(caption: &str, cells: &Cells) -> Markup {
-    let words = cells.columns.iter().map(|column| match &column.interval_of {
+    let headings = cells.columns.iter().map(|column| match &column.interval_of {
         Some(figure) => format!("{} of {figure}", column.text),
         None => column.text.clone(),
     });
-    let is_words = |column: &Heading| column.is_text && column.interval_of.is_none();
-    let first = cells.columns.iter().position(|column| !is_words(column));
+    let is_text_column = |column: &Heading| column.is_text && column.interval_of.is_none();
+    let first = cells.columns.iter().position(|column| !is_text_column(column));
     let numbers = first.unwrap_or(cells.columns.len())..cells.columns.len();
-    let table = Table::new_text(caption, words).rows(cells.rows.iter());
+    let table = Table::new_text(caption, headings).rows(cells.rows.iter());
     scrolling(caption, &html! { (Table { numeric_columns: numbers, ..table }) })
 }

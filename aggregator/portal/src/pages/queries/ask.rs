@@ -33,7 +33,7 @@ const MAX_SQL_CHARS: u32 = 4000;
 /// Renders the form, followed by the query's cost or its stored answer.
 ///
 /// # Errors
-/// From the store.
+/// Fails if the store cannot be read.
 pub async fn page(
     visitor: Visitor,
     Query(fields): Query<Vec<(String, String)>>,
@@ -54,13 +54,13 @@ pub async fn page(
         let prepared_query = query_form::prepare_query(&task_visitor, &task_input, &known).await?;
         query_form::preview_query(&task_visitor, prepared_query, &known, Reuse::Allowed).await
     });
-    let below = match prepared.await? {
+    let preview_markup = match prepared.await? {
         Ok(QueryPreview::Known { job, is_done: true }) => {
             let job = job_names::find_by_id(&visitor.view(), &job).await?;
             let again = answer::repeat_button(&visitor, &job.id, answer::REPEAT_LABEL);
             let known = answer::render_answer(&visitor, job, &entries).await?;
             html! {
-                p { "This was asked before: here is the answer, at no further cost." }
+                p { "This query was run before: here is the answer, at no further cost." }
                 (known)
                 (again)
             }
@@ -68,9 +68,15 @@ pub async fn page(
         Ok(QueryPreview::Known { job, .. }) => html! {
             p { "This query has been submitted already: " a href={ "/answers/" (job) } { "wait for its answer" } "." }
         },
-        Ok(QueryPreview::New(new)) => {
-            let offer = study_hint::before_asking(&visitor, &new.spec, &input, &studies, &entries);
-            html! { (offer) (costs(&new, &input, visitor.require_member()?.1)) }
+        Ok(QueryPreview::New(new_query)) => {
+            let study_suggestion = study_hint::before_submission(
+                &visitor,
+                &new_query.spec,
+                &input,
+                &studies,
+                &entries,
+            );
+            html! { (study_suggestion) (costs(&new_query, &input, visitor.require_member()?.1)) }
         }
         Err(PortalError::Field(field_error)) => {
             return render_page(
@@ -85,15 +91,15 @@ pub async fn page(
         Err(PortalError::Other(problem)) => return Err(problem),
     };
     // The form's action scrolls to this anchor, which is below the fold in most windows.
-    let below = html! { div id="costs" { (below) } };
-    render_page(&visitor, &own_studies, &input, None, &below).await
+    let preview_markup = html! { div id="costs" { (preview_markup) } };
+    render_page(&visitor, &own_studies, &input, None, &preview_markup).await
 }
 
 /// Submits the query and redirects to its answer page.
 ///
 /// # Errors
-/// If the user's queue quota is reached, or from the store.
-pub async fn ask(visitor: Visitor, Form(input): Form<QueryForm>) -> Result<Response, ErrorPage> {
+/// If the user's queue quota is reached, or on a store error.
+pub async fn submit(visitor: Visitor, Form(input): Form<QueryForm>) -> Result<Response, ErrorPage> {
     let (task_visitor, view, task_input) = (visitor.clone(), visitor.view(), input.clone());
     let done = run_throttled(async move {
         let prepared_query =
@@ -160,7 +166,7 @@ async fn render_page(
     own_studies: &[StudyStatus],
     input: &QueryForm,
     field_error: Option<&FieldError>,
-    below: &Markup,
+    preview_markup: &Markup,
 ) -> Result<PageContent, ErrorPage> {
     let problem = field_error
         .filter(|field_error| field_error.field == "project")
@@ -168,7 +174,7 @@ async fn render_page(
     let project = projects::field(&visitor.view(), &input.project, problem).await?;
     Ok(PageContent::new(
         "Run a query",
-        html! { (form(input, field_error, own_studies, &project)) (below) },
+        html! { (form(input, field_error, own_studies, &project)) (preview_markup) },
     ))
 }
 
@@ -193,7 +199,7 @@ fn form(
     };
     let sql = Field {
         name: "sql",
-        label: "Question",
+        label: "Query",
         hint: "One SELECT over one dataset: counts, sums, means and more, by groups. Single rows are never shown.",
         value: &input.sql,
     };
@@ -215,7 +221,7 @@ fn form(
     let person = Field {
         name: "person",
         label: "Column with the person identifier",
-        hint: "The contact on the dataset's card knows it.",
+        hint: "Ask the contact on the dataset card for its name.",
         value: &input.person,
     };
     html! {
@@ -232,7 +238,7 @@ fn form(
             @if !own_studies.is_empty() || !input.study.is_empty() {
                 (study(&input.study, problem("study"), own_studies))
             }
-            button type="submit" { "See what it costs" }
+            button type="submit" { "Preview cost" }
         }
     }
 }
@@ -251,7 +257,7 @@ fn study(input: &str, problem: Option<&str>, own_studies: &[StudyStatus]) -> Mar
         choices.push((input, format!("Study {input}")));
     }
     let choices: Vec<(&str, &str, bool)> =
-        choices.iter().map(|(hash, words)| (*hash, words.as_str(), *hash == input)).collect();
+        choices.iter().map(|(hash, label)| (*hash, label.as_str(), *hash == input)).collect();
     let full_hint = hint(
         problem,
         "Without a study, only agencies whose policies require no approval will answer.",
@@ -277,21 +283,21 @@ fn highlight_error(sql: &str, (line, character): (u64, u64)) -> Option<Markup> {
 }
 
 /// Renders a query's cost and the submit button.
-fn costs(new: &NewQuery, typed: &QueryForm, token: &str) -> Markup {
+fn costs(new_query: &NewQuery, typed: &QueryForm, token: &str) -> Markup {
     let QueryForm { sql, within, noise, person, study, .. } = typed;
     let fields =
         [("sql", sql), ("within", within), ("noise", noise), ("person", person), ("study", study)];
     let hidden = html! {
         @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
         // Submit to the project that the preview showed.
-        input type="hidden" name="project" value=(new.spec.project.as_deref().unwrap_or(NO_PROJECT));
+        input type="hidden" name="project" value=(new_query.spec.project.as_deref().unwrap_or(NO_PROJECT));
     };
-    let button = format!("Ask {}", format_agency_count(new.spec.agencies.len()));
+    let button = format!("Run query at {}", format_agency_count(new_query.spec.agencies.len()));
     html! {
         section {
-            h2 { "What it costs" }
-            (preview::costs(new))
-            @if let Some(project) = &new.spec.project { p { "It is asked in project " (project) ", whose members see the answer." } }
+            h2 { "Privacy cost" }
+            (preview::costs(new_query))
+            @if let Some(project) = &new_query.spec.project { p { "The query runs in project " (project) ", whose members see the answer." } }
             (forms::post("/ask", token, &hidden, &button))
         }
     }

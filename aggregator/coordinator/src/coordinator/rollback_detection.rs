@@ -1,5 +1,5 @@
-//! Detects agencies that are ahead of the aggregator. Its state was then restored from an older backup, and the missing
-//! rounds cannot be repeated.
+//! Detects agencies that are ahead of the aggregator. This means that the aggregator's state was restored from an older
+//! backup, and the missing rounds cannot be repeated.
 //!
 //! This module must stay independent of backups and of a round's contents.
 
@@ -49,8 +49,8 @@ impl Coordinator {
         self.halt(reason, effects);
     }
 
-    /// Returns a reason to halt if more than C agencies, and so at least one honest one, claim to be ahead. Up to C may
-    /// be lying, and are only left out.
+    /// Returns a reason to halt if more than C agencies (the collusion bound), and so at least one honest one, claim to
+    /// be ahead. Up to C may be lying, and are only left out.
     pub(super) fn rollback_reason(&self) -> Option<String> {
         self.rollback_reason_above(usize::from(self.job.plan().thresholds.corrupt))
     }

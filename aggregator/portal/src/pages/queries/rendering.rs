@@ -18,8 +18,7 @@ const MAX_CHARTS: usize = 6;
 const MAX_EXPANDED_ROWS: usize = 24;
 
 /// The caption that explains the charts' intervals.
-const INTERVAL_CAPTION: &str = "Whiskers and bands are 95 % intervals of the noise that protects the records. They say nothing \
-                         of people beyond these records.";
+const INTERVAL_CAPTION: &str = "Whiskers and bands are 95 % intervals of the noise that protects the records. They do not include sampling error.";
 
 /// A download format of an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,7 +104,7 @@ pub fn answer(verified: &VerifiedAnswer, answer: &Answer) -> (Markup, Markup) {
             }
         }
         @if has_groups && !charts.is_empty() {
-            details open[answer.rows.len() <= MAX_EXPANDED_ROWS] { summary { "All figures as a table" } (table) }
+            details open[answer.rows.len() <= MAX_EXPANDED_ROWS] { summary { "All values as a table" } (table) }
         }
     };
     (figures, files)

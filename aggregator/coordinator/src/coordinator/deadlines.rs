@@ -18,7 +18,8 @@ const MAX_TIMEOUT_FACTOR: u64 = 20;
 /// stall.
 const EXTRA_TURNS_FACTOR: usize = 2;
 
-/// The upload turns of one attempt.
+/// The upload turns of one attempt. A turn is a node's permission to upload; only a limited number of nodes have one at
+/// a time.
 pub(super) struct UploadTurns {
     /// The number of concurrent uploads if none stalls.
     uploads: usize,
@@ -31,23 +32,28 @@ pub(super) struct UploadTurns {
 }
 
 impl UploadTurns {
-    pub(super) fn new(roster: u16, uploads: usize) -> Self {
-        Self { uploads, last_progress: BTreeMap::new(), stalled: NodeSet::new(roster), extra: 0 }
+    pub(super) fn new(roster_size: u16, uploads: usize) -> Self {
+        Self {
+            uploads,
+            last_progress: BTreeMap::new(),
+            stalled: NodeSet::new(roster_size),
+            extra: 0,
+        }
     }
 
-    /// Notes the nodes with a turn; true if a turn began.
+    /// Records the start time of new turns, and returns whether there were any.
     fn record_started(&mut self, now: u64, turns: &NodeSet) -> bool {
-        let known = self.last_progress.len();
+        let previous_count = self.last_progress.len();
         for node in turns.iter() {
             self.last_progress.entry(node).or_insert(now);
         }
-        self.last_progress.len() > known
+        self.last_progress.len() > previous_count
     }
 
     /// Marks the nodes without progress for `stall_timeout` as stalled, and returns the number of additional turns to
     /// grant.
     fn mark_stalled(&mut self, now: u64, turns: &NodeSet, stall_timeout: u64) -> usize {
-        let mut more = 0;
+        let mut extra_turns = 0;
         for node in turns.iter() {
             let last_progress = self.last_progress.get(&node).copied().unwrap_or(now);
             if now >= last_progress.saturating_add(stall_timeout)
@@ -55,10 +61,10 @@ impl UploadTurns {
                 && self.extra < EXTRA_TURNS_FACTOR.saturating_mul(self.uploads)
             {
                 self.extra += 1;
-                more += 1;
+                extra_turns += 1;
             }
         }
-        more
+        extra_turns
     }
 }
 
@@ -83,14 +89,14 @@ impl Attempt {
         let phase = self.round.phase();
         if phase != self.phase {
             // Phases in which a node may be training or fetching the sum get the training timeout.
-            let time = match phase {
+            let timeout = match phase {
                 ServerPhase::Acknowledging | ServerPhase::Unmasking => timeouts.step,
                 _ => timeouts.train,
             };
-            self.granted |= phase >= ServerPhase::Uploading && phase != ServerPhase::Aborted;
+            self.upload_granted |= phase >= ServerPhase::Uploading && phase != ServerPhase::Aborted;
             self.phase = phase;
             self.phase_started = now.millis;
-            self.deadline = now.millis.saturating_add(time);
+            self.deadline = now.millis.saturating_add(timeout);
         }
         match phase {
             ServerPhase::Uploading => {
@@ -99,16 +105,17 @@ impl Attempt {
                     self.extend_upload_deadline(now, timeouts);
                 }
             }
-            // Once a quorum has signed, the remaining nodes get as long again as it took, at least one step, instead
-            // of the training timeout. With a large model they may still be fetching the sum.
+            // Once a quorum has signed, the remaining nodes get as much time again as the quorum took, and at least
+            // the step timeout, instead of the training timeout. With a large model they may still be fetching the
+            // sum.
             ServerPhase::Certifying => {
-                let nobody = || NodeSet::new(self.cohort.roster_size());
-                let survivors = self.round.survivors().cloned().unwrap_or_else(nobody);
-                let left = self.round.waiting_for().union(&self.dropped);
-                if survivors.difference(&left).len() >= usize::from(quorum) {
-                    let took = now.millis.saturating_sub(self.phase_started);
-                    let rest = took.max(timeouts.step);
-                    self.deadline = self.deadline.min(now.millis.saturating_add(rest));
+                let empty_set = || NodeSet::new(self.cohort.roster_size());
+                let survivors = self.round.survivors().cloned().unwrap_or_else(empty_set);
+                let unsigned = self.round.waiting_for().union(&self.dropped);
+                if survivors.difference(&unsigned).len() >= usize::from(quorum) {
+                    let elapsed = now.millis.saturating_sub(self.phase_started);
+                    let grace_period = elapsed.max(timeouts.step);
+                    self.deadline = self.deadline.min(now.millis.saturating_add(grace_period));
                 }
             }
             _ => {}
@@ -125,9 +132,8 @@ impl Coordinator {
         }
     }
 
-    /// A node that the attempt waits for says that it is still computing. The phase gets the time for training again,
-    /// up to [`MAX_TIMEOUT_FACTOR`] times in all, so that a node cannot hold up a round for longer than a slow upload
-    /// could.
+    /// Handles an awaited node's report that it is still computing. The training timeout restarts, up to a total of
+    /// [`MAX_TIMEOUT_FACTOR`] timeouts, so that a node cannot delay a round for longer than a slow upload could.
     pub(super) fn on_still_computing(&mut self, now: Now, node: NodeIndex) {
         let train = self.timeouts.train;
         let Stage::Running(attempt) = &mut self.stage else { return };
@@ -152,8 +158,8 @@ impl Coordinator {
             attempt.round.deadline()
         } else if attempt.phase == ServerPhase::Uploading {
             let turns = attempt.round.blocking_nodes();
-            let more = attempt.turns.mark_stalled(now.millis, &turns, step / 4);
-            (0..more).flat_map(|_| attempt.round.widen_uploads()).collect()
+            let extra_turns = attempt.turns.mark_stalled(now.millis, &turns, step / 4);
+            (0..extra_turns).flat_map(|_| attempt.round.widen_uploads()).collect()
         } else {
             return;
         };

@@ -25,11 +25,12 @@ use crate::request::visitor::Visitor;
 /// An earlier query, prepared for resubmission.
 struct RepeatedQuery {
     query: PreparedQuery,
-    /// An answer that the earlier job has is not reused: the visitor wants a new one.
+    /// Whether a stored answer may be reused. It is not if the earlier job succeeded, because the user then wants a
+    /// fresh answer.
     reuse: Reuse,
     /// Whether the earlier job is still waiting for an agency that is now omitted.
     is_waiting: bool,
-    /// The catalogue that it was made from.
+    /// The catalogue entries from which the query was prepared.
     entries: Vec<Entry>,
 }
 
@@ -43,16 +44,16 @@ impl RepeatedQuery {
             None => None,
         };
         let not_found = || ErrorPage::not_found("This job is not a query.");
-        let mut inquiry = PreparedQuery::from_earlier_job(spec, &entries, study.as_ref())
+        let mut prepared_query = PreparedQuery::from_earlier_job(spec, &entries, study.as_ref())
             .ok_or_else(not_found)?;
         let status = queue::status_of(view, &job).await?;
         let ended = WaitOutcome::from_status(&status, true).unwrap_or_default();
         if let Some((agencies, why)) = ended.as_ref().and_then(WaitOutcome::blocking_agencies) {
-            inquiry.leave_out(&agencies, &why);
+            prepared_query.leave_out(&agencies, &why);
         }
         let reuse = if ended == Some(WaitOutcome::Done) { Reuse::Never } else { Reuse::Allowed };
         Ok(Self {
-            query: inquiry,
+            query: prepared_query,
             reuse,
             entries,
             is_waiting: matches!(ended, Some(WaitOutcome::Missing(_))),
@@ -63,33 +64,33 @@ impl RepeatedQuery {
 /// Renders the cost and the submit button.
 ///
 /// # Errors
-/// If the job is not a query or too few agencies remain, or from the store.
+/// If the job is not a query or too few agencies remain, or on a store error.
 pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageContent, ErrorPage> {
-    let ((_, token), who, asked) = (visitor.require_member()?, visitor.clone(), id.clone());
+    let ((_, token), who, job_id) = (visitor.require_member()?, visitor.clone(), id.clone());
     let prepared = run_throttled(async move {
-        let RepeatedQuery { query: inquiry, entries, reuse, .. } =
-            RepeatedQuery::load(&who.view(), &asked).await?;
-        query_form::preview_query(&who, inquiry, &entries, reuse).await
+        let RepeatedQuery { query: prepared_query, entries, reuse, .. } =
+            RepeatedQuery::load(&who.view(), &job_id).await?;
+        query_form::preview_query(&who, prepared_query, &entries, reuse).await
     });
     let main = match prepared.await?? {
         QueryPreview::Known { job, .. } => html! {
-            p { "These agencies were asked before: " a href={ "/answers/" (job) } { "see their answer" } "." }
+            p { "This query was run before at these agencies: " a href={ "/answers/" (job) } { "see their answer" } "." }
         },
         QueryPreview::New(new) => costs(&new, &id, token),
     };
     let main = html! { (main) p { a href={ "/answers/" (id) } { "Back to the query" } } };
-    Ok(PageContent::new("Ask again", main))
+    Ok(PageContent::new("Run the query again", main))
 }
 
 /// Submits the query and redirects to its answer page.
 ///
 /// # Errors
 /// As [`page`], and if the user's queue quota is reached.
-pub async fn ask(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect, ErrorPage> {
-    let asked = run_throttled(async move {
-        let RepeatedQuery { query: inquiry, reuse, is_waiting: waits, .. } =
+pub async fn submit(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect, ErrorPage> {
+    let submission = run_throttled(async move {
+        let RepeatedQuery { query: prepared_query, reuse, is_waiting: waits, .. } =
             RepeatedQuery::load(&visitor.view(), &id).await?;
-        let job = query_form::submit_query(&visitor, inquiry, reuse).await?;
+        let job = query_form::submit_query(&visitor, prepared_query, reuse).await?;
         if waits && job != id {
             let (owner, actor) = (required_owner(visitor.require_member()?.0), visitor.actor()?);
             let ended =
@@ -102,7 +103,7 @@ pub async fn ask(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect, E
         }
         Ok::<_, PortalError>(job)
     });
-    let job = asked.await??;
+    let job = submission.await??;
     Ok(Redirect::to(&format!("/answers/{job}")))
 }
 
@@ -111,9 +112,9 @@ fn costs(new: &NewQuery, id: &str, token: &str) -> Markup {
         (format!("/answers/{id}/again"), format_agency_count(new.spec.agencies.len()));
     html! {
         section {
-            h2 { "What it costs" }
+            h2 { "Privacy cost" }
             (preview::costs(new))
-            (forms::post(&action, token, &Markup::default(), &format!("Ask {button}")))
+            (forms::post(&action, token, &Markup::default(), &format!("Run query at {button}")))
         }
     }
 }

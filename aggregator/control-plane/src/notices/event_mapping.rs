@@ -1,5 +1,5 @@
-//! Maps audit events to notifications: their kind for `[[follow]] only`, and their text. Names and reasons in the text
-//! are untrusted input.
+//! Maps audit events to notifications: the kind by which the `only` setting of a `[[follow]]` target filters them, and
+//! their text. Names and reasons in the text are untrusted input.
 
 use tributary_daemon::notifications::EventSummary;
 use tributary_ledger::Entry;
@@ -13,7 +13,7 @@ pub fn describe_event(entry: &Entry) -> EventSummary {
     let [by, job, agency, dataset, reason] =
         ["by", "job", "agency", "dataset", "reason"].map(text_field);
     let study = text_field("study").get(..12).unwrap_or_default();
-    let is_complete = entry.body.get("complete").is_some_and(|is| *is == true);
+    let is_complete = entry.body.get("complete").is_some_and(|value| *value == true);
     let (kind, text) = match entry.kind.as_str() {
         "job-waits" => ("waits", format!("job {job} waits: {reason}")),
         "job-ended" if is_complete => ("ended", format!("job {job} is done")),

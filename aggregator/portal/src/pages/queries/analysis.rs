@@ -6,7 +6,7 @@ use tributary_statistics::{AnalysisOutput, Outcome};
 
 use crate::content::answers::LoadedAnswer;
 
-/// The files of a result: their names, and the words of their links.
+/// The downloads of a result, as file name and link label.
 const FILES: [(&str, &str); 3] =
     [("result.csv", "CSV"), ("result.json", "JSON"), (PLOT, "Plot (SVG)")];
 
@@ -45,7 +45,7 @@ pub fn result(job: &str, outcome: &Outcome) -> (Markup, Markup) {
         Ok(report) => report,
         Err(error) => {
             return (
-                html! { p.problem { "The sums have no result: " (format!("{error:#}")) } },
+                html! { p.problem { "No result can be computed from the sums: " (format!("{error:#}")) } },
                 html! {},
             );
         }
@@ -60,7 +60,7 @@ pub fn result(job: &str, outcome: &Outcome) -> (Markup, Markup) {
     let links = html! {
         p.actions {
             span { "Download:" }
-            @for (name, words) in files { a href={ "/answers/" (job) "/" (name) } { (words) } }
+            @for (name, label) in files { a href={ "/answers/" (job) "/" (name) } { (label) } }
         }
     };
     (figures, links)

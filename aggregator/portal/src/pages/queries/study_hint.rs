@@ -13,7 +13,7 @@ use crate::request::page_content::ErrorPage;
 use crate::request::visitor::Visitor;
 
 /// Renders the hint above a query's cost: the visitor's study that covers it, or the reason why none does.
-pub fn before_asking(
+pub fn before_submission(
     visitor: &Visitor,
     spec: &JobSpec,
     typed: &QueryForm,
@@ -24,15 +24,16 @@ pub fn before_asking(
         return Markup::default();
     }
     let (approved, open) = own_studies(visitor, spec, studies.to_vec());
-    let asked = entries.iter().filter(|entry| entry.report.dataset.as_str() == spec.dataset);
-    let requiring_study = asked.filter(|entry| text::needs_study(entry));
+    let dataset_entries =
+        entries.iter().filter(|entry| entry.report.dataset.as_str() == spec.dataset);
+    let requiring_study = dataset_entries.filter(|entry| text::needs_study(entry));
     let requiring_study = requiring_study.map(|entry| entry.report.agency.to_string());
     let requiring_study: Vec<String> =
         requiring_study.filter(|agency| spec.agencies.contains(agency)).collect();
     let QueryForm { sql, within, noise, person, project, .. } = typed;
     let hint = if let Some(study) = query_form::covering_study(&approved, typed, entries) {
         html! {
-            p { "Your study " (link(study)) " covers this query (" (study.summary()) "). Under it no data steward is asked again." }
+            p { "Your study " (link(study)) " covers this query (" (study.summary()) "). Under the study, the query needs no further approval." }
             form action="/ask#costs" {
                 @for (name, value) in [("sql", sql), ("within", within), ("noise", noise), ("person", person), ("project", project), ("study", &study.hash)] {
                     input type="hidden" name=(name) value=(value);
@@ -41,7 +42,7 @@ pub fn before_asking(
             }
         }
     } else if let Some(study) = approved.first() {
-        html! { p { "Your study " (link(study)) " does not cover this query: it allows none, or names other columns." } }
+        html! { p { "Your study " (link(study)) " does not cover this query: it allows no queries, or lists other columns." } }
     } else if let Some(study) = open.first() {
         html! { p { "No agency has approved your study " (link(study)) " yet. Until then data stewards may have to review this query separately." } }
     } else if !requiring_study.is_empty() && visitor.may_open("/studies/new") {
@@ -49,7 +50,7 @@ pub fn before_asking(
             p { "The terms of " (requiring_study.join(", ")) " require a study, and you have none for this dataset." }
             form action="/studies/new" {
                 input type="hidden" name="dataset" value=(spec.dataset);
-                button type="submit" { "Ask for access" }
+                button type="submit" { "Request access" }
             }
         }
     } else {
@@ -62,7 +63,7 @@ pub fn before_asking(
 /// study.
 ///
 /// # Errors
-/// From the store.
+/// Fails if the store cannot be read.
 pub async fn while_waiting(
     visitor: &Visitor,
     spec: &JobSpec,
@@ -81,16 +82,16 @@ pub async fn while_waiting(
             section.attention {
                 h2 { "This query names no study" }
                 p {
-                    "Your study " (link(study)) " is about this dataset (" (study.summary()) "). What it covers needs no further decision: "
+                    "Your study " (link(study)) " is about this dataset (" (study.summary()) "). Queries that it covers need no further approval: "
                     a href={ "/jobs/" (job.id) "/cancel" } { "cancel this query" } " and "
-                    a href={ "/ask?study=" (study.hash) } { "ask under the study" } "."
+                    a href={ "/ask?study=" (study.hash) } { "run it under the study" } "."
                 }
             }
         }
     })
 }
 
-/// The visitor's studies about a job's dataset: those that some agency has approved, and others that one may yet approve.
+/// Returns the user's studies of a job's dataset in two lists: approved by at least one agency, and still pending.
 fn own_studies(
     visitor: &Visitor,
     spec: &JobSpec,
