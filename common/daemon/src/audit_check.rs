@@ -13,7 +13,7 @@ pub struct AuditLogCheck {
     pub file: Option<PathBuf>,
     /// The public key of the log's signer, in hex, for use without a data directory.
     pub key: Option<String>,
-    /// A head that was printed earlier.
+    /// A head (the log's length and last hash, as `LENGTH:HASH`) that an earlier verification printed.
     pub head: Option<String>,
 }
 
@@ -38,10 +38,12 @@ impl AuditLogCheck {
         (log_name, daemon_name): (&str, &str),
         check: impl FnOnce(&[String], &VerifyingKey, Option<&Head>) -> anyhow::Result<(Head, String)>,
     ) -> anyhow::Result<()> {
-        let saved_head = self.head.map(|text| Head::parse(&text).context("--head: LENGTH:HASH"));
+        let saved_head = self
+            .head
+            .map(|text| Head::parse(&text).context("--head must have the form LENGTH:HASH"));
         let saved_head = saved_head.transpose()?;
         let key = match (&self.key, &local_log) {
-            (Some(key), _) => VerifyingKey::from_hex(key).context("--key: 64 hex digits")?,
+            (Some(key), _) => VerifyingKey::from_hex(key).context("--key must be 64 hex digits")?,
             (None, Some(local_log)) => local_log.key,
             (None, None) => bail!("give --data-dir, or a file and --key"),
         };
@@ -68,7 +70,9 @@ impl AuditLogCheck {
             );
         }
         if saved_head.is_none() {
-            println!("keep a note of the head off this machine; --head checks against it");
+            println!(
+                "store the head on another machine; a later run with --head detects a truncated or rewritten log"
+            );
         }
         Ok(())
     }

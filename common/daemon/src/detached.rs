@@ -27,15 +27,15 @@ pub async fn run_on_thread<T: Send + 'static>(
         locks.entry(name.to_owned()).or_default().clone()
     };
     let guard = lock.lock_owned().await;
-    let (sender, ended) = tokio::sync::oneshot::channel();
+    let (sender, receiver) = tokio::sync::oneshot::channel();
     let thread = std::thread::Builder::new().name("apart".into()).spawn(move || {
-        let done = work();
+        let result = work();
         drop(guard);
         // The receiver is gone if the daemon has stopped in the meantime.
-        let _ = sender.send(done);
+        let _ = sender.send(result);
     });
     thread.map_err(|e| format!("it cannot be started: {e}"))?;
-    ended.await.unwrap_or_else(|_| Err("its thread ended without a result".into()))
+    receiver.await.unwrap_or_else(|_| Err("its thread ended without a result".into()))
 }
 
 /// Runs a program with `input` on standard input, and kills it after `timeout`. Its output is discarded.
@@ -68,7 +68,7 @@ pub fn exit_status(
     let input_writer = child.stdin.take().zip(input).map(|(mut pipe, input)| {
         std::thread::Builder::new().spawn(move || drop(pipe.write_all(input.as_bytes())))
     });
-    let ended = loop {
+    let failure = loop {
         if let Some(Err(error)) = &input_writer {
             break Err(format!("it cannot be given its input: {error}"));
         }
@@ -82,5 +82,5 @@ pub fn exit_status(
     // Kill and reap the child, so that no process is left behind.
     let _ = child.kill();
     let _ = child.wait();
-    ended
+    failure
 }

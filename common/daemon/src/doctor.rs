@@ -21,8 +21,8 @@ pub struct DoctorOptions {
     /// The same as `--format json`.
     #[arg(long, conflicts_with = "format")]
     json: bool,
-    /// Report a problem as a note, because it is intended: a name that the report shows in brackets, such as
-    /// `operation:query`, or its part before the colon. May be given several times.
+    /// Downgrade an intended problem to a note. Give the name that the report shows in brackets, such as
+    /// `operation:query`, or its part before the colon. May be repeated.
     #[arg(long, value_name = "CHECK", value_delimiter = ',')]
     ignore: Vec<String>,
 }
@@ -60,13 +60,13 @@ pub struct Report {
 
 impl Finding {
     /// Sets the finding's subject.
-    pub fn about(&mut self, subject: impl Display) -> &mut Self {
+    pub fn with_subject(&mut self, subject: impl Display) -> &mut Self {
         self.subject = Some(subject.to_string());
         self
     }
 
     /// Adds a fix to a note.
-    pub fn fix(&mut self, command: impl Into<String>) -> &mut Self {
+    pub fn with_fix(&mut self, command: impl Into<String>) -> &mut Self {
         self.fix = Some(command.into());
         self
     }
@@ -88,7 +88,7 @@ impl Report {
         message: impl Display,
         fix: impl Into<String>,
     ) -> &mut Finding {
-        push(&mut self.problems, check, &message).fix(fix)
+        push(&mut self.problems, check, &message).with_fix(fix)
     }
 
     /// Adds an informational note.
@@ -125,7 +125,7 @@ impl Report {
         !is_denied
     }
 
-    /// The findings for people, with commands in the spelling of the running program.
+    /// Formats the findings as text. Suggested commands use the name by which this program was called.
     pub fn to_text(&self) -> String {
         let mut text = String::new();
         for (label, findings) in [("problem", &self.problems), ("note", &self.notes)] {
@@ -191,8 +191,8 @@ mod tests {
     fn the_report_fails_until_every_problem_is_fixed_or_ignored() {
         let report = || {
             let mut report = Report::default();
-            report.problem("card", "a has no card", "write one").about("a");
-            report.problem("card", "b has no card", "write one").about("b");
+            report.problem("card", "a has no card", "write one").with_subject("a");
+            report.problem("card", "b has no card", "write one").with_subject("b");
             report.note("mode", "a file is open");
             report
         };

@@ -41,7 +41,7 @@ pub fn parse_secure_url(text: &str) -> Result<Url, String> {
     let url = Url::parse(text)
         .map_err(|error| format!("{error}; an address must begin with https://"))?;
     if !url.username().is_empty() || url.password().is_some() || url.fragment().is_some() {
-        return Err("an address without a user, a password or `#`".to_owned());
+        return Err("must be an address without a user, a password or `#`".to_owned());
     }
     match url.scheme() {
         "https" => Ok(url),
@@ -60,8 +60,9 @@ pub fn tls_settings(authorities: Option<&Path>) -> Result<TlsConfig, String> {
     Ok(tls_config_with_roots(&trusted, tls::provider()))
 }
 
-/// Returns the base configuration of a daemon's HTTP clients: no status is an error, redirects are not followed, and
-/// the proxy variables apply to all but loopback hosts. `timeout` covers the whole request.
+/// Returns the base configuration of a daemon's HTTP clients: HTTP error statuses are returned as ordinary responses,
+/// redirects are not followed, and the proxy variables apply to all but loopback hosts. `timeout` covers the whole
+/// request.
 pub fn base_agent_config(timeout: Duration) -> ConfigBuilder<AgentScope> {
     ProxyRouter::new(ProxyVariables::from_env(), Loopback::Direct)
         .agent_config()

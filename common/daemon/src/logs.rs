@@ -24,7 +24,7 @@ pub fn init_with_moved_modules(json: bool, moved: &[(&str, &str)]) {
         .with_writer(std::io::stderr);
     let done = if json { builder.json().try_init() } else { builder.try_init() };
     if let Err(error) = done {
-        eprintln!("note: logging was set up before: {error}");
+        eprintln!("note: logging was already initialised: {error}");
     }
 }
 
@@ -68,7 +68,7 @@ mod tests {
 
     /// Whether a filter shows debug events of `web::pages`, formerly `old::portal::pages`, and of `core::jobs`, formerly
     /// `old::jobs`.
-    fn shows(filter: &str) -> [bool; 2] {
+    fn enables_debug_events(filter: &str) -> [bool; 2] {
         let moved = [("old::portal", "web"), ("old::jobs", "core::jobs")];
         let filter = EnvFilter::try_new(translate_filter(filter, &moved)).unwrap();
         tracing::subscriber::with_default(tracing_subscriber::registry().with(filter), || {
@@ -94,7 +94,7 @@ mod tests {
             ("old=debug,core=warn", [true, false]),
             ("older=debug", [false, false]),
         ] {
-            assert_eq!(shows(filter), expected, "{filter}");
+            assert_eq!(enables_debug_events(filter), expected, "{filter}");
         }
     }
 

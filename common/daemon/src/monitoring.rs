@@ -52,7 +52,7 @@ pub trait MonitoringSource: Send + Sync + 'static {
 pub async fn bind(address: SocketAddr) -> Result<TcpListener, String> {
     TcpListener::bind(address).await.map_err(|e| {
         format!(
-            "listening on {address} for metrics and health: {e}; {} (`metrics` in the configuration names it)",
+            "listening on {address} for metrics and health: {e}; {} (the `metrics` setting selects this address)",
             crate::machine::listen_advice(&e)
         )
     })
@@ -103,7 +103,10 @@ fn handle_request(source: &dyn MonitoringSource, request: &Request<Incoming>) ->
                 (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")).into_response()
             }
         },
-        _ => (StatusCode::NOT_FOUND, "there are /metrics, /healthz and /readyz\n").into_response(),
+        _ => {
+            (StatusCode::NOT_FOUND, "not found; the endpoints are /metrics, /healthz and /readyz\n")
+                .into_response()
+        }
     };
     ([(CACHE_CONTROL, "no-store")], page).into_response()
 }

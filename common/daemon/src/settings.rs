@@ -24,7 +24,7 @@ pub fn load<T>(
 ) -> Result<T, ConfigError> {
     let read = |path: &Path| {
         std::fs::read_to_string(path).map_err(|error| match error.kind() {
-            ErrorKind::NotFound => format!("there is none; `{made_by}` creates it"),
+            ErrorKind::NotFound => format!("the file does not exist; `{made_by}` creates it"),
             _ => error.to_string(),
         })
     };

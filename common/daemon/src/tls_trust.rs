@@ -1,4 +1,5 @@
-//! Trusted authorities for database connections, and explanations of TLS failures with outside servers.
+//! Trusted certificate authorities (CAs) for database connections, and explanations of TLS failures with external
+//! servers.
 
 use std::error::Error;
 use std::io;
@@ -7,8 +8,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rustls::{AlertDescription, CertificateError, RootCertStore};
 
-/// The system's authorities as PEM, for sqlx, which knows only a built-in list of public ones. Certificates that rustls
-/// cannot use are left out, because sqlx would refuse the whole list for one of them.
+/// Returns the system's CA certificates as PEM, for sqlx, which otherwise trusts only a built-in list of public ones.
+/// Certificates that rustls cannot use are left out, because sqlx would refuse the whole list for one of them.
 pub fn system_authorities_pem() -> Vec<u8> {
     let all = rustls_native_certs::load_native_certs().certs.into_iter();
     let usable = all.filter(|der| RootCertStore::empty().add(der.clone()).is_ok());
@@ -51,13 +52,13 @@ pub fn explain(error: &(dyn Error + 'static), ca_setting: &str) -> Option<String
 fn explain_certificate(fault: &CertificateError, ca_setting: &str) -> String {
     // PostgreSQL's manual shows how to make certificates with each of the first two faults, and libpq accepts them.
     let replace = format!(
-        "It has to name the host as subjectAltName and be no authority itself: `openssl req -new -x509 -days 365 -nodes \
-         -out server.crt -keyout server.key -subj /CN=HOST -addext subjectAltName=DNS:HOST -addext \
+        "It must name the host as subjectAltName and must not be a CA certificate: `openssl req -new -x509 -days 365 \
+         -nodes -out server.crt -keyout server.key -subj /CN=HOST -addext subjectAltName=DNS:HOST -addext \
          basicConstraints=critical,CA:FALSE` makes one, and `{ca_setting} = \"server.crt\"` trusts it"
     );
     match fault {
         CertificateError::Other(_) => format!(
-            "the server's certificate is an authority's, of X.509 version 1, or otherwise unfit for a server. {replace}"
+            "the server's certificate is a CA certificate, has X.509 version 1, or is otherwise unfit for a server. {replace}"
         ),
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
             format!("the server's certificate is not for this host: {fault}. {replace}")
@@ -76,7 +77,8 @@ fn explain_certificate(fault: &CertificateError, ca_setting: &str) -> String {
     }
 }
 
-/// Neither `io::Error` nor `ureq::Error` returns the error that it wraps as its source.
+/// Finds the rustls error in a chain of causes. `io::Error` and `ureq::Error` need special cases, because their
+/// `source` does not return the wrapped error.
 fn tls_cause<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
     if let Some(found) = error.downcast_ref() {
         return Some(found);

@@ -62,16 +62,16 @@ pub enum FileError {
 }
 
 /// Suffix of a temporary file that has not yet been renamed into place.
-const PENDING: &str = ".new";
+const PENDING_SUFFIX: &str = ".new";
 /// Suffix of the commit marker, which exists while a group is being renamed into place.
-const MARKER: &str = ".commit";
+const MARKER_SUFFIX: &str = ".commit";
 
 /// Replaces a file atomically: after a crash it holds the old content or the new one.
 ///
 /// # Errors
 /// [`FileError::Io`].
 pub fn save(path: &Path, content: &[u8], secret: bool) -> Result<(), FileError> {
-    let pending = with_suffix(path, PENDING);
+    let pending = with_suffix(path, PENDING_SUFFIX);
     write_synced(&pending, content, secret)?;
     rename(&pending, path)?;
     sync(path.parent().unwrap_or(Path::new(".")))
@@ -97,11 +97,12 @@ pub fn replace(path: &Path, content: &[u8], mode: Option<u32>) -> io::Result<()>
     written
 }
 
-/// Replaces several files of one folder so that after a crash, and a [`recover`], either all are
-/// old or all are new. `group` names the marker file. Creates the folder (mode 0700) if need be.
+/// Replaces several files of one folder atomically: after a crash and a call to [`recover`], either all are old or all
+/// are new. `group` names the commit marker file. Creates the folder (mode 0700) if it is missing.
 ///
-/// First every new content is written beside its file; then the marker makes the change final;
-/// then the files are put in place and the marker is removed. A group always has the same names.
+/// Each new content is first written to a temporary file beside its target. Creating the marker commits the change. The
+/// temporary files are then renamed into place, and the marker is removed. Every call for a group must list the same
+/// file names.
 ///
 /// # Errors
 /// [`FileError::Io`]; unless the marker was written, nothing has changed.
@@ -111,7 +112,7 @@ pub fn save_group(folder: &Path, group: &str, entries: &[Entry<'_>]) -> Result<(
     let names: Vec<&str> = entries.iter().map(|entry| entry.name).collect();
     recover(folder, group, &names)?;
     for entry in entries {
-        let pending = with_suffix(&folder.join(entry.name), PENDING);
+        let pending = with_suffix(&folder.join(entry.name), PENDING_SUFFIX);
         write_synced(&pending, entry.content, entry.secret)?;
     }
     sync(folder)?;
@@ -131,7 +132,7 @@ pub fn recover(folder: &Path, group: &str, names: &[&str]) -> Result<(), FileErr
     }
     for name in names {
         let path = folder.join(name);
-        let pending = with_suffix(&path, PENDING);
+        let pending = with_suffix(&path, PENDING_SUFFIX);
         // Another process may be recovering the same change concurrently.
         if_exists(fs::rename(&pending, &path)).map_err(|e| io_error(&path, &e))?;
     }
@@ -231,7 +232,7 @@ fn sync(folder: &Path) -> Result<(), FileError> {
 }
 
 fn marker(folder: &Path, group: &str) -> PathBuf {
-    folder.join(format!("{group}{MARKER}"))
+    folder.join(format!("{group}{MARKER_SUFFIX}"))
 }
 
 /// Appends a suffix to a file name, as in `state.db-wal`.
@@ -277,7 +278,7 @@ mod tests {
         assert_eq!(read_pair(&folder), strings("k1", "c1"));
         save_group(&folder, "group", &pair(b"k2", b"c2")).unwrap();
         assert_eq!(read_pair(&folder), strings("k2", "c2"));
-        assert_eq!(fs::read_dir(&folder).unwrap().count(), 2, "nothing is left over");
+        assert_eq!(fs::read_dir(&folder).unwrap().count(), 2, "no temporary file remains");
     }
 
     #[test]
@@ -298,11 +299,11 @@ mod tests {
                 });
             }
         });
-        assert_eq!(fs::read_dir(root.path()).unwrap().count(), 1, "nothing is left over");
+        assert_eq!(fs::read_dir(root.path()).unwrap().count(), 1, "no temporary file remains");
         assert!(replace(&root.path().join("no/folder"), b"", None).is_err());
     }
 
-    /// The states a crash can leave, one after the other.
+    /// Checks recovery from each state that a crash can leave.
     #[test]
     fn a_crash_leaves_all_old_or_all_new() {
         let root = tempfile::tempdir().unwrap();
@@ -340,8 +341,8 @@ mod tests {
         write_synced(&folder.join("group.commit"), b"", false).unwrap();
         // The next change fails half-way, as in a crash.
         let [key, chain] = pair(b"k3", b"c3");
-        let impossible = Entry { name: "no/such/folder", content: b"", secret: false };
-        save_group(folder, "group", &[key, impossible, chain]).unwrap_err();
+        let unwritable_entry = Entry { name: "no/such/folder", content: b"", secret: false };
+        save_group(folder, "group", &[key, unwritable_entry, chain]).unwrap_err();
         assert_eq!(read_pair(folder), strings("k2", "c2"));
     }
 

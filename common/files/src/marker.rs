@@ -1,5 +1,5 @@
-//! Tiny files that change often, such as the head of a log. They are overwritten in place, which costs one data sync
-//! instead of the two journal syncs for a new file and its directory.
+//! Marker files: tiny files that change often, such as the length and last hash of a log. They are overwritten in
+//! place, which costs one data sync instead of the two journal syncs for a new file and its directory.
 //!
 //! This relies on a disk writing one sector atomically, as PostgreSQL does for its control file.
 
@@ -9,7 +9,7 @@ use std::path::Path;
 
 use crate::{FileError, io_error, save};
 
-/// Bytes of the smallest sector.
+/// Smallest disk sector size, in bytes.
 const SECTOR: usize = 512;
 
 /// When a change has to be on the disk.
@@ -36,7 +36,7 @@ pub fn write_marker(path: &Path, content: &[u8], flush: Flush) -> Result<(), Fil
     flushed.map_err(|error| io_error(path, &error))
 }
 
-/// The text of a file that [`write_marker`] may be changing.
+/// Reads a marker file, safely even during a concurrent [`write_marker`].
 ///
 /// # Errors
 /// Any [`FileError`] but `Exposed`.
@@ -52,13 +52,13 @@ pub fn read_marker(path: &Path) -> Result<String, FileError> {
 /// Opens and locks the file if it can be overwritten in place: it has exactly `length` bytes, fits in one sector and
 /// has no reader.
 fn open_in_place(path: &Path, length: usize) -> Option<File> {
-    let found = std::fs::symlink_metadata(path).ok()?;
+    let metadata = std::fs::symlink_metadata(path).ok()?;
     // A hard-linked copy must not change.
     #[cfg(unix)]
-    if std::os::unix::fs::MetadataExt::nlink(&found) != 1 {
+    if std::os::unix::fs::MetadataExt::nlink(&metadata) != 1 {
         return None;
     }
-    if !found.is_file() || length > SECTOR || found.len() != length as u64 {
+    if !metadata.is_file() || length > SECTOR || metadata.len() != length as u64 {
         return None;
     }
     let file = OpenOptions::new().write(true).open(path).ok()?;
@@ -75,7 +75,7 @@ mod tests {
     fn only_unshared_files_of_equal_length_are_overwritten_in_place() {
         let root = tempfile::tempdir().unwrap();
         let (path, copy) = (root.path().join("head"), root.path().join("copy"));
-        let write = |text: &str| {
+        let writes_in_place = |text: &str| {
             // Keep the file open so that a new file cannot reuse its inode number.
             let before = File::open(&path).unwrap();
             write_marker(&path, text.as_bytes(), Flush::Now).unwrap();
@@ -83,15 +83,23 @@ mod tests {
             before.metadata().unwrap().ino() == path.metadata().unwrap().ino()
         };
         write_marker(&path, b"8:a", Flush::Later).unwrap();
-        assert!(write("9:b"));
-        assert!(!write("10:c") && !write("9:d"), "another length");
+        assert!(writes_in_place("9:b"));
+        assert!(
+            !writes_in_place("10:c") && !writes_in_place("9:d"),
+            "content of another length replaces the file"
+        );
         std::fs::hard_link(&path, &copy).unwrap();
-        assert!(!write("9:e"));
+        assert!(!writes_in_place("9:e"));
         assert_eq!(read_marker(&copy).unwrap(), "9:d");
         let reader = File::open(&path).unwrap();
         reader.lock_shared().unwrap();
-        assert!(!write("9:f"), "a reader holds nobody up");
-        assert!(!write(&"g".repeat(SECTOR + 1)) && !write(&"h".repeat(SECTOR + 1)));
+        assert!(
+            !writes_in_place("9:f"),
+            "a reader's lock makes the writer replace the file instead of waiting"
+        );
+        assert!(
+            !writes_in_place(&"g".repeat(SECTOR + 1)) && !writes_in_place(&"h".repeat(SECTOR + 1))
+        );
     }
 
     #[test]

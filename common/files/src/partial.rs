@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use super::{FileError, PENDING, create, io_error, rename, sync, with_suffix};
+use super::{FileError, PENDING_SUFFIX, create, io_error, rename, sync, with_suffix};
 
 /// A file that appears at its final path only when it is finished. Dropping it earlier deletes the temporary file.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ impl PartialFile {
     /// # Errors
     /// [`FileError::Io`].
     pub fn begin(path: &Path) -> Result<Self, FileError> {
-        let pending = with_suffix(path, PENDING);
+        let pending = with_suffix(path, PENDING_SUFFIX);
         let file = create(&pending, false)?;
         Ok(Self { path: path.to_owned(), pending, file, is_finished: false })
     }
@@ -63,18 +63,18 @@ mod tests {
     fn file_appears_at_its_path_only_after_finish() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("model");
-        let names = || fs::read_dir(dir.path()).unwrap().count();
+        let file_count = || fs::read_dir(dir.path()).unwrap().count();
         fs::write(&path, "old").unwrap();
-        let mut half = PartialFile::begin(&path).unwrap();
-        half.write(b"new").unwrap();
-        assert_eq!((fs::read(&path).unwrap(), names()), (b"old".to_vec(), 2));
-        drop(half);
-        assert_eq!((fs::read(&path).unwrap(), names()), (b"old".to_vec(), 1));
-        let mut whole = PartialFile::begin(&path).unwrap();
-        whole.write(b"all ").unwrap();
-        whole.write(b"of it").unwrap();
-        whole.finish().unwrap();
-        assert_eq!((fs::read(&path).unwrap(), names()), (b"all of it".to_vec(), 1));
+        let mut abandoned = PartialFile::begin(&path).unwrap();
+        abandoned.write(b"new").unwrap();
+        assert_eq!((fs::read(&path).unwrap(), file_count()), (b"old".to_vec(), 2));
+        drop(abandoned);
+        assert_eq!((fs::read(&path).unwrap(), file_count()), (b"old".to_vec(), 1));
+        let mut completed = PartialFile::begin(&path).unwrap();
+        completed.write(b"all ").unwrap();
+        completed.write(b"of it").unwrap();
+        completed.finish().unwrap();
+        assert_eq!((fs::read(&path).unwrap(), file_count()), (b"all of it".to_vec(), 1));
         let error = PartialFile::begin(&dir.path().join("none/model")).unwrap_err();
         assert!(error.to_string().contains("none/model"), "{error}");
     }

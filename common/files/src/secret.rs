@@ -33,8 +33,9 @@ pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, FileError> {
 fn refuse_exposed(path: &Path, metadata: &Metadata) -> Result<(), FileError> {
     use std::os::unix::fs::MetadataExt;
     let mode = metadata.mode() & 0o777;
-    let for_group = mode & 0o037 == 0 && has_trusted_owner(metadata.uid(), metadata.gid());
-    if mode & 0o077 == 0 || for_group {
+    let is_trusted_group_access =
+        mode & 0o037 == 0 && has_trusted_owner(metadata.uid(), metadata.gid());
+    if mode & 0o077 == 0 || is_trusted_group_access {
         return Ok(());
     }
     Err(FileError::Exposed { path: path.to_owned(), mode })

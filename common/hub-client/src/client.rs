@@ -42,8 +42,8 @@ impl std::fmt::Debug for Client {
 }
 
 impl Client {
-    /// Configured as Hugging Face's own clients are: `HF_ENDPOINT`, `HF_TOKEN` or the token of `hf auth login`,
-    /// `HF_HUB_OFFLINE`, `HF_HUB_DOWNLOAD_TIMEOUT`, and the usual variables for proxies.
+    /// Creates a client from the settings that Hugging Face's own clients use: `HF_ENDPOINT`, `HF_TOKEN` or the token
+    /// of `hf auth login`, `HF_HUB_OFFLINE`, `HF_HUB_DOWNLOAD_TIMEOUT`, and the usual variables for proxies.
     ///
     /// # Errors
     /// If the endpoint is no HTTP address.
@@ -80,23 +80,27 @@ impl Client {
         on_progress: &mut dyn FnMut(&str),
     ) -> Result<Model, HubError> {
         let model_dir = store.join(name.replace('/', "--"));
-        let last = recorded_download(&model_dir, &model_dir);
+        let last_download = recorded_download(&model_dir, &model_dir);
         if let Some(commit) = revision {
-            let last = last.clone().filter(|last| last.revision.as_deref() == Some(commit));
-            if let Some(model) = recorded_download(&model_dir, &model_dir.join(commit)).or(last) {
+            let last_download = last_download
+                .clone()
+                .filter(|last_download| last_download.revision.as_deref() == Some(commit));
+            if let Some(model) =
+                recorded_download(&model_dir, &model_dir.join(commit)).or(last_download)
+            {
                 return Ok(model);
             }
         }
         let (commit, licence) = match self.describe(name, revision.unwrap_or("main"), on_progress) {
             Err(error @ (HubError::Http { .. } | HubError::Offline { .. })) => {
-                let last = last.filter(|_| revision.is_none()).ok_or(error)?;
+                let last_download = last_download.filter(|_| revision.is_none()).ok_or(error)?;
                 if !self.http.settings.is_offline {
                     on_progress(&format!(
                         "{} cannot be reached; using the last download",
                         self.endpoint()
                     ));
                 }
-                return Ok(last);
+                return Ok(last_download);
             }
             described => described?,
         };
@@ -114,9 +118,9 @@ impl Client {
             Err(HubError::Missing { .. } | HubError::Denied { .. }) => Ok(false),
             other => other.map(|()| true),
         };
-        let require = |is_there: bool, file: &str| {
+        let require = |exists: bool, file: &str| {
             let url = self.file_url((name, &commit, file));
-            if is_there { Ok(()) } else { Err(HubError::Missing { url }) }
+            if exists { Ok(()) } else { Err(HubError::Missing { url }) }
         };
         let config = folder.join(CONFIG);
         let settings = read_json(&config)?;
@@ -140,7 +144,7 @@ impl Client {
         Ok(Model { folder, revision: Some(commit), licence })
     }
 
-    /// The commit and the licence of a model at a revision.
+    /// Queries the hub for the commit hash and the licence of a model at a revision.
     pub(crate) fn describe(
         &self,
         name: &str,
@@ -175,8 +179,8 @@ impl Client {
         Ok((commit.to_owned(), licence.map(str::to_owned)))
     }
 
-    /// Downloads one file of a model at a commit. `known` is its greatest length and its SHA-256; without it, an existing
-    /// file is kept.
+    /// Downloads one file of a model at a commit. `expected_file` holds the file's maximum length and its SHA-256. If
+    /// it is `None`, an existing file is kept.
     ///
     /// # Errors
     /// [`HubError`]. The bytes received so far are kept under another name, and the next call resumes from them.
@@ -184,20 +188,21 @@ impl Client {
         &self,
         (name, revision, file): (&str, &str, &str),
         to: &Path,
-        known: Option<(u64, &str)>,
+        expected_file: Option<(u64, &str)>,
         on_progress: &mut dyn FnMut(&str),
     ) -> Result<(), HubError> {
-        if known.is_none() && to.is_file() {
+        if expected_file.is_none() && to.is_file() {
             return Ok(());
         }
         let url = self.file_url((name, revision, file));
         let default_limit =
             if file.ends_with(".safetensors") { MAX_WEIGHTS_BYTES } else { MAX_CONFIG_BYTES };
-        let expected = known.map_or((default_limit, None), |(bytes, sha256)| (bytes, Some(sha256)));
+        let expected =
+            expected_file.map_or((default_limit, None), |(bytes, sha256)| (bytes, Some(sha256)));
         let file_error = |error| HubError::file(to, error);
         let mut out = IncompleteFile::open(to, expected).map_err(file_error)?;
         // Another process may have finished it while this one waited for the lock.
-        if known.is_none() && to.is_file() {
+        if expected_file.is_none() && to.is_file() {
             return Ok(());
         }
         let max_received = Cell::new(out.length());
@@ -215,9 +220,10 @@ impl Client {
                 }
             }
             match body.total.filter(|total| *total != out.length()) {
-                Some(total) => {
-                    Err(Failure::Transient(format!("{} of {total} bytes", out.length()), None))
-                }
+                Some(total) => Err(Failure::Transient(
+                    format!("received only {} of {total} bytes", out.length()),
+                    None,
+                )),
                 None => Ok(()),
             }
         })?;
@@ -241,13 +247,13 @@ impl Client {
         let mut retries = 0;
         loop {
             let before = max_received.get();
-            let (problem, requested) = match attempt(on_progress) {
+            let (problem, requested_delay) = match attempt(on_progress) {
                 Ok(()) => return Ok(()),
                 Err(Failure::Permanent(error)) => return Err(error),
                 Err(Failure::Unreachable(problem)) if retries == 0 => {
                     let problem = format!(
-                        "{problem}. HF_ENDPOINT names a mirror and HTTPS_PROXY a proxy; a folder with the model's files \
-                         works too"
+                        "{problem}. Set HF_ENDPOINT to use a mirror or HTTPS_PROXY to use a proxy, or give a folder \
+                         with the model's files"
                     );
                     return Err(HubError::Http { url: url.to_owned(), problem });
                 }
@@ -255,7 +261,8 @@ impl Client {
                 Err(Failure::Transient(problem, pause)) => (problem, pause),
             };
             retries = if max_received.get() > before { 1 } else { retries + 1 };
-            let pause = requested.unwrap_or(self.http.settings.first_pause * (1 << (retries - 1)));
+            let pause =
+                requested_delay.unwrap_or(self.http.settings.first_pause * (1 << (retries - 1)));
             if retries > MAX_RETRIES || pause > MAX_PAUSE {
                 let problem =
                     format!("{problem}. Run the command again later; it resumes the download");

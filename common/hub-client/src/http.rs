@@ -115,7 +115,7 @@ impl Http {
             let start = match status {
                 200 => 0,
                 206 if header("content-range").and_then(range_start) == Some(offset) => offset,
-                // The partial file does not fit what the server has, so the download starts again.
+                // The server's range does not match the partial file, so restart the download from byte 0.
                 206 | 416 if offset > 0 => {
                     offset = 0;
                     continue;
@@ -145,7 +145,7 @@ impl Http {
     }
 
     fn send(&self, url: &str, offset: u64) -> Result<Response<ureq::Body>, Failure> {
-        // Ranges count the file's own bytes, so it must not be compressed on the way.
+        // Disable compression, because range offsets refer to the uncompressed file.
         let mut request = self.agent.get(url).header("accept-encoding", "identity");
         let is_endpoint = origin(url) == origin(&self.settings.endpoint);
         if let Some(token) = self.settings.token.as_ref().filter(|_| is_endpoint) {
@@ -194,7 +194,7 @@ fn range_start(header: &str) -> Option<u64> {
     header.split_once(' ')?.1.split_once('-')?.0.trim().parse().ok()
 }
 
-/// The pause of `Retry-After: 5`, or of the hub's `RateLimit: "resolvers";r=0;t=5`.
+/// Returns the retry delay from `Retry-After: 5`, or from the hub's `RateLimit: "resolvers";r=0;t=5`.
 fn requested_pause(retry_after: Option<&str>, rate_limit: Option<&str>) -> Option<Duration> {
     let reset = || rate_limit?.split(';').find_map(|part| part.trim().strip_prefix("t="));
     retry_after.or_else(reset)?.trim().parse().ok().map(Duration::from_secs)

@@ -1,4 +1,4 @@
-//! A file that is being downloaded or copied. It has another name until it is complete and verified.
+//! A file that is being downloaded or copied. It has the suffix `.incomplete` until it is complete and verified.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek as _, Write as _};
@@ -30,9 +30,9 @@ impl<'a> IncompleteFile<'a> {
         let file = open_locked(Path::new(&path))?;
         let (path, hash) = (PathBuf::from(path), Context::new(&SHA256));
         let mut opened = Self { target, path, file, expected, hash, length: 0 };
-        let mut earlier = opened.file.try_clone()?;
-        earlier.rewind()?;
-        for_each_chunk(earlier, |chunk| {
+        let mut existing_content = opened.file.try_clone()?;
+        existing_content.rewind()?;
+        for_each_chunk(existing_content, |chunk| {
             opened.hash.update(chunk);
             opened.length += chunk.len() as u64;
             Ok(())
@@ -63,15 +63,18 @@ impl<'a> IncompleteFile<'a> {
     /// Checks the hash and renames the file to its target.
     pub fn finish(&self) -> io::Result<()> {
         let digest = self.hash.clone().finish();
-        let found: String = digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
-        if let Some(sha256) = self.expected.1.filter(|sha256| *sha256 != found) {
-            return Err(self.reject(format!("has the SHA-256 {found}, but {sha256} was expected")));
+        let actual_sha256: String =
+            digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        if let Some(sha256) = self.expected.1.filter(|sha256| *sha256 != actual_sha256) {
+            return Err(
+                self.reject(format!("has the SHA-256 {actual_sha256}, but {sha256} was expected"))
+            );
         }
         self.file.sync_all()?;
         fs::rename(&self.path, self.target)
     }
 
-    /// Removes content that must not be resumed.
+    /// Deletes the partial file, so that no later download resumes from it, and returns `problem` as an error.
     fn reject(&self, problem: String) -> io::Error {
         let _ = fs::remove_file(&self.path);
         io::Error::other(problem)
@@ -121,13 +124,13 @@ fn open_locked(path: &Path) -> io::Result<File> {
 
 fn for_each_chunk(
     mut source: impl Read,
-    mut take: impl FnMut(&[u8]) -> io::Result<()>,
+    mut on_chunk: impl FnMut(&[u8]) -> io::Result<()>,
 ) -> io::Result<()> {
     let mut buffer = vec![0; 1 << 20];
     loop {
         match source.read(&mut buffer)? {
             0 => return Ok(()),
-            length => take(buffer.get(..length).unwrap_or_default())?,
+            length => on_chunk(buffer.get(..length).unwrap_or_default())?,
         }
     }
 }

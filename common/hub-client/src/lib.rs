@@ -40,7 +40,7 @@ pub const CHAT_TEMPLATE: &str = "chat_template.jinja";
 /// The file with generation settings, including the end-of-text tokens.
 pub const GENERATION_CONFIG: &str = "generation_config.json";
 
-/// The tokens of a model without a [`TOKENIZER`], one in each line.
+/// The vocabulary file of a model without a [`TOKENIZER`], with one token per line.
 pub const VOCABULARY: &str = "vocab.txt";
 
 /// The file with an image model's preprocessing settings.
@@ -224,7 +224,7 @@ pub fn list_weight_files(folder: &Path) -> Result<Vec<String>, HubError> {
     let index = folder.join(INDEX);
     if index.is_file() {
         shard_names(&read_json(&index)?)
-            .ok_or_else(|| HubError::file(&index, "names no files with weights"))
+            .ok_or_else(|| HubError::file(&index, "lists no weight files"))
     } else {
         Err(HubError::file(
             folder,

@@ -106,24 +106,29 @@ fn answer(state: &mut State, head: &[String]) -> (String, bool) {
         CONFIG | TOKENIZER | TOKENIZER_CONFIG => "{}",
         _ => return (respond(404, "", ""), false),
     };
-    let (whole, sent) = match start.filter(|_| !matches!(fault, Some(Fault::IgnoreRange))) {
-        Some(start) => {
-            let range = format!("content-range: bytes {start}-9/10\r\n");
-            (respond(206, &range, &body[start..]), body.len() - start)
-        }
-        None => (respond(200, "", body), body.len()),
-    };
+    let (full_response, body_length) =
+        match start.filter(|_| !matches!(fault, Some(Fault::IgnoreRange))) {
+            Some(start) => {
+                let range = format!("content-range: bytes {start}-9/10\r\n");
+                (respond(206, &range, &body[start..]), body.len() - start)
+            }
+            None => (respond(200, "", body), body.len()),
+        };
     match fault {
         Some(Fault::Status(status)) => (respond(status, "", ""), false),
         Some(Fault::Redirect(to)) => (respond(307, &format!("location: {to}\r\n"), ""), false),
-        Some(Fault::CutAfter(bytes)) => (whole[..whole.len() - sent + bytes].to_owned(), false),
-        Some(Fault::StallAfter(bytes)) => (whole[..whole.len() - sent + bytes].to_owned(), true),
+        Some(Fault::CutAfter(bytes)) => {
+            (full_response[..full_response.len() - body_length + bytes].to_owned(), false)
+        }
+        Some(Fault::StallAfter(bytes)) => {
+            (full_response[..full_response.len() - body_length + bytes].to_owned(), true)
+        }
         Some(Fault::ShortRange) => {
             let start = start.unwrap();
             let range = format!("content-range: bytes {start}-{}/10\r\n", start + 1);
             (respond(206, &range, &body[start..start + 2]), false)
         }
-        Some(Fault::IgnoreRange) | None => (whole, false),
+        Some(Fault::IgnoreRange) | None => (full_response, false),
     }
 }
 

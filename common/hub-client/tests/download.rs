@@ -62,7 +62,7 @@ fn sharded_model_downloads_with_commit_and_licence() {
     assert_eq!(
         std::fs::read_dir(&model.folder).unwrap().count(),
         files.len() + 1,
-        "and the record"
+        "the model's files plus the download record"
     );
 }
 

@@ -59,7 +59,7 @@ impl Aggregator {
         format!("https://{}", self.address)
     }
 
-    /// Starts the service and waits until its port accepts.
+    /// Starts the service and waits until its port accepts connections.
     pub fn serve(&self) -> Result<Process> {
         let mut process = self.start(&mut self.command(&["serve"]))?;
         let what = format!("accept connections on {}", self.address);
@@ -75,7 +75,7 @@ impl Aggregator {
         self.call_for_id(&["enrol", "token", "--agency", agency])
     }
 
-    /// Submits a job file; returns the job's identifier.
+    /// Submits a job file and returns the job's identifier.
     pub fn submit(&self, job: &Path) -> Result<String> {
         self.call_for_id(&["job", "submit", &job.to_string_lossy()])
     }

@@ -35,7 +35,7 @@ impl Cluster {
         (count, extra_settings): (usize, &str),
     ) -> Result<(Aggregator, Self)> {
         let database = postgres.new_database()?;
-        let settings = |aggregator: &Aggregator, file: &Path| {
+        let write_settings = |aggregator: &Aggregator, file: &Path| {
             let (listen, name) = (aggregator.address(), free_address()?.to_string());
             let text = format!(
                 "listen = \"{listen}\"\nhosts = [\"127.0.0.1\"]\n[cluster]\naddress = \"{name}\"\n\
@@ -48,12 +48,12 @@ impl Cluster {
             Aggregator::new_uninitialised(program, root, logs, "aggregator")?,
             root.join("settings.toml"),
         );
-        settings(&first, &file)?;
+        write_settings(&first, &file)?;
         first.call(&["init", "--settings", &file.to_string_lossy()])?;
         // The first start generates the release key, which all members must share.
         let mut process = first.serve()?;
-        // The process records its start once it handles signals.
-        let has_started = |record: String| record.contains("\"service-started\"");
+        // The process appends `service-started` to the audit log once its signal handlers are installed.
+        let has_started = |audit_log: String| audit_log.contains("\"service-started\"");
         process.wait_until("serve", PROCESS_TIMEOUT, |_| {
             first.call(&["audit", "export"]).is_ok_and(has_started)
         })?;
@@ -71,7 +71,7 @@ impl Cluster {
                 Command::new("cp").arg("-a").arg(first.dir()).arg(member.dir()),
                 &logs.join("copies.log"),
             )?;
-            names.push(settings(&member, &member.dir().join("aggregator.toml"))?);
+            names.push(write_settings(&member, &member.dir().join("aggregator.toml"))?);
             members.push(member);
         }
         Ok((first, Self { postgres, members, names }))

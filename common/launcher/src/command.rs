@@ -7,13 +7,13 @@ use std::process::Command;
 
 /// Formats a command as a shell command line.
 pub fn describe(command: &Command) -> String {
-    let set = command.get_envs().filter_map(|(key, value)| {
+    let variables = command.get_envs().filter_map(|(key, value)| {
         value.map(|value| format!("{}={}", key.to_string_lossy(), quoted(value)))
     });
     let program = Path::new(command.get_program());
     let program = program.file_name().unwrap_or(program.as_os_str());
     let words = std::iter::once(program).chain(command.get_args()).map(quoted);
-    set.chain(words).collect::<Vec<_>>().join(" ")
+    variables.chain(words).collect::<Vec<_>>().join(" ")
 }
 
 /// Returns a log's path and its last lines, indented, or a note if it is empty or unreadable.
@@ -30,14 +30,14 @@ pub fn log_tail(path: &Path, lines: usize) -> String {
 /// The last lines of a text, indented.
 pub fn tail(text: &str, lines: usize) -> String {
     let all: Vec<&str> = text.trim_end().lines().collect();
-    let kept = all.iter().skip(all.len().saturating_sub(lines));
-    kept.map(|line| format!("    {line}")).collect::<Vec<_>>().join("\n")
+    let last_lines = all.iter().skip(all.len().saturating_sub(lines));
+    last_lines.map(|line| format!("    {line}")).collect::<Vec<_>>().join("\n")
 }
 
 fn quoted(word: &OsStr) -> String {
     let word = word.to_string_lossy();
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./=:,+@%".contains(c);
-    if !word.is_empty() && word.chars().all(plain) {
+    let is_shell_safe = |c: char| c.is_ascii_alphanumeric() || "-_./=:,+@%".contains(c);
+    if !word.is_empty() && word.chars().all(is_shell_safe) {
         return word.into_owned();
     }
     format!("'{}'", word.replace('\'', r"'\''"))

@@ -72,7 +72,8 @@ impl Daemon {
     pub fn call_for_id(&self, args: &[&str]) -> Result<String> {
         let output = self.call(args)?;
         let line = output.lines().rev().map(str::trim).find(|line| !line.is_empty());
-        line.map(str::to_owned).with_context(|| format!("`{}` names nothing", args.join(" ")))
+        line.map(str::to_owned)
+            .with_context(|| format!("`{}` printed no identifier", args.join(" ")))
     }
 
     /// Like [`Daemon::call`], but adds `--json` and parses the output.

@@ -148,7 +148,7 @@ impl Federation {
         Ok(())
     }
 
-    /// Kills a process without warning (SIGKILL); false if it is dead already.
+    /// Kills a process with SIGKILL. Returns `false` if it was not running.
     pub fn kill(&mut self, participant: Participant) -> Result<bool> {
         self.running.remove(&participant).map_or(Ok(false), |process| process.kill().map(|()| true))
     }
@@ -178,7 +178,7 @@ impl Federation {
         Ok(owner.and_then(member_index).map(Participant::Member))
     }
 
-    /// An agency's node.
+    /// Returns the participant for an agency's node.
     pub fn node(&self, agency: &str) -> Result<Participant> {
         let position = self.nodes.iter().position(|node| node.agency() == agency);
         position.map(Participant::Node).with_context(|| format!("no node of {agency}"))
@@ -195,7 +195,7 @@ impl Federation {
         serde_json::from_value(status).context("cannot read the status of the job")
     }
 
-    /// An error about the job, with the end of the aggregator's log.
+    /// Builds an error whose message is "the aggregator" followed by `what`, with the end of the aggregator's log.
     pub fn failure(&self, what: &str) -> anyhow::Error {
         match self.running.get(&Participant::Aggregator) {
             Some(process) => process.failure(what),

@@ -27,7 +27,7 @@ impl std::error::Error for Interrupted {}
 /// Installs the handler. Call once, before any child is started.
 ///
 /// # Errors
-/// If there is one already.
+/// If a handler is already installed.
 pub fn install() -> Result<()> {
     ctrlc::set_handler(|| RAISED.store(true, Ordering::SeqCst))
         .context("cannot install the handler for Ctrl-C")?;

@@ -5,7 +5,7 @@
 pub struct Job {
     /// The job's name.
     pub name: String,
-    /// The roster.
+    /// The names of the participating agencies.
     pub agencies: Vec<String>,
     /// The dataset's name at every agency.
     pub dataset: String,
@@ -15,7 +15,7 @@ pub struct Job {
     pub epsilon: String,
     /// Name of the first numeric column.
     pub column: String,
-    /// Minimum number of survivors.
+    /// Minimum number of agencies whose vectors must be in a sum.
     pub min_survivors: usize,
     /// Widths of the hidden layers, as TOML text.
     pub hidden: String,

@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::daemon::write_secret;
 use crate::{Daemon, Process, edit_config};
 
-/// Time limit for the desk to start.
+/// Time limit for the desk (the data steward's web interface) to start.
 const DESK_STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A node, which may not be enrolled yet.
@@ -32,8 +32,8 @@ impl Deref for Node {
 impl Node {
     /// Describes a node with the data directory `parent_dir/agency`, without enrolling it.
     pub fn new(agency: &str, program: &Path, parent_dir: &Path, logs: &Path) -> Self {
-        let (name, short) = (format!("the node of {agency}"), format!("node-{agency}"));
-        let daemon = Daemon::new(&name, program, parent_dir.join(agency), logs, &short);
+        let (name, log_name) = (format!("the node of {agency}"), format!("node-{agency}"));
+        let daemon = Daemon::new(&name, program, parent_dir.join(agency), logs, &log_name);
         Self { daemon, agency: agency.to_owned() }
     }
 
@@ -59,14 +59,15 @@ impl Node {
         let file = path.to_string_lossy();
         let outcome = run(&["enrol", "--aggregator", aggregator, "--token-file", &file]);
         // Remove the file, although a used token is no longer valid.
-        fs::remove_file(&path).with_context(|| format!("a token in {}", path.display()))?;
+        fs::remove_file(&path)
+            .with_context(|| format!("cannot remove the token file {}", path.display()))?;
         Ok(outcome)
     }
 
     /// Shortens the delay between connection attempts.
     pub fn shorten_backoff(&self) -> Result<()> {
-        let short = ("max_backoff_seconds = 30", "max_backoff_seconds = 1");
-        edit_config(&self.dir().join("node.toml"), &[short])
+        let backoff_edit = ("max_backoff_seconds = 30", "max_backoff_seconds = 1");
+        edit_config(&self.dir().join("node.toml"), &[backoff_edit])
     }
 
     /// Writes the example policy with `changes` applied by [`edit_config`].
@@ -99,14 +100,15 @@ impl Node {
         nodes.iter().try_for_each(|node| node.call(&["peers", "import", &file]).map(drop))
     }
 
-    /// Registers a table as a dataset, with `terms` as additional options. By default the exact row count is declared,
-    /// because the data is public or synthetic and results are compared with simulations.
-    pub fn add_dataset(&self, name: &str, table: &Path, terms: &[&str]) -> Result<()> {
+    /// Registers a table as a dataset, passing `extra_options` to `dataset add`. By default the exact row count is
+    /// declared, because the data is public or synthetic and results are compared with simulations.
+    pub fn add_dataset(&self, name: &str, table: &Path, extra_options: &[&str]) -> Result<()> {
         let lines = fs::read(table).map(|text| text.iter().filter(|byte| **byte == b'\n').count());
         let rows = lines.unwrap_or_default().saturating_sub(1).to_string();
         let table = table.to_string_lossy();
-        let mut args = [&["dataset", "add", "--name", name, "--path", &table], terms].concat();
-        if rows != "0" && !terms.contains(&"--declared-records") {
+        let mut args =
+            [&["dataset", "add", "--name", name, "--path", &table], extra_options].concat();
+        if rows != "0" && !extra_options.contains(&"--declared-records") {
             args.extend(["--declared-records", &rows]);
         }
         self.call(&args).map(drop)

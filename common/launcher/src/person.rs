@@ -36,7 +36,8 @@ impl Person {
         write_secret(&path, &token)?;
         let file = path.to_string_lossy();
         person.call(&["connect", "--aggregator", &aggregator.url(), "--token-file", &file])?;
-        fs::remove_file(&path).with_context(|| format!("a token in {}", path.display()))?;
+        fs::remove_file(&path)
+            .with_context(|| format!("cannot remove the token file {}", path.display()))?;
         Ok(person)
     }
 }

@@ -43,7 +43,7 @@ impl Postgres {
         };
         // Use `/tmp`, because socket paths must be short and accessible to the server's user.
         let folder = Path::new("/tmp").join(format!("tributary-postgres-{}", unique_suffix()));
-        fs::create_dir(&folder).with_context(|| format!("making {}", folder.display()))?;
+        fs::create_dir(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let server = Self { folder, programs };
         run(Command::new("chmod").arg("700").arg(&server.folder))?;
         Self::chown_to_server_user(&server.folder)?;
@@ -92,9 +92,10 @@ impl Postgres {
     /// If the server refuses.
     pub fn new_database(&self) -> Result<String> {
         let name = format!("state_{}", COUNT.fetch_add(1, Ordering::Relaxed));
-        let plain = format!("CREATE DATABASE {name}");
-        let with_icu = format!("{plain} TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en-US'");
-        self.sql("postgres", &with_icu).or_else(|_| self.sql("postgres", &plain))?;
+        let create_statement = format!("CREATE DATABASE {name}");
+        let with_icu =
+            format!("{create_statement} TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en-US'");
+        self.sql("postgres", &with_icu).or_else(|_| self.sql("postgres", &create_statement))?;
         Ok(format!("postgres://owner@localhost/{name}?host={}", self.folder.display()))
     }
 
@@ -124,7 +125,7 @@ impl Postgres {
     /// # Errors
     /// If it does not run.
     pub fn stop(&self) -> Result<()> {
-        run(self.control().args(["-m", "immediate", "stop"])).map(drop)
+        run(self.pg_ctl().args(["-m", "immediate", "stop"])).map(drop)
     }
 
     /// Starts the stopped server.
@@ -133,7 +134,7 @@ impl Postgres {
     /// If it does not start. The error includes the end of its log.
     pub fn resume(&self) -> Result<()> {
         let log = self.path("log");
-        let started = run(self.control().arg("-l").arg(&log).arg("start"));
+        let started = run(self.pg_ctl().arg("-l").arg(&log).arg("start"));
         started.map(drop).with_context(|| log_tail(&log, 10))
     }
 
@@ -199,7 +200,7 @@ impl Postgres {
         Self::command_as_server_user(&self.programs.join(name))
     }
 
-    fn control(&self) -> Command {
+    fn pg_ctl(&self) -> Command {
         let mut control = self.program("pg_ctl");
         control.arg("-w").arg("-D").arg(self.path("data"));
         control
@@ -208,7 +209,7 @@ impl Postgres {
 
 impl Drop for Postgres {
     fn drop(&mut self) {
-        // It may have been stopped before.
+        // The server may already be stopped.
         let _ = self.stop();
         let _ = fs::remove_dir_all(&self.folder);
     }
@@ -238,6 +239,8 @@ fn programs() -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let versioned_dirs = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let versioned_dirs = versioned_dirs.map(|version| version.path().join("bin"));
-    let mut places = versioned_dirs.chain(std::env::split_paths(&path));
-    places.find(|place| ["initdb", "pg_ctl", "psql"].iter().all(|name| place.join(name).is_file()))
+    let mut directories = versioned_dirs.chain(std::env::split_paths(&path));
+    directories.find(|directory| {
+        ["initdb", "pg_ctl", "psql"].iter().all(|name| directory.join(name).is_file())
+    })
 }

@@ -44,13 +44,13 @@ impl Process {
             let file = OpenOptions::new().create(true).append(true).open(log)?;
             Ok((file.metadata()?.len(), file.try_clone()?, file))
         };
-        let (log_offset, second, file) =
+        let (log_offset, stdout_file, file) =
             open().with_context(|| format!("cannot write {}", log.display()))?;
         // Ctrl-C reaches the whole process group. A separate group lets this program stop its children in order.
         if interrupt::is_installed() {
             command.process_group(0);
         }
-        command.stdin(Stdio::null()).stdout(out.unwrap_or_else(|| second.into())).stderr(file);
+        command.stdin(Stdio::null()).stdout(out.unwrap_or_else(|| stdout_file.into())).stderr(file);
         let child =
             command.spawn().with_context(|| format!("cannot start `{}`", describe(command)))?;
         Ok(Self { name: name.to_owned(), child, log: log.to_owned(), log_offset })
@@ -187,7 +187,9 @@ pub fn run(command: &mut Command, log: &Path, timeout: Duration) -> Result<Comma
         pipe.read_to_end(&mut bytes).map(|_| bytes)
     });
     let status = process.wait(timeout)?;
-    let bytes = reader.join().map_err(|_| anyhow!("reading what a command writes failed"))??;
+    let bytes = reader
+        .join()
+        .map_err(|_| anyhow!("the thread that reads the command's output panicked"))??;
     let stdout = String::from_utf8_lossy(&bytes).into_owned();
     Ok(CommandOutput { status, stdout, stderr: process.log(), process })
 }
@@ -226,10 +228,12 @@ mod tests {
     }
 
     /// Starts a process that runs `action` on SIGTERM, and waits until its handler is installed.
-    fn on_term(log: &Path, action: &str) -> Process {
+    fn spawn_with_sigterm_action(log: &Path, action: &str) -> Process {
         let script = format!("trap '{action}' TERM; echo ready; while :; do sleep 0.02; done");
         let mut process = Process::spawn("child", &mut shell(&script), log).unwrap();
-        process.wait_until("say so", TIMEOUT, |process| process.log().contains("ready")).unwrap();
+        process
+            .wait_until("report readiness", TIMEOUT, |process| process.log().contains("ready"))
+            .unwrap();
         process
     }
 
@@ -246,7 +250,7 @@ mod tests {
             ("echo disk full; exit 7", TIMEOUT, Some("disk full")),
             ("", Duration::from_millis(200), Some("did not end")),
         ] {
-            let mut process = on_term(&log, action);
+            let mut process = spawn_with_sigterm_action(&log, action);
             let id = process.id();
             process.signal(Signal::SIGTERM).unwrap();
             let error = process.expect_clean_exit(timeout).err().map(|error| error.to_string());
@@ -254,19 +258,19 @@ mod tests {
             let error_mentions =
                 |words: &str| error.is_some_and(|e| e.contains(words) && e.contains("child"));
             assert!(expected.is_none_or(error_mentions), "{expected:?}");
-            assert!(!process_exists(id), "left behind");
+            assert!(!process_exists(id), "the process is still running");
         }
     }
 
     #[test]
     fn dropping_and_killing_leave_nothing_behind() {
         let dir = tempfile::tempdir().unwrap();
-        let ways: [fn(Process); 2] = [drop, |process| process.kill().unwrap()];
-        for way in ways {
-            let process = on_term(&dir.path().join("log"), "");
+        let stop_methods: [fn(Process); 2] = [drop, |process| process.kill().unwrap()];
+        for stop in stop_methods {
+            let process = spawn_with_sigterm_action(&dir.path().join("log"), "");
             let id = process.id();
             assert!(process_exists(id));
-            way(process);
+            stop(process);
             assert!(!process_exists(id));
         }
     }
@@ -278,7 +282,7 @@ mod tests {
         let mut process = Process::spawn("child", &mut command, &dir.path().join("log")).unwrap();
         let error = process.wait_until("listen", TIMEOUT, |_| false).unwrap_err().to_string();
         assert!(error.contains("ended too early") && error.contains("no certificate"), "{error}");
-        assert!(process.kill().is_err(), "that was no kill");
+        assert!(process.kill().is_err(), "killing a process that has already exited must fail");
     }
 
     #[test]

@@ -57,14 +57,17 @@ impl S3 {
     }
 
     fn launch(program: &Path) -> Result<Self> {
-        let mut free = BTreeSet::new();
-        while free.len() < 2 * COMPONENTS.len() {
-            free.insert(free_address()?.port());
+        let mut free_ports = BTreeSet::new();
+        while free_ports.len() < 2 * COMPONENTS.len() {
+            free_ports.insert(free_address()?.port());
         }
-        let free = Vec::from_iter(free);
-        let ports: Vec<[u16; 2]> = free.as_chunks().0.to_vec();
-        let folder =
-            std::env::temp_dir().join(format!("tributary-s3-{}-{}", std::process::id(), free[0]));
+        let free_ports = Vec::from_iter(free_ports);
+        let ports: Vec<[u16; 2]> = free_ports.as_chunks().0.to_vec();
+        let folder = std::env::temp_dir().join(format!(
+            "tributary-s3-{}-{}",
+            std::process::id(),
+            free_ports[0]
+        ));
         fs::create_dir(&folder)?;
         let mut server = Self { process: None, folder, ports };
         let credentials = [json!({"accessKey": Self::KEY, "secretKey": Self::SECRET})];
@@ -77,20 +80,24 @@ impl S3 {
              -s3 -s3.config=s3.json -s3.port.iceberg=0 -s3.localSocket=s3.sock"
                 .split_whitespace(),
         );
-        for (part, [http, grpc]) in COMPONENTS.iter().zip(&server.ports) {
-            command.args([format!("-{part}.port={http}"), format!("-{part}.port.grpc={grpc}")]);
+        for (component, [http, grpc]) in COMPONENTS.iter().zip(&server.ports) {
+            command.args([
+                format!("-{component}.port={http}"),
+                format!("-{component}.port.grpc={grpc}"),
+            ]);
         }
         let mut process =
             Process::spawn("the S3 server", &mut command, &server.folder.join("log"))?;
-        let connect =
-            |part: usize| TcpStream::connect((Ipv4Addr::LOCALHOST, server.ports[part][0]));
+        let connect = |component: usize| {
+            TcpStream::connect((Ipv4Addr::LOCALHOST, server.ports[component][0]))
+        };
         process
             .wait_until("accept connections", Duration::from_secs(60), |_| connect(0).is_ok())?;
-        // A bucket is a folder of the filer.
+        // Create the bucket as a folder in the filer, SeaweedFS's file system component.
         let (mut filer, mut answer) = (connect(1)?, String::new());
         filer.write_all(b"POST /buckets/tributary/ HTTP/1.0\r\nContent-Length: 0\r\n\r\n")?;
         filer.read_to_string(&mut answer)?;
-        ensure!(answer.contains(" 201 "), "making the bucket: {answer}");
+        ensure!(answer.contains(" 201 "), "cannot create the bucket: {answer}");
         server.process = Some(process);
         Ok(server)
     }
@@ -111,8 +118,8 @@ impl Drop for S3 {
         self.stop();
         // Cleanup is best effort. SeaweedFS has no option to relocate these sockets.
         let _ = fs::remove_dir_all(&self.folder);
-        for (part, [_, grpc]) in COMPONENTS.iter().zip(&self.ports) {
-            let _ = fs::remove_file(format!("/tmp/seaweedfs-{part}-grpc-{grpc}.sock"));
+        for (component, [_, grpc]) in COMPONENTS.iter().zip(&self.ports) {
+            let _ = fs::remove_file(format!("/tmp/seaweedfs-{component}-grpc-{grpc}.sock"));
         }
     }
 }
@@ -121,7 +128,7 @@ fn program(also_in_target: bool) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let tools = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/tools/bin");
     let installed_tools = also_in_target.then_some(tools);
-    let mut places =
+    let mut candidates =
         std::env::split_paths(&path).chain(installed_tools).map(|folder| folder.join("weed"));
-    places.find(|program| program.is_file())
+    candidates.find(|program| program.is_file())
 }

@@ -28,7 +28,7 @@ pub struct JobStatus {
     /// Agencies that are not connected.
     #[serde(default)]
     pub missing: Vec<String>,
-    /// Why the job failed, or what it waits for; else empty.
+    /// The reason that the job failed or is waiting. Empty otherwise.
     #[serde(default)]
     pub reason: String,
 }

@@ -5,17 +5,17 @@ use std::fmt::Write;
 /// The columns; `x1` and `x2` are numbers in [-1, 1], `kind` is a category, `y` is the label.
 pub const HEADER: &str = "x1,x2,kind,y";
 
-/// A table with a header line. The label follows a rule over all columns, with some noise; each
-/// agency (`seed`) sees a shifted part of it.
+/// Generates a CSV table with a header line. The label is a noisy linear threshold function of all features. `seed`
+/// identifies the agency and shifts the distribution of `x1`.
 pub fn table(seed: u64, records: usize) -> String {
     let mut random = Lcg(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
     let shift = (seed % 7) as f64 / 14.0 - 0.2;
     let mut out = format!("{HEADER}\n");
     for _ in 0..records {
-        let (x1, x2) = (random.unit() + shift, random.unit());
+        let (x1, x2) = (random.uniform_signed() + shift, random.uniform_signed());
         let kind = ["red", "green", "blue"][(random.next() % 3) as usize];
-        let push = if kind == "red" { 0.5 } else { -0.2 };
-        let y = x1 - 0.5 * x2 + push + 0.4 * random.unit() > 0.0;
+        let category_effect = if kind == "red" { 0.5 } else { -0.2 };
+        let y = x1 - 0.5 * x2 + category_effect + 0.4 * random.uniform_signed() > 0.0;
         // Writing to a string does not fail.
         let _ = writeln!(out, "{x1:.4},{x2:.4},{kind},{}", u8::from(y));
     }
@@ -32,7 +32,7 @@ impl Lcg {
     }
 
     /// Uniform in [-1, 1).
-    fn unit(&mut self) -> f64 {
+    fn uniform_signed(&mut self) -> f64 {
         self.next() as f64 / (1u64 << 30) as f64 - 1.0
     }
 }

@@ -29,7 +29,7 @@ pub fn open(file: impl AsRef<OsStr>) -> Result<(), String> {
     command.arg(file).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     match command.status() {
         Ok(status) if status.success() => Ok(()),
-        _ => Err(format!("`{opener}` opened no browser")),
+        _ => Err(format!("`{opener}` could not open a browser")),
     }
 }
 
@@ -39,7 +39,7 @@ pub fn open(file: impl AsRef<OsStr>) -> Result<(), String> {
 /// If the home directory is not writable or no browser can be opened.
 pub fn open_link(link: &str) -> Result<LinkPage, String> {
     let home = std::env::var_os("HOME").filter(|home| !home.is_empty());
-    let home = home.ok_or("the variable HOME names no folder")?;
+    let home = home.ok_or("the environment variable HOME is not set")?;
     let page = LinkPage::write(Path::new(&home).join(PAGE), link)?;
     open(&page.0)?;
     Ok(page)

@@ -1,7 +1,8 @@
-//! Hints that name a command, printed in the spelling of the program that the user has called.
+//! Prints hints that mention a command, rewritten for the executable that the user ran.
 //!
-//! Sources name the separate programs (`aggregator job list`), which every installation has. The command `tributary`
-//! registers a function that rewrites those names. Only text for people goes through it, never JSON, files or logs.
+//! Messages in the source code name the separate programs (`aggregator job list`), which every installation has. The
+//! `tributary` command registers a function that rewrites them (`tributary job list`). Only human-readable text is
+//! rewritten, never JSON, files or logs.
 
 use std::sync::OnceLock;
 

@@ -13,7 +13,8 @@ pub fn choose(question: &str, choices: &[String]) -> Option<usize> {
     read_choice(question, choices, &mut input.lock(), &mut output)
 }
 
-/// The answer is the choice itself. A menu number would be ambiguous where the choices are 1 and 2.
+/// Prompts until the user types one of the choices. The user types its text, because a menu number would be ambiguous
+/// when the choices are themselves numbers.
 fn read_choice(
     question: &str,
     choices: &[String],

@@ -6,7 +6,7 @@ use http::Uri;
 use percent_encoding::percent_decode_str;
 use zeroize::Zeroizing;
 
-/// The port of an `http://` proxy that names none, as in curl (`CURLOPT_PROXYPORT`).
+/// The default port of an `http://` proxy, as in curl (`CURLOPT_PROXYPORT`).
 const DEFAULT_PORT: u16 = 1080;
 
 /// The default port of an `https://` proxy.
@@ -15,7 +15,7 @@ const DEFAULT_TLS_PORT: u16 = 443;
 /// An HTTP proxy that supports `CONNECT`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ProxyAddress {
-    /// The variable or setting that names it.
+    /// The environment variable or setting from which the address was read.
     pub source: &'static str,
     /// Whether the connection to the proxy itself uses TLS.
     pub uses_tls: bool,
@@ -77,7 +77,7 @@ impl ProxyAddress {
         Ok(Self { source, uses_tls, host, port, credentials })
     }
 
-    /// The error of a client that cannot use this proxy.
+    /// Builds the error that a client returns when it cannot use this proxy.
     pub fn unusable(&self, problem: &'static str) -> ProxyError {
         ProxyError { from: self.source, problem }
     }

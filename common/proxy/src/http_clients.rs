@@ -78,7 +78,7 @@ impl Middleware for ProxyRouter {
     }
 }
 
-/// An error that names the proxy, whose part in a failure is easily overlooked.
+/// Adds the proxy's address to an error, because users easily overlook the proxy as the cause of a failure.
 fn error_with_proxy(
     proxy: &ProxyAddress,
     kind: io::ErrorKind,

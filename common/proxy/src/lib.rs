@@ -1,7 +1,8 @@
-//! The interpretation of the proxy variables for the gRPC client and all HTTP clients. It follows curl, except where
-//! released HTTP clients, which followed ureq, depend on another reading.
+//! Interprets `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY` for the gRPC client and all HTTP clients. The
+//! rules are curl's, except where the HTTP clients must stay compatible with earlier releases, which used the rules of
+//! the ureq library.
 //!
-//! It resolves no names and opens no connections.
+//! This crate resolves no names and opens no connections.
 
 mod address;
 mod http_clients;

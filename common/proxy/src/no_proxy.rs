@@ -14,7 +14,8 @@ impl NoProxy {
         Self(list.to_ascii_lowercase())
     }
 
-    /// Whether a host is reached directly at a port. An IPv6 address may be in brackets on both sides.
+    /// Whether connections to `host` and `port` bypass the proxy. An IPv6 address may be in brackets, both in `host`
+    /// and in the list.
     pub fn exempts(&self, host: &str, port: Option<u16>) -> bool {
         let host = normalize_host(&host.to_ascii_lowercase());
         let matches = |entry: &str| {
@@ -25,7 +26,8 @@ impl NoProxy {
         !host.is_empty() && self.entries().any(matches)
     }
 
-    /// Whether the host begins with an entry that ends in a dot, as `s3.` does. To curl, such an entry is a whole domain.
+    /// Whether the host starts with an entry that ends in a dot, such as `s3.`. This is ureq's rule; curl treats such
+    /// an entry as a complete domain.
     pub(crate) fn has_leading_labels_of(&self, host: &str) -> bool {
         let host = host.to_ascii_lowercase();
         self.entries().any(|entry| entry.ends_with('.') && host.starts_with(entry))
@@ -75,7 +77,7 @@ fn normalize_host(name: &str) -> String {
 mod tests {
     use super::*;
 
-    fn expect(is_exempt: bool, host: &str, lists: &[&str]) {
+    fn assert_exemption(is_exempt: bool, host: &str, lists: &[&str]) {
         for list in lists {
             assert_eq!(
                 NoProxy::new(list).exempts(host, Some(7443)),
@@ -88,48 +90,63 @@ mod tests {
     #[test]
     fn domain_entries_match_with_or_without_a_leading_dot() {
         let host = "agg.Example.gov";
-        let good = ["agg.example.gov", "example.gov", ".example.gov", "AGG.example.gov.", "gov"];
-        expect(true, host, &good);
-        expect(true, host, &["*", "a, *", "a,,  example.gov", "a example.gov"]);
-        expect(true, "agg.example.gov.", &["example.gov"]);
-        let other = ["xample.gov", "example.com", "agg.example", "x.agg.example.gov", "", ".", ","];
-        expect(false, host, &other);
-        expect(false, host, &["10.0.0.0/8", "*.", "[*]", "*:7443", "*.:7443"]);
-        expect(false, "", &["*", "a"]);
+        let matching =
+            ["agg.example.gov", "example.gov", ".example.gov", "AGG.example.gov.", "gov"];
+        assert_exemption(true, host, &matching);
+        assert_exemption(true, host, &["*", "a, *", "a,,  example.gov", "a example.gov"]);
+        assert_exemption(true, "agg.example.gov.", &["example.gov"]);
+        let non_matching =
+            ["xample.gov", "example.com", "agg.example", "x.agg.example.gov", "", ".", ","];
+        assert_exemption(false, host, &non_matching);
+        assert_exemption(false, host, &["10.0.0.0/8", "*.", "[*]", "*:7443", "*.:7443"]);
+        assert_exemption(false, "", &["*", "a"]);
     }
 
     #[test]
     fn ip_and_cidr_entries_match_addresses() {
-        let good = ["10.1.2.3", "10.0.0.0/8", "10.1.2.0/23", "10.1.2.3/32", "0.0.0.0/0"];
-        expect(true, "10.1.2.3", &good);
-        expect(true, "10.1.2.3", &["*"]);
-        expect(true, "[fd00::1]", &["*"]);
-        let other = ["10.1.2.4", "11.0.0.0/8", "10.1.2.4/32", "2.3", "10.1.2.3/33", "::/0", "10/8"];
-        expect(false, "10.1.2.3", &other);
+        let matching = ["10.1.2.3", "10.0.0.0/8", "10.1.2.0/23", "10.1.2.3/32", "0.0.0.0/0"];
+        assert_exemption(true, "10.1.2.3", &matching);
+        assert_exemption(true, "10.1.2.3", &["*"]);
+        assert_exemption(true, "[fd00::1]", &["*"]);
+        let non_matching =
+            ["10.1.2.4", "11.0.0.0/8", "10.1.2.4/32", "2.3", "10.1.2.3/33", "::/0", "10/8"];
+        assert_exemption(false, "10.1.2.3", &non_matching);
         for host in ["[fd00::1]", "fd00::1"] {
-            let good = ["fd00::1", "[fd00::1]", "FD00:0::1", "fd00::/8", "[fd00::]/8", "::/0"];
-            expect(true, host, &good);
-            expect(false, host, &["fd00::2", "fe00::/8", "::1", "0.0.0.0/0", "fd00"]);
+            let matching = ["fd00::1", "[fd00::1]", "FD00:0::1", "fd00::/8", "[fd00::]/8", "::/0"];
+            assert_exemption(true, host, &matching);
+            assert_exemption(false, host, &["fd00::2", "fe00::/8", "::1", "0.0.0.0/0", "fd00"]);
         }
     }
 
     #[test]
     fn entry_with_a_port_exempts_only_that_port() {
         let (name, ipv4, ipv6) = ("agg.example.gov", "10.1.2.3", "[fd00::1]");
-        expect(true, name, &["example.gov:7443", "example.gov:443, example.gov"]);
-        expect(true, ipv4, &["10.1.2.3:7443", "10.0.0.0/8:7443"]);
-        expect(true, ipv6, &["[fd00::1]:7443", "[fd00::]/8:7443"]);
-        expect(false, name, &["example.gov:443", "example.gov:", "example.gov:x", ":7443"]);
-        expect(false, ipv4, &["10.1.2.3:443"]);
-        expect(false, ipv6, &["[fd00::1]:443"]);
+        assert_exemption(true, name, &["example.gov:7443", "example.gov:443, example.gov"]);
+        assert_exemption(true, ipv4, &["10.1.2.3:7443", "10.0.0.0/8:7443"]);
+        assert_exemption(true, ipv6, &["[fd00::1]:7443", "[fd00::]/8:7443"]);
+        assert_exemption(
+            false,
+            name,
+            &["example.gov:443", "example.gov:", "example.gov:x", ":7443"],
+        );
+        assert_exemption(false, ipv4, &["10.1.2.3:443"]);
+        assert_exemption(false, ipv6, &["[fd00::1]:443"]);
         assert!(!NoProxy::new("example.gov:443").exempts(name, None));
     }
 
     #[test]
     fn wildcards_match_the_beginning_or_the_end() {
-        expect(true, "agg.example.gov", &["*.example.gov", "*ample.gov", "agg.*", "*.gov:7443"]);
-        expect(false, "example.gov", &["*.example.gov", "agg.*", "*.gov:443", "example."]);
-        expect(true, "10.1.2.3", &["10.*", "10.1.", "a, 10.1.2.*"]);
-        expect(false, "110.1.2.3", &["10.*", "10.", "11."]);
+        assert_exemption(
+            true,
+            "agg.example.gov",
+            &["*.example.gov", "*ample.gov", "agg.*", "*.gov:7443"],
+        );
+        assert_exemption(
+            false,
+            "example.gov",
+            &["*.example.gov", "agg.*", "*.gov:443", "example."],
+        );
+        assert_exemption(true, "10.1.2.3", &["10.*", "10.1.", "a, 10.1.2.*"]);
+        assert_exemption(false, "110.1.2.3", &["10.*", "10.", "11."]);
     }
 }

@@ -27,7 +27,7 @@ const HTTP_PROXY: Names = ["http_proxy", "HTTP_PROXY"];
 const ALL_PROXY: Names = ["all_proxy", "ALL_PROXY"];
 const NO_PROXY: Names = ["no_proxy", "NO_PROXY"];
 
-/// The port at which HTTP clients reach an `http://` proxy that names none.
+/// The HTTP clients' default port for an `http://` proxy.
 const HTTP_CLIENT_DEFAULT_PORT: u16 = 80;
 
 /// The proxy variables of an environment.
@@ -49,11 +49,11 @@ impl ProxyVariables {
         let names = [HTTPS_PROXY, HTTP_PROXY, ALL_PROXY, NO_PROXY].into_iter().flatten();
         let set = names.filter_map(|name| Some((name, Zeroizing::new(lookup(name)?))));
         let variables = set.filter(|(_, text)| !text.is_empty()).collect();
-        let mut read = Self { variables, no_proxy: NoProxy::default() };
-        if let Some((_, list)) = read.first(NO_PROXY) {
-            read.no_proxy = NoProxy::new(list);
+        let mut parsed = Self { variables, no_proxy: NoProxy::default() };
+        if let Some((_, list)) = parsed.first_set(NO_PROXY) {
+            parsed.no_proxy = NoProxy::new(list);
         }
-        read
+        parsed
     }
 
     /// The destinations that the gRPC client reaches directly.
@@ -68,8 +68,8 @@ impl ProxyVariables {
     /// If the variable that applies is malformed. A client must not connect directly in that case.
     pub fn proxy(&self, scheme: Scheme) -> Result<Option<ProxyAddress>, ProxyError> {
         let specific = if scheme == Scheme::Http { HTTP_PROXY } else { HTTPS_PROXY };
-        let general = || self.first(ALL_PROXY).filter(|all| has_scheme(all, &["http"]));
-        let variable = self.first(specific).or_else(general);
+        let general = || self.first_set(ALL_PROXY).filter(|all| has_scheme(all, &["http"]));
+        let variable = self.first_set(specific).or_else(general);
         variable.map(|(name, text)| ProxyAddress::parse(text, name)).transpose()
     }
 
@@ -81,7 +81,7 @@ impl ProxyVariables {
         host: &str,
         port: u16,
     ) -> Result<Option<ProxyAddress>, ProxyError> {
-        let upper_first = |[lower, upper]: Names| self.first([upper, lower]);
+        let upper_first = |[lower, upper]: Names| self.first_set([upper, lower]);
         let no_proxy =
             upper_first(NO_PROXY).map(|(_, list)| NoProxy::new(list)).unwrap_or_default();
         if no_proxy.exempts(host, Some(port)) || no_proxy.has_leading_labels_of(host) {
@@ -100,7 +100,7 @@ impl ProxyVariables {
         variable.map(parse).transpose()
     }
 
-    fn first(&self, names: Names) -> Option<&Variable> {
+    fn first_set(&self, names: Names) -> Option<&Variable> {
         names.into_iter().find_map(|name| self.variables.iter().find(|(set, _)| *set == name))
     }
 }
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn each_client_keeps_its_released_reading_where_the_two_conflict() {
+    fn http_and_grpc_clients_each_keep_their_legacy_proxy_rules() {
         let https = ("HTTPS_PROXY", "tls:1");
         // The expected proxies are those of an HTTP client and of the gRPC client.
         for (pairs, expected) in [

@@ -13,22 +13,23 @@ pub struct DailyBudget {
     pub committed: f64,
 }
 
-/// Renders the chart from `levels` in chronological order, or an empty string if there are none. `id` must be unique on
-/// the page, and `name` formats a day number.
+/// Renders the chart from `daily_budgets` in chronological order, or an empty string if there are none. `id` must be
+/// unique on the page, and `format_day` formats a day number.
 pub fn budget_chart(
     id: &str,
-    levels: &[DailyBudget],
+    daily_budgets: &[DailyBudget],
     limit: f64,
-    name: impl Fn(i32) -> String,
+    format_day: impl Fn(i32) -> String,
 ) -> String {
     let line = |value: fn(&DailyBudget) -> f64| {
-        let point =
-            |day: i32, of: &DailyBudget| (f64::from(day), Mark::new(name(day), value(of), 3));
+        let point = |day: i32, budget: &DailyBudget| {
+            (f64::from(day), Mark::new(format_day(day), value(budget), 3))
+        };
         let mut points: Vec<_> =
-            levels.iter().take(1).map(|first| point(first.day, first)).collect();
-        for (before, level) in levels.iter().zip(levels.iter().skip(1)) {
+            daily_budgets.iter().take(1).map(|first| point(first.day, first)).collect();
+        for (previous, level) in daily_budgets.iter().zip(daily_budgets.iter().skip(1)) {
             // The values stay constant between recorded days.
-            points.extend((before.day + 1 < level.day).then(|| point(level.day - 1, before)));
+            points.extend((previous.day + 1 < level.day).then(|| point(level.day - 1, previous)));
             points.push(point(level.day, level));
         }
         points
@@ -36,7 +37,7 @@ pub fn budget_chart(
     let mut chart = Chart::new("Privacy spent by day", "day");
     chart.reference_lines.push(Mark::new("limit", limit, 2));
     chart.line("spent", line(|level| level.spent));
-    if levels.iter().any(|level| level.committed > level.spent) {
+    if daily_budgets.iter().any(|level| level.committed > level.spent) {
         chart.line("with reservations", line(|level| level.committed));
     }
     chart.html(id)
@@ -48,16 +49,22 @@ mod tests {
 
     #[test]
     fn budget_chart_renders_one_day_or_several_years() {
-        let name = |day: i32| format!("<day {day}>");
-        assert_eq!(budget_chart("b", &[], 4.0, name), "");
+        let format_day = |day: i32| format!("<day {day}>");
+        assert_eq!(budget_chart("b", &[], 4.0, format_day), "");
         let level = |day, spent, committed| DailyBudget { day, spent, committed };
-        let one = budget_chart("b", &[level(7, 0.5, 0.5)], 4.0, name);
-        assert!(one.contains("spent: 0.500") && one.contains("4.00 limit"), "{one}");
-        assert!(!one.contains("reservations") && !one.contains("NaN"), "{one}");
-        let small = budget_chart("b", &[level(7, 0.5, 0.5)], 1.0, name);
+        let single_day = budget_chart("b", &[level(7, 0.5, 0.5)], 4.0, format_day);
+        assert!(
+            single_day.contains("spent: 0.500") && single_day.contains("4.00 limit"),
+            "{single_day}"
+        );
+        assert!(
+            !single_day.contains("reservations") && !single_day.contains("NaN"),
+            "{single_day}"
+        );
+        let small = budget_chart("b", &[level(7, 0.5, 0.5)], 1.0, format_day);
         assert!(small.contains(">0.25</text>") && small.contains(">0.75</text>"), "{small}");
         let years = [level(0, 0.0, 0.0), level(400, 1.0, 3.5), level(2000, 2.5, 2.5)];
-        let years = budget_chart("b", &years, 4.0, name);
+        let years = budget_chart("b", &years, 4.0, format_day);
         assert!(years.contains("with reservations"), "{years}");
         for part in [">&lt;day 0&gt;</text>", "&lt;day 1999&gt;, spent: 1.000"] {
             assert!(years.contains(part), "{part}: {years}");

@@ -1,5 +1,5 @@
-//! Format-independent report sections with facts, paragraphs, lists, warnings and tables. They can be rendered for a
-//! terminal, as Markdown and as HTML.
+//! Format-independent report sections with label-value pairs (facts), paragraphs, lists, warnings and tables. They can
+//! be rendered for a terminal, as Markdown and as HTML.
 //!
 //! Callers specify content, not appearance. Text may be untrusted, and is escaped in every format.
 
@@ -24,7 +24,7 @@ pub struct Section {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Part {
     Facts(Vec<(String, Text)>),
-    Sentence(Text),
+    Paragraph(Text),
     List(Vec<Text>),
     Warning(Text),
     Command(String),
@@ -58,7 +58,7 @@ impl Section {
         Self { subject: printable(subject), ..self }
     }
 
-    fn with(mut self, part: Part) -> Self {
+    fn with_part(mut self, part: Part) -> Self {
         self.parts.push(part);
         self
     }
@@ -70,14 +70,14 @@ impl Section {
         facts: impl IntoIterator<Item = (W, T)>,
     ) -> Self {
         let facts = facts.into_iter().map(|(word, text)| (word.into(), text.into()));
-        self.with(Part::Facts(facts.filter(|(_, text)| !text.is_empty()).collect()))
+        self.with_part(Part::Facts(facts.filter(|(_, text)| !text.is_empty()).collect()))
     }
 
     /// Adds a paragraph, unless it is empty.
     #[must_use]
     pub fn paragraph(self, text: impl Into<Text>) -> Self {
         let text = text.into();
-        if text.is_empty() { self } else { self.with(Part::Sentence(text)) }
+        if text.is_empty() { self } else { self.with_part(Part::Paragraph(text)) }
     }
 
     /// Adds one paragraph for each text.
@@ -90,7 +90,7 @@ impl Section {
     #[must_use]
     pub fn list<T: Into<Text>>(self, points: impl IntoIterator<Item = T>) -> Self {
         let points: Vec<Text> = points.into_iter().map(Into::into).collect();
-        if points.is_empty() { self } else { self.with(Part::List(points)) }
+        if points.is_empty() { self } else { self.with_part(Part::List(points)) }
     }
 
     /// Adds highlighted warnings.
@@ -103,13 +103,13 @@ impl Section {
     /// Adds a command for the reader to run.
     #[must_use]
     pub fn command(self, line: impl Into<String>) -> Self {
-        self.with(Part::Command(line.into()))
+        self.with_part(Part::Command(line.into()))
     }
 
     /// Adds a table, unless it has no rows.
     #[must_use]
     pub fn table(self, table: Table) -> Self {
-        if table.rows.is_empty() { self } else { self.with(Part::Table(table)) }
+        if table.rows.is_empty() { self } else { self.with_part(Part::Table(table)) }
     }
 
     /// Adds `(label, SVG)` drawings. They appear only in HTML, so the text or a table must give the same information.
@@ -128,7 +128,7 @@ impl Section {
                     |(word, text): &(String, Text)| format!("| {word} | {} |\n", text.markdown());
                 "| | |\n|---|---|\n".to_owned() + &facts.iter().map(row).collect::<String>()
             }
-            Part::Sentence(text) => format!("{}\n", text.markdown()),
+            Part::Paragraph(text) => format!("{}\n", text.markdown()),
             Part::List(points) => {
                 points.iter().map(|point| format!("- {}\n", point.markdown())).collect()
             }
@@ -164,7 +164,7 @@ impl fmt::Display for Section {
                         .iter()
                         .try_for_each(|line| writeln!(f, "  {line}"))?;
                 }
-                Part::Sentence(text) => writeln!(f, "  {text}")?,
+                Part::Paragraph(text) => writeln!(f, "  {text}")?,
                 Part::List(points) => {
                     points.iter().try_for_each(|point| writeln!(f, "  - {point}"))?;
                 }
@@ -190,7 +190,7 @@ impl Render for Section {
                 @for part in &self.parts {
                     @match part {
                         Part::Facts(facts) => { dl { @for (word, text) in facts { dt { (word) } dd { (text) } } } },
-                        Part::Sentence(text) => { p { (text) } },
+                        Part::Paragraph(text) => { p { (text) } },
                         Part::List(points) => { ul { @for point in points { li { (point) } } } },
                         Part::Warning(text) => { p.problem { (text) } },
                         Part::Command(line) => { pre { code { (line) } } },
@@ -245,8 +245,8 @@ impl Table {
         let row = |cells: &Vec<Text>| {
             let all = cells.iter().map(|cell| format!("| {} ", cell.markdown()));
             // Pad short rows with empty cells.
-            let rest = "| ".repeat(self.headings.len() - cells.len().min(self.headings.len()));
-            all.collect::<String>() + &rest + "|\n"
+            let padding = "| ".repeat(self.headings.len() - cells.len().min(self.headings.len()));
+            all.collect::<String>() + &padding + "|\n"
         };
         let rule = "---|".repeat(self.headings.len());
         format!("{}|{rule}\n{}", row(&headings), self.rows.iter().map(row).collect::<String>())

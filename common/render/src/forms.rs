@@ -73,7 +73,8 @@ impl Field<'_> {
     }
 
     fn render_text_area(&self, lines: u32, max_chars: Option<u32>) -> Markup {
-        // The first line break after the tag is not a part of the text.
+        // HTML parsers drop a line break directly after `<textarea>`. Emit one, so that a leading line break in the
+        // value survives.
         self.with_label(&html! {
             textarea id=(self.name) name=(self.name) rows=(lines) maxlength=[max_chars] spellcheck="false"
                 aria-describedby=[self.hint_id()] { "\n" (self.value) }

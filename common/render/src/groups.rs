@@ -10,24 +10,24 @@ pub struct Bar<'a> {
     pub name: &'a str,
     /// The metric's value.
     pub value: f64,
-    /// Lower end of its interval.
+    /// Lower end of the confidence interval.
     pub low: f64,
-    /// Upper end.
+    /// Upper end of the confidence interval.
     pub high: f64,
 }
 
-/// Renders horizontal bars, or an empty string if there are none. `id` must be unique on the page, and `figure` names
-/// the metric.
-pub fn bars(id: &str, figure: &str, bars: &[Bar<'_>]) -> String {
+/// Renders horizontal bars, or an empty string if there are none. `id` must be unique on the page, and `metric_name`
+/// names the metric.
+pub fn bars(id: &str, metric_name: &str, bars: &[Bar<'_>]) -> String {
     let mark = |bar: &Bar<'_>| Mark {
         bounds: Some((bar.low, bar.high)),
         interval_label: format!("between {:.3} and {:.3}", bar.low, bar.high),
         ..Mark::new(bar.name, bar.value, 3)
     };
     let marks = bars.iter().map(mark).collect();
-    match (Chart { marks, ..Chart::new(figure, "") }).html(id) {
-        none if none.is_empty() => none,
-        drawn => format!("<p class=\"note\">{}</p>{drawn}", escape(figure)),
+    match (Chart { marks, ..Chart::new(metric_name, "") }).html(id) {
+        empty if empty.is_empty() => empty,
+        chart_html => format!("<p class=\"note\">{}</p>{chart_html}", escape(metric_name)),
     }
 }
 

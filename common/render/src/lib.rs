@@ -20,7 +20,7 @@ mod text;
 pub use choice_groups::{checkboxes, radio_buttons};
 pub use description::{Section, Table, format_sections};
 pub use indicators::{Step, Tile, Tone, badge, progress, steps, tiles};
-pub use page::{Page, Reload, STYLE_PATH, Visitor};
+pub use page::{Page, PageUser, Reload, STYLE_PATH};
 pub use table::{Column, facts, nowrap, scrolling, table};
 pub use text::{Text, escape_markdown};
 

@@ -13,10 +13,10 @@ pub struct Page<'a> {
     pub site: &'a str,
     /// The navigation entries, as `(label, URL)`.
     pub sections: &'a [(&'a str, &'a str)],
-    /// Address of the section that the page belongs to.
+    /// URL of the navigation entry to mark as current.
     pub section: &'a str,
     /// The signed-in user, if any.
-    pub visitor: Option<Visitor<'a>>,
+    pub visitor: Option<PageUser<'a>>,
     /// Set if the page reloads automatically.
     pub reload: Option<Reload<'a>>,
     /// The main content.
@@ -24,7 +24,7 @@ pub struct Page<'a> {
 }
 
 /// The signed-in user and the sign-out form.
-pub struct Visitor<'a> {
+pub struct PageUser<'a> {
     /// The user's display name.
     pub name: &'a str,
     /// The action URL of the sign-out form.
@@ -43,14 +43,14 @@ pub struct Reload<'a> {
 }
 
 impl Page<'_> {
-    /// Returns the section that contains a page's address, or an empty string.
+    /// Returns the URL of the navigation entry that contains a page's path, or an empty string.
     pub fn section_of<'s>(sections: &[(&str, &'s str)], address: &str) -> &'s str {
-        let holds = |section: &str| {
+        let contains_page = |section: &str| {
             let below = address.strip_prefix(section);
             below.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         };
         let mut addresses = sections.iter().map(|(_, section)| *section);
-        addresses.find(|section| holds(section)).unwrap_or_default()
+        addresses.find(|section| contains_page(section)).unwrap_or_default()
     }
 
     /// The page as HTML.
@@ -107,7 +107,7 @@ impl Page<'_> {
     }
 }
 
-impl Visitor<'_> {
+impl PageUser<'_> {
     fn render(&self) -> Markup {
         html! {
             form.visitor method="post" action=(self.sign_out_url) {
@@ -130,7 +130,7 @@ mod tests {
             site: "Tributary",
             sections: &[("Jobs", "/jobs"), ("Catalogue", "/catalogue")],
             section: "/jobs",
-            visitor: Some(Visitor {
+            visitor: Some(PageUser {
                 name: "researcher/<ada>",
                 sign_out_url: "/leave",
                 token: "t\"k",
@@ -145,10 +145,10 @@ mod tests {
     fn page_has_one_main_and_h1_and_marks_the_current_section() {
         let page = page("Jobs", &html! { h2 { "Those that run" } });
         assert!(page.starts_with("<!DOCTYPE html><html lang=\"en\">"), "{page}");
-        for once in
+        for unique_part in
             ["<main id=\"main\">", "<h1>Jobs</h1>", "aria-current=\"page\"", "<nav", "</html>"]
         {
-            assert_eq!(page.matches(once).count(), 1, "{once}: {page}");
+            assert_eq!(page.matches(unique_part).count(), 1, "{unique_part}: {page}");
         }
         assert!(page.contains("<a href=\"/jobs\" aria-current=\"page\">Jobs</a>"), "{page}");
         assert!(page.contains("every 10 seconds"), "{page}");
@@ -175,11 +175,11 @@ mod tests {
         );
         assert!(page.contains("researcher/&lt;ada&gt;") && page.contains("value=\"t&quot;k\""));
         assert!(page.contains("/jobs/a?reload=no&amp;b"), "{page}");
-        for never in ["<script", "style=", "http://", "https://", "http-equiv"] {
-            assert!(!page.contains(never), "{never}: {page}");
+        for forbidden in ["<script", "style=", "http://", "https://", "http-equiv"] {
+            assert!(!page.contains(forbidden), "{forbidden}: {page}");
         }
-        for never in ["url(", "@import", "http"] {
-            assert!(!SITE_STYLE.contains(never), "{never}");
+        for forbidden in ["url(", "@import", "http"] {
+            assert!(!SITE_STYLE.contains(forbidden), "{forbidden}");
         }
         assert!(SITE_STYLE.starts_with(STYLE) && SITE_STYLE.len() > STYLE.len());
     }

@@ -12,11 +12,11 @@ pub struct MetricPoint {
     pub round: u32,
     /// The metric's value.
     pub value: f64,
-    /// Lower end of its interval.
+    /// Lower end of the confidence interval.
     pub low: f64,
-    /// Upper end.
+    /// Upper end of the confidence interval.
     pub high: f64,
-    /// Whether it measured the model that is released.
+    /// Whether this evaluation is of the final, released model.
     pub released: bool,
 }
 
@@ -41,7 +41,7 @@ pub fn spent_chart(by_round: &[f64], reserved: f64) -> Chart {
 }
 
 /// Charts the evaluation results with their confidence intervals.
-pub fn held_out_chart(readings: &[MetricPoint], measure: &str) -> Chart {
+pub fn held_out_chart(evaluations: &[MetricPoint], metric_name: &str) -> Chart {
     let point = |&MetricPoint { round, value, low, high, released }: &MetricPoint| {
         let (at, mark) = point_after_round(round, value);
         let mut mark =
@@ -49,15 +49,15 @@ pub fn held_out_chart(readings: &[MetricPoint], measure: &str) -> Chart {
         mark.interval_label += if released { ", released" } else { "" };
         (at, mark)
     };
-    let mut chart = chart(format!("Held-out {measure} by round"));
-    chart.line("", readings.iter().map(point));
+    let mut chart = chart(format!("Held-out {metric_name} by round"));
+    chart.line("", evaluations.iter().map(point));
     chart
 }
 
 /// Formats a value with the larger distance to its interval's ends as a plus-or-minus margin.
 pub fn format_with_margin(value: f64, low: f64, high: f64) -> String {
-    let half = (high - value).max(value - low);
-    format!("{value:.4} \u{b1} {half:.4}")
+    let margin = (high - value).max(value - low);
+    format!("{value:.4} \u{b1} {margin:.4}")
 }
 
 #[cfg(test)]

@@ -28,11 +28,11 @@ impl Scale {
     /// Returns a value's coordinate, clamped to the range.
     pub fn at(&self, value: f64) -> f64 {
         let (low, high) = self.values;
-        let share = ((value - low) / (high - low)).clamp(0.0, 1.0);
-        self.pixels.0 + share * (self.pixels.1 - self.pixels.0)
+        let fraction = ((value - low) / (high - low)).clamp(0.0, 1.0);
+        self.pixels.0 + fraction * (self.pixels.1 - self.pixels.0)
     }
 
-    /// About `count` round values within the range.
+    /// Returns about `count` tick positions at round numbers within the range.
     pub fn ticks(&self, count: usize) -> Vec<f64> {
         let (low, high) = self.values;
         let step = nice_step((high - low) / count.max(1) as f64);
@@ -76,7 +76,7 @@ impl Svg {
         Self { height, ..self }
     }
 
-    /// A straight line.
+    /// Draws a straight line.
     pub fn line(&mut self, class: &str, from: (f64, f64), to: (f64, f64)) {
         let _ = write!(
             self.body,
@@ -85,8 +85,15 @@ impl Svg {
         );
     }
 
-    /// A rectangle with round corners and a tooltip.
-    pub fn rect(&mut self, class: &str, at: (f64, f64), size: (f64, f64), radius: f64, tip: &str) {
+    /// Draws a rectangle with rounded corners and a tooltip.
+    pub fn rect(
+        &mut self,
+        class: &str,
+        at: (f64, f64),
+        size: (f64, f64),
+        radius: f64,
+        tooltip: &str,
+    ) {
         let _ = write!(
             self.body,
             r#"<rect class="{class}" x="{:.2}" y="{:.2}" width="{:.2}" height="{:.2}" rx="{radius}">"#,
@@ -95,29 +102,29 @@ impl Svg {
             size.0.max(0.0),
             size.1.max(0.0)
         );
-        if !tip.is_empty() {
-            let _ = write!(self.body, "<title>{}</title>", escape(tip));
+        if !tooltip.is_empty() {
+            let _ = write!(self.body, "<title>{}</title>", escape(tooltip));
         }
         self.body += "</rect>";
     }
 
-    /// A dot.
-    pub fn dot(&mut self, class: &str, at: (f64, f64), radius: f64, tip: &str) {
+    /// Draws a dot with a tooltip.
+    pub fn dot(&mut self, class: &str, at: (f64, f64), radius: f64, tooltip: &str) {
         let _ = write!(
             self.body,
             r#"<circle class="{class}" cx="{:.1}" cy="{:.1}" r="{radius}"><title>{}</title></circle>"#,
             at.0,
             at.1,
-            escape(tip)
+            escape(tooltip)
         );
     }
 
-    /// A line through points.
+    /// Draws a polyline through the points.
     pub fn curve(&mut self, class: &str, points: &[(f64, f64)]) {
         let _ = write!(self.body, r#"<path class="{class}" d="{}"/>"#, path(points));
     }
 
-    /// Text; `anchor` is `start`, `middle` or `end`.
+    /// Draws text. `anchor` is `start`, `middle` or `end`.
     pub fn text(&mut self, class: &str, at: (f64, f64), anchor: &str, text: &str) {
         let _ = write!(
             self.body,
@@ -171,20 +178,20 @@ pub fn spread(positions: &[f64], gap: f64) -> Vec<f64> {
     let mut order: Vec<usize> = (0..positions.len()).collect();
     order.sort_by(|a, b| positions[*a].total_cmp(&positions[*b]));
     let mut out = positions.to_vec();
-    // Pairs that are too close share the correction; a few rounds settle small lists.
+    // Move each pair that is too close apart symmetrically. This converges within a few iterations for short lists.
     for _ in 0..100 {
         for pair in order.windows(2) {
-            let short = gap - (out[pair[1]] - out[pair[0]]);
-            if short > 1e-9 {
-                out[pair[0]] -= short / 2.0;
-                out[pair[1]] += short / 2.0;
+            let shortfall = gap - (out[pair[1]] - out[pair[0]]);
+            if shortfall > 1e-9 {
+                out[pair[0]] -= shortfall / 2.0;
+                out[pair[1]] += shortfall / 2.0;
             }
         }
     }
     out
 }
 
-/// 1, 2, 2.5 or 5 times a power of ten, not below `raw`.
+/// Rounds `raw` up to 1, 2, 2.5 or 5 times a power of ten.
 fn nice_step(raw: f64) -> f64 {
     let power = 10f64.powf(raw.log10().floor());
     let nice = [1.0, 2.0, 2.5, 5.0, 10.0];

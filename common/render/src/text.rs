@@ -58,13 +58,13 @@ impl Text {
         let (mut mark, mut pieces) = (SpanStyle::Plain, vec![(SpanStyle::Plain, String::new())]);
         let mut letters = self.markdown.chars().peekable();
         while let Some(letter) = letters.next() {
-            let found = match letter {
+            let toggled_style = match letter {
                 '*' if letters.next_if_eq(&'*').is_some() => Some(SpanStyle::Strong),
                 '`' => Some(SpanStyle::Code),
                 _ => None,
             };
-            if let Some(found) = found {
-                mark = if mark == found { SpanStyle::Plain } else { found };
+            if let Some(toggled_style) = toggled_style {
+                mark = if mark == toggled_style { SpanStyle::Plain } else { toggled_style };
                 pieces.push((mark, String::new()));
             } else if let Some((_, text)) = pieces.last_mut() {
                 text.push(if letter == '\\' { letters.next().unwrap_or(letter) } else { letter });

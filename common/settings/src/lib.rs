@@ -65,7 +65,9 @@ pub fn parse<T: DeserializeOwned + JsonSchema>(text: &str) -> Result<T, Settings
     let table = parse_table(text)?;
     from_table(&table).map_err(|_| {
         let schema = schemars::schema_for!(T);
-        diagnose(table, &schema, parser_mistake(text, &error), &|rest| from_table::<T>(rest).err())
+        diagnose(table, &schema, parser_mistake(text, &error), &|repaired_table| {
+            from_table::<T>(repaired_table).err()
+        })
     })
 }
 
@@ -82,22 +84,23 @@ fn parse_table(text: &str) -> Result<Table, SettingsError> {
 
 /// Finds all errors in a table whose deserialization failed with `first`. `check` retries the deserialization.
 fn diagnose(
-    mut rest: Table,
+    mut repaired_table: Table,
     schema: &schemars::Schema,
     first: Mistake,
     check: &dyn Fn(&Table) -> Option<Mistake>,
 ) -> SettingsError {
-    let (mut mistakes, is_repaired) = schema_check::check(schema.as_value(), &mut rest);
+    let (mut mistakes, is_repaired) = schema_check::check(schema.as_value(), &mut repaired_table);
     if mistakes.is_empty() {
         mistakes.push(first);
     } else if is_repaired {
         // After all typos are corrected, deserialization may still fail for a reason that the schema cannot express.
-        mistakes.extend(check(&rest));
+        mistakes.extend(check(&repaired_table));
     }
-    SettingsError { mistakes, repaired: rest }
+    SettingsError { mistakes, repaired: repaired_table }
 }
 
-/// Reads a table by way of its text, so that each type needs one TOML deserializer and not two.
+/// Deserializes a table by serialising it to text first, so that serde compiles only one TOML deserializer for each
+/// type.
 fn from_table<T: DeserializeOwned>(table: &Table) -> Result<T, Mistake> {
     let mistake = |text: String| Mistake { field: WHOLE_FILE.to_owned(), problem: one_line(&text) };
     let text = toml::to_string(table).map_err(|error| mistake(error.to_string()))?;
@@ -123,7 +126,7 @@ fn dates_to_strings(value: &mut toml::Value) {
 /// Parses a file into a type that has no JSON schema.
 ///
 /// # Errors
-/// The first mistake, with its line.
+/// If the file is invalid. Only the first error is reported, with its line number.
 pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, Mistake> {
     toml::from_str(text).map_err(|error| parser_mistake(text, &error))
 }
@@ -135,7 +138,7 @@ fn parser_mistake(text: &str, error: &toml::de::Error) -> Mistake {
         Some(before) => format!("{LINE_FIELD}{}", before.matches('\n').count() + 1),
         None => WHOLE_FILE.to_owned(),
     };
-    Mistake { field, problem: with_nearest(&one_line(error.message())) }
+    Mistake { field, problem: add_typo_suggestion(&one_line(error.message())) }
 }
 
 fn one_line(text: &str) -> String {
@@ -146,7 +149,7 @@ fn one_line(text: &str) -> String {
 const EXPECTED_ARRAY_MESSAGE: &str = "invalid type: map, expected a sequence";
 
 /// Replaces the parser's list of all valid names with the closest one, if there is a close match.
-fn with_nearest(message: &str) -> String {
+fn add_typo_suggestion(message: &str) -> String {
     if message.starts_with(EXPECTED_ARRAY_MESSAGE) {
         return "this section can be repeated, so its name needs two pairs of brackets, like [[this]]".into();
     }

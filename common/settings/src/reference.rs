@@ -8,8 +8,8 @@ use std::fmt::Write;
 use schemars::{JsonSchema, Schema};
 use serde_json::{Map, Value};
 
-/// The reference of a file that is parsed into `T`: a table of settings for the file and for each of
-/// its sections. `level` is the depth of the sections' headings, 1 to 6.
+/// Generates the Markdown reference of a file that is parsed into `T`: one table of settings for the top level and one
+/// for each section. `level` is the heading level of the sections, 1 to 6.
 pub fn markdown<T: JsonSchema>(level: usize) -> String {
     schema_markdown(&schemars::schema_for!(T), level)
 }
@@ -19,7 +19,7 @@ pub fn schema_markdown(schema: &Schema, level: usize) -> String {
     let root = schema.as_value();
     let page = Page { definitions: root.get("$defs"), heading: "#".repeat(level.clamp(1, 6)) };
     let mut out = String::new();
-    page.write_section(&mut out, "", Form::Table, root);
+    page.write_section(&mut out, "", SectionForm::Table, root);
     out
 }
 
@@ -28,9 +28,9 @@ struct Page<'a> {
     heading: String,
 }
 
-/// How a section is written in the file.
+/// How a section is written in the file: `[section]`, `[[section]]` or `[section.NAME]`.
 #[derive(Clone, Copy)]
-enum Form {
+enum SectionForm {
     Table,
     Array,
     Named,
@@ -48,27 +48,27 @@ impl<'a> Page<'a> {
         resolve(self.definitions, schema)
     }
 
-    fn write_section(&self, out: &mut String, path: &str, form: Form, schema: &'a Value) {
+    fn write_section(&self, out: &mut String, path: &str, form: SectionForm, schema: &'a Value) {
         if !path.is_empty() {
             let title = match form {
-                Form::Table => format!("`[{path}]`"),
-                Form::Array => format!("`[[{path}]]`"),
-                Form::Named => format!("`[{path}.NAME]`"),
+                SectionForm::Table => format!("`[{path}]`"),
+                SectionForm::Array => format!("`[[{path}]]`"),
+                SectionForm::Named => format!("`[{path}.NAME]`"),
             };
             let _ = writeln!(out, "{} {title}\n", self.heading);
         }
         // The caller writes the introduction to the whole file.
         if let Some(text) = description(schema).filter(|_| !path.is_empty()) {
-            let _ = writeln!(out, "{}\n", line(text));
+            let _ = writeln!(out, "{}\n", to_single_line(text));
         }
         let inner = match form {
-            Form::Named => format!("{path}.NAME"),
-            Form::Table | Form::Array => path.to_owned(),
+            SectionForm::Named => format!("{path}.NAME"),
+            SectionForm::Table | SectionForm::Array => path.to_owned(),
         };
         match tagged_variants(schema) {
             Some(kinds) => {
                 for kind in kinds {
-                    let text = description(kind.schema).map(line).unwrap_or_default();
+                    let text = description(kind.schema).map(to_single_line).unwrap_or_default();
                     let _ = writeln!(out, "**`{} = \"{}\"`** {text}\n", kind.tag, kind.value);
                     self.write_table(out, &inner, kind.schema, Some(kind.tag));
                 }
@@ -77,10 +77,11 @@ impl<'a> Page<'a> {
         }
     }
 
-    /// The settings of a section, then the sections within it.
+    /// Writes the table of a section's settings, followed by its subsections.
     fn write_table(&self, out: &mut String, path: &str, schema: &'a Value, tag: Option<&str>) {
-        let none = Map::new();
-        let settings = schema.get("properties").and_then(Value::as_object).unwrap_or(&none);
+        let no_properties = Map::new();
+        let settings =
+            schema.get("properties").and_then(Value::as_object).unwrap_or(&no_properties);
         let required = schema.get("required").and_then(Value::as_array);
         let required = |name: &str| {
             required.is_some_and(|names| names.iter().any(|n| n.as_str() == Some(name)))
@@ -90,18 +91,18 @@ impl<'a> Page<'a> {
         if settings.is_empty() {
             return;
         }
-        out.push_str("| setting | value | if left out | what it is |\n| --- | --- | --- | --- |\n");
+        out.push_str("| setting | type | if omitted | description |\n| --- | --- | --- | --- |\n");
         for (name, setting) in &settings {
             let default_text = match setting.get("default").filter(|value| !value.is_null()) {
                 _ if required(name) => "refused".to_owned(),
                 Some(value) => {
-                    format_default(value).unwrap_or_else(|| "its own defaults".to_owned())
+                    format_default(value).unwrap_or_else(|| "the section's defaults".to_owned())
                 }
                 None => "–".to_owned(),
             };
             let resolved = self.resolve(setting);
-            let text = description(setting).or_else(|| description(resolved)).map(line);
-            let text = cell(&text.unwrap_or_default());
+            let text = description(setting).or_else(|| description(resolved)).map(to_single_line);
+            let text = escape_table_cell(&text.unwrap_or_default());
             let values = self.describe_choices(resolved);
             let _ = writeln!(
                 out,
@@ -111,33 +112,35 @@ impl<'a> Page<'a> {
         }
         out.push('\n');
         for (name, setting) in settings {
-            let below = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
+            let child_path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
             if let Some((form, schema)) = self.as_section(self.resolve(setting)) {
-                self.write_section(out, &below, form, schema);
+                self.write_section(out, &child_path, form, schema);
             }
         }
     }
 
     /// Returns a setting's section form and schema, or `None` if it is a plain value.
-    fn as_section(&self, schema: &'a Value) -> Option<(Form, &'a Value)> {
+    fn as_section(&self, schema: &'a Value) -> Option<(SectionForm, &'a Value)> {
         let is_section = |s: &Value| s.get("properties").is_some() || tagged_variants(s).is_some();
-        let within = |key: &str| schema.get(key).map(|inner| self.resolve(inner));
+        let resolve_member = |key: &str| schema.get(key).map(|inner| self.resolve(inner));
         if is_section(schema) {
-            return Some((Form::Table, schema));
+            return Some((SectionForm::Table, schema));
         }
-        if let Some(items) = within("items").filter(|s| is_section(s)) {
-            return Some((Form::Array, items));
+        if let Some(items) = resolve_member("items").filter(|s| is_section(s)) {
+            return Some((SectionForm::Array, items));
         }
-        within("additionalProperties").filter(|s| is_section(s)).map(|s| (Form::Named, s))
+        resolve_member("additionalProperties")
+            .filter(|s| is_section(s))
+            .map(|s| (SectionForm::Named, s))
     }
 
     /// Briefly describes a setting's type.
     fn describe_type(&self, path: &str, name: &str, schema: &'a Value) -> String {
         let dot = if path.is_empty() { "" } else { "." };
         match self.as_section(schema) {
-            Some((Form::Table, _)) => return format!("section `[{path}{dot}{name}]`"),
-            Some((Form::Array, _)) => return format!("sections `[[{path}{dot}{name}]]`"),
-            Some((Form::Named, _)) => return format!("sections `[{path}{dot}{name}.NAME]`"),
+            Some((SectionForm::Table, _)) => return format!("section `[{path}{dot}{name}]`"),
+            Some((SectionForm::Array, _)) => return format!("sections `[[{path}{dot}{name}]]`"),
+            Some((SectionForm::Named, _)) => return format!("sections `[{path}{dot}{name}.NAME]`"),
             None => {}
         }
         let forms = schema.get("anyOf").and_then(Value::as_array);
@@ -177,7 +180,7 @@ impl<'a> Page<'a> {
         for (word, text) in choices(items.unwrap_or(schema)) {
             let _ = write!(out, "<br>`\"{word}\"`");
             if let Some(text) = text {
-                let _ = write!(out, ": {}", cell(&line(text)));
+                let _ = write!(out, ": {}", escape_table_cell(&to_single_line(text)));
             }
         }
         out
@@ -258,9 +261,9 @@ fn format_default(value: &Value) -> Option<String> {
         // Print an `f32` in its own shortest form, not that of the widened `f64`.
         Value::Number(number) if number.is_f64() => {
             let exact = number.as_f64()?;
-            let short = exact as f32;
+            let as_f32 = exact as f32;
             let text =
-                if f64::from(short) == exact { short.to_string() } else { exact.to_string() };
+                if f64::from(as_f32) == exact { as_f32.to_string() } else { exact.to_string() };
             Some(format!("`{text}`"))
         }
         other => Some(format!("`{other}`")),
@@ -268,12 +271,12 @@ fn format_default(value: &Value) -> Option<String> {
 }
 
 /// Joins a description into one line and removes rustdoc link brackets.
-fn line(text: &str) -> String {
+fn to_single_line(text: &str) -> String {
     let joined = text.split_whitespace().collect::<Vec<_>>().join(" ");
     joined.replace("[`", "`").replace("`]", "`")
 }
 
-fn cell(text: &str) -> String {
+fn escape_table_cell(text: &str) -> String {
     text.replace('|', "\\|")
 }
 

@@ -52,8 +52,11 @@ impl<'a> SchemaChecker<'a> {
             match value {
                 toml::Value::Table(table) => self.check_tagged(path, &kinds, table),
                 other => {
-                    let like = kinds.first().map(example).unwrap_or_default();
-                    self.report_unrepaired(path.to_owned(), type_mismatch(other, "object") + &like);
+                    let example_text = kinds.first().map(example).unwrap_or_default();
+                    self.report_unrepaired(
+                        path.to_owned(),
+                        type_mismatch(other, "object") + &example_text,
+                    );
                 }
             }
             return;
@@ -68,8 +71,9 @@ impl<'a> SchemaChecker<'a> {
             (Some("array"), toml::Value::Array(items)) => {
                 let Some(item_schema) = schema.get("items") else { return };
                 for (index, item) in items.iter_mut().enumerate() {
-                    let named = IDENTIFYING_KEYS.iter().find_map(|key| item.get(*key)?.as_str());
-                    let name = named.map_or_else(|| (index + 1).to_string(), str::to_owned);
+                    let identifier =
+                        IDENTIFYING_KEYS.iter().find_map(|key| item.get(*key)?.as_str());
+                    let name = identifier.map_or_else(|| (index + 1).to_string(), str::to_owned);
                     self.check_value(&child_path(path, &name), item_schema, item);
                 }
             }
@@ -105,10 +109,13 @@ impl<'a> SchemaChecker<'a> {
         let Some(tag) = kinds.first().map(|kind| kind.tag) else { return };
         if !table.contains_key(tag) {
             let known =
-                |key: &str| kinds.iter().any(|kind| settings(kind.schema).any(|s| s == key));
+                |key: &str| kinds.iter().any(|kind| field_names(kind.schema).any(|s| s == key));
             let typo = table.keys().find(|key| !known(key) && nearest(key, [tag]).is_some());
             if let Some(typo) = typo.cloned() {
-                self.report(child_path(path, &typo), unknown("field", &typo, Some(tag), &[]));
+                self.report(
+                    child_path(path, &typo),
+                    unknown_name_message("field", &typo, Some(tag), &[]),
+                );
                 if let Some(value) = table.remove(&typo) {
                     table.insert(tag.to_owned(), value);
                 }
@@ -117,7 +124,8 @@ impl<'a> SchemaChecker<'a> {
         let allowed_values: Vec<&str> = kinds.iter().map(|kind| kind.value).collect();
         let field = child_path(path, tag);
         let Some(word) = table.get_mut(tag) else {
-            let problem = format!("missing field `{tag}`, one of {}", list(&allowed_values));
+            let problem =
+                format!("missing field `{tag}`, one of {}", format_names(&allowed_values));
             self.report_unrepaired(field, problem);
             return;
         };
@@ -143,7 +151,7 @@ impl<'a> SchemaChecker<'a> {
             return;
         }
         let suggestion = nearest(word, allowed_values.iter().copied());
-        let problem = unknown("variant", word, suggestion, allowed_values);
+        let problem = unknown_name_message("variant", word, suggestion, allowed_values);
         match suggestion {
             Some(suggestion) => {
                 *word = suggestion.to_owned();
@@ -202,9 +210,9 @@ impl<'a> SchemaChecker<'a> {
                 }
                 continue;
             }
-            let free = names.iter().copied().filter(|name| !table.contains_key(*name));
-            let suggestion = nearest(&key, free);
-            self.report(field, unknown("field", &key, suggestion, &names));
+            let unused_names = names.iter().copied().filter(|name| !table.contains_key(*name));
+            let suggestion = nearest(&key, unused_names);
+            self.report(field, unknown_name_message("field", &key, suggestion, &names));
             if let Some(suggestion) = suggestion {
                 table.insert(suggestion.to_owned(), value);
             }
@@ -212,7 +220,7 @@ impl<'a> SchemaChecker<'a> {
     }
 }
 
-fn settings(schema: &Value) -> impl Iterator<Item = &str> {
+fn field_names(schema: &Value) -> impl Iterator<Item = &str> {
     let known = schema.get("properties").and_then(Value::as_object);
     known.into_iter().flat_map(|known| known.keys().map(String::as_str))
 }
@@ -229,10 +237,15 @@ fn alias(word: &str) -> Option<&'static str> {
     ALIASES.iter().find(|(other, _)| *other == word).map(|(_, canonical)| *canonical)
 }
 
-fn unknown(what: &str, word: &str, suggestion: Option<&str>, known: &[&str]) -> String {
+fn unknown_name_message(
+    what: &str,
+    word: &str,
+    suggestion: Option<&str>,
+    known: &[&str],
+) -> String {
     match suggestion {
         Some(suggestion) => format!("unknown {what} `{word}`, did you mean `{suggestion}`?"),
-        None => format!("unknown {what} `{word}`{ALTERNATIVES}{}", list(known)),
+        None => format!("unknown {what} `{word}`{ALTERNATIVES}{}", format_names(known)),
     }
 }
 
@@ -250,7 +263,7 @@ pub fn expects_list(problem: &str) -> bool {
     problem.ends_with(&expectation("array"))
 }
 
-fn list(allowed_values: &[&str]) -> String {
+fn format_names(allowed_values: &[&str]) -> String {
     allowed_values.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ")
 }
 

@@ -1,15 +1,15 @@
 //! Reads TOML into a type through the JSON deserializer.
 //!
-//! serde compiles a type's derived code once for each format that reads it. Large types that also travel as JSON, such
-//! as a job, are therefore read through this module, so that only one copy exists. JSON has no infinity and no NaN, so
-//! these are refused.
+//! serde compiles a type's derived code once for each format that reads it. Large types that are also transmitted as
+//! JSON, such as a job, are therefore read through this module, so that only one copy exists. JSON has no infinity and
+//! no NaN, so these are refused.
 
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use toml::Table;
 use toml::de::{DeTable, DeValue};
 
-use crate::{Mistake, SettingsError, WHOLE_FILE, diagnose, parse_table, with_nearest};
+use crate::{Mistake, SettingsError, WHOLE_FILE, add_typo_suggestion, diagnose, parse_table};
 
 /// Like [`crate::parse`], but locates errors by field. Line numbers are used only for TOML syntax errors.
 ///
@@ -30,7 +30,8 @@ pub fn from_table<T: DeserializeOwned>(table: &Table) -> Result<T, Mistake> {
     from_text(&toml::to_string(table).map_err(|error| mistake(WHOLE_FILE, &error))?)
 }
 
-/// Works on the syntax tree, because a `Table` cannot hold integers above `i64::MAX`, such as large seeds.
+/// Converts TOML text to JSON and deserializes it. The conversion uses the TOML syntax tree, because a `Table` cannot
+/// hold integers above `i64::MAX`, such as large seeds.
 fn from_text<T: DeserializeOwned>(text: &str) -> Result<T, Mistake> {
     let table = DeTable::parse(text).map_err(|error| mistake(WHOLE_FILE, &error))?;
     let mut json = JsonText::default();
@@ -123,7 +124,7 @@ impl JsonText {
         let field = path.map(String::as_str).filter(|path| !path.is_empty()).unwrap_or(WHOLE_FILE);
         let message = error.to_string();
         let position = format!(" at line {} column {}", error.line(), error.column());
-        let problem = with_nearest(message.strip_suffix(&position).unwrap_or(&message));
+        let problem = add_typo_suggestion(message.strip_suffix(&position).unwrap_or(&message));
         Mistake { field: field.to_owned(), problem }
     }
 }

@@ -18,18 +18,19 @@ const MISSING: [&str; 13] = [
 /// Whether `text` is a missing-value marker.
 pub fn is_missing(text: &[u8]) -> bool {
     // Fast path: the first byte rules out most cells.
-    let may_be = matches!(text, [b'n' | b'N' | b'<' | b'#' | b'\\' | b'-' | b'.', ..]);
-    let is = |word: &&str| word.as_bytes().eq_ignore_ascii_case(text);
-    may_be && text.len() <= 6 && MISSING.iter().any(is)
+    let has_marker_prefix = matches!(text, [b'n' | b'N' | b'<' | b'#' | b'\\' | b'-' | b'.', ..]);
+    let matches_marker = |word: &&str| word.as_bytes().eq_ignore_ascii_case(text);
+    has_marker_prefix && text.len() <= 6 && MISSING.iter().any(matches_marker)
 }
 
 /// Parses a boolean. `1.0` and `0.0` are accepted, because programs write them when a column has missing values.
 pub fn parse_bool(text: &[u8]) -> Option<bool> {
-    let is_one = |words: &[&str]| words.iter().any(|w| w.as_bytes().eq_ignore_ascii_case(text));
-    if is_one(&["true", "t", "yes", "y", "1", "1.0"]) {
+    let matches_any =
+        |words: &[&str]| words.iter().any(|w| w.as_bytes().eq_ignore_ascii_case(text));
+    if matches_any(&["true", "t", "yes", "y", "1", "1.0"]) {
         Some(true)
     } else {
-        is_one(&["false", "f", "no", "n", "0", "0.0"]).then_some(false)
+        matches_any(&["false", "f", "no", "n", "0", "0.0"]).then_some(false)
     }
 }
 
@@ -52,37 +53,41 @@ impl ValueIndex {
     /// Indexes `(index, value)` pairs. If two values differ only in surrounding whitespace, the first wins.
     pub fn new<'a>(values: impl IntoIterator<Item = (u32, &'a str)>) -> Self {
         let mut listed = Self::default();
-        for (number, value) in values {
+        for (index, value) in values {
             let value = value.trim();
             if listed.exact.contains_key(value.as_bytes()) {
                 continue;
             }
-            listed.exact.insert(value.as_bytes().into(), number);
+            listed.exact.insert(value.as_bytes().into(), index);
             let key = canonical_key(value);
             // If both `01` and `1` are listed, other spellings of the number match `1`.
-            let is_plain = key == value;
+            let is_canonical = key == value;
             let entry = listed.normalized.entry(key);
-            let existing = entry.or_insert(Some((number, is_plain)));
+            let existing = entry.or_insert(Some((index, is_canonical)));
             match existing {
-                Some((known, _)) if *known == number => {}
-                Some((_, true)) if !is_plain && exact_number(value).is_some() => {}
-                Some((_, false)) if is_plain && exact_number(value).is_some() => {
-                    *existing = Some((number, true));
+                Some((known, _)) if *known == index => {}
+                Some((_, true)) if !is_canonical && exact_number(value).is_some() => {}
+                Some((_, false)) if is_canonical && exact_number(value).is_some() => {
+                    *existing = Some((index, true));
                 }
                 other => *other = None,
             }
         }
-        let only = |wanted, is: fn(&[u8]) -> bool| {
-            let means = |text: &[u8]| parse_bool(text) == Some(wanted) && is(text);
-            let mut found = listed.exact.iter().filter(|(text, _)| means(text));
-            let first = found.next().map(|(_, number)| *number);
+        let unique_boolean_index = |wanted, is_eligible: fn(&[u8]) -> bool| {
+            let matches_boolean =
+                |text: &[u8]| parse_bool(text) == Some(wanted) && is_eligible(text);
+            let mut found = listed.exact.iter().filter(|(text, _)| matches_boolean(text));
+            let first = found.next().map(|(_, index)| *index);
             first.filter(|_| found.next().is_none())
         };
-        // If both `1` and `yes` are listed, other spellings of true match the word.
-        let number_of = |wanted| only(wanted, |_| true).or_else(|| only(wanted, is_yes_or_no));
+        // If both `1` and `yes` are listed, other spellings of true match `yes`.
+        let boolean_index = |wanted| {
+            unique_boolean_index(wanted, |_| true)
+                .or_else(|| unique_boolean_index(wanted, is_yes_or_no))
+        };
         let has_words = || listed.exact.keys().filter(|text| is_yes_or_no(text)).count() == 2;
         // A single true value counts as boolean. A single false value does not, because `f` often means female.
-        listed.booleans = match (listed.exact.len(), number_of(false), number_of(true)) {
+        listed.booleans = match (listed.exact.len(), boolean_index(false), boolean_index(true)) {
             (2, no @ Some(_), yes @ Some(_)) | (1, no @ None, yes) => (no, yes),
             // A three-valued list: yes, no and unknown.
             (_, no @ Some(_), yes @ Some(_)) if has_words() => (no, yes),
@@ -93,15 +98,15 @@ impl ValueIndex {
 
     /// Returns the index of the listed value that a cell matches.
     pub fn find(&self, text: &[u8]) -> Option<u32> {
-        if let Some(number) = self.exact.get(text) {
-            return Some(*number);
+        if let Some(index) = self.exact.get(text) {
+            return Some(*index);
         }
         if text.is_empty() {
             return None;
         }
         let text = std::str::from_utf8(text).ok()?;
         if let Some(found) = self.normalized.get(&canonical_key(text)) {
-            return found.map(|(number, _)| number);
+            return found.map(|(index, _)| index);
         }
         // A missing-value marker matches only if it is listed itself.
         if is_missing(text.as_bytes()) {
@@ -128,14 +133,14 @@ pub fn canonical_key(text: &str) -> String {
 /// Parses a date or timestamp. Midnight counts as a plain date, because systems without a date type write dates that
 /// way.
 pub fn parse_moment(text: &str) -> Option<Moment> {
-    let is_long = text.len() >= 8 && text.bytes().any(|byte| byte.is_ascii_digit());
-    let moment = if is_long { Moment::parse(text)? } else { return None };
+    let could_be_date = text.len() >= 8 && text.bytes().any(|byte| byte.is_ascii_digit());
+    let moment = if could_be_date { Moment::parse(text)? } else { return None };
     Some(Moment { seconds: moment.seconds.filter(|seconds| *seconds > 0), ..moment })
 }
 
 /// Parses a number without an exponent or percent sign, within the range in which `f64` distinguishes all integers.
 pub fn exact_number(text: &str) -> Option<f64> {
-    // 12E4 may be a code.
+    // Reject exponents, because text such as `12E4` may be a category code.
     let number =
         number::parse(text.as_bytes()).filter(|number| number.abs() < number::MAX_EXACT_INTEGER)?;
     (!text.contains(['e', 'E', '%'])).then_some(number)
@@ -146,8 +151,8 @@ pub fn exact_number(text: &str) -> Option<f64> {
 pub fn is_numeric_code(text: &str) -> bool {
     let digits = text.trim_start_matches(['-', '+']);
     let is_padded = digits.len() > 1 && digits.starts_with('0') && !digits.starts_with("0.");
-    let is_whole = digits.bytes().all(|byte| byte.is_ascii_digit());
-    is_whole
+    let is_all_digits = digits.bytes().all(|byte| byte.is_ascii_digit());
+    is_all_digits
         && (is_padded
             || digits.parse().is_ok_and(|number: f64| number >= number::MAX_EXACT_INTEGER))
 }

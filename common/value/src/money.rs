@@ -27,10 +27,10 @@ const CURRENCY_ALIASES: [(&str, &str); 11] = [
 
 /// Returns the currency that an amount specifies, if any.
 pub fn currency(text: &str) -> Option<&str> {
-    let is_part = |letter: char| {
+    let may_be_currency_char = |letter: char| {
         !letter.is_ascii_digit() && !" .,'()+-\u{2212}\u{2019}\u{a0}\u{202f}".contains(letter)
     };
-    let (first, last) = (text.find(is_part)?, text.rfind(is_part)?);
+    let (first, last) = (text.find(may_be_currency_char)?, text.rfind(may_be_currency_char)?);
     let end = last + text.get(last..)?.chars().next()?.len_utf8();
     let name = text.get(first..end)?;
     let dotted =
@@ -52,23 +52,30 @@ pub(crate) fn strip_accounting_notation(text: &str) -> Option<(f64, String)> {
     if text.len() > MAX_AMOUNT_BYTES || !text.bytes().any(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    let mut rest = AmountParser { text, signs: 0, is_negative: false };
-    let (before, behind) = (rest.take_leading_sign(), rest.take_trailing_sign());
-    let currency = rest.take_currency();
-    let brackets = rest.take_parentheses();
-    let currency = currency || rest.take_currency();
-    let within = rest.take_leading_sign() || rest.take_trailing_sign();
-    if rest.signs > 1
-        || !rest.text.starts_with(|first: char| first.is_ascii_digit() || first == '.')
+    let mut parser = AmountParser { text, signs: 0, is_negative: false };
+    let (has_leading_sign, has_trailing_sign) =
+        (parser.take_leading_sign(), parser.take_trailing_sign());
+    let currency = parser.take_currency();
+    let has_parentheses = parser.take_parentheses();
+    let currency = currency || parser.take_currency();
+    let has_inner_sign = parser.take_leading_sign() || parser.take_trailing_sign();
+    if parser.signs > 1
+        || !parser.text.starts_with(|first: char| first.is_ascii_digit() || first == '.')
     {
         return None;
     }
-    let number = convert_fortran_exponent(rest.text);
-    if !(currency || brackets || before || behind || within || number.is_some()) {
+    let number = convert_fortran_exponent(parser.text);
+    if !(currency
+        || has_parentheses
+        || has_leading_sign
+        || has_trailing_sign
+        || has_inner_sign
+        || number.is_some())
+    {
         return None;
     }
-    let sign = if rest.is_negative { -1.0 } else { 1.0 };
-    Some((sign, number.unwrap_or_else(|| rest.text.to_owned())))
+    let sign = if parser.is_negative { -1.0 } else { 1.0 };
+    Some((sign, number.unwrap_or_else(|| parser.text.to_owned())))
 }
 
 /// The unparsed part of an amount, and the signs found so far.
@@ -79,7 +86,7 @@ struct AmountParser<'a> {
 }
 
 impl<'a> AmountParser<'a> {
-    /// Continues with `rest` if it is present, and returns whether it was.
+    /// Advances to `rest`, the text after a stripped token, if it is `Some`. Returns whether the parser advanced.
     fn take(&mut self, rest: Option<&'a str>) -> bool {
         rest.inspect(|rest| self.text = rest.trim()).is_some()
     }
@@ -112,13 +119,15 @@ impl<'a> AmountParser<'a> {
     /// Strips one leading or trailing currency.
     fn take_currency(&mut self) -> bool {
         let text = self.text;
-        // Letters belong to a currency only if no others follow.
-        let ends = |rest: &&str| !rest.starts_with(char::is_alphabetic);
-        let begins = |rest: &&str| !rest.ends_with(char::is_alphabetic);
-        let before = || CURRENCIES.iter().find_map(|name| text.strip_prefix(name).filter(ends));
-        let behind = || CURRENCIES.iter().find_map(|name| text.strip_suffix(name).filter(begins));
+        // A currency code must not be part of a longer word, as `EUR` is in `EURO`.
+        let is_word_end = |rest: &&str| !rest.starts_with(char::is_alphabetic);
+        let is_word_start = |rest: &&str| !rest.ends_with(char::is_alphabetic);
+        let strip_leading_code =
+            || CURRENCIES.iter().find_map(|name| text.strip_prefix(name).filter(is_word_end));
+        let strip_trailing_code =
+            || CURRENCIES.iter().find_map(|name| text.strip_suffix(name).filter(is_word_start));
         let found = text.strip_prefix(is_currency).or_else(|| text.strip_suffix(is_currency));
-        self.take(found.or_else(before).or_else(behind))
+        self.take(found.or_else(strip_leading_code).or_else(strip_trailing_code))
     }
 }
 

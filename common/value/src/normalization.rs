@@ -18,7 +18,7 @@ fn is_invisible(letter: char) -> bool {
     matches!(letter, '\0' | '\u{feff}' | '\u{200b}')
 }
 
-/// Whether two texts look the same.
+/// Whether two texts are equal after NFKC normalisation and removal of invisible characters.
 pub(crate) fn look_alike(one: &str, other: &str) -> bool {
     let [one, other] = [one, other].map(normalize_nfkc);
     one.chars().filter(|c| !is_invisible(*c)).eq(other.chars().filter(|c| !is_invisible(*c)))
@@ -27,7 +27,7 @@ pub(crate) fn look_alike(one: &str, other: &str) -> bool {
 /// Normalises text for comparison: case, whitespace, typographic quotes and dashes, and Unicode representation (NFKC).
 pub fn fold(text: &str) -> String {
     let normal = normalize_nfkc(text);
-    let (mut folded, mut blank) = (String::with_capacity(normal.len()), false);
+    let (mut folded, mut has_pending_space) = (String::with_capacity(normal.len()), false);
     for letter in normal.chars() {
         let letter = match letter {
             '\u{2018}' | '\u{2019}' => '\'',
@@ -37,10 +37,10 @@ pub fn fold(text: &str) -> String {
             other => other,
         };
         if letter.is_whitespace() {
-            blank = !folded.is_empty();
+            has_pending_space = !folded.is_empty();
             continue;
         }
-        if std::mem::take(&mut blank) {
+        if std::mem::take(&mut has_pending_space) {
             folded.push(' ');
         }
         folded.extend(letter.to_lowercase());

@@ -16,9 +16,9 @@ pub const MAX_EXACT_INTEGER: f64 = 9_007_199_254_740_992.0;
 /// Formats a number with commas as thousands separators.
 pub fn format_thousands(number: impl ToString) -> String {
     let number = number.to_string();
-    let (whole, rest) = number.split_at(number.find(['.', 'e']).unwrap_or(number.len()));
-    let digits = whole.trim_start_matches('-');
-    let mut text = whole.strip_suffix(digits).unwrap_or_default().to_owned();
+    let (integer_part, rest) = number.split_at(number.find(['.', 'e']).unwrap_or(number.len()));
+    let digits = integer_part.trim_start_matches('-');
+    let mut text = integer_part.strip_suffix(digits).unwrap_or_default().to_owned();
     for (at, digit) in digits.char_indices() {
         if at > 0 && (digits.len() - at).is_multiple_of(3) {
             text.push(',');
@@ -142,50 +142,61 @@ fn has_valid_grouping(digits: &str, group_separators: &[char], decimal_separator
     let all_digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     let has_digit_count =
         |size: usize| move |group: &&str| group.len() == size && all_digits(group);
-    let (whole, fraction) = match digits.split_once(decimal_separator) {
-        Some((whole, fraction)) => (whole, Some(fraction)),
+    let (integer_part, fraction) = match digits.split_once(decimal_separator) {
+        Some((integer_part, fraction)) => (integer_part, Some(fraction)),
         None => (digits, None),
     };
-    let mut groups = whole.split(group_separators);
+    let mut groups = integer_part.split(group_separators);
     let first = groups.next().unwrap_or_default();
     let rest: Vec<&str> = groups.collect();
-    let thousands = rest.is_empty() || (first.len() <= 3 && !first.starts_with('0'));
+    let is_first_group_valid = rest.is_empty() || (first.len() <= 3 && !first.starts_with('0'));
     // Indian grouping uses pairs of digits above the thousands: 1,23,456.
     let is_indian_grouping = || match rest.split_last() {
-        Some((last, hundreds)) => {
-            let is_all = has_digit_count(3)(last)
-                && !hundreds.is_empty()
-                && hundreds.iter().all(has_digit_count(2));
-            is_all && first.len() <= 2 && !whole.contains(|b: char| b != ',' && !b.is_ascii_digit())
+        Some((last, middle_groups)) => {
+            let has_indian_group_sizes = has_digit_count(3)(last)
+                && !middle_groups.is_empty()
+                && middle_groups.iter().all(has_digit_count(2));
+            has_indian_group_sizes
+                && first.len() <= 2
+                && !integer_part.contains(|b: char| b != ',' && !b.is_ascii_digit())
         }
         None => false,
     };
     all_digits(first)
-        && thousands
+        && is_first_group_valid
         && (rest.iter().all(has_digit_count(3)) || is_indian_grouping())
         && fraction.is_none_or(all_digits)
 }
 
 /// Parses a number with a decimal point. Commas, spaces and apostrophes separate thousands.
 pub fn parse_with_decimal_point(text: &str) -> Option<f64> {
-    grouped_number(&normalize(text), &[',', ' ', '\''], '.')
+    parse_grouped_number(&normalize(text), &[',', ' ', '\''], '.')
 }
 
 /// Parses a number with a decimal comma. Points, spaces and apostrophes separate thousands.
 pub fn parse_with_decimal_comma(text: &str) -> Option<f64> {
-    grouped_number(&normalize(text), &['.', ' ', '\''], ',')
+    parse_grouped_number(&normalize(text), &['.', ' ', '\''], ',')
 }
 
 /// Parses a correctly grouped number, with an optional exponent or accounting notation.
-fn grouped_number(text: &str, group_separators: &[char], decimal_separator: char) -> Option<f64> {
+fn parse_grouped_number(
+    text: &str,
+    group_separators: &[char],
+    decimal_separator: char,
+) -> Option<f64> {
     let as_amount = || {
         let (sign, number) = money::strip_accounting_notation(text)?;
-        with_exponent(&number, group_separators, decimal_separator).map(|number| sign * number)
+        parse_with_exponent(&number, group_separators, decimal_separator)
+            .map(|number| sign * number)
     };
-    with_exponent(text, group_separators, decimal_separator).or_else(as_amount)
+    parse_with_exponent(text, group_separators, decimal_separator).or_else(as_amount)
 }
 
-fn with_exponent(text: &str, group_separators: &[char], decimal_separator: char) -> Option<f64> {
+fn parse_with_exponent(
+    text: &str,
+    group_separators: &[char],
+    decimal_separator: char,
+) -> Option<f64> {
     let (number, exponent) = text.split_at(text.find(['e', 'E']).unwrap_or(text.len()));
     let digits = number.trim_start_matches(['-', '+']);
     let number = number.replace(group_separators, "").replace(decimal_separator, ".");

@@ -13,7 +13,8 @@ use crate::normalization::look_alike;
 struct ValueSpellings<'a> {
     /// In order of appearance: each spelling, the number of lists that contain it, and the last such list.
     spellings: Vec<(&'a str, usize, usize)>,
-    /// The numbers of lists with at least one spelling and with several.
+    /// The number of lists that contain this value. `lists_with_several` counts those that contain several spellings of
+    /// it.
     lists: usize,
     lists_with_several: usize,
     /// The last list seen, and the number of spellings in it.
@@ -28,10 +29,10 @@ impl<'a> ValueSpellings<'a> {
             Some((_, count, last)) => (*count, *last) = (*count + 1, list),
             None => self.spellings.push((text, 1, list)),
         }
-        let before = if self.last.0 == list { self.last.1 } else { 0 };
-        self.last = (list, before + 1);
-        self.lists += usize::from(before == 0);
-        self.lists_with_several += usize::from(before == 1);
+        let spellings_seen = if self.last.0 == list { self.last.1 } else { 0 };
+        self.last = (list, spellings_seen + 1);
+        self.lists += usize::from(spellings_seen == 0);
+        self.lists_with_several += usize::from(spellings_seen == 1);
     }
 
     /// Whether the spellings denote distinct values.
@@ -50,9 +51,9 @@ impl<'a> ValueSpellings<'a> {
 fn find_booleans<'a>(list: &[&'a str], all_boolean: bool) -> [Option<&'a str>; 2] {
     let is_pair = list.len() == 2;
     // `y` and `n` together are boolean even beside `unknown`. Compass points have `n` but no `y`.
-    let has = |letter: &str| list.iter().any(|text| text.eq_ignore_ascii_case(letter));
-    let has_letters = list.len() <= 4 && has("y") && has("n");
-    let means = |text: &str, wanted: bool| {
+    let has_letter = |letter: &str| list.iter().any(|text| text.eq_ignore_ascii_case(letter));
+    let has_letters = list.len() <= 4 && has_letter("y") && has_letter("n");
+    let denotes_boolean = |text: &str, wanted: bool| {
         // A lone `f` often means female.
         let is_word = match text.len() {
             1 if matches!(text, "y" | "Y" | "n" | "N") => all_boolean || has_letters,
@@ -63,7 +64,7 @@ fn find_booleans<'a>(list: &[&'a str], all_boolean: bool) -> [Option<&'a str>; 2
     };
     // A single letter is ambiguous: in a list with "S", "N" means north.
     let is_whole_word = |text: &str| text.len() > 1 && is_yes_or_no(text.as_bytes());
-    let found = |wanted| list.iter().copied().filter(move |text| means(text, wanted));
+    let found = |wanted| list.iter().copied().filter(move |text| denotes_boolean(text, wanted));
     let [no, yes] = [false, true].map(|wanted| found(wanted).collect::<Vec<_>>());
     match (no.as_slice(), yes.as_slice()) {
         ([no], [yes]) => [Some(*no), Some(*yes)],
@@ -83,7 +84,7 @@ pub fn merge_value_lists<'a, L: IntoIterator<Item = &'a str>>(
         lists.into_iter().map(|list| list.into_iter().map(str::trim).collect()).collect();
     let all_boolean = lists.iter().flatten().all(|text| parse_bool(text.as_bytes()).is_some());
     let booleans: Vec<_> = lists.iter().map(|list| find_booleans(list, all_boolean)).collect();
-    // Lists of 0 and 1 alone are numbers.
+    // If no list spells a boolean as a word, 0 and 1 stay numbers.
     let has_words = booleans.iter().flatten().flatten().any(|text| exact_number(text).is_none());
     let (mut index_by_key, mut values) = (HashMap::new(), Vec::<ValueSpellings<'a>>::new());
     for (number, (list, booleans)) in (1..).zip(lists.iter().zip(&booleans)) {
@@ -102,11 +103,11 @@ pub fn merge_value_lists<'a, L: IntoIterator<Item = &'a str>>(
             }
         }
     }
-    let differ = |value: &ValueSpellings<'_>| {
+    let has_different_words = |value: &ValueSpellings<'_>| {
         let first = value.spellings.first().map(|(text, ..)| canonical_key(text));
         value.spellings.iter().any(|(text, ..)| Some(canonical_key(text)) != first)
     };
-    if values.len() == 2 && has_words && all_boolean && values.iter().any(differ) {
+    if values.len() == 2 && has_words && all_boolean && values.iter().any(has_different_words) {
         return vec!["false", "true"];
     }
     let mut merged = Vec::with_capacity(values.len());
@@ -117,8 +118,8 @@ pub fn merge_value_lists<'a, L: IntoIterator<Item = &'a str>>(
             // Ties go to the first spelling. Avoid forms like `1001.0`, which are artefacts of floating-point
             // columns.
             let rank = |(text, count, _): &&(&str, usize, usize)| (!text.ends_with(".0"), *count);
-            let usual = value.spellings.iter().rev().max_by_key(rank);
-            merged.extend(usual.map(|(text, ..)| *text));
+            let most_common = value.spellings.iter().rev().max_by_key(rank);
+            merged.extend(most_common.map(|(text, ..)| *text));
         }
     }
     merged
@@ -179,7 +180,7 @@ mod tests {
         assert_eq!(
             merge_lists(&[&["a", "A"], &["A", "a"]]),
             ["a", "A"],
-            "everybody tells them apart"
+            "every list contains both spellings, so they are distinct values"
         );
     }
 

@@ -3,8 +3,8 @@
 /// Whether a character is safe to display. Control, bidirectional and invisible characters are not, because they can
 /// disguise a terminal or log line.
 pub fn is_printable(letter: char) -> bool {
-    let hides = matches!(letter, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}');
-    !letter.is_control() && !hides
+    let is_invisible_or_bidi = matches!(letter, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}');
+    !letter.is_control() && !is_invisible_or_bidi
 }
 
 /// Replaces every character that is not [`is_printable`] with a space, which yields a single line.

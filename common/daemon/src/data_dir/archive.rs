@@ -92,10 +92,10 @@ pub enum ArchiveError {
     #[error("{0}")]
     Refused(String),
     /// A file system operation failed.
-    #[error("{doing}: {problem}")]
+    #[error("{operation}: {problem}")]
     Io {
         /// The operation that failed.
-        doing: String,
+        operation: String,
         /// The underlying error.
         problem: io::Error,
     },
@@ -126,7 +126,7 @@ impl StagingFolder {
         let mut builder = fs::DirBuilder::new();
         #[cfg(unix)]
         std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-        builder.create(&path).map_err(doing(|| format!("creating {}", path.display())))?;
+        builder.create(&path).map_err(io_context(|| format!("creating {}", path.display())))?;
         Ok(Self(path))
     }
 
@@ -164,16 +164,16 @@ impl StagingFolder {
             contents.files.insert(part.name.to_owned(), digest_file(path)?);
             files.push((part.name, path));
         }
-        let pending = self.0.join("backup.tar");
-        let writing = || format!("writing {}; is the disk full?", pending.display());
-        write(&pending, &contents, &files).map_err(doing(writing))?;
+        let temporary_path = self.0.join("backup.tar");
+        let write_context = || format!("writing {}; is the disk full?", temporary_path.display());
+        write(&temporary_path, &contents, &files).map_err(io_context(write_context))?;
         // Verify the archive before giving it its final name.
-        if verify(&pending)? != contents {
+        if verify(&temporary_path)? != contents {
             return refuse("the backup does not read back as it was written".to_owned());
         }
-        let making = || format!("creating {}", out.display());
-        fs::rename(&pending, out).map_err(doing(making))?;
-        sync_folder(out.parent().unwrap_or(Path::new(""))).map_err(doing(making))?;
+        let create_context = || format!("creating {}", out.display());
+        fs::rename(&temporary_path, out).map_err(io_context(create_context))?;
+        sync_folder(out.parent().unwrap_or(Path::new(""))).map_err(io_context(create_context))?;
         Ok(contents)
     }
 }
@@ -212,11 +212,12 @@ pub fn restore_with_state(
     state: Option<&Path>,
 ) -> Result<Contents, ArchiveError> {
     let contents = verify(file)?;
-    let (mut from_keys, mut missing) = (Vec::new(), Vec::new());
+    let (mut keys_to_copy, mut missing) = (Vec::new(), Vec::new());
     for part in parts {
         // SQLite would apply a journal left by a killed process to the restored database.
-        let has_side_file =
-            |end| part.rule == RestoreRule::MustBeAbsent && with_suffix(&part.path, end).exists();
+        let has_side_file = |suffix| {
+            part.rule == RestoreRule::MustBeAbsent && with_suffix(&part.path, suffix).exists()
+        };
         let stored = contents.files.get(part.name);
         let exists = part.path.exists() || has_side_file("-wal") || has_side_file("-journal");
         let path = part.path.display();
@@ -246,7 +247,7 @@ pub fn restore_with_state(
             },
             _ if exists || stored.is_some() => {}
             _ => match keys.map(|folder| folder.join(part.name)).filter(|key| key.exists()) {
-                Some(key) => from_keys.push((&part.path, tributary_files::read_secret(&key)?)),
+                Some(key) => keys_to_copy.push((&part.path, tributary_files::read_secret(&key)?)),
                 None if part.rule == RestoreRule::MustMatch => missing.push(part.name),
                 None => {}
             },
@@ -264,12 +265,12 @@ pub fn restore_with_state(
     if let Some((state, part)) =
         state.zip(parts.iter().find(|part| part.rule == RestoreRule::MustBeAbsent))
     {
-        let moving = || format!("creating {}", part.path.display());
-        fs::rename(state, &part.path).map_err(doing(moving))?;
+        let move_context = || format!("creating {}", part.path.display());
+        fs::rename(state, &part.path).map_err(io_context(move_context))?;
     }
     extract(file, dir, parts)?;
     // Write the keys last, because their presence marks the directory as complete.
-    for (path, text) in from_keys {
+    for (path, text) in keys_to_copy {
         tributary_files::save(path, text.as_bytes(), true)?;
     }
     Ok(contents)
@@ -277,28 +278,29 @@ pub fn restore_with_state(
 
 /// Atomically extracts each file that does not exist yet.
 fn extract(file: &Path, dir: &Path, parts: &[BackupPart]) -> Result<(), ArchiveError> {
-    let reading = || format!("reading {}", file.display());
-    let mut archive = tar::Archive::new(File::open(file).map_err(doing(reading))?);
-    for entry in archive.entries_with_seek().map_err(doing(reading))? {
-        let mut entry = entry.map_err(doing(reading))?;
-        let name = entry.path().map_err(doing(reading))?.to_string_lossy().into_owned();
+    let read_context = || format!("reading {}", file.display());
+    let mut archive = tar::Archive::new(File::open(file).map_err(io_context(read_context))?);
+    for entry in archive.entries_with_seek().map_err(io_context(read_context))? {
+        let mut entry = entry.map_err(io_context(read_context))?;
+        let name = entry.path().map_err(io_context(read_context))?.to_string_lossy().into_owned();
         let Some(part) = parts.iter().find(|part| part.name == name && !part.path.exists()) else {
             continue;
         };
-        let pending = with_suffix(&part.path, ".restored");
+        let temporary_path = with_suffix(&part.path, ".restored");
         // Remove any file left by an interrupted restore.
-        let _ = fs::remove_file(&pending);
-        let writing = || format!("writing {}; is the disk full?", pending.display());
-        write_atomically(&mut entry, &pending, &part.path).map_err(doing(writing))?;
+        let _ = fs::remove_file(&temporary_path);
+        let write_context = || format!("writing {}; is the disk full?", temporary_path.display());
+        write_atomically(&mut entry, &temporary_path, &part.path)
+            .map_err(io_context(write_context))?;
     }
-    sync_folder(dir).map_err(doing(|| format!("writing {}", dir.display())))
+    sync_folder(dir).map_err(io_context(|| format!("writing {}", dir.display())))
 }
 
-fn write_atomically(from: &mut impl Read, pending: &Path, path: &Path) -> io::Result<()> {
-    let mut out = create_new(pending, 0o600)?;
+fn write_atomically(from: &mut impl Read, temporary_path: &Path, path: &Path) -> io::Result<()> {
+    let mut out = create_new(temporary_path, 0o600)?;
     io::copy(&mut io::BufReader::with_capacity(COPY_BUFFER, from), &mut out)?;
     out.sync_all()?;
-    fs::rename(pending, path)
+    fs::rename(temporary_path, path)
 }
 
 /// Checks every hash in a backup and returns its list of contents.
@@ -353,9 +355,9 @@ fn visit(
     path: &Path,
     mut on_file: impl FnMut(&str, &mut dyn Read) -> io::Result<()>,
 ) -> Result<Contents, ArchiveError> {
-    let opening = || format!("backup {}", path.display());
-    let opened = File::open(path).map_err(doing(opening))?;
-    let length = opened.metadata().map_err(doing(opening))?.len();
+    let open_context = || format!("backup {}", path.display());
+    let opened = File::open(path).map_err(io_context(open_context))?;
+    let length = opened.metadata().map_err(io_context(open_context))?.len();
     let mut archive = tar::Archive::new(opened);
     let mut contents = None;
     for (number, entry) in archive.entries_with_seek().map_err(|_| damaged_error(path))?.enumerate()
@@ -412,7 +414,7 @@ fn write(path: &Path, contents: &Contents, files: &[(&str, &Path)]) -> io::Resul
 
 fn digest_file(path: &Path) -> Result<FileDigest, ArchiveError> {
     let item = File::open(path).and_then(digest_stream);
-    item.map_err(doing(|| format!("reading {}", path.display())))
+    item.map_err(io_context(|| format!("reading {}", path.display())))
 }
 
 /// Computes the length and hash of a stream, one chunk at a time.
@@ -433,6 +435,6 @@ fn refuse<T>(why: String) -> Result<T, ArchiveError> {
     Err(ArchiveError::Refused(why))
 }
 
-fn doing(what: impl FnOnce() -> String) -> impl FnOnce(io::Error) -> ArchiveError {
-    move |problem| ArchiveError::Io { doing: what(), problem }
+fn io_context(what: impl FnOnce() -> String) -> impl FnOnce(io::Error) -> ArchiveError {
+    move |problem| ArchiveError::Io { operation: what(), problem }
 }

@@ -42,9 +42,9 @@ impl DiskCause {
 /// Writes a test file to `folder`, and returns the disk problem that prevented it, if any.
 pub fn find_write_problem(folder: &Path) -> Option<DiskProblem> {
     let probe = folder.join(format!(".room-{}", std::process::id()));
-    let tried = std::fs::write(&probe, vec![0_u8; PROBE_BYTES]);
+    let write_result = std::fs::write(&probe, vec![0_u8; PROBE_BYTES]);
     let _ = std::fs::remove_file(&probe);
-    let cause = DiskCause::from_error_kind(tried.err()?.kind())?;
+    let cause = DiskCause::from_error_kind(write_result.err()?.kind())?;
     Some(DiskProblem { cause, folder: folder.to_owned() })
 }
 
@@ -71,7 +71,7 @@ impl fmt::Display for DiskProblem {
     }
 }
 
-/// The short message for other users.
+/// The short message for users other than administrators. "It" is the daemon, which the surrounding sentence names.
 impl fmt::Display for DiskCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

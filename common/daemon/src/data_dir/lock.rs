@@ -25,10 +25,10 @@ impl Lock {
     /// From the file system.
     pub fn acquire(path: &Path, tries: u32, holder: &[u8]) -> io::Result<Option<Self>> {
         let mut file = tributary_files::open_private(path)?;
-        for left in (0..tries).rev() {
+        for tries_left in (0..tries).rev() {
             match file.try_lock() {
                 Ok(()) => break,
-                Err(TryLockError::WouldBlock) if left == 0 => return Ok(None),
+                Err(TryLockError::WouldBlock) if tries_left == 0 => return Ok(None),
                 Err(TryLockError::WouldBlock) => std::thread::sleep(RETRY_INTERVAL),
                 Err(TryLockError::Error(error)) => return Err(error),
             }

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 /// Reads the key.
 ///
 /// # Errors
-/// If the file is missing, readable by others or no key.
+/// If the file is missing, is readable by other users, or does not contain a valid key.
 pub fn load(path: &Path) -> anyhow::Result<Identity> {
     let error_context = || format!("signing key {}", path.display());
     let text = tributary_files::read_secret(path)?;

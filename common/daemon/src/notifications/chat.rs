@@ -26,7 +26,8 @@ impl BodyFormat {
         }
     }
 
-    /// The format that an address implies. Paths are compared, too, because government clouds and gateways use other hosts.
+    /// Infers the format from the webhook's URL. The path is checked as well as the host, because government clouds and
+    /// gateways use other hosts.
     pub(super) fn from_address(url: &Url) -> Self {
         let (host, path) = (url.host_str().unwrap_or_default(), url.path());
         if host == "chat.googleapis.com" || path.starts_with("/v1/spaces/") {
@@ -42,13 +43,14 @@ impl BodyFormat {
 
     pub(super) fn body(self, notice: &Notification, sender: &Sender) -> Value {
         let text = without_markup(&format!("{}: {}", sender.name, notice.text));
-        let added = match self {
+        let extra_fields = match self {
             // Slack decodes HTML entities, even without formatting.
             Self::Slack => return json!({ "text": text.replace('&', "&amp;"), "mrkdwn": false }),
             // Google Chat answers 400 to any field that its `Message` lacks.
             Self::GoogleChat => return json!({ "text": text }),
             Self::Json => vec![("text", text.into())],
-            // Workflows ignore other fields. They stay because Azure Logic Apps, which may read them, have the same addresses.
+            // Teams Workflows ignore the notification's own JSON fields. Those fields are still sent, because Azure
+            // Logic Apps use the same URL pattern and may read them.
             Self::Teams => vec![
                 ("type", "message".into()),
                 ("attachments", json!([adaptive_card(&text)])),
@@ -57,7 +59,7 @@ impl BodyFormat {
         };
         let mut body = notice.to_json(sender);
         if let Some(fields) = body.as_object_mut() {
-            fields.extend(added.into_iter().map(|(name, value)| (name.to_owned(), value)));
+            fields.extend(extra_fields.into_iter().map(|(name, value)| (name.to_owned(), value)));
         }
         body
     }

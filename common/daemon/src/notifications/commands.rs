@@ -32,7 +32,7 @@ impl<Dir: clap::Args> Command<Dir> {
         dir
     }
 
-    /// Runs the command. `source` opens the audit log, and is not awaited for a test.
+    /// Runs the command. `source` opens the audit log, and is not awaited by `follow test`.
     ///
     /// # Errors
     /// If the audit log cannot be read or a test notification is not delivered.
@@ -71,39 +71,40 @@ async fn list_targets<S: Source>(source: &S, targets: &[Target]) -> anyhow::Resu
     let (cursors, length) = (source.cursors().await?, source.length().await?);
     let mut rows = vec![["target", "due", "gets"].map(str::to_owned).to_vec()];
     for target in targets {
-        let due = match (cursors.get(&target.cursor_name()), &target.kinds) {
+        let pending = match (cursors.get(&target.cursor_name()), &target.kinds) {
             (None, _) => "new: restart the daemon".to_owned(),
             (Some(cursor), None) => length.saturating_sub(*cursor).to_string(),
             (Some(cursor), Some(_)) => count_pending(source, target, *cursor).await?.to_string(),
         };
         let event_kinds =
             target.kinds.as_ref().map_or("the whole audit log".into(), |all| all.join(", "));
-        rows.push(vec![target.name.clone(), due, event_kinds]);
+        rows.push(vec![target.name.clone(), pending, event_kinds]);
     }
     align_columns(&rows, |_| false).iter().for_each(|line| println!("{line}"));
     Ok(())
 }
 
-/// Counts the notifications for `target` from `cursor` onwards.
+/// Counts the notifications for `target` from the audit log position `cursor` onwards.
 async fn count_pending<S: Source>(
     source: &S,
     target: &Target,
     mut cursor: u64,
 ) -> anyhow::Result<u64> {
-    let mut due = 0;
+    let mut pending = 0;
     loop {
         let lines = source.lines(cursor, 1024).await?;
         if lines.is_empty() {
-            return Ok(due);
+            return Ok(pending);
         }
         cursor += lines.len() as u64;
         for line in lines {
-            due += u64::from(target.wants(&S::summarize(&serde_json::from_str(&line)?)));
+            pending += u64::from(target.wants(&S::summarize(&serde_json::from_str(&line)?)));
         }
     }
 }
 
-/// Sends a test notification to the named target, or to all, and prints the results. No cursor advances.
+/// Sends a test notification to the named target, or to all, and prints the results. The targets' positions in the
+/// audit log do not change.
 ///
 /// # Errors
 /// If the target does not exist or a delivery fails.
@@ -119,7 +120,7 @@ pub(super) async fn send_test_notifications(
     ensure!(!chosen.is_empty(), "no target has that name; there are {}", names.join(", "));
     let mut failed = Vec::new();
     for target in chosen {
-        let (notices, done) = if target.is_log_copy() {
+        let (notices, success_text) = if target.is_log_copy() {
             (Vec::new(), "can be written; it receives only signed entries")
         } else {
             (vec![Notification::test()], "accepted a test notification")
@@ -134,7 +135,7 @@ pub(super) async fn send_test_notifications(
         }
         match result {
             Ok(()) if report.dropped > 0 => {}
-            Ok(()) => println!("{name} {done}"),
+            Ok(()) => println!("{name} {success_text}"),
             Err(failure) => failed.push(format!("{name} was not notified: {}", failure.problem)),
         }
     }

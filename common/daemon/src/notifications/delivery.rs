@@ -1,4 +1,4 @@
-//! The result of one call to a target: whether to repeat it, and what the target refused although the call succeeded.
+//! The result of one call (delivery attempt) to a notification target: whether to retry it, and any partial refusals.
 
 use std::time::Duration;
 
@@ -26,11 +26,11 @@ pub(super) enum FailureKind {
     Temporary { retry_after: Duration },
     /// The target refuses this content. The notifications are dropped.
     Refused,
-    /// The target refuses the call as a whole, for example for its size. Its halves are sent separately, and a single
-    /// notification is dropped.
+    /// The target refuses the batch as a whole, for example for its size. The batch is split in half and retried; a
+    /// batch of one notification is dropped.
     RefusedTogether,
-    /// The refusal concerns either this content or every call, like the 403 of a firewall. Its halves are sent
-    /// separately, and a single notification is dropped only if the target accepts a later one.
+    /// The refusal may concern this content or every call, like the 403 of a firewall. The batch is split in half and
+    /// retried; a batch of one notification is dropped only if the target accepts a later one.
     Ambiguous,
 }
 

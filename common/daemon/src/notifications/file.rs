@@ -16,14 +16,14 @@ pub(super) fn append(path: &Path, lines: &str) -> io::Result<()> {
         return Err(io::Error::other("not a regular file"));
     }
     // Read one extra byte to detect the start of a line. The start of the file also counts as one.
-    let from = metadata.len().saturating_sub(lines.len() as u64 + 1);
-    let mut tail = if from == 0 { vec![b'\n'] } else { Vec::new() };
-    file.seek(SeekFrom::Start(from))?;
-    (&file).take(metadata.len() - from).read_to_end(&mut tail)?;
+    let tail_offset = metadata.len().saturating_sub(lines.len() as u64 + 1);
+    let mut tail = if tail_offset == 0 { vec![b'\n'] } else { Vec::new() };
+    file.seek(SeekFrom::Start(tail_offset))?;
+    (&file).take(metadata.len() - tail_offset).read_to_end(&mut tail)?;
     let newlines = tail.iter().enumerate().filter(|(_, byte)| **byte == b'\n');
-    let mut missing =
+    let mut unwritten_suffixes =
         newlines.filter_map(|(at, _)| lines.as_bytes().strip_prefix(tail.get(at + 1..)?));
-    match missing.next() {
+    match unwritten_suffixes.next() {
         Some(rest) => file.write_all(rest)?,
         // Another writer left an incomplete line.
         None => file.write_all(format!("\n{lines}").as_bytes())?,

@@ -1,4 +1,7 @@
 //! The delivery loop, which reads the audit log from each target's cursor and retries failed calls.
+//!
+//! A *call* delivers one batch of notifications to a target. A *probe* is a later notification that is sent out of
+//! order, to find out whether the target refuses particular content or all calls.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -27,7 +30,7 @@ const MAX_BATCHES: usize = 64;
 /// Maximum number of later calls to try after an ambiguous refusal, before trying the newest notification.
 const MAX_LOOKAHEAD: usize = 8;
 
-/// Longest pause that a server can ask for.
+/// Upper limit on the delay that a server can request with `Retry-After`.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 
 /// Access to an audit log, the summaries of its entries, and the targets' cursors. A cursor is the zero-based number of
@@ -129,17 +132,17 @@ struct DeliveryTask<S> {
 
 impl<S: Source> DeliveryTask<S> {
     async fn run(mut self) {
-        let (mut pause, mut has_failed) = (POLL_INTERVAL, false);
+        let (mut backoff, mut has_failed) = (POLL_INTERVAL, false);
         loop {
-            let read = self.deliver_pending().await;
-            self.metrics.record_call(read.is_ok());
+            let outcome = self.deliver_pending().await;
+            self.metrics.record_call(outcome.is_ok());
             let name = &self.target.name;
-            match read {
+            match outcome {
                 Ok(has_more) => {
                     if has_failed {
                         tracing::info!("follow: delivery to {name} has resumed");
                     }
-                    (pause, has_failed) = (POLL_INTERVAL, false);
+                    (backoff, has_failed) = (POLL_INTERVAL, false);
                     if !has_more {
                         tokio::time::sleep(POLL_INTERVAL).await;
                     }
@@ -147,13 +150,13 @@ impl<S: Source> DeliveryTask<S> {
                 Err(Failure { kind, problem }) => {
                     let retry_in = match kind {
                         FailureKind::Temporary { retry_after } => {
-                            retry_after.clamp(pause, MAX_RETRY_AFTER)
+                            retry_after.clamp(backoff, MAX_RETRY_AFTER)
                         }
-                        _ => pause,
+                        _ => backoff,
                     };
                     tracing::warn!(?retry_in, "follow: delivery to {name} failed: {problem}");
                     tokio::time::sleep(retry_in).await;
-                    (pause, has_failed) = (MAX_BACKOFF.min(2 * pause), true);
+                    (backoff, has_failed) = (MAX_BACKOFF.min(2 * backoff), true);
                 }
             }
         }
@@ -162,13 +165,13 @@ impl<S: Source> DeliveryTask<S> {
     /// Delivers the next entries, and returns whether more may be pending.
     async fn deliver_pending(&mut self) -> Result<bool, Failure> {
         let read_failure = |error: anyhow::Error| Failure::from(format!("{error:#}"));
-        let (due, next, has_more) = self.read_pending().await.map_err(read_failure)?;
+        let (pending, next, has_more) = self.read_pending().await.map_err(read_failure)?;
         if next == self.cursor {
             return Ok(false);
         }
         let length = self.source.length().await.map_err(read_failure)?;
         self.metrics.set_pending(length.saturating_sub(self.cursor));
-        let mut calls = VecDeque::from(self.target.split_into_calls(&due));
+        let mut calls = VecDeque::from(self.target.split_into_calls(&pending));
         while let Some(call) = calls.pop_front() {
             match self.deliver(call).await {
                 Ok(()) => {}
@@ -198,7 +201,7 @@ impl<S: Source> DeliveryTask<S> {
     /// Returns the next notifications for the target, the cursor after the entries read, and whether more may be
     /// pending.
     async fn read_pending(&self) -> anyhow::Result<(Vec<Notification>, u64, bool)> {
-        let (mut due, mut next) = (Vec::new(), self.cursor);
+        let (mut pending, mut next) = (Vec::new(), self.cursor);
         for _ in 0..MAX_BATCHES {
             let lines = self.source.lines(next, BATCH).await?;
             let is_last = lines.len() < BATCH as usize;
@@ -206,7 +209,7 @@ impl<S: Source> DeliveryTask<S> {
                 let entry: Entry = match serde_json::from_str(&line) {
                     Ok(entry) => entry,
                     // The entries before a damaged one are delivered first.
-                    Err(_) if next > self.cursor => return Ok((due, next, true)),
+                    Err(_) if next > self.cursor => return Ok((pending, next, true)),
                     Err(error) => {
                         anyhow::bail!("entry {next} of the audit log cannot be read: {error}")
                     }
@@ -214,17 +217,17 @@ impl<S: Source> DeliveryTask<S> {
                 next = entry.sequence.max(next).saturating_add(1);
                 let summary = S::summarize(&entry);
                 if self.target.wants(&summary) && !self.probed.contains(&entry.sequence) {
-                    due.push(Notification::from_entry(entry, line, &summary));
+                    pending.push(Notification::from_entry(entry, line, &summary));
                 }
             }
-            if is_last || due.len() >= BATCH as usize {
-                return Ok((due, next, !is_last));
+            if is_last || pending.len() >= BATCH as usize {
+                return Ok((pending, next, !is_last));
             }
         }
-        Ok((due, next, true))
+        Ok((pending, next, true))
     }
 
-    /// Makes one call, and logs and counts what the target refused in part.
+    /// Makes one call, then logs and counts any partial refusals.
     async fn deliver(&self, call: &[Notification]) -> Result<(), Failure> {
         let (result, report) = self.target.deliver(call, &self.sender).await;
         for warning in report.warnings {
@@ -286,12 +289,14 @@ impl<S: Source> DeliveryTask<S> {
         while let Some(call) = calls.pop_front() {
             match self.deliver(call).await {
                 Ok(()) => {}
-                Err(again) if again.is_temporary() => return Err(again),
-                Err(again) if again.kind != FailureKind::Refused && call.len() > 1 => {
+                Err(retry_failure) if retry_failure.is_temporary() => return Err(retry_failure),
+                Err(retry_failure)
+                    if retry_failure.kind != FailureKind::Refused && call.len() > 1 =>
+                {
                     push_halves(call, &mut calls);
                     continue;
                 }
-                Err(again) => self.drop_refused(call, &again),
+                Err(retry_failure) => self.drop_refused(call, &retry_failure),
             }
             self.target.forget(call);
         }
@@ -309,7 +314,7 @@ impl<S: Source> DeliveryTask<S> {
             }
             let lines = self.source.lines(first, u32::try_from(end - first)?).await?;
             for line in lines.into_iter().rev() {
-                // A damaged entry is reported when its turn comes.
+                // `read_pending` reports a damaged entry when the cursor reaches it.
                 let Ok(entry) = serde_json::from_str::<Entry>(&line) else { continue };
                 let summary = S::summarize(&entry);
                 if self.target.wants(&summary) {
@@ -323,7 +328,7 @@ impl<S: Source> DeliveryTask<S> {
 
     fn drop_refused(&self, call: &[Notification], failure: &Failure) {
         tracing::warn!(
-            "follow: {} permanently refuses {}, which only `audit export` has now: {}",
+            "follow: {} permanently refuses {}, now available only through `audit export`: {}",
             self.target.name,
             entry_range(call),
             failure.problem
@@ -336,7 +341,8 @@ impl<S: Source> DeliveryTask<S> {
         self.cursor = next;
         self.probed.retain(|sequence| *sequence >= next);
         self.metrics.set_pending(length.saturating_sub(next));
-        // Skipping entries again after a restart is cheaper than a disk write in every round.
+        // If entries were only skipped, save the cursor once per batch: rescanning them after a restart is cheaper
+        // than a disk write per poll.
         if was_called || next.saturating_sub(self.saved_cursor) >= u64::from(BATCH) {
             let saved = self.source.save_cursor(&self.target.cursor_name(), Some(next)).await;
             match saved {

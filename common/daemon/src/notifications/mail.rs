@@ -36,7 +36,7 @@ pub(super) struct Mail {
     ca: Option<PathBuf>,
     /// For each partly delivered notification, by `id`, the recipients that have received or refused it. A retry skips
     /// them, so that one full mailbox neither blocks the other recipients nor causes duplicates.
-    settled: Arc<Mutex<BTreeMap<String, BTreeSet<Address>>>>,
+    finished_recipients: Arc<Mutex<BTreeMap<String, BTreeSet<Address>>>>,
 }
 
 /// How the sender authenticates.
@@ -95,20 +95,24 @@ impl Mail {
                 Some(Account { user, secret_file: dir.join(file), mechanisms })
             }
             (None, None) => None,
-            _ => return Err("user and password_file, or user and token_file, go together".into()),
+            _ => {
+                return Err(
+                    "user and password_file, or user and token_file, must be set together".into()
+                );
+            }
         };
         if account.is_some() && encryption == Encryption::None && !server.is_loopback() {
             return Err("a password needs smtp+starttls:// or smtps://".into());
         }
         let ca = config.ca.as_ref().map(|ca| dir.join(ca));
-        let (to, footer, settled) = Default::default();
-        Ok(Self { to, footer, from, server, encryption, account, ca, settled })
+        let (to, footer, finished_recipients) = Default::default();
+        Ok(Self { to, footer, from, server, encryption, account, ca, finished_recipients })
     }
 
-    /// The same server and sender for one other recipient.
+    /// Returns a copy with the same server and sender, addressed to one other recipient.
     pub(super) fn addressed_to(&self, to: Address, footer: &str) -> Self {
         let (to, footer) = (vec![Mailbox::new(None, to)], footer.to_owned());
-        Self { to, footer, settled: Arc::default(), ..self.clone() }
+        Self { to, footer, finished_recipients: Arc::default(), ..self.clone() }
     }
 
     pub(super) fn check(&self) -> Result<(), String> {
@@ -128,13 +132,14 @@ impl Mail {
         sender: &Sender,
         report: &mut Report,
     ) -> Result<(), Failure> {
-        let mut settled = self.settled.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut finished_recipients =
+            self.finished_recipients.lock().unwrap_or_else(PoisonError::into_inner);
         // Recipients get notifications in order, so those with the same first undelivered notification share a
         // message.
         let mut groups: BTreeMap<usize, Vec<Address>> = BTreeMap::new();
         for Mailbox { email, .. } in &self.to {
             let is_missing = |notice: &Notification| {
-                !settled.get(&notice.id).is_some_and(|to| to.contains(email))
+                !finished_recipients.get(&notice.id).is_some_and(|to| to.contains(email))
             };
             if let Some(first) = notices.iter().position(is_missing) {
                 groups.entry(first).or_default().push(email.clone());
@@ -167,7 +172,10 @@ impl Mail {
                     }
                 }
                 for notice in missing {
-                    settled.entry(notice.id.clone()).or_default().insert(recipient.clone());
+                    finished_recipients
+                        .entry(notice.id.clone())
+                        .or_default()
+                        .insert(recipient.clone());
                 }
             }
         }
@@ -176,9 +184,10 @@ impl Mail {
 
     /// Discards the delivery state of notifications that will not be sent again.
     pub(super) fn forget(&self, notices: &[Notification]) {
-        let mut settled = self.settled.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut finished_recipients =
+            self.finished_recipients.lock().unwrap_or_else(PoisonError::into_inner);
         for notice in notices {
-            settled.remove(&notice.id);
+            finished_recipients.remove(&notice.id);
         }
     }
 
@@ -194,7 +203,8 @@ impl Mail {
         // Sends QUIT, whose reply changes no outcome.
         connection.abort();
         let outcomes = outcomes?;
-        // A refusal of every configured recipient usually concerns the settings, such as the right to relay.
+        // If the server refuses every configured recipient, the cause is usually a configuration error, such as a
+        // missing relay permission.
         let refusal = |(recipient, outcome): (&Address, &RecipientOutcome)| match outcome {
             RecipientOutcome::Refused(reply) => Some(format!("it refuses {recipient}: {reply}")),
             _ => None,
@@ -243,9 +253,10 @@ impl Mail {
             (self.encryption != Encryption::None).then(|| self.tls_parameters()).transpose()?;
         let hello = ClientId::Domain(self.from.email.domain().to_owned());
         let address = (self.server.host.as_str(), self.server.port);
-        let wrapper = tls.as_ref().filter(|_| self.encryption == Encryption::Tls);
-        let mut connection = SmtpConnection::connect(address, Some(TIMEOUT), &hello, wrapper, None)
-            .map_err(|error| error.to_string())?;
+        let implicit_tls = tls.as_ref().filter(|_| self.encryption == Encryption::Tls);
+        let mut connection =
+            SmtpConnection::connect(address, Some(TIMEOUT), &hello, implicit_tls, None)
+                .map_err(|error| error.to_string())?;
         if let Some(tls) = tls.as_ref().filter(|_| self.encryption == Encryption::StartTls) {
             connection.starttls(tls, &hello).map_err(|error| error.to_string())?;
         }

@@ -47,7 +47,7 @@ pub struct Paragraph {
     pub at: String,
     /// The event's kind, as one word.
     pub kind: String,
-    /// Untrusted text. It is sent on one line, with its links broken up.
+    /// Untrusted text. It is sent on one line, with its URLs defanged.
     pub text: String,
 }
 
@@ -71,7 +71,7 @@ impl Mailer {
     /// Checks the settings, without connecting.
     ///
     /// # Errors
-    /// The setting that is wrong.
+    /// If a setting is invalid. The message names it.
     pub fn new(config: &MailerConfig, dir: &Path, sender: Sender) -> Result<Self, String> {
         let MailerConfig { smtp, from, user, password_file, token_file, ca } = config.clone();
         let (smtp, from) = (Some(smtp), Some(from));
@@ -83,7 +83,7 @@ impl Mailer {
     /// Checks the files that the settings name.
     ///
     /// # Errors
-    /// A file that cannot be read, or a connection without encryption.
+    /// If a file cannot be read, or the connection to a remote server would be unencrypted.
     pub fn check(&self) -> Result<(), String> {
         self.mail.check()
     }
@@ -91,10 +91,11 @@ impl Mailer {
     /// Sends one message, and blocks until the server has answered. `footer` is trusted text, which may have links.
     ///
     /// # Errors
-    /// Whether it is worth trying again.
+    /// If the message is not delivered. The variant indicates whether a retry can succeed.
     pub fn send(&self, to: &str, paragraphs: &[Paragraph], footer: &str) -> Result<(), MailError> {
-        let to =
-            parse_address(to).ok_or_else(|| MailError::Refused("no mail address".to_owned()))?;
+        let to = parse_address(to).ok_or_else(|| {
+            MailError::Refused("the recipient is not a valid mail address".to_owned())
+        })?;
         let notice = |Paragraph { id, at, kind, text }: &Paragraph| Notification {
             id: id.clone(),
             at: at.clone(),
@@ -120,7 +121,8 @@ pub fn is_mail_address(text: &str) -> bool {
     parse_address(text).is_some()
 }
 
-/// Quoted names and address literals are valid by RFC 5321, but they can hold blanks, commas and angle brackets.
+/// Parses a plain address. Quoted local parts and address literals are rejected although RFC 5321 allows them, because
+/// they can contain spaces, commas and angle brackets.
 fn parse_address(text: &str) -> Option<Address> {
     let is_plain = |c: char| c.is_ascii_graphic() && !"\"(),:;<>[\\]?".contains(c);
     (text.len() <= MAX_ADDRESS_BYTES && text.chars().all(is_plain)).then(|| text.parse().ok())?

@@ -35,7 +35,7 @@ impl Server {
     }
 
     pub(super) fn from_url(url: &Url, default_port: u16) -> Result<Self, String> {
-        let host = url.host_str().filter(|host| !host.is_empty()).ok_or("it names no host")?;
+        let host = url.host_str().filter(|host| !host.is_empty()).ok_or("the URL has no host")?;
         let host = host.trim_matches(['[', ']']).to_owned();
         Ok(Self { host, port: url.port().unwrap_or(default_port) })
     }
@@ -56,7 +56,9 @@ impl fmt::Display for Server {
 pub(super) fn parse_url(text: &str) -> Result<Url, String> {
     let url = Url::parse(text).map_err(|error| format!("not an address: {error}"))?;
     if !url.username().is_empty() || url.password().is_some() {
-        return Err("no user or password in the address: secrets are read from files".into());
+        return Err(
+            "the URL must not contain a user or password: secrets are read from files".into()
+        );
     }
     Ok(url)
 }
@@ -67,7 +69,9 @@ pub(super) fn load_authorities(ca: Option<&Path>) -> Result<Vec<CertificateDer<'
         Some(ca) => read_certificates(ca),
         None => Some(rustls_native_certs::load_native_certs().certs)
             .filter(|all| !all.is_empty())
-            .ok_or_else(|| "the system trusts no authority: name the server's with `ca`".into()),
+            .ok_or_else(|| {
+                "the system's trust store is empty: set `ca` to the server's CA certificate".into()
+            }),
     }
 }
 

@@ -73,7 +73,7 @@ impl Notification {
     }
 }
 
-/// Names the entries of one call for the log, by their `sequence`.
+/// Formats the sequence numbers of a batch of notifications for a log message.
 pub(super) fn entry_range(notices: &[Notification]) -> String {
     match notices {
         [] => "no entry".to_owned(),
@@ -90,7 +90,7 @@ pub fn expires_soon(begins: SystemTime, ends: SystemTime, now: SystemTime) -> bo
     ends.duration_since(now).is_ok_and(|left| left < WEEK.min(life / 4))
 }
 
-/// Untrusted text as one bounded line without links.
+/// Reduces untrusted text to one line of limited length, with URLs defanged.
 pub(super) fn safe_text(text: &str) -> String {
     truncate_text(&without_links(&printable(text)), MAX_TEXT_CHARS)
 }

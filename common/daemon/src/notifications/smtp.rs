@@ -10,7 +10,8 @@ use lettre::transport::smtp::extension::{Extension, MailBodyParameter, MailParam
 
 use super::delivery::{Failure, FailureKind};
 
-/// Replies about authentication (RFC 4954, section 6). They are permanent by their code, but new settings cure them.
+/// Replies about authentication (RFC 4954, section 6). Although they are 5xx codes, they count as temporary, because
+/// corrected settings resolve them.
 const AUTHENTICATION_CODES: [u16; 4] = [530, 534, 535, 538];
 
 /// "Too many recipients", which older servers send in place of 452 (RFC 5321, section 4.5.3.1.10).

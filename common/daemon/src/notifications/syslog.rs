@@ -28,7 +28,8 @@ const NOTIFICATION_PRIORITY: u8 = 3 * 8 + 5;
 /// Maximum number of bytes to read from the server, which should send nothing.
 const MAX_ANSWER_BYTES: u64 = 4096;
 
-const UNEXPECTED_RESPONSE: &str = "it answers, so it is not a syslog server of this kind";
+const UNEXPECTED_RESPONSE: &str =
+    "the server sent a response, so it does not speak this syslog protocol";
 
 /// Minimum time to wait for the server to reject a new connection.
 const MIN_REJECTION_WAIT: Duration = Duration::from_millis(200);
@@ -77,7 +78,7 @@ impl Syslog {
         let client_identity = match (&config.client_cert, &config.client_key) {
             (Some(certificate), Some(key)) => Some((dir.join(certificate), dir.join(key))),
             (None, None) => None,
-            _ => return Err("client_cert and client_key go together".into()),
+            _ => return Err("client_cert and client_key must be set together".into()),
         };
         let ca = config.ca.as_ref().map(|ca| dir.join(ca));
         Ok(Self::Tls { server: Server::parse(&config.to, 6514)?, ca, client_identity })
@@ -89,8 +90,8 @@ impl Syslog {
                 Err(format!("there is no socket {}", path.display()))
             }
             Self::Socket(path, None) if path.canonicalize().is_ok_and(|real| real.ends_with(JOURNALD_SOCKET)) => {
-                Err("this is journald, which finds no program name in RFC 5424: set format = \"rfc3164\", or \
-                     \"rfc5424\" if it forwards to a syslog daemon"
+                Err("this socket belongs to journald, which does not parse RFC 5424 headers: set format = \"rfc3164\", \
+                 or \"rfc5424\" if it forwards to a syslog daemon"
                     .into())
             }
             Self::Tcp(server) if !server.is_loopback() => {
@@ -208,7 +209,7 @@ fn send_over_tls(server: &Server, session: ClientConnection, frames: &str) -> io
 }
 
 fn connect(server: &Server) -> io::Result<TcpStream> {
-    let mut last = io::Error::other("the name has no address");
+    let mut last = io::Error::other("the host name resolves to no address");
     for address in (server.host.as_str(), server.port).to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, TIMEOUT) {
             Ok(stream) => {
@@ -247,9 +248,9 @@ fn wait_for_close(stream: &mut impl Read) -> io::Result<()> {
         Err(error) => match error.kind() {
             // Many servers close without a TLS `close_notify`.
             ErrorKind::UnexpectedEof => Ok(()),
-            ErrorKind::WouldBlock | ErrorKind::TimedOut => {
-                Err(io::Error::other("it does not read to the end in time"))
-            }
+            ErrorKind::WouldBlock | ErrorKind::TimedOut => Err(io::Error::other(
+                "timed out waiting for the server to read all messages and close the connection",
+            )),
             _ => Err(error),
         },
     }

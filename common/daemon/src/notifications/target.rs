@@ -56,20 +56,23 @@ impl Target {
         kinds: &[&str],
         dir: &Path,
     ) -> Result<Vec<Self>, String> {
-        let mut all: Vec<Self> = Vec::new();
+        let mut targets: Vec<Self> = Vec::new();
         for (number, config) in (1..).zip(configs) {
-            let wrong = |problem: String| format!("[[follow]] number {number}: {problem}");
-            let target = Self::parse(config, kinds, dir).map_err(wrong)?;
-            if all.iter().any(|other| other.name == target.name) {
+            let with_target_number =
+                |problem: String| format!("[[follow]] number {number}: {problem}");
+            let target = Self::parse(config, kinds, dir).map_err(with_target_number)?;
+            if targets.iter().any(|other| other.name == target.name) {
                 let name = &target.name;
-                return Err(wrong(format!("another target is called {name}: give it a `name`")));
+                return Err(with_target_number(format!(
+                    "another target is called {name}: give it a `name`"
+                )));
             }
-            all.push(target);
+            targets.push(target);
         }
-        Ok(all)
+        Ok(targets)
     }
 
-    fn parse(config: &FollowConfig, known: &[&str], dir: &Path) -> Result<Self, String> {
+    fn parse(config: &FollowConfig, known_kinds: &[&str], dir: &Path) -> Result<Self, String> {
         let transport = Transport::parse(config, dir)?;
         let name = config.name.clone().unwrap_or_else(|| match &transport {
             Transport::WebHook(hook) => hook.origin(),
@@ -89,10 +92,11 @@ impl Target {
             | (None, _, Transport::File(_) | Transport::Syslog(_) | Transport::Collector(_)) => {
                 None
             }
-            (None, false, _) => Some(known.iter().map(|&kind| kind.to_owned()).collect()),
+            (None, false, _) => Some(known_kinds.iter().map(|&kind| kind.to_owned()).collect()),
             (Some(only), false, _) => {
-                if only.is_empty() || only.iter().any(|kind| !known.contains(&kind.as_str())) {
-                    return Err(format!("only = {only:?}: choose from {}", known.join(", ")));
+                if only.is_empty() || only.iter().any(|kind| !known_kinds.contains(&kind.as_str()))
+                {
+                    return Err(format!("only = {only:?}: choose from {}", known_kinds.join(", ")));
                 }
                 Some(only.clone())
             }
@@ -111,14 +115,18 @@ impl Target {
         summary.kind.is_some_and(|kind| kinds.iter().any(|wanted| wanted == kind))
     }
 
-    /// Groups pending notifications into calls. The cursor advances after each call.
-    pub(super) fn split_into_calls<'a>(&self, due: &'a [Notification]) -> Vec<&'a [Notification]> {
+    /// Groups pending notifications into calls, each of which is one delivery to the target. The cursor advances after
+    /// each call.
+    pub(super) fn split_into_calls<'a>(
+        &self,
+        pending: &'a [Notification],
+    ) -> Vec<&'a [Notification]> {
         let share_call = |first: &Notification, second: &Notification| match self.transport {
             Transport::WebHook(_) | Transport::Program(..) => false,
             Transport::Collector(_) => otlp::share_request(first, second),
             Transport::File(_) | Transport::Syslog(_) | Transport::Mail(_) => true,
         };
-        due.chunk_by(share_call).collect()
+        pending.chunk_by(share_call).collect()
     }
 
     /// Discards the retry state of these notifications.

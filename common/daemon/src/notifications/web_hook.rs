@@ -38,9 +38,9 @@ pub(super) struct WebHook {
     is_collector: bool,
     /// `None` to infer the format from the address.
     format: Option<BodyFormat>,
-    path: Option<PathBuf>,
-    token: Option<PathBuf>,
-    secret: Option<PathBuf>,
+    path_file: Option<PathBuf>,
+    token_file: Option<PathBuf>,
+    secret_file: Option<PathBuf>,
     ca: Option<PathBuf>,
     /// The cached client, with the contents of `ca` and its creation time. Loading the system's trust store is slow.
     cached_client: Arc<Mutex<Option<(String, Instant, ureq::Agent)>>>,
@@ -83,9 +83,9 @@ impl WebHook {
             url,
             is_collector,
             format,
-            path,
-            token,
-            secret,
+            path_file: path,
+            token_file: token,
+            secret_file: secret,
             ca,
             cached_client: Arc::default(),
         })
@@ -98,8 +98,8 @@ impl WebHook {
 
     pub(super) fn check(&self) -> Result<(), String> {
         self.address()?;
-        self.token.as_deref().map(network::read_secret_line).transpose()?;
-        self.secret.as_deref().map(signing_key).transpose()?;
+        self.token_file.as_deref().map(network::read_secret_line).transpose()?;
+        self.secret_file.as_deref().map(signing_key).transpose()?;
         self.agent().map(drop)
     }
 
@@ -111,7 +111,7 @@ impl WebHook {
     /// Posts `json` and returns the response body with secrets redacted. `id` must be stable across retries.
     pub(super) fn post(&self, id: &str, json: &Value) -> Result<String, Failure> {
         let address = self.address()?;
-        let token = self.token.as_deref().map(network::read_secret_line).transpose()?;
+        let token = self.token_file.as_deref().map(network::read_secret_line).transpose()?;
         let body = json.to_string();
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         let mut request = self
@@ -123,7 +123,7 @@ impl WebHook {
         if let Some(token) = &token {
             request = request.header("authorization", format!("Bearer {}", token.as_str()));
         }
-        if let Some(file) = &self.secret {
+        if let Some(file) = &self.secret_file {
             let signed = format!("{id}.{now}.{body}");
             let signature = STANDARD.encode(hmac::sign(&signing_key(file)?, signed.as_bytes()));
             request = request.header("webhook-signature", format!("v1,{signature}"));
@@ -131,7 +131,7 @@ impl WebHook {
         let response = match request.send(body.as_bytes()) {
             Ok(response) => response,
             Err(ureq::Error::BadUri(_)) => {
-                return Err("its address cannot be used".to_owned().into());
+                return Err("the webhook's URL is invalid".to_owned().into());
             }
             Err(error) => {
                 // Drop the cached client, because the trust store may change before the next attempt.
@@ -148,7 +148,7 @@ impl WebHook {
         let text = without_secrets(text, &address, token.as_ref().map(|token| token.as_str()));
         let kind = match status.as_u16() {
             200..=299 => return Ok(text),
-            // OTLP defines these as bad data. Other servers also answer so to a wrong key or address.
+            // OTLP defines these statuses as bad data. Other servers also return them for a wrong key or URL.
             400 | 422 if self.is_collector => FailureKind::Refused,
             413 => FailureKind::RefusedTogether,
             401 | 407 | 408 | 425 | 429 | 502..=504 => FailureKind::Temporary { retry_after },
@@ -165,7 +165,7 @@ impl WebHook {
     }
 
     fn address(&self) -> Result<Url, String> {
-        let Some(file) = &self.path else { return Ok(self.url.clone()) };
+        let Some(file) = &self.path_file else { return Ok(self.url.clone()) };
         let joined = self.url.join(&network::read_secret_line(file)?).ok();
         joined.filter(|url| url.origin() == self.url.origin()).ok_or_else(|| {
             format!("{} must hold a path or an address at {}", file.display(), self.origin())
@@ -180,13 +180,13 @@ impl WebHook {
             .and_then(|file| std::fs::read_to_string(file).ok())
             .unwrap_or_default();
         let mut cached = self.cached_client.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((known, made, agent)) = cached.as_ref()
-            && *known == ca
-            && made.elapsed() < CLIENT_CACHE_LIFETIME
+        if let Some((cached_ca, created_at, agent)) = cached.as_ref()
+            && *cached_ca == ca
+            && created_at.elapsed() < CLIENT_CACHE_LIFETIME
         {
             return Ok(agent.clone());
         }
-        // A call on a connection that the other side has dropped would fail.
+        // Disable connection pooling, because a request would fail on a connection that the server has closed.
         let mut config = https::base_agent_config(TIMEOUT).max_idle_connections(0);
         if self.url.scheme() == "https" {
             let trusted = network::load_authorities(self.ca.as_deref())?;

@@ -29,7 +29,8 @@ pub struct Claims {
     pub groups: Result<Vec<String>, Refusal>,
     /// The authentication methods, from the `amr` claim.
     pub methods: Vec<String>,
-    /// Why UserInfo, which was needed, gave no claims. It is also the error of `groups` if the ID token has none.
+    /// The error of a required UserInfo request, if it failed. If the ID token has no groups, `groups` holds the same
+    /// error.
     pub user_info_failure: Option<Refusal>,
 }
 
@@ -52,7 +53,7 @@ impl Claims {
             Some(string_values(Some(claim?)).join(", "))
         };
         let groups_claim = settings.groups_claim.as_deref();
-        let with_groups = sources()
+        let claims_with_groups = sources()
             .find(|claims| groups_claim.is_some_and(|claim| find_claim(claims, claim).is_some()));
         Self {
             subject: text("sub").unwrap_or_default().to_owned(),
@@ -60,10 +61,10 @@ impl Claims {
             full_name: one_line(text("name").map_or_else(parts_of_name, str::to_owned).trim()),
             organisation: sources().find_map(organisation).map(one_line).unwrap_or_default(),
             email: sources().find_map(verified_email).unwrap_or_default(),
-            groups: match (groups_claim, with_groups, &user_info_failure) {
+            groups: match (groups_claim, claims_with_groups, &user_info_failure) {
                 (None, ..) => Ok(Vec::new()),
                 (_, None, Some(failure)) => Err(failure.clone()),
-                (Some(claim), ..) => groups(with_groups.unwrap_or(token), claim),
+                (Some(claim), ..) => groups(claims_with_groups.unwrap_or(token), claim),
             },
             methods: string_values(token.get("amr")),
             user_info_failure,
@@ -79,12 +80,15 @@ pub(super) fn needs_user_info(token: &Value, settings: &ProviderSettings) -> boo
     settings.userinfo && (lacks_groups || lacks_email)
 }
 
-/// Checks `required_claims` and `acr_values`. A browser can remove `acr_values` from its request, so only the token counts.
+/// Checks `required_claims` and `acr_values`. A browser can remove `acr_values` from its request, so the `acr` claim in
+/// the token must be checked.
 pub(super) fn check_required(token: &Value, settings: &ProviderSettings) -> Result<(), Refusal> {
     let required = settings.required_claims.iter().map(|(claim, values)| (claim.as_str(), values));
-    let has_default =
+    let checks_acr_values =
         !settings.acr_values.is_empty() && !settings.required_claims.contains_key("acr");
-    for (claim, accepted) in required.chain(has_default.then_some(("acr", &settings.acr_values))) {
+    for (claim, accepted) in
+        required.chain(checks_acr_values.then_some(("acr", &settings.acr_values)))
+    {
         let found = string_values(find_claim(token, claim));
         if !found.iter().any(|value| accepted.contains(value)) {
             return Err(Refusal::RequiredClaim {
@@ -97,15 +101,17 @@ pub(super) fn check_required(token: &Value, settings: &ProviderSettings) -> Resu
     Ok(())
 }
 
-/// At some providers people type their own address, so it counts only with `email_verified`. Cognito writes that as a string.
+/// Returns the email address only if `email_verified` is true, because some providers let users enter any address.
+/// Amazon Cognito sends that claim as a string.
 fn verified_email(claims: &Value) -> Option<String> {
-    let is_verified = claims.get("email_verified").is_some_and(|is| *is == true || *is == "true");
+    let is_verified =
+        claims.get("email_verified").is_some_and(|flag| *flag == true || *flag == "true");
     let email = claims.get("email")?.as_str().filter(|_| is_verified)?;
     (email.len() <= MAX_EMAIL_BYTES && !email.contains(char::is_control))
         .then(|| email.to_ascii_lowercase())
 }
 
-/// A claim by its name, which may contain dots as addresses do, or by a dotted path.
+/// Looks up a claim by its literal name, which may be a URL with dots, or else as a dotted path into nested objects.
 fn find_claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
     let nested = || name.split('.').try_fold(claims, |inner, part| inner.get(part));
     claims.get(name).or_else(nested).filter(|claim| !claim.is_null())

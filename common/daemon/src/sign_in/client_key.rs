@@ -26,7 +26,7 @@ const ASSERTION_SECONDS: i64 = 300;
 /// writes PKCS #8.
 pub enum ClientKey {
     Rsa(RsaKeyPair),
-    /// With the name of its algorithm in a JWT header.
+    /// An ECDSA key pair and its JWT `alg` name.
     Ecdsa(EcdsaKeyPair, &'static str),
 }
 
@@ -55,7 +55,7 @@ impl ClientKey {
         keys.next().ok_or_else(unusable)
     }
 
-    /// An assertion for one request to `token_endpoint`, made at `now`, Unix seconds.
+    /// Creates a signed client assertion for one request to `token_endpoint`. `now` is the issue time in Unix seconds.
     pub fn assertion(
         &self,
         settings: &ProviderSettings,

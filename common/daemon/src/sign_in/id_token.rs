@@ -43,7 +43,8 @@ pub fn check(
     Ok(claims)
 }
 
-/// The claims of a UserInfo response, which is JSON or a signed JWT. They count only for the subject of the ID token.
+/// Returns the claims of a UserInfo response, which is JSON or a signed JWT. Its subject must match that of the ID
+/// token.
 pub fn check_user_info(
     body: &[u8],
     keys: &[Value],
@@ -69,7 +70,7 @@ pub fn check_user_info(
     Ok(claims)
 }
 
-/// Checks a logout token; returns its subject, and when it was made in Unix seconds.
+/// Verifies a logout token, and returns its subject and its issue time in Unix seconds.
 pub fn check_logout(
     token: &str,
     keys: &[Value],
@@ -108,11 +109,11 @@ fn check_issuer_and_audience(claims: &Value, settings: &ProviderSettings) -> Res
         return Err(Refusal::Token("it names another issuer"));
     }
     let audiences = string_values(claims.get("aud"));
-    let is_ours = match claims.get("azp") {
+    let is_for_this_client = match claims.get("azp") {
         Some(party) => party.as_str() == Some(settings.client.as_str()),
         None => audiences.len() == 1,
     };
-    if !is_ours || !audiences.contains(&settings.client) {
+    if !is_for_this_client || !audiences.contains(&settings.client) {
         return Err(Refusal::Audience);
     }
     Ok(())
@@ -141,20 +142,22 @@ fn header(token: &str) -> Result<Header, Refusal> {
 fn verify_signature(token: &str, keys: &[Value]) -> Result<Value, Refusal> {
     let header = header(token)?;
     // The callers validate the claims, with a specific error for each.
-    let mut signature_alone = Validation::new(header.alg);
-    signature_alone.required_spec_claims.clear();
-    (signature_alone.validate_exp, signature_alone.validate_aud) = (false, false);
+    let mut signature_only_validation = Validation::new(header.alg);
+    signature_only_validation.required_spec_claims.clear();
+    (signature_only_validation.validate_exp, signature_only_validation.validate_aud) =
+        (false, false);
     let mut candidate_keys = keys.iter().filter_map(|key| key_for(&header, key)).take(MAX_KEYS);
-    let token = candidate_keys
-        .find_map(|key| jsonwebtoken::decode::<Value>(token, &key, &signature_alone).ok());
+    let token = candidate_keys.find_map(|key| {
+        jsonwebtoken::decode::<Value>(token, &key, &signature_only_validation).ok()
+    });
     token.map(|token| token.claims).ok_or(Refusal::Token("no key of the provider has signed it"))
 }
 
-/// A published key, if it is meant for such a signature.
+/// Parses one of the provider's JSON Web Keys, if its `kid`, `use` and `alg` match the token's header.
 fn key_for(header: &Header, key: &Value) -> Option<DecodingKey> {
     let allows = |field: &str, wanted: Value| key.get(field).is_none_or(|value| *value == wanted);
-    let is_named = header.kid.as_ref().is_none_or(|kid| allows("kid", json!(kid)));
-    if !(is_named && allows("use", json!("sig")) && allows("alg", json!(header.alg))) {
+    let key_id_matches = header.kid.as_ref().is_none_or(|kid| allows("kid", json!(kid)));
+    if !(key_id_matches && allows("use", json!("sig")) && allows("alg", json!(header.alg))) {
         return None;
     }
     let key = DecodingKey::from_jwk(&serde_json::from_value::<Jwk>(key.clone()).ok()?).ok()?;
@@ -162,7 +165,7 @@ fn key_for(header: &Header, key: &Value) -> Option<DecodingKey> {
 }
 
 fn check_time(claims: &Value, now: i64) -> Result<(), Refusal> {
-    // Seconds from now. A time may have a fraction; the cast saturates.
+    // Converts a time claim to seconds relative to `now`. The claim may be fractional; the cast saturates.
     let time = |key: &str| Some((claims.get(key)?.as_f64()? as i64).saturating_sub(now));
     let (Some(issued), Some(expires)) = (time("iat"), time("exp")) else {
         return Err(Refusal::Token("it lacks an issue time or an expiry time"));

@@ -51,17 +51,17 @@ impl CallLimiter {
     ) -> Result<T, Refusal> {
         // Move the permit into the call, which continues even if the browser disconnects.
         let permit = self.0.clone().acquire_owned().await;
-        let done = tokio::task::spawn_blocking(move || {
-            let done = call();
-            if done.is_err() {
+        let result = tokio::task::spawn_blocking(move || {
+            let result = call();
+            if result.is_err() {
                 tokio::spawn(async move {
                     tokio::time::sleep(FAILURE_DELAY).await;
                     drop(permit);
                 });
             }
-            done
+            result
         });
-        done.await.map_err(|error| Refusal::Internal(error.to_string()))?
+        result.await.map_err(|error| Refusal::Internal(error.to_string()))?
     }
 }
 
@@ -82,7 +82,7 @@ impl RedeemedSignIns {
 impl RefusalLogThrottle {
     /// Returns `None` to suppress this refusal's log line, or the number of lines of its kind suppressed since the last
     /// one.
-    pub(super) fn next(&self, refusal: &Refusal, now: Instant) -> Option<u64> {
+    pub(super) fn admit_line(&self, refusal: &Refusal, now: Instant) -> Option<u64> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.entry(discriminant(refusal))
             .or_insert_with(|| LogThrottle::new(MAX_LOG_LINES, WINDOW))
@@ -103,15 +103,22 @@ mod tests {
             calls.run(|| Err::<(), _>(Refusal::UnknownSignIn)).await.unwrap_err();
         }
         calls.run(|| Ok(())).await.unwrap();
-        assert!(start.elapsed() >= FAILURE_DELAY, "no machine is too slow for this");
+        assert!(
+            start.elapsed() >= FAILURE_DELAY,
+            "the valid call must wait for a failed call's permit"
+        );
     }
 
     #[test]
     fn a_flood_of_one_refusal_is_counted_and_hides_no_other() {
-        let (logged, now) = (RefusalLogThrottle::default(), Instant::now());
-        let lines = (0..100).filter_map(|_| logged.next(&Refusal::TooManyGroups, now)).count();
+        let (throttle, now) = (RefusalLogThrottle::default(), Instant::now());
+        let lines =
+            (0..100).filter_map(|_| throttle.admit_line(&Refusal::TooManyGroups, now)).count();
         assert_eq!(lines as u64, MAX_LOG_LINES);
-        assert_eq!(logged.next(&Refusal::Audience, now), Some(0));
-        assert_eq!(logged.next(&Refusal::TooManyGroups, now + WINDOW), Some(100 - MAX_LOG_LINES));
+        assert_eq!(throttle.admit_line(&Refusal::Audience, now), Some(0));
+        assert_eq!(
+            throttle.admit_line(&Refusal::TooManyGroups, now + WINDOW),
+            Some(100 - MAX_LOG_LINES)
+        );
     }
 }

@@ -1,5 +1,5 @@
 //! The OpenID Connect client (authorization code flow with PKCE) of the aggregator's portal and the data steward's
-//! desk.
+//! web interface (the desk).
 //!
 //! Submodules call the provider, verify its tokens, extract their claims, and limit the load from unauthenticated
 //! requests. Sign-in is stateless, so one process may begin it and another finish it. This module is independent of
@@ -40,13 +40,13 @@ pub const CALLBACK_PATH: &str = "/sign-in/back";
 /// Path of the back-channel logout endpoint.
 pub const BACK_CHANNEL_LOGOUT: &str = "/sign-in/logout";
 
-/// How long a person may take at the provider, seconds.
-pub const SECONDS_AT_PROVIDER: i64 = 900;
+/// Time limit in seconds for a user to authenticate at the identity provider.
+pub const SIGN_IN_TIMEOUT_SECONDS: i64 = 900;
 
 /// Maximum length in bytes of the path to return to after sign-in.
 const MAX_RETURN_PATH_BYTES: usize = 200;
 
-/// A site's client of the provider.
+/// The OpenID Connect relying party (client) of one web interface.
 pub struct RelyingParty {
     provider: Arc<Provider>,
     begin_limiter: CallLimiter,
@@ -73,19 +73,19 @@ impl RelyingParty {
     /// without a trailing slash.
     ///
     /// # Errors
-    /// Which file cannot be used.
+    /// If a configured file cannot be used. The message names it.
     pub fn new(settings: &ProviderSettings, folder: &Path, site: String) -> anyhow::Result<Self> {
         let provider = Arc::new(Provider::new(settings, folder, site)?);
-        let (beginning, finishing, signing_out) =
+        let (begin_limiter, finish_limiter, logout_limiter) =
             (CallLimiter::new(), CallLimiter::new(), CallLimiter::new());
-        let (redeemed, logged) = (RedeemedSignIns::default(), RefusalLogThrottle::default());
+        let (redeemed, log_throttle) = (RedeemedSignIns::default(), RefusalLogThrottle::default());
         Ok(Self {
             provider,
-            begin_limiter: beginning,
-            finish_limiter: finishing,
-            logout_limiter: signing_out,
+            begin_limiter: begin_limiter,
+            finish_limiter: finish_limiter,
+            logout_limiter: logout_limiter,
             redeemed,
-            log_throttle: logged,
+            log_throttle: log_throttle,
         })
     }
 
@@ -93,7 +93,7 @@ impl RelyingParty {
     /// blocks.
     ///
     /// # Errors
-    /// What is wrong, for the operator.
+    /// If a check fails. The message is written for the operator.
     pub fn try_provider(&self) -> Result<(), String> {
         self.provider
             .keys()
@@ -106,7 +106,7 @@ impl RelyingParty {
     /// user again.
     ///
     /// # Errors
-    /// If the provider cannot be asked.
+    /// If the provider is unavailable.
     pub async fn begin(&self, browser: Secret, has_signed_out: bool) -> Result<String, Refusal> {
         let provider = self.provider.clone();
         self.begin_limiter.run(move || provider.authorization_url(&browser, has_signed_out)).await
@@ -120,21 +120,21 @@ impl RelyingParty {
     pub async fn finish(
         &self,
         browser: Secret,
-        returned: CallbackParams,
+        callback: CallbackParams,
     ) -> Result<(Claims, Secret), Refusal> {
-        if !browser.has_state(&returned.state) {
+        if !browser.has_state(&callback.state) {
             return Err(Refusal::UnknownSignIn);
         }
-        // RFC 9207.
-        if returned.iss.is_some_and(|issuer| issuer != self.provider.settings.issuer) {
+        // Check the `iss` parameter to prevent mix-up attacks (RFC 9207).
+        if callback.iss.is_some_and(|issuer| issuer != self.provider.settings.issuer) {
             return Err(Refusal::Token("the answer comes from another issuer"));
         }
-        if let Some(error) = returned.error {
+        if let Some(error) = callback.error {
             let description =
-                returned.error_description.map(|description| format!(" ({description})"));
+                callback.error_description.map(|description| format!(" ({description})"));
             return Err(Refusal::Declined(one_line(error + &description.unwrap_or_default())));
         }
-        let code = returned.code.ok_or(Refusal::UnknownSignIn)?;
+        let code = callback.code.ok_or(Refusal::UnknownSignIn)?;
         if !self.redeemed.is_first(&browser) {
             return Err(Refusal::UnknownSignIn);
         }
@@ -170,7 +170,7 @@ impl RelyingParty {
     /// allow that.
     ///
     /// # Errors
-    /// If the provider cannot be asked.
+    /// If the provider is unavailable.
     pub async fn sign_out_address(
         &self,
         id_token: Option<Secret>,
@@ -179,24 +179,24 @@ impl RelyingParty {
         self.begin_limiter.run(move || provider.sign_out_address(id_token.as_ref())).await
     }
 
-    /// Verifies a logout token (OpenID Connect Back-Channel Logout). Returns its subject, and the time in Unix seconds
-    /// before which a session must have begun to be ended.
+    /// Verifies a logout token (OpenID Connect Back-Channel Logout). Returns its subject and a cutoff in Unix seconds:
+    /// the subject's sessions that began before the cutoff must end.
     ///
     /// # Errors
-    /// If the token does not hold, or the provider cannot be asked.
+    /// If the token is invalid, or the provider is unavailable.
     pub async fn check_logout(&self, logout_token: String) -> Result<(String, i64), Refusal> {
         id_token::precheck_logout(&logout_token, &self.provider.settings, unix_now())?;
         let provider = self.provider.clone();
         let check = move || {
             id_token::check_logout(&logout_token, &provider.keys()?, &provider.settings, unix_now())
         };
-        let (subject, made_at) = self.logout_limiter.run(check).await?;
-        Ok((subject, made_at.saturating_add(id_token::MAX_CLOCK_SKEW)))
+        let (subject, issued_at) = self.logout_limiter.run(check).await?;
+        Ok((subject, issued_at.saturating_add(id_token::MAX_CLOCK_SKEW)))
     }
 
     /// Logs why a sign-in was refused, with a rate limit. `subject` is the user's identifier at the provider.
     pub fn log(&self, refusal: &Refusal, subject: Option<&str>) {
-        if let Some(left_out) = self.log_throttle.next(refusal, Instant::now()) {
+        if let Some(left_out) = self.log_throttle.admit_line(refusal, Instant::now()) {
             let left_out = Some(left_out).filter(|count| *count > 0);
             tracing::warn!(subject, left_out, "a sign-in failed: {}", refusal.operator_message());
         }

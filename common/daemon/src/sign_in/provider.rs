@@ -81,8 +81,8 @@ impl Provider {
         has_signed_out: bool,
     ) -> Result<String, Refusal> {
         let mut address = self.endpoints()?.authorization.clone();
-        let more = self.settings.scopes.iter().filter(|scope| *scope != "openid");
-        let scopes = more.fold("openid".to_owned(), |all, scope| format!("{all} {scope}"));
+        let extra_scopes = self.settings.scopes.iter().filter(|scope| *scope != "openid");
+        let scopes = extra_scopes.fold("openid".to_owned(), |all, scope| format!("{all} {scope}"));
         address
             .query_pairs_mut()
             .append_pair("response_type", "code")
@@ -93,11 +93,12 @@ impl Provider {
             .append_pair("nonce", &browser.nonce())
             .append_pair("code_challenge", &challenge(&browser.verifier()))
             .append_pair("code_challenge_method", "S256");
-        let levels = Some(self.settings.acr_values.join(" ")).filter(|levels| !levels.is_empty());
+        let acr_values =
+            Some(self.settings.acr_values.join(" ")).filter(|acr_values| !acr_values.is_empty());
         let prompt = self.settings.prompt.as_deref().or(has_signed_out.then_some("login"));
         address
             .query_pairs_mut()
-            .extend_pairs(levels.map(|levels| ("acr_values", levels)))
+            .extend_pairs(acr_values.map(|acr_values| ("acr_values", acr_values)))
             .extend_pairs(prompt.map(|prompt| ("prompt", prompt)));
         Ok(address.into())
     }
@@ -142,8 +143,8 @@ impl Provider {
     /// Checks the client's secret or key by redeeming a code that does not exist: a provider authenticates the client before
     /// it looks at the code (RFC 6749, 4.1.3 and 5.2).
     pub fn check_credentials(&self) -> Result<(), Refusal> {
-        let unknown = Secret::generate().map_err(Refusal::Internal)?;
-        let (status, document) = self.request_tokens(&unknown, &unknown.state())?;
+        let dummy_secret = Secret::generate().map_err(Refusal::Internal)?;
+        let (status, document) = self.request_tokens(&dummy_secret, &dummy_secret.state())?;
         let is_refused = match document.get("error").and_then(Value::as_str) {
             Some("invalid_client" | "unauthorized_client") => true,
             Some("invalid_grant") => false,
@@ -222,9 +223,9 @@ impl Provider {
 
     fn endpoints(&self) -> Result<Arc<Endpoints>, Refusal> {
         let lock = || self.cached_endpoints.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = lock().clone();
+        let cached = lock().clone();
         if let Some((_, endpoints)) =
-            known.filter(|(at, _)| at.elapsed() < DISCOVERY_CACHE_LIFETIME)
+            cached.filter(|(at, _)| at.elapsed() < DISCOVERY_CACHE_LIFETIME)
         {
             return Ok(endpoints);
         }
@@ -242,7 +243,7 @@ impl Provider {
         if text("issuer") != issuer {
             let reported_issuer = text("issuer");
             return Err(Refusal::misconfigured(format!(
-                "it calls itself \"{reported_issuer}\", and this site expects \"{issuer}\""
+                "it reports the issuer \"{reported_issuer}\", and this site expects \"{issuer}\""
             )));
         }
         let endpoint = |key: &str| match parse_secure_url(text(key)) {
@@ -269,7 +270,7 @@ impl Provider {
         match parse_json_response(address, self.client.get(address))? {
             (200, document) if document.is_object() => Ok(document),
             (status, _) => Err(Refusal::misconfigured(format!(
-                "{address} answers with status {status}, and not as a provider does"
+                "{address} answers with status {status} and no valid OpenID Connect document"
             ))),
         }
     }
@@ -314,6 +315,6 @@ fn check_available(
 /// Builds the HTTP Basic header that authenticates the client (RFC 6749, 2.3.1).
 fn basic_auth_header(client: &str, secret: &str) -> Zeroizing<String> {
     let encoded = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
-    let both = Zeroizing::new(format!("{}:{}", encoded(client), encoded(secret)));
-    Zeroizing::new(format!("Basic {}", STANDARD.encode(both.as_bytes())))
+    let credentials = Zeroizing::new(format!("{}:{}", encoded(client), encoded(secret)));
+    Zeroizing::new(format!("Basic {}", STANDARD.encode(credentials.as_bytes())))
 }

@@ -65,7 +65,8 @@ pub enum Refusal {
     NoGroups(String),
     /// The provider omitted the groups, or their number exceeds the limit.
     #[error(
-        "You are in more groups than a token can list. Your organisation's sign-in has to name only those that matter here."
+        "You are in more groups than a token can list. Your organisation's sign-in must be configured to send only \
+         the groups that this site uses."
     )]
     TooManyGroups,
     /// The user is authenticated, but the site's rules deny access. Contains the site's message.

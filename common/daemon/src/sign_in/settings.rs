@@ -8,7 +8,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::https::parse_secure_url;
 
-/// Marks a person's name in the settings as a subject, whatever it looks like.
+/// Prefix that marks a user's identifier in the settings as an OpenID Connect subject, even if it looks like an email
+/// address.
 const SUBJECT_PREFIX: &str = "sub:";
 
 /// Values of `prompt` with which a person can sign in (OpenID Connect Core, 3.1.2.1).
@@ -20,7 +21,8 @@ const PROMPTS: [&str; 3] = ["login", "select_account", "consent"];
 pub struct ProviderSettings {
     /// The provider's issuer URL, exactly as it appears in tokens.
     pub issuer: String,
-    /// The client ID of this site there. Its redirect URI is the site's address with `/sign-in/back`.
+    /// This site's client ID at the provider. The redirect URI to register is the site's URL followed by
+    /// `/sign-in/back`.
     pub client: String,
     /// File with the client secret, readable only by the service's user; read at each sign-in. A public client has
     /// none.
@@ -29,7 +31,7 @@ pub struct ProviderSettings {
     /// File with the client's private key, in place of a secret (`private_key_jwt`): PEM, RSA, P-256 or P-384.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_key_file: Option<PathBuf>,
-    /// The `kid` under which the provider knows that key, if it has several.
+    /// The key ID (`kid`) of `client_key_file` at the provider. Needed if the client has several registered keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_key_id: Option<String>,
     /// PEM file with certificate authorities to trust for the provider, in addition to the system's.
@@ -49,10 +51,10 @@ pub struct ProviderSettings {
     /// same browser, and none otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prompt: Option<String>,
-    /// Whether the provider's UserInfo endpoint is asked if the ID token lacks a claim that is needed.
+    /// Whether to query the provider's UserInfo endpoint when the ID token lacks a required claim.
     #[serde(default = "default_userinfo")]
     pub userinfo: bool,
-    /// How signing out reaches the provider. The site sets this field and the following ones.
+    /// How a sign-out is forwarded to the provider. The calling code sets this field and the following ones.
     #[serde(skip)]
     pub sign_out: SignOutMethod,
     /// The claim that lists a person's groups, if the site needs them.
@@ -70,12 +72,13 @@ pub struct ProviderSettings {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum SignOutMethod {
-    /// The client ID and the ID token. The browser stays at the provider, so nothing has to be registered there.
+    /// Send the client ID and the ID token. The browser stays at the provider, so no redirect URI has to be registered.
     #[default]
     IdToken,
-    /// The client ID and the portal's address with `/`, which has to be registered as a redirect URI. For Login.gov.
+    /// Send the client ID and the portal's URL with a trailing `/`, which must be registered as a redirect URI. Use
+    /// this for Login.gov.
     ClientId,
-    /// Nothing: the session at the provider goes on.
+    /// Do not contact the provider. The user's session at the provider continues.
     Local,
 }
 
@@ -96,7 +99,8 @@ pub fn list_or_words<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<S
     })
 }
 
-/// Whether a setting that names a person is an email address. It never matches a subject, which some providers let people choose.
+/// Whether a user identifier in the settings is an email address. An email address is never matched against a subject,
+/// because some providers let users choose their subject.
 pub fn is_email_key(key: &str) -> bool {
     key.contains('@') && !key.starts_with(SUBJECT_PREFIX)
 }
@@ -110,7 +114,7 @@ pub fn names_person(key: &str, subject: &str, email: &str) -> bool {
     }
 }
 
-/// How a setting names a subject.
+/// Formats a subject as a user identifier for the settings, with the `sub:` prefix if it would otherwise be ambiguous.
 pub fn subject_key(subject: &str) -> String {
     let needs_prefix = subject.contains('@') || subject.starts_with(SUBJECT_PREFIX);
     format!("{}{subject}", if needs_prefix { SUBJECT_PREFIX } else { "" })
@@ -128,12 +132,13 @@ impl ProviderSettings {
     /// Checks the values.
     ///
     /// # Errors
-    /// The first mistake, beginning with `sign_in`.
+    /// If a value is invalid. The message starts with the setting's name.
     pub fn check(&self) -> Result<(), String> {
         let issuer = parse_secure_url(&self.issuer).map_err(|e| format!("sign_in.issuer: {e}"))?;
         if issuer.query().is_some() || self.issuer.contains("/.well-known/") {
             return Err(
-                "sign_in.issuer: the provider's address alone, without `?` or /.well-known/".into(),
+                "sign_in.issuer: must be the provider's base URL, without `?` or /.well-known/"
+                    .into(),
             );
         }
         for (key, text) in
@@ -145,17 +150,22 @@ impl ProviderSettings {
         }
         let is_word = |scope: &String| !scope.is_empty() && !scope.contains(char::is_whitespace);
         if !self.scopes.iter().all(is_word) {
-            return Err("sign_in.scopes: one word each, as in [\"profile\", \"groups\"]".into());
+            return Err(
+                "sign_in.scopes: scopes must be one word each, as in [\"profile\", \"groups\"]"
+                    .into(),
+            );
         }
         if !self.acr_values.iter().all(is_word) {
-            return Err("sign_in.acr_values: one value each, without spaces".into());
+            return Err("sign_in.acr_values: each entry must be one value without spaces".into());
         }
         if let Some((claim, _)) = self.required_claims.iter().find(|(_, values)| values.is_empty())
         {
-            return Err(format!("sign_in.required_claims: {claim}: at least one accepted value"));
+            return Err(format!(
+                "sign_in.required_claims: {claim}: needs at least one accepted value"
+            ));
         }
         if self.prompt.as_deref().is_some_and(|prompt| !PROMPTS.contains(&prompt)) {
-            return Err(format!("sign_in.prompt: one of {}", PROMPTS.join(", ")));
+            return Err(format!("sign_in.prompt: must be one of {}", PROMPTS.join(", ")));
         }
         if self.client_key_file.is_some() && self.client_secret_file.is_some() {
             return Err("sign_in: set either client_secret_file or client_key_file".into());

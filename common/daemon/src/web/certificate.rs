@@ -55,11 +55,11 @@ type ModificationTimes = [Option<SystemTime>; 2];
 
 impl ReloadingCertificate {
     fn load(certificate: PathBuf, key: PathBuf) -> Result<Self, String> {
-        let written = written(&certificate, &key);
+        let modified_at = modification_times(&certificate, &key);
         let pair = Arc::new(pair(&certificate, &key)?);
         let newest = Mutex::new(LoadedCertificate {
             pair,
-            modified_at: written,
+            modified_at: modified_at,
             checked_at: Instant::now(),
         });
         Ok(Self { certificate, key, newest })
@@ -72,15 +72,18 @@ impl ReloadingCertificate {
             return newest.pair.clone();
         }
         newest.checked_at = now;
-        let written = written(&self.certificate, &self.key);
-        if written != newest.modified_at {
+        let modified_at = modification_times(&self.certificate, &self.key);
+        if modified_at != newest.modified_at {
             match pair(&self.certificate, &self.key) {
                 Ok(pair) => {
-                    tracing::info!("web pages show a new certificate");
-                    (newest.pair, newest.modified_at) = (Arc::new(pair), written);
+                    tracing::info!("the web server loaded a new TLS certificate");
+                    (newest.pair, newest.modified_at) = (Arc::new(pair), modified_at);
                 }
                 Err(problem) => {
-                    tracing::warn!(problem, "web pages keep the old certificate");
+                    tracing::warn!(
+                        problem,
+                        "cannot reload the web server's TLS certificate; the previous one stays in use"
+                    );
                 }
             }
         }
@@ -100,8 +103,9 @@ impl fmt::Debug for ReloadingCertificate {
     }
 }
 
-fn written(certificate: &Path, key: &Path) -> ModificationTimes {
-    [certificate, key].map(|path| std::fs::metadata(path).and_then(|about| about.modified()).ok())
+fn modification_times(certificate: &Path, key: &Path) -> ModificationTimes {
+    [certificate, key]
+        .map(|path| std::fs::metadata(path).and_then(|metadata| metadata.modified()).ok())
 }
 
 fn pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, String> {
@@ -123,14 +127,14 @@ pub(super) mod tests {
 
     /// Writes a self-signed certificate and its key, with `second` as their modification time.
     pub(in crate::web) fn write(folder: &Path, second: u64) -> (PathBuf, PathBuf) {
-        let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        let self_signed = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         let paths = (folder.join("portal.pem"), folder.join("portal.key"));
-        put(&paths.0, &own.cert.pem(), second);
-        put(&paths.1, &own.signing_key.serialize_pem(), second);
+        write_with_mtime(&paths.0, &self_signed.cert.pem(), second);
+        write_with_mtime(&paths.1, &self_signed.signing_key.serialize_pem(), second);
         paths
     }
 
-    fn put(path: &Path, text: &str, second: u64) {
+    fn write_with_mtime(path: &Path, text: &str, second: u64) {
         std::fs::write(path, text).unwrap();
         let file = std::fs::File::options().write(true).open(path).unwrap();
         file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(second)).unwrap();
@@ -143,11 +147,14 @@ pub(super) mod tests {
         let resolver = ReloadingCertificate::load(certificate.clone(), key).unwrap();
         let now = Instant::now();
         let first = resolver.newest(now);
-        put(&certificate, "half", 2);
-        assert!(Arc::ptr_eq(&first, &resolver.newest(now)), "not looked at yet");
+        write_with_mtime(&certificate, "half", 2);
+        assert!(
+            Arc::ptr_eq(&first, &resolver.newest(now)),
+            "the files are not checked before the reload interval"
+        );
         assert!(
             Arc::ptr_eq(&first, &resolver.newest(now + RELOAD_INTERVAL)),
-            "the old one goes on"
+            "the previous certificate stays in use"
         );
         write(folder.path(), 3);
         let second = resolver.newest(now + 2 * RELOAD_INTERVAL);
@@ -168,9 +175,9 @@ pub(super) mod tests {
                 .contains("no readable private")
         );
         let other = tempfile::tempdir().unwrap();
-        let (_, foreign) = write(other.path(), 1);
+        let (_, mismatched_key) = write(other.path(), 1);
         assert!(
-            load_tls_config(&certificate, &foreign)
+            load_tls_config(&certificate, &mismatched_key)
                 .unwrap_err()
                 .contains("cannot be used together")
         );

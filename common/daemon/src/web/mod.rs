@@ -67,7 +67,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const POLICY: &str = "default-src 'none'; style-src 'self'; img-src 'self'; form-action 'self'; \
                       frame-ancestors 'none'; base-uri 'none'";
 
-/// [`POLICY`] for a page that runs a script file of its own site. Inline scripts and calls from scripts stay forbidden.
+/// [`POLICY`] for a page that runs a script file of its own site. Inline scripts and network requests from scripts stay
+/// forbidden.
 const POLICY_WITH_SCRIPTS: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
                                    form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
 
@@ -138,7 +139,7 @@ async fn serve_connection(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     pages: Router,
 ) {
-    let answers = service_fn(move |request: Request<hyper::body::Incoming>| {
+    let service = service_fn(move |request: Request<hyper::body::Incoming>| {
         let pages = pages.clone();
         async move {
             Ok::<_, Infallible>(handle_request(request.map(axum::body::Body::new), pages).await)
@@ -148,22 +149,22 @@ async fn serve_connection(
     server.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
     server.keep_alive(false).max_buf_size(MAX_HEADER_BYTES);
     // A client that disconnects affects only its own request.
-    let _ = server.serve_connection(TokioIo::new(stream), answers).await;
+    let _ = server.serve_connection(TokioIo::new(stream), service).await;
 }
 
 async fn handle_request(request: Request, pages: Router) -> Response {
     let mut response = if is_sent_by_another_site(request.method(), request.headers()) {
         (StatusCode::FORBIDDEN, "this form was sent by another site\n").into_response()
     } else {
-        let answered = async {
+        let routed = async {
             let Ok(response) = pages.oneshot(request).await;
             response
         };
-        let too_long = |_| {
+        let timeout_response = |_| {
             let text = "the request took too long: try again later\n";
             (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
         };
-        tokio::time::timeout(RESPONSE_TIMEOUT, answered).await.unwrap_or_else(too_long)
+        tokio::time::timeout(RESPONSE_TIMEOUT, routed).await.unwrap_or_else(timeout_response)
     };
     let has_scripts = response.extensions().get::<AllowScripts>().is_some();
     let headers = response.headers_mut();
@@ -181,9 +182,9 @@ async fn handle_request(request: Request, pages: Router) -> Response {
 /// Whether `Sec-Fetch-Site` marks a state-changing request as cross-origin. Such requests are rejected regardless of
 /// their credentials.
 fn is_sent_by_another_site(method: &Method, headers: &HeaderMap) -> bool {
-    let from = headers.get("sec-fetch-site").map(HeaderValue::as_bytes);
+    let fetch_site = headers.get("sec-fetch-site").map(HeaderValue::as_bytes);
     !matches!(*method, Method::GET | Method::HEAD)
-        && from.is_some_and(|from| !matches!(from, b"same-origin" | b"none"))
+        && fetch_site.is_some_and(|fetch_site| !matches!(fetch_site, b"same-origin" | b"none"))
 }
 
 #[cfg(test)]

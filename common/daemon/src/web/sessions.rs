@@ -26,7 +26,7 @@ const LIFETIME: Duration = Duration::from_secs(8 * 3600);
 pub struct Sessions<T> {
     cookie: Cookie,
     /// Keyed by the hash of the secret, so that lookup timing reveals nothing about stored secrets.
-    all: Mutex<BTreeMap<[u8; 32], StoredSession<T>>>,
+    by_secret_hash: Mutex<BTreeMap<[u8; 32], StoredSession<T>>>,
 }
 
 struct StoredSession<T> {
@@ -63,7 +63,7 @@ impl<T: Clone + Send> Sessions<T> {
     /// Creates an empty session store. `is_secure` means that browsers connect only over TLS, which may end at a proxy.
     /// Sites on one host need different cookie names, because cookies are not scoped by port.
     pub fn new(cookie: &str, is_secure: bool) -> Self {
-        Self { cookie: Cookie::new(cookie, "Strict", is_secure), all: Mutex::default() }
+        Self { cookie: Cookie::new(cookie, "Strict", is_secure), by_secret_hash: Mutex::default() }
     }
 
     /// Returns the session that a request's cookie identifies.
@@ -116,7 +116,7 @@ impl<T: Clone + Send> Sessions<T> {
     }
 
     fn open_with(&self, user: T, now: Instant, page: Response) -> Result<Response, String> {
-        let (secret, form_token) = (random()?, random()?);
+        let (secret, form_token) = (random_hex_secret()?, random_hex_secret()?);
         let stored =
             StoredSession { session: Session { user, form_token }, expires_at: now + LIFETIME };
         let mut all = self.lock();
@@ -138,7 +138,7 @@ impl<T: Clone + Send> Sessions<T> {
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<[u8; 32], StoredSession<T>>> {
         // A panic in another thread does not invalidate the sessions.
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_secret_hash.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -170,13 +170,13 @@ impl<T> Session<T> {
         let body = to_bytes(body, max_bytes).await.map_err(|_| StatusCode::PAYLOAD_TOO_LARGE)?;
         let form = || Request::from_parts(parts.clone(), Body::from(body.clone()));
         match Form::<CsrfForm>::from_request(form(), &()).await {
-            Ok(Form(signed)) if self.has_form_token(&signed.token) => Ok(form()),
+            Ok(Form(csrf_form)) if self.has_form_token(&csrf_form.token) => Ok(form()),
             _ => Err(StatusCode::FORBIDDEN),
         }
     }
 }
 
-fn random() -> Result<String, String> {
+fn random_hex_secret() -> Result<String, String> {
     let mut bytes = [0; 32];
     aws_lc_rs::rand::fill(&mut bytes)
         .map_err(|_| "the random number generator failed".to_owned())?;
@@ -196,13 +196,13 @@ mod tests {
 
     use super::*;
 
-    fn set_cookie_header(answer: &Response) -> &str {
-        answer.headers()[SET_COOKIE].to_str().unwrap()
+    fn set_cookie_header(response: &Response) -> &str {
+        response.headers()[SET_COOKIE].to_str().unwrap()
     }
 
     /// Returns the headers that a browser sends after receiving this response.
-    fn with_cookie(answer: &Response) -> HeaderMap {
-        let cookie = set_cookie_header(answer).split(';').next().unwrap();
+    fn with_cookie(response: &Response) -> HeaderMap {
+        let cookie = set_cookie_header(response).split(';').next().unwrap();
         let line = format!("other=1; {cookie}; last=2");
         HeaderMap::from_iter([(COOKIE, HeaderValue::from_str(&line).unwrap())])
     }
@@ -220,8 +220,8 @@ mod tests {
         let user = |headers: &HeaderMap, at| sessions.find_at(headers, at).map(|found| found.user);
         assert_eq!((user(&ada, now), user(&bob, now)), (Some("ada"), Some("bob")));
         assert_eq!(user(&HeaderMap::new(), now), None);
-        let gone = sessions.sign_out(&ada);
-        assert!(set_cookie_header(&gone).starts_with("desk=; Max-Age=0;"));
+        let sign_out_response = sessions.sign_out(&ada);
+        assert!(set_cookie_header(&sign_out_response).starts_with("desk=; Max-Age=0;"));
         assert_eq!((user(&ada, now), user(&bob, now)), (None, Some("bob")));
         assert_eq!(user(&bob, now + LIFETIME), None);
     }
@@ -258,14 +258,14 @@ mod tests {
             request.body(Body::from(body)).unwrap()
         };
         let kind = "application/x-www-form-urlencoded";
-        let own = format!("words=a+b&token={}", ada.form_token);
-        let checked = ada.check(form(kind, own.clone())).await.unwrap();
+        let valid_body = format!("words=a+b&token={}", ada.form_token);
+        let checked = ada.check(form(kind, valid_body.clone())).await.unwrap();
         let body = to_bytes(checked.into_body(), MAX_BODY_BYTES).await.unwrap();
-        assert_eq!(body, own.as_bytes(), "it goes on as it came");
+        assert_eq!(body, valid_body.as_bytes(), "the request body is passed on unchanged");
         for (kind, body, refused) in [
             (kind, format!("token={}", eve.form_token), StatusCode::FORBIDDEN),
             (kind, "words=a".to_owned(), StatusCode::FORBIDDEN),
-            ("text/plain", own, StatusCode::FORBIDDEN),
+            ("text/plain", valid_body, StatusCode::FORBIDDEN),
             (kind, "a".repeat(MAX_BODY_BYTES + 1), StatusCode::PAYLOAD_TOO_LARGE),
         ] {
             assert_eq!(ada.check(form(kind, body)).await.err(), Some(refused), "{kind}");

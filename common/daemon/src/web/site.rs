@@ -1,4 +1,5 @@
-//! Checks the settings of a site: pages that other machines can reach need TLS, and links need a safe address.
+//! Validates a web server's settings: a non-loopback listener needs TLS, and the base URL must use HTTPS or a loopback
+//! host.
 
 use std::net::SocketAddr;
 
@@ -12,7 +13,7 @@ const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
 /// configured.
 ///
 /// # Errors
-/// The first mistake, beginning with the name of its setting.
+/// If a value is invalid. The message starts with the setting's name.
 pub fn check_site(
     listen: SocketAddr,
     tls_files: (bool, bool),
@@ -24,7 +25,7 @@ pub fn check_site(
         (false, false) if !listen.ip().is_loopback() => {
             return Err(format!(
                 "listen: {listen} can be reached from other machines: give `certificate` and `key`, or listen on \
-                     127.0.0.1 with a proxy in front that has them"
+                 127.0.0.1 with a proxy in front that terminates TLS"
             ));
         }
         _ => {}
@@ -43,7 +44,7 @@ fn check_address(address: &str) -> Result<(), String> {
         let rest = LOOPBACK_HOSTS.iter().find_map(|name| text.strip_prefix(name));
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
     };
-    let expected_form = "scheme and host alone, as in https://portal.example.gov";
+    let expected_form = "give the scheme and host alone, as in https://portal.example.gov";
     match (address.strip_prefix("https://"), address.strip_prefix("http://")) {
         _ if address.len() > MAX_ADDRESS_CHARS => Err(expected_form.into()),
         (Some(host), _) if is_host(host) => Ok(()),

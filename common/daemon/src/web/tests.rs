@@ -41,10 +41,10 @@ async fn responses_have_security_headers_and_requests_have_size_limits() {
         send_request(TcpStream::connect(address).await.unwrap(), request).await
     };
     let get = async |path: &str| send(&format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n")).await;
-    let (hello, none) = (get("/").await, get("/none").await);
+    let (hello, not_found) = (get("/").await, get("/none").await);
     assert!(hello.starts_with("HTTP/1.1 200") && hello.ends_with("<p>hello</p>"), "{hello}");
-    assert!(none.starts_with("HTTP/1.1 404"), "{none}");
-    for answer in [&hello, &none] {
+    assert!(not_found.starts_with("HTTP/1.1 404"), "{not_found}");
+    for answer in [&hello, &not_found] {
         for header in [
             "content-security-policy: default-src 'none'; style-src 'self'; img-src 'self'; \
              form-action 'self'; frame-ancestors 'none'; base-uri 'none'\r\n",
@@ -61,9 +61,10 @@ async fn responses_have_security_headers_and_requests_have_size_limits() {
     let cacheable = get("/kept").await;
     assert!(cacheable.contains("max-age=60") && !cacheable.contains("no-store"), "{cacheable}");
 
-    let form = async |length: usize, more: &str| {
-        let head =
-            format!("POST /form HTTP/1.1\r\nhost: x\r\ncontent-length: {length}\r\n{more}\r\n");
+    let form = async |length: usize, extra_headers: &str| {
+        let head = format!(
+            "POST /form HTTP/1.1\r\nhost: x\r\ncontent-length: {length}\r\n{extra_headers}\r\n"
+        );
         send(&(head + &"a".repeat(length))).await
     };
     assert!(form(MAX_BODY_BYTES, "").await.ends_with(&MAX_BODY_BYTES.to_string()));
@@ -71,7 +72,10 @@ async fn responses_have_security_headers_and_requests_have_size_limits() {
     assert!(form(1, "sec-fetch-site: same-origin\r\n").await.starts_with("HTTP/1.1 200"));
     assert!(form(1, "sec-fetch-site: cross-site\r\n").await.starts_with("HTTP/1.1 403"));
     let typed = "%E4%B8%AD".repeat(4000);
-    assert!(get(&format!("/?typed={typed}")).await.starts_with("HTTP/1.1 200"), "it has room");
+    assert!(
+        get(&format!("/?typed={typed}")).await.starts_with("HTTP/1.1 200"),
+        "a long form input fits in the URL"
+    );
     assert!(!get(&format!("/{}", "a".repeat(2 * MAX_HEADER_BYTES))).await.contains(" 200 "));
     assert!(!send("\x16\x03\x01 hello\r\n\r\n").await.contains(" 200 "));
 }

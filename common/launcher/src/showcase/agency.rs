@@ -13,8 +13,8 @@ const CARD: &str = include_str!("../../../../simulations/scenarios/demo/portal/c
 const NOT_COMMERCIAL: &str = "b6";
 
 /// Edits to the example policy. Small jobs and queries are approved automatically, even if a card has terms of use,
-/// because the demo's user has not requested access yet. Studies, and jobs that name agencies, need the data steward's
-/// approval.
+/// because the demo's user has not requested access yet. Studies, and jobs whose model provenance names the agencies,
+/// need the data steward's approval.
 const POLICY: [(&str, &str); 4] = [
     ("min_survivors = 5", "min_survivors = 4"),
     (
@@ -61,10 +61,17 @@ mod tests {
 
     #[test]
     fn each_card_names_its_agency_and_one_excludes_commercial_use() {
-        let (own, other) = (card("aa"), card(NOT_COMMERCIAL));
-        assert!(own.contains("Flights of AA from") && own.contains("data@aa.example"), "{own}");
-        assert!(!own.contains("NCU") && !own.contains("of UA"), "{own}");
-        assert!(other.contains("[\"NCU\"]") && other.contains("Flights of B6 from"), "{other}");
+        let (default_card, non_commercial_card) = (card("aa"), card(NOT_COMMERCIAL));
+        assert!(
+            default_card.contains("Flights of AA from") && default_card.contains("data@aa.example"),
+            "{default_card}"
+        );
+        assert!(!default_card.contains("NCU") && !default_card.contains("of UA"), "{default_card}");
+        assert!(
+            non_commercial_card.contains("[\"NCU\"]")
+                && non_commercial_card.contains("Flights of B6 from"),
+            "{non_commercial_card}"
+        );
     }
 
     #[test]

@@ -1,11 +1,11 @@
 //! A small interactive demo federation: five agencies with dataset cards, an answered query, a model, and a study that
 //! awaits one data steward's decision. The demos finish with it, and the web pages are tested against it.
 //!
-//! `agency.rs` defines the cards and policies, and `visit.rs` the interactive session. The job and other input files
+//! `agency.rs` defines the cards and policies, and `interactive.rs` the interactive session. The job and other input files
 //! are in `simulations/scenarios/demo/portal`.
 
 mod agency;
-mod visit;
+mod interactive;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,12 +16,12 @@ use anyhow::{Context, Result, ensure};
 use crate::aggregator::free_address;
 use crate::{Federation, Node, Person, Process, interrupt};
 
-pub use visit::visit;
+pub use interactive::visit;
 
 /// The five agencies with the largest tables, named as in the job file.
 pub const AGENCIES: [&str; 5] = ["ua", "b6", "ev", "dl", "aa"];
 
-/// The agency at which the study awaits a decision, and whose desk is running.
+/// The agency at which the study awaits a decision, and whose desk (the data steward's web interface) is running.
 pub const UNDECIDED_AGENCY: &str = "b6";
 
 const JOB: &str = include_str!("../../../../simulations/scenarios/demo/portal/delays.toml");
@@ -45,7 +45,7 @@ pub struct Showcase {
     /// Hash of the study.
     pub study: String,
     /// The one-time sign-in link for the desk of [`UNDECIDED_AGENCY`].
-    pub desk: String,
+    pub desk_link: String,
     _desk: Process,
 }
 
@@ -57,8 +57,8 @@ impl Showcase {
     /// If a process cannot be started. The error includes the end of its log.
     pub fn launch(programs: &Path, data: &Path, root: &Path) -> Result<Self> {
         let root = recreate_dir(root)?;
-        let pages = format!("[portal]\nlisten = \"{}\"\n\n[capacity]", free_address()?);
-        let (logs, changes) = (root.join("logs"), [("[capacity]", pages.as_str())]);
+        let portal_settings = format!("[portal]\nlisten = \"{}\"\n\n[capacity]", free_address()?);
+        let (logs, changes) = (root.join("logs"), [("[capacity]", portal_settings.as_str())]);
         let mut federation = Federation::launch(programs, &root, &logs, "reference", &changes)?;
         federation.enrol_all(&AGENCIES, |node| agency::set_up(node, data))?;
         federation.serve_nodes()?;
@@ -68,7 +68,7 @@ impl Showcase {
         // Run the query before the job, so that it does not wait for training rounds.
         ada.call(&["query", QUERY])?;
         let job = ada.call_for_id(&["job", "submit", &write_file(&root, "job.toml", JOB)?])?;
-        // The model's documents name the agencies, which no policy approves automatically.
+        // The model's provenance will name the agencies, so the job needs each data steward's explicit approval.
         let hash = wait_for_hash(&federation, &job)?;
         for node in &federation.nodes {
             wait_for_request(node, &hash)?;
@@ -84,7 +84,7 @@ impl Showcase {
         let undecided = undecided.context("the agency whose desk is open has not enrolled")?;
         wait_for_request(undecided, &study)?;
         let (process, desk) = undecided.open_desk()?;
-        Ok(Self { federation, ada, job, study, desk, _desk: process })
+        Ok(Self { federation, ada, job, study, desk_link: desk, _desk: process })
     }
 
     /// Creates a one-time portal sign-in link that is valid for an hour. `member` is a role and a name, as in
@@ -124,8 +124,9 @@ fn wait_for_cards(federation: &mut Federation) -> Result<()> {
     let start = Instant::now();
     loop {
         federation.expect_running()?;
-        let found = federation.aggregator.json(&["catalogue", "search"])?;
-        let cards = found.as_array().into_iter().flatten().filter(|one| one["card"].is_object());
+        let catalogue = federation.aggregator.json(&["catalogue", "search"])?;
+        let cards =
+            catalogue.as_array().into_iter().flatten().filter(|one| one["card"].is_object());
         if cards.count() == AGENCIES.len() {
             return Ok(());
         }
@@ -170,10 +171,10 @@ mod tests {
     #[test]
     fn demo_study_ends_in_the_future() {
         let study = until_next_year(STUDY);
-        let last = study.split_once("until = \"").unwrap().1;
-        let year: u64 = last.split_once('-').unwrap().0.parse().unwrap();
+        let end_date = study.split_once("until = \"").unwrap().1;
+        let year: u64 = end_date.split_once('-').unwrap().0.parse().unwrap();
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-        assert!(year > 1970 + now / 31_622_400, "{last}");
+        assert!(year > 1970 + now / 31_622_400, "{end_date}");
     }
 
     #[test]

@@ -24,18 +24,19 @@ pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
     let series = index_series(marks.iter());
     let widest =
         |text: fn(&Mark) -> &str| marks.iter().map(|mark| width(text(mark))).fold(0.0, f64::max);
-    let (names, figures) = (widest(name), widest(|mark| &mark.value_label).min(MAX_VALUE_WIDTH));
+    let (name_width, value_width) =
+        (widest(name), widest(|mark| &mark.value_label).min(MAX_VALUE_WIDTH));
     // In a narrow chart, or with long names, the name and value go above the bar.
-    let is_beside = canvas.width >= WIDE && names <= MAX_NAME_WIDTH;
-    let (left, right) = if is_beside {
-        (names + GAP, canvas.width - figures - GAP)
+    let labels_beside_bar = canvas.width >= WIDE && name_width <= MAX_NAME_WIDTH;
+    let (left, right) = if labels_beside_bar {
+        (name_width + GAP, canvas.width - value_width - GAP)
     } else {
         (1.0, canvas.width - 1.0)
     };
     let (low, high) = range(marks.iter()).unwrap_or_default();
     let values = chart.range.map_or((low.min(chart.origin), high.max(chart.origin)), padded);
     let x = Scale::new(values, (left, right));
-    let ticks = ticks(&x, if is_beside { 6 } else { 5 });
+    let ticks = ticks(&x, if labels_beside_bar { 6 } else { 5 });
 
     let mut heading = None;
     for mark in marks {
@@ -46,32 +47,32 @@ pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
             canvas.svg.text("strong", at, "start", &truncate_to_width(group, canvas.width));
         }
         heading = group;
-        let (class, shown) = (
+        let (class, value_label) = (
             if group.is_some() { "" } else { "strong" },
             truncate_to_width(&mark.value_label, MAX_VALUE_WIDTH),
         );
-        let baseline = if is_beside {
+        let baseline = if labels_beside_bar {
             let baseline = canvas.top + ROW_HEIGHT / 2.0 + 4.5;
             canvas.svg.text(
                 class,
-                (names, baseline),
+                (name_width, baseline),
                 "end",
                 &truncate_to_width(name(mark), MAX_NAME_WIDTH),
             );
             baseline
         } else {
             canvas.top += LINE_HEIGHT;
-            let room = canvas.width - width(&shown) - GAP;
+            let available_width = canvas.width - width(&value_label) - GAP;
             canvas.svg.text(
                 class,
                 (0.0, canvas.top),
                 "start",
-                &truncate_to_width(name(mark), room),
+                &truncate_to_width(name(mark), available_width),
             );
             canvas.top
         };
-        let class = if mark.number().is_some() { "strong" } else { "" };
-        canvas.svg.text(class, (canvas.width, baseline), "end", &shown);
+        let class = if mark.plottable_value().is_some() { "strong" } else { "" };
+        canvas.svg.text(class, (canvas.width, baseline), "end", &value_label);
         let (top, bottom) = (canvas.top, canvas.top + ROW_HEIGHT);
         for (tick, _) in &ticks {
             canvas.svg.line("grid", (x.at(*tick), top + 2.0), (x.at(*tick), bottom - 2.0));
@@ -79,7 +80,7 @@ pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
         if let Some(at) = origin.map(|origin| x.at(origin)) {
             canvas.svg.line("zero", (at, top + 2.0), (at, bottom - 2.0));
         }
-        // More series than colours would give one colour two meanings.
+        // With more series than colours, use one colour for all, because a reused colour would be ambiguous.
         let colour = series.get(mark.series.as_str()).filter(|_| series.len() <= COLOURS);
         let colour = if mark.is_highlighted { 1 } else { colour.copied().unwrap_or(0) };
         draw_bar(&mut canvas.svg, (&x, origin), top + ROW_HEIGHT / 2.0, mark, colour);
@@ -104,15 +105,15 @@ fn draw_bar(
     mark: &Mark,
     colour: usize,
 ) {
-    let mut between = |class: &str, (low, high): (f64, f64)| {
+    let mut draw_span = |class: &str, (low, high): (f64, f64)| {
         let size = ((x.at(high) - x.at(low)).max(1.5), BAR_HEIGHT);
         svg.rect(class, (x.at(low), middle - BAR_HEIGHT / 2.0), size, 3.0, &mark.describe());
     };
-    match (mark.number(), mark.ends()) {
+    match (mark.plottable_value(), mark.plottable_interval()) {
         (Some(value), ends) => {
             match origin {
                 Some(from) => {
-                    between(&format!("bar c{colour}"), (value.min(from), value.max(from)))
+                    draw_span(&format!("bar c{colour}"), (value.min(from), value.max(from)))
                 }
                 None => {
                     svg.dot(&format!("dot c{colour}"), (x.at(value), middle), 5.0, &mark.describe())
@@ -125,7 +126,7 @@ fn draw_bar(
             }
         }
         // Only bounds are known, so draw an outline.
-        (None, Some(ends)) => between("bound", ends),
+        (None, Some(ends)) => draw_span("bound", ends),
         (None, None) => {}
     }
 }

@@ -33,11 +33,11 @@ pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
         |value: f64| chart.range.is_none_or(|(low, high)| (low..=high).contains(&value));
     let is_plotted = |mark: &&Mark| mark.point().is_some_and(|(_, value)| is_in_range(value));
     let (plotted, omitted): (Vec<&Mark>, Vec<&Mark>) = chart.marks.iter().partition(is_plotted);
-    let numbers = index_series(plotted.iter().copied());
-    let mut series: Vec<Vec<Point<'_>>> = numbers.iter().map(|_| Vec::new()).collect();
+    let series_indices = index_series(plotted.iter().copied());
+    let mut series: Vec<Vec<Point<'_>>> = series_indices.iter().map(|_| Vec::new()).collect();
     for mark in plotted {
         let series_points =
-            numbers.get(mark.series.as_str()).and_then(|number| series.get_mut(*number));
+            series_indices.get(mark.series.as_str()).and_then(|number| series.get_mut(*number));
         if let (Some(series_points), Some((place, value))) = (series_points, mark.point()) {
             series_points.push(Point { place, value, mark });
         }
@@ -45,42 +45,43 @@ pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
     series.truncate(MAX_PANELS * COLOURS);
     series.iter_mut().for_each(|series_points| series_points.sort_by_key(|point| point.place.rank));
     let points = || series.iter().flatten();
-    let mut places: Vec<(f64, &str)> =
+    let mut x_positions: Vec<(f64, &str)> =
         points().map(|point| (point.place.at, &*point.mark.group)).collect();
-    places.sort_by(|a, b| a.0.total_cmp(&b.0));
-    places.dedup_by_key(|(at, _)| *at);
+    x_positions.sort_by(|a, b| a.0.total_cmp(&b.0));
+    x_positions.dedup_by_key(|(at, _)| *at);
     // All panels have one scale.
     let all = range(points().map(|point| point.mark).chain(&chart.reference_lines));
     let values = padded(chart.range.or(all).unwrap_or_default());
     let panels = series.len().div_ceil(COLOURS).max(1);
     for panel in series.chunks(series.len().div_ceil(panels).max(1)) {
         draw_legend(canvas, panel);
-        draw_panel(canvas, chart, panel, &places, values);
+        draw_panel(canvas, chart, panel, &x_positions, values);
         canvas.top += LINE_HEIGHT;
         let at = (canvas.width / 2.0, canvas.top - 6.0);
         canvas.svg.text("", at, "middle", &truncate_to_width(&chart.axis, canvas.width));
         canvas.top += 6.0;
     }
     if canvas.width < WIDE && !chart.reference_lines.is_empty() {
-        let levels: Vec<String> = chart.reference_lines.iter().map(Mark::describe).collect();
-        canvas.paragraph("", &format!("Dashed: {}.", levels.join("; ")));
+        let reference_lines: Vec<String> =
+            chart.reference_lines.iter().map(Mark::describe).collect();
+        canvas.paragraph("", &format!("Dashed: {}.", reference_lines.join("; ")));
     }
-    if numbers.len() > series.len() {
-        let (drawn, all) = (series.len(), numbers.len());
+    if series_indices.len() > series.len() {
+        let (drawn, all) = (series.len(), series_indices.len());
         canvas.paragraph("", &format!("The first {drawn} of {all} lines are drawn."));
     }
     if !omitted.is_empty() {
-        let mut named: Vec<String> =
+        let mut omission_texts: Vec<String> =
             omitted.iter().take(MAX_LISTED_OMISSIONS).map(|m| m.describe()).collect();
-        named.extend(
+        omission_texts.extend(
             (omitted.len() > MAX_LISTED_OMISSIONS)
                 .then(|| format!("{} more", omitted.len() - MAX_LISTED_OMISSIONS)),
         );
-        canvas.paragraph("", &format!("Not drawn: {}.", named.join("; ")));
+        canvas.paragraph("", &format!("Not drawn: {}.", omission_texts.join("; ")));
     }
 }
 
-/// The names of these series, each after a sample of its line.
+/// Draws the legend: a sample of each series' line, followed by its name.
 fn draw_legend(canvas: &mut Canvas, panel: &[Vec<Point<'_>>]) {
     let mut left = canvas.width;
     for (colour, series_points) in panel.iter().enumerate() {
@@ -108,28 +109,28 @@ fn draw_legend(canvas: &mut Canvas, panel: &[Vec<Point<'_>>]) {
     }
 }
 
-/// Draws one panel with its axes. `places` lists the positions and labels of all panels, in order.
+/// Draws one panel with its axes. `x_positions` lists the positions and labels of all panels, in order.
 fn draw_panel(
     canvas: &mut Canvas,
     chart: &Chart,
     panel: &[Vec<Point<'_>>],
-    places: &[(f64, &str)],
+    x_positions: &[(f64, &str)],
     values: (f64, f64),
 ) {
     let top = canvas.top + 10.0;
     let bottom = top + if canvas.width >= WIDE { 250.0 } else { 190.0 };
     let y = Scale::new(values, (bottom, top));
-    let heights = ticks(&y, 5);
-    let left = heights.iter().map(|(_, text)| width(text)).fold(0.0, f64::max) + 8.0;
+    let y_ticks = ticks(&y, 5);
+    let left = y_ticks.iter().map(|(_, text)| width(text)).fold(0.0, f64::max) + 8.0;
     let right = draw_reference_lines(canvas, &chart.reference_lines, &y, left);
-    for (tick, text) in &heights {
+    for (tick, text) in &y_ticks {
         let (class, at) = (if *tick == 0.0 { "zero" } else { "grid" }, y.at(*tick));
         canvas.svg.line(class, (left, at), (right, at));
         canvas.svg.text("", (left - 8.0, at + 4.5), "end", text);
     }
-    let ends = places.first().zip(places.last()).map(|(first, last)| (first.0, last.0));
+    let ends = x_positions.first().zip(x_positions.last()).map(|(first, last)| (first.0, last.0));
     let x = Scale::new(ends.unwrap_or_default(), (left + 12.0, right - 12.0));
-    let spacing = (right - left - 24.0) / places.len().saturating_sub(1).max(1) as f64;
+    let spacing = (right - left - 24.0) / x_positions.len().saturating_sub(1).max(1) as f64;
     let runs = panel.iter().enumerate().flat_map(|(colour, series_points)| {
         series_points
             .chunk_by(|a, b| a.place.rank + 1 == b.place.rank)
@@ -155,25 +156,30 @@ fn draw_panel(
     }
     // Leave a gap, because a wide first label extends under the lowest tick label.
     canvas.top = bottom + 4.0;
-    let widest = places.iter().map(|(_, name)| width(name)).fold(0.0, f64::max);
-    // Names at the edges move inwards, by up to half their width.
+    let widest = x_positions.iter().map(|(_, name)| width(name)).fold(0.0, f64::max);
+    // Allow 1.5 label widths per label, because labels at the edges shift inwards by up to half their width.
     let label_stride = ((1.5 * widest + 6.0) / spacing).ceil().max(1.0) as usize;
-    let named: Vec<(f64, String)> = if chart.has_numeric_axis {
+    let x_ticks: Vec<(f64, String)> = if chart.has_numeric_axis {
         ticks(&x, if canvas.width >= WIDE { 10 } else { 5 })
     } else {
-        places.iter().step_by(label_stride).map(|(at, name)| (*at, (*name).into())).collect()
+        x_positions.iter().step_by(label_stride).map(|(at, name)| (*at, (*name).into())).collect()
     };
-    for (at, _) in &named {
+    for (at, _) in &x_ticks {
         canvas.svg.line("zero", (x.at(*at), bottom), (x.at(*at), bottom + 4.0));
     }
     canvas.svg.line("axis", (left, bottom), (right, bottom));
-    canvas.axis(named.iter().map(|(at, name)| (x.at(*at), name.as_str())));
+    canvas.axis(x_ticks.iter().map(|(at, name)| (x.at(*at), name.as_str())));
 }
 
 /// Draws dashed reference lines, labelled in the right margin of a wide chart. Returns the left edge of that margin.
-fn draw_reference_lines(canvas: &mut Canvas, levels: &[Mark], y: &Scale, left: f64) -> f64 {
-    let named = levels.iter().filter(|_| canvas.width >= WIDE);
-    let names: Vec<String> = named
+fn draw_reference_lines(
+    canvas: &mut Canvas,
+    reference_lines: &[Mark],
+    y: &Scale,
+    left: f64,
+) -> f64 {
+    let labelled_lines = reference_lines.iter().filter(|_| canvas.width >= WIDE);
+    let names: Vec<String> = labelled_lines
         .map(|level| {
             truncate_to_width(
                 &format!("{} {}", level.value_label, level.group),
@@ -182,7 +188,8 @@ fn draw_reference_lines(canvas: &mut Canvas, levels: &[Mark], y: &Scale, left: f
         })
         .collect();
     let right = canvas.width - names.iter().map(|name| width(name) + 8.0).fold(0.0, f64::max);
-    let heights: Vec<f64> = levels.iter().map(|one| y.at(one.number().unwrap_or(0.0))).collect();
+    let heights: Vec<f64> =
+        reference_lines.iter().map(|one| y.at(one.plottable_value().unwrap_or(0.0))).collect();
     heights.iter().for_each(|at| canvas.svg.line("bound", (left, *at), (right, *at)));
     for (name, at) in names.iter().zip(spread(&heights, LINE_HEIGHT)) {
         canvas.svg.text("", (right + 8.0, at + 4.5), "start", name);
@@ -192,19 +199,19 @@ fn draw_reference_lines(canvas: &mut Canvas, levels: &[Mark], y: &Scale, left: f
 
 /// Draws the intervals of consecutive points as a band, and that of an isolated point as a whisker.
 fn draw_band(svg: &mut Svg, (x, y): (&Scale, &Scale), colour: usize, run: &[Point<'_>]) {
-    if run.iter().all(|point| point.mark.ends().is_none()) {
+    if run.iter().all(|point| point.mark.plottable_interval().is_none()) {
         return;
     }
     let ends = |point: &Point<'_>| {
-        let (low, high) = point.mark.ends().unwrap_or((point.value, point.value));
+        let (low, high) = point.mark.plottable_interval().unwrap_or((point.value, point.value));
         ((x.at(point.place.at), y.at(low)), (x.at(point.place.at), y.at(high)))
     };
     let (lower, upper): (Vec<_>, Vec<_>) = run.iter().map(ends).unzip();
     match (&lower[..], &upper[..]) {
         ([low], [high]) => svg.line(&format!("whisker c{colour}"), *low, *high),
         _ => {
-            let around: Vec<_> = upper.iter().chain(lower.iter().rev()).copied().collect();
-            svg.curve(&format!("band c{colour}"), &around);
+            let outline: Vec<_> = upper.iter().chain(lower.iter().rev()).copied().collect();
+            svg.curve(&format!("band c{colour}"), &outline);
         }
     }
 }

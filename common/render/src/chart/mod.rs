@@ -98,12 +98,12 @@ impl Chart {
 
     /// Adds a line through these marks, each at its position on the axis.
     pub fn line(&mut self, series: &str, points: impl IntoIterator<Item = (f64, Mark)>) {
-        let placed = |(rank, (at, mark)): (usize, (f64, Mark))| Mark {
+        let with_position = |(rank, (at, mark)): (usize, (f64, Mark))| Mark {
             series: series.to_owned(),
             position: Some(AxisPosition { rank, at }),
             ..mark
         };
-        self.marks.extend(points.into_iter().enumerate().map(placed));
+        self.marks.extend(points.into_iter().enumerate().map(with_position));
     }
 
     /// Renders the chart as HTML, or an empty string if it has no data. `id` must be unique on the page.
@@ -112,13 +112,13 @@ impl Chart {
             return String::new();
         }
         let (title, description) = (clean(&self.title), self.description());
-        let drawn = |(class, width): (&str, f64)| {
+        let render_at_width = |(class, width): (&str, f64)| {
             let mut canvas = Canvas::new(width);
             self.draw(&mut canvas);
             let (class, id) = (format!("fit {class}"), format!("{id}-{class}"));
             canvas.finish().finish(&class, &id, &title, &description)
         };
-        [("wide", WIDE), ("narrow", NARROW)].map(drawn).concat()
+        [("wide", WIDE), ("narrow", NARROW)].map(render_at_width).concat()
     }
 
     /// Renders a standalone SVG file, with the title above the chart and the paragraphs `below` under it.
@@ -133,7 +133,7 @@ impl Chart {
         canvas.finish().standalone(&clean(&self.title), &self.description(), PICTURE_STYLE)
     }
 
-    /// Whether no mark has a number.
+    /// Whether no mark has a value or interval that can be plotted.
     pub fn is_empty(&self) -> bool {
         range(self.marks.iter()).is_none()
     }
@@ -151,10 +151,11 @@ impl Chart {
         if self.marks.len() <= MAX_DESCRIBED_MARKS {
             return self.marks.iter().map(Mark::describe).collect::<Vec<_>>().join("; ") + ".";
         }
-        let known = || self.marks.iter().filter_map(|mark| Some((mark.number()?, mark)));
+        let marks_with_values =
+            || self.marks.iter().filter_map(|mark| Some((mark.plottable_value()?, mark)));
         let ends = [
-            ("Lowest", known().min_by(|a, b| a.0.total_cmp(&b.0))),
-            ("Highest", known().max_by(|a, b| a.0.total_cmp(&b.0))),
+            ("Lowest", marks_with_values().min_by(|a, b| a.0.total_cmp(&b.0))),
+            ("Highest", marks_with_values().max_by(|a, b| a.0.total_cmp(&b.0))),
         ];
         let mut text = format!("{} groups.", self.marks.len());
         for (end, found) in ends {
@@ -167,30 +168,35 @@ impl Chart {
 impl Mark {
     /// Creates a mark whose label has `decimals` decimal places.
     pub fn new(group: impl Into<String>, value: f64, decimals: usize) -> Self {
-        let shown = format!("{value:.decimals$}");
-        Self { group: group.into(), value: Some(value), value_label: shown, ..Self::default() }
+        let value_label = format!("{value:.decimals$}");
+        Self {
+            group: group.into(),
+            value: Some(value),
+            value_label: value_label,
+            ..Self::default()
+        }
     }
 
-    /// Adds an interval whose label starts with `words`.
+    /// Adds an interval whose label starts with `prefix`.
     #[must_use]
-    pub fn with_interval(self, words: &str, (low, high): (f64, f64)) -> Self {
-        let interval = format!("{words} {low:.3} to {high:.3}");
+    pub fn with_interval(self, prefix: &str, (low, high): (f64, f64)) -> Self {
+        let interval = format!("{prefix} {low:.3} to {high:.3}");
         Self { bounds: Some((low, high)), interval_label: interval, ..self }
     }
 
     /// Returns the value, if it can be plotted.
-    fn number(&self) -> Option<f64> {
+    fn plottable_value(&self) -> Option<f64> {
         self.value.filter(|value| value.abs() < MAX_MAGNITUDE)
     }
 
     /// Returns the interval, if it can be plotted.
-    fn ends(&self) -> Option<(f64, f64)> {
+    fn plottable_interval(&self) -> Option<(f64, f64)> {
         self.bounds.filter(|(low, high)| low.abs() < MAX_MAGNITUDE && high.abs() < MAX_MAGNITUDE)
     }
 
     /// Returns the position and value, if the mark belongs on a line.
     fn point(&self) -> Option<(AxisPosition, f64)> {
-        self.position.filter(|place| place.at.abs() < MAX_MAGNITUDE).zip(self.number())
+        self.position.filter(|place| place.at.abs() < MAX_MAGNITUDE).zip(self.plottable_value())
     }
 
     fn describe(&self) -> String {
@@ -237,7 +243,9 @@ impl Canvas {
 /// Returns the minimum and maximum of all values and intervals.
 fn range<'a>(marks: impl Iterator<Item = &'a Mark>) -> Option<(f64, f64)> {
     let numbers = marks.flat_map(|mark| {
-        mark.number().into_iter().chain(mark.ends().into_iter().flat_map(<[f64; 2]>::from))
+        mark.plottable_value()
+            .into_iter()
+            .chain(mark.plottable_interval().into_iter().flat_map(<[f64; 2]>::from))
     });
     numbers.map(|number| (number, number)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
 }
@@ -245,8 +253,8 @@ fn range<'a>(marks: impl Iterator<Item = &'a Mark>) -> Option<(f64, f64)> {
 /// Pads a value range, and extends it to zero if zero is near.
 fn padded((low, high): (f64, f64)) -> (f64, f64) {
     let pad = if high > low { (high - low) * 0.06 } else { high.abs().max(1.0) * 0.06 };
-    let is_near = low >= 0.0 && low <= high / 2.0;
-    (if is_near { 0.0 } else { low - pad }, high + pad)
+    let is_near_zero = low >= 0.0 && low <= high / 2.0;
+    (if is_near_zero { 0.0 } else { low - pad }, high + pad)
 }
 
 /// Numbers the series in order of first appearance.

@@ -23,7 +23,7 @@ fn chart(marks: impl IntoIterator<Item = Mark>) -> Chart {
 }
 
 /// Returns a numeric attribute of every element that starts with `element`.
-fn numbers(svg: &str, element: &str, attribute: &str) -> Vec<f64> {
+fn attribute_values(svg: &str, element: &str, attribute: &str) -> Vec<f64> {
     let value = |rest: &str| {
         let after = rest.split(&format!(" {attribute}=\"")).nth(1).unwrap();
         after.split('"').next().unwrap().parse().unwrap()
@@ -32,31 +32,39 @@ fn numbers(svg: &str, element: &str, attribute: &str) -> Vec<f64> {
 }
 
 #[test]
-fn bars_are_as_long_as_their_figures_on_either_side_of_zero() {
+fn bar_lengths_are_proportional_to_positive_and_negative_values() {
     let svg = chart([mark("up", 20.0), mark("down", -10.0)]).to_svg_file(&[]);
-    let [x, lengths] = ["x", "width"].map(|name| numbers(&svg, "<rect class=\"bar", name));
-    let zero = numbers(&svg, "<line class=\"zero", "x1")[0];
+    let [x, lengths] = ["x", "width"].map(|name| attribute_values(&svg, "<rect class=\"bar", name));
+    let zero = attribute_values(&svg, "<line class=\"zero", "x1")[0];
     assert!((x[0] - zero).abs() < 0.1 && (x[1] + lengths[1] - zero).abs() < 0.1, "{svg}");
     assert!((lengths[0] / lengths[1] - 2.0).abs() < 0.01, "{lengths:?}");
-    let [from, to] = ["x1", "x2"].map(|name| numbers(&svg, "<line class=\"reach", name)[0]);
-    let unit = lengths[0] / 20.0;
-    assert!((from - zero - 19.0 * unit).abs() < 0.2 && (to - zero - 21.0 * unit).abs() < 0.2);
+    let [from, to] =
+        ["x1", "x2"].map(|name| attribute_values(&svg, "<line class=\"reach", name)[0]);
+    let pixels_per_unit = lengths[0] / 20.0;
+    assert!(
+        (from - zero - 19.0 * pixels_per_unit).abs() < 0.2
+            && (to - zero - 21.0 * pixels_per_unit).abs() < 0.2
+    );
     assert!(svg.contains("<desc>up: 20, give or take 1; down: -10, give or take 1.</desc>"));
 }
 
 #[test]
-fn a_figure_that_is_not_given_has_no_bar() {
-    let none = |within, shown: &str| Mark {
+fn mark_without_a_value_has_no_bar() {
+    let mark_without_value = |within, shown: &str| Mark {
         group: "rare".into(),
         bounds: within,
         value_label: shown.into(),
         ..Mark::default()
     };
-    let marks = [mark("a", 500.0), none(Some((0.0, 116.0)), "fewer than 116"), none(None, "none")];
+    let marks = [
+        mark("a", 500.0),
+        mark_without_value(Some((0.0, 116.0)), "fewer than 116"),
+        mark_without_value(None, "none"),
+    ];
     let svg = chart(marks).to_svg_file(&[]);
     assert_eq!((svg.matches("class=\"bar").count(), svg.matches("class=\"bound").count()), (1, 1));
     assert!(svg.contains(">fewer than 116</text>") && svg.contains(">none</text>"), "{svg}");
-    assert_eq!(chart([none(None, "none")]).html("a") + &chart([]).html("a"), "");
+    assert_eq!(chart([mark_without_value(None, "none")]).html("a") + &chart([]).html("a"), "");
 }
 
 #[test]
@@ -93,9 +101,9 @@ fn a_line_breaks_where_a_group_is_missing() {
     let svg = chart(marks.into_iter().chain([mark("(other)", 9.0)])).to_svg_file(&[]);
     let count = |class: &str| svg.matches(&format!("class=\"{class} c0")).count();
     assert_eq!(["line", "band", "whisker", "dot"].map(count), [3, 2, 1, 6], "{svg}");
-    let [x, y] = ["cx", "cy"].map(|name| numbers(&svg, "<circle", name));
+    let [x, y] = ["cx", "cy"].map(|name| attribute_values(&svg, "<circle", name));
     assert!(x.is_sorted() && ((x[3] - x[2]) / (x[1] - x[0]) - 2.0).abs() < 0.01, "{x:?}");
-    let zero = numbers(&svg, "<line class=\"zero", "y1")[0];
+    let zero = attribute_values(&svg, "<line class=\"zero", "y1")[0];
     assert!(y[2] < y[1] && y[0] < zero && zero < y[3], "{y:?}, {zero}");
     assert!(svg.contains("Not drawn: (other): 9, give or take 1."), "{svg}");
 }
@@ -105,7 +113,7 @@ fn bars_start_at_the_origin_and_become_dots_with_a_range() {
     let marks =
         || [Mark::new("a", 0.7, 1), Mark { is_highlighted: true, ..Mark::new("b", 0.4, 1) }];
     let svg = Chart { origin: 0.5, ..chart(marks()) }.to_svg_file(&[]);
-    let lengths = numbers(&svg, "<rect class=\"bar", "width");
+    let lengths = attribute_values(&svg, "<rect class=\"bar", "width");
     assert!((lengths[0] / lengths[1] - 2.0).abs() < 0.01 && svg.contains("bar c1"), "{svg}");
     let many = marks().into_iter().cycle().take(50);
     let svg = Chart { range: Some((0.3, 0.8)), ..chart(many) }.to_svg_file(&[]);
@@ -127,7 +135,8 @@ fn reference_lines_are_labelled_and_clipped_points_listed() {
     let (wide, narrow) = page.split_once("fit narrow").unwrap();
     assert!(wide.contains(">0.80 best</text>") && narrow.contains("Dashed: best: 0.80."), "{page}");
     assert!(wide.contains("Not drawn: day 0: 0.1.") && wide.contains(">20</text>"), "{wide}");
-    let (level, dots) = (numbers(wide, "class=\"bound", "y1"), numbers(wide, "<circle", "cy"));
+    let (level, dots) =
+        (attribute_values(wide, "class=\"bound", "y1"), attribute_values(wide, "<circle", "cy"));
     assert!(dots.len() == 2 && dots[1] == level[0] && dots[0] > level[0], "{dots:?}, {level:?}");
 }
 
@@ -144,14 +153,14 @@ fn hostile_labels_and_extreme_values_stay_inside_the_chart() {
     for value in [0.0, -1e-9, 1e17, f64::NAN, f64::INFINITY, f64::MAX] {
         for place in [None, Some(AxisPosition { rank: 0, at: 0.0 })] {
             let (series, shown) = (hostile_text.clone(), hostile_text.clone());
-            let odd = Mark {
+            let hostile_mark = Mark {
                 series,
                 value_label: shown,
                 position: place,
                 bounds: None,
                 ..mark(&hostile_text, value)
             };
-            let marks = vec![odd, Mark { position: place, ..mark("plain", 0.0) }];
+            let marks = vec![hostile_mark, Mark { position: place, ..mark("plain", 0.0) }];
             let levels =
                 vec![Mark { value_label: hostile_text.clone(), ..mark(&hostile_text, value) }];
             let chart = Chart {
@@ -162,12 +171,19 @@ fn hostile_labels_and_extreme_values_stay_inside_the_chart() {
             let page = chart.html("a");
             let (wide, narrow) = page.split_once("fit narrow").unwrap();
             let file = chart.to_svg_file(std::slice::from_ref(&hostile_text));
-            for (svg, room) in [(wide, WIDE), (narrow, NARROW), (&file, WIDE)] {
-                for never in ["<script", "\u{0}", "\u{ffff}", "\u{202e}", "NaN", "\"inf"] {
-                    assert!(!svg.contains(never), "{never:?}: {svg}");
+            for (svg, chart_width) in [(wide, WIDE), (narrow, NARROW), (&file, WIDE)] {
+                for forbidden in ["<script", "\u{0}", "\u{ffff}", "\u{202e}", "NaN", "\"inf"] {
+                    assert!(!svg.contains(forbidden), "{forbidden:?}: {svg}");
                 }
-                assert!(svg.contains("\u{4e16}end</text>"), "the end of a name stays: {svg}");
-                assert!(numbers(svg, "<text", "x").iter().all(|x| (0.0..=room).contains(x)));
+                assert!(
+                    svg.contains("\u{4e16}end</text>"),
+                    "truncation keeps the end of a name: {svg}"
+                );
+                assert!(
+                    attribute_values(svg, "<text", "x")
+                        .iter()
+                        .all(|x| (0.0..=chart_width).contains(x))
+                );
             }
         }
     }

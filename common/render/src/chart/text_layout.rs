@@ -73,10 +73,10 @@ pub fn wrap_to_width(text: &str, max_width: f64) -> Vec<String> {
 pub fn ticks(scale: &Scale, count: usize) -> Vec<(f64, String)> {
     let (values, places) = (scale.ticks(count), scale.decimals(count));
     let largest = values.iter().fold(0.0, |largest: f64, value| largest.max(value.abs()));
-    let written = |value: f64| match largest {
+    let format_tick = |value: f64| match largest {
         _ if value == 0.0 => "0".to_owned(),
         1e-4..1e12 => format_thousands(format!("{value:.places$}")),
         _ => format!("{value:.2e}"),
     };
-    values.into_iter().map(|value| (value, written(value))).collect()
+    values.into_iter().map(|value| (value, format_tick(value))).collect()
 }

@@ -115,10 +115,10 @@ impl Reader<'_> {
     /// Skips `UTC`, `GMT` or `Z`, and returns whether it was present.
     pub(super) fn skip_utc_name(&mut self) -> bool {
         let names = [&b"UTC"[..], b"GMT", b"Z"];
-        let is = |name: &&&[u8]| {
+        let is_next = |name: &&&[u8]| {
             self.0.get(..name.len()).is_some_and(|start| start.eq_ignore_ascii_case(name))
         };
-        let length = names.iter().find(is).map_or(0, |name| name.len());
+        let length = names.iter().find(is_next).map_or(0, |name| name.len());
         self.0 = self.0.get(length..).unwrap_or_default();
         length > 0
     }
@@ -150,7 +150,7 @@ impl Reader<'_> {
     /// Whether nothing is left but the zone's name, as Java (`[Europe/Berlin]`) and browsers (` (CET)`) write it.
     fn only_zone_name_remains(&self) -> bool {
         let rest = self.0.trim_ascii();
-        let is_in = |first, last| rest.starts_with(&[first]) && rest.ends_with(&[last]);
-        rest.is_empty() || is_in(b'[', b']') || is_in(b'(', b')')
+        let is_enclosed_by = |first, last| rest.starts_with(&[first]) && rest.ends_with(&[last]);
+        rest.is_empty() || is_enclosed_by(b'[', b']') || is_enclosed_by(b'(', b')')
     }
 }

@@ -11,7 +11,7 @@ use std::fmt;
 pub use self::clock::parse_time_of_day;
 pub use self::pattern::Pattern;
 
-/// Seconds of a day.
+/// Number of seconds in a day.
 pub const SECONDS_PER_DAY: i64 = 86_400;
 
 /// A date with an optional time of day, without a time zone.
@@ -60,7 +60,9 @@ impl CivilDate {
         if !(1..=9999).contains(&year) || !(1..=length).contains(&day) {
             return None;
         }
-        // Years that begin in March, in cycles of 400 years.
+        // Count years from March, so that the leap day comes last. A 400-year cycle has 146,097 days, and 1970-01-01
+        // is 719,468 days after 0000-03-01. `(153 * m + 2) / 5` is the number of days in the first `m` months from
+        // March.
         let year = if month <= 2 { year - 1 } else { year };
         let (cycle, offset_in_cycle) = (year.div_euclid(400), year.rem_euclid(400));
         let day_of_year = (153 * i64::from((month + 9) % 12) + 2) / 5 + i64::from(day) - 1;
@@ -71,7 +73,7 @@ impl CivilDate {
         )
     }
 
-    /// Converts days since 1970-01-01 to a date.
+    /// Converts days since 1970-01-01 to a date. This is the inverse of `days`, which explains the constants.
     pub fn from_days(days: i64) -> Self {
         let shifted = days.saturating_add(719_468);
         let (cycle, offset_in_cycle) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
@@ -124,8 +126,8 @@ impl Moment {
     /// Returns the completed years until `other`, as for an age. The result is negative if `other` is earlier.
     pub fn years_to(self, other: Self) -> i64 {
         let (from, to) = (self.civil(), other.civil());
-        let before = (to.month, to.day) < (from.month, from.day);
-        to.year - from.year - i64::from(before)
+        let is_before_anniversary = (to.month, to.day) < (from.month, from.day);
+        to.year - from.year - i64::from(is_before_anniversary)
     }
 }
 
@@ -157,7 +159,10 @@ mod tests {
             (format_utc(-1_i64), format_utc_date(-1_i64)),
             ("1969-12-31T23:59:59Z".into(), "1969-12-31".into())
         );
-        assert!(format_utc(u64::MAX).ends_with('Z'), "whatever a peer sends");
+        assert!(
+            format_utc(u64::MAX).ends_with('Z'),
+            "an out-of-range timestamp from a peer is still formatted"
+        );
     }
 
     #[test]
@@ -185,9 +190,9 @@ mod tests {
 
     #[test]
     fn timestamp_formats_of_common_systems_are_parsed() {
-        let of =
+        let parse_with_offset =
             |text: &str| Moment::parse_instant(text).map(|(m, offset)| (m.to_string(), offset));
-        let (five, utc) = ("2024-03-10T05:00:00", Some(0));
+        let (expected_time, utc) = ("2024-03-10T05:00:00", Some(0));
         for (text, offset) in [
             ("2024-03-10 05:00:00.0000000 +00:00", utc),
             ("2024-03-10 05:00:00.000 +0000", utc),
@@ -212,7 +217,7 @@ mod tests {
             ("10.3.2024, 5:00:00\u{202f}a.m.", None),
             ("2024-03-10T05:00:00+01:00[Europe/Berlin]", Some(3600)),
         ] {
-            assert_eq!(of(text), Some((five.to_owned(), offset)), "{text}");
+            assert_eq!(parse_with_offset(text), Some((expected_time.to_owned(), offset)), "{text}");
         }
         for text in [
             "20240310",
@@ -223,7 +228,7 @@ mod tests {
             "2024-03-10 0500",
         ] {
             let is_trimmed = text.ends_with(' ');
-            assert_eq!(of(text).is_some(), is_trimmed, "{text}");
+            assert_eq!(parse_with_offset(text).is_some(), is_trimmed, "{text}");
         }
         assert_eq!(Moment::parse_date("20240310"), Moment::parse("2024-03-10"));
         assert_eq!((Moment::parse_date("20241310"), Moment::parse_date("1234567")), (None, None));

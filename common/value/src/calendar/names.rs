@@ -54,8 +54,8 @@ fn strip_accents(letters: &str) -> std::borrow::Cow<'_, str> {
 /// Returns the month (1 to 12) for a name or an unambiguous prefix of at least three letters.
 pub(super) fn month(letters: &str) -> Option<u32> {
     let letters = strip_accents(letters);
-    let is = |names: &&[&str]| names.iter().any(|name| has_prefix(name, &letters, 3));
-    let mut found = (1..).zip(&MONTHS).filter(|(_, names)| is(names));
+    let matches_month = |names: &&[&str]| names.iter().any(|name| has_prefix(name, &letters, 3));
+    let mut found = (1..).zip(&MONTHS).filter(|(_, names)| matches_month(names));
     let (month, _) = found.next()?;
     found.next().is_none().then_some(month)
 }
@@ -86,8 +86,8 @@ mod tests {
         ] {
             assert!(names.iter().all(|name| month(name) == Some(expected)), "{names:?}");
         }
-        for none in ["ja", "jui", "m", "", "foo", "marchx", "juno"] {
-            assert_eq!(month(none), None, "{none}");
+        for not_a_month in ["ja", "jui", "m", "", "foo", "marchx", "juno"] {
+            assert_eq!(month(not_a_month), None, "{not_a_month}");
         }
     }
 

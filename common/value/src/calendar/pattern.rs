@@ -41,8 +41,10 @@ impl<'a> Pattern<'a> {
     /// Parses `text`, and also returns the UTC offset in seconds if the pattern or text specifies one. A pattern
     /// without a day implies the first of the month, and one without a time accepts any trailing time.
     pub fn read(self, text: &str) -> Option<(Moment, Option<i32>)> {
-        let single = |field: u8, double: &str| (!self.text.contains(double)).then_some(field);
-        let singles = [single(b'M', "MM"), single(b'D', "DD")];
+        let single_letter_field =
+            |field: u8, double: &str| (!self.text.contains(double)).then_some(field);
+        let single_letter_fields =
+            [single_letter_field(b'M', "MM"), single_letter_field(b'D', "DD")];
         let text = normalize(text);
         let (mut pattern, mut text) = (self.text.as_bytes(), Reader(text.trim().as_bytes()));
         let mut civil = CivilDate { year: 0, month: 1, day: 1 };
@@ -50,7 +52,10 @@ impl<'a> Pattern<'a> {
         while let Some(first) = pattern.first() {
             let field = FIELDS.iter().find(|field| pattern.starts_with(field.as_bytes()));
             let Some(field) = field else {
-                match singles.iter().position(|single| *single == Some(*first)) {
+                match single_letter_fields
+                    .iter()
+                    .position(|single_letter_field| *single_letter_field == Some(*first))
+                {
                     Some(0) => civil.month = text.read_short_number()?,
                     Some(_) => civil.day = text.read_short_number()?,
                     None => text.consume(*first).map(|_| ())?,
@@ -61,7 +66,7 @@ impl<'a> Pattern<'a> {
             match *field {
                 "YYYY" => civil.year = text.read_digits(4)?,
                 "YY" => civil.year = self.year(text.read_digits(2)?)?,
-                "MON" => civil.month = text.month()?,
+                "MON" => civil.month = text.read_month()?,
                 "MM" => civil.month = u32::try_from(text.read_digits(2)?).ok()?,
                 "DD" => civil.day = u32::try_from(text.read_digits(2)?).ok()?,
                 "hh" => time[0] = Some(text.read_digits(2)?),

@@ -36,8 +36,8 @@ impl Moment {
             return None;
         }
         let text = normalize(text);
-        let found = Reader(text.trim().as_bytes()).moment();
-        found.or_else(|| Reader(text.trim().as_bytes()).skip_weekday()?.moment())
+        let found = Reader(text.trim().as_bytes()).read_moment();
+        found.or_else(|| Reader(text.trim().as_bytes()).skip_weekday()?.read_moment())
     }
 
     /// As [`Moment::parse_date_with_offset`], without the offset.
@@ -60,9 +60,9 @@ pub(super) fn normalize(text: &str) -> Cow<'_, str> {
 pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
 impl Reader<'_> {
-    fn moment(mut self) -> Option<(Moment, Option<i32>)> {
+    fn read_moment(mut self) -> Option<(Moment, Option<i32>)> {
         let mut ctime_reader = self;
-        match self.day() {
+        match self.read_date() {
             Some(civil) => self.read_optional_time(civil.days()?),
             None => ctime_reader.read_ctime(),
         }
@@ -70,14 +70,14 @@ impl Reader<'_> {
 
     /// Skips a leading weekday, or returns `None` if there is none.
     fn skip_weekday(mut self) -> Option<Self> {
-        let is_weekday = names::is_weekday(self.letters()?);
+        let is_weekday = names::is_weekday(self.read_letters()?);
         self.skip(b".");
         self.skip(b",");
         self.skip_spaces();
         is_weekday.then_some(self)
     }
 
-    fn day(&mut self) -> Option<CivilDate> {
+    fn read_date(&mut self) -> Option<CivilDate> {
         match self.0.iter().take_while(|byte| byte.is_ascii_digit()).count() {
             8 => {
                 let (year, month, day) =
@@ -85,7 +85,7 @@ impl Reader<'_> {
                 let [month, day] = [month, day].map(|number| u32::try_from(number).unwrap_or(0));
                 Some(CivilDate { year, month, day })
             }
-            4 => self.year_first(),
+            4 => self.read_year_first_date(),
             1 | 2 => {
                 let day = self.read_short_number()?;
                 let is_dotted = self.consume(b'.').is_some();
@@ -97,14 +97,14 @@ impl Reader<'_> {
                 }
                 self.skip(b"-/");
                 self.skip_de();
-                let month = self.month()?;
+                let month = self.read_month()?;
                 self.skip(b"-/");
                 self.skip_spaces();
                 self.skip_de();
                 Some(CivilDate { year: self.read_digits(4)?, month, day })
             }
             0 => {
-                let month = self.month()?;
+                let month = self.read_month()?;
                 self.skip_spaces().then_some(())?;
                 let day = self.read_short_number()?;
                 self.skip(b",");
@@ -117,7 +117,7 @@ impl Reader<'_> {
 
     /// Reads a year, month and day. With dots and no spaces, two digits are required, because `2024.1.5` may be a
     /// version number.
-    fn year_first(&mut self) -> Option<CivilDate> {
+    fn read_year_first_date(&mut self) -> Option<CivilDate> {
         let year = self.read_digits(4)?;
         let separator = *self.0.first().filter(|byte| matches!(byte, b'-' | b'/' | b'.'))?;
         let is_spaced = self.consume(separator)?.skip_spaces();
@@ -140,7 +140,7 @@ impl Reader<'_> {
 
     /// Reads C's `ctime` format, in which the time precedes the year: `Feb 13 08:05:30 2024`.
     fn read_ctime(&mut self) -> Option<(Moment, Option<i32>)> {
-        let month = self.month()?;
+        let month = self.read_month()?;
         self.skip_spaces().then_some(())?;
         let day = self.read_short_number()?;
         self.skip_spaces().then_some(())?;
@@ -169,7 +169,7 @@ impl Reader<'_> {
     }
 
     /// Reads a run of letters.
-    fn letters(&mut self) -> Option<&str> {
+    fn read_letters(&mut self) -> Option<&str> {
         let is_letter = |byte: &&u8| byte.is_ascii_alphabetic() || !byte.is_ascii();
         let (letters, rest) =
             self.0.split_at_checked(self.0.iter().take_while(is_letter).count())?;
@@ -178,8 +178,8 @@ impl Reader<'_> {
     }
 
     /// Reads a month name of at least three letters.
-    pub(super) fn month(&mut self) -> Option<u32> {
-        let month = names::month(self.letters()?);
+    pub(super) fn read_month(&mut self) -> Option<u32> {
+        let month = names::month(self.read_letters()?);
         self.skip(b".");
         month
     }

@@ -48,12 +48,12 @@ impl ReleaseKey {
         let pem = tributary_files::read_secret(path).map_err(|error| refuse(error.to_string()))?;
         let pair = parse_key_pair(&pem).ok_or_else(|| {
             refuse(
-                "holds no ECDSA P-384 key: restore it, or move it away to have a fresh one made"
+                "holds no ECDSA P-384 key: restore it, or move it away so that a new key is generated"
                     .into(),
             )
         })?;
         let public: Result<PublicKeyX509Der<'_>, _> = pair.public_key().as_der();
-        let public = public.map_err(|_| refuse("its public key cannot be written".into()))?;
+        let public = public.map_err(|_| refuse("its public key cannot be encoded".into()))?;
         let public_pem = encode_pem("PUBLIC KEY", public.as_ref()).to_string();
         Ok(Self { pair, public_pem })
     }
@@ -134,7 +134,7 @@ mod tests {
 
     use super::*;
 
-    /// Made with OpenSSL: `openssl dgst -sha384 -sign`, over the word below.
+    /// A public key, and its signature of the message `tributary`, made with `openssl dgst -sha384 -sign`.
     const PUBLIC: &str = include_str!("openssl.pem");
     const SIGNATURE: &[u8] = include_bytes!("openssl.sig");
 
@@ -145,7 +145,11 @@ mod tests {
         let key = ReleaseKey::load_or_create(&path).unwrap();
         let again = ReleaseKey::load_or_create(&path).unwrap();
         assert_eq!(key.public_pem(), again.public_pem());
-        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1, "nothing is left over");
+        assert_eq!(
+            std::fs::read_dir(folder.path()).unwrap().count(),
+            1,
+            "no temporary file remains"
+        );
         let signature = key.sign(b"message").unwrap();
         assert_eq!(verify_release(&again.public_pem(), b"message", &signature), Ok(()));
         let other = ReleaseKey::load_or_create(&folder.path().join("other")).unwrap();

@@ -44,7 +44,8 @@ impl<T: Clone + Send + 'static> Mock<T> {
     }
 }
 
-/// `respond` gets the path and the JSON body. It returns the status, further header lines and the body.
+/// Starts a mock HTTP server. `respond` receives the path and the JSON body, and returns the status, additional header
+/// lines and the response body.
 pub fn http(
     mut respond: impl FnMut(&str, &Value) -> (u16, &'static str, String) + Send + 'static,
 ) -> Mock<Request> {
@@ -66,7 +67,8 @@ pub fn http(
     })
 }
 
-/// Follows RFC 5321. `refuse` gets each command, and `DATA` with the text of each message; it returns a reply to refuse it.
+/// Starts a mock SMTP server (RFC 5321). `refuse` receives each command, and `DATA` followed by the text of each
+/// message. It returns `Some(reply)` to override the normal reply.
 pub fn smtp(
     mut refuse: impl FnMut(&str) -> Option<&'static str> + Send + 'static,
 ) -> Mock<Message> {

@@ -87,7 +87,7 @@ fn targets(configs: Value, dir: &Path) -> Result<Vec<Target>, String> {
 async fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let end = Instant::now() + Duration::from_secs(60);
     while !condition() {
-        assert!(Instant::now() < end, "not in time: {what}");
+        assert!(Instant::now() < end, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -101,11 +101,11 @@ async fn only_whole_log_targets_get_history_and_all_resume_from_cursors() {
     let (dir, log) = (tempfile::tempdir().unwrap(), InMemoryLog::default());
     let (dir, metrics) = (dir.path(), FollowMetrics::default());
     (0..600).for_each(|_| log.add("failed", "long ago"));
-    let both = json!([{ "to": "file:copy" }, { "to": "file:news", "only": ["failed"] }]);
-    let follower = log.follow(dir, both.clone(), &metrics).await;
+    let configs = json!([{ "to": "file:copy" }, { "to": "file:news", "only": ["failed"] }]);
+    let follower = log.follow(dir, configs.clone(), &metrics).await;
     log.add("waits", "not wanted");
     log.add("failed", "one\nline\u{202e}");
-    wait_until("both are told", || {
+    wait_until("both targets are notified", || {
         [log.cursor("file:copy (whole record)"), log.cursor("file:news")] == [Some(602); 2]
     })
     .await;
@@ -113,8 +113,8 @@ async fn only_whole_log_targets_get_history_and_all_resume_from_cursors() {
     std::fs::rename(dir.join("copy"), dir.join("copy.1")).unwrap();
     log.add("failed", "meanwhile");
     log.0.lock().unwrap().first_read = None;
-    let follower = log.follow(dir, both, &metrics).await;
-    wait_until("both go on", || {
+    let follower = log.follow(dir, configs, &metrics).await;
+    wait_until("both targets resume", || {
         lines(&dir.join("news")).len() + lines(&dir.join("copy")).len() == 3
     })
     .await;
@@ -146,9 +146,11 @@ async fn a_target_that_fails_or_hangs_holds_up_no_other_and_misses_nothing() {
     let _follower = log.follow(dir, all, &metrics).await;
     let texts = ["$(touch shell) `touch shell`; *", "second"];
     texts.iter().for_each(|text| log.add("waits", text));
-    wait_until("one is told", || lines(&dir.join("works")) == texts).await;
-    wait_until("one fails", || set.encode_text().contains("t_follow_failing{target=\"fails\"} 1"))
-        .await;
+    wait_until("the working target is notified", || lines(&dir.join("works")) == texts).await;
+    wait_until("the failing target is reported", || {
+        set.encode_text().contains("t_follow_failing{target=\"fails\"} 1")
+    })
+    .await;
     assert!(
         set.encode_text().contains("t_follow_pending_entries{target=\"hangs\"} 2"),
         "{}",
@@ -156,12 +158,14 @@ async fn a_target_that_fails_or_hangs_holds_up_no_other_and_misses_nothing() {
     );
     assert_eq!([log.cursor("fails"), log.cursor("hangs")], [Some(0); 2]);
     std::fs::write(dir.join("mended"), "").unwrap();
-    wait_until("all are told", || {
+    wait_until("all targets are notified", || {
         ["fails", "hangs"].map(|name| lines(&dir.join(name))) == [texts; 2]
     })
     .await;
-    wait_until("none fails", || set.encode_text().contains("t_follow_failing{target=\"fails\"} 0"))
-        .await;
+    wait_until("no target is failing", || {
+        set.encode_text().contains("t_follow_failing{target=\"fails\"} 0")
+    })
+    .await;
     let input: Value = serde_json::from_str(&lines(&dir.join("input"))[0]).unwrap();
     assert!(input["kind"] == "waits" && input["entry"]["sequence"] == 1, "{input}");
     assert!(!dir.join("shell").exists());
@@ -183,7 +187,7 @@ fn settings_that_cannot_work_or_would_leak_are_refused_without_their_secrets() {
         (json!({ "to": "command:notify" }), "full path"),
         (json!({ "to": "file:" }), "a path"),
         (json!({ "to": "syslog://x.example" }), "a path"),
-        (json!({ "to": "syslog+tls://x.example", "client_key": "k" }), "go together"),
+        (json!({ "to": "syslog+tls://x.example", "client_key": "k" }), "must be set together"),
         (json!({ "to": "syslog+tcp://x.example", "ca": "c" }), "`ca` does not apply"),
         (json!({ "to": "file:x", "only": ["faild"] }), "choose from waits, failed"),
         (json!({ "to": "file:x", "only": [] }), "choose from"),
@@ -204,8 +208,9 @@ fn settings_that_cannot_work_or_would_leak_are_refused_without_their_secrets() {
         let error = targets(json!([config]), Path::new("")).unwrap_err();
         assert!(error.contains(expected_text) && !error.contains("SECRET"), "{error}");
     }
-    let twice = json!([{ "to": "https://x.example/SECRET" }, { "to": "https://x.example/other" }]);
-    let error = targets(twice, Path::new("")).unwrap_err();
+    let duplicate_names =
+        json!([{ "to": "https://x.example/SECRET" }, { "to": "https://x.example/other" }]);
+    let error = targets(duplicate_names, Path::new("")).unwrap_err();
     assert_eq!(
         error,
         "[[follow]] number 2: another target is called https://x.example: give it a `name`"
@@ -242,11 +247,11 @@ fn certificate_expires_soon_when_renewal_is_overdue() {
 async fn urls_are_defanged_in_notifications_but_not_in_log_entries() {
     let (dir, log) = (tempfile::tempdir().unwrap(), InMemoryLog::default());
     let (dir, metrics) = (dir.path(), FollowMetrics::default());
-    let both = json!([{ "to": "file:copy" }, { "to": "file:news", "only": ["failed"] }]);
-    let _follower = log.follow(dir, both, &metrics).await;
+    let configs = json!([{ "to": "file:copy" }, { "to": "file:news", "only": ["failed"] }]);
+    let _follower = log.follow(dir, configs, &metrics).await;
     let words = "epsilon 0.5: sign in at https://a.example/x or WWW.b.example";
     log.add("failed", words);
-    wait_until("both are told", || {
+    wait_until("both targets are notified", || {
         [log.cursor("file:copy (whole record)"), log.cursor("file:news")] == [Some(1); 2]
     })
     .await;

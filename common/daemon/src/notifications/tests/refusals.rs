@@ -35,7 +35,10 @@ impl Fixture {
     /// Waits until the target's cursor reaches the end of the log, and returns the number of dropped entries.
     async fn finish(&self) -> u64 {
         let length = self.log.length().await.unwrap();
-        wait_until("the place is at the end", || self.log.cursor("t") == Some(length)).await;
+        wait_until("the cursor reaches the end of the log", || {
+            self.log.cursor("t") == Some(length)
+        })
+        .await;
         self.metric("dropped_entries_total")
     }
 
@@ -51,7 +54,11 @@ impl Fixture {
 }
 
 /// One call with a test notification.
-async fn call(config: Value, dir: &Path, text: &str) -> (Result<(), Failure>, Report) {
+async fn deliver_test_notification(
+    config: Value,
+    dir: &Path,
+    text: &str,
+) -> (Result<(), Failure>, Report) {
     let sender = Sender { program: "tributary-node", name: "nih".into() };
     let notice = Notification { text: text.to_owned(), ..Notification::test() };
     targets(json!([config]), dir).unwrap()[0].deliver(&[notice], &sender).await
@@ -84,7 +91,7 @@ fn log_records(body: &Value) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn an_unknown_recipient_or_a_full_mailbox_keeps_no_mail_from_other_recipients() {
+async fn unknown_recipient_or_full_mailbox_does_not_block_other_recipients() {
     let is_full = Arc::new(AtomicBool::new(true));
     let full = is_full.clone();
     let server = mocks::smtp(move |command| match command {
@@ -107,7 +114,7 @@ async fn an_unknown_recipient_or_a_full_mailbox_keeps_no_mail_from_other_recipie
 }
 
 #[tokio::test]
-async fn a_message_that_a_filter_refuses_costs_only_the_offending_notice() {
+async fn spam_filter_drops_only_the_offending_notification() {
     let is_spam = |command: &str| command.starts_with("DATA") && command.contains("notice-2");
     let server = mocks::smtp(move |command| is_spam(command).then_some("554 5.7.1 spam"));
     let fixture =
@@ -166,7 +173,8 @@ async fn a_long_run_of_refused_entries_does_not_block_a_web_hook() {
         assert_eq!(fixture.finish().await, count as u64);
         let mut texts = accepted(&server);
         if count > 9 {
-            // The newest entry is the probe for each nine refused ones.
+            // After every nine refused entries, the newest entry is sent again to test whether the target still
+            // accepts any.
             texts.dedup();
         }
         assert_eq!(texts, ["b", "a"]);
@@ -201,7 +209,10 @@ async fn mail_authenticates_with_the_current_access_token() {
     (config["user"], config["token_file"]) = ("t".into(), "token".into());
     for (token, is_sent) in [("old", false), ("new", true)] {
         tributary_files::save(&dir.path().join("token"), token.as_bytes(), true).unwrap();
-        assert_eq!(call(config.clone(), dir.path(), "a").await.0.is_ok(), is_sent);
+        assert_eq!(
+            deliver_test_notification(config.clone(), dir.path(), "a").await.0.is_ok(),
+            is_sent
+        );
         assert_eq!(server.received().len(), usize::from(is_sent));
     }
 }
@@ -252,14 +263,16 @@ async fn failure_keeps_retry_after_and_reason_and_redacts_secrets() {
         [("retry-after: 120\r\n", 120), ("retry-after: Fri, 01 Jan 2100 00:00:00 GMT\r\n", 3600)]
     {
         let server = mocks::http(move |_, _| (429, header, String::new()));
-        let kind = call(hook(&server), Path::new(""), "a").await.0.unwrap_err().kind;
+        let kind =
+            deliver_test_notification(hook(&server), Path::new(""), "a").await.0.unwrap_err().kind;
         assert!(
             matches!(kind, FailureKind::Temporary { retry_after } if retry_after.as_secs() >= min_seconds),
             "{kind:?}"
         );
     }
     let server = mocks::http(|path, _| (400, "", format!("no_text\nat {path}")));
-    let problem = call(hook(&server), Path::new(""), "a").await.0.unwrap_err().problem;
+    let problem =
+        deliver_test_notification(hook(&server), Path::new(""), "a").await.0.unwrap_err().problem;
     assert!(problem.contains("no_text at") && !problem.contains("SECRET"), "{problem}");
 }
 
@@ -289,7 +302,7 @@ async fn a_collector_gets_no_refused_record_again_and_rejections_are_counted() {
     let warning = json!({ "partial_success": { "error_message": "deprecated" } });
     let server = mocks::http(move |_, _| (200, "", warning.to_string()));
     let config = json!({ "to": format!("otlp+http://{}", server.address) });
-    let (result, report) = call(config, Path::new(""), "a").await;
+    let (result, report) = deliver_test_notification(config, Path::new(""), "a").await;
     assert!(
         result.is_ok() && report.dropped == 0 && report.warnings[0].contains("deprecated"),
         "{report:?}"
@@ -301,7 +314,7 @@ async fn chat_tools_get_the_body_that_their_address_or_format_asks_for() {
     let server = mocks::http(|_, _| (200, "", String::new()));
     let body = async |path: &str, format: Option<&str>| {
         let config = json!({ "to": format!("http://{}{path}", server.address), "format": format });
-        call(config, Path::new(""), "<!channel> R&D").await.0.unwrap();
+        deliver_test_notification(config, Path::new(""), "<!channel> R&D").await.0.unwrap();
         server.received().pop().unwrap().body
     };
     let text = "nih: \u{2039}!channel\u{203a} R&D";
@@ -347,7 +360,7 @@ async fn syslog_socket_uses_rfc3164_and_drops_oversized_messages() {
     let config = json!({ "to": "syslog:log", "format": "rfc3164" });
     assert!(warnings(&config).is_empty());
     for (text, dropped) in [("a".repeat(32 << 20), 1), ("short".to_owned(), 0)] {
-        let (result, report) = call(config.clone(), dir.path(), &text).await;
+        let (result, report) = deliver_test_notification(config.clone(), dir.path(), &text).await;
         assert!(result.is_ok() && report.dropped == dropped, "{result:?} {report:?}");
     }
     let mut buffer = [0; 100];

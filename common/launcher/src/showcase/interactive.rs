@@ -42,7 +42,7 @@ impl Showcase {
         for (role, member) in people {
             println!("  {role:13} {}", self.link(member)?);
         }
-        println!("  {:13} {}", "data steward", self.desk);
+        println!("  {:13} {}", "data steward", self.desk_link);
         println!(
             "\n  The data steward belongs to {UNDECIDED_AGENCY} and has yet to decide about a study. A browser signs \
              in one user at a time:\n  use a private window for a second user.\n\n  Ctrl-C ends it and removes its \
