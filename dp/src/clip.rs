@@ -14,20 +14,20 @@ pub(crate) const MAX_TERMS: u64 = 1 << 26;
 /// Unit roundoff of f64.
 const UNIT_ROUNDOFF: f64 = f64::EPSILON / 2.0;
 
-/// Range in which a sum of squares needs no rescaling: no square overflowed, and the loss from subnormal squares is far
-/// below the slack.
+/// Range in which a sum of squares needs no rescaling: no square overflowed, and the error from subnormal squares is
+/// far below the rounding margin that `norm_upper` adds.
 const UNSCALED_RANGE: std::ops::Range<f64> = 1e-200..1e200;
 
 /// An upper bound of the L2 norm. NaN if a coordinate is NaN, infinite if one is infinite.
 pub fn norm_upper(values: &[f64]) -> f64 {
     // The slack covers one squaring and n additions per term, in any order, then a square root and a product.
     let slack = (values.len() as f64 + 16.0) * 2.0 * f64::EPSILON;
-    let plain = Arch::new().dispatch(
+    let unscaled_sum = Arch::new().dispatch(
         #[inline(always)]
         || squared_sum(values),
     );
-    if UNSCALED_RANGE.contains(&plain) {
-        return (plain.sqrt() * (1.0 + slack)).next_up();
+    if UNSCALED_RANGE.contains(&unscaled_sum) {
+        return (unscaled_sum.sqrt() * (1.0 + slack)).next_up();
     }
     let largest =
         values.iter().fold(0.0_f64, |m, v| if v.is_nan() { f64::NAN } else { m.max(v.abs()) });
@@ -45,13 +45,13 @@ pub fn norm_upper(values: &[f64]) -> f64 {
 fn squared_sum(values: &[f64]) -> f64 {
     let mut sums = [0.0_f64; 16];
     let chunks = values.chunks_exact(sums.len());
-    let rest: f64 = chunks.remainder().iter().map(|v| v * v).sum();
+    let remainder_sum: f64 = chunks.remainder().iter().map(|v| v * v).sum();
     for chunk in chunks {
         for (sum, v) in sums.iter_mut().zip(chunk) {
             *sum += v * v;
         }
     }
-    sums.iter().sum::<f64>() + rest
+    sums.iter().sum::<f64>() + remainder_sum
 }
 
 /// Factor that brings a vector with norm at most `norm_upper` to norm at most `clip`:
@@ -104,10 +104,11 @@ pub fn clip_in_place(contribution: &mut [f64], clip: f64) -> f64 {
 /// Bound eta, relative to the clip norm, on what rounding adds to one unit's influence on an f64 sum
 /// of at most `terms` clipped contributions, in any order of summation.
 ///
-/// The computed sum differs from the exact one by at most `gamma_m * sum_i |g_ij|` in coordinate j,
-/// hence by `gamma_m * m * C` in L2, with `gamma_m = m u / (1 - m u)` (Higham, "Accuracy and
-/// stability of numerical algorithms", section 4.2). Two neighbouring sums may err in opposite
-/// directions: `eta = 2 m gamma_m`. Eight more roundings cover factor and product.
+/// The computed sum differs from the exact one by at most `gamma_m * sum_i |g_ij|` in coordinate j, hence by
+/// `gamma_m * m * C` in L2, with `gamma_m = m u / (1 - m u)` (Higham, "Accuracy and stability of numerical algorithms",
+/// section 4.2). Two neighbouring sums may err in opposite directions: `eta = 2 m gamma_m`. Eight more roundings cover
+/// computing and applying the clip factor. Here `m` is `terms`, `u` the unit roundoff, `C` the clip norm and `g_i` a
+/// contribution.
 ///
 /// # Errors
 /// If `terms` is 0 or above 2^26.
@@ -125,8 +126,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Exact comparison `|v| <= clip` with dashu rationals.
-    fn within(values: &[f64], clip: f64) -> bool {
+    /// Checks that the L2 norm is at most `clip`, in exact rational arithmetic.
+    fn norm_is_at_most(values: &[f64], clip: f64) -> bool {
         use dashu_ratio::RBig;
         let exact = |v: f64| RBig::try_from(v).unwrap();
         let mut sum = RBig::ZERO;
@@ -162,11 +163,13 @@ mod tests {
 
     #[test]
     fn clip_in_place_matches_add_clipped() {
-        for (scale, within) in [(1e-3, true), (1.0, false), (f64::NAN, false), (1e300, false)] {
+        for (scale, is_within_clip) in
+            [(1e-3, true), (1.0, false), (f64::NAN, false), (1e300, false)]
+        {
             let values: Vec<f64> = (1..40).map(|i| f64::from(i) * scale).collect();
             let (mut sum, mut clipped) = (vec![0.0; values.len()], values.clone());
             add_clipped(&values, 1.0, &mut sum).unwrap();
-            assert_eq!((clip_in_place(&mut clipped, 1.0) <= 1.0, clipped), (within, sum));
+            assert_eq!((clip_in_place(&mut clipped, 1.0) <= 1.0, clipped), (is_within_clip, sum));
         }
     }
 
@@ -193,8 +196,8 @@ mod tests {
         ) {
             let scaled: Vec<f64> = values.iter().map(|v| v * 2.0_f64.powi(exponent)).collect();
             let norm = norm_upper(&scaled);
-            prop_assert!(within(&scaled, norm));
-            prop_assert!(norm == 0.0 || !within(&scaled, norm * (1.0 - 1e-12)));
+            prop_assert!(norm_is_at_most(&scaled, norm));
+            prop_assert!(norm == 0.0 || !norm_is_at_most(&scaled, norm * (1.0 - 1e-12)));
         }
 
         #[test]
@@ -204,7 +207,7 @@ mod tests {
         ) {
             let mut sum = vec![0.0; values.len()];
             add_clipped(&values, clip, &mut sum).unwrap();
-            prop_assert!(within(&sum, clip));
+            prop_assert!(norm_is_at_most(&sum, clip));
         }
     }
 }

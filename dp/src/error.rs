@@ -8,15 +8,15 @@ pub enum DpError {
     Parameter {
         /// Name of the parameter.
         name: &'static str,
-        /// Its value, as text.
+        /// The rejected value, as text.
         value: String,
         /// The condition that the value must meet.
         requirement: &'static str,
     },
     /// All survivors may be colluders, so no honest noise is guaranteed.
     #[error(
-        "no honest noise is left: min_survivors {min_survivors} minus colluders {colluders} is below \
-         1; raise min_survivors or lower colluders"
+        "no honest noise is guaranteed: min_survivors {min_survivors} minus colluders {colluders} is below 1; raise \
+         min_survivors or lower colluders"
     )]
     NoHonestNoise {
         /// Minimum number of survivors for which nodes unmask a sum.
@@ -24,7 +24,7 @@ pub enum DpError {
         /// Colluding nodes assumed (at least one).
         colluders: u16,
     },
-    /// The noisy sum does not fit into signed 32-bit lanes.
+    /// The noisy sum does not fit into lanes (the vector elements of secure aggregation) of 32 bits.
     #[error(
         "the sum over {cohort} nodes does not fit into 32-bit lanes: after the noise only {clamp} \
          integer units per node are left and {needed} are needed; lower noise_multiplier, the \
@@ -33,16 +33,15 @@ pub enum DpError {
     LanesOverflow {
         /// Cohort size.
         cohort: u16,
-        /// Largest clamp that would still fit.
+        /// Largest per-node bound on a quantised coordinate that would still fit.
         clamp: i64,
-        /// Smallest useful clamp.
+        /// Smallest useful per-node bound on a quantised coordinate.
         needed: i64,
     },
-    /// No noise multiplier reaches the target.
+    /// No noise multiplier reaches the target epsilon.
     #[error(
-        "epsilon {target} cannot be reached at delta {delta}: the fixed releases and the deductions \
-         alone cost {floor}; raise the target, or the noise of the fixed releases, or use fewer of \
-         them"
+        "epsilon {target} cannot be reached at delta {delta}: the fixed-noise releases and the deductions from delta \
+         alone cost {floor}; raise the target or the noise of those releases, or use fewer of them"
     )]
     Unreachable {
         /// Target epsilon.
@@ -52,10 +51,10 @@ pub enum DpError {
         /// Epsilon at the largest noise tried.
         floor: f64,
     },
-    /// The deductions from delta (sampler, cryptography) exceed delta.
+    /// The deductions for the noise sampler's approximation error and for cryptographic failure exceed delta.
     #[error(
-        "delta {delta} is used up by the sampler's and the cryptography's terms at epsilon {epsilon}; \
-         raise delta or the noise"
+        "delta {delta} is used up by the deductions for noise sampler error and cryptographic failure at epsilon \
+         {epsilon}; raise delta or the noise"
     )]
     DeltaExhausted {
         /// Target delta.
@@ -86,7 +85,7 @@ pub enum DpError {
         /// Value derived.
         derived: String,
     },
-    /// A statement of mode `none` has no epsilon to recompute.
+    /// A privacy statement with mode `none` has no epsilon to recompute.
     #[error("mode none gives no differential privacy: there is no epsilon to compute")]
     NoGuarantee,
 }

@@ -1,4 +1,4 @@
-//! Converts between signed integers and the unsigned lanes that secure aggregation adds.
+//! Converts between signed integers and lanes, the unsigned modular integers that secure aggregation adds.
 //!
 //! A sum is unmasked modulo 2^b, where b is the release's `lane_bits`. Vectors are stored as u16 if b is at most 16,
 //! and as u32 otherwise. A lane may carry more than b bits: addition modulo 2^16 or 2^32 followed by reduction modulo
@@ -19,14 +19,14 @@ pub fn to_narrow_lanes(values: &[i64]) -> Vec<u16> {
 /// of the signed values if that sum is in the range. Higher bits are ignored. Shape `[d]` in, `[d]` out. `bits` is
 /// clamped to 1..=32.
 pub fn from_lanes(lanes: &[u32], bits: u8) -> Vec<i64> {
-    let unused = 32 - u32::from(bits.clamp(1, 32));
-    lanes.iter().map(|l| i64::from((*l << unused) as i32 >> unused)).collect()
+    let unused_bits = 32 - u32::from(bits.clamp(1, 32));
+    lanes.iter().map(|l| i64::from((*l << unused_bits) as i32 >> unused_bits)).collect()
 }
 
 /// Like [`from_lanes`], for 16-bit lanes. `bits` is clamped to 1..=16.
 pub fn from_narrow_lanes(lanes: &[u16], bits: u8) -> Vec<i64> {
-    let unused = 16 - u32::from(bits.clamp(1, 16));
-    lanes.iter().map(|l| i64::from((*l << unused) as i16 >> unused)).collect()
+    let unused_bits = 16 - u32::from(bits.clamp(1, 16));
+    lanes.iter().map(|l| i64::from((*l << unused_bits) as i16 >> unused_bits)).collect()
 }
 
 #[cfg(test)]
@@ -35,7 +35,7 @@ mod tests {
     use proptest::prelude::*;
 
     /// The definition: the representative of `value` modulo 2^bits in `[-2^(bits-1), 2^(bits-1))`.
-    fn wrapped(value: i64, bits: u8) -> i64 {
+    fn signed_residue(value: i64, bits: u8) -> i64 {
         let (modulus, half) = (1_i128 << bits, 1_i128 << (bits - 1));
         ((i128::from(value) + half).rem_euclid(modulus) - half) as i64
     }
@@ -72,18 +72,18 @@ mod tests {
     }
 
     proptest! {
-        /// The sum of lanes, wrapped at any width, is the wrapped sum: a function of the true sum
-        /// alone, so a wrap is post-processing.
+        /// At every bit width, the modular sum of lanes equals the true sum reduced modulo 2^bits. Wraparound is
+        /// therefore post-processing of the true sum.
         #[test]
         fn sums_of_lanes_are_wrapped_sums(
             values in prop::collection::vec(-(1_i64 << 40)..1 << 40, 1..20), bits in 1..=32_u8,
         ) {
             let sum = values.iter().sum::<i64>();
             let wide = to_lanes(&values).into_iter().fold(0, u32::wrapping_add);
-            prop_assert_eq!(from_lanes(&[wide], bits), [wrapped(sum, bits)]);
+            prop_assert_eq!(from_lanes(&[wide], bits), [signed_residue(sum, bits)]);
             let narrow = to_narrow_lanes(&values).into_iter().fold(0, u16::wrapping_add);
             let bits = bits.min(16);
-            prop_assert_eq!(from_narrow_lanes(&[narrow], bits), [wrapped(sum, bits)]);
+            prop_assert_eq!(from_narrow_lanes(&[narrow], bits), [signed_residue(sum, bits)]);
         }
     }
 }

@@ -3,7 +3,8 @@
 //!
 //! Everything here is a pure function of public parameters, of the vector it is given and of a random generator that it
 //! is given. The crate is independent of networking, clocks, files, models, cohort members and masking. Adjacency is
-//! add/remove of one unit throughout; every guarantee is stated per adversary (see [`Adversary`]).
+//! the addition or removal of one privacy unit (a record, person or agency) throughout; every guarantee is stated per
+//! adversary (see [`Adversary`]).
 //!
 //! The order of use at a node: [`poisson_sample`] picks the units, [`add_clipped`] sums their clipped contributions,
 //! [`quantise`] turns the sum into integers, [`DiscreteGaussian`] adds this node's noise share and [`to_lanes`] or

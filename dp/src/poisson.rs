@@ -22,43 +22,43 @@ pub fn poisson_sample<R: RngCore + CryptoRng + ?Sized>(
     rng: &mut R,
 ) -> Result<Vec<u32>, DpError> {
     check_range("sampling_rate", q, 0.0, 1.0, "in [0, 1]")?;
-    let Ok(last) = u32::try_from(n.saturating_sub(1)) else {
+    let Ok(last_index) = u32::try_from(n.saturating_sub(1)) else {
         return Err(DpError::parameter("units", n, "at most 2^32"));
     };
     if n == 0 {
         return Ok(Vec::new());
     }
     if q == 1.0 {
-        return Ok((0..=last).collect());
+        return Ok((0..=last_index).collect());
     }
     // Multiplying by a power of two is exact; the conversion truncates.
     let threshold = (q * 18_446_744_073_709_551_616.0) as u64;
     if n > MAX_UNITS_FOR_FULL_WORDS {
-        return Ok(sample_by_bytes(last, threshold, rng));
+        return Ok(sample_by_bytes(last_index, threshold, rng));
     }
-    Ok((0..=last).filter(|_| rng.next_u64() < threshold).collect())
+    Ok((0..=last_index).filter(|_| rng.next_u64() < threshold).collect())
 }
 
 /// Samples the same distribution with about an eighth of the random bits. The highest byte usually decides whether a
 /// 64-bit number is below `threshold`.
 fn sample_by_bytes<R: RngCore + CryptoRng + ?Sized>(
-    last: u32,
+    last_index: u32,
     threshold: u64,
     rng: &mut R,
 ) -> Vec<u32> {
-    const REST: u64 = u64::MAX >> 8;
-    let (high, low) = ((threshold >> 56) as u8, threshold & REST);
+    const LOW_BYTES_MASK: u64 = u64::MAX >> 8;
+    let (high, low) = ((threshold >> 56) as u8, threshold & LOW_BYTES_MASK);
     let mut bytes = [0; 4096];
-    let mut drawn = Vec::new();
-    for first in (0..=last).step_by(bytes.len()) {
+    let mut sample = Vec::new();
+    for chunk_start in (0..=last_index).step_by(bytes.len()) {
         rng.fill_bytes(&mut bytes);
-        for (unit, byte) in (first..=last).zip(&bytes) {
-            if *byte < high || (*byte == high && (rng.next_u64() & REST) < low) {
-                drawn.push(unit);
+        for (unit, byte) in (chunk_start..=last_index).zip(&bytes) {
+            if *byte < high || (*byte == high && (rng.next_u64() & LOW_BYTES_MASK) < low) {
+                sample.push(unit);
             }
         }
     }
-    drawn
+    sample
 }
 
 #[cfg(test)]
@@ -89,7 +89,7 @@ mod tests {
         }
         // The most significant byte is always 0, so the other seven decide.
         let sample_size =
-            |word, threshold| sample_by_bytes(9999, threshold, &mut Constant(word)).len();
+            |word, threshold| sample_by_bytes(9999, threshold, &mut ConstantRng(word)).len();
         assert_eq!(
             [sample_size(41, 42), sample_size(42, 42), sample_size(0, 0), sample_size(7, 1 << 56)],
             [10_000, 0, 0, 10_000]
@@ -97,9 +97,9 @@ mod tests {
     }
 
     /// A generator that always returns the same word.
-    struct Constant(u64);
+    struct ConstantRng(u64);
 
-    impl RngCore for Constant {
+    impl RngCore for ConstantRng {
         fn next_u32(&mut self) -> u32 {
             self.0 as u32
         }
@@ -111,13 +111,13 @@ mod tests {
         }
     }
 
-    impl CryptoRng for Constant {}
+    impl CryptoRng for ConstantRng {}
 
     #[test]
     fn unit_is_sampled_only_below_the_threshold() {
         for (q, threshold) in [(0.5, 1_u64 << 63), (0.75, 3 << 62), (2.0_f64.powi(-64), 1)] {
-            assert_eq!(poisson_sample(3, q, &mut Constant(threshold - 1)).unwrap(), [0, 1, 2]);
-            assert!(poisson_sample(3, q, &mut Constant(threshold)).unwrap().is_empty());
+            assert_eq!(poisson_sample(3, q, &mut ConstantRng(threshold - 1)).unwrap(), [0, 1, 2]);
+            assert!(poisson_sample(3, q, &mut ConstantRng(threshold)).unwrap().is_empty());
         }
     }
 
@@ -126,7 +126,7 @@ mod tests {
         let mut rng = SecretRng::danger_deterministic([4; 32]);
         let (n, q, repeats) = (200, 0.3, 5000);
         let mut counts = vec![0_u32; n];
-        let (mut sum, mut squares) = (0.0, 0.0);
+        let (mut sum, mut sum_of_squares) = (0.0, 0.0);
         for _ in 0..repeats {
             let sample = poisson_sample(n, q, &mut rng).unwrap();
             assert!(sample.windows(2).all(|w| w[0] < w[1]));
@@ -135,10 +135,10 @@ mod tests {
             }
             let size = sample.len() as f64;
             sum += size;
-            squares += size * size;
+            sum_of_squares += size * size;
         }
         let (mean, runs) = (sum / f64::from(repeats), f64::from(repeats));
-        let variance = squares / runs - mean * mean;
+        let variance = sum_of_squares / runs - mean * mean;
         assert!((mean - 60.0).abs() < 5.0 * (42.0 / runs).sqrt());
         // A fixed batch size would have variance 0, Poisson sampling has n q (1 - q) = 42.
         assert!((variance - 42.0).abs() < 5.0 * 42.0 * (2.0 / runs).sqrt());

@@ -1,6 +1,6 @@
 //! The only source of randomness for sampling, rounding and noise: ChaCha20 with a 256-bit seed.
 //!
-//! It is never the generator of the training code, and its seed never leaves the process.
+//! Training code never uses this generator, and its seed never leaves the process.
 
 use std::fmt;
 use std::hint::black_box;
@@ -21,7 +21,7 @@ impl SecretRng {
     /// A generator seeded with 256 bits from the operating system.
     ///
     /// # Errors
-    /// [`DpError::Randomness`] if the operating system gives none; then nothing may be released.
+    /// [`DpError::Randomness`] if the operating system provides no randomness; then nothing may be released.
     pub fn from_os() -> Result<Self, DpError> {
         let mut seed = Zeroizing::new([0_u8; 32]);
         getrandom::fill(&mut *seed).map_err(|e| DpError::Randomness(e.to_string()))?;

@@ -1,5 +1,5 @@
-//! The randomised Hadamard rotation of compact encoding. Random signs and a Walsh-Hadamard transform spread a vector
-//! evenly over its coordinates and preserve its L2 norm.
+//! The randomised Hadamard rotation used by compact encoding, which sends fewer bits per coordinate. Random signs and a
+//! Walsh-Hadamard transform spread a vector evenly over its coordinates and preserve its L2 norm.
 //!
 //! The rotation is derived from a key that is not secret, so all parties apply the same one and it can be inverted on
 //! the published sum. It uses only `+ - *` and one square root in a fixed order, so results are bit-identical on all
@@ -66,21 +66,21 @@ impl Rotation {
     fn block_starts(&self) -> impl Iterator<Item = usize> + use<> {
         let block = Self::block_size(self.len).max(1);
         let full_blocks = self.len / block;
-        let rest = (!self.len.is_multiple_of(block)).then(|| self.len - block);
-        (0..full_blocks).map(move |i| i * block).chain(rest)
+        let overlapping_start = (!self.len.is_multiple_of(block)).then(|| self.len - block);
+        (0..full_blocks).map(move |i| i * block).chain(overlapping_start)
     }
 
     /// Applies a block's random signs, which are AES-256-CTR keystream bits. Each block has its own counter range.
     fn flip_signs(&self, index: usize, block: &mut [f64]) {
-        let mut start = [0; 16];
-        start[..8].copy_from_slice(&(index as u64).to_be_bytes());
-        let mut stream = Ctr128BE::<Aes256>::new((&self.key).into(), &start.into());
+        let mut initial_counter = [0; 16];
+        initial_counter[..8].copy_from_slice(&(index as u64).to_be_bytes());
+        let mut stream = Ctr128BE::<Aes256>::new((&self.key).into(), &initial_counter.into());
         let mut bits = [0_u8; 1024];
         for values in block.chunks_mut(bits.len() * 8) {
             bits.fill(0);
             stream.apply_keystream(&mut bits);
-            for (byte, eight) in bits.iter().zip(values.chunks_mut(8)) {
-                for (bit, value) in eight.iter_mut().enumerate() {
+            for (byte, byte_values) in bits.iter().zip(values.chunks_mut(8)) {
+                for (bit, value) in byte_values.iter_mut().enumerate() {
                     let sign = u64::from(byte >> bit & 1) << 63;
                     *value = f64::from_bits(value.to_bits() ^ sign);
                 }
@@ -90,16 +90,16 @@ impl Rotation {
 }
 
 /// Tile size. All narrower butterfly stages run on one tile at a time, so that they take one pass through the caches.
-const TILE: usize = 1 << 12;
+const TILE_SIZE: usize = 1 << 12;
 
 /// Applies the Walsh-Hadamard transform in place, divided by the square root of the length (a power of two).
 fn hadamard(block: &mut [f64]) {
     let n = block.len();
-    for tile in block.chunks_mut(TILE) {
+    for tile in block.chunks_mut(TILE_SIZE) {
         butterfly_stages(tile, 1);
     }
-    if n > TILE {
-        butterfly_stages(block, TILE);
+    if n > TILE_SIZE {
+        butterfly_stages(block, TILE_SIZE);
     }
     let factor = 1.0 / (n as f64).sqrt();
     block.iter_mut().for_each(|v| *v *= factor);
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn tiled_transform_matches_untiled() {
-        let n = 4 * TILE;
+        let n = 4 * TILE_SIZE;
         let v: Vec<f64> = (0..n).map(|i| ((i * 7919) % 101) as f64).collect();
         let (mut a, mut b) = (v.clone(), v);
         hadamard(&mut a);
@@ -152,13 +152,16 @@ mod tests {
     #[test]
     fn one_coordinate_is_spread() {
         for len in [1 << 10, 1500, 3 << 10] {
-            for at in [0, len / 2, len - 1] {
+            for position in [0, len / 2, len - 1] {
                 let mut v = vec![0.0; len];
-                v[at] = 1.0;
+                v[position] = 1.0;
                 Rotation::new(len, [7; 32]).forward(&mut v);
                 let largest = v.iter().fold(0.0_f64, |m, x| m.max(x.abs()));
-                let even = 1.0 / (Rotation::block_size(len) as f64).sqrt();
-                assert!(largest < 6.0 * even, "{len} {at}: {largest} {even}");
+                let uniform_magnitude = 1.0 / (Rotation::block_size(len) as f64).sqrt();
+                assert!(
+                    largest < 6.0 * uniform_magnitude,
+                    "{len} {position}: {largest} {uniform_magnitude}"
+                );
             }
         }
     }

@@ -1,6 +1,6 @@
-//! Every row of the reference table (dp-accounting 0.6): the Renyi bound at integer orders, the
-//! estimate by privacy-loss distributions, and for each row that neither covers the reason. The table
-//! is not part of the repository; without it the tests print a note and check only the embedded values.
+//! Checks the Renyi bound and the privacy-loss-distribution estimate against a table of reference values from
+//! dp-accounting 0.6. Unsupported rows are listed with a reason. The table is not part of the repository; without it
+//! the tests print a note and check only the embedded values.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::path::Path;
@@ -19,7 +19,7 @@ struct Row {
     delta: f64,
     /// Epsilon at the default orders, which include fractional ones.
     rdp: Option<f64>,
-    /// Integer orders.
+    /// Epsilon at integer orders only.
     rdp_int: Option<f64>,
     pld: Option<f64>,
 }
@@ -136,7 +136,7 @@ fn distributed_rows() {
 
 /// The mechanism whose privacy loss is estimated.
 fn loss(mechanism: &str, p: &Value) -> Option<(LossMechanism, u32)> {
-    let whole = |key| number(p, key) as u32;
+    let integer = |key| number(p, key) as u32;
     let steps = p["steps"].as_f64()? as u32;
     let noise_multiplier = p["sigma"].as_f64();
     Some((
@@ -149,16 +149,16 @@ fn loss(mechanism: &str, p: &Value) -> Option<(LossMechanism, u32)> {
             "mixture_of_gaussians_group" => LossMechanism::SampledGroup {
                 sampling_rate: number(p, "q"),
                 noise_multiplier: noise_multiplier?,
-                group: whole("k") as u16,
+                group: integer("k") as u16,
             },
             "discrete_gaussian_scalar" => LossMechanism::DiscreteGaussian {
                 sigma: number(p, "sigma"),
-                sensitivity: whole("sensitivity"),
+                sensitivity: integer("sensitivity"),
             },
             "laplace" => LossMechanism::Laplace { scale: number(p, "b") },
             "discrete_laplace" => LossMechanism::DiscreteLaplace {
                 parameter: number(p, "a"),
-                sensitivity: whole("sens"),
+                sensitivity: integer("sens"),
             },
             _ => return None,
         },
@@ -207,9 +207,9 @@ fn check_bound(row: &Row, value: f64) {
     let Some(expected) = expected else { panic!("{id}: the table gives no bound to compare with") };
     let error = value / expected - 1.0;
     match mechanism.as_str() {
-        // Where tau is visible the table takes the tighter conversion for a whole vector of Kairouz
-        // et al., which does not combine with sampling; ours is the larger bound, and such noise
-        // (sigma_local below 3) is refused by a release anyway.
+        // Where the correction tau for summing discrete Gaussians is not negligible, the table takes the tighter
+        // conversion for a whole vector of Kairouz et al., which does not combine with sampling; ours is the larger
+        // bound, and such noise (sigma_local below 3) is refused by a release anyway.
         "distributed_discrete_gaussian" if id == "D6" || id == "D7" => {
             assert!(error > 0.0, "{id}: {value} is below {expected}");
         }

@@ -1,4 +1,5 @@
-//! `dp-bench [--quick] [--measurement]`: nanoseconds per sample on one core, one JSON object a line.
+//! `dp-bench [--quick] [--measurement]` times Tributary's and opendp's discrete Gaussian samplers on one core, and
+//! prints nanoseconds per sample as JSON lines. `--measurement` also times opendp's complete measurement API.
 //!
 //! The caller compares and stores the results.
 

@@ -50,7 +50,7 @@ fn ten_percent_of_sigma_show() {
     for sigma in [3.0, 1000.0, 1e5] {
         let theirs = samples(1.1 * sigma, N).unwrap();
         let found = distance(&ours(sigma, 7), &theirs, sigma);
-        assert!(found > 9.0, "sigma {sigma}: no power, {found}");
+        assert!(found > 9.0, "sigma {sigma}: the test missed a 10 % error in sigma, z-score {found}");
     }
 }
 

@@ -23,18 +23,19 @@ use crate::mechanism::Release;
 pub use renyi::{MIN_RESERVED_SHARE, best_order, conversion_cost};
 pub use spent::{Spent, UNPRICED, round_up};
 
-/// Minimum delta of an account. Below it, a job's masking and cryptographic terms barely fit.
+/// Minimum delta of an account. A smaller delta would barely cover a job's deductions for masking failure and
+/// cryptographic advantage.
 pub const MIN_DELTA: f64 = 1e-9;
 
 /// Share of the spendable delta used to convert Renyi divergence when the account also uses Gaussian accounting.
 const RENYI_DELTA_SHARE: f64 = 0.05;
 
 /// Relative tolerance for the effect of summation order. It exceeds the rounding error of any realistic account.
-const SLACK: f64 = 1e-12;
+const SUMMATION_TOLERANCE: f64 = 1e-12;
 
 /// Relative amount by which a running job may exceed a Renyi limit. The first version allowed reservations to exceed it
 /// by this much.
-const OVERRUN: f64 = 2e-8;
+const MAX_RENYI_OVERRUN: f64 = 2e-8;
 
 /// The limits and accounting parameters of a privacy budget.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -49,7 +50,8 @@ pub struct AccountTerms {
     pub rdp: f64,
     /// The limit in Gaussian differential privacy. `None` for accounts that predate this method.
     pub gaussian: Option<GaussianLimit>,
-    /// Share of delta that neither method spends. It covers the jobs' deductions from delta other than those for noise.
+    /// Share of delta that neither method spends. It covers the jobs' non-noise terms: failure probabilities, and the
+    /// distance of the real noise and masks from ideal ones.
     pub reserved_delta_share: f64,
 }
 
@@ -101,30 +103,30 @@ impl AccountTerms {
             self.reserved_delta_share.max(other.reserved_delta_share),
         );
         let gaussian = match (&self.gaussian, &other.gaussian) {
-            (Some(one), Some(two)) => Some(one.covering(two)),
-            (one, two) => one.or(*two),
+            (Some(first), Some(second)) => Some(first.covering(second)),
+            (first, second) => first.or(*second),
         };
         let joint = Self { epsilon, delta, order, rdp: 0.0, gaussian, reserved_delta_share };
-        let lower = |limit: GaussianLimit| {
+        let tighten = |limit: GaussianLimit| {
             let exhausted = GaussianLimit { mu_squared: 0.0, ..limit };
             limit.tightened(epsilon, joint.gaussian_delta()).unwrap_or(exhausted)
         };
         let rdp = joint.rdp_for_epsilon(epsilon).min(self.rdp).min(other.rdp);
-        Self { rdp, gaussian: gaussian.map(lower), ..joint }
+        Self { rdp, gaussian: gaussian.map(tighten), ..joint }
     }
 
     /// Whether these terms may replace those of an `account` that has already spent budget: the guarantee is at least
     /// as strong, and the spent amounts remain valid bounds.
     pub fn can_replace(&self, account: &Self) -> bool {
-        let gaussian = match (&self.gaussian, &account.gaussian) {
+        let is_gaussian_compatible = match (&self.gaussian, &account.gaussian) {
             (Some(limit), Some(old)) => limit.bounds(old) && limit.mu_squared <= old.mu_squared,
             // Renyi accounting would get all of the spendable delta, which is more than it had.
             (None, Some(_)) => false,
             (_, None) => true,
         };
         let is_as_strong = self.epsilon <= account.epsilon && self.delta <= account.delta;
-        let rdp = self.rdp <= account.rdp * (1.0 + SLACK);
-        is_as_strong && gaussian && rdp && self.order <= account.order
+        let is_rdp_within_limit = self.rdp <= account.rdp * (1.0 + SUMMATION_TOLERANCE);
+        is_as_strong && is_gaussian_compatible && is_rdp_within_limit && self.order <= account.order
     }
 
     /// Returns the cost of `releases` releases of one kind: the Renyi divergence of each, and the price in Gaussian
@@ -153,27 +155,30 @@ impl AccountTerms {
         }))
     }
 
-    /// Returns the share of the budget remaining after `now` that `more` would consume, by the tighter method. A value
-    /// above 1 does not fit.
-    pub fn share_of_remaining(&self, now: &Spent, more: &Spent) -> f64 {
-        let part = |now: f64, more: f64, capacity: f64| {
+    /// Returns the share of the budget remaining after `spent` that `cost` would consume, by the tighter method. A
+    /// value above 1 means that the cost exceeds the remaining budget.
+    pub fn share_of_remaining(&self, spent: &Spent, cost: &Spent) -> f64 {
+        let share = |spent: f64, cost: f64, capacity: f64| {
             // Slightly stricter than the comparison in `method_with_room`.
-            let rest = capacity * (1.0 - 1e-9) - now;
-            if rest > 0.0 { more / rest } else { f64::INFINITY }
+            let remaining = capacity * (1.0 - 1e-9) - spent;
+            if remaining > 0.0 { cost / remaining } else { f64::INFINITY }
         };
-        let gaussian = |limit: GaussianLimit| part(now.gaussian, more.gaussian, limit.mu_squared);
-        let renyi = part(now.rdp, more.rdp, self.rdp);
+        let gaussian =
+            |limit: GaussianLimit| share(spent.gaussian, cost.gaussian, limit.mu_squared);
+        let renyi = share(spent.rdp, cost.rdp, self.rdp);
         self.gaussian.map_or(f64::INFINITY, gaussian).min(renyi)
     }
 
-    /// Returns the first accounting method under which `more` fits in addition to `now`.
-    pub fn method_with_room(&self, now: &Spent, more: &Spent) -> Option<AccountingMethod> {
-        let fits = |now: f64, more: f64, capacity: f64| (now + more) * (1.0 + SLACK) <= capacity;
-        let gaussian = |limit: GaussianLimit| fits(now.gaussian, more.gaussian, limit.mu_squared);
+    /// Returns the first accounting method under which `spent` plus `cost` is within the limit.
+    pub fn method_with_room(&self, spent: &Spent, cost: &Spent) -> Option<AccountingMethod> {
+        let fits = |spent: f64, cost: f64, capacity: f64| {
+            (spent + cost) * (1.0 + SUMMATION_TOLERANCE) <= capacity
+        };
+        let gaussian = |limit: GaussianLimit| fits(spent.gaussian, cost.gaussian, limit.mu_squared);
         if self.gaussian.is_some_and(gaussian) {
             Some(AccountingMethod::Gaussian)
         } else {
-            fits(now.rdp, more.rdp, self.rdp).then_some(AccountingMethod::Renyi)
+            fits(spent.rdp, cost.rdp, self.rdp).then_some(AccountingMethod::Renyi)
         }
     }
 
@@ -182,7 +187,7 @@ impl AccountTerms {
         match (method, &self.gaussian) {
             (AccountingMethod::Gaussian, Some(limit)) => charged.gaussian <= limit.mu_squared,
             (AccountingMethod::Gaussian, None) => false,
-            (AccountingMethod::Renyi, _) => charged.rdp <= self.rdp * (1.0 + OVERRUN),
+            (AccountingMethod::Renyi, _) => charged.rdp <= self.rdp * (1.0 + MAX_RENYI_OVERRUN),
         }
     }
 

@@ -1,4 +1,5 @@
-//! Budget limits at a single Renyi order, and the part of delta reserved for non-noise terms.
+//! Budget limits at a single Renyi order, and the part of delta reserved for non-noise terms (failure probabilities,
+//! and the distance of the real noise and masks from ideal ones).
 //!
 //! Accounting at an order fixed in advance remains a valid privacy filter when later jobs are chosen adaptively
 //! (Feldman and Zrnic 2021).
@@ -7,8 +8,8 @@ use crate::accountant::functions::exp;
 use crate::accountant::orders;
 use crate::budget::{CRYPTO_ADVANTAGE, MASKING_FAILURE};
 
-/// Candidate shares of delta to withhold from conversion. The smallest that covers the terms of [`SUPPORTED_JOBS`] jobs
-/// is used. Even half of delta costs only `ln 2 / (order - 1)` in epsilon.
+/// Candidate shares of delta to withhold from the conversion to (epsilon, delta). The smallest that covers the terms of
+/// [`SUPPORTED_JOBS`] jobs is used. Even half of delta costs only `ln 2 / (order - 1)` in epsilon.
 const RESERVED_SHARES: [f64; 4] = [1e-3, 1e-2, 1e-1, 0.5];
 
 /// The minimum share of delta withheld from conversion.

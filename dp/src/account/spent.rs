@@ -1,9 +1,10 @@
-//! An amount of privacy budget under both accounting methods. Sums are never rounded down.
+//! An amount of privacy budget under both accounting methods, Renyi and Gaussian differential privacy. Sums are never
+//! rounded down.
 
 /// The cost of releases that have no price in Gaussian differential privacy. It exceeds every limit.
 pub const UNPRICED: f64 = 1e9;
 
-/// The actual or maximum cost of some releases.
+/// The actual or maximum privacy cost of a set of noisy releases.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Spent {
     /// Renyi divergence at the account's order.
@@ -16,7 +17,10 @@ impl Spent {
     /// Returns the sum, rounded upwards.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
-        Self { rdp: add(self.rdp, other.rdp), gaussian: add(self.gaussian, other.gaussian) }
+        Self {
+            rdp: add_rounding_up(self.rdp, other.rdp),
+            gaussian: add_rounding_up(self.gaussian, other.gaussian),
+        }
     }
 
     /// Returns the componentwise maximum.
@@ -45,7 +49,7 @@ pub fn round_up(value: f64) -> f64 {
     if value == 0.0 { 0.0 } else { value.next_up() }
 }
 
-fn add(a: f64, b: f64) -> f64 {
+fn add_rounding_up(a: f64, b: f64) -> f64 {
     if b == 0.0 { a } else { round_up(a + b) }
 }
 
@@ -67,12 +71,12 @@ mod tests {
     fn since_never_underestimates_the_increase() {
         let (early, late) =
             (Spent { rdp: 0.1, gaussian: 0.7 }, Spent { rdp: 0.3, gaussian: UNPRICED });
-        let both = early.plus(late);
-        let increase = both.since(early);
+        let total = early.plus(late);
+        let increase = total.since(early);
         assert!(increase.rdp >= 0.3 && increase.rdp < 0.3 + 1e-14 && increase.gaussian >= UNPRICED);
-        assert!(both.since(late).gaussian >= 0.7);
-        assert_eq!(early.since(both), Spent::default());
-        let again = Spent { rdp: both.rdp.next_up(), ..both };
-        assert_eq!(again.since(both), Spent::default());
+        assert!(total.since(late).gaussian >= 0.7);
+        assert_eq!(early.since(total), Spent::default());
+        let one_ulp_higher = Spent { rdp: total.rdp.next_up(), ..total };
+        assert_eq!(one_ulp_higher.since(total), Spent::default());
     }
 }

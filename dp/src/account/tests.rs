@@ -1,4 +1,4 @@
-//! Tests of account limits under both accounting methods, for single and joined accounts.
+//! Tests of privacy budget (account) limits under Renyi and Gaussian accounting, for single and merged accounts.
 
 use super::*;
 use crate::mechanism::{NoiseScope, ReleaseParameters};
@@ -9,7 +9,7 @@ fn terms(epsilon: f64) -> AccountTerms {
 }
 
 /// Returns the terms of an account that predates Gaussian accounting.
-fn renyi(epsilon: f64) -> AccountTerms {
+fn renyi_only_terms(epsilon: f64) -> AccountTerms {
     let new = terms(epsilon);
     let rdp = epsilon - conversion_cost(new.order, 1e-6 * (1.0 - new.reserved_delta_share));
     AccountTerms { gaussian: None, rdp, ..new }
@@ -19,21 +19,22 @@ fn renyi(epsilon: f64) -> AccountTerms {
 fn share_of_delta_is_reserved_for_non_noise_terms() {
     for (delta, share) in [(1e-9, 0.1), (1e-8, 1e-2), (1e-6, 1e-3), (1e-5, 1e-3)] {
         let terms = AccountTerms::new(2.0, delta).unwrap();
-        let whole = 2.0 - conversion_cost(terms.order, delta);
-        assert!(terms.rdp < whole, "conversion spends all of delta {delta:e}");
-        // e^-x of the difference in epsilon is the share of delta, to the power 1/(order - 1).
-        let spent = ((terms.rdp - whole) * f64::from(terms.order - 1)).exp();
+        let rdp_limit_with_full_delta = 2.0 - conversion_cost(terms.order, delta);
+        assert!(terms.rdp < rdp_limit_with_full_delta, "conversion spends all of delta {delta:e}");
+        // The share of delta spent on conversion is `exp((order - 1) * difference between the RDP limits)`.
+        let conversion_delta_share =
+            ((terms.rdp - rdp_limit_with_full_delta) * f64::from(terms.order - 1)).exp();
         assert!(
-            (spent / RENYI_DELTA_SHARE - 1.0 + share).abs() < 1e-6
+            (conversion_delta_share / RENYI_DELTA_SHARE - 1.0 + share).abs() < 1e-6
                 && terms.reserved_delta_share == share,
             "{delta:e}"
         );
         assert!(delta * share > 100.0 * MASKING_FAILURE);
-        for all in [
+        for full_budget in [
             Spent { rdp: terms.rdp, gaussian: UNPRICED },
             Spent { rdp: 1e9, gaussian: terms.gaussian.unwrap().mu_squared },
         ] {
-            assert!((terms.epsilon_at(&all) / 2.0 - 1.0).abs() < 1e-9, "{delta:e}");
+            assert!((terms.epsilon_at(&full_budget) / 2.0 - 1.0).abs() < 1e-9, "{delta:e}");
         }
     }
 }
@@ -70,15 +71,22 @@ fn tightening_epsilon_frees_reserved_delta() {
         gaussian: None,
         reserved_delta_share: 0.5,
     };
-    let nine = 9.0 * CRYPTO_ADVANTAGE;
-    assert!(old.delta_share(0.0, nine) > 1.0);
+    let nine_jobs_distance = 9.0 * CRYPTO_ADVANTAGE;
+    assert!(old.delta_share(0.0, nine_jobs_distance) > 1.0);
     let new = old.tightened(20.0).unwrap();
-    assert!(new.delta_share(0.0, nine) < 1e-3 && new.rdp < old.rdp && new.order == old.order);
-    let all = Spent { rdp: new.rdp, gaussian: 0.0 };
-    assert!(new.epsilon_at(&all) <= 20.0 + 1e-12 && new.gaussian.is_none());
+    assert!(
+        new.delta_share(0.0, nine_jobs_distance) < 1e-3
+            && new.rdp < old.rdp
+            && new.order == old.order
+    );
+    let full_budget = Spent { rdp: new.rdp, gaussian: 0.0 };
+    assert!(new.epsilon_at(&full_budget) <= 20.0 + 1e-12 && new.gaussian.is_none());
     assert!(old.tightened(30.0).is_none() && old.tightened(f64::NAN).is_none());
     assert!(old.tightened(new.min_epsilon() * 0.99).is_none());
-    assert!(AccountTerms::new(30.0, 1e-5).is_none(), "no such account is opened any more");
+    assert!(
+        AccountTerms::new(30.0, 1e-5).is_none(),
+        "a new account must not allow such a large epsilon"
+    );
 }
 
 #[test]
@@ -87,16 +95,17 @@ fn spending_fits_if_either_accounting_method_allows_it() {
     let gaussian = terms.gaussian.unwrap().mu_squared;
     let spending =
         |rdp: f64, share: f64| Spent { rdp: rdp * terms.rdp, gaussian: share * gaussian };
-    let room = |rdp, share| terms.method_with_room(&Spent::default(), &spending(rdp, share));
-    assert_eq!(room(2.0, 0.9), Some(AccountingMethod::Gaussian));
-    assert_eq!(room(0.9, 1.1), Some(AccountingMethod::Renyi));
-    assert_eq!(room(1.1, 1.1), None);
-    let part = |now: Spent, more: Spent| terms.share_of_remaining(&now, &more);
-    assert!((part(Spent::default(), spending(0.9, 0.1)) - 0.1).abs() < 1e-6);
-    assert!((part(spending(0.5, 2.0), spending(0.1, 0.1)) - 0.2).abs() < 1e-6);
-    assert!(part(spending(1.0, 1.0), spending(0.1, 0.1)) > 1.0);
+    let fitting_method =
+        |rdp, share| terms.method_with_room(&Spent::default(), &spending(rdp, share));
+    assert_eq!(fitting_method(2.0, 0.9), Some(AccountingMethod::Gaussian));
+    assert_eq!(fitting_method(0.9, 1.1), Some(AccountingMethod::Renyi));
+    assert_eq!(fitting_method(1.1, 1.1), None);
+    let share_of_remaining = |spent: Spent, cost: Spent| terms.share_of_remaining(&spent, &cost);
+    assert!((share_of_remaining(Spent::default(), spending(0.9, 0.1)) - 0.1).abs() < 1e-6);
+    assert!((share_of_remaining(spending(0.5, 2.0), spending(0.1, 0.1)) - 0.2).abs() < 1e-6);
+    assert!(share_of_remaining(spending(1.0, 1.0), spending(0.1, 0.1)) > 1.0);
     // The first release has no fixed overhead, unlike accounting at a single Renyi order.
-    assert!(terms.min_epsilon() < 1e-9 && renyi(4.0).min_epsilon() > 1.0);
+    assert!(terms.min_epsilon() < 1e-9 && renyi_only_terms(4.0).min_epsilon() > 1.0);
     let lower = terms.tightened(1.0).unwrap();
     assert!(lower.gaussian.unwrap().mu_squared < 0.1 * gaussian && lower.rdp == 0.0);
     assert!(terms.tightened(4.0).is_none() && terms.tightened(-1.0).is_none());
@@ -105,14 +114,17 @@ fn spending_fits_if_either_accounting_method_allows_it() {
 #[test]
 fn joined_terms_are_at_least_as_strict_as_both_accounts() {
     let tight = AccountTerms::new(3.0, 1e-8).unwrap();
-    let accounts = [terms(4.0), terms(3.0), terms(8.0), renyi(4.0), renyi(6.0), tight];
-    for (one, two) in accounts.iter().flat_map(|one| accounts.iter().map(move |two| (one, two))) {
-        let joint = one.joined(two);
-        assert!(joint.can_replace(one) && joint.can_replace(two), "{one:?} {two:?}");
-        assert_eq!(joint.epsilon, one.epsilon.min(two.epsilon));
-        assert_eq!(joint.gaussian.is_none(), one.gaussian.is_none() && two.gaussian.is_none());
+    let accounts =
+        [terms(4.0), terms(3.0), terms(8.0), renyi_only_terms(4.0), renyi_only_terms(6.0), tight];
+    for (first, second) in
+        accounts.iter().flat_map(|first| accounts.iter().map(move |second| (first, second)))
+    {
+        let joint = first.joined(second);
+        assert!(joint.can_replace(first) && joint.can_replace(second), "{first:?} {second:?}");
+        assert_eq!(joint.epsilon, first.epsilon.min(second.epsilon));
+        assert_eq!(joint.gaussian.is_none(), first.gaussian.is_none() && second.gaussian.is_none());
         // Spending from either account gives at least the same epsilon under the joint terms.
-        for account in [one, two] {
+        for account in [first, second] {
             let mu_squared = account.gaussian.map_or(UNPRICED, |limit| limit.mu_squared);
             let half = Spent { rdp: account.rdp / 2.0, gaussian: mu_squared / 2.0 };
             assert!(joint.epsilon_at(&half) >= account.epsilon_at(&half) * (1.0 - 1e-9));
@@ -122,11 +134,13 @@ fn joined_terms_are_at_least_as_strict_as_both_accounts() {
     let [joint, lower] = [terms(4.0).joined(&terms(3.0)), terms(3.0)].map(|t| t.gaussian.unwrap());
     assert!(joint.mu_squared > 0.99 * lower.mu_squared);
     assert_eq!(terms(4.0).joined(&terms(4.0)), terms(4.0));
-    assert_eq!(renyi(4.0).joined(&renyi(4.0)).order, terms(4.0).order);
+    assert_eq!(renyi_only_terms(4.0).joined(&renyi_only_terms(4.0)).order, terms(4.0).order);
     // Terms that cannot replace an account's current terms.
-    let (four, old) = (terms(4.0), renyi(4.0));
+    let (epsilon_four, old) = (terms(4.0), renyi_only_terms(4.0));
     assert!(
-        !terms(5.0).can_replace(&four) && !old.can_replace(&four) && !terms(3.0).can_replace(&four)
+        !terms(5.0).can_replace(&epsilon_four)
+            && !old.can_replace(&epsilon_four)
+            && !terms(3.0).can_replace(&epsilon_four)
     );
     assert!(!AccountTerms { rdp: 2.0 * old.rdp, ..old }.can_replace(&old));
 }

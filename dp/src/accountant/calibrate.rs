@@ -1,4 +1,4 @@
-//! The smallest noise multiplier that meets a target.
+//! Finds the smallest noise multiplier that meets a target epsilon.
 
 use super::convert::epsilon;
 use super::curve::RdpCurve;
@@ -12,10 +12,10 @@ const BISECTION_TOLERANCE: f64 = 1e-7;
 /// Noise multiplier z, rounded upwards, so that `fixed` plus `steps` releases at sampling rate `q`
 /// cost at most `target_epsilon` at `delta`.
 ///
-/// `fixed` is the curve of everything else in the job (the statistics release); `correction` is what
-/// each step costs on top of its Gaussian part and does not depend on z
-/// ([`discrete_correction`](super::discrete_correction), or [`RdpCurve::zero`] in wide mode). The
-/// returned z is checked: its epsilon is at most the target.
+/// `fixed` is the curve of everything else in the job (the statistics release); `correction` is what each step costs on
+/// top of its Gaussian part and does not depend on z ([`discrete_correction`](super::discrete_correction), or
+/// [`RdpCurve::zero`] with the default, non-compact encoding). The returned z is checked: its epsilon is at most the
+/// target.
 ///
 /// # Errors
 /// If a parameter is outside its domain, or [`DpError::Unreachable`] if even a very large z does not
@@ -67,29 +67,33 @@ mod tests {
     #[test]
     fn calibration_matches_the_documented_table() {
         for (target, expected) in [(1.0, 6.59), (2.0, 3.58), (4.0, 2.05), (8.0, 1.28)] {
-            let none = RdpCurve::zero();
-            let z = calibrate(target, 1e-6, &none, 200, 0.1, &none).unwrap();
+            let zero_curve = RdpCurve::zero();
+            let z = calibrate(target, 1e-6, &zero_curve, 200, 0.1, &zero_curve).unwrap();
             assert!((z - expected).abs() < 0.0051, "epsilon {target}: z = {z}");
-            let at = |z| {
+            let epsilon_at = |z| {
                 let curve = subsampled_gaussian(0.1, z).unwrap().times(200);
                 epsilon(&curve, 1e-6).unwrap().epsilon
             };
-            assert!(at(z) <= target);
-            assert!(at(z * (1.0 - 2e-7)) > target, "not the smallest");
+            assert!(epsilon_at(z) <= target);
+            assert!(
+                epsilon_at(z * (1.0 - 2e-7)) > target,
+                "a smaller noise multiplier also meets the target"
+            );
         }
     }
 
     #[test]
-    fn fixed_part_is_counted() {
-        let none = RdpCurve::zero();
+    fn fixed_releases_raise_the_calibrated_noise() {
+        let zero_curve = RdpCurve::zero();
         let statistics = subsampled_gaussian(1.0, 10.0).unwrap();
-        let alone = calibrate(2.0, 1e-6, &none, 200, 0.1, &none).unwrap();
-        let together = calibrate(2.0, 1e-6, &statistics, 200, 0.1, &none).unwrap();
-        assert!(together > alone * 1.01);
+        let z_without_statistics =
+            calibrate(2.0, 1e-6, &zero_curve, 200, 0.1, &zero_curve).unwrap();
+        let z_with_statistics = calibrate(2.0, 1e-6, &statistics, 200, 0.1, &zero_curve).unwrap();
+        assert!(z_with_statistics > z_without_statistics * 1.01);
         let expensive = subsampled_gaussian(1.0, 1.0).unwrap();
-        let refused = calibrate(2.0, 1e-6, &expensive, 200, 0.1, &none);
+        let refused = calibrate(2.0, 1e-6, &expensive, 200, 0.1, &zero_curve);
         assert!(matches!(refused, Err(DpError::Unreachable { floor, .. }) if floor > 5.0));
-        assert!(calibrate(2.0, 1e-6, &none, 0, 0.1, &none).is_err());
-        assert!(calibrate(f64::NAN, 1e-6, &none, 1, 0.1, &none).is_err());
+        assert!(calibrate(2.0, 1e-6, &zero_curve, 0, 0.1, &zero_curve).is_err());
+        assert!(calibrate(f64::NAN, 1e-6, &zero_curve, 1, 0.1, &zero_curve).is_err());
     }
 }

@@ -29,7 +29,7 @@ pub fn epsilon(curve: &RdpCurve, delta: f64) -> Result<Epsilon, DpError> {
     check_range("delta", delta, f64::MIN_POSITIVE, 1.0 - f64::EPSILON, "in (0, 1)")?;
     let mut best = Epsilon { epsilon: f64::MAX, delta, order: 2 };
     for (order, rdp) in curve.iter() {
-        let epsilon = at_order(rdp, order, delta);
+        let epsilon = epsilon_at_order(rdp, order, delta);
         if epsilon < best.epsilon {
             best = Epsilon { epsilon, delta, order };
         }
@@ -37,12 +37,13 @@ pub fn epsilon(curve: &RdpCurve, delta: f64) -> Result<Epsilon, DpError> {
     Ok(best)
 }
 
-fn at_order(rdp: f64, order: u32, delta: f64) -> f64 {
+fn epsilon_at_order(rdp: f64, order: u32, delta: f64) -> f64 {
     let a = f64::from(order);
-    let shrink = (-1.0 / a).ln_1p();
-    let tail = -(delta.ln() + a.ln()) / (a - 1.0);
-    let slack = (rdp + shrink.abs() + (delta.ln().abs() + a.ln()) / (a - 1.0)) * 8.0 * f64::EPSILON;
-    (rdp + shrink + tail + slack).max(0.0)
+    let order_term = (-1.0 / a).ln_1p();
+    let delta_term = -(delta.ln() + a.ln()) / (a - 1.0);
+    let rounding_margin =
+        (rdp + order_term.abs() + (delta.ln().abs() + a.ln()) / (a - 1.0)) * 8.0 * f64::EPSILON;
+    (rdp + order_term + delta_term + rounding_margin).max(0.0)
 }
 
 #[cfg(test)]
@@ -69,7 +70,7 @@ mod tests {
     ];
 
     #[test]
-    fn oracle_values() {
+    fn epsilon_matches_dp_accounting() {
         for (q, z, steps, delta, expected) in ORACLE {
             let curve = subsampled_gaussian(q, z).unwrap().times(steps);
             let value = epsilon(&curve, delta).unwrap();
@@ -79,8 +80,8 @@ mod tests {
     }
 
     #[test]
-    fn zero_concentrated_oracle() {
-        // R(a) = rho * a, the zCDP rows of the same oracle.
+    fn zcdp_epsilon_matches_dp_accounting() {
+        // Reference values from dp-accounting for zCDP, whose curve is R(a) = rho * a.
         for (rho, delta, expected) in
             [(0.1, 1e-6, 2.1430435), (1.0, 1e-6, 7.8283746), (0.5, 1e-9, 6.4754086)]
         {

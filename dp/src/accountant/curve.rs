@@ -4,19 +4,19 @@ use std::ops::{Add, AddAssign};
 
 use serde::{Deserialize, Serialize};
 
-use super::orders::{COUNT, ORDERS};
+use super::orders::{ORDER_COUNT, ORDERS};
 use crate::error::DpError;
 
 /// Renyi divergence bound (nats) per order of [`ORDERS`](super::ORDERS). Values are finite, never
 /// negative and only ever rounded upwards. Serialises as the list of values.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "Vec<f64>", into = "Vec<f64>")]
-pub struct RdpCurve([f64; COUNT]);
+pub struct RdpCurve([f64; ORDER_COUNT]);
 
 impl RdpCurve {
     /// The curve of releasing nothing.
     pub fn zero() -> Self {
-        Self([0.0; COUNT])
+        Self([0.0; ORDER_COUNT])
     }
 
     /// The curve of `k` releases, each with this curve.
@@ -33,12 +33,12 @@ impl RdpCurve {
         larger
     }
 
-    /// Values in the sequence of the orders.
+    /// Returns the divergence bounds, from the lowest Renyi order to the highest.
     pub fn values(&self) -> &[f64] {
         &self.0
     }
 
-    /// Values in the sequence of the orders, as a vector.
+    /// Returns a copy of the divergence bounds, from the lowest Renyi order to the highest.
     pub fn to_vec(&self) -> Vec<f64> {
         self.0.to_vec()
     }
@@ -53,8 +53,8 @@ impl RdpCurve {
         ORDERS.iter().copied().zip(self.0.iter().copied())
     }
 
-    /// A curve from a function of the order; values are clamped to finite non-negative numbers
-    /// from above (an infinite bound becomes the largest number, which no budget admits).
+    /// Builds a curve from a function of the order. Values are clamped to finite non-negative numbers; infinity and NaN
+    /// become `f64::MAX`, which exceeds every budget.
     pub(crate) fn from_fn(mut f: impl FnMut(u32) -> f64) -> Self {
         Self(ORDERS.map(|a| {
             let v = f(a);
@@ -101,7 +101,7 @@ impl TryFrom<Vec<f64>> for RdpCurve {
         let array = values.try_into().map_err(|_| DpError::Length {
             what: "the RDP curve",
             actual,
-            expected: COUNT,
+            expected: ORDER_COUNT,
         })?;
         Ok(Self(array))
     }

@@ -11,7 +11,7 @@ use std::f64::consts::{LN_2, LOG2_E, SQRT_2};
 const LN_2_HIGH: f64 = 6.931_471_803_691_238e-1;
 const LN_2_LOW: f64 = 1.908_214_929_270_587_7e-10;
 
-/// `1 / n!` from n = 14 down to 2: beyond, the series is below 1e-19 of its first term.
+/// `1 / n!` from n = 14 down to 2. Later terms of the series are below 1e-19 times its first term.
 const INVERSE_FACTORIALS: [f64; 13] = [
     1.0 / 87_178_291_200.0,
     1.0 / 6_227_020_800.0,
@@ -41,12 +41,12 @@ pub(crate) fn exp(x: f64) -> f64 {
         return 0.0;
     }
     // Round down manually, because `floor` is a function call on baseline x86-64.
-    let above = x * LOG2_E + 0.5;
-    let power = above as i32 - i32::from(f64::from(above as i32) > above);
-    let rest = (x - f64::from(power) * LN_2_HIGH) - f64::from(power) * LN_2_LOW;
+    let shifted = x * LOG2_E + 0.5;
+    let power = shifted as i32 - i32::from(f64::from(shifted as i32) > shifted);
+    let remainder = (x - f64::from(power) * LN_2_HIGH) - f64::from(power) * LN_2_LOW;
     // Scale in two steps, because a single power of two cannot reach either end of the range.
     let half = power >> 1;
-    (1.0 + exp_m1_series(rest)) * power_of_two(half) * power_of_two(power - half)
+    (1.0 + exp_m1_series(remainder)) * power_of_two(half) * power_of_two(power - half)
 }
 
 /// Computes `e^x - 1`, accurately even near zero.
@@ -64,12 +64,13 @@ pub(crate) fn ln(x: f64) -> f64 {
         };
     }
     // Scale subnormal numbers into the normal range.
-    let (x, scaled) = if x < f64::MIN_POSITIVE { (x * TWO_54, 54.0) } else { (x, 0.0) };
-    let (mut exponent, mut part) = ((x.to_bits() >> 52) as f64 - 1023.0 - scaled, significand(x));
-    if part > SQRT_2 {
-        (exponent, part) = (exponent + 1.0, part / 2.0);
+    let (x, exponent_shift) = if x < f64::MIN_POSITIVE { (x * TWO_54, 54.0) } else { (x, 0.0) };
+    let (mut exponent, mut mantissa) =
+        ((x.to_bits() >> 52) as f64 - 1023.0 - exponent_shift, significand(x));
+    if mantissa > SQRT_2 {
+        (exponent, mantissa) = (exponent + 1.0, mantissa / 2.0);
     }
-    exponent * LN_2_HIGH + (twice_atanh((part - 1.0) / (part + 1.0)) + exponent * LN_2_LOW)
+    exponent * LN_2_HIGH + (twice_atanh((mantissa - 1.0) / (mantissa + 1.0)) + exponent * LN_2_LOW)
 }
 
 /// Computes `ln(1 + x)`, accurately even near zero.
@@ -92,8 +93,9 @@ fn exp_m1_series(r: f64) -> f64 {
 /// `ln((1 + s) / (1 - s)) = 2 (s + s^3/3 + s^5/5 + ...)` for `|s| <= 0.172`.
 fn twice_atanh(s: f64) -> f64 {
     let square = s * s;
-    let rest = (1..=11).rev().fold(0.0, |sum, n| (sum + 1.0 / f64::from(2 * n + 1)) * square);
-    2.0 * s + 2.0 * s * rest
+    let higher_terms =
+        (1..=11).rev().fold(0.0, |sum, n| (sum + 1.0 / f64::from(2 * n + 1)) * square);
+    2.0 * s + 2.0 * s * higher_terms
 }
 
 /// `2^n` for whole numbers within the range of exponents.
@@ -111,10 +113,13 @@ mod tests {
     use super::*;
 
     /// Tolerated relative error against the platform's math library, which is accurate to one or two ULPs.
-    const ERROR: f64 = 6.0 * f64::EPSILON;
+    const MAX_RELATIVE_ERROR: f64 = 6.0 * f64::EPSILON;
 
-    fn assert_close(found: f64, exact: f64, at: f64) {
-        assert!((found - exact).abs() <= ERROR * exact.abs(), "{at:e}: {found:e} {exact:e}");
+    fn assert_close(actual: f64, exact: f64, argument: f64) {
+        assert!(
+            (actual - exact).abs() <= MAX_RELATIVE_ERROR * exact.abs(),
+            "{argument:e}: {actual:e} {exact:e}"
+        );
     }
 
     #[test]
@@ -129,8 +134,8 @@ mod tests {
             let large = x.exp();
             assert_close(ln(large), large.ln(), large);
             assert_close(ln_1p(large), large.ln_1p(), large);
-            let part = -f64::from(i.abs()) / 7001.0;
-            assert_close(ln_1p(part), part.ln_1p(), part);
+            let negative_fraction = -f64::from(i.abs()) / 7001.0;
+            assert_close(ln_1p(negative_fraction), negative_fraction.ln_1p(), negative_fraction);
         }
         for tiny in [5e-324, 1e-310, f64::MIN_POSITIVE] {
             assert_close(ln(tiny), tiny.ln(), tiny);
@@ -156,8 +161,8 @@ mod tests {
     /// Pins the exact bits on every processor. A change here affects values on which all parties of a job must agree.
     #[test]
     fn result_bits_are_pinned() {
-        let all = [exp(1.0), exp(-0.3), exp_m1(1e-3), ln(10.0), ln_1p(0.25), ln_1p(-0.9)];
-        assert_eq!(all.map(f64::to_bits), BITS);
+        let results = [exp(1.0), exp(-0.3), exp_m1(1e-3), ln(10.0), ln_1p(0.25), ln_1p(-0.9)];
+        assert_eq!(results.map(f64::to_bits), BITS);
     }
 
     const BITS: [u64; 6] = [
@@ -175,10 +180,10 @@ mod tests {
         for text in [
             include_str!("functions.rs"),
             include_str!("pld/filter/mod.rs"),
-            include_str!("pld/filter/law.rs"),
+            include_str!("pld/filter/convolution.rs"),
             include_str!("pld/filter/normal.rs"),
             include_str!("pld/filter/price.rs"),
-            include_str!("pld/filter/whole.rs"),
+            include_str!("pld/filter/planned_job.rs"),
             include_str!("pld/filter/window.rs"),
         ] {
             let code = text.split("#[cfg(test)]").next().unwrap();

@@ -1,6 +1,6 @@
 //! Renyi divergence of one release of the (Poisson-subsampled, discrete) Gaussian mechanism.
 //!
-//! The noise multiplier here is the standard deviation of the honest noise over the sensitivity.
+//! The noise multiplier here is the standard deviation of the non-colluding nodes' noise divided by the sensitivity.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -43,8 +43,8 @@ pub fn subsampled_gaussian(q: f64, noise_multiplier: f64) -> Result<RdpCurve, Dp
     check_range("noise_multiplier", noise_multiplier, low, high, "between 0.01 and 1e9")?;
     let variance = noise_multiplier * noise_multiplier;
     if q == 1.0 {
-        let full = |a: u32| f64::from(a) / (2.0 * variance) * (1.0 + 4.0 * f64::EPSILON);
-        return Ok(RdpCurve::from_fn(full));
+        let unsampled = |a: u32| f64::from(a) / (2.0 * variance) * (1.0 + 4.0 * f64::EPSILON);
+        return Ok(RdpCurve::from_fn(unsampled));
     }
     let key = (q.to_bits(), noise_multiplier.to_bits());
     if let Some(curve) = CURVE_CACHE.lock().ok().and_then(|cache| cache.get(&key).cloned()) {
@@ -60,19 +60,23 @@ pub fn subsampled_gaussian(q: f64, noise_multiplier: f64) -> Result<RdpCurve, Dp
     Ok(curve)
 }
 
-/// The curve for a rate below 1 and the square of the noise multiplier.
+/// Computes the curve for a sampling rate below 1. `variance` is the squared noise multiplier.
 fn compute_subsampled_curve(q: f64, variance: f64) -> RdpCurve {
     // ln(exp(y) - 1) for y = i(i-1)/(2 z^2) does not depend on the order.
     let growth: Vec<f64> = (0..=1024_u32)
         .map(|i| ln_expm1(f64::from(i) * (f64::from(i) - 1.0) / (2.0 * variance)))
         .collect();
-    let (ln_q, ln_rest) = (q.ln(), (-q).ln_1p());
+    let (ln_q, ln_one_minus_q) = (q.ln(), (-q).ln_1p());
     let mut terms = Vec::with_capacity(1024);
     RdpCurve::from_fn(|a| {
         terms.clear();
         for (i, growth) in (0..=a).zip(&growth).skip(2) {
-            let parts =
-                [ln_binomial(a, i), f64::from(a - i) * ln_rest, f64::from(i) * ln_q, *growth];
+            let parts = [
+                ln_binomial(a, i),
+                f64::from(a - i) * ln_one_minus_q,
+                f64::from(i) * ln_q,
+                *growth,
+            ];
             let magnitude: f64 = parts.iter().map(|p| p.abs()).sum();
             terms.push(
                 parts.iter().sum::<f64>() + TERM_ABSOLUTE_ERROR + TERM_RELATIVE_ERROR * magnitude,
@@ -121,7 +125,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn at(q: f64, z: f64, order: u32) -> f64 {
+    fn rdp_at_order(q: f64, z: f64, order: u32) -> f64 {
         subsampled_gaussian(q, z).unwrap().at(order).unwrap()
     }
 
@@ -130,18 +134,18 @@ mod tests {
         // Order 2: ln(1 + q^2 (e^{1/z^2} - 1)), also where the divergence is tiny.
         for (q, z) in [(0.1_f64, 1.0_f64), (0.5, 3.0), (1e-6, 2.0), (1e-9, 50.0)] {
             let exact = (q * q * (1.0 / (z * z)).exp_m1()).ln_1p();
-            let value = at(q, z, 2);
+            let value = rdp_at_order(q, z, 2);
             assert!(value >= exact, "q={q} z={z}: {value} < {exact}");
             assert!(value <= exact * (1.0 + 1e-10), "q={q} z={z}: {value} > {exact}");
         }
-        assert!((at(1.0, 2.0, 64) - 8.0).abs() < 1e-12);
+        assert!((rdp_at_order(1.0, 2.0, 64) - 8.0).abs() < 1e-12);
     }
 
     #[test]
     fn high_precision_values_are_bounded_from_above() {
         // From 60-digit arithmetic of the same formula.
         for (q, z, order, exact) in HIGH_PRECISION {
-            let value = at(q, z, order);
+            let value = rdp_at_order(q, z, order);
             assert!(value >= exact, "q={q} z={z} a={order}: {value} < {exact}");
             assert!(value <= exact * (1.0 + 1e-9), "q={q} z={z} a={order}: {value} > {exact}");
         }
@@ -177,7 +181,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(24))]
         #[test]
-        fn monotone(q in 0.001..0.9_f64, z in 0.3..20.0_f64) {
+        fn divergence_is_monotone_in_rate_noise_and_order(q in 0.001..0.9_f64, z in 0.3..20.0_f64) {
             let base = subsampled_gaussian(q, z).unwrap();
             let more_data = subsampled_gaussian(q * 1.1, z).unwrap();
             let more_noise = subsampled_gaussian(q, z * 1.1).unwrap();

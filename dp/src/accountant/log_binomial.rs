@@ -1,8 +1,8 @@
-//! Logarithms of binomial coefficients up to the largest order, with a stated error.
+//! Logarithms of binomial coefficients up to the largest Renyi order, with an absolute error bound.
 
 use std::sync::OnceLock;
 
-const SIZE: usize = 1025;
+const TABLE_SIZE: usize = 1025;
 
 /// Absolute error bound of [`ln_binomial`].
 ///
@@ -26,7 +26,7 @@ fn ln_factorials() -> &'static [f64] {
     TABLE.get_or_init(|| {
         let (mut sum, mut compensation) = (0.0_f64, 0.0_f64);
         let mut table = vec![0.0];
-        for k in 1..SIZE {
+        for k in 1..TABLE_SIZE {
             // Kahan summation keeps the error of the running sum at one rounding.
             let term = (k as f64).ln() - compensation;
             let next = sum + term;
@@ -48,7 +48,7 @@ mod tests {
             [(5, 2, 10.0), (30, 15, 155_117_520.0), (60, 30, 1.182_645_815_648_614_2e17)]
         {
             let error = ln_binomial(n, k) - f64::ln(value);
-            assert!(error.abs() < LN_BINOMIAL_ERROR, "{n} over {k}: {error}");
+            assert!(error.abs() < LN_BINOMIAL_ERROR, "{n} choose {k}: {error}");
         }
         // 1024 choose 512, from exact integer arithmetic.
         assert!((ln_binomial(1024, 512) - 706.090_941_497_353_4).abs() < LN_BINOMIAL_ERROR);

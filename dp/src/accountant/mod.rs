@@ -1,6 +1,6 @@
 //! Privacy accounting. The Renyi accountant provides curves at fixed integer orders, composition, conversion to
-//! (epsilon, delta), and noise calibration with its inverses. Privacy-loss distributions provide the price of a job for
-//! an account ([`GaussianLimit`]) and a numerical estimate of epsilon.
+//! (epsilon, delta), and noise calibration with its inverses. Privacy-loss distributions provide the privacy cost
+//! (price) of a job for an account ([`GaussianLimit`]) and a numerical estimate of epsilon.
 //!
 //! This module is independent of clip norms, scales, cohorts and nodes. Every Renyi result and every price is an upper
 //! bound, because f64 rounding errors are bounded and added. The result of [`pld_epsilon`] is only an estimate.
@@ -23,7 +23,7 @@ pub use orders::{ORDERS, orders};
 pub use pld::{GaussianLimit, JobLoss, LossMechanism, PLD_LABEL, Price, SampledNoise, pld_epsilon};
 pub use solve::{epsilon_for_noise, max_sampling_rate, max_steps};
 
-/// Name of the accountant as published in statements.
+/// Name of the accountant as published in privacy statements.
 pub const ACCOUNTANT_NAME: &str = "tributary-rdp-integer";
 /// Version of the formulas; changes whenever a published number could change.
 pub const ACCOUNTANT_VERSION: u32 = 1;

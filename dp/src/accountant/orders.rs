@@ -2,22 +2,22 @@
 //! integer-order formulas are exact, so the result is a bound and not an approximation.
 
 /// Number of orders.
-pub(crate) const COUNT: usize = 127 + 56;
+pub(crate) const ORDER_COUNT: usize = 127 + 56;
 
 /// The orders {2, 3, ..., 128, 144, 160, ..., 1024}.
-pub const ORDERS: [u32; COUNT] = build();
+pub const ORDERS: [u32; ORDER_COUNT] = build();
 
-static LIST: [u32; COUNT] = ORDERS;
+static LIST: [u32; ORDER_COUNT] = ORDERS;
 
 /// The orders as a slice.
 pub fn orders() -> &'static [u32] {
     &LIST
 }
 
-const fn build() -> [u32; COUNT] {
-    let mut list = [0; COUNT];
+const fn build() -> [u32; ORDER_COUNT] {
+    let mut list = [0; ORDER_COUNT];
     let mut i = 0;
-    while i < COUNT {
+    while i < ORDER_COUNT {
         list[i] = if i < 127 { i as u32 + 2 } else { 144 + 16 * (i as u32 - 127) };
         i += 1;
     }

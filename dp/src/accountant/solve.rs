@@ -106,34 +106,43 @@ mod tests {
 
     #[test]
     fn solvers_return_the_tightest_feasible_value() {
-        let none = RdpCurve::zero();
+        let zero_curve = RdpCurve::zero();
         let (delta, q, steps) = (1e-6, 0.1, 200);
         for target in [0.5, 2.0, 8.0] {
-            let z = calibrate(target, delta, &none, steps, q, &none).unwrap();
-            let back = epsilon_for_noise(z, delta, &none, steps, q, &none).unwrap().epsilon;
-            assert!(back <= target && back > target * (1.0 - 1e-5), "{back}");
-            assert_eq!(max_steps(target, delta, &none, q, z, &none).unwrap(), steps);
-            let rate = max_sampling_rate(target, delta, &none, steps, z, &none).unwrap();
+            let z = calibrate(target, delta, &zero_curve, steps, q, &zero_curve).unwrap();
+            let achieved_epsilon =
+                epsilon_for_noise(z, delta, &zero_curve, steps, q, &zero_curve).unwrap().epsilon;
+            assert!(
+                achieved_epsilon <= target && achieved_epsilon > target * (1.0 - 1e-5),
+                "{achieved_epsilon}"
+            );
+            assert_eq!(max_steps(target, delta, &zero_curve, q, z, &zero_curve).unwrap(), steps);
+            let rate =
+                max_sampling_rate(target, delta, &zero_curve, steps, z, &zero_curve).unwrap();
             assert!((rate / q - 1.0).abs() < 1e-4 && rate >= q * (1.0 - 1e-6), "{rate}");
-            let cost = |q| epsilon_for_noise(z, delta, &none, steps, q, &none).unwrap().epsilon;
+            let cost = |q| {
+                epsilon_for_noise(z, delta, &zero_curve, steps, q, &zero_curve).unwrap().epsilon
+            };
             assert!(cost(rate) <= target && cost(rate * (1.0 + 3e-7)) > target);
         }
     }
 
     #[test]
     fn solvers_include_fixed_cost_and_handle_extremes() {
-        let none = RdpCurve::zero();
+        let zero_curve = RdpCurve::zero();
         let statistics = subsampled_gaussian(1.0, 10.0).unwrap();
-        let steps_given = |fixed| max_steps(2.0, 1e-6, fixed, 0.1, 4.0, &none).unwrap();
-        assert!(steps_given(&statistics) < steps_given(&none) && steps_given(&statistics) > 0);
+        let steps_given = |fixed| max_steps(2.0, 1e-6, fixed, 0.1, 4.0, &zero_curve).unwrap();
+        assert!(
+            steps_given(&statistics) < steps_given(&zero_curve) && steps_given(&statistics) > 0
+        );
         let spent = subsampled_gaussian(1.0, 0.5).unwrap();
         assert_eq!(steps_given(&spent), 0);
-        assert_eq!(max_steps(9.0, 1e-6, &none, 1e-9, 1e9, &none).unwrap(), u32::MAX);
-        assert_eq!(max_sampling_rate(9.0, 1e-6, &none, 1, 50.0, &none).unwrap(), 1.0);
-        let refused = max_sampling_rate(2.0, 1e-6, &spent, 1, 50.0, &none);
+        assert_eq!(max_steps(9.0, 1e-6, &zero_curve, 1e-9, 1e9, &zero_curve).unwrap(), u32::MAX);
+        assert_eq!(max_sampling_rate(9.0, 1e-6, &zero_curve, 1, 50.0, &zero_curve).unwrap(), 1.0);
+        let refused = max_sampling_rate(2.0, 1e-6, &spent, 1, 50.0, &zero_curve);
         assert!(matches!(refused, Err(DpError::Unreachable { .. })));
-        assert!(max_steps(f64::NAN, 1e-6, &none, 0.1, 1.0, &none).is_err());
-        assert!(max_steps(1.0, 2.0, &none, 0.1, 1.0, &none).is_err());
-        assert!(max_sampling_rate(1.0, 1e-6, &none, 5, 0.0, &none).is_err());
+        assert!(max_steps(f64::NAN, 1e-6, &zero_curve, 0.1, 1.0, &zero_curve).is_err());
+        assert!(max_steps(1.0, 2.0, &zero_curve, 0.1, 1.0, &zero_curve).is_err());
+        assert!(max_sampling_rate(1.0, 1e-6, &zero_curve, 5, 0.0, &zero_curve).is_err());
     }
 }

@@ -24,9 +24,9 @@ impl JobPrivacy {
         Ok(estimates.into_iter().fold(0.0, f64::max).min(bound.epsilon.epsilon))
     }
 
-    /// Returns the estimate for the releases that use a unit in the part `unit`.
+    /// Returns the estimate for a privacy unit in the data partition `unit` (training or held-out).
     fn estimate_for(&self, unit: Part, adversary: Adversary, delta: f64) -> Result<f64, DpError> {
-        let (mut uses, mut discrete) = (Vec::new(), 0.0);
+        let (mut uses, mut discrete_correction) = (Vec::new(), 0.0);
         let relevant = self.releases().filter(|planned| planned.part.includes(unit));
         for ReleaseSeries { release, count, .. } in relevant {
             let shares = adversary.honest_shares(release);
@@ -34,9 +34,10 @@ impl JobPrivacy {
             let sampling_rate = release.parameters.sampling_rate;
             uses.push((LossMechanism::SampledGaussian { sampling_rate, noise_multiplier }, *count));
             let tau = discrete_sum_tau(release.sigma_local, shares);
-            discrete += 2.0 * tau * release.parameters.dimension as f64 * f64::from(*count);
+            discrete_correction +=
+                2.0 * tau * release.parameters.dimension as f64 * f64::from(*count);
         }
-        Ok(pld_epsilon(&uses, delta)? + discrete)
+        Ok(pld_epsilon(&uses, delta)? + discrete_correction)
     }
 }
 
@@ -61,10 +62,13 @@ mod tests {
         }
         let others =
             vec![ReleaseSeries { kind: "statistics".into(), count: 9, ..job.main.clone() }];
-        let more = JobPrivacy { others, ..job.clone() };
+        let with_statistics = JobPrivacy { others, ..job.clone() };
         let colluder_estimate = |job: &JobPrivacy| job.pld_estimate(Adversary::Colluders).unwrap();
-        assert!(colluder_estimate(&more) > colluder_estimate(&job));
+        assert!(colluder_estimate(&with_statistics) > colluder_estimate(&job));
         let tiny = JobPrivacy { delta: 1e-12, ..job };
-        assert!(tiny.pld_estimate(Adversary::Colluders).is_err(), "no bound, no estimate");
+        assert!(
+            tiny.pld_estimate(Adversary::Colluders).is_err(),
+            "the estimate must fail when the bound does"
+        );
     }
 }

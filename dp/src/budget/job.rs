@@ -30,15 +30,17 @@ impl JobPrivacy {
     /// Returns the job with different release counts. Auxiliary kinds with a count of zero are dropped.
     #[must_use]
     pub fn with_counts(&self, count: impl Fn(&str) -> u32) -> Self {
-        let counted = |planned: &ReleaseSeries| ReleaseSeries {
+        let with_new_count = |planned: &ReleaseSeries| ReleaseSeries {
             count: count(&planned.kind),
             ..planned.clone()
         };
-        let others = self.others.iter().map(counted).filter(|planned| planned.count > 0).collect();
-        Self { others, main: counted(&self.main), ..*self }
+        let others =
+            self.others.iter().map(with_new_count).filter(|planned| planned.count > 0).collect();
+        Self { others, main: with_new_count(&self.main), ..*self }
     }
 
-    /// Renyi curve of the whole job in the worst case that is charged.
+    /// Returns the job's Renyi curve against the aggregator with the tolerated colluders, which is the case that the
+    /// budget ledger charges.
     ///
     /// # Errors
     /// From the accountant, for parameters outside its domain.
@@ -53,15 +55,17 @@ impl JobPrivacy {
     pub fn rdp_against(&self, adversary: Adversary) -> Result<RdpCurve, DpError> {
         let mut totals: Vec<_> = self.unit_parts().map(|unit| (unit, RdpCurve::zero())).collect();
         for ReleaseSeries { release, count, part, .. } in self.releases() {
-            let all = release.rdp_with_honest(adversary.honest_shares(release))?.times(*count);
+            let series_curve =
+                release.rdp_with_honest(adversary.honest_shares(release))?.times(*count);
             for (_, total) in totals.iter_mut().filter(|(unit, _)| part.includes(*unit)) {
-                *total += &all;
+                *total += &series_curve;
             }
         }
         Ok(totals.iter().fold(RdpCurve::zero(), |larger, (_, total)| larger.pointwise_max(total)))
     }
 
-    /// Returns the parts to which a unit can belong. One part suffices if every release uses all units.
+    /// Returns the data partitions (training, held-out) to which a privacy unit can belong. One suffices if every
+    /// release uses all units.
     pub(super) fn unit_parts(&self) -> impl Iterator<Item = Part> + use<> {
         let is_partitioned = self.releases().any(|planned| !planned.part.is_all());
         Part::DISJOINT.into_iter().take(if is_partitioned { Part::DISJOINT.len() } else { 1 })
@@ -97,17 +101,17 @@ impl JobPrivacy {
             .releases()
             .map(|planned| planned.release.rounding_failure() * f64::from(planned.count))
             .sum::<f64>();
-        let mut found = noise.epsilon(self.delta)?.epsilon;
+        let mut current_epsilon = noise.epsilon(self.delta)?.epsilon;
         loop {
-            let at_epsilon = found * (1.0 + 1e-6) + 1e-6;
+            let at_epsilon = current_epsilon * (1.0 + 1e-6) + 1e-6;
             let factor = 1.0 + exp(at_epsilon);
             let (sampler, cryptography) = (factor * distance, factor * advantage);
-            let used = (rounding + sampler + masking + cryptography) * (1.0 + 1e-12);
+            let deductions = (rounding + sampler + masking + cryptography) * (1.0 + 1e-12);
             // Deductions may take at most half of delta. Beyond that, epsilon diverges.
-            if used.is_nan() || used > self.delta / 2.0 {
+            if deductions.is_nan() || deductions > self.delta / 2.0 {
                 return Err(DpError::DeltaExhausted { delta: self.delta, epsilon: at_epsilon });
             }
-            let remaining = (self.delta - used).next_down();
+            let remaining = (self.delta - deductions).next_down();
             let result = noise.epsilon(remaining)?;
             if result.epsilon <= at_epsilon {
                 let delta_terms =
@@ -115,7 +119,7 @@ impl JobPrivacy {
                 let epsilon = Epsilon { delta: self.delta, ..result };
                 return Ok(Guarantee { epsilon, delta_terms });
             }
-            found = result.epsilon;
+            current_epsilon = result.epsilon;
         }
     }
 
@@ -124,7 +128,8 @@ impl JobPrivacy {
         NoiseAccounting::new(self, Adversary::Colluders)?.epsilon(delta)
     }
 
-    /// Total variation between the job's real and ideal honest noise: `sum count * h * d * TV`.
+    /// Total variation between the job's real and ideal honest noise: `sum count * h * d * TV`, for h honest shares, d
+    /// coordinates and a distance TV per sample.
     fn sampler_distance(&self, adversary: Adversary) -> Result<f64, DpError> {
         let mut total = 0.0;
         for ReleaseSeries { release, count, .. } in self.releases() {

@@ -2,11 +2,11 @@
 //!
 //! The result depends only on public parameters, not on the survivors, the samples or the released values.
 
-mod course;
 mod estimate;
 mod job;
 mod noise;
 mod part;
+mod running_total;
 mod target;
 
 use serde::{Deserialize, Serialize};
@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 use crate::accountant::Epsilon;
 use crate::mechanism::{NoiseScope, Release};
 
-pub use course::RunningEpsilon;
 pub use noise::Accountant;
 pub use part::Part;
+pub use running_total::RunningEpsilon;
 
 /// Probability, per job, that the masking graph or its quorums fail against the corrupt nodes that
 /// are tolerated (the complete graph never fails; the sparse one is sized for a lower probability). Such
@@ -48,7 +48,7 @@ impl Adversary {
     pub const ALL: [Self; 4] =
         [Self::Observer, Self::Aggregator, Self::Colluders, Self::EverybodyElse];
 
-    /// Returns the description that is displayed with an epsilon.
+    /// Returns the description that is displayed with an epsilon. The "budget book" is the privacy budget ledger.
     #[must_use]
     pub fn description(self) -> &'static str {
         match self {
@@ -119,9 +119,11 @@ pub struct JobPrivacy {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DeltaTerms {
-    /// Failure probability of a probabilistic sensitivity bound, counted once per release: 0 in wide encoding.
+    /// Probability that rounding exceeds the sensitivity bound, summed over the releases. It is 0 unless the encoding
+    /// is compact.
     pub rounding: f64,
-    /// `(1 + e^epsilon) * sum over releases of h * d * TV` of the sampler.
+    /// The noise sampler's error: `(1 + e^epsilon) * sum over releases of h * d * TV`, for h honest noise shares, d
+    /// coordinates and a total variation distance TV per sample.
     pub sampler: f64,
     /// Data-independent failure of the masking protocol.
     pub masking: f64,

@@ -38,7 +38,7 @@ impl Accountant {
 pub(super) struct NoiseAccounting<'a> {
     job: &'a JobPrivacy,
     adversary: Adversary,
-    /// For each part to which a unit can belong, the loss of the releases that use it.
+    /// For each data partition (training, held-out), the loss of the releases that use it.
     losses: Option<Vec<JobLoss>>,
     curve: OnceCell<RdpCurve>,
 }

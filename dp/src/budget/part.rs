@@ -52,8 +52,8 @@ impl Part {
     /// Returns the larger of the two disjoint parts' total costs. `add` combines two costs.
     pub fn max_total_cost(costs: &[(Self, f64)], add: impl Fn(f64, f64) -> f64) -> f64 {
         let sum = |unit: Self| {
-            let own = costs.iter().filter(|(part, _)| part.includes(unit));
-            own.fold(0.0, |sum, (_, cost)| add(sum, *cost))
+            let applicable_costs = costs.iter().filter(|(part, _)| part.includes(unit));
+            applicable_costs.fold(0.0, |sum, (_, cost)| add(sum, *cost))
         };
         Self::DISJOINT.map(sum).into_iter().fold(0.0, f64::max)
     }
@@ -71,7 +71,7 @@ mod tests {
         assert_eq!(Part::max_total_cost(&costs, add), 6.5);
         assert_eq!(Part::max_total_cost(&costs[..1], add), 1.0);
         assert_eq!(Part::max_total_cost(&[], add), 0.0);
-        let whole = costs.map(|(_, cost)| (Part::All, cost));
-        assert_eq!(Part::max_total_cost(&whole, add), 9.5);
+        let unpartitioned = costs.map(|(_, cost)| (Part::All, cost));
+        assert_eq!(Part::max_total_cost(&unpartitioned, add), 9.5);
     }
 }

@@ -1,4 +1,4 @@
-//! The documented example, the deductions, calibration, and refusals of edited plans.
+//! Tests the documented example, the deductions from delta, noise calibration and parallel composition.
 
 use super::*;
 use crate::error::DpError;
@@ -44,17 +44,17 @@ fn with_auxiliary(job: &JobPrivacy, kind: &str, noise_multiplier: f64, count: u3
 #[test]
 fn documented_example() {
     let job = example(20, 17, 2);
-    let of = |adversary| job.guarantee(adversary).unwrap().epsilon.epsilon;
-    for (adversary, expected, width) in [
+    let epsilon_against = |adversary| job.guarantee(adversary).unwrap().epsilon.epsilon;
+    for (adversary, expected, tolerance) in [
         (Adversary::Public, 1.56, 0.005),
         (Adversary::Aggregator, 1.73, 0.005),
         (Adversary::Colluders, 1.88, 0.005),
         (Adversary::EverybodyElse, 31.7, 0.05),
     ] {
-        let value = of(adversary);
-        assert!((value - expected).abs() <= width, "{adversary:?}: {value}");
+        let value = epsilon_against(adversary);
+        assert!((value - expected).abs() <= tolerance, "{adversary:?}: {value}");
     }
-    assert_eq!(job.epsilon().unwrap().epsilon, of(Adversary::Colluders));
+    assert_eq!(job.epsilon().unwrap().epsilon, epsilon_against(Adversary::Colluders));
 }
 
 #[test]
@@ -84,49 +84,50 @@ fn statistics_and_retries_are_charged() {
     let both = with_auxiliary(&job, "statistics", 8.0, 1);
     let once = both.epsilon().unwrap().epsilon;
     assert!(once > base);
-    let of =
+    let with_statistics =
         |statistics| both.with_counts(|kind| if kind == "training" { 300 } else { statistics });
-    assert!(of(3).epsilon().unwrap().epsilon > once);
+    assert!(with_statistics(3).epsilon().unwrap().epsilon > once);
     assert_eq!(both.release("statistics").map(|planned| planned.count), Some(1));
     // A kind of release with a count of zero is omitted.
-    assert_eq!((of(1), of(0)), (both, job));
+    assert_eq!((with_statistics(1), with_statistics(0)), (both, job));
 }
 
 #[test]
 fn calibration_meets_the_target_on_a_grid() {
-    let shape =
+    let template =
         ReleaseParameters { sampling_rate: 0.1, ..example(20, 17, 2).main.release.parameters };
-    let calibrated = |target, others: &[ReleaseSeries], shape: &ReleaseParameters| {
+    let calibrated = |target, others: &[ReleaseSeries], template: &ReleaseParameters| {
         JobPrivacy::calibrate(
             Accountant::Renyi,
             target,
             1e-6,
             others.to_vec(),
-            ("training", shape, 200, Part::All),
+            ("training", template, 200, Part::All),
         )
     };
     for (target, expected) in [(1.0, 6.59), (8.0, 1.28)] {
-        let job = calibrated(target, &[], &shape).unwrap();
+        let job = calibrated(target, &[], &template).unwrap();
         let z = job.main.release.parameters.noise_multiplier;
         assert!(job.epsilon().unwrap().epsilon <= target);
         assert!((z - expected).abs() < 0.006, "{z}");
         assert_eq!((z * 1000.0).round() / 1000.0, z);
-        let less = ReleaseParameters { noise_multiplier: z - 0.002, ..shape.clone() };
-        let less = JobPrivacy::new("training", Release::derive(&less).unwrap(), 200, 1e-6);
-        assert!(less.epsilon().unwrap().epsilon > target);
+        let less_noise = ReleaseParameters { noise_multiplier: z - 0.002, ..template.clone() };
+        let less_noise =
+            JobPrivacy::new("training", Release::derive(&less_noise).unwrap(), 200, 1e-6);
+        assert!(less_noise.epsilon().unwrap().epsilon > target);
     }
-    assert!(calibrated(0.0, &[], &shape).is_err());
-    // Every attempt of the statistics round is inside the target.
+    assert!(calibrated(0.0, &[], &template).is_err());
+    // The target epsilon covers every attempt of the statistics round.
     let noise = |count| {
         let others = with_auxiliary(&example(20, 17, 2), "statistics", 12.0, count).others;
-        let job = calibrated(1.0, &others, &shape).unwrap();
+        let job = calibrated(1.0, &others, &template).unwrap();
         assert!(job.epsilon().unwrap().epsilon <= 1.0);
         assert_eq!(job.others, others);
         job.main.release.parameters.noise_multiplier
     };
     assert!(noise(3) > noise(1));
-    // In few dimensions sigma_local is at its floor of 3 and less noise is needed than given.
-    let scalar = ReleaseParameters { dimension: 1, ..shape };
+    // In few dimensions, `sigma_local` is raised to its minimum of 3, which is more noise than the target needs.
+    let scalar = ReleaseParameters { dimension: 1, ..template };
     assert!(calibrated(1.0, &[], &scalar).is_ok());
 }
 
@@ -172,17 +173,20 @@ fn central_noise_counts_every_share() {
 #[test]
 fn an_evaluation_is_paid_for() {
     let job = example(20, 17, 2);
-    let with = |count| with_auxiliary(&job, "evaluation", 5.0, count);
+    let with_evaluations = |count| with_auxiliary(&job, "evaluation", 5.0, count);
     let epsilon = |job: &JobPrivacy| job.epsilon().unwrap().epsilon;
-    assert!(epsilon(&job) < epsilon(&with(1)) && epsilon(&with(1)) < epsilon(&with(3)));
+    assert!(
+        epsilon(&job) < epsilon(&with_evaluations(1))
+            && epsilon(&with_evaluations(1)) < epsilon(&with_evaluations(3))
+    );
     let estimate = |job: &JobPrivacy| job.pld_estimate(Adversary::Colluders).unwrap();
-    assert!(estimate(&job) < estimate(&with(3)));
+    assert!(estimate(&job) < estimate(&with_evaluations(3)));
     let calibrated = |others| {
         let main = ("training", &job.main.release.parameters, 300, Part::All);
         JobPrivacy::calibrate(Accountant::Renyi, 2.0, 1e-6, others, main).unwrap()
     };
     let z = |job: &JobPrivacy| job.main.release.parameters.noise_multiplier;
-    let (evaluated, alone) = (calibrated(with(3).others), calibrated(Vec::new()));
+    let (evaluated, alone) = (calibrated(with_evaluations(3).others), calibrated(Vec::new()));
     assert!(z(&evaluated) > z(&alone) && epsilon(&evaluated) <= 2.0);
 }
 
@@ -191,7 +195,7 @@ fn an_evaluation_is_paid_for() {
 fn pld_accountant_needs_less_noise_than_rdp() {
     use crate::account::{AccountTerms, AccountingMethod, Spent};
 
-    let shape = example(20, 17, 2).main.release.parameters;
+    let template = example(20, 17, 2).main.release.parameters;
     let statistics = with_auxiliary(&example(20, 17, 2), "statistics", 20.0, 3).others;
     for (target, delta, rate, rounds, min_ratio, max_ratio) in [
         (4.0, 1e-6, 0.1, 45, 0.94, 0.97),
@@ -200,24 +204,24 @@ fn pld_accountant_needs_less_noise_than_rdp() {
         (0.7, 1e-5, 0.2, 30, 0.89, 0.95),
         (8.0, 1e-7, 1.0, 20, 0.93, 0.97),
     ] {
-        let shape = ReleaseParameters { sampling_rate: rate, ..shape.clone() };
+        let template = ReleaseParameters { sampling_rate: rate, ..template.clone() };
         let calibrated = |accountant| {
-            let main = ("training", &shape, rounds, Part::All);
+            let main = ("training", &template, rounds, Part::All);
             JobPrivacy::calibrate(accountant, target, delta, statistics.clone(), main).unwrap()
         };
         let z = |job: &JobPrivacy| job.main.release.parameters.noise_multiplier;
-        let (old, new) = (calibrated(Accountant::Renyi), calibrated(Accountant::Losses));
-        let ratio = z(&new) / z(&old);
+        let (renyi_job, pld_job) = (calibrated(Accountant::Renyi), calibrated(Accountant::Losses));
+        let ratio = z(&pld_job) / z(&renyi_job);
         assert!((min_ratio..max_ratio).contains(&ratio), "{target} {rate}: {ratio}");
-        assert_eq!((z(&new) * 1000.0).round() / 1000.0, z(&new));
-        let epsilon = new.epsilon().unwrap();
+        assert_eq!((z(&pld_job) * 1000.0).round() / 1000.0, z(&pld_job));
+        let epsilon = pld_job.epsilon().unwrap();
         assert!(epsilon.epsilon <= target && epsilon.epsilon > 0.85 * target, "{epsilon:?}");
-        assert_eq!((epsilon.order, new.accountant), (0, Accountant::Losses));
+        assert_eq!((epsilon.order, pld_job.accountant), (0, Accountant::Losses));
         // The numerical accountant gives an upper estimate for the same releases.
-        let estimate = new.pld_estimate(Adversary::Colluders).unwrap();
+        let estimate = pld_job.pld_estimate(Adversary::Colluders).unwrap();
         assert!((epsilon.epsilon / estimate - 1.0).abs() < 0.01, "{epsilon:?} {estimate}");
         let account = AccountTerms::new(target, delta).unwrap();
-        let spent = new.releases().fold(Spent::default(), |spent, planned| {
+        let spent = pld_job.releases().fold(Spent::default(), |spent, planned| {
             let (release, count) = (&planned.release, planned.count);
             let noise = release.continuous().unwrap();
             let (_, price) = account.price(&release.rdp().unwrap(), Some(&noise), count).unwrap();
@@ -234,17 +238,19 @@ fn pld_accountant_needs_less_noise_than_rdp() {
 /// Targets beyond any account and losses beyond any grid fall back to the Renyi curve.
 #[test]
 fn very_large_target_epsilon_falls_back_to_rdp() {
-    let shape = example(20, 17, 2).main.release.parameters;
+    let template = example(20, 17, 2).main.release.parameters;
     for target in [40.0, 300.0] {
-        let main = ("training", &shape, 300, Part::All);
-        let of = |accountant| JobPrivacy::calibrate(accountant, target, 1e-6, Vec::new(), main);
-        let [old, new] = [Accountant::Renyi, Accountant::Losses].map(|by| of(by).unwrap());
+        let main = ("training", &template, 300, Part::All);
+        let calibrate_with =
+            |accountant| JobPrivacy::calibrate(accountant, target, 1e-6, Vec::new(), main);
+        let [renyi_job, pld_job] =
+            [Accountant::Renyi, Accountant::Losses].map(|by| calibrate_with(by).unwrap());
         let z = |job: &JobPrivacy| job.main.release.parameters.noise_multiplier;
-        assert!(z(&new) <= z(&old), "{target}");
-        assert!(new.epsilon().unwrap().epsilon <= target);
+        assert!(z(&pld_job) <= z(&renyi_job), "{target}");
+        assert!(pld_job.epsilon().unwrap().epsilon <= target);
     }
     let expensive = with_auxiliary(&example(20, 17, 2), "statistics", 1.0, 1).others;
-    let main = ("training", &shape, 300, Part::All);
+    let main = ("training", &template, 300, Part::All);
     let refused = JobPrivacy::calibrate(Accountant::Losses, 2.0, 1e-6, expensive, main);
     assert!(matches!(refused, Err(DpError::Unreachable { floor, .. }) if floor > 4.0));
 }
@@ -253,45 +259,49 @@ fn very_large_target_epsilon_falls_back_to_rdp() {
 #[test]
 fn job_cost_is_the_maximum_over_disjoint_parts() {
     let job = example(20, 17, 2);
-    let with = |count, held, trained| {
+    let with_evaluations = |count, evaluation_part, training_part| {
         let mut job = with_auxiliary(&job, "evaluation", 5.0, count);
-        (job.others[0].part, job.main.part) = (held, trained);
+        (job.others[0].part, job.main.part) = (evaluation_part, training_part);
         job.others.extend(with_auxiliary(&job, "statistics", 9.0, 2).others);
         job
     };
     for accountant in [Accountant::Renyi, Accountant::Losses] {
         let epsilon = |job: JobPrivacy| {
             let job = JobPrivacy { accountant, ..job };
-            let all = job.epsilon().unwrap().epsilon;
+            let bound = job.epsilon().unwrap().epsilon;
             let estimate = job.pld_estimate(Adversary::Colluders).unwrap();
-            assert!(estimate < all * 1.01 && estimate > all * 0.8, "{estimate} {all}");
-            all
+            assert!(estimate < bound * 1.01 && estimate > bound * 0.8, "{estimate} {bound}");
+            bound
         };
-        let disjoint = |count| epsilon(with(count, Part::HeldOut, Part::Trained));
-        let together = epsilon(with(3, Part::All, Part::All));
-        let without =
-            epsilon(with(3, Part::HeldOut, Part::Trained).with_counts(|kind| match kind {
+        let disjoint = |count| epsilon(with_evaluations(count, Part::HeldOut, Part::Trained));
+        let overlapping = epsilon(with_evaluations(3, Part::All, Part::All));
+        let training_only = epsilon(with_evaluations(3, Part::HeldOut, Part::Trained).with_counts(
+            |kind| match kind {
                 "evaluation" => 0,
                 "statistics" => 2,
                 _ => 300,
-            }));
-        assert!((disjoint(3) / without - 1.0).abs() < 1e-3 && without < 0.95 * together);
+            },
+        ));
+        assert!(
+            (disjoint(3) / training_only - 1.0).abs() < 1e-3 && training_only < 0.95 * overlapping
+        );
         // With many evaluations, their cost exceeds that of training and determines epsilon.
         assert!(
-            disjoint(90) > 1.5 * without && disjoint(90) < epsilon(with(90, Part::All, Part::All))
+            disjoint(90) > 1.5 * training_only
+                && disjoint(90) < epsilon(with_evaluations(90, Part::All, Part::All))
         );
     }
-    let shape = &job.main.release.parameters;
-    let noise = |count, held| {
-        let mut others = with(count, held, Part::All).others;
+    let template = &job.main.release.parameters;
+    let noise = |count, evaluation_part| {
+        let mut others = with_evaluations(count, evaluation_part, Part::All).others;
         others.truncate(2);
-        let main = ("training", shape, 300, Part::Trained);
+        let main = ("training", template, 300, Part::Trained);
         JobPrivacy::calibrate(Accountant::Losses, 2.5, 1e-6, others, main)
             .map(|job| job.main.release.parameters.noise_multiplier)
     };
-    let [none, disjoint, together] = [(0, Part::All), (3, Part::HeldOut), (3, Part::All)]
+    let [none, disjoint, overlapping] = [(0, Part::All), (3, Part::HeldOut), (3, Part::All)]
         .map(|(n, part)| noise(n, part).unwrap());
-    assert!(disjoint == none && together > 1.05 * none, "{none} {disjoint} {together}");
+    assert!(disjoint == none && overlapping > 1.05 * none, "{none} {disjoint} {overlapping}");
     // Held-out units alone would cost more than the target.
     assert!(matches!(noise(90, Part::HeldOut), Err(DpError::Unreachable { .. })));
 }

@@ -1,4 +1,4 @@
-//! Computes the lane width that secure aggregation needs for the sum of one release.
+//! Computes the bit width of a lane (one element of the securely aggregated vector) that the sum of one release needs.
 
 /// Narrower lanes would give no worthwhile saving.
 const MIN_LANE_BITS: u32 = 8;

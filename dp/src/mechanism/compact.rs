@@ -1,4 +1,4 @@
-//! Compact encoding: coarse quantisation with nearly the same noise as wide encoding.
+//! Compact encoding: coarse quantisation with nearly the same noise as the default, wide encoding.
 //!
 //! The sensitivity of wide encoding allows a whole quantisation step of rounding error in every coordinate, so it needs
 //! a hundred steps per root-mean-square coordinate of a clipped contribution to make that error negligible. Compact

@@ -36,7 +36,7 @@ pub struct Encoding {
     pub count_scale: Option<f64>,
     /// Bound of a node's coordinate, in integer units.
     pub clamp: i64,
-    /// Bits of a lane: the sum over all nodes fits, whatever the data.
+    /// Bit width of a lane (one element of the securely aggregated vector). The sum over all nodes fits for any data.
     pub lane_bits: u8,
 }
 
@@ -102,14 +102,14 @@ impl Encoding {
         if units == 0 || units > MAX_TERMS {
             return Err(DpError::parameter("max_units_per_node", units, "between 1 and 2^26"));
         }
-        let largest = (LANE_LIMIT / f64::from(cohort)).floor();
+        let max_clamp = (LANE_LIMIT / f64::from(cohort)).floor();
         let scale = if finest {
-            (largest - 2.0) / (clip_norm * (1.0 + SUM_ROUNDING) * units as f64)
+            (max_clamp - 2.0) / (clip_norm * (1.0 + SUM_ROUNDING) * units as f64)
         } else {
             RESOLUTION * (dimension as f64).sqrt() / clip_norm
         };
         let reachable = scale * clip_norm * (1.0 + SUM_ROUNDING) * units as f64 + 1.0;
-        let clamp = largest.min(reachable.ceil()) as i64;
+        let clamp = max_clamp.min(reachable.ceil()) as i64;
         let lane_bits = lane_bits(cohort, clamp, 0.0);
         Ok(Self { sampling_rate, clip_norm, scale, count_scale: None, clamp, lane_bits })
     }

@@ -1,5 +1,5 @@
-//! The mechanism of one release: scale, sensitivity, noise and clamp, all derived from public
-//! parameters. This module is independent of data, rounds and budgets.
+//! The mechanism of one release: scale, sensitivity, noise and clamp (the bound on each quantised coordinate), all
+//! derived from public parameters. This module is independent of data, rounds and budgets.
 
 mod bits;
 mod compact;

@@ -43,8 +43,8 @@ pub struct ReleaseParameters {
     pub sampling_rate: f64,
     /// Cohort size n: the number of invited nodes.
     pub cohort: u16,
-    /// The survivors t that `sigma_local` is calibrated for. Nodes unmask no sum over fewer vectors with that noise
-    /// share.
+    /// The number of survivors t that `sigma_local` is calibrated for. Nodes unmask no sum over fewer vectors with that
+    /// noise share.
     pub min_survivors: u16,
     /// If set, an attempt may be calibrated for fewer survivors, down to this number (u_min), with a larger noise share
     /// and at the same cost: see [`Release::for_survivors`](super::Release::for_survivors).
@@ -111,20 +111,21 @@ impl ReleaseParameters {
     /// Returns the ratio r of the count's sensitivity to the gradient's: a unit moves the count by at most r times its
     /// bound for the rest of the vector. With the sum's noise z D per coordinate the count has the standard deviation
     /// `z sqrt(1 + r^2) / (2 r)` units, hence `r^2 = z^2 / (4 sigma_b^2 - z^2)`, which is the split of Andrew et al.
-    /// 2021, "Differentially private learning with adaptive clipping", theorem 1. 0 without adaptive clipping.
+    /// 2021, "Differentially private learning with adaptive clipping", theorem 1. Here `sigma_b` is `count_noise` and D
+    /// the sensitivity. Returns 0 without adaptive clipping.
     ///
     /// # Errors
-    /// If the count would take more than half of the privacy: `sigma_b < z / sqrt(2)`.
+    /// If the count would take more than half of the privacy cost: `sigma_b < z / sqrt(2)`.
     pub fn count_share(&self) -> Result<f64, DpError> {
         let Some(sigma) = self.count_noise else { return Ok(0.0) };
         let z = self.noise_multiplier;
-        let rest = 4.0 * sigma * sigma - z * z;
-        if !(sigma.is_finite() && rest >= z * z) {
-            let requirement = "at least the noise multiplier over the square root of 2, in units: \
-                               the count must not cost more than the gradient";
+        let denominator = 4.0 * sigma * sigma - z * z;
+        if !(sigma.is_finite() && denominator >= z * z) {
+            let requirement = "at least the noise multiplier divided by sqrt(2): the adaptive clipping count must not cost more \
+             privacy than the gradient";
             return Err(DpError::parameter("count_noise", sigma, requirement));
         }
-        Ok((z * z / rest).sqrt())
+        Ok((z * z / denominator).sqrt())
     }
 
     /// Returns the maximum of `float_error` and the bound for a plain f64 sum, plus the rotation's rounding error in
@@ -154,13 +155,13 @@ impl ReleaseParameters {
         }
         let (low, high) = (MIN_NOISE_MULTIPLIER, MAX_NOISE_MULTIPLIER);
         check_range("noise_multiplier", self.noise_multiplier, low, high, "between 0.01 and 1e9")?;
-        let least = f64::MIN_POSITIVE;
-        check_range("sampling_rate", self.sampling_rate, least, 1.0, "in (0, 1]")?;
+        let min_rate = f64::MIN_POSITIVE;
+        check_range("sampling_rate", self.sampling_rate, min_rate, 1.0, "in (0, 1]")?;
         check_range("float_error", self.float_error, 0.0, 1.0, "between 0 and 1")?;
         let room = self.room.unwrap_or(1.0);
         check_range("room", room, 1e-30, 1e30, "between 1e-30 and 1e30")?;
         if self.min_survivors > self.cohort {
-            let requirement = "at most the cohort";
+            let requirement = "at most the cohort size";
             return Err(DpError::parameter("min_survivors", self.min_survivors, requirement));
         }
         self.honest_survivors()?;
@@ -172,7 +173,11 @@ impl ReleaseParameters {
         self.count_share()?;
         self.compact.map_or(Ok(()), Compact::validate)?;
         if self.count_noise.is_some() && self.dimension < 2 {
-            return Err(DpError::parameter("dimension", self.dimension, "at least 2 with a count"));
+            return Err(DpError::parameter(
+                "dimension",
+                self.dimension,
+                "at least 2 with adaptive clipping",
+            ));
         }
         Ok(())
     }

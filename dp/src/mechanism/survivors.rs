@@ -2,7 +2,7 @@
 //!
 //! With t survivors and c colluders the guarantee counts on `h = t - c` shares. A release is derived for the largest t,
 //! which has the smallest share. An attempt for a smaller t scales the share by `sqrt(h / h_t)`, so its `h_t` honest
-//! shares have at least the same variance and the accountant's number against the colluders holds. For the other
+//! shares have at least the same variance and the accounted epsilon against the colluders holds. For the other
 //! adversaries, either t shares or one share is unknown. Both `t / (t - c)` and `1 / (t - c)` grow as t falls, so the
 //! release is their worst case, too.
 
@@ -127,17 +127,24 @@ mod tests {
     #[test]
     fn the_fallback_has_the_noise_and_the_lanes_of_a_release_for_u_min() {
         for exact in [false, true] {
-            let tolerant = Release::derive(&parameters(10, 8, 2, exact)).unwrap();
-            let whole = Release::derive(&tolerant.parameters.clone().for_whole_cohort()).unwrap();
+            let dropout_tolerant = Release::derive(&parameters(10, 8, 2, exact)).unwrap();
+            let full_cohort =
+                Release::derive(&dropout_tolerant.parameters.clone().for_whole_cohort()).unwrap();
             let ratio = |a: f64, b: f64| (a / b * 1e9).round() / 1e9;
-            assert_eq!(ratio(whole.sigma_local, tolerant.sigma_local), 0.866_025_404);
-            assert_eq!(ratio(whole.for_survivors(8).sigma_local, tolerant.sigma_local), 1.0);
-            assert_eq!(ratio(whole.noise_tail, tolerant.noise_tail), 1.0);
-            assert_eq!((whole.scale, whole.lane_bits), (tolerant.scale, tolerant.lane_bits));
-            // A number outside the range never leads to less noise or to a smaller sum.
-            assert_eq!(whole.for_survivors(0), whole.for_survivors(8));
-            assert_eq!(whole.for_survivors(99), whole);
-            assert_eq!(tolerant.for_survivors(10), tolerant);
+            assert_eq!(ratio(full_cohort.sigma_local, dropout_tolerant.sigma_local), 0.866_025_404);
+            assert_eq!(
+                ratio(full_cohort.for_survivors(8).sigma_local, dropout_tolerant.sigma_local),
+                1.0
+            );
+            assert_eq!(ratio(full_cohort.noise_tail, dropout_tolerant.noise_tail), 1.0);
+            assert_eq!(
+                (full_cohort.scale, full_cohort.lane_bits),
+                (dropout_tolerant.scale, dropout_tolerant.lane_bits)
+            );
+            // A survivor count outside the range never reduces the noise or the minimum number of vectors in a sum.
+            assert_eq!(full_cohort.for_survivors(0), full_cohort.for_survivors(8));
+            assert_eq!(full_cohort.for_survivors(99), full_cohort);
+            assert_eq!(dropout_tolerant.for_survivors(10), dropout_tolerant);
         }
     }
 

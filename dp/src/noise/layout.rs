@@ -11,7 +11,7 @@ const SMOOTHING: f64 = 2.13;
 /// How far a table reaches, in units of its sigma: `exp(-13.4^2 / 2) < 2^-129`.
 const RADIUS_IN_SIGMAS: f64 = 13.4;
 
-/// How a sampler is put together: `x1` alone if the stride is 0, else `x1 + stride * x2`.
+/// The structure of a sampler: one table draw `x1` if the stride is 0, and otherwise `x1 + stride * x2` from two draws.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Layout {
     /// The realised sigma, rounded down.

@@ -5,9 +5,9 @@
 //! time depends a little on what was drawn: draw noise before a round opens ([`PreparedNoise`]), not
 //! while a peer can time it.
 //!
-//! A table reads the 32-bit words of the generator lazily: 128 bits decide, 32 are enough unless they equal those of a
-//! threshold. A given seed therefore yields the same samples in every run, but the number of words that a vector
-//! consumes depends on the seed.
+//! A table reads the 32-bit words of the generator lazily: a sample is determined by 128 bits, but the first 32 suffice
+//! unless they equal those of a CDF threshold. A given seed therefore yields the same samples in every run, but the
+//! number of words that a vector consumes depends on the seed.
 
 mod cdf;
 mod layout;

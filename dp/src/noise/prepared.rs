@@ -14,8 +14,8 @@ use crate::error::DpError;
 /// A vector of noise that can be added once: adding consumes it, and it is overwritten then or when it
 /// is dropped. It cannot be cloned, read or printed. Four bytes a coordinate.
 ///
-/// Values are kept modulo 2^32. Lanes have at most 32 bits, so what is sent is the same as with the
-/// noise itself.
+/// Values are kept modulo 2^32. Lanes have at most 32 bits, so this reduction does not change the vector that is sent
+/// to secure aggregation.
 pub struct PreparedNoise {
     lanes: Zeroizing<Vec<u32>>,
 }
@@ -83,24 +83,24 @@ mod tests {
         for sigma in [3.0, 700.0, 1e5] {
             let sampler = DiscreteGaussian::new(sigma).unwrap();
             let values: Vec<i64> = (0..2000).map(|i| i * 1001 - 1_000_000).collect();
-            let (mut now, mut later) = (values.clone(), values);
-            sampler.add_noise(&mut now, &mut rng(1));
-            let prepared = sampler.prepare(later.len(), &mut rng(1));
-            assert_eq!(prepared.len(), later.len());
-            prepared.add_to(&mut later).unwrap();
-            assert_eq!(now, later);
+            let (mut direct, mut with_prepared) = (values.clone(), values);
+            sampler.add_noise(&mut direct, &mut rng(1));
+            let prepared = sampler.prepare(with_prepared.len(), &mut rng(1));
+            assert_eq!(prepared.len(), with_prepared.len());
+            prepared.add_to(&mut with_prepared).unwrap();
+            assert_eq!(direct, with_prepared);
         }
     }
 
     #[test]
     fn beyond_32_bits_the_lanes_are_the_same() {
         let sampler = DiscreteGaussian::new(2.0_f64.powi(28)).unwrap();
-        let (mut now, mut later) =
+        let (mut direct, mut with_prepared) =
             (vec![i64::from(i32::MAX); 5000], vec![i64::from(i32::MAX); 5000]);
-        sampler.add_noise(&mut now, &mut rng(3));
-        sampler.prepare(5000, &mut rng(3)).add_to(&mut later).unwrap();
-        assert_eq!(to_lanes(&now), to_lanes(&later));
-        assert_eq!(from_lanes(&to_lanes(&now), 32), from_lanes(&to_lanes(&later), 32));
+        sampler.add_noise(&mut direct, &mut rng(3));
+        sampler.prepare(5000, &mut rng(3)).add_to(&mut with_prepared).unwrap();
+        assert_eq!(to_lanes(&direct), to_lanes(&with_prepared));
+        assert_eq!(from_lanes(&to_lanes(&direct), 32), from_lanes(&to_lanes(&with_prepared), 32));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Samples a fixed linear combination of independent draws from one table.
+//! Samples a fixed linear combination of independent draws from one inverse-CDF table.
 //!
 //! Callers are responsible for showing which distribution the combination has.
 

@@ -38,13 +38,13 @@ impl Table {
         Self { thresholds, cells, shift: PREFIX_BITS - bits, offset: tail.len() as i64 }
     }
 
-    /// Returns the sample for a uniform word. `more` supplies further uniform words if they are needed.
+    /// Returns the sample for a uniform word. `next_word` supplies further uniform words if they are needed.
     #[inline]
-    pub fn value(&self, word: u32, more: &mut dyn FnMut() -> u32) -> i64 {
+    pub fn value(&self, word: u32, next_word: &mut dyn FnMut() -> u32) -> i64 {
         let cell = self.cells[(word >> self.shift) as usize];
         let (bound, below) = ((cell >> 32) as u32, cell as u32);
         if word == bound || below >= SEARCH_FLAG {
-            return self.search(word, below & !SEARCH_FLAG, more);
+            return self.search(word, below & !SEARCH_FLAG, next_word);
         }
         i64::from(below + u32::from(word > bound)) - self.offset
     }
@@ -52,14 +52,14 @@ impl Table {
     /// Searches the thresholds of one cell, drawing the remaining 96 bits only on a tie.
     #[cold]
     #[inline(never)]
-    fn search(&self, word: u32, below: u32, more: &mut dyn FnMut() -> u32) -> i64 {
+    fn search(&self, word: u32, below: u32, next_word: &mut dyn FnMut() -> u32) -> i64 {
         let next = self.cells.get((word >> self.shift) as usize + 1);
         let end = next.map_or(self.thresholds.len(), |cell| (*cell as u32 & !SEARCH_FLAG) as usize);
         let below = below as usize;
         let inside = self.thresholds.get(below..end).unwrap_or_default();
         let mut reached = inside.partition_point(|t| prefix(*t) < word);
         if inside.get(reached).is_some_and(|t| prefix(*t) == word) {
-            let full = (0..3).fold(u128::from(word), |w, _| (w << 32) | u128::from(more()));
+            let full = (0..3).fold(u128::from(word), |w, _| (w << 32) | u128::from(next_word()));
             reached = inside.partition_point(|t| *t <= full);
         }
         (below + reached) as i64 - self.offset
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// The definition, without cells or laziness.
+    /// Reference implementation that compares the full 128-bit word with every threshold.
     fn by_definition(tail: &[u128], word: u128) -> i64 {
         let k = tail.len() as i64;
         let below = tail.iter().filter(|t| **t <= word).count() as i64;
@@ -147,7 +147,7 @@ mod tests {
         assert_eq!(sample_counting_words(&table, 12345 << 100), (-1, 0));
         assert_eq!(sample_counting_words(&table, 1 << 100), (-1, 3));
         assert_eq!(sample_counting_words(&table, (1 << 100) - 1), (-2, 0));
-        // Whatever the first half, all 128 bits count.
+        // If the first 32 bits equal those of a threshold, all 128 bits are compared.
         assert_eq!(sample_counting_words(&table, (1 << 126) | 1), (0, 3));
         assert_eq!(sample_counting_words(&table, (1_u128 << 126).wrapping_neg() - 1), (0, 0));
         assert_eq!(sample_counting_words(&table, (1_u128 << 126).wrapping_neg()), (1, 3));

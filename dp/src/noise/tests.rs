@@ -1,5 +1,5 @@
-//! Goodness of fit of the sampler, with negative controls, and the two-level distribution itself.
-//! Seeds are fixed: these tests cannot be flaky.
+//! Goodness-of-fit tests of the discrete Gaussian sampler, with negative controls, and tests of the two-level
+//! construction `x1 + k x2`. Seeds are fixed, so these tests cannot be flaky.
 
 use super::*;
 use crate::rng::SecretRng;
@@ -60,7 +60,7 @@ fn goodness_of_fit_detects_a_one_percent_error_in_sigma() {
         let wrong = DiscreteGaussian::new(sigma * 1.01).unwrap();
         assert!(
             chi_square_z_score(&wrong, sigma, 1_000_000, 40) > 5.0,
-            "no power at sigma {sigma}"
+            "the test missed the error at sigma {sigma}"
         );
     }
 }
@@ -86,7 +86,7 @@ fn first_four_moments_match_the_normal_distribution() {
 
 #[test]
 fn residues_are_uniform_at_two_levels() {
-    // A stride that showed through would make some residues modulo k more frequent.
+    // If the stride k in `x1 + k x2` distorted the distribution, some residues modulo k would be more frequent.
     let sampler = DiscreteGaussian::new(5000.0).unwrap();
     let stride = sampler.layout.stride;
     assert_eq!(stride, 48);

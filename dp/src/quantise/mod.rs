@@ -1,4 +1,5 @@
-//! Quantises a node's real-valued sum to integers, or directly to lanes where no noise is added.
+//! Quantises a node's real-valued sum S to integers, or directly to lanes (the modular integers of secure aggregation)
+//! where no noise is added.
 //!
 //! This module is independent of noise and masks. The steps are a 1-Lipschitz clamp, then stochastic rounding; the
 //! sensitivity that [`Release`](crate::Release) derives relies on both. Nothing branches on a value:
@@ -83,11 +84,11 @@ const TILE: usize = 2048;
 /// Bits of U that a tile shares; the 16 bits above are each coordinate's own.
 const SHARED_BITS: u32 = 36;
 
-/// Beyond 2^51 the addition of [`MAGIC`] would no longer round to the nearest integer.
+/// Beyond 2^51 the addition of [`ROUNDING_OFFSET`] would no longer round to the nearest integer.
 const MAX_CLAMP: i64 = 1 << 50;
 
-/// 1.5 * 2^52: numbers of this binade are integers, on either side of it.
-const MAGIC: f64 = 6_755_399_441_055_744.0;
+/// 1.5 * 2^52. All f64 values within 2^51 of it are integers, so adding it rounds to the nearest integer.
+const ROUNDING_OFFSET: f64 = 6_755_399_441_055_744.0;
 
 /// Replaces `out` with the rounded `sum`. It grows by tiles, which are in the cache when they are written.
 fn quantise_tiles<T, L, R>(
@@ -157,12 +158,13 @@ fn round_one(value: f64, scale: f64, bound: f64, uniform: u64) -> i64 {
     let clamped = if below > -bound { below } else { -bound };
     let usable = (value.abs() <= f64::MAX) & !scaled.is_nan();
     let x = if usable { clamped } else { 0.0 };
-    let shifted = x + MAGIC;
-    let rest = x - (shifted - MAGIC);
-    let nearest = shifted.to_bits().wrapping_sub(MAGIC.to_bits()) as i64;
-    let one_plus = f64::from_bits(1.0_f64.to_bits() | uniform);
-    // At most one of the two: U < r needs r > 0, and U - 1 >= r needs r < 0.
-    nearest + i64::from(one_plus - 1.0 < rest) - i64::from(one_plus - 2.0 >= rest)
+    let shifted = x + ROUNDING_OFFSET;
+    let remainder = x - (shifted - ROUNDING_OFFSET);
+    let nearest = shifted.to_bits().wrapping_sub(ROUNDING_OFFSET.to_bits()) as i64;
+    let one_plus_uniform = f64::from_bits(1.0_f64.to_bits() | uniform);
+    // At most one comparison holds: U < r needs r > 0, and U - 1 >= r needs r < 0.
+    nearest + i64::from(one_plus_uniform - 1.0 < remainder)
+        - i64::from(one_plus_uniform - 2.0 >= remainder)
 }
 
 #[cfg(test)]

@@ -20,14 +20,14 @@ fn stochastic_rounding_is_unbiased() {
     }
 }
 
-/// The threshold is U itself, to its last bit: below r rounds up, at or above r does not.
+/// A value rounds up exactly if the uniform number U is below its fractional part, down to U's last bit.
 #[test]
 fn every_bit_of_the_uniform_number_counts() {
     let step = 2.0_f64.powi(-52);
     for k in [1, 2, 3, (1 << 36) - 1, 1 << 36, (1 << 36) + 1, 1 << 50] {
         let x = k as f64 * step;
         assert_eq!([k - 1, k, k + 1].map(|u| round_one(x, 1.0, 10.0, u)), [1, 0, 0], "{k}");
-        // -x + 1 is the same fraction, one lower.
+        // The fractional part of -x is 1 - x.
         let u = (1 << 52) - k;
         assert_eq!([u - 1, u].map(|u| round_one(-x, 1.0, 10.0, u)), [0, -1], "{k}");
     }
@@ -56,14 +56,14 @@ fn non_finite_is_exactly_zero_and_the_clamp_holds() {
     assert_eq!(quantise(&[1e300, -1e300], 1.0, i64::MAX, &mut rng), [1 << 50, -1 << 50]);
 }
 
-/// Against the formula with a floor and a ceiling, up to the largest clamp of a release.
+/// Compares with `ceil(x - U)`, up to the largest clamp of a release.
 #[test]
 fn agrees_with_the_ceiling_for_large_values() {
     let limit = 2_147_483_647.0;
-    for whole in [0.0, 1.0, -1.0, 2.0_f64.powi(30) + 1.0, -limit, limit - 1.0] {
+    for integer_part in [0.0, 1.0, -1.0, 2.0_f64.powi(30) + 1.0, -limit, limit - 1.0] {
         for fraction in [0.0, 0.125, 0.375, 0.5, 0.75, 0.9375] {
             for sixteenths in 0..16_u64 {
-                let (x, u) = (whole + fraction, sixteenths as f64 / 16.0);
+                let (x, u) = (integer_part + fraction, sixteenths as f64 / 16.0);
                 let expected = (x - u).ceil().clamp(-limit, limit) as i64;
                 assert_eq!(round_one(x, 1.0, limit, sixteenths << 48), expected, "{x}, {u}");
             }
@@ -74,7 +74,7 @@ fn agrees_with_the_ceiling_for_large_values() {
 /// Full tiles, the final partial tile, both input types and all output types use the same randomness.
 #[test]
 fn all_input_and_output_types_quantise_identically() {
-    // The vectors are used again, longer and shorter.
+    // The output buffers are reused for both longer and shorter inputs.
     let (mut lanes, mut narrow_lanes) = (Vec::new(), Vec::new());
     for length in [TILE, 0, 1, 7, TILE - 1, 2 * TILE + 3, TILE + 1] {
         let narrow: Vec<f32> = (0..length).map(|i| (i as f32 * 0.37).sin()).collect();
@@ -99,13 +99,13 @@ fn all_input_and_output_types_quantise_identically() {
 /// The amount of randomness drawn does not depend on the values, so the generator's next output is the same.
 #[test]
 fn randomness_drawn_depends_on_the_length_only() {
-    let after = |values: &[f64]| {
+    let next_random_word = |values: &[f64]| {
         let mut rng = SecretRng::danger_deterministic([4; 32]);
         quantise(values, 1.0, 10, &mut rng);
         rng.next_u64()
     };
-    assert_eq!(after(&[0.0; 3000]), after(&[f64::NAN; 3000]));
-    assert_eq!(after(&[0.0; 3000]), after(&[1e9; 3000]));
+    assert_eq!(next_random_word(&[0.0; 3000]), next_random_word(&[f64::NAN; 3000]));
+    assert_eq!(next_random_word(&[0.0; 3000]), next_random_word(&[1e9; 3000]));
 }
 
 /// Within a tile the roundings are as good as independent: the variance of a sum is the sum of
@@ -124,7 +124,7 @@ fn roundings_of_a_tile_are_not_correlated() {
 }
 
 proptest! {
-    /// With the same U: monotone, and less than one unit beyond the real difference.
+    /// With the same randomness, rounding is monotone and increases the difference of two values by at most 1.
     #[test]
     fn lipschitz(
         a in -2e3..2e3_f64, difference in -30.0..30.0_f64,

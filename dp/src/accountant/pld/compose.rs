@@ -23,34 +23,35 @@ const COARSE_GRID_POINTS: f64 = 4096.0;
 /// Maximum number of points in a grid or window.
 const MAX_POINTS: f64 = (1 << 22) as f64;
 /// Initial half-width of the window, in standard deviations of the tilted sum.
-const DEVIATIONS: f64 = 10.0;
+const WINDOW_STD_DEVIATIONS: f64 = 10.0;
 /// Relative allowance for f64 rounding in epsilon.
-const ROUNDING: f64 = 1e-7;
+const ROUNDING_MARGIN: f64 = 1e-7;
 
 /// Epsilon of a composition in one direction.
 pub(super) fn epsilon(uses: &Uses, direction: Direction, delta: f64) -> Result<f64, DpError> {
     let total: f64 = uses.iter().map(|(_, count)| f64::from(*count)).sum();
     let tail = delta * TRUNCATION_DELTA_SHARE / total;
-    let widest = uses
+    let max_loss_range = uses
         .iter()
         .map(|(mechanism, _)| loss_range(mechanism, direction, tail))
-        .fold(0.0_f64, |widest, (low, high)| widest.max(high - low));
+        .fold(0.0_f64, |max_loss_range, (low, high)| max_loss_range.max(high - low));
     let grids_with_step = |step: f64| -> Vec<(LossGrid, f64)> {
         let grid = |m: &LossMechanism| discretise(m, direction, tail, step);
         uses.iter().map(|(m, count)| (grid(m), f64::from(*count))).collect()
     };
-    let coarse = Composition(grids_with_step(widest / COARSE_GRID_POINTS));
+    let coarse = Composition(grids_with_step(max_loss_range / COARSE_GRID_POINTS));
     let theta = coarse.saddle_point(delta);
     let [_, mean, variance] = coarse.cumulant(theta);
     let target_step_squared = 12.0 * GRID_ERROR * mean.abs().max(1e-2) / ((theta + 1.0) * total);
-    let min_step = widest.max(2.0 * DEVIATIONS * variance.sqrt()) * 4.0 / MAX_POINTS;
-    let step = target_step_squared.sqrt().min(widest / 64.0).max(min_step);
+    let min_step =
+        max_loss_range.max(2.0 * WINDOW_STD_DEVIATIONS * variance.sqrt()) * 4.0 / MAX_POINTS;
+    let step = target_step_squared.sqrt().min(max_loss_range / 64.0).max(min_step);
     let fine = Composition(grids_with_step(step));
-    let mut half_width = DEVIATIONS * variance.sqrt() + 30.0 / theta + 16.0 * step;
+    let mut half_width = WINDOW_STD_DEVIATIONS * variance.sqrt() + 30.0 / theta + 16.0 * step;
     while half_width / step < MAX_POINTS / 2.0 {
         let window = Window { low: mean - half_width, high: mean + half_width };
         if let Some(found) = fine.epsilon_in(&window, theta, step, delta) {
-            return Ok(found * (1.0 + ROUNDING));
+            return Ok(found * (1.0 + ROUNDING_MARGIN));
         }
         half_width *= 2.0;
     }
@@ -101,10 +102,10 @@ impl Composition {
     /// The smallest epsilon in the window whose delta is small enough; `None` if the window is too
     /// narrow to tell.
     fn epsilon_in(&self, window: &Window, theta: f64, step: f64, delta: f64) -> Option<f64> {
-        let above = self.mass_above(window.high, theta);
+        let upper_tail_mass = self.mass_above(window.high, theta);
         let infinity: f64 = self.0.iter().map(|(grid, count)| count * grid.infinity).sum();
-        let mut previous_delta = above + infinity;
-        if above > delta * 1e-4 || previous_delta >= delta {
+        let mut previous_delta = upper_tail_mass + infinity;
+        if upper_tail_mass > delta * 1e-4 || previous_delta >= delta {
             return None;
         }
         let first = (window.low / step).floor() as i64;
@@ -116,18 +117,18 @@ impl Composition {
         let gain = -(-step).exp_m1();
         let mut discounted = 0.0;
         for index in (first..first + size as i64).rev() {
-            let next = (index + 1) as f64 * step;
+            let next_loss = (index + 1) as f64 * step;
             let slot = usize::try_from((index + 1).rem_euclid(size as i64)).ok()?;
-            // The point above the window is its lowest one, wrapped around.
+            // The slot above the window wraps around to the window's lowest point, so its mass is ignored.
             let mass = if index + 1 == first + size as i64 { 0.0 } else { sum[slot].max(0.0) };
-            let mass = mass * (k - theta * next).exp();
+            let mass = mass * (k - theta * next_loss).exp();
             let current_delta = previous_delta + gain * (mass + discounted);
             discounted = (-step).exp() * (mass + discounted);
             if current_delta > delta || current_delta.is_nan() {
                 // Between two points delta is linear in e^epsilon.
-                let part =
+                let fraction =
                     ((current_delta - delta) / (current_delta - previous_delta)).clamp(0.0, 1.0);
-                let found = index as f64 * step + (part * step.exp_m1()).ln_1p();
+                let found = index as f64 * step + (fraction * step.exp_m1()).ln_1p();
                 return Some(found.max(0.0));
             }
             previous_delta = current_delta;
@@ -141,7 +142,7 @@ impl Composition {
     /// Chernoff's bound on the probability that the sum is above `high`, at the better of a few
     /// tilts.
     fn mass_above(&self, high: f64, theta: f64) -> f64 {
-        let max_loss: f64 = self.0.iter().map(|(grid, count)| count * grid.highest()).sum();
+        let max_loss: f64 = self.0.iter().map(|(grid, count)| count * grid.max_finite_loss()).sum();
         if max_loss <= high {
             return 0.0;
         }

@@ -15,9 +15,9 @@ pub(super) struct Complex {
     pub im: f64,
 }
 
-/// The transform of one length.
+/// A fast Fourier transform for a fixed length.
 pub(super) struct Fourier {
-    /// `e^(-pi i j / h)` for j below h, for h = size/2, size/4, ..., 1.
+    /// The twiddle factors of each stage: `e^(-pi i j / h)` for j below h, for h = size/2, size/4, ..., 1.
     stages: Vec<Vec<Complex>>,
 }
 

@@ -32,13 +32,13 @@ impl LossGrid {
             return;
         }
         let below = (loss / self.step).floor();
-        let rest = (loss - below * self.step).max(0.0);
-        let upper = mass * ((-rest).exp_m1() / (-self.step).exp_m1()).clamp(0.0, 1.0);
+        let offset = (loss - below * self.step).max(0.0);
+        let upper_mass = mass * ((-offset).exp_m1() / (-self.step).exp_m1()).clamp(0.0, 1.0);
         let index = below as i64 - self.first;
         match usize::try_from(index) {
             Ok(i) if i + 1 < self.mass.len() => {
-                self.mass[i] += mass - upper;
-                self.mass[i + 1] += upper;
+                self.mass[i] += mass - upper_mass;
+                self.mass[i + 1] += upper_mass;
             }
             // Mass below the grid is rounded up to its first point. Mass above it counts as infinite loss.
             Err(_) => self.mass[0] += mass,
@@ -47,7 +47,7 @@ impl LossGrid {
     }
 
     /// Largest loss with mass.
-    pub fn highest(&self) -> f64 {
+    pub fn max_finite_loss(&self) -> f64 {
         let last = self.mass.iter().rposition(|m| *m > 0.0).unwrap_or(0);
         (self.first + last as i64) as f64 * self.step
     }
@@ -56,21 +56,22 @@ impl LossGrid {
     /// finite part.
     pub fn cumulant(&self, theta: f64) -> [f64; 3] {
         let loss = |i: usize| (self.first + i as i64) as f64 * self.step;
-        let present = || self.mass.iter().enumerate().filter(|(_, m)| **m > 0.0);
+        let nonzero_masses = || self.mass.iter().enumerate().filter(|(_, m)| **m > 0.0);
         let exponent = |i: usize, m: f64| m.ln() + theta * loss(i);
-        let top = present().map(|(i, m)| exponent(i, *m)).fold(f64::NEG_INFINITY, f64::max);
-        let (mut sum, mut first) = (0.0, 0.0);
-        for (i, m) in present() {
-            let weight = (exponent(i, *m) - top).exp();
+        let max_exponent =
+            nonzero_masses().map(|(i, m)| exponent(i, *m)).fold(f64::NEG_INFINITY, f64::max);
+        let (mut sum, mut first_moment) = (0.0, 0.0);
+        for (i, m) in nonzero_masses() {
+            let weight = (exponent(i, *m) - max_exponent).exp();
             sum += weight;
-            first += weight * loss(i);
+            first_moment += weight * loss(i);
         }
-        let mean = first / sum;
+        let mean = first_moment / sum;
         let square = |(i, m): (usize, &f64)| {
-            (exponent(i, *m) - top).exp() * (loss(i) - mean) * (loss(i) - mean)
+            (exponent(i, *m) - max_exponent).exp() * (loss(i) - mean) * (loss(i) - mean)
         };
-        let variance = present().map(square).sum::<f64>() / sum;
-        [top + sum.ln(), mean, variance]
+        let variance = nonzero_masses().map(square).sum::<f64>() / sum;
+        [max_exponent + sum.ln(), mean, variance]
     }
 }
 
@@ -83,18 +84,20 @@ mod tests {
         let mut grid = LossGrid::new(0.25, -1.0, 1.0);
         let atoms = [(-0.9, 0.2), (0.0, 0.3), (0.61, 0.5)];
         atoms.iter().for_each(|(loss, mass)| grid.add(*loss, *mass));
-        let at = |i: usize| (grid.first + i as i64) as f64 * grid.step;
+        let loss_at = |i: usize| (grid.first + i as i64) as f64 * grid.step;
         let mass: f64 = grid.mass.iter().sum();
-        let other: f64 = grid.mass.iter().enumerate().map(|(i, m)| m * (-at(i)).exp()).sum();
+        let neighbour_mass: f64 =
+            grid.mass.iter().enumerate().map(|(i, m)| m * (-loss_at(i)).exp()).sum();
         let expected: f64 = atoms.iter().map(|(l, m)| m * (-l).exp()).sum();
-        assert!((mass - 1.0).abs() < 1e-15 && (other - expected).abs() < 1e-15);
+        assert!((mass - 1.0).abs() < 1e-15 && (neighbour_mass - expected).abs() < 1e-15);
         for epsilon in [-0.8_f64, -0.1, 0.0, 0.3, 0.6, 0.62] {
-            let part = |l: f64, m: f64| m * (1.0 - (epsilon - l).exp()).max(0.0);
-            let exact: f64 = atoms.iter().map(|(l, m)| part(*l, *m)).sum();
-            let ours: f64 = grid.mass.iter().enumerate().map(|(i, m)| part(at(i), *m)).sum();
-            assert!(ours >= exact - 1e-15, "at {epsilon}: {ours} < {exact}");
+            let divergence_term = |l: f64, m: f64| m * (1.0 - (epsilon - l).exp()).max(0.0);
+            let exact: f64 = atoms.iter().map(|(l, m)| divergence_term(*l, *m)).sum();
+            let discretised: f64 =
+                grid.mass.iter().enumerate().map(|(i, m)| divergence_term(loss_at(i), *m)).sum();
+            assert!(discretised >= exact - 1e-15, "at {epsilon}: {discretised} < {exact}");
         }
-        assert!(grid.highest() < 0.76);
+        assert!(grid.max_finite_loss() < 0.76);
         grid.add(f64::INFINITY, 0.1);
         grid.add(7.0, 0.1);
         assert!((grid.infinity - 0.2).abs() < 1e-15);

@@ -55,11 +55,11 @@ pub(super) fn discretise(
         }
         LossMechanism::DiscreteLaplace { parameter: a, sensitivity } => {
             let s = f64::from(sensitivity);
-            let outer = 1.0 / (1.0 + (-a).exp());
-            grid.add(a * s, outer);
-            grid.add(-a * s, outer * (-a * s).exp());
+            let max_loss_mass = 1.0 / (1.0 + (-a).exp());
+            grid.add(a * s, max_loss_mass);
+            grid.add(-a * s, max_loss_mass * (-a * s).exp());
             for x in (1..sensitivity).map(f64::from) {
-                grid.add(a * (2.0 * x - s), -(-a).exp_m1() * outer * (-a * (s - x)).exp());
+                grid.add(a * (2.0 * x - s), -(-a).exp_m1() * max_loss_mass * (-a * (s - x)).exp());
             }
         }
         LossMechanism::DiscreteGaussian { sigma, sensitivity } => {
@@ -97,8 +97,8 @@ fn tail_deviations(tail: f64) -> f64 {
     (-2.0 * tail.ln()).sqrt()
 }
 
-/// Adds a continuous output: each piece's mass is shared between the losses at its ends so that the
-/// mass under both data sets is kept, which dominates it, then put on the grid. The loss must be
+/// Discretises the loss of a continuous output. Each interval's mass is split between the losses at its ends so that
+/// the mass under both neighbouring datasets is preserved, which gives a dominating distribution. The loss must be
 /// monotone.
 fn integrate(
     grid: &mut LossGrid,
@@ -113,17 +113,21 @@ fn integrate(
         let start = from + width * piece as f64;
         let right = loss(start + width);
         let (low, high) = (left.min(right), left.max(right));
-        let (mut mass, mut lost) = (0.0, 0.0);
+        let (mut mass, mut mass_deficit) = (0.0, 0.0);
         for (node, weight) in QUADRATURE_NODES {
             let x = start + width * node;
             let m = density(x) * weight * width;
             mass += m;
-            lost += m * -(low - loss(x)).min(0.0).exp_m1();
+            mass_deficit += m * -(low - loss(x)).min(0.0).exp_m1();
         }
-        let whole = -(low - high).exp_m1();
-        let upper = if whole > 0.0 { (lost / whole).clamp(0.0, mass) } else { mass };
-        grid.add(high, upper);
-        grid.add(low, mass - upper);
+        let max_relative_deficit = -(low - high).exp_m1();
+        let upper_mass = if max_relative_deficit > 0.0 {
+            (mass_deficit / max_relative_deficit).clamp(0.0, mass)
+        } else {
+            mass
+        };
+        grid.add(high, upper_mass);
+        grid.add(low, mass - upper_mass);
         left = right;
     }
 }
@@ -156,11 +160,11 @@ impl Mixture {
     /// Returns the output range that omits at most `tail` probability on each side.
     fn support(&self, tail: f64) -> (f64, f64) {
         let radius = tail_deviations(tail) * self.sigma;
-        let furthest = match self.direction {
+        let max_mean = match self.direction {
             Direction::Remove => f64::from(self.group),
             Direction::Add => 0.0,
         };
-        (-radius, furthest + radius)
+        (-radius, max_mean + radius)
     }
 
     fn density(&self, x: f64) -> f64 {
@@ -175,14 +179,15 @@ impl Mixture {
     }
 
     fn loss(&self, x: f64) -> f64 {
-        let growth = |i: f64| i * (2.0 * x - i) / (2.0 * self.sigma * self.sigma);
-        let change: f64 = self.weights.iter().map(|(i, w)| w * growth(*i).exp_m1()).sum();
-        let loss = if change > -0.5 && change < 1e12 {
-            change.ln_1p()
+        let component_loss = |i: f64| i * (2.0 * x - i) / (2.0 * self.sigma * self.sigma);
+        let ratio_minus_one: f64 =
+            self.weights.iter().map(|(i, w)| w * component_loss(*i).exp_m1()).sum();
+        let loss = if ratio_minus_one > -0.5 && ratio_minus_one < 1e12 {
+            ratio_minus_one.ln_1p()
         } else {
-            let exponents = || self.weights.iter().map(|(i, w)| w.ln() + growth(*i));
-            let top = exponents().fold(f64::NEG_INFINITY, f64::max);
-            top + exponents().map(|e| (e - top).exp()).sum::<f64>().ln()
+            let exponents = || self.weights.iter().map(|(i, w)| w.ln() + component_loss(*i));
+            let max_exponent = exponents().fold(f64::NEG_INFINITY, f64::max);
+            max_exponent + exponents().map(|e| (e - max_exponent).exp()).sum::<f64>().ln()
         };
         match self.direction {
             Direction::Remove => loss,

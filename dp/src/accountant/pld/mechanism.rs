@@ -12,7 +12,7 @@ const MAX_DISCRETE_SIGMA: f64 = 1e5;
 /// One release of a mechanism. Sensitivities are 1 unless stated.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum LossMechanism {
-    /// Gaussian noise; every unit takes part.
+    /// Gaussian noise without subsampling.
     Gaussian {
         /// Standard deviation of the noise over the sensitivity.
         noise_multiplier: f64,

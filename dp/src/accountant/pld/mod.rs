@@ -1,5 +1,5 @@
-//! Privacy-loss distributions: prices for accounts with adaptively chosen jobs, and a numerical
-//! ESTIMATE of epsilon that accompanies the Renyi bound.
+//! Privacy-loss distributions: additive privacy costs (prices) for privacy budgets (accounts) with adaptively chosen
+//! jobs, and a numerical ESTIMATE of epsilon that accompanies the Renyi bound.
 //!
 //! The loss of one release is put on a grid so that the result dominates it: every rounding goes towards
 //! more loss. `filter` derives the prices for an account, with proofs; these may be charged.
@@ -8,7 +8,7 @@
 //! distribution. Discretisation, truncation and aliasing all push the result upwards; what makes it an
 //! estimate and not a bound is that floating-point errors of the transform are small but not proven, and that
 //! a distributed discrete Gaussian is accounted as its continuous analogue. It must never be charged: it holds
-//! for releases that were all fixed before the first, and is not a filter.
+//! for releases that were all fixed before the first, and is not a privacy filter for adaptively chosen releases.
 //!
 //! This module is independent of clip norms, scales, cohorts and nodes.
 
@@ -28,46 +28,45 @@ use mechanism::Direction;
 /// The label that must accompany the estimate wherever it is displayed.
 pub const PLD_LABEL: &str = "estimate";
 
-/// Epsilon at `delta` of a composition: each mechanism with the number of times that it is used,
-/// with add/remove adjacency (the larger of the two directions).
+/// Estimates epsilon at `delta` for a composition. `uses` pairs each mechanism with its number of releases. Adjacency
+/// is add/remove, so the larger of the two directions is returned.
 ///
-/// About 0.1 % above the true value as a rule; never deliberately below it. An estimate: see the
-/// module.
+/// The result is typically 0.1 % above the true value, and every approximation errs upwards. The module documentation
+/// explains why it is not a proven bound.
 ///
 /// # Errors
-/// If a parameter is outside its domain, or if the loss is so large that no grid holds it (then take
-/// the Renyi bound).
+/// If a parameter is outside its domain, or if the loss is too large for any grid. Use the Renyi bound in that case.
 pub fn pld_epsilon(uses: &[(LossMechanism, u32)], delta: f64) -> Result<f64, DpError> {
     check_range("delta", delta, 1e-200, 1.0 - f64::EPSILON, "between 1e-200 and 1")?;
     for (mechanism, _) in uses {
         mechanism.validate()?;
     }
-    let uses = merge(uses);
+    let uses = merge_gaussians(uses);
     if uses.is_empty() {
         return Ok(0.0);
     }
-    let remove = compose::epsilon(&uses, Direction::Remove, delta)?;
+    let removal_epsilon = compose::epsilon(&uses, Direction::Remove, delta)?;
     if uses.iter().all(|(mechanism, _)| mechanism.is_symmetric()) {
-        return Ok(remove);
+        return Ok(removal_epsilon);
     }
-    Ok(remove.max(compose::epsilon(&uses, Direction::Add, delta)?))
+    Ok(removal_epsilon.max(compose::epsilon(&uses, Direction::Add, delta)?))
 }
 
 /// Drops unused mechanisms and composes the plain Gaussians in closed form: their noise
 /// multipliers add like `1/z^2`.
-fn merge(uses: &[(LossMechanism, u32)]) -> Vec<(LossMechanism, u32)> {
-    let (mut precision, mut rest) = (0.0, Vec::new());
+fn merge_gaussians(uses: &[(LossMechanism, u32)]) -> Vec<(LossMechanism, u32)> {
+    let (mut precision, mut merged) = (0.0, Vec::new());
     for (mechanism, count) in uses.iter().filter(|(_, count)| *count > 0) {
         match mechanism.as_plain_gaussian() {
             Some(z) => precision += f64::from(*count) / (z * z),
-            None => rest.push((*mechanism, *count)),
+            None => merged.push((*mechanism, *count)),
         }
     }
     if precision > 0.0 {
         let noise_multiplier = 1.0 / f64::sqrt(precision);
-        rest.push((LossMechanism::Gaussian { noise_multiplier }, 1));
+        merged.push((LossMechanism::Gaussian { noise_multiplier }, 1));
     }
-    rest
+    merged
 }
 
 #[cfg(test)]

@@ -46,22 +46,29 @@ fn epsilon_matches_dp_accounting() {
 #[test]
 fn compositions_of_different_mechanisms() {
     // Unsampled Gaussians, including those with sampling rate 1, compose in closed form.
-    let three = [
+    let gaussians = [
         (Gaussian { noise_multiplier: 2.0 }, 3),
         (sampled(1.0, 2.0), 1),
         (Gaussian { noise_multiplier: 9.0 }, 0),
     ];
     assert_eq!(
-        pld_epsilon(&three, 1e-5).unwrap(),
+        pld_epsilon(&gaussians, 1e-5).unwrap(),
         pld_epsilon(&[(Gaussian { noise_multiplier: 1.0 }, 1)], 1e-5).unwrap()
     );
     // Splitting identical steps into two groups does not change epsilon.
-    let apart = pld_epsilon(&[(sampled(0.1, 1.5), 60), (sampled(0.1, 1.5), 40)], 1e-6).unwrap();
-    let together = pld_epsilon(&[(sampled(0.1, 1.5), 100)], 1e-6).unwrap();
-    assert!((apart / together - 1.0).abs() < 1e-9, "{apart} {together}");
+    let split_epsilon =
+        pld_epsilon(&[(sampled(0.1, 1.5), 60), (sampled(0.1, 1.5), 40)], 1e-6).unwrap();
+    let unsplit_epsilon = pld_epsilon(&[(sampled(0.1, 1.5), 100)], 1e-6).unwrap();
+    assert!(
+        (split_epsilon / unsplit_epsilon - 1.0).abs() < 1e-9,
+        "{split_epsilon} {unsplit_epsilon}"
+    );
     let with_statistics = [(sampled(0.1, 1.5), 100), (Gaussian { noise_multiplier: 8.0 }, 1)];
-    let more = pld_epsilon(&with_statistics, 1e-6).unwrap();
-    assert!(more > together && more < together + 1.0, "{more} {together}");
+    let larger_epsilon = pld_epsilon(&with_statistics, 1e-6).unwrap();
+    assert!(
+        larger_epsilon > unsplit_epsilon && larger_epsilon < unsplit_epsilon + 1.0,
+        "{larger_epsilon} {unsplit_epsilon}"
+    );
     assert_eq!(pld_epsilon(&[], 1e-6).unwrap(), 0.0);
 }
 
@@ -77,8 +84,8 @@ fn epsilon_is_below_the_rdp_bound_and_monotone_in_steps() {
         let value = value.unwrap_or_else(|e| panic!("q={q} z={z}: {e}"));
         assert!(value <= bound, "q={q} z={z}: {value} above {bound}");
         assert!(value > bound * 0.5 - 0.05, "q={q} z={z}: {value} against {bound}");
-        let more = pld_epsilon(&[(sampled(q, z), steps + 1)], delta).unwrap();
-        assert!(more >= value, "q={q} z={z}");
+        let larger_epsilon = pld_epsilon(&[(sampled(q, z), steps + 1)], delta).unwrap();
+        assert!(larger_epsilon >= value, "q={q} z={z}");
     }
     // So little loss that delta alone covers it.
     assert_eq!(pld_epsilon(&[(sampled(0.01, 1000.0), 1)], 1e-3).unwrap(), 0.0);

@@ -43,8 +43,8 @@ pub struct Grid(u64);
 impl Grid {
     /// Returns the finest grid on which the sum of `values` values fits into 64 bits. Used for sums without noise.
     pub fn finest(values: u64) -> Self {
-        let room = (1_u64 << 62) / values.max(1);
-        let steps: u64 = if room == 0 { 1 } else { 1 << room.ilog2() };
+        let max_steps = (1_u64 << 62) / values.max(1);
+        let steps: u64 = if max_steps == 0 { 1 } else { 1 << max_steps.ilog2() };
         Self(steps.min(MAX_GRID_STEPS))
     }
 
@@ -62,8 +62,8 @@ impl Grid {
         // A power of two: the product is exact.
         let exact = if value.is_nan() { 0.0 } else { value.clamp(-1.0, 1.0) * steps };
         let below = exact.floor();
-        let whole = below as i64 + i64::from(uniform < exact - below);
-        whole.clamp(-self.steps(), self.steps())
+        let rounded = below as i64 + i64::from(uniform < exact - below);
+        rounded.clamp(-self.steps(), self.steps())
     }
 }
 

@@ -53,14 +53,17 @@ fn exact_sensitivity_has_no_rounding_term() {
 fn scale_is_the_finest_that_fits_the_lanes() {
     for rows in [1, 1000, 50_000, 10_000_000, 200_000_000] {
         let release = derive_with(|p| p.max_units_per_node = rows).unwrap();
-        let filled =
+        let max_sum =
             |steps: f64| 10.0 * steps * rows as f64 + release.noise_tail * steps / release.scale;
-        assert!(filled(release.scale) <= LANE_LIMIT, "{rows}");
+        assert!(max_sum(release.scale) <= LANE_LIMIT, "{rows}");
         assert!(
-            release.scale == MAX_PRIVATE_STEPS || filled(2.0 * release.scale) > LANE_LIMIT,
+            release.scale == MAX_PRIVATE_STEPS || max_sum(2.0 * release.scale) > LANE_LIMIT,
             "{rows}"
         );
-        assert!(release.clamp as f64 >= release.scale * rows as f64, "no declared row is cut off");
+        assert!(
+            release.clamp as f64 >= release.scale * rows as f64,
+            "the clamp must hold all declared rows"
+        );
     }
     let error = derive_with(|p| p.max_units_per_node = 300_000_000).unwrap_err();
     assert!(matches!(error, DpError::LanesOverflow { .. }), "{error}");
@@ -124,8 +127,10 @@ fn sums_keep_their_value_under_the_noise() {
 fn rounding_is_unbiased_and_preserves_grid_points() {
     let mut rng = SecretRng::danger_deterministic([2; 32]);
     let grid = Grid(8);
-    for (value, whole) in [(0.0, 0), (1.0, 8), (-1.0, -8), (0.25, 2), (-0.875, -7), (7.0, 8)] {
-        assert!((0..50).all(|_| grid.round(value, &mut rng) == whole), "{value}");
+    for (value, expected_steps) in
+        [(0.0, 0), (1.0, 8), (-1.0, -8), (0.25, 2), (-0.875, -7), (7.0, 8)]
+    {
+        assert!((0..50).all(|_| grid.round(value, &mut rng) == expected_steps), "{value}");
     }
     assert_eq!(grid.round(f64::NAN, &mut rng), 0);
     assert_eq!(grid.round(f64::NEG_INFINITY, &mut rng), -8);

@@ -1,4 +1,5 @@
-//! Tests of a private release's clamp and lane width: the sum fits with no spare bit, and privacy depends on neither.
+//! Tests of a private release's clamp (the bound on a node's coordinate) and lane width (the bits per coordinate of the
+//! secure sum): the sum fits with no spare bit, and privacy depends on neither.
 
 use proptest::prelude::*;
 
@@ -12,9 +13,10 @@ fn declared_maxima_make_narrow_lanes() {
         let p = ReleaseParameters { max_units_per_node, ..parameters() };
         Release::derive(&p).unwrap().lane_bits
     };
-    // s C = 10^4: 20 nodes with one unit, 2 * (2e5 + 1.9e5) < 2^20; a generous cap costs 32 bits.
+    // Scale times clip norm is 10^4. With one unit at each of 20 nodes, twice the sum plus noise is 2 * (2e5 + 1.9e5)
+    // < 2^20. A large `max_units_per_node` needs 32 bits.
     assert_eq!([1, 100, 1000, 1 << 20].map(bits), [20, 26, 29, 32]);
-    // The smallest of releases: two bytes a lane.
+    // A minimal release needs only two bytes per lane.
     let p = ReleaseParameters {
         dimension: 1,
         noise_multiplier: 0.05,
@@ -26,7 +28,7 @@ fn declared_maxima_make_narrow_lanes() {
     assert_eq!(Release::derive(&p).unwrap().lane_bits, 14);
 }
 
-/// Another cap changes clamp and lanes, and nothing that the accountant reads.
+/// Changing `max_units_per_node` changes the clamp and lane width, but no input of the accountant.
 #[test]
 fn privacy_is_independent_of_clamp_and_lane_width() {
     let release = |max_units_per_node| {
@@ -48,12 +50,18 @@ fn a_node_may_fill_the_lanes_of_its_own_coordinates() {
         let p = ReleaseParameters { dimension, cohort, max_units_per_node, apart, ..parameters() };
         Release::derive(&p).unwrap()
     };
-    let (common, own) = (release(false), release(true));
-    assert!(own.clamp / common.clamp >= 999, "{} {}", own.clamp, common.clamp);
-    assert!(own.clamp as f64 + own.noise_tail < 2.0_f64.powi(i32::from(own.lane_bits) - 1));
+    let (shared, exclusive) = (release(false), release(true));
+    assert!(exclusive.clamp / shared.clamp >= 999, "{} {}", exclusive.clamp, shared.clamp);
+    assert!(
+        exclusive.clamp as f64 + exclusive.noise_tail
+            < 2.0_f64.powi(i32::from(exclusive.lane_bits) - 1)
+    );
     // Sensitivity and noise are unaffected.
-    assert_eq!((own.sensitivity, own.sigma_local), (common.sensitivity, common.sigma_local));
-    assert_eq!(own.rdp().unwrap(), common.rdp().unwrap());
+    assert_eq!(
+        (exclusive.sensitivity, exclusive.sigma_local),
+        (shared.sensitivity, shared.sigma_local)
+    );
+    assert_eq!(exclusive.rdp().unwrap(), shared.rdp().unwrap());
 }
 
 /// A coarser scale fits every node's declared magnitude at the same privacy cost.
@@ -78,20 +86,27 @@ fn values_within_the_requested_room_are_not_clamped() {
         Release::derive(&p).unwrap()
     };
     for (cohort, apart) in [(3, false), (100, false), (2000, false), (2000, true)] {
-        let usual = release(cohort, apart, None);
+        let default_release = release(cohort, apart, None);
         for room in [1.0, 1e4, 1e6, 3e6, 1e9] {
             let derived = release(cohort, apart, Some(room));
-            assert!(derived.has_room_for(room) && derived.scale <= usual.scale, "{cohort} {room}");
-            assert!(derived.scale == usual.scale || !usual.has_room_for(room), "{cohort} {room}");
+            assert!(
+                derived.has_room_for(room) && derived.scale <= default_release.scale,
+                "{cohort} {room}"
+            );
+            assert!(
+                derived.scale == default_release.scale || !default_release.has_room_for(room),
+                "{cohort} {room}"
+            );
             let contributors = if apart { 1.0 } else { f64::from(cohort) };
             assert!(contributors * derived.clamp as f64 + derived.noise_tail < 2_147_483_648.0);
-            let (before, now) = (usual.rdp().unwrap(), derived.rdp().unwrap());
+            let (before, now) = (default_release.rdp().unwrap(), derived.rdp().unwrap());
             let mut costs = now.values().iter().zip(before.values());
             assert!(costs.all(|(now, before)| *now <= before * (1.0 + 1e-9)), "{cohort} {room}");
         }
     }
-    let with = |room| Release::derive(&ReleaseParameters { room: Some(room), ..parameters() });
-    assert!([0.0, f64::NAN, f64::INFINITY].into_iter().all(|room| with(room).is_err()));
+    let derive_with_room =
+        |room| Release::derive(&ReleaseParameters { room: Some(room), ..parameters() });
+    assert!([0.0, f64::NAN, f64::INFINITY].into_iter().all(|room| derive_with_room(room).is_err()));
 }
 
 /// A noisy sum that overflows the lanes decodes to a different number, which depends only on the noisy sum.
@@ -104,8 +119,8 @@ fn a_wrap_only_harms_utility() {
     let sums = [0, edge, -edge, range / 2 - 1, -range / 2];
     assert_eq!(from_lanes(&to_lanes(&sums), bits), sums);
     assert_eq!(from_lanes(&to_lanes(&[range / 2]), bits), [-range / 2]);
-    for turns in [-3, 1, 2] {
-        let wrapped = sums.map(|s| s + turns * range);
+    for wrap_count in [-3, 1, 2] {
+        let wrapped = sums.map(|s| s + wrap_count * range);
         assert_eq!(from_lanes(&to_lanes(&wrapped), bits), sums);
     }
     if bits <= 16 {

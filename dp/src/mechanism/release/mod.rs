@@ -42,18 +42,20 @@ pub struct Release {
     /// the clip norm and -1/2 otherwise. Absent without adaptive clipping.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub count_scale: Option<f64>,
-    /// L2 sensitivity in integer units: `D = s C (1 + eta) + sqrt(d)`; with a count
-    /// `M + sqrt(d)`, `M = sqrt((s C (1 + eta))^2 + (s_b / 2)^2)`. In compact encoding the smaller of
-    /// that and `sqrt(M'^2 + d/4 + sqrt(2 ln 10^15) (M' + sqrt(d)/2))`, `M' = M + sqrt(d) 2^-16`, which
-    /// holds except with probability 10^-15 per release. In exact encoding `D = s C`.
+    /// L2 sensitivity in integer units: `D = s C (1 + eta) + sqrt(d)`; with a count `M + sqrt(d)`,
+    /// `M = sqrt((s C (1 + eta))^2 + (s_b / 2)^2)`. In compact encoding the smaller of that and
+    /// `sqrt(M'^2 + d/4 + sqrt(2 ln 10^15) (M' + sqrt(d)/2))`, `M' = M + sqrt(d) 2^-16`, which holds except with
+    /// probability 10^-15 per release. In exact encoding `D = s C`. Here eta is the relative floating-point error of a
+    /// node's sum.
     pub sensitivity: f64,
     /// Parameter of one node's discrete Gaussian: `z D / sqrt(h)`, rounded up, at least 3.
     pub sigma_local: f64,
-    /// h = t - c: the assumed number of honest survivors, regardless of how many actually survive.
+    /// h = `min_survivors` - colluders: the assumed number of honest survivors, regardless of how many actually
+    /// survive.
     pub honest_survivors: u16,
     /// Bound L of a node's coordinate before noise, in integer units.
     pub clamp: i64,
-    /// Loss tau of h noise shares against one discrete Gaussian (per coordinate).
+    /// Per-coordinate bound on the log-ratio between a sum of h noise shares and a single discrete Gaussian.
     pub tau: f64,
     /// Bound of the sum's noise in every coordinate, exceeded with probability at most 1e-6 per
     /// release, when all n nodes survive. In integer units.
@@ -67,8 +69,8 @@ pub struct Release {
 impl Release {
     /// Derives a release.
     ///
-    /// A coarser scale, where [`room`](ReleaseParameters::room) asks for it, adds noise in real units, because a
-    /// rounding weighs more: `D / s = C (1 + eta) + sqrt(d) / s`. The privacy cost is unchanged.
+    /// A coarser scale, where [`room`](ReleaseParameters::room) asks for it, adds noise in real units, because each
+    /// rounding error is larger: `D / s = C (1 + eta) + sqrt(d) / s`. The privacy cost is unchanged.
     ///
     /// The clamp is the smaller of what a batch can reach at most (`s C (1 + eta) max_units_per_node`) and of the
     /// largest L with `n L + kappa sigma_local sqrt(n) < 2^31`, `kappa = sqrt(2 ln(2d / 1e-6))`. In the first case
@@ -96,8 +98,8 @@ impl Release {
         let default_release = Self::derive_at_resolution(resolution, parameters)?;
         match parameters.room {
             Some(room) if !default_release.has_room_for(room) => {
-                // At a coarser scale the noise takes no more of a lane, so the clamp is at least what it is here. Two
-                // units are for rounding.
+                // At a coarser scale, the noise occupies no more of a lane, so the clamp is at least that of the
+                // default release. Two integer units are reserved for rounding.
                 let required_clamp = default_release.scale * room * (1.0 + ROOM_ROUNDING);
                 Self::derive_at_resolution(
                     resolution * (default_release.clamp as f64 - 2.0) / required_clamp,
@@ -128,13 +130,13 @@ impl Release {
             _ => None,
         };
         let count = count_scale.map_or(0.0, |s| s / 2.0);
-        let joint = (one_unit * one_unit + count * count).sqrt() * (1.0 + SLACK);
-        let worst_case = (joint + rounding) * (1.0 + SLACK);
+        let combined_norm = (one_unit * one_unit + count * count).sqrt() * (1.0 + SLACK);
+        let worst_case = (combined_norm + rounding) * (1.0 + SLACK);
         let sensitivity = match p.compact {
             // Floating-point error in the product changes the input of stochastic rounding, so it is added first.
             Some(_) => {
-                let product = root_d * 2.0_f64.powi(-20);
-                worst_case.min(rounded_distance(joint + product, p.dimension as f64))
+                let product_error = root_d * 2.0_f64.powi(-20);
+                worst_case.min(rounded_distance(combined_norm + product_error, p.dimension as f64))
             }
             None => worst_case,
         };
@@ -142,14 +144,14 @@ impl Release {
         let sigma_local = (share * (1.0 + SLACK)).max(MIN_SIGMA_LOCAL);
         let noise_tail = kappa(p.dimension) * p.largest_share(sigma_local) * n.sqrt();
         let contributors = if p.apart { 1 } else { p.cohort };
-        let largest = ((LANE_LIMIT - noise_tail) / f64::from(contributors)).floor();
+        let max_clamp = ((LANE_LIMIT - noise_tail) / f64::from(contributors)).floor();
         let lowest_clamp = min_clamp(p, resolution);
-        if largest < lowest_clamp {
-            let (clamp, needed) = (largest as i64, lowest_clamp as i64);
+        if max_clamp < lowest_clamp {
+            let (clamp, needed) = (max_clamp as i64, lowest_clamp as i64);
             return Err(DpError::LanesOverflow { cohort: p.cohort, clamp, needed });
         }
         let reachable = max_coordinate(p, one_unit, count_scale).ceil();
-        let clamp = largest.min(reachable).max(lowest_clamp) as i64;
+        let clamp = max_clamp.min(reachable).max(lowest_clamp) as i64;
         Ok(Self {
             parameters: p.clone(),
             scale,
@@ -169,7 +171,8 @@ impl Release {
         self.parameters.compact.map_or(0.0, |_| BETA)
     }
 
-    /// Curve of one release in the worst case that is charged: h honest shares.
+    /// Returns the Renyi curve of one release with `honest_survivors` noise shares, which is the case that the budget
+    /// ledger charges.
     ///
     /// # Errors
     /// If the fields were changed to invalid values.
@@ -199,7 +202,8 @@ impl Release {
         Ok(self.sigma_local * f64::from(honest).sqrt() / self.sensitivity * (1.0 - SLACK))
     }
 
-    /// [`Self::continuous_with`] the honest shares of the worst case that is charged.
+    /// Calls [`Self::continuous_with`] for `honest_survivors` noise shares, which is the case that the budget ledger
+    /// charges.
     ///
     /// # Errors
     /// If the fields were changed to invalid values.
@@ -287,7 +291,7 @@ fn max_coordinate(p: &ReleaseParameters, one_unit: f64, count_scale: Option<f64>
     let rotated = p.dimension - usize::from(count_scale.is_some());
     let block = Rotation::block_size(rotated) as f64;
     let spread = kappa(p.dimension) / block.sqrt();
-    // A count lies in one coordinate.
+    // The adaptive clipping count is not rotated, so it stays in one coordinate.
     let count = count_scale.map_or(0.0, |s| s / 2.0);
     (one_unit * spread.min(1.0)).max(count) * sampled + 1.0
 }
@@ -297,8 +301,9 @@ fn min_clamp(p: &ReleaseParameters, resolution: f64) -> f64 {
     p.compact.map_or(MIN_CLAMP as f64, |_| (16.0 * resolution).ceil())
 }
 
-/// `sqrt(2 ln(2d / 1e-6))` from above: the logarithm is bounded by the bit length of `2d * 10^6`, so
-/// that no mathematical library is involved.
+/// Returns an upper bound on `sqrt(2 ln(2d / 1e-6))`, the number of standard deviations that any of d coordinates
+/// exceeds with probability at most 1e-6. The logarithm is bounded by the bit length of `2d * 10^6`, so no math library
+/// is involved.
 pub(super) fn kappa(dimension: usize) -> f64 {
     let bits = 128 - (2_000_000 * dimension as u128).leading_zeros();
     (2.0 * std::f64::consts::LN_2 * f64::from(bits)).sqrt()

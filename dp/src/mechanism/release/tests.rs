@@ -35,7 +35,7 @@ fn documented_formulas() {
     let release = Release::derive(&parameters()).unwrap();
     assert_eq!(release.scale, 20_000.0);
     assert_eq!(release.honest_survivors, 15);
-    // D = 1.01 s C, up to eta and the roundings of the product.
+    // The sensitivity is 1.01 times scale times clip norm, up to floating-point error.
     assert!((release.sensitivity / (1.01 * 10_000.0) - 1.0).abs() < 2e-6);
     assert!(release.sensitivity >= 1.01 * 10_000.0);
     let sigma = 2.0 * release.sensitivity / 15.0_f64.sqrt();
@@ -84,28 +84,28 @@ fn at_least_one_colluder_and_a_plain_sum_are_assumed() {
 
 #[test]
 fn invalid_release_parameters_are_rejected() {
-    let change = |f: fn(&mut ReleaseParameters)| {
+    let error_after = |f: fn(&mut ReleaseParameters)| {
         let mut p = parameters();
         f(&mut p);
         Release::derive(&p).unwrap_err()
     };
-    assert!(matches!(change(|p| p.colluders = 17), DpError::NoHonestNoise { .. }));
-    assert!(matches!(change(|p| p.min_survivors = 2), DpError::NoHonestNoise { .. }));
-    assert!(matches!(change(|p| p.min_survivors = 21), DpError::Parameter { .. }));
-    assert!(matches!(change(|p| p.noise_multiplier = 1e6), DpError::LanesOverflow { .. }));
+    assert!(matches!(error_after(|p| p.colluders = 17), DpError::NoHonestNoise { .. }));
+    assert!(matches!(error_after(|p| p.min_survivors = 2), DpError::NoHonestNoise { .. }));
+    assert!(matches!(error_after(|p| p.min_survivors = 21), DpError::Parameter { .. }));
+    assert!(matches!(error_after(|p| p.noise_multiplier = 1e6), DpError::LanesOverflow { .. }));
     for error in [
-        change(|p| p.clip_norm = 0.0),
-        change(|p| p.clip_norm = f64::NAN),
-        change(|p| p.dimension = 0),
-        change(|p| p.noise_multiplier = 0.0),
-        change(|p| p.sampling_rate = 0.0),
-        change(|p| p.sampling_rate = 1.5),
-        change(|p| p.float_error = -1.0),
-        change(|p| p.max_units_per_node = 0),
+        error_after(|p| p.clip_norm = 0.0),
+        error_after(|p| p.clip_norm = f64::NAN),
+        error_after(|p| p.dimension = 0),
+        error_after(|p| p.noise_multiplier = 0.0),
+        error_after(|p| p.sampling_rate = 0.0),
+        error_after(|p| p.sampling_rate = 1.5),
+        error_after(|p| p.float_error = -1.0),
+        error_after(|p| p.max_units_per_node = 0),
     ] {
         assert!(matches!(error, DpError::Parameter { .. }), "{error}");
     }
-    let text = change(|p| p.noise_multiplier = 1e6).to_string();
+    let text = error_after(|p| p.noise_multiplier = 1e6).to_string();
     assert!(text.contains("lower noise_multiplier"), "{text}");
 }
 
@@ -138,13 +138,13 @@ fn the_discrete_correction_is_charged_for_more_than_one_share() {
     let p = ReleaseParameters { dimension: 1, noise_multiplier: 0.05, ..parameters() };
     let release = Release::derive(&p).unwrap();
     assert_eq!(release.sigma_local, 3.0);
-    for (honest, more) in [(15, true), (1, false)] {
+    for (honest, has_correction) in [(15, true), (1, false)] {
         let z = release.noise_multiplier_with(honest).unwrap();
         let ideal = subsampled_gaussian(p.sampling_rate, z).unwrap();
         let charged = release.rdp_with_honest(honest).unwrap();
         // The correction is far below one unit in the last place; adding it rounds up by one.
         let pairs = || charged.values().iter().zip(ideal.values());
-        assert!(if more { pairs().all(|(c, i)| c > i) } else { charged == ideal });
+        assert!(if has_correction { pairs().all(|(c, i)| c > i) } else { charged == ideal });
     }
     assert!(release.rdp_with_honest(0).is_err());
 }
@@ -204,12 +204,19 @@ fn adaptive_clipping_count_shares_the_sensitivity() {
         assert!(sum / s_b >= sigma_b * 0.999, "{} {sigma_b}", sum / s_b);
         assert!(sum / s_b <= sigma_b * 1.02);
         // z_delta = (z^-2 - (2 sigma_b)^-2)^-1/2 of Andrew et al.: the gradient's own multiplier.
-        let own = (z.powi(-2) - (2.0 * sigma_b).powi(-2)).powf(-0.5);
+        let gradient_multiplier = (z.powi(-2) - (2.0 * sigma_b).powi(-2)).powf(-0.5);
         let ratio = release.sensitivity / plain.sensitivity;
-        assert!(ratio >= 1.0 && (ratio / (own / z) - 1.0).abs() < 1e-2, "{ratio} {}", own / z);
+        assert!(
+            ratio >= 1.0 && (ratio / (gradient_multiplier / z) - 1.0).abs() < 1e-2,
+            "{ratio} {}",
+            gradient_multiplier / z
+        );
         let (shared, alone) = (release.rdp().unwrap(), plain.rdp().unwrap());
         let mut pairs = shared.values().iter().zip(alone.values());
-        assert!(pairs.all(|(a, b)| (a / b - 1.0).abs() < 1e-12), "the same cost");
+        assert!(
+            pairs.all(|(a, b)| (a / b - 1.0).abs() < 1e-12),
+            "the count must not change the privacy cost"
+        );
         let text = serde_json::to_string(&release).unwrap();
         assert_eq!(serde_json::from_str::<Release>(&text).unwrap(), release);
         let edited = text.replace("\"count_noise\"", "\"count_noisy\"");
@@ -238,7 +245,8 @@ fn compact_encoding_trades_bytes_for_noise() {
         Release::derive(&ReleaseParameters { compact, ..wide.clone() }).unwrap()
     };
     // The sensitivity relative to that without rounding.
-    let widened = |r: &Release| r.sensitivity / (r.scale * r.parameters.clip_norm * 1.00025);
+    let sensitivity_ratio =
+        |r: &Release| r.sensitivity / (r.scale * r.parameters.clip_norm * 1.00025);
     let plain = derive(None);
     assert_eq!((plain.lane_bits, plain.rounding_failure()), (32, 0.0));
     for (resolution, bits, max_ratio) in
@@ -246,7 +254,11 @@ fn compact_encoding_trades_bytes_for_noise() {
     {
         let r = derive(Some(resolution));
         assert_eq!(r.lane_bits, bits, "{resolution}");
-        assert!(widened(&r) < max_ratio && widened(&r) > 1.0, "{resolution}: {}", widened(&r));
+        assert!(
+            sensitivity_ratio(&r) < max_ratio && sensitivity_ratio(&r) > 1.0,
+            "{resolution}: {}",
+            sensitivity_ratio(&r)
+        );
         assert_eq!(r.rounding_failure(), 1e-15);
         let (d, before) = (1e6_f64, r.scale * 0.5 * 1.000_251);
         let m = before + d.sqrt() / 65_536.0;
@@ -284,13 +296,14 @@ fn large_tables_have_no_use_for_compact_encoding() {
         (noise(&derive(1 << 20)), [10, 20, 50].map(|millions| derive(millions * 1_000_000)));
     assert_eq!(large.each_ref().map(|r| r.lane_bits), [29, 30, 32]);
     let [ten, twenty, fifty] = large.each_ref().map(|r| (100.0 * (noise(r) / plain - 1.0)).round());
-    let words = format!("{ten} % more noise at 10 million, {twenty} % at 20 and {fifty} % at 50");
+    let sentence =
+        format!("{ten} % more noise at 10 million, {twenty} % at 20 and {fifty} % at 50");
     let guide = include_str!("../../../../docs/researchers/jobs.md");
-    assert!(guide.contains(&words), "{words}");
+    assert!(guide.contains(&sentence), "{sentence}");
 }
 
-/// Neighbouring sums through the rotation and the rounding of compact encoding, the worst of them in
-/// one coordinate: never beyond D, and never clamped.
+/// After rotation and rounding, neighbouring sums differ by at most the sensitivity and are never clamped, even if they
+/// are concentrated in one coordinate.
 #[test]
 fn realised_sensitivity_of_compact_encoding() {
     let p = ReleaseParameters {
@@ -306,12 +319,12 @@ fn realised_sensitivity_of_compact_encoding() {
         let mut sum: Vec<f64> =
             (0..3000).map(|i| f64::from((i * 37 + 11) % 19 - 9) * 1e-3).collect();
         sum[7] = 20.0;
-        let mut more = sum.clone();
+        let mut neighbour = sum.clone();
         if trial % 2 == 0 {
-            more[usize::from(trial)] += p.clip_norm;
+            neighbour[usize::from(trial)] += p.clip_norm;
         } else {
             let each = p.clip_norm / 3000.0_f64.sqrt();
-            more.iter_mut().for_each(|v| *v -= each);
+            neighbour.iter_mut().for_each(|v| *v -= each);
         }
         let rotation = Rotation::new(3000, [rng.next_u64() as u8; 32]);
         let rounded = |v: &[f64]| {
@@ -320,7 +333,7 @@ fn realised_sensitivity_of_compact_encoding() {
             let mut rng = SecretRng::danger_deterministic([trial ^ 0x55; 32]);
             quantise(&v, release.scale, release.clamp, &mut rng)
         };
-        let (a, b) = (rounded(&sum), rounded(&more));
+        let (a, b) = (rounded(&sum), rounded(&neighbour));
         let largest = a.iter().map(|v| v.abs()).max().unwrap();
         assert!(largest < release.clamp);
         let square: i64 = a.iter().zip(&b).map(|(a, b)| (a - b) * (a - b)).sum();

@@ -1,5 +1,6 @@
 //! A privacy filter for adaptively chosen jobs. Each job's privacy-loss distribution is converted to a price: a single
-//! additive number that is an upper bound on its cost.
+//! additive number that is an upper bound on its cost. An account is a privacy budget, and an amount is a sum of
+//! prices.
 //!
 //! **Currency.** Let `F_s(e)` be the hockey-stick divergence, at `exp(e)`, of a reference mechanism whose loss has
 //! three parts: that of Gaussian noise at `mu^2 = s`; occasional finite *jumps*, at a small rate per unit of s; and,
@@ -38,10 +39,10 @@
 //! sensitivity, even if it was chosen adaptively (Zhu, Dong, Wang, "Optimal accounting of differential privacy via
 //! characteristic function", 2022, theorems 10 and 11).
 
-mod law;
+mod convolution;
 mod normal;
+mod planned_job;
 mod price;
-mod whole;
 mod window;
 
 use std::collections::BTreeMap;
@@ -53,14 +54,14 @@ use super::LossMechanism;
 use crate::error::DpError;
 use normal::{PrivacyProfile, hockey_stick};
 
-pub use whole::JobLoss;
+pub use planned_job::JobLoss;
 
 /// Shares of delta taken by infinite losses and by jumps when an account is exhausted.
 const INFINITE_LOSS_DELTA_SHARE: f64 = 0.08;
 const JUMP_DELTA_SHARE: f64 = 0.01;
 
 /// Decay rate of the jump sizes, relative to the rate at which the whole account's delta falls with epsilon.
-const DECAY: f64 = 0.8;
+const RELATIVE_JUMP_DECAY: f64 = 0.8;
 
 /// A price that exceeds every account's limit.
 const UNAFFORDABLE: f64 = 1e6;
@@ -118,16 +119,16 @@ impl GaussianLimit {
         if !(epsilon > 0.0 && epsilon.is_finite() && delta > 0.0 && delta < 1.0) {
             return None;
         }
-        let noise = delta * (1.0 - INFINITE_LOSS_DELTA_SHARE - JUMP_DELTA_SHARE);
+        let gaussian_delta = delta * (1.0 - INFINITE_LOSS_DELTA_SHARE - JUMP_DELTA_SHARE);
         let mu_squared =
-            largest_fitting(|amount| hockey_stick(amount.sqrt(), epsilon).high <= noise)?;
-        let decay = DECAY * (epsilon / mu_squared - 0.5).max(1.0);
-        let plain = Self { mu_squared, failure: 0.0, leak: 0.0, decay };
-        let jump = PrivacyProfile::new(&plain, mu_squared).jump_excess(epsilon);
+            largest_fitting(|amount| hockey_stick(amount.sqrt(), epsilon).high <= gaussian_delta)?;
+        let decay = RELATIVE_JUMP_DECAY * (epsilon / mu_squared - 0.5).max(1.0);
+        let pure_gaussian = Self { mu_squared, failure: 0.0, leak: 0.0, decay };
+        let jump = PrivacyProfile::new(&pure_gaussian, mu_squared).jump_excess(epsilon);
         let limit = Self {
             failure: INFINITE_LOSS_DELTA_SHARE * delta / mu_squared,
             leak: JUMP_DELTA_SHARE * delta / (jump * mu_squared),
-            ..plain
+            ..pure_gaussian
         };
         limit.with_epsilon(epsilon, delta)
     }
@@ -142,9 +143,10 @@ impl GaussianLimit {
 
     /// Whether amounts of `other` are valid bounds in this account without conversion, regardless of the two limits.
     pub fn bounds(&self, other: &Self) -> bool {
-        let added = |limit: &Self| limit.leak / (2.0 * limit.decay + 1.0);
-        let jump = self.decay <= other.decay && added(self) >= added(other);
-        jump && self.failure >= other.failure
+        let jump_excess_rate = |limit: &Self| limit.leak / (2.0 * limit.decay + 1.0);
+        let covers_jumps =
+            self.decay <= other.decay && jump_excess_rate(self) >= jump_excess_rate(other);
+        covers_jumps && self.failure >= other.failure
     }
 
     /// Returns terms in which both accounts' amounts are valid bounds without conversion, with the lower of the two

@@ -48,46 +48,54 @@ pub(super) fn hockey_stick(mu: f64, epsilon: f64) -> Bounds {
 
 /// The two tail terms whose difference is a Gaussian hockey-stick divergence.
 struct Tails {
-    /// `e/mu - mu/2`, and `exp(-x^2/2)` of it.
+    /// The argument `x = e/mu - mu/2` of the first tail, where e is epsilon. The following fields hold `exp(-x^2/2)`,
+    /// `Q(x)` and `exp(e) Q(e/mu + mu/2)`.
     near: f64,
     density: f64,
-    above: f64,
-    discounted: f64,
+    first_tail: f64,
+    second_tail: f64,
 }
 
 impl Tails {
     fn new(mu: f64, epsilon: f64) -> Self {
         if mu <= 0.0 {
-            let above = if epsilon < 0.0 { 1.0 } else { 0.0 };
-            let discounted = above * exp(epsilon.min(0.0));
-            return Self { near: f64::INFINITY, density: 0.0, above, discounted };
+            let first_tail = if epsilon < 0.0 { 1.0 } else { 0.0 };
+            let second_tail = first_tail * exp(epsilon.min(0.0));
+            return Self { near: f64::INFINITY, density: 0.0, first_tail, second_tail };
         }
         let (near, far) = (epsilon / mu - mu / 2.0, epsilon / mu + mu / 2.0);
         let density = exp(-near * near / 2.0);
-        let beyond = density * scaled_tail(near.abs());
+        let outer_tail = density * scaled_tail(near.abs());
         // exp(e) times the density at `far` is the density at `near`: so nothing overflows.
-        let discounted =
+        let second_tail =
             if far >= 0.0 { density * scaled_tail(far) } else { exp(epsilon) * normal_tail(far) };
-        Self { near, density, above: if near < 0.0 { 1.0 - beyond } else { beyond }, discounted }
+        Self {
+            near,
+            density,
+            first_tail: if near < 0.0 { 1.0 - outer_tail } else { outer_tail },
+            second_tail,
+        }
     }
 
     fn difference(&self) -> Bounds {
-        let (value, error) = (self.above - self.discounted, RELATIVE_ERROR * self.above);
+        let (value, error) = (self.first_tail - self.second_tail, RELATIVE_ERROR * self.first_tail);
         Bounds { low: (value - error).max(0.0), high: (value + error).min(1.0) }
     }
 }
 
-/// The privacy profile F, defined in the parent module, for an amount s of the currency.
+/// The privacy profile F (delta as a function of epsilon e) of the parent module's reference mechanism at `mu^2 = s`.
 ///
-/// Let n be the number of jumps, and a the probability of one or more. One gives `G + X`, and several at least as much:
-/// so without infinite losses it is at least `G + a X`. For several jumps, the hockey-stick divergence is below the
-/// probability of a loss above e, which Chernoff's inequality bounds by `m^n exp(t (t+1) s / 2 - t e)`, m being the
-/// moment generating function of a jump at `t = 3/4 d`.
+/// Let G be the Gaussian curve, X the excess that one jump adds to G, d the decay rate, n the number of jumps, and a
+/// the probability of at least one jump. Several jumps add at least as much as one, so without infinite losses F is at
+/// least `G + a X`. For several jumps, the hockey-stick divergence is below the probability of a loss above e, which
+/// Chernoff's inequality bounds by `m^n exp(t (t+1) s / 2 - t e)`, where m is the moment generating function of a jump
+/// at `t = 3/4 d`.
 ///
-/// A jump l has the density `exp(-d l)` for `l > 0` and `exp((d+1) l)` below, times `d (d+1) / (2d+1)`: it is
-/// the same against either neighbour. It adds `exp(-d e) / (2d+1)` to the curve of releasing nothing
-/// (`exp((d+1) e) / (2d+1)` below 0), and X, the mean of that over the Gaussian loss, to G. The second part of X is
-/// between 0 and that of `exp(e)`, which is the discounted tail.
+/// A jump l has the density `exp(-d l)` for `l > 0` and `exp((d+1) l)` otherwise, times `d (d+1) / (2d+1)`, which is
+/// the same for both neighbouring datasets. A jump adds `exp(-d e) / (2d+1)` to the curve of releasing nothing
+/// (`exp((d+1) e) / (2d+1)` for `e < 0`), and X is the mean of this function over the Gaussian loss. The part of X from
+/// `e < 0` lies between 0 and the same mean with `exp(e)` as the numerator, which is given by the second tail term of
+/// G.
 pub(super) struct PrivacyProfile {
     mu: f64,
     decay: f64,
@@ -97,7 +105,7 @@ pub(super) struct PrivacyProfile {
     jump_probability: f64,
     /// A bound on the probability of several jumps, and the logarithm of the ratio of the Chernoff bound at e = 0 to
     /// that bound.
-    several: f64,
+    multi_jump_probability: f64,
     chernoff: f64,
     /// Probability of an infinite loss, which is the limit of the curve for large e.
     pub infinite_mass: f64,
@@ -113,7 +121,7 @@ impl PrivacyProfile {
             decay,
             growth: decay * (decay + 1.0) / 2.0 * amount,
             jump_probability: -exp_m1(-rate),
-            several: rate * rate / 2.0,
+            multi_jump_probability: rate * rate / 2.0,
             chernoff: 2.0 * ln(moment) + moment * rate + t * (t + 1.0) / 2.0 * amount,
             infinite_mass: -exp_m1(-limit.failure * amount),
         }
@@ -121,14 +129,18 @@ impl PrivacyProfile {
 
     pub fn at(&self, epsilon: f64) -> Bounds {
         let tails = Tails::new(self.mu, epsilon);
-        let more = self.jump_excess_bounds(&tails, epsilon);
-        let several = self.several * exp((self.chernoff - 0.75 * self.decay * epsilon).min(0.0));
+        let excess = self.jump_excess_bounds(&tails, epsilon);
+        let multi_jump_bound = self.multi_jump_probability
+            * exp((self.chernoff - 0.75 * self.decay * epsilon).min(0.0));
         let Bounds { low, high } = tails.difference();
-        let with = |divergence: f64| divergence + (1.0 - divergence) * self.infinite_mass;
+        let with_infinite_loss =
+            |divergence: f64| divergence + (1.0 - divergence) * self.infinite_mass;
         Bounds {
-            low: with(low + self.jump_probability * more.low) * (1.0 - RELATIVE_ERROR),
-            high: with((high + self.jump_probability * more.high + several).min(1.0))
-                * (1.0 + RELATIVE_ERROR),
+            low: with_infinite_loss(low + self.jump_probability * excess.low)
+                * (1.0 - RELATIVE_ERROR),
+            high: with_infinite_loss(
+                (high + self.jump_probability * excess.high + multi_jump_bound).min(1.0),
+            ) * (1.0 + RELATIVE_ERROR),
         }
     }
 
@@ -138,25 +150,28 @@ impl PrivacyProfile {
     }
 
     fn jump_excess_bounds(&self, tails: &Tails, epsilon: f64) -> Bounds {
-        let whole = 2.0 * self.decay + 1.0;
+        let normaliser = 2.0 * self.decay + 1.0;
         if self.mu == 0.0 {
             let exact = exp((-self.decay * epsilon).min((self.decay + 1.0) * epsilon));
-            return Bounds { low: exact / whole, high: exact / whole };
+            return Bounds { low: exact / normaliser, high: exact / normaliser };
         }
-        let below = self.decay * self.mu - tails.near;
-        let larger = if below >= 0.0 {
-            tails.density * scaled_tail(below)
+        let tail_argument = self.decay * self.mu - tails.near;
+        let positive_part = if tail_argument >= 0.0 {
+            tails.density * scaled_tail(tail_argument)
         } else {
-            exp(self.growth - self.decay * epsilon) * normal_tail(below)
+            exp(self.growth - self.decay * epsilon) * normal_tail(tail_argument)
         };
-        Bounds { low: larger / whole, high: (larger + tails.discounted) / whole }
+        Bounds {
+            low: positive_part / normaliser,
+            high: (positive_part + tails.second_tail) / normaliser,
+        }
     }
 }
 
 /// Probability that a standard normal number is above `x`.
 fn normal_tail(x: f64) -> f64 {
-    let beyond = exp(-x * x / 2.0) * scaled_tail(x.abs());
-    if x < 0.0 { 1.0 - beyond } else { beyond }
+    let outer_tail = exp(-x * x / 2.0) * scaled_tail(x.abs());
+    if x < 0.0 { 1.0 - outer_tail } else { outer_tail }
 }
 
 /// `exp(x^2/2) Q(x)` for `x >= 0`, by the trapezoidal rule between the points, whose relative error is
@@ -208,30 +223,30 @@ mod tests {
     }
 
     /// The mean of a curve over the loss `N(s/2, s)`.
-    fn after_noise(s: f64, curve: impl Fn(f64) -> f64) -> f64 {
-        let part = |i: i32| {
+    fn mean_over_gaussian_loss(s: f64, curve: impl Fn(f64) -> f64) -> f64 {
+        let term = |i: i32| {
             let z = f64::from(i) * 1e-3;
             let density = (-z * z / 2.0).exp() / (2.0 * PI).sqrt();
             density * 1e-3 * curve(s / 2.0 + s.sqrt() * z)
         };
-        (-10_000..=10_000).map(part).sum()
+        (-10_000..=10_000).map(term).sum()
     }
 
     /// The mean of a curve over a jump.
-    fn after_jump(d: f64, curve: impl Fn(f64) -> f64) -> f64 {
-        let part = |i: i32| {
+    fn mean_over_jump(d: f64, curve: impl Fn(f64) -> f64) -> f64 {
+        let term = |i: i32| {
             let loss = (f64::from(i) + 0.5) * 1e-3;
             let density = (-d * loss).min((d + 1.0) * loss).exp() * d * (d + 1.0) / (2.0 * d + 1.0);
             density * 1e-3 * curve(loss)
         };
-        (-12_000..12_000).map(part).sum()
+        (-12_000..12_000).map(term).sum()
     }
 
     #[test]
     fn jump_excess_bounds_contain_the_numerical_integral() {
         for epsilon in [-1.0, 0.0, 0.7, 2.5] {
             let plain = |e: f64| hockey_stick(0.8_f64.sqrt(), e).high;
-            let exact = after_jump(3.0, |loss| plain(epsilon - loss)) - plain(epsilon);
+            let exact = mean_over_jump(3.0, |loss| plain(epsilon - loss)) - plain(epsilon);
             let profile = PrivacyProfile::new(&LIMIT, 0.8);
             let Bounds { low, high } =
                 profile.jump_excess_bounds(&Tails::new(profile.mu, epsilon), epsilon);
@@ -248,21 +263,32 @@ mod tests {
         let [low, high] = [|b: Bounds| b.low, |b: Bounds| b.high];
         for epsilon in [0.0, 0.7, 2.5] {
             // Compose with the first amount's Gaussian noise and zero or one jump. The tolerance covers several jumps.
-            let both = |side: fn(Bounds) -> f64| {
-                let rest = |e: f64| side(PrivacyProfile::new(&LIMIT, second).at(e));
-                let none = after_noise(first, |loss| rest(epsilon - loss));
-                let one = after_jump(d, |more| {
-                    let z = |z: f64| rest(epsilon - more - first / 2.0 - first.sqrt() * z);
+            let composed = |pick_bound: fn(Bounds) -> f64| {
+                let second_profile = |e: f64| pick_bound(PrivacyProfile::new(&LIMIT, second).at(e));
+                let no_jump = mean_over_gaussian_loss(first, |loss| second_profile(epsilon - loss));
+                let one_jump = mean_over_jump(d, |jump| {
+                    let z =
+                        |z: f64| second_profile(epsilon - jump - first / 2.0 - first.sqrt() * z);
                     // Gaussian quadrature with three points.
                     (z(-3_f64.sqrt()) + 4.0 * z(0.0) + z(3_f64.sqrt())) / 6.0
                 });
-                let losses = (-rate).exp() * (none + rate * one);
+                let losses = (-rate).exp() * (no_jump + rate * one_jump);
                 failed + (1.0 - failed) * losses
             };
-            let whole = PrivacyProfile::new(&LIMIT, first + second).at(epsilon);
-            assert!(both(low) <= whole.high + 1e-4, "{epsilon}: {} {whole:?}", both(low));
-            assert!(both(high) + rate * rate >= whole.low - 1e-4, "{epsilon}: {whole:?}");
-            assert!(whole.high - whole.low < 0.01, "{epsilon}: {whole:?}");
+            let profile_of_sum = PrivacyProfile::new(&LIMIT, first + second).at(epsilon);
+            assert!(
+                composed(low) <= profile_of_sum.high + 1e-4,
+                "{epsilon}: {} {profile_of_sum:?}",
+                composed(low)
+            );
+            assert!(
+                composed(high) + rate * rate >= profile_of_sum.low - 1e-4,
+                "{epsilon}: {profile_of_sum:?}"
+            );
+            assert!(
+                profile_of_sum.high - profile_of_sum.low < 0.01,
+                "{epsilon}: {profile_of_sum:?}"
+            );
         }
     }
 

@@ -1,10 +1,12 @@
-//! Computes the price of releases on a grid, by the backward induction that the parent module describes.
+//! Computes the price (the additive privacy cost in `mu^2`) of a series of releases, by the backward induction that the
+//! parent module describes. That module also defines the curves F and W. A block is the loss distribution of the
+//! releases in one payment step.
 
 use std::ops::Range;
 
 use super::super::grid::LossGrid;
 use super::super::mechanism::Direction;
-use super::law::{PRICE_RESOLUTION, coarsen, release_loss, self_compose};
+use super::convolution::{PRICE_RESOLUTION, coarsen, release_loss, self_compose};
 use super::normal::{PrivacyProfile, hockey_stick};
 use super::window::Window;
 use super::{GaussianLimit, Price, SampledNoise};
@@ -38,8 +40,8 @@ pub(super) fn compute_price(
     noise: &SampledNoise,
     releases: u32,
 ) -> Option<Price> {
-    let whole = |steps: &u32| u64::from(*steps) * u64::from(releases.div_ceil(*steps));
-    let steps = STEPS.min_by_key(whole)?.min(releases);
+    let padded_releases = |steps: &u32| u64::from(*steps) * u64::from(releases.div_ceil(*steps));
+    let steps = STEPS.min_by_key(padded_releases)?.min(releases);
     let step = releases.div_ceil(steps);
     let releases = f64::from(steps) * f64::from(step);
 
@@ -51,11 +53,11 @@ pub(super) fn compute_price(
         return None;
     }
     let scale = estimate.clamp(MIN_PRICE_SHARE * limit.mu_squared, limit.mu_squared);
-    let rare = TRUNCATION_SHARE * PrivacyProfile::new(limit, scale).infinite_mass / releases;
-    let grid = RELATIVE_SPACING * scale.sqrt();
-    let blocks = DIRECTIONS.map(|side| {
+    let tail_mass = TRUNCATION_SHARE * PrivacyProfile::new(limit, scale).infinite_mass / releases;
+    let spacing = RELATIVE_SPACING * scale.sqrt();
+    let blocks = DIRECTIONS.map(|direction| {
         self_compose(
-            &release_loss(noise, side, (rare, grid), PRICE_RESOLUTION),
+            &release_loss(noise, direction, (tail_mass, spacing), PRICE_RESOLUTION),
             step,
             PRICE_RESOLUTION,
         )
@@ -70,65 +72,80 @@ pub(super) fn compute_price(
         ((full_price - half_price) / f64::from(steps - steps / 2)).clamp(maximum / 8.0, maximum);
 
     let (low, high) = (-3.0 * full_price.sqrt() - full_price, epsilon_cutoff(limit, full_price));
-    let grid = (RELATIVE_SPACING * full_price.sqrt()).max((high - low) / MAX_GRID_POINTS);
-    let [with, without] = blocks.map(|block| coarsen_up_to(block, grid));
-    let grid = with.step.max(without.step);
-    let blocks = [with, without].map(|block| coarsen_up_to(block, grid));
-    let window = Window::new(grid, low, high);
+    let spacing = (RELATIVE_SPACING * full_price.sqrt()).max((high - low) / MAX_GRID_POINTS);
+    let [removal, addition] = blocks.map(|block| coarsen_up_to(block, spacing));
+    let spacing = removal.step.max(addition.step);
+    let blocks = [removal, addition].map(|block| coarsen_up_to(block, spacing));
+    let window = Window::new(spacing, low, high);
     let zero_loss_curve = window.curve(|epsilon| hockey_stick(0.0, epsilon).high);
     let mut guarantee = [zero_loss_curve.clone(), zero_loss_curve];
-    let mut released = Vec::new();
-    for done in 1..=steps {
-        let [with, without] = &guarantee;
-        let one_more =
-            [window.prepend_release(&blocks[0], with), window.prepend_release(&blocks[1], without)];
-        guarantee = one_more.clone();
-        released.push(one_more);
-        let unused = PrivacyProfile::new(limit, f64::from(done) * each);
-        let refunded = window.curve(|epsilon| unused.at(epsilon).high);
-        for side in &mut guarantee {
-            side.iter_mut().zip(&refunded).for_each(|(value, other)| *value = value.max(*other));
+    let mut curves_by_step = Vec::new();
+    for step_count in 1..=steps {
+        let [removal, addition] = &guarantee;
+        let next_curves = [
+            window.prepend_release(&blocks[0], removal),
+            window.prepend_release(&blocks[1], addition),
+        ];
+        guarantee = next_curves.clone();
+        curves_by_step.push(next_curves);
+        let refund_profile = PrivacyProfile::new(limit, f64::from(step_count) * each);
+        let refunded = window.curve(|epsilon| refund_profile.at(epsilon).high);
+        for direction in &mut guarantee {
+            direction
+                .iter_mut()
+                .zip(&refunded)
+                .for_each(|(value, other)| *value = value.max(*other));
         }
     }
 
     let rounding = exp(ROUNDING * releases);
-    released.iter_mut().flatten().flatten().for_each(|value| *value *= rounding);
+    curves_by_step.iter_mut().flatten().flatten().for_each(|value| *value *= rounding);
     let (positive, start) = window.positive_part();
     let mut first = (full_price - f64::from(steps) * each).max(0.0);
-    for (done, sides) in (1..steps + 1).zip(&released).rev() {
+    for (step_count, directions) in (1..steps + 1).zip(&curves_by_step).rev() {
         let covers = |first: f64| {
-            let paid = PrivacyProfile::new(limit, first + f64::from(done) * each);
-            let maximum = positive.curve(|epsilon| paid.at(epsilon));
-            let below = |side: &Vec<f64>| {
-                positive.stays_below(&side[start..], &maximum, paid.infinite_mass)
+            let paid_profile = PrivacyProfile::new(limit, first + f64::from(step_count) * each);
+            let maximum = positive.curve(|epsilon| paid_profile.at(epsilon));
+            let below = |direction: &Vec<f64>| {
+                positive.stays_below(&direction[start..], &maximum, paid_profile.infinite_mass)
             };
-            sides.iter().all(below)
+            directions.iter().all(below)
         };
-        first = search(covers, first, PRECISION * full_price, MAX_PRICE_SHARE * limit.mu_squared)?;
+        first = find_smallest(
+            covers,
+            first,
+            PRECISION * full_price,
+            MAX_PRICE_SHARE * limit.mu_squared,
+        )?;
     }
     Some(Price { first, step, each })
 }
 
-/// Finds the smallest value from `low` upwards that satisfies `enough`, to within `precision`. Returns `None` once the
-/// search passes `maximum`.
-fn search(enough: impl Fn(f64) -> bool, low: f64, precision: f64, maximum: f64) -> Option<f64> {
-    if enough(low) {
+/// Finds the smallest value from `low` upwards that satisfies `is_sufficient`, to within `precision`. Returns `None`
+/// once the search passes `maximum`.
+fn find_smallest(
+    is_sufficient: impl Fn(f64) -> bool,
+    low: f64,
+    precision: f64,
+    maximum: f64,
+) -> Option<f64> {
+    if is_sufficient(low) {
         return Some(low);
     }
-    let (mut low, mut more) = (low, precision);
-    while !enough(low + more) {
-        (low, more) = (low + more, 2.0 * more);
+    let (mut low, mut increment) = (low, precision);
+    while !is_sufficient(low + increment) {
+        (low, increment) = (low + increment, 2.0 * increment);
         if low > maximum {
             return None;
         }
     }
-    while more > precision {
-        more /= 2.0;
-        if !enough(low + more) {
-            low += more;
+    while increment > precision {
+        increment /= 2.0;
+        if !is_sufficient(low + increment) {
+            low += increment;
         }
     }
-    Some(low + more)
+    Some(low + increment)
 }
 
 /// Estimates the cost of `times` blocks if all of them are released.
@@ -145,8 +162,8 @@ fn estimate_price(limit: &GaussianLimit, blocks: &[LossGrid; 2], times: u32) -> 
         curve.skip(2).step_by((pld.mass.len() / 32).max(1)).collect::<Vec<_>>()
     });
     let covers = |amount: f64| {
-        let paid = PrivacyProfile::new(limit, amount);
-        points.iter().flatten().all(|(epsilon, value)| *value <= paid.at(*epsilon).low)
+        let paid_profile = PrivacyProfile::new(limit, amount);
+        points.iter().flatten().all(|(epsilon, value)| *value <= paid_profile.at(*epsilon).low)
     };
     let mut high = MIN_PRICE_SHARE * limit.mu_squared;
     while !covers(high) {
@@ -155,19 +172,20 @@ fn estimate_price(limit: &GaussianLimit, blocks: &[LossGrid; 2], times: u32) -> 
             return None;
         }
     }
-    search(covers, high / 2.0, PRECISION * high, high)
+    find_smallest(covers, high / 2.0, PRECISION * high, high)
 }
 
 /// Returns an epsilon beyond which an amount's privacy profile barely exceeds its infinite-loss probability.
 fn epsilon_cutoff(limit: &GaussianLimit, amount: f64) -> f64 {
-    let paid = PrivacyProfile::new(limit, amount);
-    let is_negligible =
-        |epsilon: f64| paid.at(epsilon).high <= (1.0 + TRUNCATION_SHARE) * paid.infinite_mass;
-    let mut far = amount.sqrt();
-    while !is_negligible(far) {
-        far *= 1.2;
+    let paid_profile = PrivacyProfile::new(limit, amount);
+    let is_negligible = |epsilon: f64| {
+        paid_profile.at(epsilon).high <= (1.0 + TRUNCATION_SHARE) * paid_profile.infinite_mass
+    };
+    let mut cutoff = amount.sqrt();
+    while !is_negligible(cutoff) {
+        cutoff *= 1.2;
     }
-    far
+    cutoff
 }
 
 /// Coarsens a distribution as far as possible with a spacing of at most `maximum`. An already coarser grid is

@@ -1,4 +1,5 @@
-//! Tests prices against dp-accounting and against the composition of all releases, and tests invalid parameters.
+//! Tests prices (additive privacy costs in `mu^2`) against dp-accounting and against the composition of all releases,
+//! and tests invalid parameters.
 
 use proptest::prelude::*;
 
@@ -13,7 +14,7 @@ fn noise(sampling_rate: f64, noise_multiplier: f64) -> SampledNoise {
 }
 
 /// Returns the epsilon of a composition that is fixed in advance.
-fn composed(releases: &[(SampledNoise, u32)], delta: f64) -> f64 {
+fn composed_epsilon(releases: &[(SampledNoise, u32)], delta: f64) -> f64 {
     let uses: Vec<_> = releases
         .iter()
         .map(|(noise, count)| {
@@ -62,9 +63,9 @@ fn payment_covers_the_releases_of_a_job_that_stops_early() {
         for released in [1, releases.div_ceil(16), releases / 3] {
             let paid = price.total_for(released);
             let epsilon = limit.epsilon(paid, delta);
-            let needed = composed(&[(noise, released)], delta);
+            let reference_epsilon = composed_epsilon(&[(noise, released)], delta);
             assert!(
-                paid >= last && epsilon * MAX_ESTIMATE_RATIO >= needed,
+                paid >= last && epsilon * MAX_ESTIMATE_RATIO >= reference_epsilon,
                 "{rate} {released}: {epsilon}"
             );
             let lower = limit.tightened(epsilon, delta).unwrap();
@@ -73,7 +74,7 @@ fn payment_covers_the_releases_of_a_job_that_stops_early() {
         }
         assert_eq!(price.total_for(0), 0.0);
     }
-    // Half of a job with little skew costs much less than the whole job.
+    // If a job's loss distribution is nearly Gaussian, half of the job costs much less than all of it.
     let price = limit.price(&noise(0.1, 3.0), 200).unwrap();
     assert!(price.total_for(100) < 0.6 * price.total_for(200));
 }
@@ -104,10 +105,14 @@ fn limit_converts_back_to_its_epsilon_and_can_only_be_tightened() {
         let lower = limit.tightened(epsilon / 2.0, delta).unwrap();
         assert!(lower.mu_squared < limit.mu_squared && lower.failure == limit.failure);
         assert!(lower.epsilon(lower.mu_squared, delta) <= epsilon / 2.0 * (1.0 + 1e-9));
-        assert_eq!(limit.tightened(2.0 * epsilon, delta), Some(limit), "never more");
+        assert_eq!(
+            limit.tightened(2.0 * epsilon, delta),
+            Some(limit),
+            "tightening must never raise the limit"
+        );
         assert_eq!(limit.epsilon(0.0, delta), 0.0);
-        let beyond = limit.epsilon(10.0 * limit.mu_squared, delta);
-        assert!(beyond > 3.0 * epsilon && beyond.is_finite());
+        let overspent_epsilon = limit.epsilon(10.0 * limit.mu_squared, delta);
+        assert!(overspent_epsilon > 3.0 * epsilon && overspent_epsilon.is_finite());
         assert_eq!(limit.epsilon(1e9, delta), f64::INFINITY);
     }
     for (epsilon, delta) in [(f64::NAN, 1e-6), (-1.0, 1e-6), (1.0, 0.0), (1.0, 1.0)] {
@@ -124,16 +129,21 @@ fn covering_terms_dominate_both_privacy_profiles() {
         (new(8.0, 1e-6), new(2.0, 1e-6)),
         (new(3.0, 1e-5), new(4.0, 1e-8)),
     ] {
-        let both = one.covering(&two);
-        assert_eq!(both, two.covering(&one));
-        assert_eq!(both == one, one == two);
+        let joint_limit = one.covering(&two);
+        assert_eq!(joint_limit, two.covering(&one));
+        assert_eq!(joint_limit == one, one == two);
         for account in [&one, &two] {
-            assert!(both.bounds(account) && both.mu_squared <= account.mu_squared);
+            assert!(joint_limit.bounds(account) && joint_limit.mu_squared <= account.mu_squared);
             for amount in [1e-3, 0.1, 2.0] {
-                let (joint, own) =
-                    (PrivacyProfile::new(&both, amount), PrivacyProfile::new(account, amount));
+                let (joint, original) = (
+                    PrivacyProfile::new(&joint_limit, amount),
+                    PrivacyProfile::new(account, amount),
+                );
                 for epsilon in (-8..80).map(|i| f64::from(i) / 4.0) {
-                    assert!(joint.at(epsilon).high >= own.at(epsilon).low, "{account:?} {epsilon}");
+                    assert!(
+                        joint.at(epsilon).high >= original.at(epsilon).low,
+                        "{account:?} {epsilon}"
+                    );
                 }
             }
         }
@@ -147,13 +157,13 @@ fn concurrent_callers_share_one_cached_price() {
     let limit = GaussianLimit::new(4.0, 1.1e-6).unwrap();
     let (noise, releases) = (noise(0.07, 2.5), 40);
     assert!(limit.cache_entry(&noise, releases).get().is_none());
-    let ask = || limit.price(&noise, releases).unwrap();
+    let request_price = || limit.price(&noise, releases).unwrap();
     let prices = std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..8).map(|_| scope.spawn(ask)).collect();
+        let threads: Vec<_> = (0..8).map(|_| scope.spawn(request_price)).collect();
         threads.into_iter().map(|price| price.join().unwrap()).collect::<Vec<_>>()
     });
-    let known = limit.cache_entry(&noise, releases);
-    assert!(prices.iter().all(|price| Some(price) == known.get()));
+    let cached = limit.cache_entry(&noise, releases);
+    assert!(prices.iter().all(|price| Some(price) == cached.get()));
     // An empty budget needs no search for a price.
     let empty_budget = GaussianLimit { mu_squared: 0.0, ..limit };
     assert!(empty_budget.price(&noise, releases).unwrap().total_for(1) > 1e5);
@@ -197,7 +207,7 @@ proptest! {
             paid += limit.price(&noise, 60).unwrap().total_for(count);
             released.push((noise, count));
         }
-        let (epsilon, needed) = (limit.epsilon(paid, delta), composed(&released, delta));
+        let (epsilon, needed) = (limit.epsilon(paid, delta), composed_epsilon(&released, delta));
         prop_assert!(epsilon * MAX_ESTIMATE_RATIO >= needed, "{epsilon} {needed}");
     }
 }

@@ -45,12 +45,12 @@ impl Window {
         let rest = 1.0 - lowest.unwrap_or(1.0).min(1.0);
         let chord =
             (1..=below).rev().map(|distance| 1.0 - rest * exp(-(distance as f64) * self.step));
-        let beyond = (0..above).map(|_| highest.unwrap_or(1.0));
-        let wide: Vec<f64> = chord.chain(values.iter().copied()).chain(beyond).collect();
+        let upper_padding = (0..above).map(|_| highest.unwrap_or(1.0));
+        let padded: Vec<f64> = chord.chain(values.iter().copied()).chain(upper_padding).collect();
         let mut sums = vec![pld.infinity; values.len()];
         for (index, mass) in (pld.first..).zip(&pld.mass) {
             let from = (below - index) as usize;
-            for (sum, value) in sums.iter_mut().zip(&wide[from..]) {
+            for (sum, value) in sums.iter_mut().zip(&padded[from..]) {
                 *sum += mass * value;
             }
         }
@@ -75,14 +75,15 @@ impl Window {
             if *value > here.low || *following > after.low {
                 return false;
             }
-            let left = (here.low - before.high) / back;
-            let right = (next.high - after.low) / further;
-            if right <= left {
+            let left_slope = (here.low - before.high) / back;
+            let right_slope = (next.high - after.low) / further;
+            if right_slope <= left_slope {
                 return true;
             }
-            let crossing = (here.low - after.low + right * forward) / (right - left);
+            let crossing =
+                (here.low - after.low + right_slope * forward) / (right_slope - left_slope);
             let crossing = crossing.clamp(0.0, forward);
-            value + (following - value) / forward * crossing <= here.low + left * crossing
+            value + (following - value) / forward * crossing <= here.low + left_slope * crossing
         };
         let end = values.len().checked_sub(2).and_then(|end| values.get(end));
         end.is_some_and(|end| *end <= limit_floor) && intervals.all(below)
@@ -119,19 +120,23 @@ mod tests {
     #[test]
     fn a_curve_is_compared_between_the_points_too() {
         let limit = |failure| GaussianLimit { mu_squared: 1.0, failure, leak: 0.0, decay: 3.0 };
-        let (all, less) =
+        let (limit_profile, lower_profile) =
             (PrivacyProfile::new(&limit(1e-6), 0.5), PrivacyProfile::new(&limit(0.7e-6), 0.5));
         for step in [0.3, 0.01] {
             let (window, start) = Window::new(step, -1.0, 6.0).positive_part();
             assert!(start > 0 && window.curve(|epsilon| epsilon)[1] == 0.0);
-            let limit_curve = window.curve(|epsilon| all.at(epsilon));
-            let scaled = |factor: f64| window.curve(|epsilon| less.at(epsilon).low * factor);
+            let limit_curve = window.curve(|epsilon| limit_profile.at(epsilon));
+            let scaled =
+                |factor: f64| window.curve(|epsilon| lower_profile.at(epsilon).low * factor);
             let below = |factor, end| window.stays_below(&scaled(factor), &limit_curve, end);
             // The curve is below the limit at the grid points, but its chords are not.
             assert!(!below(1.0, 0.4e-6), "{step}");
             let low = if step < 0.1 { 0.98 } else { 0.02 };
             assert!(below(low, 0.4e-6) && !below(1.01, 0.4e-6), "{step}");
-            assert!(!below(low, 1e-9), "{step}: far out");
+            assert!(
+                !below(low, 1e-9),
+                "{step}: the curve exceeds the limit's floor beyond the grid"
+            );
         }
         // A line is its own chord.
         let (window, _) = Window::new(0.1, 0.0, 1.0).positive_part();

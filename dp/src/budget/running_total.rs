@@ -1,4 +1,5 @@
-//! The cumulative epsilon of a job in progress. Each kind's cost is computed once and then summed on demand.
+//! The cumulative epsilon of a job in progress. The cost of each kind of release is computed once and then summed on
+//! demand.
 
 use super::{Accountant, JobPrivacy, Part};
 use crate::accountant::{GaussianLimit, Price, RdpCurve, epsilon};
@@ -8,14 +9,14 @@ use crate::error::DpError;
 #[derive(Debug, Clone)]
 pub struct RunningEpsilon {
     delta: f64,
-    kinds: Vec<Kind>,
+    kinds: Vec<SeriesCost>,
     /// With the loss-distribution accountant: the whole job's epsilon, and the limit under which releases are priced.
     job_bound: Option<(f64, GaussianLimit)>,
 }
 
 /// Releases of one kind.
 #[derive(Debug, Clone)]
-struct Kind {
+struct SeriesCost {
     name: String,
     planned: u32,
     part: Part,
@@ -32,9 +33,9 @@ impl JobPrivacy {
     /// Precomputes the costs needed for the cumulative epsilon at `delta`.
     ///
     /// # Errors
-    /// From the accountant.
+    /// If the accountant rejects a parameter.
     pub fn running_epsilon(&self, delta: f64) -> Result<RunningEpsilon, DpError> {
-        let whole = match self.accountant {
+        let job_bound = match self.accountant {
             Accountant::Renyi => None,
             Accountant::Losses => {
                 let epsilon = self.noise_epsilon(delta)?;
@@ -43,14 +44,14 @@ impl JobPrivacy {
         };
         let kinds = self.releases().map(|planned| {
             let (release, count) = (&planned.release, planned.count);
-            let cost = match &whole {
+            let cost = match &job_bound {
                 Some((_, limit)) => Cost::Price(limit.price(&release.continuous()?, count)?),
                 None => Cost::Curve(Box::new(release.rdp()?)),
             };
-            Ok(Kind { name: planned.kind.clone(), planned: count, part: planned.part, cost })
+            Ok(SeriesCost { name: planned.kind.clone(), planned: count, part: planned.part, cost })
         });
         let kinds = kinds.collect::<Result<_, DpError>>()?;
-        Ok(RunningEpsilon { delta, kinds, job_bound: whole })
+        Ok(RunningEpsilon { delta, kinds, job_bound: job_bound })
     }
 }
 
@@ -58,13 +59,13 @@ impl RunningEpsilon {
     /// Returns epsilon, rounded upwards, after `count(kind)` releases of each kind.
     ///
     /// # Errors
-    /// From the accountant.
+    /// If the accountant rejects a parameter.
     pub fn epsilon(&self, count: impl Fn(&str) -> u32) -> Result<f64, DpError> {
-        let (mut curves, mut paid, mut all) =
+        let (mut curves, mut paid, mut is_complete) =
             ([RdpCurve::zero(), RdpCurve::zero()], [0.0; 2], true);
-        for Kind { name, planned, part, cost } in &self.kinds {
+        for SeriesCost { name, planned, part, cost } in &self.kinds {
             let count = count(name);
-            all &= count >= *planned;
+            is_complete &= count >= *planned;
             for ((unit, curve), paid) in Part::DISJOINT.iter().zip(&mut curves).zip(&mut paid) {
                 match cost {
                     _ if !part.includes(*unit) => {}
@@ -77,9 +78,9 @@ impl RunningEpsilon {
         let (curve, paid) = (curve.pointwise_max(other), paid.max(other_paid));
         match &self.job_bound {
             None => Ok(epsilon(&curve, self.delta)?.epsilon),
-            Some((whole, _)) if all => Ok(*whole),
+            Some((job_epsilon, _)) if is_complete => Ok(*job_epsilon),
             // Both the amount paid so far and the whole job's epsilon are valid bounds.
-            Some((whole, limit)) => Ok(limit.epsilon(paid, self.delta).min(*whole)),
+            Some((job_epsilon, limit)) => Ok(limit.epsilon(paid, self.delta).min(*job_epsilon)),
         }
     }
 }
@@ -95,12 +96,16 @@ mod tests {
             let job = JobPrivacy { accountant, ..example(20, 17, 2) };
             let guarantee = job.guarantee(super::super::Adversary::Colluders).unwrap();
             let running = job.running_epsilon(guarantee.delta_terms.remaining).unwrap();
-            let (mut last, all) = (0.0, job.main.count);
-            for count in [0, 1, 10, 100, 200, all - 1, all] {
+            let (mut last, planned_count) = (0.0, job.main.count);
+            for count in [0, 1, 10, 100, 200, planned_count - 1, planned_count] {
                 let epsilon = running.epsilon(|_| count).unwrap();
-                let alone = job.with_counts(|_| count.max(1)).epsilon().unwrap().epsilon;
+                let shortened_job_epsilon =
+                    job.with_counts(|_| count.max(1)).epsilon().unwrap().epsilon;
                 assert!(epsilon >= last, "{count}: {epsilon} {last}");
-                assert!(count == 0 || epsilon > alone * 0.999, "{count}: {epsilon} {alone}");
+                assert!(
+                    count == 0 || epsilon > shortened_job_epsilon * 0.999,
+                    "{count}: {epsilon} {shortened_job_epsilon}"
+                );
                 last = epsilon;
             }
             assert!((last / guarantee.epsilon.epsilon - 1.0).abs() < 1e-7, "{last}");

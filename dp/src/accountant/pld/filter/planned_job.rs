@@ -12,7 +12,7 @@ use super::super::LossMechanism;
 use super::super::grid::LossGrid;
 use super::super::mechanism::Direction;
 use super::SampledNoise;
-use super::law::{JOB_RESOLUTION, coarsen, compose_losses, release_loss, self_compose};
+use super::convolution::{JOB_RESOLUTION, coarsen, compose_losses, release_loss, self_compose};
 use super::normal::hockey_stick;
 use crate::accountant::functions::exp;
 use crate::error::DpError;
@@ -43,7 +43,7 @@ pub struct JobLoss {
     /// The subsampled releases, with their counts.
     sampled: Vec<(SampledNoise, u32)>,
     /// Probability of the truncated losses of one release.
-    rare: f64,
+    tail_mass: f64,
     /// Factor that bounds the effect of rounding on a probability.
     rounding: f64,
 }
@@ -55,7 +55,7 @@ impl JobLoss {
     /// # Errors
     /// If a parameter is outside its domain.
     pub fn new(releases: &[(SampledNoise, u32)], delta: f64) -> Result<Self, DpError> {
-        let (mut precision, mut sampled, mut all) = (0.0, Vec::new(), 0.0);
+        let (mut precision, mut sampled, mut sampled_count) = (0.0, Vec::new(), 0.0);
         for (noise, count) in releases.iter().filter(|(_, count)| *count > 0) {
             let SampledNoise { sampling_rate, noise_multiplier: z } = *noise;
             LossMechanism::SampledGaussian { sampling_rate, noise_multiplier: z }.validate()?;
@@ -63,11 +63,16 @@ impl JobLoss {
                 precision += f64::from(*count) / (z * z) * (1.0 + 8.0 * f64::EPSILON);
             } else {
                 sampled.push((*noise, *count));
-                all += f64::from(*count);
+                sampled_count += f64::from(*count);
             }
         }
-        let rare = TRUNCATION_DELTA_SHARE * delta / f64::max(all, 1.0);
-        Ok(Self { mu: precision.sqrt(), sampled, rare, rounding: exp(ROUNDING * (all + 1.0)) })
+        let tail_mass = TRUNCATION_DELTA_SHARE * delta / f64::max(sampled_count, 1.0);
+        Ok(Self {
+            mu: precision.sqrt(),
+            sampled,
+            tail_mass,
+            rounding: exp(ROUNDING * (sampled_count + 1.0)),
+        })
     }
 
     /// Returns the smallest epsilon at `delta`, rounded upwards, or `None` if the losses are too large for any grid.
@@ -77,12 +82,12 @@ impl JobLoss {
 
     /// Returns the cache entry for an epsilon, creating it if necessary.
     fn cache_entry(&self, delta: f64) -> CachedEpsilon {
-        let Self { mu, ref sampled, rare, rounding } = *self;
+        let Self { mu, ref sampled, tail_mass, rounding } = *self;
         let kinds = sampled.iter().flat_map(|&(noise, count)| {
             let SampledNoise { sampling_rate, noise_multiplier } = noise;
             [sampling_rate, noise_multiplier, f64::from(count)]
         });
-        let terms = [delta, mu, rare, rounding].into_iter().chain(kinds);
+        let terms = [delta, mu, tail_mass, rounding].into_iter().chain(kinds);
         let key: Vec<u64> = terms.map(f64::to_bits).collect();
         let Ok(mut cache) = EPSILON_CACHE.lock() else { return CachedEpsilon::default() };
         if cache.len() >= MAX_CACHED_EPSILONS && !cache.contains_key(&key) {
@@ -92,9 +97,11 @@ impl JobLoss {
     }
 
     fn search(&self, delta: f64) -> Option<f64> {
-        let sides = [Direction::Remove, Direction::Add];
-        let plds: Vec<_> =
-            sides.into_iter().filter_map(|side| self.loss_distribution(side)).collect();
+        let directions = [Direction::Remove, Direction::Add];
+        let plds: Vec<_> = directions
+            .into_iter()
+            .filter_map(|direction| self.loss_distribution(direction))
+            .collect();
         let fits = |epsilon: f64| {
             if plds.is_empty() {
                 hockey_stick(self.mu, epsilon).high <= delta
@@ -119,11 +126,12 @@ impl JobLoss {
         Some(high)
     }
 
-    /// The loss of all sampled releases against one neighbour, if there are any.
+    /// Returns the composed loss of all subsampled releases in one direction (add or remove), or `None` if there are
+    /// none.
     fn loss_distribution(&self, direction: Direction) -> Option<LossGrid> {
         let compose_series = |(noise, count): &(SampledNoise, u32)| {
             self_compose(
-                &release_loss(noise, direction, (self.rare, 1.0), JOB_RESOLUTION),
+                &release_loss(noise, direction, (self.tail_mass, 1.0), JOB_RESOLUTION),
                 *count,
                 JOB_RESOLUTION,
             )
@@ -191,7 +199,7 @@ mod tests {
     #[test]
     fn composition_ignores_order_and_is_zero_without_releases() {
         let kinds = [(noise(0.1, 2.0), 45), (noise(1.0, 20.0), 3), (noise(0.4, 9.0), 6)];
-        let all = epsilon(&kinds, 1e-6);
+        let total_epsilon = epsilon(&kinds, 1e-6);
         let uses: Vec<_> = kinds
             .iter()
             .map(|(noise, count)| {
@@ -200,25 +208,28 @@ mod tests {
             })
             .collect();
         let estimate = super::super::super::pld_epsilon(&uses, 1e-6).unwrap();
-        assert!(all >= estimate * 0.997 && all < estimate * 1.01, "{all} {estimate}");
+        assert!(
+            total_epsilon >= estimate * 0.997 && total_epsilon < estimate * 1.01,
+            "{total_epsilon} {estimate}"
+        );
         let [a, b, c] = kinds;
-        assert!((epsilon(&[c, b, a], 1e-6) / all - 1.0).abs() < 1e-6);
-        assert!(epsilon(&[a, b], 1e-6) < all);
+        assert!((epsilon(&[c, b, a], 1e-6) / total_epsilon - 1.0).abs() < 1e-6);
+        assert!(epsilon(&[a, b], 1e-6) < total_epsilon);
         assert_eq!(epsilon(&[], 1e-6), 0.0);
         assert_eq!(epsilon(&[(noise(0.1, 1.0), 0)], 1e-6), 0.0);
     }
 
     #[test]
     fn epsilon_cache_is_keyed_by_releases_and_delta() {
-        let usual = [(noise(0.1, 2.0), 10), (noise(1.0, 20.0), 3)];
-        let [sampled, all] = usual;
+        let base_releases = [(noise(0.1, 2.0), 10), (noise(1.0, 20.0), 3)];
+        let [sampled, unsampled] = base_releases;
         for (releases, planned_delta, queried_delta) in [
-            (usual, 1e-6, 1e-6),
-            (usual, 1e-6, 1e-7),
-            (usual, 1e-4, 1e-6),
-            ([(noise(0.2, 2.0), 10), all], 1e-6, 1e-6),
-            ([(noise(0.1, 3.0), 10), all], 1e-6, 1e-6),
-            ([(noise(0.1, 2.0), 11), all], 1e-6, 1e-6),
+            (base_releases, 1e-6, 1e-6),
+            (base_releases, 1e-6, 1e-7),
+            (base_releases, 1e-4, 1e-6),
+            ([(noise(0.2, 2.0), 10), unsampled], 1e-6, 1e-6),
+            ([(noise(0.1, 3.0), 10), unsampled], 1e-6, 1e-6),
+            ([(noise(0.1, 2.0), 11), unsampled], 1e-6, 1e-6),
             ([sampled, (noise(1.0, 20.0), 4)], 1e-6, 1e-6),
         ] {
             let loss = JobLoss::new(&releases, planned_delta).unwrap();

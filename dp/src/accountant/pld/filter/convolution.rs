@@ -31,13 +31,13 @@ pub(super) const JOB_RESOLUTION: GridResolution = GridResolution { points: 4096.
 const MAX_FINITE_LOSS: f64 = 64.0;
 
 /// Relative allowance for the effect of argument rounding on a hockey-stick divergence.
-const ROUNDING: f64 = 1e-9;
+const ROUNDING_MARGIN: f64 = 1e-9;
 
 /// Maximum relative increase of the infinite-loss mass from truncating a tail.
 const TRUNCATION_SHARE: f64 = 0.01;
 
-/// Discretises the loss of one release, with a spacing of `grid` multiplied or divided by a power of two. The
-/// highest-loss outputs, with a total probability of about `rare`, count as infinite losses. `resolution` is
+/// Discretises the loss of one release, with a spacing of `base_spacing` multiplied or divided by a power of two. The
+/// highest-loss outputs, with a total probability of about `tail_mass`, count as infinite losses. `resolution` is
 /// [`PRICE_RESOLUTION`] or [`JOB_RESOLUTION`].
 ///
 /// For losses `l = ln(1-q + q exp(g))`, the release has the hockey-stick divergence `q G(g)`, where G is that of its
@@ -47,62 +47,68 @@ const TRUNCATION_SHARE: f64 = 0.01;
 pub(super) fn release_loss(
     noise: &SampledNoise,
     direction: Direction,
-    (rare, grid): (f64, f64),
+    (tail_mass, base_spacing): (f64, f64),
     resolution: GridResolution,
 ) -> LossGrid {
     let q = noise.sampling_rate;
-    if q <= rare {
-        return LossGrid { step: grid, first: 0, mass: vec![1.0], infinity: rare };
+    if q <= tail_mass {
+        return LossGrid { step: base_spacing, first: 0, mass: vec![1.0], infinity: tail_mass };
     }
     let mu = 1.0 / noise.noise_multiplier;
-    // Q(x) <= exp(-x^2/2) / 2 bounds the first tail of G.
-    let reach = mu * (mu / 2.0 + (2.0 * ln((q / rare).max(1.0))).sqrt());
+    // The normal tail bound Q(x) <= exp(-x^2/2) / 2 bounds the first of the two terms of G.
+    let max_unsampled_loss = mu * (mu / 2.0 + (2.0 * ln((q / tail_mass).max(1.0))).sqrt());
     let loss =
         |g: f64| if g > 600.0 { g + ln(q) } else { ln_1p(q * exp_m1(g)) }.min(MAX_FINITE_LOSS);
     let (low, high) = match direction {
-        Direction::Remove => (loss(-reach), loss(reach)),
-        Direction::Add => (-loss(reach), -loss(-reach)),
+        Direction::Remove => (loss(-max_unsampled_loss), loss(max_unsampled_loss)),
+        Direction::Add => (-loss(max_unsampled_loss), -loss(-max_unsampled_loss)),
     };
     let (width, deviation) = (high - low, q * exp_m1(mu * mu).sqrt());
-    let wanted = (resolution.step * deviation).clamp(width / resolution.points, width / 64.0);
-    let step = grid * power_of_two_below(wanted / grid);
-    // The excess of the release's hockey-stick curve over that of a zero-loss mechanism, at a loss of at least 0 with
-    // the unit. The other neighbour's is its mirror image.
-    let added = |l: f64| -> f64 {
-        let (with, factor) = match direction {
+    let target_spacing =
+        (resolution.step * deviation).clamp(width / resolution.points, width / 64.0);
+    let step = base_spacing * power_of_two_below(target_spacing / base_spacing);
+    // The excess of the release's hockey-stick curve over that of a zero-loss mechanism, at loss `l`. The formula is
+    // for the remove direction; the add direction is its mirror image.
+    let excess = |l: f64| -> f64 {
+        let (removal_loss, factor) = match direction {
             Direction::Remove => (l, 1.0),
             Direction::Add => (-l, exp(l)),
         };
-        let odds = exp_m1(with) / q;
+        let odds = exp_m1(removal_loss) / q;
         if odds <= -1.0 {
             return 0.0;
         }
-        let g = if odds < 1e200 { ln_1p(odds) } else { with - ln(q) };
-        factor * q * exp(g.min(0.0)) * hockey_stick(mu, g.abs()).high * (1.0 + ROUNDING)
+        let g = if odds < 1e200 { ln_1p(odds) } else { removal_loss - ln(q) };
+        factor * q * exp(g.min(0.0)) * hockey_stick(mu, g.abs()).high * (1.0 + ROUNDING_MARGIN)
     };
     let first = (low / step).floor() as i64 - 1;
     let last = (high / step).ceil() as i64 + 1;
-    let heights: Vec<f64> = (first..=last).map(|index| added(index as f64 * step)).collect();
+    let heights: Vec<f64> = (first..=last).map(|index| excess(index as f64 * step)).collect();
     let (up, down) = (exp_m1(step), -exp_m1(-step));
     let mut mass = Vec::with_capacity(heights.len());
-    let mut before = None;
+    let mut previous_height = None;
     for (index, (position, height)) in (first..).zip(heights.iter().enumerate()) {
         let rise = heights.get(position + 1).map_or(0.0, |next| (next - height) / up);
-        // Below the first point the chord ends where the other neighbour has no mass.
-        let fall = before.map_or(*height, |before: f64| (height - before) / down);
+        // Below the first grid point, the chord ends at `exp(l) = 0`.
+        let fall = previous_height
+            .map_or(*height, |previous_height: f64| (height - previous_height) / down);
         let kink = if index == 0 { 1.0 } else { 0.0 };
         mass.push((kink + rise - fall).max(0.0));
-        before = Some(*height);
+        previous_height = Some(*height);
     }
-    LossGrid { step, first, mass, infinity: heights.last().map_or(1.0, |last| last.max(rare)) }
+    LossGrid { step, first, mass, infinity: heights.last().map_or(1.0, |last| last.max(tail_mass)) }
 }
 
 /// Composes a loss distribution with itself for `times` releases. The result dominates the exact composition: mass is
 /// either moved towards higher loss, or split so that it is preserved under both datasets.
-pub(super) fn self_compose(one: &LossGrid, times: u32, resolution: GridResolution) -> LossGrid {
-    let mut power = truncate_tails(one.clone());
+pub(super) fn self_compose(
+    single_release: &LossGrid,
+    times: u32,
+    resolution: GridResolution,
+) -> LossGrid {
+    let mut power = truncate_tails(single_release.clone());
     let mut product: Option<LossGrid> = None;
-    let (mut left, mut deviation) = (times.max(1), variance(&power).sqrt());
+    let (mut remaining, mut deviation) = (times.max(1), variance(&power).sqrt());
     loop {
         while power.mass.len() as f64 > resolution.points
             || 2.0 * power.step <= resolution.step * deviation
@@ -110,14 +116,14 @@ pub(super) fn self_compose(one: &LossGrid, times: u32, resolution: GridResolutio
             power = coarsen(&power);
             product = product.as_ref().map(coarsen);
         }
-        if left % 2 == 1 {
+        if remaining % 2 == 1 {
             product = Some(match &product {
                 Some(product) => compose_losses(product, &power),
                 None => power.clone(),
             });
         }
-        left /= 2;
-        if left == 0 {
+        remaining /= 2;
+        if remaining == 0 {
             return product.unwrap_or(power);
         }
         power = compose_losses(&power, &power);
@@ -128,14 +134,14 @@ pub(super) fn self_compose(one: &LossGrid, times: u32, resolution: GridResolutio
 /// Returns the variance of the finite part of the loss.
 pub(super) fn variance(pld: &LossGrid) -> f64 {
     let losses = || (pld.first..).map(|index| index as f64 * pld.step).zip(&pld.mass);
-    let whole: f64 = pld.mass.iter().sum();
-    let mean = losses().map(|(loss, mass)| mass * loss).sum::<f64>() / whole;
-    losses().map(|(loss, mass)| mass * (loss - mean) * (loss - mean)).sum::<f64>() / whole
+    let total_mass: f64 = pld.mass.iter().sum();
+    let mean = losses().map(|(loss, mass)| mass * loss).sum::<f64>() / total_mass;
+    losses().map(|(loss, mass)| mass * (loss - mean) * (loss - mean)).sum::<f64>() / total_mass
 }
 
 /// Doubles the grid spacing. The mass of each removed point is split between its neighbours.
 pub(super) fn coarsen(pld: &LossGrid) -> LossGrid {
-    let up = 1.0 / (1.0 + exp(-pld.step));
+    let upper_share = 1.0 / (1.0 + exp(-pld.step));
     let first = pld.first.div_euclid(2);
     let mut mass = vec![0.0; pld.mass.len() / 2 + 2];
     for (index, m) in (pld.first..).zip(&pld.mass) {
@@ -143,8 +149,8 @@ pub(super) fn coarsen(pld: &LossGrid) -> LossGrid {
         if index.rem_euclid(2) == 0 {
             mass[position] += m;
         } else {
-            mass[position] += m * (1.0 - up);
-            mass[position + 1] += m * up;
+            mass[position] += m * (1.0 - upper_share);
+            mass[position + 1] += m * upper_share;
         }
     }
     LossGrid { step: 2.0 * pld.step, first, mass, infinity: pld.infinity }
@@ -175,21 +181,21 @@ fn convolve(a: &[f64], b: &[f64]) -> Vec<f64> {
 /// moves to the lowest remaining point.
 fn truncate_tails(mut pld: LossGrid) -> LossGrid {
     let allowance = TRUNCATION_SHARE * pld.infinity;
-    let mut beyond = 0.0;
-    while let Some(last) = pld.mass.last().filter(|last| beyond + **last <= allowance) {
-        beyond += last;
+    let mut upper_tail = 0.0;
+    while let Some(last) = pld.mass.last().filter(|last| upper_tail + **last <= allowance) {
+        upper_tail += last;
         pld.mass.pop();
     }
-    pld.infinity += beyond;
-    let (mut below, mut dropped) = (0.0, 0);
-    while let Some(next) = pld.mass.get(dropped).filter(|next| below + **next <= allowance) {
-        below += next;
+    pld.infinity += upper_tail;
+    let (mut lower_tail, mut dropped) = (0.0, 0);
+    while let Some(next) = pld.mass.get(dropped).filter(|next| lower_tail + **next <= allowance) {
+        lower_tail += next;
         dropped += 1;
     }
     pld.mass.drain(..dropped);
     pld.first += dropped as i64;
     if let Some(lowest) = pld.mass.first_mut() {
-        *lowest += below;
+        *lowest += lower_tail;
     }
     pld
 }
@@ -204,20 +210,20 @@ mod tests {
         LossGrid { step, first: -1, mass: vec![0.25, 0.0, 0.75], infinity: 1e-12 }
     }
 
-    /// Probability under the other data set.
+    /// Returns the total probability under the neighbouring dataset.
     fn neighbour_mass(pld: &LossGrid) -> f64 {
-        let part = |(index, m): (i64, &f64)| m * (-(index as f64) * pld.step).exp();
-        (pld.first..).zip(&pld.mass).map(part).sum()
+        let term = |(index, m): (i64, &f64)| m * (-(index as f64) * pld.step).exp();
+        (pld.first..).zip(&pld.mass).map(term).sum()
     }
 
     /// Returns the hockey-stick divergence of a loss distribution.
     fn hockey_stick_divergence(pld: &LossGrid, epsilon: f64) -> f64 {
-        let part =
+        let term =
             |(index, m): (i64, &f64)| m * -(epsilon - index as f64 * pld.step).min(0.0).exp_m1();
-        pld.infinity + (pld.first..).zip(&pld.mass).map(part).sum::<f64>()
+        pld.infinity + (pld.first..).zip(&pld.mass).map(term).sum::<f64>()
     }
 
-    /// The same release by numerical integration, on a fine grid.
+    /// The reference is the same release, discretised by numerical integration on a finer grid.
     #[test]
     fn release_loss_matches_numerical_integration() {
         for (sampling_rate, noise_multiplier) in [(0.04, 2.0), (0.3, 0.9), (0.001, 0.7)] {
@@ -225,13 +231,13 @@ mod tests {
             let mechanism = LossMechanism::SampledGaussian { sampling_rate, noise_multiplier };
             for direction in [Direction::Remove, Direction::Add] {
                 let pld = release_loss(&noise, direction, (1e-13, 1e-2), PRICE_RESOLUTION);
-                let resolution = discretise(&mechanism, direction, 1e-18, pld.step / 8.0);
+                let reference = discretise(&mechanism, direction, 1e-18, pld.step / 8.0);
                 let mass: f64 = pld.mass.iter().sum();
                 assert!((mass - 1.0).abs() < 1e-9 && neighbour_mass(&pld) < 1.0 + 1e-9);
                 for epsilon in (-8..=40).map(|i| f64::from(i) * pld.step) {
                     let (found, exact) = (
                         hockey_stick_divergence(&pld, epsilon),
-                        hockey_stick_divergence(&resolution, epsilon),
+                        hockey_stick_divergence(&reference, epsilon),
                     );
                     let is_close = (found - exact).abs() < 0.02 * exact + 2e-13;
                     assert!(
@@ -259,21 +265,21 @@ mod tests {
         for first in [-4, -3, 0, 5] {
             let pld =
                 LossGrid { first, ..self_compose(&two_point_loss(0.01), 5, PRICE_RESOLUTION) };
-            let wide = coarsen(&pld);
+            let coarse = coarsen(&pld);
             let mass = |pld: &LossGrid| pld.mass.iter().sum::<f64>();
-            assert_eq!(wide.step, 0.02);
-            assert!((mass(&wide) - mass(&pld)).abs() < 1e-14, "{first}");
-            assert!((neighbour_mass(&wide) - neighbour_mass(&pld)).abs() < 1e-14, "{first}");
+            assert_eq!(coarse.step, 0.02);
+            assert!((mass(&coarse) - mass(&pld)).abs() < 1e-14, "{first}");
+            assert!((neighbour_mass(&coarse) - neighbour_mass(&pld)).abs() < 1e-14, "{first}");
         }
     }
 
     #[test]
     fn many_releases_fit_the_grid_and_keep_their_moments() {
-        let one = two_point_loss(1e-3);
-        let many = self_compose(&one, 100_000, PRICE_RESOLUTION);
-        assert!(many.mass.len() as f64 <= 2.0 * PRICE_RESOLUTION.points);
+        let single_release = two_point_loss(1e-3);
+        let composed = self_compose(&single_release, 100_000, PRICE_RESOLUTION);
+        assert!(composed.mass.len() as f64 <= 2.0 * PRICE_RESOLUTION.points);
         let ([_, mean, variance], [_, single_mean, single_variance]) =
-            (many.cumulant(0.0), one.cumulant(0.0));
+            (composed.cumulant(0.0), single_release.cumulant(0.0));
         assert!((mean / (1e5 * single_mean) - 1.0).abs() < 1e-3, "{mean}");
         assert!((variance / (1e5 * single_variance) - 1.0).abs() < 0.01, "{variance}");
     }
