@@ -1,4 +1,4 @@
-//! The list of all analyses.
+//! The enum of all supported analyses.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +15,7 @@ pub enum Analysis {
     Regression(Regression),
     /// Kaplan-Meier curves.
     Survival(Survival),
-    /// A Table 1.
+    /// A table of baseline characteristics by group (a "Table 1").
     Summary(Summary),
     /// The counts for a synthetic table.
     Marginals(Marginals),

@@ -1,4 +1,4 @@
-//! Adds up the units' contributions to a round, and bounds the norm of each.
+//! Sums the privacy units' contributions to a round, and clips the norm of each.
 
 use crate::{Table, Unit};
 
@@ -61,7 +61,8 @@ impl Contribution {
     /// Adds to one value. An index beyond the vector is ignored.
     pub fn add(&mut self, index: usize, amount: f64) {
         if let Some(value) = self.values.get_mut(index) {
-            // Otherwise the list would grow with the number of a person's rows.
+            // Record an index only when its value becomes nonzero, so that the list does not grow with a person's
+            // number of rows.
             if *value == 0.0 && amount != 0.0 {
                 self.touched.push(index);
             }

@@ -101,17 +101,17 @@ impl Matrix {
     /// Returns the lower triangular `L` with `L L' = self`, for a symmetric matrix.
     ///
     /// # Errors
-    /// The first index at which the earlier rows explain all but the share `tolerance` of the diagonal entry.
+    /// The index of the first linearly dependent row, whose pivot is at most `tolerance` times its diagonal entry.
     pub fn cholesky(&self, tolerance: f64) -> Result<Self, usize> {
         let mut lower = Self::diagonal(self.size, 0.0);
         for row in 0..self.size {
             for column in 0..=row {
                 let explained = dot(&lower.row(row)[..column], lower.row(column));
-                let rest = self[(row, column)] - explained;
+                let residual = self[(row, column)] - explained;
                 lower[(row, column)] = if column < row {
-                    rest / lower[(column, column)]
-                } else if rest > 0.0 && rest > tolerance * self[(row, row)] {
-                    rest.sqrt()
+                    residual / lower[(column, column)]
+                } else if residual > 0.0 && residual > tolerance * self[(row, row)] {
+                    residual.sqrt()
                 } else {
                     return Err(row);
                 };
@@ -125,8 +125,10 @@ impl Matrix {
         let mut inverse = Self::diagonal(self.size, 0.0);
         for row in 0..self.size {
             for column in 0..=row {
-                let known: f64 = (column..row).map(|k| self[(row, k)] * inverse[(k, column)]).sum();
-                inverse[(row, column)] = (f64::from(row == column) - known) / self[(row, row)];
+                let partial_sum: f64 =
+                    (column..row).map(|k| self[(row, k)] * inverse[(k, column)]).sum();
+                inverse[(row, column)] =
+                    (f64::from(row == column) - partial_sum) / self[(row, row)];
             }
         }
         inverse
@@ -142,30 +144,31 @@ impl Matrix {
     /// (Golub and Van Loan, Matrix Computations, section 8.5).
     pub fn map_eigenvalues(&self, function: impl Fn(f64) -> f64) -> Self {
         let size = self.size;
-        let (mut rest, mut vectors) = (self.clone(), Self::diagonal(size, 1.0));
+        let (mut rotated, mut vectors) = (self.clone(), Self::diagonal(size, 1.0));
         for _ in 0..MAX_SWEEPS {
             let mut has_rotated = false;
             for (a, b) in (0..size).flat_map(|a| (a + 1..size).map(move |b| (a, b))) {
-                if rest[(a, b)].abs() > 1e-16 * (rest[(a, a)].abs() + rest[(b, b)].abs()) {
-                    let ratio = (rest[(b, b)] - rest[(a, a)]) / (2.0 * rest[(a, b)]);
+                if rotated[(a, b)].abs() > 1e-16 * (rotated[(a, a)].abs() + rotated[(b, b)].abs()) {
+                    let ratio = (rotated[(b, b)] - rotated[(a, a)]) / (2.0 * rotated[(a, b)]);
                     let tangent = ratio.signum() / (ratio.abs() + (1.0 + ratio * ratio).sqrt());
                     let cosine = 1.0 / (1.0 + tangent * tangent).sqrt();
                     let sine = tangent * cosine;
                     for k in 0..size {
-                        rest.rotate((a, k), (b, k), cosine, sine);
+                        rotated.rotate((a, k), (b, k), cosine, sine);
                     }
                     for k in 0..size {
-                        rest.rotate((k, a), (k, b), cosine, sine);
+                        rotated.rotate((k, a), (k, b), cosine, sine);
                         vectors.rotate((k, a), (k, b), cosine, sine);
                     }
-                    (rest[(a, b)], rest[(b, a)], has_rotated) = (0.0, 0.0, true);
+                    (rotated[(a, b)], rotated[(b, a)], has_rotated) = (0.0, 0.0, true);
                 }
             }
             if !has_rotated {
                 break;
             }
         }
-        let mapped = Self::from_fn(size, |a, b| if a == b { function(rest[(a, a)]) } else { 0.0 });
+        let mapped =
+            Self::from_fn(size, |a, b| if a == b { function(rotated[(a, a)]) } else { 0.0 });
         vectors.sandwich(&mapped)
     }
 

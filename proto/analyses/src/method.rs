@@ -36,7 +36,7 @@ pub struct PublishedSum {
     pub noise: f64,
 }
 
-/// Why an analysis cannot be run, or has no result. The message names the remedy and never repeats a cell.
+/// Why an analysis cannot be run, or has no result. The message names the remedy and never contains a data value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct AnalysisError(pub String);
@@ -46,7 +46,7 @@ pub trait Method {
     /// Returns the names of the columns that the analysis reads, each once. There is at least one.
     fn columns(&self) -> Vec<String>;
 
-    /// Checks the settings, which come from outside, against the context and returns the size of the analysis.
+    /// Validates the untrusted settings against the context and returns the size of the analysis.
     ///
     /// # Errors
     /// If a setting is invalid or beyond a limit. The other methods are called only after this one has succeeded.
@@ -66,7 +66,7 @@ pub trait Method {
     /// Describes for a data steward, in whole sentences of plain words, what is computed and which sums are released.
     fn describe(&self, context: &Context) -> Vec<String>;
 
-    /// Whether the result has figures about single agencies, which needs their consent.
+    /// Whether the result has statistics about individual agencies, which requires their consent.
     fn singles_out_agencies(&self) -> bool {
         false
     }

@@ -13,7 +13,7 @@ pub struct Table {
     unit_ends: Vec<(usize, bool)>,
 }
 
-/// One record, or all records of one person that count.
+/// A privacy unit: one record, or all included records of one person.
 #[derive(Debug, Clone, Copy)]
 pub struct Unit<'a> {
     /// The index of the unit's agency in [`Context::agencies`](crate::Context::agencies).
@@ -34,7 +34,8 @@ impl Table {
         self.push(cells, false);
     }
 
-    /// Appends a unit that fails the analysis' filter. Its contribution takes as long to compute, and is discarded.
+    /// Appends a unit that fails the analysis' row filter. Its contribution is computed and then discarded, so that the
+    /// running time does not depend on the filter.
     pub fn push_discarded_unit(&mut self, cells: &[f64]) {
         self.push(cells, true);
     }

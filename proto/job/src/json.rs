@@ -57,18 +57,18 @@ pub fn model_to_value(model: &ModelSpec) -> serde_json::Result<Value> {
     serde_json::to_value(model)
 }
 
-/// For `#[serde(serialize_with)]` on a model.
+/// Serialises the `model` section, for use with `#[serde(serialize_with)]`.
 ///
 /// # Errors
-/// Those of [`model_to_value`] and of the writer.
-pub fn write_model<S: Serializer>(model: &ModelSpec, to: S) -> Result<S::Ok, S::Error> {
-    model_to_value(model).map_err(ser::Error::custom)?.serialize(to)
+/// If [`model_to_value`] or the serialiser fails.
+pub fn write_model<S: Serializer>(model: &ModelSpec, serializer: S) -> Result<S::Ok, S::Error> {
+    model_to_value(model).map_err(ser::Error::custom)?.serialize(serializer)
 }
 
-/// For `#[serde(deserialize_with)]` on a model.
+/// Deserialises the `model` section, for use with `#[serde(deserialize_with)]`.
 ///
 /// # Errors
-/// Those of the reader and of [`parse_model`].
-pub fn read_model<'de, D: Deserializer<'de>>(from: D) -> Result<ModelSpec, D::Error> {
-    parse_model(&Value::deserialize(from)?.to_string()).map_err(de::Error::custom)
+/// If the deserialiser or [`parse_model`] fails.
+pub fn read_model<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ModelSpec, D::Error> {
+    parse_model(&Value::deserialize(deserializer)?.to_string()).map_err(de::Error::custom)
 }

@@ -1,4 +1,5 @@
-//! The manifest: a job with its roster, as every party hashes and signs it.
+//! The manifest: a job specification with its roster (the agencies and their signing keys), in the form that every
+//! party hashes and signs.
 
 use std::fmt;
 
@@ -21,8 +22,8 @@ const SIMULATED_NONCE_PREFIX: &str = "73696d756c6174696f6e";
 /// Returns the hex nonce of a simulated job. It marks the evidence itself as a simulation, whose noise gives no
 /// privacy.
 #[must_use]
-pub fn simulated_nonce(distinct: &[u8; 32]) -> String {
-    format!("{SIMULATED_NONCE_PREFIX}{}", hex::encode(distinct))
+pub fn simulated_nonce(unique_suffix: &[u8; 32]) -> String {
+    format!("{SIMULATED_NONCE_PREFIX}{}", hex::encode(unique_suffix))
 }
 
 /// One member of the roster.
@@ -33,8 +34,8 @@ pub struct RosterEntry {
     pub agency: String,
     /// Ed25519 key that signs the agency's protocol messages, hex.
     pub signing_key: String,
-    /// The public constant N_i: how many records the agency declares for this dataset. It scales
-    /// the average and is never the size of a batch.
+    /// The public record count that the agency declares for this dataset. It scales the average and is never the size
+    /// of a batch.
     pub declared_records: u64,
 }
 
@@ -62,16 +63,16 @@ pub struct Manifest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Start {
-    /// Hash of the other job's manifest, hex.
+    /// Hash of the preceding job's manifest, hex.
     pub job: String,
-    /// Hash of its state, hex.
+    /// Hash of that job's model state, hex.
     pub state_hash: String,
 }
 
 /// Why a manifest is refused.
 #[derive(Debug, thiserror::Error)]
 pub enum ManifestError {
-    /// Not JSON of this shape.
+    /// The text is not valid JSON for a manifest.
     #[error("manifest: {0}")]
     Json(#[from] serde_json::Error),
     /// Not the canonical form, so its hash would not be unique.
@@ -86,7 +87,7 @@ pub enum ManifestError {
         /// The version found.
         found: u32,
     },
-    /// The specification is out of bounds.
+    /// The job specification is invalid.
     #[error(transparent)]
     Spec(#[from] SpecError),
     /// The roster does not fit the specification.
@@ -122,14 +123,14 @@ impl Manifest {
         Version::new(self.version).ok_or(ManifestError::Version { found: self.version })
     }
 
-    /// Checks the specification and that the roster is the one it names.
+    /// Validates the specification, and checks that the roster lists exactly its agencies.
     pub fn validate(&self) -> Result<(), ManifestError> {
         // A refusal is a single line, so only the first error is reported.
-        let checked =
+        let validation =
             if self.is_simulated() { self.spec.validate_simulated() } else { self.spec.validate() };
-        checked.map_err(SpecError::first)?;
-        for (since, feature) in features(&self.spec) {
-            if self.version()? < since {
+        validation.map_err(SpecError::first)?;
+        for (min_version, feature) in features(&self.spec) {
+            if self.version()? < min_version {
                 let text =
                     format!("version {} of the manifest knows no {}", self.version, feature.name);
                 return Err(SpecError::new(feature.field, text).into());
@@ -177,8 +178,9 @@ impl Manifest {
     /// contains a hyphen and so never matches.
     #[must_use]
     pub fn is_simulated(&self) -> bool {
-        let distinct = self.nonce.strip_prefix(SIMULATED_NONCE_PREFIX);
-        distinct.is_some_and(|rest| rest.len() == 64 && rest.bytes().all(|b| b.is_ascii_hexdigit()))
+        let unique_suffix = self.nonce.strip_prefix(SIMULATED_NONCE_PREFIX);
+        unique_suffix
+            .is_some_and(|rest| rest.len() == 64 && rest.bytes().all(|b| b.is_ascii_hexdigit()))
     }
 
     /// Returns the hash that identifies the job.

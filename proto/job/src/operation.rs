@@ -23,9 +23,10 @@ pub enum Operation {
     Query,
     /// Counts of held-out records by group, label and prediction.
     Fairness,
-    /// The gradient and curvature from which the influence of training data on a gap between two groups is estimated.
+    /// The gradient and curvature from which the influence of training data on a fairness gap between two groups is
+    /// estimated.
     Direction,
-    /// The influence of each agency's records on that gap. The results are per agency and name it.
+    /// The influence of each agency's records on that fairness gap. The results identify each agency by name.
     Attribution,
 }
 
@@ -33,7 +34,8 @@ pub enum Operation {
 struct Properties {
     /// The name in JSON, policies and privacy statements: the variant's name in lower case.
     name: &'static str,
-    /// The unique byte that identifies the operation in a round's context.
+    /// The unique byte that identifies the operation in a round's context, the hash of everything that an attempt
+    /// depends on.
     code: u8,
     /// The partition of privacy units that is summed when some are held out. It determines the nodes' inputs, the job's
     /// privacy cost and its privacy statement.
@@ -43,7 +45,7 @@ struct Properties {
 }
 
 impl Operation {
-    /// All operations, in the order used by cards, plans and policies.
+    /// All operations, in the order used by model cards, plans and policies.
     pub const ALL: [Self; 7] = [
         Self::Statistics,
         Self::Training,

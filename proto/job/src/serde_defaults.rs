@@ -5,12 +5,12 @@ pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// The default of a field whose default is a number other than 0.
+/// Returns `N`, as the serde default of a field whose default is not 0.
 pub(crate) fn number<const N: u32>() -> u32 {
     N
 }
 
-/// Whether such a field has its default.
+/// Whether a field equals its default `N`.
 pub(crate) fn is_number<const N: u32>(value: &u32) -> bool {
     *value == N
 }

@@ -32,7 +32,7 @@ pub struct SourceStatement {
     pub dataset_version: String,
     /// How the job was approved.
     pub approval: ApprovalKind,
-    /// Hash of the study under which it runs, hex.
+    /// Hash of the study (data access request) under which the job runs, hex.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub study: Option<String>,
     /// Expiry of the approval in RFC 3339 format; absent if it does not expire.
@@ -87,7 +87,7 @@ pub struct SignedWithdrawal {
 pub struct SourceError(pub String);
 
 impl ApprovalKind {
-    /// Returns the description used in provenance documents.
+    /// Returns the description used in provenance documents. The wording is frozen.
     #[must_use]
     pub fn description(self) -> &'static str {
         match self {
@@ -127,7 +127,7 @@ impl SourceStatement {
         let statement: Self =
             serde_json::from_str(text).map_err(|error| SourceError(error.to_string()))?;
         if statement.version != VERSION {
-            return Err(refuse("of a version that this software does not know"));
+            return Err(refuse("has a format version that this software does not support"));
         }
         match canonical_json(&statement) {
             Ok(canonical) if canonical == text => Ok(statement),
@@ -159,7 +159,7 @@ impl SignedSource {
     /// Verifies that an agency of this job signed the statement for this job and dataset, and returns it.
     ///
     /// # Errors
-    /// The failed check, with the claimed agency.
+    /// If a check fails. The message names the check and the claimed agency.
     pub fn verify_in(&self, job: &Job) -> Result<SourceStatement, SourceError> {
         // Parse before verifying, because only the statement names the agency whose key to use.
         let claimed = serde_json::from_str::<SourceStatement>(&self.statement);
@@ -184,7 +184,7 @@ impl SignedWithdrawal {
     /// Verifies that an agency of this job signed the withdrawal of the job's dataset.
     ///
     /// # Errors
-    /// The failed check, with the claimed agency.
+    /// If a check fails. The message names the check and the claimed agency.
     pub fn verify_in(&self, job: &Job) -> Result<(), String> {
         let Self { agency, dataset, at, signature } = self;
         let refuse = |problem: &str| format!("of {agency:?}: {problem}");
@@ -254,17 +254,21 @@ mod tests {
         ] {
             assert!(bad.verify(&key.verifying_key()).is_err(), "{bad:?}");
         }
-        let without = SignedSource { card: None, ..signed };
-        assert_eq!(without.verify(&key.verifying_key()), Ok(statement()), "it may be lost");
+        let without_card = SignedSource { card: None, ..signed };
+        assert_eq!(
+            without_card.verify(&key.verifying_key()),
+            Ok(statement()),
+            "a statement must verify without its dataset card"
+        );
     }
 
     #[test]
     fn withdrawal_digest_binds_every_field() {
-        let all = [
+        let digests = [
             withdrawal_digest("nih", "flights", 1),
             withdrawal_digest("nihf", "lights", 1),
             withdrawal_digest("nih", "flights", 2),
         ];
-        assert!(all[0] != all[1] && all[0] != all[2]);
+        assert!(digests[0] != digests[1] && digests[0] != digests[2]);
     }
 }

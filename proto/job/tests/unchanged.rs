@@ -1,8 +1,8 @@
-//! Snapshots of everything that parties must agree on: the hashes of jobs and of their rounds' parameters, what is
-//! released and what it costs. Agencies with older software would not agree about a job whose line changes here: give
-//! the change a version of its own (`src/version/`), or undo it.
+//! Snapshots of everything that the parties of a job must agree on: job hashes, round parameter hashes, planned
+//! releases and privacy costs. If a line changes, agencies with older software would disagree about that job, so put
+//! the change behind a new manifest version (`src/version/`) or undo it. "Questions" in names here are queries.
 //!
-//! `INSTA_UPDATE=always cargo test -p tributary-job --test unchanged` writes lines for new samples.
+//! `INSTA_UPDATE=always cargo test -p tributary-job --test unchanged` writes the lines for new sample jobs.
 
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs)]
 
@@ -31,17 +31,17 @@ const VERSIONS_OF_ROOM: [u32; 2] = [8, 9];
 /// The last version that added per-table query sensitivities, and the first that bounds them jointly.
 const VERSIONS_OF_NORMS: [u32; 2] = [9, 10];
 
-/// The last version in which noise follows from the Renyi divergence, and the first in which it follows from the
-/// distribution of the loss.
+/// The last version with the Renyi accountant, and the first with the privacy loss distribution accountant.
 const VERSIONS_OF_LOSSES: [u32; 2] = [10, 11];
 
-/// The last version in which held-out records pay for training, too, and the first in which each pays for its own part.
+/// The last version that composes training and evaluation sequentially, and the first that composes them in parallel.
 const VERSIONS_OF_PARTS: [u32; 2] = [11, 12];
 
 /// Declared records of the first agency, and the increment for each further agency.
 const RECORDS: u64 = 1000;
 
-/// Keys and nonce that never change. From JSON, so that fields that manifests get later are left out.
+/// Builds a manifest with fixed keys and nonce. It is parsed from JSON, so that fields added in later versions are
+/// omitted.
 fn manifest(spec: &JobSpec, version: u32, records: u64) -> Manifest {
     let key = |number: usize| format!("{number:064x}");
     let member = |(number, agency): (usize, &String)| {
@@ -59,8 +59,8 @@ fn manifest(spec: &JobSpec, version: u32, records: u64) -> Manifest {
     serde_json::from_value(manifest).unwrap()
 }
 
-/// The job of a file, with the fixed noise of measurements that the releases wrote into its manifest. Today's defaults
-/// follow from epsilon; they are settings like any other, and no part of a manifest version.
+/// Parses a job file, using the fixed noise defaults of earlier software releases for statistics, evaluation and
+/// fairness. The current defaults depend on epsilon, but are ordinary settings and not part of a manifest version.
 fn with_released_noise(text: &str, file: &toml::Table) -> JobSpec {
     let lacks = |section: &str, key: &str| file.get(section).and_then(|s| s.get(key)).is_none();
     let mut spec = JobSpec::from_toml(text).unwrap();
@@ -79,7 +79,8 @@ fn with_released_noise(text: &str, file: &toml::Table) -> JobSpec {
     spec
 }
 
-/// Every job below a folder, by the name of its file: a scenario names its job and has no model itself.
+/// Collects every job file below a folder, keyed by file name. Scenario files are skipped, because they have no model
+/// section.
 fn jobs_in(folder: &Path, found: &mut BTreeMap<String, JobSpec>) {
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
@@ -93,27 +94,27 @@ fn jobs_in(folder: &Path, found: &mut BTreeMap<String, JobSpec>) {
             // A job that names a pretrained model has a family only after that model is resolved.
             if table.get("model").and_then(|model| model.get("family")).is_some() {
                 let name = path.file_stem().unwrap().to_string_lossy().into_owned();
-                let twice = found.insert(name, with_released_noise(&text, &table));
-                assert!(twice.is_none(), "{}: two samples of one name", path.display());
+                let duplicate = found.insert(name, with_released_noise(&text, &table));
+                assert!(duplicate.is_none(), "{}: two samples of one name", path.display());
             }
         }
     }
 }
 
 /// JSON merge patch (RFC 7396): null takes a field away.
-fn merged(mut whole: Value, patch: &Value) -> Value {
+fn merged(mut target: Value, patch: &Value) -> Value {
     let Value::Object(changes) = patch else { return patch.clone() };
-    if !whole.is_object() {
-        whole = json!({});
+    if !target.is_object() {
+        target = json!({});
     }
-    let fields = whole.as_object_mut().unwrap();
+    let fields = target.as_object_mut().unwrap();
     for (name, change) in changes {
         let old = fields.remove(name).unwrap_or_default();
         if !change.is_null() {
             fields.insert(name.clone(), merged(old, change));
         }
     }
-    whole
+    target
 }
 
 /// Variants for the modes, encodings and training methods that no sample covers.
@@ -166,7 +167,7 @@ fn variants(toy: &JobSpec) -> Vec<(&'static str, JobSpec)> {
     .collect()
 }
 
-/// Everything about a job that parties agree on, a line each.
+/// Appends a job's hashes and plan under each manifest version to the snapshot text.
 fn describe(out: &mut String, name: &str, spec: &JobSpec, records: u64, versions: &[u32]) {
     for version in versions.iter().copied() {
         writeln!(out, "\n{name}, version {version}").unwrap();
@@ -183,8 +184,8 @@ fn describe(out: &mut String, name: &str, spec: &JobSpec, records: u64, versions
         let (mut rounds, mut seen) = (Vec::<(String, u32)>::new(), BTreeSet::new());
         for round in 0..plan.rounds {
             let operation = plan.operation(round).unwrap();
-            let written = serde_json::to_value(operation).unwrap();
-            let kind = written["operation"].as_str().unwrap().to_owned();
+            let operation_json = serde_json::to_value(operation).unwrap();
+            let kind = operation_json["operation"].as_str().unwrap().to_owned();
             match rounds.last_mut() {
                 Some((last, count)) if *last == kind => *count += 1,
                 _ => rounds.push((kind.clone(), 1)),
@@ -193,7 +194,7 @@ fn describe(out: &mut String, name: &str, spec: &JobSpec, records: u64, versions
                 let hash = plan.params_hash(operation).unwrap();
                 writeln!(out, "  {kind} {hash}").unwrap();
                 if newest {
-                    writeln!(out, "    {}", canonical_json(&written).unwrap()).unwrap();
+                    writeln!(out, "    {}", canonical_json(&operation_json).unwrap()).unwrap();
                 }
             }
         }
@@ -205,16 +206,17 @@ fn describe(out: &mut String, name: &str, spec: &JobSpec, records: u64, versions
     }
 }
 
-/// What is charged, and epsilon against each adversary: to six places, since processors differ in the last.
+/// Appends the charged releases and the epsilon against each adversary. Epsilon has six decimal places, because later
+/// digits differ between processors.
 fn costs(out: &mut String, spec: &JobSpec, plan: &Plan) {
     let Some(privacy) = &plan.privacy else { return };
-    let about = Identification {
+    let identification = Identification {
         unit: spec.unit(),
         job_hash: None,
         book_hash: None,
         audit_lower_bound: None,
     };
-    let statement = match PrivacyStatement::for_job(privacy, about) {
+    let statement = match PrivacyStatement::for_job(privacy, identification) {
         Ok(statement) => serde_json::to_value(statement).unwrap(),
         Err(problem) => return writeln!(out, "  no statement: {problem}").unwrap(),
     };
@@ -245,7 +247,7 @@ fn jobs_are_what_they_were() {
     for (name, spec) in variants(toy) {
         describe(&mut out, &format!("toy-job with {name}"), &spec, RECORDS, &VERSIONS);
     }
-    // Statistics and evaluations of tables beyond 2^20 records are about a sample.
+    // For tables above 2^20 records, statistics and evaluations use a sample.
     describe(&mut out, "toy-job with large tables", toy, 2_000_000, &VERSIONS);
     insta::assert_snapshot!("jobs", out);
 }
@@ -281,25 +283,26 @@ fn questions_are_what_they_were() {
     insta::assert_snapshot!("questions", out);
 }
 
-/// Conditions that exclude each other, and persons in fewer cells than they have rows.
+/// Covers the sensitivity of queries with mutually exclusive filters, and of person counts with fewer cells than rows
+/// per person.
 #[test]
 fn the_noise_of_questions_is_what_it_was() {
-    let of = |port: &str| json!({ "in": { "column": "port", "values": [port] } });
+    let port_filter = |port: &str| json!({ "in": { "column": "port", "values": [port] } });
     let rows = json!({
         "columns": { "port": { "text": { "values": ["EWR", "JFK", "LGA"] } } },
         "tables": [
-            { "filter": of("EWR"), "rows": true },
-            { "filter": of("JFK"), "rows": true },
-            { "filter": { "not": { "any": [of("EWR"), of("JFK")] } }, "rows": true },
+            { "filter": port_filter("EWR"), "rows": true },
+            { "filter": port_filter("JFK"), "rows": true },
+            { "filter": { "not": { "any": [port_filter("EWR"), port_filter("JFK")] } }, "rows": true },
         ],
         "answer": { "columns": [{ "name": "n", "formula": { "rows": { "table": 0 } } }] },
         "noise_multiplier": 20.0,
     });
-    let counted = json!({
+    let person_count_patch = json!({
         "person": { "column": "who", "records": 16 },
         "tables": [{ "persons": true, "rows": true }],
     });
-    let persons = merged(rows.clone(), &counted);
+    let persons = merged(rows.clone(), &person_count_patch);
     let agencies = ["a", "b", "c", "d", "e"].map(str::to_owned);
     let mut out = String::new();
     for (name, query) in [("rows", rows), ("persons", persons)] {
@@ -312,7 +315,7 @@ fn the_noise_of_questions_is_what_it_was() {
     insta::assert_snapshot!("norms", out);
 }
 
-/// Policies name such networks by their hashes.
+/// Agencies' policies identify custom networks by hash, so the hashes must not change.
 #[test]
 fn networks_that_jobs_bring_are_what_they_were() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/family/graph/samples");
@@ -391,8 +394,8 @@ fn the_noise_of_jobs_that_hold_records_out_is_what_it_was() {
     insta::assert_snapshot!("parts", out);
 }
 
-/// A federation of the first release (`dd5d274`). Its five agencies signed contexts that follow from these hashes, and
-/// charged rounds under them.
+/// Uses a job that was run with the first release (`dd5d274`). Its five agencies signed round contexts derived from
+/// these hashes, and charged their privacy budgets under them.
 #[test]
 fn a_job_of_the_first_release_is_still_the_same_job() {
     let text = include_str!("released/manifest.json").trim_end();
@@ -413,10 +416,10 @@ fn a_job_of_the_first_release_is_still_the_same_job() {
     ] {
         assert_eq!(found, signed);
     }
-    let stated: PrivacyStatement =
+    let statement: PrivacyStatement =
         serde_json::from_str(include_str!("released/privacy-statement.json")).unwrap();
-    stated.verify().unwrap();
-    assert_eq!(Some(stated.job().unwrap()), plan.privacy);
+    statement.verify().unwrap();
+    assert_eq!(Some(statement.job().unwrap()), plan.privacy);
     let epsilon = plan.epsilon().unwrap().unwrap().epsilon;
     assert!((epsilon / 1.897_323_942_788_982 - 1.0).abs() < 1e-9, "{epsilon}");
 }

@@ -10,13 +10,13 @@ use crate::canonical::canonical_json;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Entry {
-    /// Position, from 0.
+    /// The entry's index in the log, from 0.
     pub sequence: u64,
     /// Timestamp from the writer's clock, as UTC in RFC 3339 format.
     pub at: String,
     /// Event type, from the writer's fixed list.
     pub kind: String,
-    /// Typed content. Public values only.
+    /// The event's payload, which may contain only public values.
     pub body: Value,
     /// Hash of the entry before, hex; 64 zeros for the first.
     pub previous: String,
@@ -92,16 +92,16 @@ impl Chain {
         Self::resume(Head::default())
     }
 
-    /// The head.
+    /// Returns the log's current length and last hash.
     pub fn head(&self) -> &Head {
         &self.head
     }
 
-    /// Makes the next entry and moves the head. The caller stores the entry durably before
-    /// anything that depends on it.
+    /// Creates and signs the next entry, and advances the head. The caller must store the entry durably before any
+    /// action that depends on it.
     ///
     /// # Errors
-    /// If the body cannot be written as JSON; the head then stays.
+    /// If the body cannot be written as JSON. The head is then unchanged.
     pub fn append(
         &mut self,
         at: &str,

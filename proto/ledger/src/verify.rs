@@ -10,10 +10,10 @@ use crate::chain::{Entry, Head};
 #[derive(Debug, thiserror::Error)]
 pub enum LedgerError {
     /// The log could not be read.
-    #[error("record: {0}")]
+    #[error("signed log: {0}")]
     Io(#[from] std::io::Error),
     /// A line is not an entry.
-    #[error("record, line {line}: not an entry: {problem}")]
+    #[error("signed log, line {line}: not an entry: {problem}")]
     Malformed {
         /// The line.
         line: u64,
@@ -21,19 +21,19 @@ pub enum LedgerError {
         problem: String,
     },
     /// An entry is missing, repeated or out of order.
-    #[error("record, line {line}: does not follow the line before it")]
+    #[error("signed log, line {line}: does not follow the line before it")]
     Broken {
         /// The line.
         line: u64,
     },
     /// An entry was changed after it was written.
-    #[error("record, line {line}: content does not match its hash")]
+    #[error("signed log, line {line}: content does not match its hash")]
     Changed {
         /// The line.
         line: u64,
     },
     /// The signature is not the writer's.
-    #[error("record, line {line}: signature is not by the expected key")]
+    #[error("signed log, line {line}: signature is not by the expected key")]
     Signature {
         /// The line.
         line: u64,

@@ -10,7 +10,7 @@ use tributary_job::json;
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_job::{Job, Normalisation, ParameterLayout, Personal, canonical_json};
 
-/// Version of the keys below.
+/// The version of the metadata format.
 pub const FORMAT: &str = "tributary-model/1";
 
 /// Key for the hash of the job whose model this one continues; absent if training started from scratch.
@@ -19,7 +19,8 @@ pub const KEY_FROM_JOB: &str = "tributary.from_job";
 /// Key of the warning in the model of a simulation; absent from the model of a real job.
 pub const KEY_SIMULATION: &str = "tributary.simulation";
 
-/// The value of [`KEY_SIMULATION`].
+/// The value of [`KEY_SIMULATION`], which is stored in model files. It warns that a simulation's noise is derived from
+/// a public seed, and so gives no privacy guarantee.
 pub const SIMULATION_WARNING: &str = "This model comes from a simulation. Any noise in it follows from a public seed and protects \
                                       nobody: treat the model like the records that it was trained on.";
 
@@ -67,12 +68,13 @@ pub struct DescriptionError {
 }
 
 impl ModelDescription {
-    /// The tensors of the file.
+    /// Returns the layout of the tensors in the file. Personalised tensors are included only in an agency's own file.
     pub fn layout(&self) -> ParameterLayout {
         let (inputs, outputs) = (self.data.input_width(), self.data.output_width());
-        let whole = ParameterLayout::from_model(&self.model, inputs, outputs);
-        let parts = Personal::new(&whole, &self.personal).filter(|_| self.agency.is_none());
-        parts.map_or(whole, |parts| parts.shared().clone())
+        let full_layout = ParameterLayout::from_model(&self.model, inputs, outputs);
+        let personal_split =
+            Personal::new(&full_layout, &self.personal).filter(|_| self.agency.is_none());
+        personal_split.map_or(full_layout, |personal_split| personal_split.shared().clone())
     }
 
     /// The metadata of a safetensors file: canonical JSON under fixed keys.
@@ -122,7 +124,8 @@ impl ModelDescription {
         let model =
             json::parse_model(text(KEY_MODEL)?).map_err(|e| DescriptionError::new(KEY_MODEL, e))?;
         let value: Value = parse(KEY_NORMALISATION, text(KEY_NORMALISATION)?)?;
-        let (mean, inverse_sd) = (floats(&value, "mean")?, floats(&value, "inverse_sd")?);
+        let (mean, inverse_sd) =
+            (parse_floats(&value, "mean")?, parse_floats(&value, "inverse_sd")?);
         let expected = model.standardised_count(&data);
         if mean.len() != expected || inverse_sd.len() != expected {
             let problem =
@@ -160,7 +163,7 @@ fn parse<T: serde::de::DeserializeOwned>(
     serde_json::from_str(text).map_err(|e| DescriptionError::new(key, e))
 }
 
-fn floats(value: &Value, field: &str) -> Result<Vec<f32>, DescriptionError> {
+fn parse_floats(value: &Value, field: &str) -> Result<Vec<f32>, DescriptionError> {
     let error = || DescriptionError::new(KEY_NORMALISATION, format!("{field}: not finite floats"));
     let list = value.get(field).and_then(Value::as_array).ok_or_else(error)?;
     list.iter()

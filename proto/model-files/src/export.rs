@@ -74,7 +74,7 @@ pub struct ModelFile {
     pub metadata: BTreeMap<String, String>,
 }
 
-/// Longest header that the format allows, bytes.
+/// Maximum header size that safetensors allows, in bytes.
 const MAX_HEADER_BYTES: u64 = 100_000_000;
 
 /// The file-level metadata in a safetensors header.
@@ -196,15 +196,17 @@ pub fn read_with_metadata(path: &Path) -> Result<(ModelDescription, ModelFile), 
     let refuse = |expected| Err(ExportError::Length { expected, found: capacity });
     // Metadata may claim any size. Build a layout only if the file is large enough to hold it or, for a file without
     // the personalised tensors, if the model is within the job limits.
-    let partial = !description.personal.is_empty() && description.agency.is_none();
-    let claimed = description.model.parameters(inputs, outputs);
-    let possible = match claimed {
-        Some(d) if partial => d <= MAX_PARAMETERS && description.model.validate().is_ok(),
+    let is_shared_only = !description.personal.is_empty() && description.agency.is_none();
+    let claimed_parameters = description.model.parameters(inputs, outputs);
+    let is_plausible = match claimed_parameters {
+        Some(d) if is_shared_only => d <= MAX_PARAMETERS && description.model.validate().is_ok(),
         Some(d) => d <= capacity as u64,
         None => false,
     };
-    if !possible {
-        return refuse(claimed.and_then(|d| usize::try_from(d).ok()).unwrap_or(usize::MAX));
+    if !is_plausible {
+        return refuse(
+            claimed_parameters.and_then(|d| usize::try_from(d).ok()).unwrap_or(usize::MAX),
+        );
     }
     description.check_model()?;
     let layout = description.layout();
@@ -345,9 +347,9 @@ mod tests {
                 (t.name.as_str(), view)
             });
             let strings = metadata.clone().into_iter().collect();
-            let theirs = serialize(views, Some(strings)).unwrap();
-            let ours = encode_model(&layout, &parameters, &metadata).unwrap();
-            assert_eq!(ours, sorted_header(&theirs).unwrap());
+            let library_bytes = serialize(views, Some(strings)).unwrap();
+            let encoded = encode_model(&layout, &parameters, &metadata).unwrap();
+            assert_eq!(encoded, sorted_header(&library_bytes).unwrap());
         }
     }
 
@@ -391,10 +393,10 @@ mod tests {
         let path = dir.path().join("model.safetensors");
         let personal = vec!["layers.1.weight".to_owned()];
         let shared = ModelDescription { personal, ..example() };
-        let whole = ModelDescription { agency: Some("north".into()), ..shared.clone() };
-        assert_eq!(whole.layout(), layout());
+        let with_personal = ModelDescription { agency: Some("north".into()), ..shared.clone() };
+        assert_eq!(with_personal.layout(), layout());
         assert_eq!(shared.layout().total(), layout().total() - 2);
-        for description in [shared, whole] {
+        for description in [shared, with_personal] {
             let (layout, metadata) = (description.layout(), description.to_metadata().unwrap());
             let parameters = layout.initial_parameters(1);
             write_model(&path, &layout, &parameters, &metadata).unwrap();

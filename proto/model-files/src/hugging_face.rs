@@ -9,7 +9,7 @@ use tributary_job::spec::{DataSpec, ModelSpec};
 use crate::export::{ExportError, Files, read_description, read_file, write_with_permissions_of};
 use crate::{peft, xgboost};
 
-/// Name of the file, in the same folder as `model.safetensors`.
+/// Name of the transformers configuration file, which is written next to `model.safetensors`.
 pub const FILE: &str = "config.json";
 
 /// Writes the companion files next to a model file: [`FILE`] for families that transformers supports, or the [`peft`]
@@ -29,7 +29,7 @@ pub fn write_config(
     for (name, content) in companion_files(&file, model, data)? {
         let path = model_path.with_file_name(name);
         let written = match name {
-            // If the model file itself has this name, do not overwrite it: it also contains the head.
+            // If the model file itself has this name, do not overwrite it: it also contains the classification head.
             peft::TENSORS if path == model_path => continue,
             peft::TENSORS | xgboost::FILE => write_with_permissions_of(model_path, &path, &content),
             _ => tributary_files::replace(&path, &content, None),

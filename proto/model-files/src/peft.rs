@@ -173,15 +173,15 @@ mod tests {
 
         let bytes = fs::read(folder.path().join(TENSORS)).unwrap();
         let file = SafeTensors::deserialize(&bytes).unwrap();
-        assert_eq!(file.len(), 8, "no head");
+        assert_eq!(file.len(), 8, "the classification head must not be exported");
         let shape = |name: &str| file.tensor(name).unwrap().shape().to_vec();
         let down = "base_model.model.encoder.layer.2.output.dense";
         assert_eq!(shape(&format!("{down}.lora_A.weight")), [2, 12]);
         assert_eq!(shape(&format!("{down}.lora_B.weight")), [8, 2]);
-        let whole = fs::read(&path).unwrap();
-        let whole = SafeTensors::deserialize(&whole).unwrap();
+        let model_file = fs::read(&path).unwrap();
+        let model_file = SafeTensors::deserialize(&model_file).unwrap();
         for (name, tensor) in file.tensors() {
-            assert_eq!(whole.tensor(&name).unwrap(), tensor, "{name}");
+            assert_eq!(model_file.tensor(&name).unwrap(), tensor, "{name}");
         }
         let (_, header) = SafeTensors::read_metadata(&bytes).unwrap();
         let metadata = header.metadata().clone().unwrap();
@@ -210,10 +210,12 @@ mod tests {
             let names = layout.tensors().iter().map(|tensor| tensor.name.clone());
             names.filter(|name| name.contains(part)).collect()
         };
-        let all = ModelDescription { personal: tensors_matching("lora_B"), ..both.clone() };
-        assert_eq!(release(&path, &all), None);
-        let one = ModelDescription { personal: tensors_matching("query.lora_B"), ..both };
-        let config = json_of(&release(&path, &one).unwrap());
+        let all_personalised =
+            ModelDescription { personal: tensors_matching("lora_B"), ..both.clone() };
+        assert_eq!(release(&path, &all_personalised), None);
+        let one_personalised =
+            ModelDescription { personal: tensors_matching("query.lora_B"), ..both };
+        let config = json_of(&release(&path, &one_personalised).unwrap());
         assert_eq!(config["target_modules"], json!(["encoder.layer.2.attention.self.value"]));
     }
 

@@ -1,6 +1,6 @@
-//! Speed of the two inner loops: expanding masks into a vector, and dealing and
-//! opening shares. `cargo bench -p tributary-secagg --bench mask` prints bytes of
-//! mask stream per second; `-- mask` leaves the shares out.
+//! Benchmarks of mask expansion, and of Shamir sharing and reconstruction.
+//! `cargo bench -p tributary-secagg --bench mask` prints bytes of mask stream per second; `-- mask` skips the Shamir
+//! benchmarks. A lane is one element of a vector.
 #![allow(missing_docs, reason = "criterion's macros generate undocumented functions")]
 #![allow(clippy::expect_used, reason = "a benchmark may stop")]
 
@@ -19,10 +19,10 @@ use tributary_secagg::mask::{
 };
 use tributary_secagg::shamir::{Interpolation, deal};
 
-/// A self mask and eight neighbours.
+/// Masks per vector: one self mask and eight pairwise masks.
 const MASKS: u8 = 9;
 
-const ONE: NonZeroUsize = NonZeroUsize::MIN;
+const ONE_THREAD: NonZeroUsize = NonZeroUsize::MIN;
 
 fn masks() -> Vec<(MaskKey, Sign)> {
     let sign = |byte: u8| if byte.is_multiple_of(2) { Sign::Plus } else { Sign::Minus };
@@ -40,7 +40,7 @@ fn group<'a>(criterion: &'a mut Criterion, name: &str) -> BenchmarkGroup<'a, Wal
 
 /// Nine masks over a million lanes through every kernel that runs here;
 /// `portable` is the `aes` and `ctr` crates.
-fn each_kernel<L: Lane>(criterion: &mut Criterion, name: &str) {
+fn bench_kernels<L: Lane>(criterion: &mut Criterion, name: &str) {
     const LANES: usize = 1_000_000;
     let mut group = group(criterion, name);
     group.throughput(Throughput::Bytes((LANES * L::BYTES) as u64 * u64::from(MASKS)));
@@ -48,15 +48,15 @@ fn each_kernel<L: Lane>(criterion: &mut Criterion, name: &str) {
     let mut vector = vec![L::default(); LANES];
     for kernel in Kernel::available() {
         group.bench_function(kernel.name(), |bencher| {
-            bencher.iter(|| apply_all_with(kernel, &masks, 0, black_box(&mut vector), ONE));
+            bencher.iter(|| apply_all_with(kernel, &masks, 0, black_box(&mut vector), ONE_THREAD));
         });
     }
     group.finish();
 }
 
 fn mask_kernels(criterion: &mut Criterion) {
-    each_kernel::<u32>(criterion, "mask/u32");
-    each_kernel::<u16>(criterion, "mask/u16");
+    bench_kernels::<u32>(criterion, "mask/u32");
+    bench_kernels::<u16>(criterion, "mask/u16");
 }
 
 /// Ten million lanes of 32 bits: the vector does not fit a cache.
@@ -66,7 +66,7 @@ fn mask_large(criterion: &mut Criterion) {
     group.throughput(Throughput::Bytes(LANES as u64 * 4 * u64::from(MASKS)));
     let masks = masks();
     let mut vector = vec![0u32; LANES];
-    for workers in [ONE, ONE.saturating_add(1)] {
+    for workers in [ONE_THREAD, ONE_THREAD.saturating_add(1)] {
         group.bench_function(BenchmarkId::new(kernel().name(), workers), |bencher| {
             bencher.iter(|| apply_all(&masks, 0, black_box(&mut vector), workers));
         });
@@ -97,10 +97,14 @@ fn sharing(criterion: &mut Criterion) {
             bencher.iter(|| deal(&[5; 32], threshold, &slots, &mut rng));
         });
         let shares = deal(&[5; 32], threshold, &slots, &mut rng).expect("sound parameters");
-        let few: Vec<&[u8; 32]> = shares.iter().take(threshold).map(|share| &**share).collect();
-        let held = slots.get(..threshold).expect("enough slots");
+        let threshold_shares: Vec<&[u8; 32]> =
+            shares.iter().take(threshold).map(|share| &**share).collect();
+        let threshold_slots = slots.get(..threshold).expect("enough slots");
         group.bench_function(BenchmarkId::new("open", n), |bencher| {
-            bencher.iter(|| Interpolation::at_zero(black_box(held)).map(|at| at.reconstruct(&few)));
+            bencher.iter(|| {
+                Interpolation::at_zero(black_box(threshold_slots))
+                    .map(|at| at.reconstruct(&threshold_shares))
+            });
         });
     }
     group.finish();

@@ -1,9 +1,10 @@
-//! Hybrid key agreement of a pair of nodes: X25519 (RFC 7748) and ML-KEM-768
-//! (FIPS 203), put together by HKDF so that the root is secret while either
-//! holds. Both nodes encapsulate to each other, so that each can confirm, within
-//! one flight, that it holds the secrets of its direction. Key pairs and
-//! encapsulations are drawn by the cryptographic library from the operating
-//! system. This module is independent of the messages and the ratchet.
+//! Hybrid key agreement between two nodes. HKDF combines X25519 (RFC 7748) and ML-KEM-768 (FIPS 203), so the root key
+//! stays secret as long as either scheme is secure. Each node encapsulates to the other, and can therefore prove in the
+//! same message that it holds the secrets of its direction. The cryptographic library draws the randomness for key
+//! pairs and encapsulations from the operating system. This module is independent of the messages and the ratchet.
+//!
+//! Below, `ct_ij` and `ss_ij` are the ciphertext and shared secret of the encapsulation from node i to node j, and
+//! `x_ij` is their X25519 shared secret.
 //!
 //! ```text
 //! confirmation i->j = KDF(salt = H(transcript, i, j, ct_ij), ss_ij || x_ij)
@@ -18,7 +19,7 @@ use crate::digest::{Digest, hash};
 use crate::fault::Fault;
 use crate::ids::NodeIndex;
 use crate::keys::extract_and_expand;
-use crate::messages::{KEM_CIPHERTEXT, KEM_KEY, PublicKeys};
+use crate::messages::{KEM_CIPHERTEXT, KEM_KEY_BYTES, PublicKeys};
 use crate::secret::{ChainKey, KemSecret, SharedPoint};
 
 /// A node's private keys for one epoch. The library wipes them on drop.
@@ -60,8 +61,8 @@ impl EpochKeys {
         .map_err(|()| "its X25519 key is of small order")
     }
 
-    /// Opens a peer's encapsulation. A ciphertext of the right length never
-    /// fails; a wrong one gives a secret that the confirmation exposes.
+    /// Decapsulates a peer's ciphertext. An altered ciphertext causes no error: it yields a different secret, which key
+    /// confirmation detects.
     pub(crate) fn decapsulate(
         &self,
         ciphertext: &[u8; KEM_CIPHERTEXT],
@@ -73,11 +74,11 @@ impl EpochKeys {
     }
 }
 
-/// Whether a peer's keys can be used at all: the ML-KEM-768 key passes the check of
-/// FIPS 203, section 7.2, and the X25519 key is not of small order (RFC 7748,
-/// section 6.1). A throwaway key shows the latter.
+/// Validates a peer's public keys. The ML-KEM-768 key must pass the check of FIPS 203, section 7.2. The X25519 key must
+/// not have small order (RFC 7748, section 6.1), which is tested by an agreement with a throwaway key.
 pub(crate) fn check_keys(keys: &PublicKeys) -> Result<(), &'static str> {
-    let throwaway = PrivateKey::generate(&X25519).map_err(|_| "its X25519 key cannot be tried")?;
+    let throwaway =
+        PrivateKey::generate(&X25519).map_err(|_| "its X25519 key cannot be validated")?;
     agree(&throwaway, UnparsedPublicKey::new(&X25519, &keys.x25519), (), |secret| {
         if secret.iter().fold(0, |all, byte| all | byte) == 0 { Err(()) } else { Ok(()) }
     })
@@ -90,7 +91,7 @@ pub(crate) fn check_keys(keys: &PublicKeys) -> Result<(), &'static str> {
 /// # Errors
 /// `None` if the key fails the check of FIPS 203, section 7.2.
 pub(crate) fn encapsulate(
-    kem_key: &[u8; KEM_KEY],
+    kem_key: &[u8; KEM_KEY_BYTES],
 ) -> Option<(Box<[u8; KEM_CIPHERTEXT]>, KemSecret)> {
     let key = EncapsulationKey::new(&ML_KEM_768, kem_key).ok()?;
     let (ciphertext, secret) = key.encapsulate().ok()?;
@@ -98,7 +99,8 @@ pub(crate) fn encapsulate(
     Some((ciphertext, kem_secret(secret.as_ref()).ok()?))
 }
 
-/// Proof to `to` that `from` holds the secrets of this direction.
+/// Computes the key confirmation tag, which proves to `to` that `from` holds their X25519 secret and the secret of its
+/// own encapsulation.
 pub(crate) fn confirmation(
     transcript: &Digest,
     from: NodeIndex,
@@ -199,7 +201,7 @@ mod tests {
         let at_a = chain(direction(i, &*ct_ij, &ss_ij), direction(j, &*ct_ji, &ss_ji_a), &x_a);
         let at_b = chain(direction(j, &*ct_ji, &ss_ji), direction(i, &*ct_ij, &ss_ij_b), &x_b);
         assert_eq!(at_a, at_b);
-        // Either secret alone changes the chain.
+        // Changing only an ML-KEM secret, or only the X25519 secret, changes the chain key.
         let (_, wrong) = encapsulate(&a_public.kem_key).unwrap();
         assert_ne!(at_a, chain(direction(i, &*ct_ij, &ss_ij), direction(j, &*ct_ji, &wrong), &x_a));
         let (c, _) = EpochKeys::generate().unwrap();

@@ -24,11 +24,11 @@ impl Limits {
     /// full chunk of lanes or a list with one entry of key material per member.
     #[must_use]
     pub fn for_members(members: u16) -> Self {
-        const ENVELOPE: usize = 4096;
-        const KEY_MATERIAL: usize = 1536;
+        const FRAME_OVERHEAD_BYTES: usize = 4096;
+        const KEY_BYTES_PER_MEMBER: usize = 1536;
         let members = members.min(MAX_ROSTER);
-        let lists = usize::from(members) * KEY_MATERIAL;
-        Self { members, max_frame: lists.max(CHUNK_LANES * 4) + ENVELOPE }
+        let lists = usize::from(members) * KEY_BYTES_PER_MEMBER;
+        Self { members, max_frame: lists.max(CHUNK_LANES * 4) + FRAME_OVERHEAD_BYTES }
     }
 }
 
@@ -59,7 +59,7 @@ pub enum DecodeError {
         /// Version of this program.
         expected: u16,
     },
-    /// No message of this direction has this type number.
+    /// The type number is not defined for this sender (node or aggregator).
     #[error("unknown message type {0}")]
     UnknownKind(u8),
     /// A field breaks a rule of the format.
@@ -106,7 +106,7 @@ impl Writer {
         self.u16(u16::try_from(count).unwrap_or(u16::MAX));
     }
 
-    /// The packed lanes of a chunk.
+    /// Writes a length-prefixed byte string, such as the bit-packed elements (lanes) of a vector chunk.
     pub(crate) fn chunk(&mut self, data: &[u8]) {
         self.length(data.len());
         self.raw(data);
@@ -170,7 +170,9 @@ impl<'a> Reader<'a> {
     ) -> Result<Vec<T>, DecodeError> {
         let count = self.u16()?;
         if count > limit {
-            return Err(DecodeError::Malformed("a list has more entries than the roster members"));
+            return Err(DecodeError::Malformed(
+                "a list has more entries than the roster has members",
+            ));
         }
         let count = usize::from(count);
         if count.saturating_mul(min_element_bytes) > self.rest.len() {

@@ -17,13 +17,14 @@ pub struct RoundView {
     pub attempt: u16,
     /// Which operation of the job the vector belongs to (training, evaluation).
     pub operation: u8,
-    /// Lanes of the vector.
+    /// Number of lanes (elements) in the vector.
     pub vector_len: u32,
-    /// Bits of a lane: the sum is modulo 2 to the power of it.
+    /// Lane width `b` in bits. The sum is modulo `2^b`.
     pub lane_bits: LaneBits,
-    /// Hash of the state (model, optimiser, clip, round) the round starts from.
+    /// Hash of the state at the start of the round: model, optimiser, clip norm and round number.
     pub state_hash: Digest,
-    /// Hash of clip, scale, noise, ring, thresholds and graph.
+    /// Hash of the round's parameters: clip norm, quantisation scale, noise, modulus, thresholds and communication
+    /// graph.
     pub params_hash: Digest,
     /// Digest of the previous result certificate, or zero before the first.
     pub previous: Digest,
@@ -59,7 +60,7 @@ impl RoundView {
 }
 
 /// Returns the context of the epoch setup messages. It covers the epoch number, the restart count and the nodes that
-/// were excluded for not revealing their coin.
+/// were excluded for not revealing their coin (their random contribution to the communication graph).
 pub(crate) fn epoch_context(
     roster: &Roster,
     epoch: u32,

@@ -1,5 +1,8 @@
-//! Secret sharing of a node's self seed and escrow seed: the Shamir shares, their hashes, and the sealed parcel for
-//! each holder.
+//! Shamir sharing of a node's two seeds. The *self seed* generates the node's self mask, and the *escrow seed* decrypts
+//! its pairwise mask secrets if it drops out.
+//!
+//! The *dealer* owns the seeds. It publishes the hash of each share, and seals (encrypts) a pair of shares for each
+//! *holder*. A holder's *slot* is the x-coordinate of its shares.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, RandomizedNonceKey, UnboundKey};
 use aws_lc_rs::error::Unspecified;
@@ -18,7 +21,7 @@ use crate::shamir;
 /// Bytes of the nonce in front of a sealed pair.
 const NONCE_BYTES: usize = 12;
 
-/// The two shares one holder has of one dealer.
+/// One holder's shares of a dealer's two seeds.
 pub(crate) struct SharePair {
     pub(crate) self_share: SelfShare,
     pub(crate) escrow_share: EscrowShare,
@@ -30,7 +33,7 @@ impl SharePair {
         self_share_hash(ctx, from, to, self.self_share.expose())
     }
 
-    /// Hash of the share of the escrow key, as its dealer publishes it.
+    /// Hash of the share of the escrow seed, as its dealer publishes it.
     pub(crate) fn escrow_hash(&self, ctx: &Digest, from: NodeIndex, to: NodeIndex) -> Digest {
         escrow_share_hash(ctx, from, to, self.escrow_share.expose())
     }
@@ -66,25 +69,25 @@ impl SharePair {
         second.copy_from_slice(self.escrow_share.expose());
         let sealed = match rng {
             Some(rng) => {
-                let mut drawn = [0u8; NONCE_BYTES];
-                rng.fill_bytes(&mut drawn);
-                nonce.copy_from_slice(&drawn);
-                let nonce = Nonce::assume_unique_for_key(drawn);
+                let mut random_nonce = [0u8; NONCE_BYTES];
+                rng.fill_bytes(&mut random_nonce);
+                nonce.copy_from_slice(&random_nonce);
+                let nonce = Nonce::assume_unique_for_key(random_nonce);
                 UnboundKey::new(&AES_256_GCM, key.expose()).and_then(|key| {
                     LessSafeKey::new(key).seal_in_place_separate_tag(nonce, aad, body)
                 })
             }
             None => aead(key).and_then(|key| {
-                let (drawn, tag) = key.seal_in_place_separate_tag(aad, body)?;
-                nonce.copy_from_slice(drawn.as_ref());
+                let (random_nonce, tag) = key.seal_in_place_separate_tag(aad, body)?;
+                nonce.copy_from_slice(random_nonce.as_ref());
                 Ok(tag)
             }),
         };
-        let Ok(found) = sealed else {
+        let Ok(auth_tag) = sealed else {
             out.zeroize();
             return Err(Fault::Crypto { what: "sealing shares" });
         };
-        tag.copy_from_slice(found.as_ref());
+        tag.copy_from_slice(auth_tag.as_ref());
         Ok(out)
     }
 
@@ -106,8 +109,8 @@ impl SharePair {
         };
         let Some((first, rest)) = plain.split_first_chunk::<32>() else { return Ok(None) };
         let Some((second, [])) = rest.split_first_chunk::<32>() else { return Ok(None) };
-        let (of_self, of_escrow) = (SelfShare::copied(first), EscrowShare::copied(second));
-        Ok(Some(Self { self_share: of_self, escrow_share: of_escrow }))
+        let (self_bytes, escrow_bytes) = (SelfShare::copied(first), EscrowShare::copied(second));
+        Ok(Some(Self { self_share: self_bytes, escrow_share: escrow_bytes }))
     }
 }
 
@@ -121,14 +124,16 @@ pub(crate) fn deal(
     rng: &mut dyn RngCore,
 ) -> Result<Vec<(NodeIndex, SharePair)>, Fault> {
     let slots: Vec<u8> = holders.iter().map(|(_, slot)| *slot).collect();
-    let refused = |error: shamir::ShamirError| Fault::misuse(error.to_string());
+    let to_fault = |error: shamir::ShamirError| Fault::misuse(error.to_string());
     let threshold = usize::from(threshold);
-    let of_self = shamir::deal(self_seed.expose(), threshold, &slots, rng).map_err(refused)?;
-    let of_escrow = shamir::deal(escrow_seed.expose(), threshold, &slots, rng).map_err(refused)?;
-    let pairs = of_self.iter().zip(&of_escrow).map(|(of_self, of_escrow)| SharePair {
-        self_share: SelfShare::copied(of_self),
-        escrow_share: EscrowShare::copied(of_escrow),
-    });
+    let self_shares = shamir::deal(self_seed.expose(), threshold, &slots, rng).map_err(to_fault)?;
+    let escrow_shares =
+        shamir::deal(escrow_seed.expose(), threshold, &slots, rng).map_err(to_fault)?;
+    let pairs =
+        self_shares.iter().zip(&escrow_shares).map(|(self_shares, escrow_shares)| SharePair {
+            self_share: SelfShare::copied(self_shares),
+            escrow_share: EscrowShare::copied(escrow_shares),
+        });
     Ok(holders.iter().map(|(holder, _)| *holder).zip(pairs).collect())
 }
 
@@ -149,7 +154,7 @@ pub(crate) fn self_share_hash(
     hash("self share", &[&ctx.0, &from.to_bytes(), &to.to_bytes(), share])
 }
 
-/// Hash by which a share of an escrow key is recognised when it is revealed.
+/// Hash by which a share of an escrow seed is recognised when it is revealed.
 pub(crate) fn escrow_share_hash(
     ctx: &Digest,
     from: NodeIndex,

@@ -43,7 +43,7 @@ impl fmt::Debug for Digest {
 
 /// The error for a string that is not exactly 64 hexadecimal digits.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("expected 64 hexadecimal digits, found a text of {length} characters that is not that")]
+#[error("expected 64 hexadecimal digits, found an invalid string of {length} characters")]
 pub struct HexError {
     /// Length of the refused text in bytes.
     pub length: usize,
@@ -83,12 +83,12 @@ impl Hasher {
 
     /// Appends a part.
     pub fn part(&mut self, part: &[u8]) {
-        self.long_part(part.len(), |take| take(part));
+        self.streamed_part(part.len(), |take| take(part));
     }
 
     /// Appends a part that `pieces` supplies incrementally. The pieces must total exactly `length` bytes, or the length
     /// prefix is wrong and the encoding invalid.
-    pub fn long_part<R>(
+    pub fn streamed_part<R>(
         &mut self,
         length: usize,
         pieces: impl FnOnce(&mut dyn FnMut(&[u8])) -> R,
@@ -128,8 +128,8 @@ mod tests {
             flat.extend_from_slice(&(part.len() as u64).to_le_bytes());
             flat.extend_from_slice(part);
         }
-        let whole = aws_lc_rs::digest::digest(&SHA256, &flat);
-        assert_eq!(hash("label", &[b"x", b"yz"]).0.as_slice(), whole.as_ref());
+        let expected = aws_lc_rs::digest::digest(&SHA256, &flat);
+        assert_eq!(hash("label", &[b"x", b"yz"]).0.as_slice(), expected.as_ref());
     }
 
     #[test]

@@ -1,5 +1,9 @@
 //! Proofs of protocol violations, which a third party can verify with only the roster. A proof consists of signed
 //! messages that contradict each other or a commitment.
+//!
+//! A *dealer* splits its self seed and escrow seed into Shamir shares. Its commit message has one *parcel* of encrypted
+//! shares for each *holder*, which the aggregator forwards in a *relay*. An *edge* is the secret behind two peers'
+//! pairwise mask. See "Notation" in `PROTOCOL.md`.
 
 use crate::codec::{DecodeError, Limits, Reader, Writer};
 use crate::dealing::{escrow_share_hash, self_share_hash};
@@ -31,7 +35,7 @@ pub enum Evidence {
     BadShare {
         /// The holder's `Ready`.
         ready: Vec<u8>,
-        /// The `ShareRelay` that it names.
+        /// The `ShareRelay` that the `Ready` identifies.
         relay: Vec<u8>,
         /// The holder's `UnmaskShares`.
         shares: Vec<u8>,
@@ -45,7 +49,7 @@ pub enum Evidence {
     },
     /// Shares that all match the dealer's hashes reconstruct a value that contradicts the dealer's commitment.
     BadDealing {
-        /// The dealer's `RoundCommit`, which lists each holder's slot.
+        /// The dealer's `RoundCommit`, which lists each holder's slot (Shamir x-coordinate).
         commit: Vec<u8>,
         /// `UnmaskShares` of `shamir_t` holders.
         shares: Vec<Vec<u8>>,
@@ -62,11 +66,11 @@ pub enum Evidence {
 /// The reason why evidence fails verification.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EvidenceError {
-    /// A frame in it cannot be read.
+    /// A frame of the evidence cannot be decoded.
     #[error("a message in the evidence cannot be read: {0}")]
     Unreadable(#[from] DecodeError),
     /// The frames decode but prove no violation.
-    #[error("it proves nothing: {0}")]
+    #[error("the evidence is inconclusive: {0}")]
     Inconclusive(&'static str),
 }
 
@@ -133,20 +137,20 @@ impl Evidence {
         let missing = DecodeError::Malformed("evidence lacks a message");
         let first = frames.next().ok_or(missing.clone())?;
         let rest: Vec<Vec<u8>> = frames.collect();
-        let one = |rest: Vec<Vec<u8>>| match <[Vec<u8>; 1]>::try_from(rest) {
+        let single_frame = |rest: Vec<Vec<u8>>| match <[Vec<u8>; 1]>::try_from(rest) {
             Ok([frame]) => Ok(frame),
             Err(_) => Err(missing.clone()),
         };
         Ok(match kind {
-            1 => Self::Equivocation { first, second: one(rest)? },
+            1 => Self::Equivocation { first, second: single_frame(rest)? },
             2 => {
                 let [relay, shares] =
                     <[Vec<u8>; 2]>::try_from(rest).map_err(|_| missing.clone())?;
                 Self::BadShare { ready: first, relay, shares }
             }
             3 => Self::BadDealing { commit: first, shares: rest },
-            4 => Self::AlteredRelay { commit: first, relay: one(rest)? },
-            5 => Self::BadOwnShare { commit: first, shares: one(rest)? },
+            4 => Self::AlteredRelay { commit: first, relay: single_frame(rest)? },
+            5 => Self::BadOwnShare { commit: first, shares: single_frame(rest)? },
             _ => return Err(DecodeError::Malformed("unknown kind of evidence")),
         })
     }
@@ -178,7 +182,7 @@ fn verify_equivocation(
                 key.verify(&a.0.0, &a.1).is_ok() && key.verify(&b.0.0, &b.1).is_ok()
             });
         let (_, node) =
-            signer.ok_or(EvidenceError::Inconclusive("no one member signed both messages"))?;
+            signer.ok_or(EvidenceError::Inconclusive("no single member signed both messages"))?;
         let violation = format!("signed two different {} messages in one context", one.kind());
         return Ok((Party::Node(NodeIndex(node)), violation));
     }
@@ -220,7 +224,7 @@ fn verify_bad_share(
     shares: &[u8],
 ) -> Result<(Party, String), EvidenceError> {
     let NodeMessage::Ready(ready) = NodeMessage::decode(ready, limits)? else {
-        return Err(EvidenceError::Inconclusive("the first message is not a ready"));
+        return Err(EvidenceError::Inconclusive("the first message is not a Ready message"));
     };
     let ServerMessage::ShareRelay(relay) = ServerMessage::decode(relay, limits)? else {
         return Err(EvidenceError::Inconclusive("the second message is not a relay"));
@@ -239,7 +243,8 @@ fn verify_bad_share(
             escrow_share_hash(ctx, dealer, holder, share) != parcel.escrow_share_hash
         });
         if wrong_self || wrong_escrow {
-            let violation = format!("revealed another share of node {dealer} than it had accepted");
+            let violation =
+                format!("revealed a share of node {dealer} that differs from the one it accepted");
             return Ok((Party::Node(holder), violation));
         }
     }
@@ -257,20 +262,20 @@ fn verify_bad_own_share(
     if node != holder || commit.context != shares.context {
         return Err(EvidenceError::Inconclusive("the messages are not of one node in one context"));
     }
-    let [of_self, of_escrow] = commit
+    let [committed_self_hash, committed_escrow_hash] = commit
         .own_share_hashes
         .ok_or(EvidenceError::Inconclusive("the node kept no share of its own"))?;
     let ctx = &commit.context;
     let wrong_self = shares
         .self_share(node)
-        .is_some_and(|share| self_share_hash(ctx, node, node, share) != of_self);
+        .is_some_and(|share| self_share_hash(ctx, node, node, share) != committed_self_hash);
     let wrong_escrow = shares
         .escrow_share(node)
-        .is_some_and(|share| escrow_share_hash(ctx, node, node, share) != of_escrow);
+        .is_some_and(|share| escrow_share_hash(ctx, node, node, share) != committed_escrow_hash);
     if wrong_self || wrong_escrow {
         return Ok((
             Party::Node(node),
-            "revealed another share of its own seed than it kept".into(),
+            "revealed a share of its own seed that contradicts its commit".into(),
         ));
     }
     Err(NO_VIOLATION)
@@ -284,7 +289,7 @@ fn verify_bad_dealing(
 ) -> Result<(Party, String), EvidenceError> {
     let (dealer, commit) = signed_commit(roster, limits, commit)?;
     let ctx = &commit.context;
-    let (mut slots, mut of_self, mut of_escrow) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut slots, mut self_shares, mut escrow_shares) = (Vec::new(), Vec::new(), Vec::new());
     for frame in shares {
         let (holder, shares) = signed_shares(roster, limits, frame)?;
         let published =
@@ -300,40 +305,40 @@ fn verify_bad_dealing(
         };
         if let Some(share) = shares.self_share(dealer) {
             check_hash(self_share_hash(ctx, dealer, holder, share), self_hash)?;
-            of_self.push(*share);
+            self_shares.push(*share);
         }
         if let Some(share) = shares.escrow_share(dealer) {
             check_hash(escrow_share_hash(ctx, dealer, holder, share), escrow_hash)?;
-            of_escrow.push(*share);
+            escrow_shares.push(*share);
         }
     }
     if slots.len() < usize::from(roster.thresholds.shamir_t) {
-        return Err(EvidenceError::Inconclusive("too few holders to open the seed"));
+        return Err(EvidenceError::Inconclusive("too few holders to reconstruct the seed"));
     }
-    let no_seed = |_| EvidenceError::Inconclusive("the shares open no seed");
-    let interpolation = Interpolation::at_zero(&slots).map_err(no_seed)?;
-    let open = |shares: &[[u8; 32]]| {
+    let interpolation_error = |_| EvidenceError::Inconclusive("the shares cannot be interpolated");
+    let interpolation = Interpolation::at_zero(&slots).map_err(interpolation_error)?;
+    let reconstruct = |shares: &[[u8; 32]]| {
         let shares: Vec<&[u8; 32]> = shares.iter().collect();
-        interpolation.reconstruct(&shares).map_err(no_seed)
+        interpolation.reconstruct(&shares).map_err(interpolation_error)
     };
     let blame = |violation: &str| Ok((Party::Node(dealer), violation.to_owned()));
-    if of_self.len() == slots.len() {
-        let seed = open(&of_self)?;
+    if self_shares.len() == slots.len() {
+        let seed = reconstruct(&self_shares)?;
         let seed = SelfSeed::copied(&seed);
         if seed.commitment(ctx, dealer) != commit.self_commitment {
-            return blame("shared another self seed than the one it committed to");
+            return blame("shared a self seed that contradicts its commitment");
         }
     }
-    if of_escrow.len() == slots.len() {
-        let seed = open(&of_escrow)?;
+    if escrow_shares.len() == slots.len() {
+        let seed = reconstruct(&escrow_shares)?;
         let seed = EscrowSeed::copied(&seed);
         if seed.commitment(ctx, dealer) != commit.escrow_commitment {
-            return blame("shared another escrow key than the one it committed to");
+            return blame("shared an escrow seed that contradicts its commitment");
         }
         for entry in &commit.entries {
             let edge = seed.open(ctx, entry.parcel.to, &entry.sealed_edge);
             if edge.is_ok_and(|edge| edge.tag(ctx) != entry.parcel.edge_tag) {
-                return blame("escrowed another edge than the one whose tag it published");
+                return blame("escrowed a pairwise mask secret that contradicts its published tag");
             }
         }
     }

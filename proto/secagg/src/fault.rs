@@ -3,8 +3,8 @@
 use crate::identity::IdentityError;
 use crate::ids::{NodeIndex, Party};
 
-/// A refusal, with typed blame. Texts carry indices and public numbers only,
-/// never anything derived from a vector or a key.
+/// A protocol error, with the party that is to blame. Messages contain only node indices and public numbers, never
+/// anything derived from a vector or a key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// A party broke the protocol.
@@ -19,7 +19,7 @@ pub enum Fault {
     /// fault. Their signed messages can settle this (see [`crate::Evidence`]).
     #[error("node {node} or the aggregator broke the protocol: {what}")]
     Disputed {
-        /// The node.
+        /// The node that sent the relayed message.
         node: NodeIndex,
         /// Description of the defect.
         what: String,

@@ -70,7 +70,7 @@ impl Identity {
     /// # Errors
     /// [`IdentityError::Library`] if the system gives no randomness.
     pub fn generate() -> Result<Self, IdentityError> {
-        Self::wrap(Ed25519KeyPair::generate().map_err(|_| IdentityError::Library)?)
+        Self::from_key_pair(Ed25519KeyPair::generate().map_err(|_| IdentityError::Library)?)
     }
 
     /// The identity of a 32-byte RFC 8032 seed, for keys that are derived or
@@ -80,7 +80,7 @@ impl Identity {
     /// [`IdentityError::Library`] if the library refuses the seed.
     pub fn from_seed(seed: &[u8; 32]) -> Result<Self, IdentityError> {
         let pair = Ed25519KeyPair::from_seed_unchecked(seed).map_err(|_| IdentityError::Library)?;
-        Self::wrap(pair)
+        Self::from_key_pair(pair)
     }
 
     /// Reads an identity from PKCS#8, version 1 or 2.
@@ -90,10 +90,10 @@ impl Identity {
     pub fn from_pkcs8(document: &[u8]) -> Result<Self, IdentityError> {
         let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(document)
             .map_err(|_| IdentityError::Pkcs8)?;
-        Self::wrap(pair)
+        Self::from_key_pair(pair)
     }
 
-    /// The identity as PKCS#8 version 2, to be stored with care.
+    /// Encodes the private key as unencrypted PKCS#8 version 2. The caller must keep it secret.
     #[must_use]
     pub fn to_pkcs8(&self) -> Zeroizing<Vec<u8>> {
         match self.pair.to_pkcs8() {
@@ -104,7 +104,7 @@ impl Identity {
         }
     }
 
-    /// The public half.
+    /// Returns the public key.
     #[must_use]
     pub fn verifying_key(&self) -> VerifyingKey {
         self.public
@@ -118,7 +118,7 @@ impl Identity {
         out
     }
 
-    fn wrap(pair: Ed25519KeyPair) -> Result<Self, IdentityError> {
+    fn from_key_pair(pair: Ed25519KeyPair) -> Result<Self, IdentityError> {
         let bytes = pair.public_key().as_ref().try_into().map_err(|_| IdentityError::Library)?;
         Ok(Self { pair, public: VerifyingKey(bytes) })
     }
@@ -137,7 +137,7 @@ pub enum IdentityError {
     #[error("the signature does not verify")]
     BadSignature,
     /// The document is not an Ed25519 key.
-    #[error("the document is no Ed25519 private key in PKCS#8; restore it or enrol again")]
+    #[error("the document is not an Ed25519 private key in PKCS#8; restore it or enrol again")]
     Pkcs8,
     /// The cryptographic library failed.
     #[error("the cryptographic library failed to make a key; check the system's randomness source")]
@@ -171,9 +171,9 @@ mod tests {
     #[test]
     fn pkcs8_round_trips_and_refuses() {
         let identity = Identity::generate().unwrap();
-        let again = Identity::from_pkcs8(&identity.to_pkcs8()).unwrap();
-        assert_eq!(again.verifying_key(), identity.verifying_key());
-        assert_eq!(again.sign(b"m"), identity.sign(b"m"));
+        let restored = Identity::from_pkcs8(&identity.to_pkcs8()).unwrap();
+        assert_eq!(restored.verifying_key(), identity.verifying_key());
+        assert_eq!(restored.sign(b"m"), identity.sign(b"m"));
         assert_eq!(Identity::from_pkcs8(b"nonsense").err(), Some(IdentityError::Pkcs8));
     }
 

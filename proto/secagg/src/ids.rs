@@ -74,8 +74,8 @@ impl NodeSet {
         set
     }
 
-    /// Adds a node. True if it was not there before; false, with no change,
-    /// if it was, or if the index lies outside the roster.
+    /// Adds a node. Returns `false`, leaving the set unchanged, if the node is already present or its index is outside
+    /// the roster.
     pub fn insert(&mut self, node: NodeIndex) -> bool {
         if node.0 >= self.roster {
             return false;
@@ -158,9 +158,9 @@ impl NodeSet {
     }
 
     /// Combines the bitmaps byte by byte. A shorter `other` is padded with zeros.
-    fn combined(&self, other: &Self, with: impl Fn(u8, u8) -> u8) -> Self {
+    fn combined(&self, other: &Self, operator: impl Fn(u8, u8) -> u8) -> Self {
         let others = other.bits.iter().copied().chain(std::iter::repeat(0));
-        let bits = self.bits.iter().zip(others).map(|(a, b)| with(*a, b)).collect();
+        let bits = self.bits.iter().zip(others).map(|(a, b)| operator(*a, b)).collect();
         Self { roster: self.roster, bits }
     }
 
@@ -181,7 +181,7 @@ impl NodeSet {
     pub(crate) fn read(reader: &mut Reader<'_>, roster: u16) -> Result<Self, DecodeError> {
         let size = reader.u16()?;
         if size != roster {
-            return Err(DecodeError::Malformed("a node set is over another roster size"));
+            return Err(DecodeError::Malformed("a node set has the wrong roster size"));
         }
         let bits = reader.raw(usize::from(roster).div_ceil(8))?.to_vec();
         let used = usize::from(roster) % 8;

@@ -1,6 +1,9 @@
-//! The key schedule: HKDF-SHA-256 (RFC 5869) with one label per key, and the
-//! hashes that commit to keys. Info strings and hash inputs are length-prefixed,
-//! so no two derivations can collide.
+//! The key schedule: HKDF-SHA-256 (RFC 5869) with one label per key, and the hashes that commit to keys. Info strings
+//! and hash inputs are length-prefixed, so no two derivations can collide.
+//!
+//! `chain[s]` is the ratchet key of nodes u and v at step s, and `ctx` is the attempt's context hash. An *edge* is the
+//! secret behind their pairwise mask. `b_u` seeds u's self mask. `z_u`, the escrow seed, encrypts u's edges so that the
+//! aggregator can recover them if u drops out.
 //!
 //! ```text
 //! chain[s+1] = Expand(chain[s], "ratchet")
@@ -75,7 +78,7 @@ impl EdgeKey {
         MaskKey::filled(|out| expand(self.expose(), "mask", &[], out))
     }
 
-    /// 16 bytes that commit to the edge; both ends publish the same.
+    /// Returns a 16-byte commitment to the edge. Both peers publish the same tag.
     pub(crate) fn tag(&self, ctx: &Digest) -> [u8; 16] {
         truncate(hash("edge tag", &[&ctx.0, self.expose()]).0)
     }
@@ -94,12 +97,12 @@ impl SelfSeed {
 }
 
 impl EscrowSeed {
-    /// `com_z`: commitment of `owner` to the escrow key.
+    /// `com_z`: commitment of `owner` to the escrow seed.
     pub(crate) fn commitment(&self, ctx: &Digest, owner: NodeIndex) -> Digest {
         hash("escrow seed", &[&ctx.0, &owner.to_bytes(), self.expose()])
     }
 
-    /// Seals the edge towards `peer`. The pad is used once: `ctx` never repeats.
+    /// Encrypts the edge shared with `peer` under a one-time pad. The pad is never reused, because `ctx` never repeats.
     pub(crate) fn seal(
         &self,
         ctx: &Digest,

@@ -1,4 +1,4 @@
-//! Vectors of lanes modulo `2^b`, and their packed encoding.
+//! Vectors of *lanes* (integers modulo `2^b`), and their packed encoding.
 //!
 //! In memory a lane is a machine word: 16 bits wide if `b <= 16`, else 32. On the wire it takes `b` bits. Since `2^b`
 //! divides the word's modulus, arithmetic may wrap: only the lowest `b` bits are significant, and packing keeps exactly
@@ -176,12 +176,12 @@ impl fmt::Debug for Lanes {
     }
 }
 
-/// Chunks of a vector of `length` lanes.
+/// Returns the number of chunks in a vector of `length` lanes.
 pub(crate) fn chunk_count(length: usize) -> usize {
     length.div_ceil(CHUNK_LANES)
 }
 
-/// The lanes of a chunk.
+/// Returns the lane indices of chunk `index` in a vector of `length` lanes.
 pub(crate) fn chunk_range(length: usize, index: usize) -> Range<usize> {
     let first = index.saturating_mul(CHUNK_LANES).min(length);
     first..(first + CHUNK_LANES).min(length)
@@ -189,9 +189,10 @@ pub(crate) fn chunk_range(length: usize, index: usize) -> Range<usize> {
 
 /// Returns whether `bytes` is a canonical encoding of `lanes` lanes.
 pub(crate) fn is_packed(bits: LaneBits, lanes: usize, bytes: &[u8]) -> bool {
-    let used = lanes * usize::from(bits.bits()) % 8;
+    let bits_in_last_byte = lanes * usize::from(bits.bits()) % 8;
     bytes.len() == bits.packed_bytes(lanes)
-        && (used == 0 || bytes.last().is_none_or(|last| last >> used == 0))
+        && (bits_in_last_byte == 0
+            || bytes.last().is_none_or(|last| last >> bits_in_last_byte == 0))
 }
 
 #[cfg(test)]
@@ -253,7 +254,7 @@ mod tests {
         assert_eq!(packed, [0b1101_0001, 0b1]);
         assert!(Lanes::unpack(bits, 3, &packed).is_some());
         assert!(Lanes::unpack(bits, 3, &packed[..1]).is_none());
-        assert!(Lanes::unpack(bits, 3, &[packed[0], 0b11]).is_none(), "a bit behind the last lane");
+        assert!(Lanes::unpack(bits, 3, &[packed[0], 0b11]).is_none(), "a padding bit is set");
         assert!(LaneBits::new(0).is_none() && LaneBits::new(33).is_none());
         assert_eq!(format!("{:?}", Lanes::from(vec![5u32])), "Lanes(1 of 32 bits, <redacted>)");
     }

@@ -1,8 +1,8 @@
 //! Secure aggregation as IO-free state machines.
 //!
-//! Nodes hold vectors of lanes modulo `2^b`. The aggregator learns the sum over the survivors of a round and nothing
-//! else, even if it and up to `C` nodes are malicious. `PROTOCOL.md` in this crate specifies the protocol and defines
-//! the notation.
+//! Nodes hold vectors of *lanes*, which are integers modulo `2^b`. The aggregator learns the sum over the survivors of
+//! a round and nothing else, even if it and up to `C` nodes are malicious. `PROTOCOL.md` in this crate specifies the
+//! protocol and defines the notation.
 //!
 //! ```text
 //! epoch   NodeEpochHello -> NodeEpochPeers -> NodeEpochKem -> NodeEpoch     ServerEpoch

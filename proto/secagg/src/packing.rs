@@ -1,5 +1,5 @@
-//! Packing of words to `b` bits per lane, and unpacking. The width is a const parameter of the inner loop, so shifts
-//! and masks are known at compile time. 32 lanes fill exactly `b` 32-bit words.
+//! Packing of words to `b` bits per lane (vector element), and unpacking. The width is a const parameter of the inner
+//! loop, so shifts and masks are known at compile time. 32 lanes fill exactly `b` 32-bit words.
 
 use std::iter::repeat;
 
@@ -22,7 +22,7 @@ impl Word for u16 {
         u32::from(self)
     }
 
-    #[expect(clippy::cast_possible_truncation, reason = "the ring divides 2^16")]
+    #[expect(clippy::cast_possible_truncation, reason = "the lane modulus divides 2^16")]
     fn plus(self, value: u32) -> Self {
         self.wrapping_add(value as u16)
     }
@@ -66,7 +66,7 @@ pub(crate) fn pack_with_prefix<W: Word>(head: &[u8], bits: LaneBits, words: &[W]
     out
 }
 
-/// Adds packed lanes to `words`, in order, as far as both go.
+/// Adds packed lanes to `words` element by element, stopping at the end of the shorter input.
 pub(crate) fn add<W: Word>(bits: LaneBits, bytes: &[u8], words: &mut [W]) {
     // Compiled once per instruction set, with identical results. This makes unpacking 1.5 times as fast. Packing is a
     // chain of shifts and would gain nothing.
@@ -82,35 +82,37 @@ pub(crate) fn add<W: Word>(bits: LaneBits, bytes: &[u8], words: &mut [W]) {
 /// Adds packed lanes to as many packed lanes, without unpacking either: 64 bits at a time, with the highest bit
 /// of every lane left out so that no carry crosses into the next (Hacker's Delight, 2nd edition, section 2-18).
 pub(crate) fn add_packed(bits: LaneBits, bytes: &[u8], sum: &mut [u8]) {
-    // 64 lanes are `bits` words: after these the places of the highest bits repeat.
+    // 64 lanes fill `bits` words, so the positions of the lanes' highest bits repeat with that period.
     let bits = usize::from(bits.bits());
-    let mut highest = vec![0u64; bits];
+    let mut high_bit_masks = vec![0u64; bits];
     for bit in (1..=64).map(|lanes| lanes * bits - 1) {
-        if let Some(word) = highest.get_mut(bit / 64) {
+        if let Some(word) = high_bit_masks.get_mut(bit / 64) {
             *word |= 1 << (bit % 64);
         }
     }
     let (blocks, rest) = bytes.split_at(bytes.len() - bytes.len() % (8 * bits));
     let Some((sums, rest_of_sum)) = sum.split_at_mut_checked(blocks.len()) else { return };
     for (block, sum) in blocks.chunks_exact(8 * bits).zip(sums.chunks_exact_mut(8 * bits)) {
-        add_block(&highest, block, sum);
+        add_block(&high_bit_masks, block, sum);
     }
     // The remainder is padded with zeros to a full block.
     let padded = |bytes: &[u8]| bytes.iter().copied().chain(repeat(0)).take(8 * bits).collect();
     let (last, mut last_sum): (Vec<u8>, Vec<u8>) = (padded(rest), padded(rest_of_sum));
-    add_block(&highest, &last, &mut last_sum);
+    add_block(&high_bit_masks, &last, &mut last_sum);
     rest_of_sum.iter_mut().zip(last_sum).for_each(|(byte, value)| *byte = value);
 }
 
 /// Adds a block of 64 lanes. A carry between two words stays within the lane that spans them.
 #[inline(always)]
-fn add_block(highest: &[u64], block: &[u8], sum: &mut [u8]) {
+fn add_block(high_bit_masks: &[u64], block: &[u8], sum: &mut [u8]) {
     let mut carry = false;
-    for ((word, sum), high) in block.as_chunks().0.iter().zip(sum.as_chunks_mut().0).zip(highest) {
+    for ((word, sum), high) in
+        block.as_chunks().0.iter().zip(sum.as_chunks_mut().0).zip(high_bit_masks)
+    {
         let (a, b) = (u64::from_le_bytes(*word), u64::from_le_bytes(*sum));
-        let (low, over) = (a & !high).overflowing_add(b & !high);
+        let (low, overflowed) = (a & !high).overflowing_add(b & !high);
         *sum = (low.wrapping_add(u64::from(carry)) ^ ((a ^ b) & high)).to_le_bytes();
-        carry = over;
+        carry = overflowed;
     }
 }
 
@@ -143,9 +145,9 @@ fn pack_group<const BITS: usize, W: Word>(group: &[W; GROUP_LANES], out: &mut [u
             let (at, shift) = ($position * BITS / 32, $position * BITS % 32);
             held |= (u64::from(group[$position].to_u32()) & mask::<BITS>()) << shift;
             if shift + BITS >= 32 {
-                #[expect(clippy::cast_possible_truncation, reason = "the rest is kept")]
+                #[expect(clippy::cast_possible_truncation, reason = "the high bits stay in the buffer")]
                 let low = held as u32;
-                // Below BITS, since 32 lanes are BITS words.
+                // The index is below `BITS`, because 32 lanes fill `BITS` words.
                 #[expect(clippy::indexing_slicing, reason = "at most 31 * BITS / 32")]
                 let target = &mut words[at];
                 *target = low.to_le_bytes();
@@ -159,17 +161,17 @@ fn pack_group<const BITS: usize, W: Word>(group: &[W; GROUP_LANES], out: &mut [u
 
 #[inline(always)]
 fn add_width<const BITS: usize, W: Word>(bytes: &[u8], words: &mut [W]) {
-    let whole = words.len() / GROUP_LANES;
-    let (bytes, last) = bytes.split_at(bytes.len().min(whole * BITS * 4));
-    let (targets, left) = words.as_chunks_mut::<GROUP_LANES>();
+    let full_groups = words.len() / GROUP_LANES;
+    let (bytes, last) = bytes.split_at(bytes.len().min(full_groups * BITS * 4));
+    let (targets, tail_words) = words.as_chunks_mut::<GROUP_LANES>();
     for (words, bytes) in targets.iter_mut().zip(bytes.chunks_exact(BITS * 4)) {
         for (word, value) in words.iter_mut().zip(unpack_group::<BITS>(bytes)) {
             *word = word.plus(value);
         }
     }
     // The remaining lanes form a partial group, which is padded with zeros.
-    if !left.is_empty() {
-        for (word, value) in left.iter_mut().zip(unpack_group::<BITS>(last)) {
+    if !tail_words.is_empty() {
+        for (word, value) in tail_words.iter_mut().zip(unpack_group::<BITS>(last)) {
             *word = word.plus(value);
         }
     }
@@ -179,11 +181,11 @@ fn add_width<const BITS: usize, W: Word>(bytes: &[u8], words: &mut [W]) {
 #[inline(always)]
 fn unpack_group<const BITS: usize>(bytes: &[u8]) -> [u32; GROUP_LANES] {
     let mut packed = [0u32; GROUP_LANES + 1];
-    let (whole, rest) = bytes.as_chunks::<4>();
-    for (word, bytes) in packed.iter_mut().zip(whole) {
+    let (full_words, rest) = bytes.as_chunks::<4>();
+    for (word, bytes) in packed.iter_mut().zip(full_words) {
         *word = u32::from_le_bytes(*bytes);
     }
-    if let (false, Some(word)) = (rest.is_empty(), packed.get_mut(whole.len())) {
+    if let (false, Some(word)) = (rest.is_empty(), packed.get_mut(full_words.len())) {
         let mut last = [0u8; 4];
         last.iter_mut().zip(rest).for_each(|(slot, byte)| *slot = *byte);
         *word = u32::from_le_bytes(last);
@@ -192,9 +194,9 @@ fn unpack_group<const BITS: usize>(bytes: &[u8]) -> [u32; GROUP_LANES] {
     for (position, lane) in lanes.iter_mut().enumerate() {
         let (at, shift) = (position * BITS / 32, position * BITS % 32);
         #[expect(clippy::indexing_slicing, reason = "at most 31 * 32 / 32 + 1 = 32")]
-        let both = u64::from(packed[at]) | u64::from(packed[at + 1]) << 32;
+        let word_pair = u64::from(packed[at]) | u64::from(packed[at + 1]) << 32;
         #[expect(clippy::cast_possible_truncation, reason = "masked to at most 32 bits")]
-        let value = ((both >> shift) & mask::<BITS>()) as u32;
+        let value = ((word_pair >> shift) & mask::<BITS>()) as u32;
         *lane = value;
     }
     lanes

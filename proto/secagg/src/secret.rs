@@ -18,13 +18,13 @@ macro_rules! secret32 {
                 Ok(secret)
             }
 
-            /// A copy of bytes that are secret from now on.
+            /// Copies `bytes` into a new secret.
             #[must_use]
             pub fn copied(bytes: &[u8; 32]) -> Self {
                 Self(Box::new(*bytes))
             }
 
-            /// Uniformly random.
+            /// Generates a uniformly random secret.
             pub(crate) fn random(rng: &mut dyn rand_core::RngCore) -> Self {
                 let mut secret = Self(Box::new([0; 32]));
                 rng.fill_bytes(secret.0.as_mut());
@@ -52,13 +52,13 @@ macro_rules! secret32 {
 }
 
 secret32! {
-    /// One link of the forward ratchet of a pair of nodes.
+    /// The key of one step of a node pair's forward-secure ratchet.
     ChainKey;
     /// Raw X25519 agreement of a pair.
     SharedPoint;
     /// Shared secret of one ML-KEM encapsulation.
     KemSecret;
-    /// Mask edge of a pair under one context.
+    /// The secret (*edge*) from which two peers derive their pairwise mask for one attempt.
     EdgeKey;
     /// Single-use key that seals the shares one node deals to another.
     ShareKey;
@@ -66,11 +66,12 @@ secret32! {
     AckKey;
     /// `b_u`, seed of a node's self mask under one context.
     SelfSeed;
-    /// `z_u`, key under which a node escrows its edges under one context.
+    /// `z_u`, the seed that encrypts a node's edges for one attempt. The aggregator reconstructs it if the node drops
+    /// out.
     EscrowSeed;
     /// A share of a node's self seed.
     SelfShare;
-    /// A share of a node's escrow key.
+    /// A share of a node's escrow seed.
     EscrowShare;
     /// Key of one mask stream.
     MaskKey;

@@ -1,9 +1,10 @@
 //! Shamir's secret sharing (1979) over GF(2^8), 32 bytes in parallel.
 //!
-//! The field is that of AES (`x^8 + x^4 + x^3 + x + 1`). Share slots and Lagrange coefficients are public. Secrets,
-//! polynomial coefficients and shares are only added, or multiplied by a public scalar, on packed words without lookup
-//! tables. No branch or memory address therefore depends on a secret. Every non-constant coefficient is uniform over
-//! the whole field, **zero included**: excluding zero would let `t - 1` shares leak information.
+//! The field is that of AES (`x^8 + x^4 + x^3 + x + 1`). Slots (the shares' x-coordinates) and Lagrange coefficients
+//! are public. Secrets, polynomial coefficients and shares are only added, or multiplied by a public scalar, on packed
+//! words without lookup tables. No branch or memory address therefore depends on a secret. Every non-constant
+//! coefficient is uniform over the whole field, **zero included**: excluding zero would let `t - 1` shares leak
+//! information.
 
 use rand_core::RngCore;
 use zeroize::{Zeroize, Zeroizing};
@@ -12,7 +13,7 @@ use zeroize::{Zeroize, Zeroizing};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ShamirError {
     /// The threshold is zero or above the number of slots.
-    #[error("the threshold {threshold} does not fit {slots} slots")]
+    #[error("the threshold {threshold} is not between 1 and the number of slots, {slots}")]
     Threshold {
         /// Shares needed.
         threshold: usize,
@@ -20,12 +21,12 @@ pub enum ShamirError {
         slots: usize,
     },
     /// Slot zero, which would be the secret itself, or a slot named twice.
-    #[error("slot {slot} is zero or named twice")]
+    #[error("slot {slot} is zero or duplicated")]
     Slot {
         /// The refused slot.
         slot: u8,
     },
-    /// As many shares as slots are needed.
+    /// The number of shares differs from the number of slots.
     #[error("{found} shares were given for {expected} slots")]
     ShareCount {
         /// Slots of the interpolation.
@@ -213,7 +214,7 @@ mod tests {
     use super::{Interpolation, Packed, ShamirError, deal, gf_multiply, inverse};
 
     /// Schoolbook multiplication modulo x^8+x^4+x^3+x+1, written another way.
-    fn naive_times(a: u8, b: u8) -> u8 {
+    fn naive_multiply(a: u8, b: u8) -> u8 {
         let mut wide = 0u16;
         for bit in 0..8 {
             if b & (1 << bit) != 0 {
@@ -247,14 +248,14 @@ mod tests {
     fn field_matches_schoolbook() {
         for a in 0..=255u8 {
             for b in 0..=255u8 {
-                assert_eq!(gf_multiply(a, b), naive_times(a, b));
+                assert_eq!(gf_multiply(a, b), naive_multiply(a, b));
             }
             if a != 0 {
                 assert_eq!(gf_multiply(a, inverse(a)), 1);
             }
             let mut packed = Packed::load(&[a; 32]);
             packed.multiply(0x53);
-            assert_eq!(*packed.store(), [naive_times(a, 0x53); 32]);
+            assert_eq!(*packed.store(), [naive_multiply(a, 0x53); 32]);
         }
         assert_eq!(gf_multiply(0x53, 0xca), 1, "FIPS 197, section 4.2");
     }
@@ -269,8 +270,8 @@ mod tests {
             for (byte, constant) in share.iter().zip(secret) {
                 let (mut value, mut power) = (constant, 1);
                 for coefficient in coefficients {
-                    power = naive_times(power, *slot);
-                    value ^= naive_times(coefficient, power);
+                    power = naive_multiply(power, *slot);
+                    value ^= naive_multiply(coefficient, power);
                 }
                 assert_eq!(*byte, value);
             }
@@ -305,12 +306,12 @@ mod tests {
 
     #[test]
     fn fewer_shares_than_the_threshold_are_uniform() {
-        let every: Vec<u8> = (0..=255).collect();
+        let all_bytes: Vec<u8> = (0..=255).collect();
         for secret in [0, 1, 0xa7] {
-            let one = histogram(secret, &[5], &every);
+            let one = histogram(secret, &[5], &all_bytes);
             assert!(one.len() == 256 && one.values().all(|count| *count == 1));
         }
-        let two = histogram(0x3c, &[1, 2], &every);
+        let two = histogram(0x3c, &[1, 2], &all_bytes);
         assert!(two.len() == 65_536 && two.values().all(|count| *count == 1));
         // Negative control: the known bug of never drawing a zero coefficient
         // makes the secret's own value impossible as a share.
@@ -346,7 +347,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(48))]
         #[test]
-        fn any_threshold_of_shares_opens(secret: [u8; 32], n in 1usize..=128, cut in 0.0f64..1.0, seed: u64) {
+        fn any_threshold_of_shares_reconstructs_the_secret(secret: [u8; 32], n in 1usize..=128, cut in 0.0f64..1.0, seed: u64) {
             let threshold = 1 + (cut * n as f64) as usize;
             let mut slots: Vec<u8> = (1..=n as u8).collect();
             let mut rng = ChaCha20Rng::seed_from_u64(seed);

@@ -15,9 +15,9 @@ pub enum VectorKind {
 /// Length and lane width of the vectors of a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Shape {
-    /// Lanes of a vector.
+    /// Number of lanes (elements) in a vector.
     pub length: usize,
-    /// Bits of a lane.
+    /// Width of each lane in bits.
     pub bits: LaneBits,
 }
 
@@ -44,7 +44,7 @@ impl ChunkStream {
         Self { kind, ctx, shape, hashes: Vec::new() }
     }
 
-    /// Number of the chunk that is due next.
+    /// Returns the index of the next expected chunk.
     pub(crate) fn next_chunk(&self) -> u32 {
         u32::try_from(self.hashes.len()).unwrap_or(u32::MAX)
     }
@@ -65,7 +65,7 @@ impl ChunkStream {
             if *known == found {
                 return Ok(false);
             }
-            return Err(format!("sent two different chunks number {index}"));
+            return Err(format!("sent two different versions of chunk {index}"));
         }
         if position != self.hashes.len() {
             return Err(format!("sent chunk {index} where {} was due", self.hashes.len()));
@@ -76,7 +76,7 @@ impl ChunkStream {
         }
         if !is_packed(self.shape.bits, expected_count, bytes) {
             return Err(format!(
-                "sent {} bytes in chunk {index}; {} of {expected_count} lanes of {} bits were due",
+                "sent {} bytes in chunk {index}; expected {} bytes for {expected_count} lanes of {} bits",
                 bytes.len(),
                 self.shape.bits.packed_bytes(expected_count),
                 self.shape.bits.bits()

@@ -60,8 +60,8 @@ fn max_t_statistic<I>(
         .collect();
     let mut sorted: Vec<f64> = times.iter().map(|(_, time)| *time).collect();
     sorted.sort_by(f64::total_cmp);
-    let at = |crop: f64| sorted[((samples - 1) as f64 * crop) as usize];
-    CROPS.into_iter().map(|crop| welch(&times, at(crop)).abs()).fold(0.0, f64::max)
+    let percentile = |crop: f64| sorted[((samples - 1) as f64 * crop) as usize];
+    CROPS.into_iter().map(|crop| welch(&times, percentile(crop)).abs()).fold(0.0, f64::max)
 }
 
 /// Returns Welch's t statistic of the two classes, ignoring times above `cutoff`.
@@ -74,9 +74,9 @@ fn welch(times: &[(bool, f64)], cutoff: f64) -> f64 {
         let variance = class_times.iter().map(|t| (t - mean).powi(2)).sum::<f64>() / (n - 1.0);
         (n, mean, variance)
     };
-    let ((n, mean, variance), (m, other, other_variance)) = (moments(false), moments(true));
+    let ((n, mean, variance), (m, other_mean, other_variance)) = (moments(false), moments(true));
     // If the clock is coarser than the spread, assume one nanosecond of noise.
-    (mean - other) / (variance / n + other_variance / m + 1.0 / n.min(m)).sqrt()
+    (mean - other_mean) / (variance / n + other_variance / m + 1.0 / n.min(m)).sqrt()
 }
 
 fn min_t_over_repeats<I>(
@@ -101,7 +101,7 @@ fn assert_no_leak<I>(
     input: &dyn Fn(bool, &mut ChaCha20Rng) -> I,
     work: &dyn Fn(&I),
 ) {
-    let _quiet = MEASUREMENT_LOCK.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let _guard = MEASUREMENT_LOCK.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     let found = min_t_over_repeats(samples, input, work);
     println!("{name}: |t| = {found:.1}");
     assert!(found < T_THRESHOLD, "{name}: |t| = {found:.1} in the best of {REPEATS} repeats");
@@ -114,10 +114,13 @@ fn assert_leaks<I>(
     input: &dyn Fn(bool, &mut ChaCha20Rng) -> I,
     work: &dyn Fn(&I),
 ) {
-    let _quiet = MEASUREMENT_LOCK.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let _guard = MEASUREMENT_LOCK.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     let found = min_t_over_repeats(samples, input, work);
     println!("{name}: |t| = {found:.1} (leaks by design)");
-    assert!(found > T_THRESHOLD, "{name} leaks and |t| = {found:.1}: this test would find nothing");
+    assert!(
+        found > T_THRESHOLD,
+        "the deliberate leak in {name} was not detected: |t| = {found:.1}"
+    );
 }
 
 /// Zero or random bytes.
@@ -162,8 +165,8 @@ fn tags(class: bool, rng: &mut ChaCha20Rng) -> ([u8; 4096], [u8; 4096]) {
     (one, other)
 }
 
-/// The primitive by which the crate compares tags and confirmations
-/// (`keys::constant_time_eq`), on longer inputs than the protocol's so that it would show.
+/// Tests the primitive that compares tags and confirmations (`keys::constant_time_eq`). The inputs are longer than the
+/// protocol's, so that a leak would be measurable.
 #[test]
 fn comparing_takes_the_same_time_wherever_tags_differ() {
     assert_no_leak("same", 10_000, &tags, &|(one, other)| {
@@ -198,8 +201,8 @@ fn early_exit_comparison_is_detected_as_a_leak() {
     });
 }
 
-/// Multiplication as it is often written: by logarithms, with a case for zero. The
-/// case of zero alone tells a secret with zero bytes from one without.
+/// Positive control: GF(2^8) multiplication by logarithm tables. Its branch on zero reveals whether a secret contains
+/// zero bytes.
 #[test]
 fn table_multiplication_is_detected_as_a_leak() {
     let (mut exponents, mut logarithms) = ([0u8; 512], [0u16; 256]);

@@ -25,14 +25,17 @@ const DROPOUT_POINTS: [Kind; 7] = [
     Kind::ResultAck,
 ];
 
-/// Nodes that get past a point.
+/// Returns the nodes that have not dropped out at or before `point`.
 fn alive_after(n: u16, dies_before: &BTreeMap<NodeIndex, Kind>, point: Kind) -> NodeSet {
     let gone = |node: &NodeIndex| dies_before.get(node).is_some_and(|kind| *kind <= point);
     NodeSet::from_nodes(n, (0..n).map(NodeIndex).filter(|node| !gone(node)))
 }
 
 /// Computes a round's expected outcome without cryptography.
-fn expected(t: Thresholds, dies: &BTreeMap<NodeIndex, Kind>) -> Result<NodeSet, AbortReason> {
+fn expected_survivors(
+    t: Thresholds,
+    dropouts: &BTreeMap<NodeIndex, Kind>,
+) -> Result<NodeSet, AbortReason> {
     let stages = [
         (Kind::RoundCommit, t.u_min, AbortReason::TooFewCommits),
         (Kind::Ready, t.u_min, AbortReason::TooFewReady),
@@ -42,35 +45,35 @@ fn expected(t: Thresholds, dies: &BTreeMap<NodeIndex, Kind>) -> Result<NodeSet, 
         (Kind::ResultAck, t.quorum, AbortReason::TooFewAttestations),
     ];
     for (point, min_nodes, reason) in stages {
-        if alive_after(t.n, dies, point).len() < usize::from(min_nodes) {
+        if alive_after(t.n, dropouts, point).len() < usize::from(min_nodes) {
             return Err(reason);
         }
     }
-    Ok(alive_after(t.n, dies, Kind::MaskedDone))
+    Ok(alive_after(t.n, dropouts, Kind::MaskedDone))
 }
 
-fn check(
+fn check_round(
     cluster: &mut Cluster,
     round: u32,
     length: usize,
-    dies: BTreeMap<NodeIndex, Kind>,
+    dropouts: BTreeMap<NodeIndex, Kind>,
     silently: bool,
 ) {
     let thresholds = cluster.roster.thresholds;
     let vectors = cluster.vectors(length);
     let view = cluster.view(round, 0, length as u32);
-    let script = Script { dies_before: dies.clone(), silently, ..Script::default() };
+    let script = Script { dies_before: dropouts.clone(), silently, ..Script::default() };
     let outcome = run(cluster, &view, &vectors, script);
-    assert!(outcome.faults.is_empty() && outcome.evicted.is_empty(), "{dies:?}: {outcome:?}");
-    match expected(thresholds, &dies) {
-        Ok(survivors) => check_sum(&outcome, &vectors, &survivors, &dies),
+    assert!(outcome.faults.is_empty() && outcome.evicted.is_empty(), "{dropouts:?}: {outcome:?}");
+    match expected_survivors(thresholds, &dropouts) {
+        Ok(survivors) => check_sum(&outcome, &vectors, &survivors, &dropouts),
         Err(reason) => {
-            let abort = outcome.aborted.as_ref().unwrap_or_else(|| panic!("{dies:?}"));
-            assert_eq!(abort.reason, reason, "{dies:?}");
+            let abort = outcome.aborted.as_ref().unwrap_or_else(|| panic!("{dropouts:?}"));
+            assert_eq!(abort.reason, reason, "{dropouts:?}");
             assert!(abort.have < abort.need);
             assert!(outcome.certified.is_none() && outcome.node_certified.is_empty());
             if reason != AbortReason::TooFewAttestations {
-                assert!(outcome.opened.is_none());
+                assert!(outcome.unmasked.is_none());
             }
         }
     }
@@ -80,9 +83,10 @@ fn check_sum(
     outcome: &Outcome,
     vectors: &[Vec<u32>],
     survivors: &NodeSet,
-    dies: &BTreeMap<NodeIndex, Kind>,
+    dropouts: &BTreeMap<NodeIndex, Kind>,
 ) {
-    let (sum, found) = outcome.opened.as_ref().unwrap_or_else(|| panic!("{dies:?}: {outcome:?}"));
+    let (sum, found) =
+        outcome.unmasked.as_ref().unwrap_or_else(|| panic!("{dropouts:?}: {outcome:?}"));
     assert_eq!(found, survivors);
     assert_eq!(*sum, plain_sum(vectors, survivors));
     for received in outcome.sums.values() {
@@ -90,7 +94,8 @@ fn check_sum(
     }
     let certified = outcome.certified.as_ref().unwrap();
     assert_eq!(certified.survivors, *survivors);
-    let alive: Vec<NodeIndex> = survivors.iter().filter(|node| !dies.contains_key(node)).collect();
+    let alive: Vec<NodeIndex> =
+        survivors.iter().filter(|node| !dropouts.contains_key(node)).collect();
     let mut nodes = outcome.node_certified.clone();
     nodes.sort();
     assert_eq!(nodes, alive);
@@ -98,12 +103,12 @@ fn check_sum(
 
 #[test]
 fn sum_is_exact_with_up_to_two_dropouts_at_any_step() {
-    // N = 6, C = 1: tau = shamir_t = 4 = u_min, so two may be missing.
+    // With 6 nodes of which 1 may be corrupt, the quorum, `shamir_t` and `u_min` are all 4, so two nodes may drop out.
     let mut cluster = Cluster::new(6, 0.1, 0.34, 4);
     assert_eq!(cluster.roster.thresholds.u_min, 4);
     let mut round = 0;
-    let mut check_next = |dies, silently| {
-        check(&mut cluster, round, 5, dies, silently);
+    let mut check_next = |dropouts, silently| {
+        check_round(&mut cluster, round, 5, dropouts, silently);
         round += 1;
     };
     check_next(BTreeMap::new(), false);
@@ -123,9 +128,9 @@ fn sum_is_exact_with_up_to_two_dropouts_at_any_step() {
 fn one_node_too_many_missing_is_a_clean_abort() {
     let mut cluster = Cluster::new(6, 0.1, 0.34, 4);
     for (round, point) in (0u32..).zip(DROPOUT_POINTS) {
-        let dies: BTreeMap<_, _> = (0..3).map(|node| (NodeIndex(node * 2), point)).collect();
-        assert!(expected(cluster.roster.thresholds, &dies).is_err());
-        check(&mut cluster, round, 3, dies, round % 2 == 0);
+        let dropouts: BTreeMap<_, _> = (0..3).map(|node| (NodeIndex(node * 2), point)).collect();
+        assert!(expected_survivors(cluster.roster.thresholds, &dropouts).is_err());
+        check_round(&mut cluster, round, 3, dropouts, round % 2 == 0);
     }
 }
 
@@ -134,30 +139,30 @@ fn vectors_of_several_chunks_add_up() {
     let mut cluster = Cluster::new(4, 0.0, 0.25, 3);
     let lengths = [1, CHUNK_LANES - 1, CHUNK_LANES, CHUNK_LANES + 1, 2 * CHUNK_LANES + 3];
     for (round, length) in (0u32..).zip(lengths) {
-        let dies = BTreeMap::from([(NodeIndex(2), Kind::MaskedDone)]);
-        check(&mut cluster, round, length, dies, false);
+        let dropouts = BTreeMap::from([(NodeIndex(2), Kind::MaskedDone)]);
+        check_round(&mut cluster, round, length, dropouts, false);
     }
 }
 
 #[test]
 fn sum_is_exact_for_64_nodes_with_dropouts() {
     let mut cluster = Cluster::new(64, 0.1, 0.2, 5);
-    let dies = [3, 17, 18, 40, 63].into_iter().zip(DROPOUT_POINTS.into_iter().cycle().skip(1));
-    let dies = dies.map(|(node, point)| (NodeIndex(node), point)).collect();
-    check(&mut cluster, 0, 33, dies, true);
+    let dropouts = [3, 17, 18, 40, 63].into_iter().zip(DROPOUT_POINTS.into_iter().cycle().skip(1));
+    let dropouts = dropouts.map(|(node, point)| (NodeIndex(node), point)).collect();
+    check_round(&mut cluster, 0, 33, dropouts, true);
 }
 
 #[test]
 fn lanes_of_every_width_add_up() {
     let mut cluster = Cluster::new(4, 0.0, 0.25, 3);
-    let dies = BTreeMap::from([(NodeIndex(1), Kind::MaskedDone)]);
+    let dropouts = BTreeMap::from([(NodeIndex(1), Kind::MaskedDone)]);
     for (round, bits) in (0u32..).zip([1, 7, 8, 12, 15, 16, 17, 20, 25, 31, 32]) {
         let bits = LaneBits::new(bits).unwrap();
         let vectors = cluster.vectors(CHUNK_LANES + 5);
         let view = RoundView { lane_bits: bits, ..cluster.view(round, 0, 65_541) };
-        let script = Script { dies_before: dies.clone(), ..Script::default() };
+        let script = Script { dies_before: dropouts.clone(), ..Script::default() };
         let outcome = run(&mut cluster, &view, &vectors, script);
-        let (sum, survivors) = outcome.opened.unwrap();
+        let (sum, survivors) = outcome.unmasked.unwrap();
         let mask = u32::MAX >> (32 - bits.bits());
         let expected: Vec<u32> =
             plain_sum(&vectors, &survivors).into_iter().map(|lane| lane & mask).collect();
@@ -168,15 +173,15 @@ fn lanes_of_every_width_add_up() {
 
 #[test]
 fn sparse_graph_tolerates_dropouts_at_every_step() {
-    // 140 nodes, each with a few dozen peers; a fixed coin makes the graph.
+    // The graph has 140 nodes with a few dozen peers each, and is generated from a fixed seed.
     let thresholds = Thresholds::solve(140, 0.05, 0.1, 5).unwrap();
     assert!(!thresholds.is_complete());
-    let mut cluster = Cluster::with(thresholds);
+    let mut cluster = Cluster::from_thresholds(thresholds);
     assert!(!cluster.epochs[0].graph().is_complete());
-    let dies: BTreeMap<_, _> =
+    let dropouts: BTreeMap<_, _> =
         [3, 17, 40, 66, 90, 111, 139].into_iter().map(NodeIndex).zip(DROPOUT_POINTS).collect();
-    check(&mut cluster, 0, 33, BTreeMap::new(), false);
-    check(&mut cluster, 1, 33, dies, true);
+    check_round(&mut cluster, 0, 33, BTreeMap::new(), false);
+    check_round(&mut cluster, 1, 33, dropouts, true);
 }
 
 #[test]
@@ -186,14 +191,14 @@ fn sum_is_exact_for_a_cohort_smaller_than_the_roster() {
     let vectors = cluster.vectors(9);
     let view = cluster.view(0, 0, 9);
     let outcome = run_cohort(&mut cluster, &view, cohort.clone(), &vectors, Script::default());
-    assert_eq!(outcome.opened.unwrap(), (plain_sum(&vectors, &cohort), cohort));
+    assert_eq!(outcome.unmasked.unwrap(), (plain_sum(&vectors, &cohort), cohort));
 }
 
 #[test]
 fn sums_stay_exact_when_rounds_and_attempts_are_skipped() {
     let mut cluster = Cluster::new(4, 0.0, 0.25, 3);
     let full = NodeSet::full(4);
-    // Node 3 misses round 1 and hashes forward in round 2.
+    // Node 3 misses round 1, and advances its key ratchet to catch up in round 2.
     for (round, attempt, cohort) in [
         (0, 0, full.clone()),
         (0, 2, full.clone()),
@@ -204,7 +209,7 @@ fn sums_stay_exact_when_rounds_and_attempts_are_skipped() {
         let vectors = cluster.vectors(4);
         let view = cluster.view(round, attempt, 4);
         let outcome = run_cohort(&mut cluster, &view, cohort.clone(), &vectors, Script::default());
-        assert_eq!(outcome.opened.unwrap().0, plain_sum(&vectors, &cohort));
+        assert_eq!(outcome.unmasked.unwrap().0, plain_sum(&vectors, &cohort));
     }
 }
 
@@ -221,13 +226,13 @@ proptest! {
         silently: bool,
     ) {
         if let Ok(thresholds) = Thresholds::complete_graph(n, gamma, delta, 2) {
-            let mut cluster = Cluster::with(thresholds);
+            let mut cluster = Cluster::from_thresholds(thresholds);
             let dies = deaths
                 .into_iter()
                 .filter(|(node, _)| *node < n)
                 .map(|(node, point)| (NodeIndex(node), DROPOUT_POINTS[point]))
                 .collect();
-            check(&mut cluster, 0, length, dies, silently);
+            check_round(&mut cluster, 0, length, dies, silently);
         }
     }
 }

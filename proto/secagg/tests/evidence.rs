@@ -1,4 +1,7 @@
 //! Verification of evidence by a third party that has only the roster. An honest party's messages never convict it.
+//!
+//! A *dealer* sends secret shares of its seeds in a commit, and the aggregator forwards them to each *holder* in a
+//! *relay*. A `Tap` records the messages of a round.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -15,14 +18,14 @@ use tributary_secagg::{
 };
 
 /// Runs an honest round of six nodes in which node 5 drops out before its upload, and records all messages.
-fn honest() -> (Cluster, Tap) {
+fn run_honest_round() -> (Cluster, Tap) {
     let mut cluster = six_node_cluster();
     let tap = Tap::default();
-    rerun(&mut cluster, &tap, 0);
+    run_attempt(&mut cluster, &tap, 0);
     (cluster, tap)
 }
 
-fn rerun(cluster: &mut Cluster, tap: &Tap, attempt: u16) {
+fn run_attempt(cluster: &mut Cluster, tap: &Tap, attempt: u16) {
     let vectors = cluster.vectors(3);
     let view = cluster.view(0, attempt, 3);
     let dies_before = BTreeMap::from([(NodeIndex(5), Kind::MaskedDone)]);
@@ -57,7 +60,7 @@ fn equivocation(first: Vec<u8>, second: Vec<u8>) -> Evidence {
 
 #[test]
 fn conflicting_node_messages_prove_equivocation() {
-    let (cluster, tap) = honest();
+    let (cluster, tap) = run_honest_round();
     let NodeMessage::Ready(mut other) = tap.sent_by(2, Kind::Ready) else { panic!() };
     other.relay = Digest::ZERO;
     let forged = NodeMessage::from(other.clone()).encode();
@@ -76,12 +79,12 @@ fn conflicting_node_messages_prove_equivocation() {
         Party::Node(NodeIndex(2)),
         expected_text,
     );
-    assert_inconclusive(&cluster, &equivocation(first, forged), "no one member signed both");
+    assert_inconclusive(&cluster, &equivocation(first, forged), "no single member signed both");
 }
 
 #[test]
 fn conflicting_aggregator_messages_prove_equivocation() {
-    let (cluster, tap) = honest();
+    let (cluster, tap) = run_honest_round();
     let aggregator = &cluster.aggregator;
     let ServerMessage::UploadGrant(mut grant) = tap.sent_to(0, Kind::UploadGrant) else { panic!() };
     grant.granted.remove(NodeIndex(5));
@@ -98,7 +101,7 @@ fn conflicting_aggregator_messages_prove_equivocation() {
 /// different nodes committed.
 #[test]
 fn conflicting_relays_prove_equivocation() {
-    let (cluster, tap) = honest();
+    let (cluster, tap) = run_honest_round();
     let ServerMessage::ShareRelay(relay) = tap.sent_to(0, Kind::ShareRelay) else { panic!() };
     let first = tap.frame_to_node(0, Kind::ShareRelay);
     let mut altered = relay.clone();
@@ -120,7 +123,7 @@ fn conflicting_relays_prove_equivocation() {
 
 #[test]
 fn an_altered_relay_names_the_aggregator() {
-    let (cluster, tap) = honest();
+    let (cluster, tap) = run_honest_round();
     let commit = tap.frame_from_node(3, Kind::RoundCommit);
     let ServerMessage::ShareRelay(honest) = tap.sent_to(0, Kind::ShareRelay) else { panic!() };
     type Change = fn(&mut tributary_secagg::messages::ShareParcel);
@@ -148,10 +151,10 @@ fn an_altered_relay_names_the_aggregator() {
     }
 }
 
-/// A holder that reveals another share than the one it accepted: its ready names the relay.
+/// A holder reveals a share that differs from the one it accepted. Its `Ready` message identifies the accepted relay.
 #[test]
 fn revealing_an_altered_share_convicts_the_holder() {
-    let (cluster, tap) = honest();
+    let (cluster, tap) = run_honest_round();
     let NodeMessage::UnmaskShares(honest) = tap.sent_by(0, Kind::UnmaskShares) else { panic!() };
     let (ready, relay) =
         (tap.frame_from_node(0, Kind::Ready), tap.frame_to_node(0, Kind::ShareRelay));
@@ -164,12 +167,12 @@ fn revealing_an_altered_share_convicts_the_holder() {
     shares.self_shares[3].1.0[0] ^= 1;
     assert_inconclusive(&cluster, &claim(shares.clone()), "not signed by any roster member");
     let shares = shares.signed_by(&cluster.identities[0]);
-    let expected_text = "revealed another share of node 3 than it had accepted";
+    let expected_text = "revealed a share of node 3 that differs from the one it accepted";
     assert_proves(&cluster, &claim(shares), Party::Node(VICTIM), expected_text);
     let mut shares = honest.clone();
     shares.escrow_shares[0].1.0[31] ^= 1;
     let shares = shares.signed_by(&cluster.identities[0]);
-    let expected_text = "revealed another share of node 5 than it had accepted";
+    let expected_text = "revealed a share of node 5 that differs from the one it accepted";
     assert_proves(&cluster, &claim(shares), Party::Node(VICTIM), expected_text);
     // The node's own share is not part of the relay.
     let mut shares = honest.clone();
@@ -180,15 +183,16 @@ fn revealing_an_altered_share_convicts_the_holder() {
     let others = tap.sent_by(1, Kind::UnmaskShares);
     let NodeMessage::UnmaskShares(others) = others else { panic!() };
     assert_inconclusive(&cluster, &claim(others), "the holder did not accept this relay");
-    let elsewhere = tributary_secagg::messages::UnmaskShares { context: Digest::ZERO, ..honest };
-    let elsewhere = elsewhere.signed_by(&cluster.identities[0]);
-    assert_inconclusive(&cluster, &claim(elsewhere), "the holder did not accept this relay");
+    let in_other_context =
+        tributary_secagg::messages::UnmaskShares { context: Digest::ZERO, ..honest };
+    let in_other_context = in_other_context.signed_by(&cluster.identities[0]);
+    assert_inconclusive(&cluster, &claim(in_other_context), "the holder did not accept this relay");
 }
 
-/// A node that reveals another share of its own seed than the one it kept.
+/// A node reveals a share of its own seed that differs from the one it committed to.
 #[test]
 fn revealing_an_altered_own_share_convicts_the_dealer() {
-    let (cluster, tap) = honest();
+    let (cluster, tap) = run_honest_round();
     let NodeMessage::UnmaskShares(honest) = tap.sent_by(2, Kind::UnmaskShares) else { panic!() };
     let commit = tap.frame_from_node(2, Kind::RoundCommit);
     let claim = |shares: tributary_secagg::messages::UnmaskShares| Evidence::BadOwnShare {
@@ -198,7 +202,7 @@ fn revealing_an_altered_own_share_convicts_the_dealer() {
     let mut shares = honest.clone();
     shares.self_shares[2].1.0[7] ^= 1;
     let shares = shares.signed_by(&cluster.identities[2]);
-    let expected_text = "revealed another share of its own seed than it kept";
+    let expected_text = "revealed a share of its own seed that contradicts its commit";
     assert_proves(&cluster, &claim(shares), Party::Node(NodeIndex(2)), expected_text);
     // Shares of other seeds, from another sender or from another attempt prove nothing.
     let mut shares = honest.clone();
@@ -208,28 +212,30 @@ fn revealing_an_altered_own_share_convicts_the_dealer() {
     let NodeMessage::UnmaskShares(others) = tap.sent_by(1, Kind::UnmaskShares) else { panic!() };
     let expected_text = "the messages are not of one node in one context";
     assert_inconclusive(&cluster, &claim(others), expected_text);
-    let elsewhere = tributary_secagg::messages::UnmaskShares { context: Digest::ZERO, ..honest };
+    let in_other_context =
+        tributary_secagg::messages::UnmaskShares { context: Digest::ZERO, ..honest };
     assert_inconclusive(
         &cluster,
-        &claim(elsewhere.signed_by(&cluster.identities[2])),
+        &claim(in_other_context.signed_by(&cluster.identities[2])),
         expected_text,
     );
     // A node that kept no share of its own cannot have revealed a wrong one.
-    let NodeMessage::RoundCommit(mut none) = tap.sent_by(2, Kind::RoundCommit) else { panic!() };
-    none.own_share_hashes = None;
-    let none = Evidence::BadOwnShare {
-        commit: NodeMessage::from(none.signed_by(&cluster.identities[2])).encode(),
+    let NodeMessage::RoundCommit(mut without_own_share) = tap.sent_by(2, Kind::RoundCommit) else {
+        panic!()
+    };
+    without_own_share.own_share_hashes = None;
+    let without_own_share = Evidence::BadOwnShare {
+        commit: NodeMessage::from(without_own_share.signed_by(&cluster.identities[2])).encode(),
         shares: tap.frame_from_node(2, Kind::UnmaskShares),
     };
-    assert_inconclusive(&cluster, &none, "the node kept no share of its own");
+    assert_inconclusive(&cluster, &without_own_share, "the node kept no share of its own");
 }
 
-/// A dealer that signs a second commit, with an aggregator that relays the second one to
-/// whom it likes, cannot make an honest holder's share look bad: the holder signed which
-/// relay it had accepted.
+/// A dealer signs a second commit, and a colluding aggregator signs a relay of it. They cannot frame an honest holder,
+/// because the holder signed the relay that it actually accepted.
 #[test]
 fn a_framing_dealer_and_aggregator_cannot_convict_the_holder() {
-    let (cluster, tap) = honest();
+    let (cluster, tap) = run_honest_round();
     let NodeMessage::RoundCommit(mut second) = tap.sent_by(3, Kind::RoundCommit) else { panic!() };
     second.entries[0].parcel.self_share_hash = hash("another share", &[]);
     let second = second.signed_by(&cluster.identities[3]);
@@ -260,19 +266,20 @@ fn a_framing_dealer_and_aggregator_cannot_convict_the_holder() {
     // Had it accepted that relay, its share would be the wrong one.
     let accepted = forged.signed_by(&cluster.identities[0]);
     let accepted = claim(&NodeMessage::from(accepted).encode());
-    assert_proves(&cluster, &accepted, Party::Node(VICTIM), "another share of node 3");
-    // A relay of another attempt that the ready names, with shares of this one.
-    let NodeMessage::Ready(mut elsewhere) = tap.sent_by(0, Kind::Ready) else { panic!() };
-    (elsewhere.relay, elsewhere.context) = (relay.statement(), Digest::ZERO);
-    let elsewhere = NodeMessage::from(elsewhere.signed_by(&cluster.identities[0])).encode();
-    assert_inconclusive(&cluster, &claim(&elsewhere), expected_text);
+    assert_proves(&cluster, &accepted, Party::Node(VICTIM), "a share of node 3 that differs");
+    // The `Ready` identifies this relay but has a different context from the shares.
+    let NodeMessage::Ready(mut in_other_context) = tap.sent_by(0, Kind::Ready) else { panic!() };
+    (in_other_context.relay, in_other_context.context) = (relay.statement(), Digest::ZERO);
+    let in_other_context =
+        NodeMessage::from(in_other_context.signed_by(&cluster.identities[0])).encode();
+    assert_inconclusive(&cluster, &claim(&in_other_context), expected_text);
 }
 
 /// A dealer that signs a second commit afterwards can make an honest aggregator's relay look
 /// altered. The aggregator rebuts this with the first commit.
 #[test]
 fn aggregator_rebuts_a_second_commit_with_the_first() {
-    let (cluster, tap) = honest();
+    let (cluster, tap) = run_honest_round();
     let NodeMessage::RoundCommit(mut second) = tap.sent_by(3, Kind::RoundCommit) else { panic!() };
     second.entries[0].parcel.self_share_hash = hash("another share", &[]);
     let second = NodeMessage::from(second.signed_by(&cluster.identities[3])).encode();
@@ -289,8 +296,8 @@ fn aggregator_rebuts_a_second_commit_with_the_first() {
 
 #[test]
 fn honest_messages_prove_nothing() {
-    let (cluster, tap) = honest();
-    let nothing = "all messages follow the protocol";
+    let (cluster, tap) = run_honest_round();
+    let no_violation = "all messages follow the protocol";
     for dealer in 0..6 {
         let commit = tap.frame_from_node(dealer, Kind::RoundCommit);
         for other in 0..5 {
@@ -301,20 +308,20 @@ fn honest_messages_prove_nothing() {
                     tap.frame_to_node(other, Kind::ShareRelay),
                 );
                 let evidence = Evidence::BadShare { ready, relay, shares: shares.clone() };
-                assert_inconclusive(&cluster, &evidence, nothing);
+                assert_inconclusive(&cluster, &evidence, no_violation);
                 let evidence = Evidence::BadOwnShare { commit: commit.clone(), shares };
-                assert_inconclusive(&cluster, &evidence, nothing);
+                assert_inconclusive(&cluster, &evidence, no_violation);
             } else {
                 let relay = tap.frame_to_node(other, Kind::ShareRelay);
                 let evidence = Evidence::AlteredRelay { commit: commit.clone(), relay };
-                assert_inconclusive(&cluster, &evidence, nothing);
+                assert_inconclusive(&cluster, &evidence, no_violation);
             }
         }
         for many in [4, 5] {
             let shares =
                 (0..many).map(|node| tap.frame_from_node(node, Kind::UnmaskShares)).collect();
             let evidence = Evidence::BadDealing { commit: commit.clone(), shares };
-            assert_inconclusive(&cluster, &evidence, nothing);
+            assert_inconclusive(&cluster, &evidence, no_violation);
         }
     }
 }
@@ -322,8 +329,8 @@ fn honest_messages_prove_nothing() {
 /// Checks every pair of signed messages of an honest round, across all senders and recipients.
 #[test]
 fn no_two_honest_messages_contradict_each_other() {
-    let (mut cluster, tap) = honest();
-    rerun(&mut cluster, &tap, 1);
+    let (mut cluster, tap) = run_honest_round();
+    run_attempt(&mut cluster, &tap, 1);
     let recorded = tap.node.borrow();
     let frames: Vec<_> = recorded.iter().map(|(_, message)| message.encode()).collect();
     let convicted = |one: &Vec<u8>, other: &Vec<u8>| {
@@ -374,7 +381,7 @@ fn aborts_for_different_nodes_are_not_equivocation() {
 
 #[test]
 fn duplicate_message_is_not_equivocation() {
-    let (cluster, tap) = honest();
+    let (cluster, tap) = run_honest_round();
     let expected_text = "the two messages are the same";
     let ready = tap.frame_from_node(2, Kind::Ready);
     assert_inconclusive(&cluster, &equivocation(ready.clone(), ready), expected_text);
@@ -390,29 +397,37 @@ fn duplicate_message_is_not_equivocation() {
 
 #[test]
 fn messages_of_different_nodes_kinds_or_contexts_are_inconclusive() {
-    let (mut cluster, tap) = honest();
+    let (mut cluster, tap) = run_honest_round();
     let next = Tap::default();
-    rerun(&mut cluster, &next, 1);
-    let of = |tap: &Tap, node, kind| tap.frame_from_node(node, kind);
-    let two_nodes = equivocation(of(&tap, 1, Kind::Ready), of(&tap, 2, Kind::Ready));
-    assert_inconclusive(&cluster, &two_nodes, "no one member signed both");
+    run_attempt(&mut cluster, &next, 1);
+    let frame_from = |tap: &Tap, node, kind| tap.frame_from_node(node, kind);
+    let two_nodes =
+        equivocation(frame_from(&tap, 1, Kind::Ready), frame_from(&tap, 2, Kind::Ready));
+    assert_inconclusive(&cluster, &two_nodes, "no single member signed both");
     let different = "differ in kind or context";
-    let two_kinds = equivocation(of(&tap, 1, Kind::Ready), of(&tap, 1, Kind::SurvivorAck));
+    let two_kinds =
+        equivocation(frame_from(&tap, 1, Kind::Ready), frame_from(&tap, 1, Kind::SurvivorAck));
     assert_inconclusive(&cluster, &two_kinds, different);
-    let two_attempts = equivocation(of(&tap, 1, Kind::Ready), of(&next, 1, Kind::Ready));
+    let two_attempts =
+        equivocation(frame_from(&tap, 1, Kind::Ready), frame_from(&next, 1, Kind::Ready));
     assert_inconclusive(&cluster, &two_attempts, different);
     let [one, other] = [&tap, &next].map(|tap| tap.frame_to_node(1, Kind::UploadGrant));
     assert_inconclusive(&cluster, &equivocation(one, other), different);
     let [one, other] =
         [Kind::UploadGrant, Kind::RoundResult].map(|kind| tap.frame_to_node(1, kind));
     assert_inconclusive(&cluster, &equivocation(one, other), different);
-    let [commit, shares] = [of(&tap, 1, Kind::RoundCommit), of(&next, 2, Kind::UnmaskShares)];
-    let (ready, relay) = (of(&next, 2, Kind::Ready), tap.frame_to_node(2, Kind::ShareRelay));
+    let [commit, shares] =
+        [frame_from(&tap, 1, Kind::RoundCommit), frame_from(&next, 2, Kind::UnmaskShares)];
+    let (ready, relay) =
+        (frame_from(&next, 2, Kind::Ready), tap.frame_to_node(2, Kind::ShareRelay));
     let evidence = Evidence::BadShare { ready: ready.clone(), relay, shares: shares.clone() };
     assert_inconclusive(&cluster, &evidence, "the holder did not accept this relay");
     let relay = next.frame_to_node(2, Kind::ShareRelay);
-    let evidence =
-        Evidence::BadShare { ready: of(&tap, 2, Kind::Ready), relay, shares: shares.clone() };
+    let evidence = Evidence::BadShare {
+        ready: frame_from(&tap, 2, Kind::Ready),
+        relay,
+        shares: shares.clone(),
+    };
     assert_inconclusive(&cluster, &evidence, "the holder did not accept this relay");
     let evidence = Evidence::BadOwnShare { commit: commit.clone(), shares: shares.clone() };
     assert_inconclusive(&cluster, &evidence, "not of one node in one context");
@@ -425,14 +440,14 @@ fn messages_of_different_nodes_kinds_or_contexts_are_inconclusive() {
 
 #[test]
 fn relays_for_different_nodes_are_not_equivocation() {
-    let (cluster, tap) = honest();
+    let (cluster, tap) = run_honest_round();
     let [one, other] = [1, 2].map(|node| tap.frame_to_node(node, Kind::ShareRelay));
     assert_inconclusive(&cluster, &equivocation(one, other), "the relays are for different nodes");
 }
 
 #[test]
 fn unsigned_message_kinds_are_inconclusive() {
-    let (cluster, tap) = honest();
+    let (cluster, tap) = run_honest_round();
     let expected_text = "messages of this kind are not signed";
     let NodeMessage::MaskedChunk(mut chunk) = tap.sent_by(1, Kind::MaskedChunk) else { panic!() };
     chunk.data[0] ^= 1;
@@ -448,7 +463,7 @@ fn unsigned_message_kinds_are_inconclusive() {
 
 #[test]
 fn evidence_with_wrong_message_kinds_is_rejected() {
-    let (cluster, tap) = honest();
+    let (cluster, tap) = run_honest_round();
     let commit = tap.frame_from_node(1, Kind::RoundCommit);
     let shares = tap.frame_from_node(2, Kind::UnmaskShares);
     let relay = tap.frame_to_node(2, Kind::ShareRelay);
@@ -459,17 +474,21 @@ fn evidence_with_wrong_message_kinds_is_rejected() {
         relay: relay.to_vec(),
         shares: shares.to_vec(),
     };
-    let expected_text = "the first message is not a ready";
+    let expected_text = "the first message is not a Ready message";
     assert_inconclusive(&cluster, &bad_share(&commit, &relay, &shares), expected_text);
     let expected_text = "the second message is not a relay";
     assert_inconclusive(&cluster, &bad_share(&ready, &grant, &shares), expected_text);
     assert_inconclusive(&cluster, &bad_share(&ready, &relay, &ready), "a message holds no shares");
-    let own = |commit: &[u8], shares: &[u8]| Evidence::BadOwnShare {
+    let bad_own_share = |commit: &[u8], shares: &[u8]| Evidence::BadOwnShare {
         commit: commit.to_vec(),
         shares: shares.to_vec(),
     };
-    assert_inconclusive(&cluster, &own(&ready, &shares), "the first message is not a commit");
-    assert_inconclusive(&cluster, &own(&commit, &ready), "a message holds no shares");
+    assert_inconclusive(
+        &cluster,
+        &bad_own_share(&ready, &shares),
+        "the first message is not a commit",
+    );
+    assert_inconclusive(&cluster, &bad_own_share(&commit, &ready), "a message holds no shares");
     let evidence = Evidence::AlteredRelay { commit: commit.clone(), relay: grant.clone() };
     assert_inconclusive(&cluster, &evidence, "the second message is not a relay");
     // Messages of mixed directions, or of the wrong direction, fail to decode.
@@ -478,7 +497,7 @@ fn evidence_with_wrong_message_kinds_is_rejected() {
         bad_share(&relay, &relay, &shares),
         bad_share(&ready, &ready, &shares),
         bad_share(&ready, &relay, &relay),
-        own(&commit, &relay),
+        bad_own_share(&commit, &relay),
         Evidence::AlteredRelay { commit: relay, relay: shares },
     ] {
         let verdict = evidence.verify(&cluster.roster);
@@ -489,7 +508,7 @@ fn evidence_with_wrong_message_kinds_is_rejected() {
 /// Too few holders, or one repeated holder, cannot reconstruct a seed and so cannot convict a dealer.
 #[test]
 fn too_few_holders_cannot_convict_a_dealer() {
-    let (cluster, tap) = honest();
+    let (cluster, tap) = run_honest_round();
     let NodeMessage::RoundCommit(mut commit) = tap.sent_by(1, Kind::RoundCommit) else { panic!() };
     commit.self_commitment = hash("another seed", &[]);
     let commit = NodeMessage::from(commit.signed_by(&cluster.identities[1])).encode();
@@ -498,13 +517,13 @@ fn too_few_holders_cannot_convict_a_dealer() {
         commit: commit.clone(),
         shares: shares.to_vec(),
     };
-    let expected_text = "shared another self seed";
+    let expected_text = "shared a self seed that contradicts";
     assert_proves(&cluster, &dealing(&shares), Party::Node(NodeIndex(1)), expected_text);
     assert_proves(&cluster, &dealing(&shares[1..]), Party::Node(NodeIndex(1)), expected_text);
     assert_inconclusive(&cluster, &dealing(&shares[2..]), "too few holders");
     assert_inconclusive(&cluster, &dealing(&[]), "too few holders");
     let repeated_holder = vec![shares[0].clone(); 4];
-    assert_inconclusive(&cluster, &dealing(&repeated_holder), "the shares open no seed");
+    assert_inconclusive(&cluster, &dealing(&repeated_holder), "the shares cannot be interpolated");
     // A share that differs from the dealt one is the holder's fault.
     let NodeMessage::UnmaskShares(mut bad) = tap.sent_by(4, Kind::UnmaskShares) else { panic!() };
     bad.self_shares[1].1.0[0] ^= 1;
@@ -515,7 +534,7 @@ fn too_few_holders_cannot_convict_a_dealer() {
 
 #[test]
 fn signatures_of_non_members_are_inconclusive() {
-    let (cluster, tap) = honest();
+    let (cluster, tap) = run_honest_round();
     let stranger = &cluster.aggregator;
     let NodeMessage::RoundCommit(commit) = tap.sent_by(1, Kind::RoundCommit) else { panic!() };
     let commit = NodeMessage::from(commit.signed_by(stranger)).encode();
@@ -535,7 +554,7 @@ fn signatures_of_non_members_are_inconclusive() {
 
 #[test]
 fn corrupted_evidence_fails_to_decode() {
-    let (cluster, tap) = honest();
+    let (cluster, tap) = run_honest_round();
     let limits = Limits::for_members(6);
     let ready = tap.frame_from_node(1, Kind::Ready);
     let evidence = [

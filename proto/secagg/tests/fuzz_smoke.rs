@@ -80,7 +80,7 @@ fn mutated(rng: &mut ChaCha20Rng, corpus: &[Vec<u8>]) -> Vec<u8> {
     bytes
 }
 
-fn seconds() -> Duration {
+fn fuzz_duration() -> Duration {
     let set = std::env::var("TRIBUTARY_FUZZ_SECONDS").ok();
     Duration::from_secs(set.map_or(1, |seconds| seconds.parse().expect("a number")))
 }
@@ -94,7 +94,7 @@ fn run_fuzz_target(name: &str) {
     let (mut rng, start) = (ChaCha20Rng::seed_from_u64(9), Instant::now());
     let mut runs = 0u32;
     // A minimum number of runs applies even on a slow machine.
-    while start.elapsed() < seconds() || runs <= 20 {
+    while start.elapsed() < fuzz_duration() || runs <= 20 {
         let input = mutated(&mut rng, &corpus);
         if catch_unwind(|| target(&input)).is_err() {
             panic!("{name} fails on run {runs}: {}", hex::encode(&input));

@@ -1,5 +1,7 @@
-//! The joint coin of the sparse graph: neither the aggregator nor the last node to reveal can choose the neighbours.
-//! The ring has sixteen nodes of degree twelve.
+//! Tests that neither the aggregator nor the last node to reveal can choose the neighbours in the sparse graph.
+//!
+//! Each node commits to a random *coin* in its hello message, and reveals it after seeing the *roll*, the list of all
+//! hellos. Together the coins determine the graph, here a ring of sixteen nodes of degree twelve.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -9,7 +11,7 @@ use std::collections::BTreeMap;
 
 use common::attack::assert_blames;
 use common::keying::{Setup, ring_thresholds};
-use common::{Keying, key_agreement};
+use common::{EpochSetupState, key_agreement};
 use tributary_secagg::messages::{
     EpochPeers, EpochReveal, Kind, SignedMessage as _, coin_commitment,
 };
@@ -21,7 +23,7 @@ use tributary_secagg::{
 const AGGREGATOR: Party = Party::Aggregator;
 
 /// Shows node 0 changed coins or keys.
-fn with_peers(change: impl Fn(&mut EpochPeers)) -> Result<(), Fault> {
+fn deliver_altered_peers(change: impl Fn(&mut EpochPeers)) -> Result<(), Fault> {
     let mut setup = Setup::new(ring_thresholds());
     let state = setup.deliver_hellos_to_all().remove(0);
     let mut peers = setup.peers[&NodeIndex(0)].clone();
@@ -52,36 +54,48 @@ fn all_parties_derive_the_same_graph_from_the_coins() {
 #[test]
 fn node_rejects_an_incomplete_coin_list() {
     let expected_text = "sent other coins than those of the nodes in the epoch";
-    assert_blames(with_peers(|peers| peers.coins.truncate(15)), AGGREGATOR, expected_text);
-    assert_blames(with_peers(|peers| peers.coins.clear()), AGGREGATOR, expected_text);
-    assert_blames(with_peers(|peers| peers.coins[4] = peers.coins[3]), AGGREGATOR, expected_text);
-    assert_blames(with_peers(|peers| peers.coins.swap(2, 3)), AGGREGATOR, expected_text);
+    assert_blames(
+        deliver_altered_peers(|peers| peers.coins.truncate(15)),
+        AGGREGATOR,
+        expected_text,
+    );
+    assert_blames(deliver_altered_peers(|peers| peers.coins.clear()), AGGREGATOR, expected_text);
+    assert_blames(
+        deliver_altered_peers(|peers| peers.coins[4] = peers.coins[3]),
+        AGGREGATOR,
+        expected_text,
+    );
+    assert_blames(deliver_altered_peers(|peers| peers.coins.swap(2, 3)), AGGREGATOR, expected_text);
 }
 
 #[test]
 fn node_rejects_a_coin_that_contradicts_its_commitment() {
     let expected_text = "passed on a coin of node 4 that does not open its commitment";
-    assert_blames(with_peers(|peers| peers.coins[4].1[0] ^= 1), AGGREGATOR, expected_text);
     assert_blames(
-        with_peers(|peers| peers.coins[4].1 = peers.coins[5].1),
+        deliver_altered_peers(|peers| peers.coins[4].1[0] ^= 1),
+        AGGREGATOR,
+        expected_text,
+    );
+    assert_blames(
+        deliver_altered_peers(|peers| peers.coins[4].1 = peers.coins[5].1),
         AGGREGATOR,
         expected_text,
     );
 }
 
-/// The aggregator picks this node's neighbours: their keys are signed, but they are not
-/// those that the coins give.
+/// The aggregator substitutes a neighbour. The keys are validly signed, but the node is not a neighbour in the graph
+/// that the coins determine.
 #[test]
 fn node_rejects_neighbours_chosen_by_the_aggregator() {
     let mut setup = Setup::new(ring_thresholds());
     let state = setup.deliver_hellos_to_all().remove(0);
     let mut peers = setup.peers[&NodeIndex(0)].clone();
-    let stranger = (1..16).find(|node| peers.keys.iter().all(|(peer, _)| peer.0 != *node)).unwrap();
-    let keys = setup.hellos[usize::from(stranger)].keys.clone();
+    let non_peer = (1..16).find(|node| peers.keys.iter().all(|(peer, _)| peer.0 != *node)).unwrap();
+    let keys = setup.hellos[usize::from(non_peer)].keys.clone();
     peers.keys.pop();
-    peers.keys.push((NodeIndex(stranger), keys));
+    peers.keys.push((NodeIndex(non_peer), keys));
     peers.keys.sort_by_key(|(node, _)| *node);
-    let expected_text = "other keys than those of this node's peers";
+    let expected_text = "keys for a set of nodes that differs from this node's peers";
     assert_blames(state.on_peers(peers), AGGREGATOR, expected_text);
 }
 
@@ -122,7 +136,7 @@ fn aggregator_rejects_early_invalid_or_copied_coins() {
     let (one, party) = (NodeIndex(1), Party::Node(NodeIndex(1)));
     let context = setup.start.context;
     let early = EpochReveal { context, roll: context, coin: [1; 32] };
-    let expected_text = "opened its coin before it was shown the others'";
+    let expected_text = "revealed its coin before it received the other nodes' commitments";
     assert_blames(setup.server.handle(one, early.into()), party, expected_text);
     let list = setup.collect_hellos();
     let (_, reveal) = setup.deliver_hellos(1, &list).unwrap();
@@ -143,12 +157,12 @@ type Log = Vec<ServerOutput>;
 /// Runs an epoch setup in which `silent` selects, per restart, the nodes that do not reveal their coin.
 fn run_with_withheld_coins(
     silent: &dyn Fn(u16, u8) -> bool,
-) -> (Option<NodeSet>, BTreeMap<NodeIndex, Keying>, Log) {
+) -> (Option<NodeSet>, BTreeMap<NodeIndex, EpochSetupState>, Log) {
     let setup = Setup::new(ring_thresholds());
     let config = ServerConfig::new(setup.roster.clone(), setup.aggregator.clone()).unwrap();
     // The number of a node's hellos identifies the restart.
     let mut hellos: BTreeMap<NodeIndex, u8> = BTreeMap::new();
-    let (server, states, log) = key_agreement(&setup.seats, &config, |node, message| {
+    let (server, states, log) = key_agreement(&setup.node_configs, &config, |node, message| {
         if message.kind() == Kind::EpochHello {
             *hellos.entry(node).or_default() += 1;
         }
@@ -186,11 +200,16 @@ fn withheld_coin_restarts_the_epoch_without_its_node() {
     let mut expected = NodeSet::full(16);
     expected.remove(NodeIndex(4));
     assert_eq!(members, Some(expected));
-    assert_eq!(evicted(&log), [(4, "it did not open its coin for the graph")]);
-    let only = NodeSet::from_nodes(16, [NodeIndex(4)]);
-    assert_eq!(restarts(&log), [(0, NodeSet::new(16)), (1, only)]);
+    assert_eq!(
+        evicted(&log),
+        [(4, "it did not reveal its randomness for the communication graph")]
+    );
+    let excluded = NodeSet::from_nodes(16, [NodeIndex(4)]);
+    assert_eq!(restarts(&log), [(0, NodeSet::new(16)), (1, excluded)]);
     // The first setup is discarded: the keys derive from the second coin.
-    let Keying::Done(epoch) = &states[&NodeIndex(0)] else { panic!("node 0 has its keys") };
+    let EpochSetupState::Done(epoch) = &states[&NodeIndex(0)] else {
+        panic!("node 0 has its keys")
+    };
     assert!(!epoch.keyed_peers().contains(NodeIndex(4)));
     assert!(!epoch.members().contains(NodeIndex(4)));
 }
@@ -245,7 +264,8 @@ fn hello_from_an_excluded_node_is_stale() {
     assert!(matches!(fault, Fault::Stale { .. }), "{fault}");
 }
 
-/// A complaint about the key confirmation of a non-peer is rejected and blamed on its sender. No pair is separated.
+/// A complaint about the key confirmation of a non-peer is rejected and blamed on its sender. The accused node is not
+/// excluded.
 #[test]
 fn complaint_about_a_non_peer_is_blamed_on_its_sender() {
     let mut setup = Setup::new(ring_thresholds());
@@ -260,11 +280,11 @@ fn complaint_about_a_non_peer_is_blamed_on_its_sender() {
         }
     }
     let (epoch, mut done) = last.unwrap();
-    let strangers = NodeSet::full(16).difference(&epoch.keyed_peers());
-    let stranger = strangers.iter().find(|node| *node != zero).unwrap();
-    done.without.insert(stranger);
+    let non_peers = NodeSet::full(16).difference(&epoch.keyed_peers());
+    let non_peer = non_peers.iter().find(|node| *node != zero).unwrap();
+    done.without.insert(non_peer);
     let done = done.signed_by(&setup.identities[0]);
-    let expected_text = "complained about nodes that confirmed nothing to it";
+    let expected_text = "complained about nodes that sent it no key confirmation";
     assert_blames(setup.server.handle(zero, done.into()), Party::Node(zero), expected_text);
     assert_eq!(setup.server.waiting_for(), NodeSet::from_nodes(16, [zero]));
 }

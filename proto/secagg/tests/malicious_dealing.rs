@@ -1,5 +1,8 @@
-//! Malicious dealers and false complaints. A provable violation yields evidence, an unprovable dispute evicts the pair,
-//! and a node that cheats many peers is evicted alone.
+//! Malicious dealers and false complaints. A provable violation yields evidence, an unprovable dispute evicts both
+//! nodes, and a node that cheats many peers is evicted alone.
+//!
+//! A *dealer* sends each *holder* a *parcel* with encrypted Shamir shares of its seeds, their *slot* (x-coordinate),
+//! and the *edge tag*, a hash of the pair's mask secret.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -8,8 +11,8 @@ use crate::common;
 use std::collections::BTreeMap;
 
 use common::attack::{assert_disputes, six_node_cluster};
-use common::cheat::{
-    CHEAT, Round, assert_cheater_evicted, assert_cheating_proven, cheat, cheat_with, set_of_six,
+use common::malicious_node::{
+    CHEATER, Round, assert_cheater_evicted, assert_cheating_proven, cheat, cheat_with, set_of_six,
     with_altered_commit, with_altered_commit_and_dropouts,
 };
 use common::{Cluster, Outcome, Script, plain_sum, run};
@@ -20,12 +23,20 @@ use tributary_secagg::{
 
 #[test]
 fn malformed_or_unsigned_commit_evicts_its_sender() {
-    let others = "dealt shares to other nodes than the cohort";
-    assert_cheater_evicted(with_altered_commit(|commit| commit.entries.truncate(4)), others, false);
-    assert_cheater_evicted(with_altered_commit(|commit| commit.entries.swap(0, 1)), others, false);
+    let wrong_recipients = "dealt shares to other nodes than the cohort";
+    assert_cheater_evicted(
+        with_altered_commit(|commit| commit.entries.truncate(4)),
+        wrong_recipients,
+        false,
+    );
+    assert_cheater_evicted(
+        with_altered_commit(|commit| commit.entries.swap(0, 1)),
+        wrong_recipients,
+        false,
+    );
     assert_cheater_evicted(
         with_altered_commit(|commit| commit.entries[1] = commit.entries[0].clone()),
-        others,
+        wrong_recipients,
         false,
     );
     assert_cheater_evicted(
@@ -35,7 +46,7 @@ fn malformed_or_unsigned_commit_evicts_its_sender() {
     );
     assert_cheater_evicted(
         with_altered_commit(|commit| commit.own_share_hashes = None),
-        "none where it has",
+        "kept none in a complete graph",
         false,
     );
     let in_anothers_name =
@@ -51,18 +62,18 @@ fn malformed_or_unsigned_commit_evicts_its_sender() {
 
 #[test]
 fn conflicting_commits_yield_equivocation_evidence() {
-    let two = cheat(Kind::RoundCommit, |identity, message| {
+    let conflicting = cheat(Kind::RoundCommit, |identity, message| {
         let NodeMessage::RoundCommit(mut other) = message.clone() else { unreachable!() };
         other.self_commitment = hash("another seed", &[]);
         vec![message, other.signed_by(identity).into()]
     });
-    let outcome = assert_cheater_evicted(two, "sent two different RoundCommit", false);
+    let outcome = assert_cheater_evicted(conflicting, "sent two different RoundCommit", false);
     let evidence = assert_cheating_proven(&outcome, "signed two different RoundCommit messages");
     assert!(matches!(evidence, Evidence::Equivocation { .. }));
 }
 
 #[test]
-fn wrong_edge_tags_name_the_liar_or_separate_the_pair() {
+fn wrong_edge_tags_evict_the_liar_or_both_peers() {
     let towards_all = with_altered_commit(|commit| {
         for entry in &mut commit.entries {
             entry.parcel.edge_tag[0] ^= 1;
@@ -82,23 +93,23 @@ fn wrong_edge_tags_name_the_liar_or_separate_the_pair() {
         ["its edge tags contradict those of node 5", "its edge tags contradict those of node 2"];
     assert_eq!(separated, [(2, expected_text[0]), (5, expected_text[1])]);
     let rest = set_of_six(&[0, 1, 3, 4]);
-    assert_eq!(outcome.opened.unwrap(), (plain_sum(&vectors, &rest), rest));
+    assert_eq!(outcome.unmasked.unwrap(), (plain_sum(&vectors, &rest), rest));
     assert!(outcome.evidence.is_empty());
 }
 
 /// Asserts that the cheating node and node 1 are evicted as a disputing pair, and that all other nodes continue.
 #[track_caller]
-fn separated((outcome, vectors): Round) -> Outcome {
+fn assert_pair_evicted((outcome, vectors): Round) -> Outcome {
     let expected_text =
         |node| format!("shares between it and node {node} were refused by one of them");
-    let expected = BTreeMap::from([(NodeIndex(1), expected_text(2)), (CHEAT, expected_text(1))]);
+    let expected = BTreeMap::from([(NodeIndex(1), expected_text(2)), (CHEATER, expected_text(1))]);
     assert_eq!(outcome.evicted, expected);
-    assert!(outcome.evidence.is_empty(), "nobody can prove anything");
+    assert!(outcome.evidence.is_empty(), "a dispute yields no evidence");
     let rest = set_of_six(&[0, 3, 4, 5]);
-    assert_eq!(outcome.opened.clone().unwrap(), (plain_sum(&vectors, &rest), rest));
+    assert_eq!(outcome.unmasked.clone().unwrap(), (plain_sum(&vectors, &rest), rest));
     assert_eq!(outcome.node_certified.len(), 4);
-    for node in [NodeIndex(1), CHEAT] {
-        assert!(!outcome.charged.contains_key(&node), "before anything was charged");
+    for node in [NodeIndex(1), CHEATER] {
+        assert!(!outcome.charged.contains_key(&node), "eviction precedes the budget charge");
         assert_eq!(outcome.node_aborted[&node].reason, AbortReason::Evicted);
     }
     outcome
@@ -109,23 +120,28 @@ fn separated((outcome, vectors): Round) -> Outcome {
 fn bad_shares_for_one_holder_evict_dealer_and_holder() {
     type Cheat = (fn(&mut RoundCommit), &'static str);
     let cheats: [Cheat; 6] = [
-        (|commit| commit.entries[1].parcel.slot += 1, "another slot than the graph gives"),
-        (|commit| commit.entries[1].parcel.slot = 0, "another slot than the graph gives"),
-        (|commit| commit.entries[1].parcel.sealed_shares[19] ^= 1, "do not open"),
+        (|commit| commit.entries[1].parcel.slot += 1, "share index differs"),
+        (|commit| commit.entries[1].parcel.slot = 0, "share index differs"),
+        (|commit| commit.entries[1].parcel.sealed_shares[19] ^= 1, "do not decrypt"),
         (
             |commit| {
                 let other = commit.entries[0].parcel.sealed_shares;
                 commit.entries[1].parcel.sealed_shares = other;
             },
-            "do not open",
+            "do not decrypt",
         ),
-        (|commit| commit.entries[1].parcel.self_share_hash = Digest::ZERO, "hashes were published"),
+        (
+            |commit| commit.entries[1].parcel.self_share_hash = Digest::ZERO,
+            "their published hashes",
+        ),
         (|commit| commit.entries[1].parcel.escrow_share_hash = Digest::ZERO, "hashes"),
     ];
     for (change, expected_text) in cheats {
-        let outcome = separated(with_altered_commit(change));
-        let [(by, dealer, why)] = outcome.complaints.as_slice() else { panic!("{outcome:?}") };
-        assert_eq!((*by, *dealer), (NodeIndex(1), CHEAT));
+        let outcome = assert_pair_evicted(with_altered_commit(change));
+        let [(complainant, dealer, why)] = outcome.complaints.as_slice() else {
+            panic!("{outcome:?}")
+        };
+        assert_eq!((*complainant, *dealer), (NodeIndex(1), CHEATER));
         assert!(why.contains(expected_text), "{why}");
     }
 }
@@ -140,11 +156,15 @@ fn bad_shares_for_many_holders_evict_only_the_dealer() {
     });
     let expected_text = "shares between it and node 0, 1, 3 were refused";
     let outcome = assert_cheater_evicted(many, expected_text, false);
-    let by: Vec<_> = outcome.complaints.iter().map(|(by, dealer, _)| (by.0, dealer.0)).collect();
-    assert_eq!(by, [(0, 2), (1, 2), (3, 2)]);
+    let complainant: Vec<_> = outcome
+        .complaints
+        .iter()
+        .map(|(complainant, dealer, _)| (complainant.0, dealer.0))
+        .collect();
+    assert_eq!(complainant, [(0, 2), (1, 2), (3, 2)]);
 }
 
-/// Shares in swapped slots would open another seed: each of the two holders finds it.
+/// Shares with swapped slots would reconstruct a different seed. Both holders detect the swap.
 #[test]
 fn swapped_slots_are_complained_about_by_both_holders() {
     let swapped = with_altered_commit(|commit| {
@@ -154,9 +174,12 @@ fn swapped_slots_are_complained_about_by_both_holders() {
     });
     let outcome =
         assert_cheater_evicted(swapped, "shares between it and node 0, 1 were refused", false);
-    for (by, (complaining, dealer, why)) in (0u16..).zip(&outcome.complaints) {
-        assert_eq!((*complaining, *dealer), (NodeIndex(by), CHEAT));
-        assert!(why.contains("another slot than the graph gives this node"), "{why}");
+    for (complainant, (complaining, dealer, why)) in (0u16..).zip(&outcome.complaints) {
+        assert_eq!((*complaining, *dealer), (NodeIndex(complainant), CHEATER));
+        assert!(
+            why.contains("share index differs from the one that the graph assigns to this node"),
+            "{why}"
+        );
     }
     assert_eq!(outcome.complaints.len(), 2);
 }
@@ -170,7 +193,7 @@ fn bad_parcels_to_many_name_the_dealer_although_the_attempt_ends() {
     let vectors = cluster.vectors(3);
     let view = cluster.view(0, 0, 3);
     let node = |node, message: NodeMessage| match message {
-        NodeMessage::RoundCommit(mut commit) if node == CHEAT => {
+        NodeMessage::RoundCommit(mut commit) if node == CHEATER => {
             for entry in &mut commit.entries {
                 entry.parcel.sealed_shares[33] ^= 1;
             }
@@ -184,13 +207,13 @@ fn bad_parcels_to_many_name_the_dealer_although_the_attempt_ends() {
     let abort = outcome.aborted.as_ref().unwrap();
     assert_eq!(abort.reason, AbortReason::TooFewReady);
     let expected_text = "shares between it and node 0, 1, 3 were refused by one of them".to_owned();
-    assert_eq!(outcome.evicted, BTreeMap::from([(CHEAT, expected_text)]));
+    assert_eq!(outcome.evicted, BTreeMap::from([(CHEATER, expected_text)]));
     // The complaints were sent before their nodes stopped.
     assert_eq!(outcome.complaints.len(), 3);
-    for by in [0, 1, 3].map(NodeIndex) {
+    for complainant in [0, 1, 3].map(NodeIndex) {
         let expected_text = "cannot use the shares of nodes 2, too many to go on";
-        assert_disputes::<()>(Err(outcome.faults[&by].clone()), 2, expected_text);
-        assert_eq!(outcome.nodes[&by].phase(), NodePhase::Faulted);
+        assert_disputes::<()>(Err(outcome.faults[&complainant].clone()), 2, expected_text);
+        assert_eq!(outcome.nodes[&complainant].phase(), NodePhase::Faulted);
     }
     assert!(outcome.charged.is_empty());
 }
@@ -218,10 +241,10 @@ fn collude(kind: Kind, change: impl Fn(&Identity, NodeMessage) -> Vec<NodeMessag
 /// corrupt one.
 #[track_caller]
 fn assert_one_colluder_and_victim_evicted((outcome, vectors): Round) {
-    let out = NodeSet::from_nodes(11, [0, 5].map(NodeIndex));
-    assert_eq!(NodeSet::from_nodes(11, outcome.evicted.keys().copied()), out, "{outcome:?}");
-    let rest = NodeSet::full(11).difference(&out);
-    assert_eq!(outcome.opened.unwrap(), (plain_sum(&vectors, &rest), rest));
+    let evicted = NodeSet::from_nodes(11, [0, 5].map(NodeIndex));
+    assert_eq!(NodeSet::from_nodes(11, outcome.evicted.keys().copied()), evicted, "{outcome:?}");
+    let rest = NodeSet::full(11).difference(&evicted);
+    assert_eq!(outcome.unmasked.unwrap(), (plain_sum(&vectors, &rest), rest));
 }
 
 #[test]
@@ -245,7 +268,8 @@ fn two_colluders_cannot_evict_an_honest_node_alone() {
     }));
 }
 
-/// Disputes with up to C nodes are resolved pair by pair. A node with more disputes is evicted alone.
+/// Disputes with up to C nodes (the tolerated number of corrupt nodes) are resolved pair by pair. A node with more
+/// disputes is evicted alone.
 #[test]
 fn node_that_accuses_more_than_c_nodes_is_evicted_alone() {
     let slander = |accused_count: u16| {
@@ -256,15 +280,15 @@ fn node_that_accuses_more_than_c_nodes_is_evicted_alone() {
         })
     };
     let evicted = |(outcome, _): Round| {
-        (outcome.evicted.keys().map(|node| node.0).collect::<Vec<_>>(), outcome.opened.is_some())
+        (outcome.evicted.keys().map(|node| node.0).collect::<Vec<_>>(), outcome.unmasked.is_some())
     };
     assert_eq!(evicted(slander(3)), (vec![0, 1], true));
-    // Four of eleven are too many to lose for this sum; both liars are among them.
+    // Four of eleven nodes are evicted, including both liars, which leaves too few to unmask the sum.
     assert_eq!(evicted(slander(2)), (vec![0, 1, 5, 6], false));
 }
 
 /// Runs a round in which the cheating node complains before it sends `Ready`.
-fn complains(against: &[u16]) -> Round {
+fn run_with_complaint(against: &[u16]) -> Round {
     let against = set_of_six(against);
     cheat(Kind::Ready, move |identity, message| {
         let (context, against) = (message.context(), against.clone());
@@ -275,21 +299,21 @@ fn complains(against: &[u16]) -> Round {
 
 #[test]
 fn false_complaint_evicts_accuser_and_accused() {
-    let outcome = separated(complains(&[1]));
+    let outcome = assert_pair_evicted(run_with_complaint(&[1]));
     assert!(outcome.complaints.is_empty(), "no honest node complained");
 }
 
 #[test]
 fn many_false_complaints_evict_only_the_accuser() {
     let expected_text = "shares between it and node 0, 1, 4, 5 were refused";
-    assert_cheater_evicted(complains(&[0, 1, 4, 5]), expected_text, false);
+    assert_cheater_evicted(run_with_complaint(&[0, 1, 4, 5]), expected_text, false);
 }
 
 #[test]
 fn invalid_complaint_evicts_its_sender() {
-    let about = "complained about nodes that dealt it no shares";
-    assert_cheater_evicted(complains(&[]), about, false);
-    assert_cheater_evicted(complains(&[2]), about, false);
+    let expected_text = "complained about nodes that dealt it no shares";
+    assert_cheater_evicted(run_with_complaint(&[]), expected_text, false);
+    assert_cheater_evicted(run_with_complaint(&[2]), expected_text, false);
     // Node 5 never committed, so it dealt no shares.
     let dies = BTreeMap::from([(NodeIndex(5), Kind::RoundCommit)]);
     let (outcome, _) = cheat_with(dies, Kind::Ready, |identity, message| {
@@ -297,7 +321,7 @@ fn invalid_complaint_evicts_its_sender() {
         let complaint = Complaint { context: message.context(), against, signature: [0; 64] };
         vec![complaint.signed_by(identity).into(), message]
     });
-    assert_eq!(outcome.evicted[&CHEAT], about);
+    assert_eq!(outcome.evicted[&CHEATER], expected_text);
     assert_eq!(outcome.evicted.len(), 1);
     let in_anothers_name = cheat(Kind::Ready, |_, message| {
         let against = set_of_six(&[1]);
@@ -319,7 +343,7 @@ fn invalid_complaint_evicts_its_sender() {
 
 #[test]
 fn conflicting_complaints_yield_equivocation_evidence() {
-    let two = cheat(Kind::Ready, |identity, message| {
+    let conflicting = cheat(Kind::Ready, |identity, message| {
         let complaint = |list| {
             let against = set_of_six(list);
             let complaint = Complaint { context: message.context(), against, signature: [0; 64] };
@@ -328,49 +352,52 @@ fn conflicting_complaints_yield_equivocation_evidence() {
         vec![complaint(&[1]), complaint(&[3]), message.clone()]
     });
     // Its first complaint was still pending, but no other node is evicted with it.
-    let outcome = assert_cheater_evicted(two, "sent two different Complaint", false);
+    let outcome = assert_cheater_evicted(conflicting, "sent two different Complaint", false);
     assert_cheating_proven(&outcome, "signed two different Complaint messages");
 }
 
-// ---- commitments that do not open
+// Commitments that contradict the shared seeds.
 
 #[test]
 fn wrong_self_seed_commitment_is_blamed_on_the_dealer() {
     let (outcome, _) =
         with_altered_commit(|commit| commit.self_commitment = hash("another seed", &[]));
-    sharing_is_blamed(&outcome, "self seed");
+    assert_dealer_blamed(&outcome, "self seed");
     let evidence =
-        assert_cheating_proven(&outcome, "shared another self seed than the one it committed to");
+        assert_cheating_proven(&outcome, "shared a self seed that contradicts its commitment");
     assert!(matches!(evidence, Evidence::BadDealing { .. }));
 }
 
 #[test]
 fn wrong_escrow_commitment_is_blamed_on_the_dropout() {
-    let dies = || BTreeMap::from([(CHEAT, Kind::MaskedDone)]);
+    let dies = || BTreeMap::from([(CHEATER, Kind::MaskedDone)]);
     let change = |commit: &mut RoundCommit| commit.escrow_commitment = hash("another key", &[]);
     let (outcome, _) = with_altered_commit_and_dropouts(dies(), change);
-    sharing_is_blamed(&outcome, "escrow key");
-    assert_cheating_proven(&outcome, "shared another escrow key than the one it committed to");
+    assert_dealer_blamed(&outcome, "escrow seed");
+    assert_cheating_proven(&outcome, "shared an escrow seed that contradicts its commitment");
 }
 
 #[test]
 fn wrong_escrowed_edge_is_blamed_on_the_dropout() {
-    let dies = BTreeMap::from([(CHEAT, Kind::MaskedDone)]);
+    let dies = BTreeMap::from([(CHEATER, Kind::MaskedDone)]);
     let (outcome, _) =
         with_altered_commit_and_dropouts(dies, |commit| commit.entries[3].sealed_edge[0] ^= 1);
-    sharing_is_blamed(&outcome, "escrowed");
-    assert_cheating_proven(&outcome, "escrowed another edge than the one whose tag it published");
+    assert_dealer_blamed(&outcome, "escrowed");
+    assert_cheating_proven(
+        &outcome,
+        "escrowed a pairwise mask secret that contradicts its published tag",
+    );
     // Unless the node drops out, its escrow is never opened, so the corruption has no effect.
     let (outcome, _) = with_altered_commit(|commit| commit.entries[3].sealed_edge[0] ^= 1);
     assert_eq!(outcome.node_certified.len(), 6);
 }
 
 #[track_caller]
-fn sharing_is_blamed(outcome: &Outcome, expected_text: &str) {
-    assert!(outcome.opened.is_none());
+fn assert_dealer_blamed(outcome: &Outcome, expected_text: &str) {
+    assert!(outcome.unmasked.is_none());
     let abort = outcome.aborted.as_ref().unwrap();
     assert_eq!(abort.reason, AbortReason::BadSharing);
     assert_eq!(abort.blamed, set_of_six(&[2]));
-    assert!(outcome.evicted[&CHEAT].contains(expected_text), "{outcome:?}");
+    assert!(outcome.evicted[&CHEATER].contains(expected_text), "{outcome:?}");
     assert!(abort.to_string().contains("to blame: node 2"), "{abort}");
 }

@@ -1,6 +1,8 @@
-//! An aggregator that cheats while an epoch's keys are set up, or lets a peer's bad keys
-//! through, in the complete graph. What it refuses itself is in `malicious_keys.rs`, the
-//! sparse graph's coin in `malicious_coin.rs`.
+//! Tests a node against an aggregator that cheats during key epoch setup, or relays a peer's invalid keys, in the
+//! complete graph.
+//!
+//! `malicious_keys.rs` tests the aggregator's own checks. `malicious_coin.rs` tests the *coins*, the nodes' random
+//! contributions to a sparse graph.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -33,7 +35,7 @@ fn node_rejects_a_forged_or_foreign_epoch_start() {
     let none = NodeSet::new(4);
     let start = EpochStart::new(&setup.roster, &setup.aggregator, 4, 0, none.clone());
     assert!(start.verify(&setup.roster).is_ok());
-    let open = |start: &EpochStart| NodeEpochHello::open(&setup.seats[0], start, &mut rng());
+    let open = |start: &EpochStart| NodeEpochHello::open(&setup.node_configs[0], start, &mut rng());
     assert!(open(&start).is_ok());
     let forged = start.clone().signed_by(&setup.identities[1]);
     assert_blames(open(&forged), AGGREGATOR, "did not sign");
@@ -49,19 +51,19 @@ fn node_rejects_a_forged_or_foreign_epoch_start() {
     assert_blames(open(&start), AGGREGATOR, "left this node out");
 }
 
-/// More coin tosses than the thresholds' failure bound allows for.
+/// Further epochs or restarts would redraw the graph more often than the thresholds' failure bound allows.
 #[test]
 fn node_enforces_the_epoch_and_restart_limits() {
     let setup = Setup::new(four_node_thresholds());
     let open = |epoch, restart| {
-        let out = left_out(restart);
-        let start = EpochStart::new(&setup.roster, &setup.aggregator, epoch, restart, out);
-        NodeEpochHello::open(&setup.seats[0], &start, &mut rng())
+        let excluded = excluded_for_restart(restart);
+        let start = EpochStart::new(&setup.roster, &setup.aggregator, epoch, restart, excluded);
+        NodeEpochHello::open(&setup.node_configs[0], &start, &mut rng())
     };
     assert!(open(MAX_EPOCHS, MAX_RESTARTS).is_ok());
-    assert_blames(open(MAX_EPOCHS + 1, 0), AGGREGATOR, "started epoch 17 for the 1. time");
+    assert_blames(open(MAX_EPOCHS + 1, 0), AGGREGATOR, "started epoch 17 (setup attempt 1)");
     assert_blames(open(u32::MAX, 0), AGGREGATOR, "a job has epochs 1 to 16");
-    assert_blames(open(1, MAX_RESTARTS + 1), AGGREGATOR, "started epoch 1 for the 5. time");
+    assert_blames(open(1, MAX_RESTARTS + 1), AGGREGATOR, "started epoch 1 (setup attempt 5)");
     assert_blames(open(1, u8::MAX), AGGREGATOR, "with at most 3 restarts");
 }
 
@@ -70,8 +72,12 @@ fn node_enforces_the_epoch_and_restart_limits() {
 fn node_rejects_epoch_zero() {
     let setup = Setup::new(four_node_thresholds());
     let start = EpochStart::new(&setup.roster, &setup.aggregator, 0, 0, NodeSet::new(4));
-    let refusal = NodeEpochHello::open(&setup.seats[0], &start, &mut rng());
-    assert_blames(refusal, AGGREGATOR, "started epoch 0 for the 1. time; a job has epochs 1 to 16");
+    let refusal = NodeEpochHello::open(&setup.node_configs[0], &start, &mut rng());
+    assert_blames(
+        refusal,
+        AGGREGATOR,
+        "started epoch 0 (setup attempt 1); a job has epochs 1 to 16",
+    );
 }
 
 /// Nodes may be excluded only for not revealing a coin, so the excluded set is empty exactly when the restart count
@@ -81,17 +87,17 @@ fn exclusions_and_restarts_require_each_other() {
     let setup = Setup::new(four_node_thresholds());
     let open = |restart, excluded| {
         let start = EpochStart::new(&setup.roster, &setup.aggregator, 1, restart, excluded);
-        NodeEpochHello::open(&setup.seats[0], &start, &mut rng())
+        NodeEpochHello::open(&setup.node_configs[0], &start, &mut rng())
     };
     let expected_text =
-        "left nodes out of an epoch that did not start over, or started it over for nobody";
-    assert_blames(open(0, left_out(1)), AGGREGATOR, expected_text);
-    assert_blames(open(1, left_out(0)), AGGREGATOR, expected_text);
-    assert!(open(0, left_out(0)).is_ok() && open(1, left_out(1)).is_ok());
+        "excluded nodes without restarting the epoch, or restarted it without excluding a node";
+    assert_blames(open(0, excluded_for_restart(1)), AGGREGATOR, expected_text);
+    assert_blames(open(1, excluded_for_restart(0)), AGGREGATOR, expected_text);
+    assert!(open(0, excluded_for_restart(0)).is_ok() && open(1, excluded_for_restart(1)).is_ok());
 }
 
 /// Returns a plausible excluded set: node 3 from the first restart on.
-fn left_out(restart: u8) -> NodeSet {
+fn excluded_for_restart(restart: u8) -> NodeSet {
     NodeSet::from_nodes(4, (restart > 0).then_some(NodeIndex(3)))
 }
 
@@ -100,9 +106,9 @@ fn node_rejects_a_replayed_hello_list() {
     let mut setup = Setup::new(four_node_thresholds());
     let list = setup.collect_hellos();
     for (epoch, restart) in [(10, 0), (9, 1), (8, 0)] {
-        let out = left_out(restart);
-        let start = EpochStart::new(&setup.roster, &setup.aggregator, epoch, restart, out);
-        let (state, _) = NodeEpochHello::open(&setup.seats[0], &start, &mut rng()).unwrap();
+        let excluded = excluded_for_restart(restart);
+        let start = EpochStart::new(&setup.roster, &setup.aggregator, epoch, restart, excluded);
+        let (state, _) = NodeEpochHello::open(&setup.node_configs[0], &start, &mut rng()).unwrap();
         assert_blames(state.on_hellos(&list), AGGREGATOR, "another epoch");
     }
 }
@@ -111,41 +117,49 @@ fn node_rejects_a_replayed_hello_list() {
 
 #[test]
 fn node_rejects_a_tampered_hello_list() {
-    let with = |change: fn(&mut EpochHellos)| {
+    let deliver_altered = |change: fn(&mut EpochHellos)| {
         let mut setup = Setup::new(four_node_thresholds());
         let mut list = setup.collect_hellos();
         change(&mut list);
         setup.deliver_hellos(0, &list).map(drop)
     };
     let bad = "node 1 with a bad signature";
-    assert_blames(with(|list| list.hellos[1].keys.0[0] ^= 1), AGGREGATOR, bad);
-    assert_blames(with(|list| list.hellos[1].coin.0[0] ^= 1), AGGREGATOR, bad);
-    assert_blames(with(|list| list.hellos[1].keys = list.hellos[2].keys), AGGREGATOR, bad);
-    assert_blames(with(|list| list.hellos.swap(1, 2)), AGGREGATOR, "out of order");
-    assert_blames(with(|list| list.hellos[2] = list.hellos[1].clone()), AGGREGATOR, "twice");
+    assert_blames(deliver_altered(|list| list.hellos[1].keys.0[0] ^= 1), AGGREGATOR, bad);
+    assert_blames(deliver_altered(|list| list.hellos[1].coin.0[0] ^= 1), AGGREGATOR, bad);
     assert_blames(
-        with(|list| list.hellos[3].from = NodeIndex(9)),
+        deliver_altered(|list| list.hellos[1].keys = list.hellos[2].keys),
+        AGGREGATOR,
+        bad,
+    );
+    assert_blames(deliver_altered(|list| list.hellos.swap(1, 2)), AGGREGATOR, "out of order");
+    assert_blames(
+        deliver_altered(|list| list.hellos[2] = list.hellos[1].clone()),
+        AGGREGATOR,
+        "twice",
+    );
+    assert_blames(
+        deliver_altered(|list| list.hellos[3].from = NodeIndex(9)),
         AGGREGATOR,
         "which is not on the roster",
     );
     assert_blames(
-        with(|list| list.hellos.retain(|hello| hello.from.0 != 0)),
+        deliver_altered(|list| list.hellos.retain(|hello| hello.from.0 != 0)),
         AGGREGATOR,
         "own epoch keys",
     );
-    assert_blames(with(|list| list.hellos.truncate(2)), AGGREGATOR, "fewer than u_min");
-    assert_blames(with(|list| list.context.0[0] ^= 1), AGGREGATOR, "another epoch");
-    assert!(with(|list| list.hellos.truncate(3)).is_ok(), "one node may be missing");
+    assert_blames(deliver_altered(|list| list.hellos.truncate(2)), AGGREGATOR, "fewer than u_min");
+    assert_blames(deliver_altered(|list| list.context.0[0] ^= 1), AGGREGATOR, "another epoch");
+    assert!(deliver_altered(|list| list.hellos.truncate(3)).is_ok(), "one node may be missing");
 }
 
 #[test]
 fn node_rejects_a_hello_list_with_an_excluded_node() {
     let setup = Setup::new(four_node_thresholds());
-    let out = NodeSet::from_nodes(4, [NodeIndex(3)]);
-    let start = EpochStart::new(&setup.roster, &setup.aggregator, 9, 1, out);
+    let excluded = NodeSet::from_nodes(4, [NodeIndex(3)]);
+    let start = EpochStart::new(&setup.roster, &setup.aggregator, 9, 1, excluded);
     let mut states = Vec::new();
     let mut hellos = Vec::new();
-    for config in &setup.seats[..3] {
+    for config in &setup.node_configs[..3] {
         let (state, hello) = NodeEpochHello::open(config, &start, &mut rng()).unwrap();
         let NodeMessage::EpochHello(hello) = hello else { panic!("expected a hello") };
         states.push(state);
@@ -180,11 +194,11 @@ fn duplicate_epoch_keys_are_disputed() {
 /// Reuse of one of another node's two keys is detectable only once the keys themselves are relayed.
 #[test]
 fn one_duplicated_public_key_is_disputed() {
-    let halves: [fn(&mut PublicKeys, &PublicKeys); 2] = [
+    let key_copiers: [fn(&mut PublicKeys, &PublicKeys); 2] = [
         |keys, other| keys.x25519 = other.x25519,
         |keys, other| keys.kem_key = other.kem_key.clone(),
     ];
-    for copy in halves {
+    for copy in key_copiers {
         let mut setup = Setup::new(four_node_thresholds());
         let mut list = setup.collect_hellos();
         let other = setup.hellos[1].keys.clone();
@@ -199,11 +213,11 @@ fn one_duplicated_public_key_is_disputed() {
     }
 }
 
-/// Confirmations that do not fit are the peers' doing or the aggregator's; with too few
-/// left the node refuses the epoch and names the first.
+/// A failed key confirmation may be the fault of the peer or of the aggregator. If too few peers remain, the node
+/// refuses the epoch and reports a dispute with the first failed peer.
 #[test]
 fn node_rejects_an_epoch_with_too_few_confirmed_peers() {
-    let result = with_kems(|kems, setup| {
+    let result = deliver_altered_kems(|kems, setup| {
         for at in [0, 2] {
             let mut parcel = kems.parcels[at].clone();
             parcel.confirmation[0] ^= 1;
@@ -216,7 +230,7 @@ fn node_rejects_an_epoch_with_too_few_confirmed_peers() {
 
 // ---- the peers' keys
 
-fn with_peers(change: impl Fn(&mut EpochPeers)) -> Result<(), Fault> {
+fn deliver_altered_peers(change: impl Fn(&mut EpochPeers)) -> Result<(), Fault> {
     let mut setup = Setup::new(four_node_thresholds());
     let state = setup.deliver_hellos_to_all().remove(0);
     let mut peers = setup.peers[&NodeIndex(0)].clone();
@@ -226,18 +240,38 @@ fn with_peers(change: impl Fn(&mut EpochPeers)) -> Result<(), Fault> {
 
 #[test]
 fn node_rejects_substituted_peer_keys() {
-    let swapped = "passed on other keys of node 1 than the node signed";
+    let swapped = "relayed keys of node 1 that differ from those it signed";
     let aggregator = AGGREGATOR;
-    assert_blames(with_peers(|peers| peers.keys[0].1.x25519[0] ^= 1), aggregator, swapped);
-    assert_blames(with_peers(|peers| peers.keys[0].1.kem_key[7] ^= 1), aggregator, swapped);
-    let result = with_peers(|peers| peers.keys[0].1 = peers.keys[1].1.clone());
+    assert_blames(
+        deliver_altered_peers(|peers| peers.keys[0].1.x25519[0] ^= 1),
+        aggregator,
+        swapped,
+    );
+    assert_blames(
+        deliver_altered_peers(|peers| peers.keys[0].1.kem_key[7] ^= 1),
+        aggregator,
+        swapped,
+    );
+    let result = deliver_altered_peers(|peers| peers.keys[0].1 = peers.keys[1].1.clone());
     assert_blames(result, aggregator, swapped);
-    let others = "other keys than those of this node's peers";
-    assert_blames(with_peers(|peers| drop(peers.keys.pop())), aggregator, others);
-    assert_blames(with_peers(|peers| peers.keys.swap(0, 1)), aggregator, others);
-    assert_blames(with_peers(|peers| peers.keys[2] = peers.keys[1].clone()), aggregator, others);
-    assert_blames(with_peers(|peers| peers.keys[0].0 = NodeIndex(0)), aggregator, others);
-    assert_blames(with_peers(|peers| peers.context.0[0] ^= 1), aggregator, "another epoch");
+    let wrong_peers = "keys for a set of nodes that differs from this node's peers";
+    assert_blames(deliver_altered_peers(|peers| drop(peers.keys.pop())), aggregator, wrong_peers);
+    assert_blames(deliver_altered_peers(|peers| peers.keys.swap(0, 1)), aggregator, wrong_peers);
+    assert_blames(
+        deliver_altered_peers(|peers| peers.keys[2] = peers.keys[1].clone()),
+        aggregator,
+        wrong_peers,
+    );
+    assert_blames(
+        deliver_altered_peers(|peers| peers.keys[0].0 = NodeIndex(0)),
+        aggregator,
+        wrong_peers,
+    );
+    assert_blames(
+        deliver_altered_peers(|peers| peers.context.0[0] ^= 1),
+        aggregator,
+        "another epoch",
+    );
 }
 
 /// The complete graph uses no coins. Sending any is an attempt to choose the transcript.
@@ -245,7 +279,7 @@ fn node_rejects_substituted_peer_keys() {
 fn node_rejects_coins_in_the_complete_graph() {
     let expected_text = "sent coins where the graph needs none";
     assert_blames(
-        with_peers(|peers| peers.coins.push((NodeIndex(0), [7; 32]))),
+        deliver_altered_peers(|peers| peers.coins.push((NodeIndex(0), [7; 32]))),
         AGGREGATOR,
         expected_text,
     );
@@ -254,7 +288,7 @@ fn node_rejects_coins_in_the_complete_graph() {
 /// The aggregator lets a bad key through: the peer that signed it is to blame.
 #[test]
 fn bad_keys_of_a_peer_are_blamed_on_it() {
-    let lying = |change: fn(&mut PublicKeys)| {
+    let deliver_bad_keys = |change: fn(&mut PublicKeys)| {
         let mut setup = Setup::new(four_node_thresholds());
         let mut list = setup.collect_hellos();
         let mut hello = setup.hellos[3].clone();
@@ -267,14 +301,16 @@ fn bad_keys_of_a_peer_are_blamed_on_it() {
         state.on_peers(peers).map(drop)
     };
     let peer = Party::Node(NodeIndex(3));
-    assert_blames(lying(|keys| keys.x25519 = [0; 32]), peer, "small order");
-    assert_blames(lying(|keys| keys.kem_key.fill(0xff)), peer, "FIPS 203");
+    assert_blames(deliver_bad_keys(|keys| keys.x25519 = [0; 32]), peer, "small order");
+    assert_blames(deliver_bad_keys(|keys| keys.kem_key.fill(0xff)), peer, "FIPS 203");
 }
 
 // ---- encapsulations and confirmations
 
 /// Applies `change` to the encapsulations for node 0 and delivers them.
-fn with_kems(change: impl Fn(&mut EpochKems, &Setup)) -> Result<(NodeEpoch, EpochDone), Fault> {
+fn deliver_altered_kems(
+    change: impl Fn(&mut EpochKems, &Setup),
+) -> Result<(NodeEpoch, EpochDone), Fault> {
     let mut setup = Setup::new(four_node_thresholds());
     let (state, mut kems) = setup.kems().remove(0);
     change(&mut kems, &setup);
@@ -286,32 +322,32 @@ fn with_kems(change: impl Fn(&mut EpochKems, &Setup)) -> Result<(NodeEpoch, Epoc
 
 #[test]
 fn node_rejects_tampered_encapsulations() {
-    let (_, done) = with_kems(|_, _| {}).unwrap();
+    let (_, done) = deliver_altered_kems(|_, _| {}).unwrap();
     assert!(done.without.is_empty());
-    let result = with_kems(|kems, _| kems.parcels[0].ciphertext[9] ^= 1);
+    let result = deliver_altered_kems(|kems, _| kems.parcels[0].ciphertext[9] ^= 1);
     assert_blames(result, AGGREGATOR, "node 1 with a bad signature");
-    let result = with_kems(|kems, _| kems.parcels.swap(0, 1));
+    let result = deliver_altered_kems(|kems, _| kems.parcels.swap(0, 1));
     assert_blames(result, AGGREGATOR, "twice or to the wrong node");
-    let result = with_kems(|kems, _| kems.parcels[1].to = NodeIndex(2));
+    let result = deliver_altered_kems(|kems, _| kems.parcels[1].to = NodeIndex(2));
     assert_blames(result, AGGREGATOR, "wrong node");
-    let result = with_kems(|kems, _| kems.parcels[0].from = NodeIndex(0));
+    let result = deliver_altered_kems(|kems, _| kems.parcels[0].from = NodeIndex(0));
     assert_blames(result, AGGREGATOR, "node 0, which is not a peer");
-    let result = with_kems(|kems, _| kems.transcript.0[0] ^= 1);
+    let result = deliver_altered_kems(|kems, _| kems.transcript.0[0] ^= 1);
     assert_blames(result, AGGREGATOR, "other epoch keys than it showed");
-    let result = with_kems(|kems, _| kems.context.0[0] ^= 1);
+    let result = deliver_altered_kems(|kems, _| kems.context.0[0] ^= 1);
     assert_blames(result, AGGREGATOR, "another epoch");
-    let result = with_kems(|kems, _| kems.parcels.truncate(1));
+    let result = deliver_altered_kems(|kems, _| kems.parcels.truncate(1));
     assert_blames(result, AGGREGATOR, "reaches 2 nodes, fewer than 3");
-    let (epoch, done) = with_kems(|kems, _| kems.parcels.truncate(2)).unwrap();
+    let (epoch, done) = deliver_altered_kems(|kems, _| kems.parcels.truncate(2)).unwrap();
     assert_eq!(epoch.keyed_peers(), NodeSet::from_nodes(4, [1, 2].map(NodeIndex)));
-    assert!(done.without.is_empty(), "what did not arrive was not refused");
+    assert!(done.without.is_empty(), "a missing encapsulation is not a failed confirmation");
 }
 
-/// An encapsulation of one epoch means nothing in another.
+/// An encapsulation from one epoch is invalid in another.
 #[test]
 fn node_rejects_replayed_encapsulations() {
     let old = Setup::new(four_node_thresholds()).kems().remove(0).1;
-    let result = with_kems(|kems, _| kems.parcels[0] = old.parcels[0].clone());
+    let result = deliver_altered_kems(|kems, _| kems.parcels[0] = old.parcels[0].clone());
     assert_blames(result, AGGREGATOR, "node 1 with a bad signature");
 }
 
@@ -320,7 +356,7 @@ fn failed_key_confirmation_is_reported_to_the_aggregator() {
     let changes: [fn(&mut KemParcel); 2] =
         [|parcel| parcel.confirmation[0] ^= 1, |parcel| parcel.ciphertext[100] ^= 1];
     for change in changes {
-        let (epoch, done) = with_kems(|kems, setup| {
+        let (epoch, done) = deliver_altered_kems(|kems, setup| {
             let mut parcel = kems.parcels[1].clone();
             change(&mut parcel);
             setup.resign_parcel(&mut parcel, kems);
@@ -329,6 +365,10 @@ fn failed_key_confirmation_is_reported_to_the_aggregator() {
         .unwrap();
         assert_eq!(done.without, NodeSet::from_nodes(4, [NodeIndex(2)]));
         assert_eq!(epoch.keyed_peers(), NodeSet::from_nodes(4, [1, 3].map(NodeIndex)));
-        assert_eq!(*epoch.members(), NodeSet::full(4), "the roll stays what was signed");
+        assert_eq!(
+            *epoch.members(),
+            NodeSet::full(4),
+            "the membership remains the signed hello list"
+        );
     }
 }

@@ -1,5 +1,6 @@
-//! A malicious aggregator between grant and upload, and out-of-order calls by a node's caller. A node releases only one
-//! vector, and only after the budget charge.
+//! Tests a malicious aggregator between the *grant* (the list of nodes that may upload) and the upload, and
+//! out-of-order calls by a node's caller. A *turn* asks one node to start or resume its upload. A node releases only
+//! one vector, and only after the privacy budget charge.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -9,7 +10,7 @@ use std::collections::BTreeMap;
 
 use common::attack::{
     Tap, VICTIM, assert_blames, assert_refused, attack, attack_with, cluster, nodes, only_upload,
-    six_node_cluster, stopped_at, with_grant,
+    run_until, six_node_cluster, with_grant,
 };
 use common::run;
 use tributary_secagg::messages::{Kind, SignedMessage as _, SurvivorQc, UploadGrant, UploadTurn};
@@ -27,7 +28,7 @@ fn node_rejects_a_grant_with_too_few_or_uncommitted_nodes() {
         let ServerMessage::UploadGrant(grant) = message else { unreachable!() };
         vec![UploadGrant { granted: NodeSet::full(5), ..grant }.signed_by(aggregator).into()]
     });
-    assert_refused(&outcome, "hold nodes (4) outside the set before");
+    assert_refused(&outcome, "include nodes (4) outside the previous phase's set");
 }
 
 /// If the aggregator ignores a complaint, the node rejects the grant that includes the accused dealer, and so never
@@ -56,7 +57,10 @@ fn node_rejects_a_grant_that_includes_an_accused_dealer() {
         &vectors,
         tap.script_with_hooks(|_, message| vec![message], corrupt_and_drop_complaint),
     );
-    assert_refused(&outcome, "named granted nodes that hold nodes (2) outside the set before");
+    assert_refused(
+        &outcome,
+        "named granted nodes that include nodes (2) outside the previous phase's set",
+    );
     assert!(!outcome.charged.contains_key(&VICTIM));
 }
 
@@ -69,7 +73,7 @@ fn conflicting_grants_yield_equivocation_evidence() {
         vec![message.clone(), message.clone(), other.into()]
     });
     assert_refused(&outcome, "two different UploadGrant");
-    let (who, what) = proof(&outcome);
+    let (who, what) = verify_victim_evidence(&outcome);
     assert_eq!(who, Party::Aggregator);
     assert!(what.contains("two different UploadGrant messages in one context"), "{what}");
 }
@@ -78,14 +82,14 @@ fn conflicting_grants_yield_equivocation_evidence() {
 #[test]
 fn second_grant_after_the_upload_releases_nothing() {
     let mut cluster = cluster();
-    let (mut outcome, grant) = stopped_at(&mut cluster, Kind::UploadGrant);
+    let (mut outcome, grant) = run_until(&mut cluster, Kind::UploadGrant);
     let ServerMessage::UploadGrant(grant) = grant else { unreachable!() };
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
     assert!(node.handle(grant.clone().into()).unwrap().is_empty());
     let turn = UploadTurn { context: grant.context, first_chunk: 0 };
     node.handle(turn.into()).unwrap();
     only_upload(node.release_upload().unwrap());
-    assert!(node.handle(grant.clone().into()).unwrap().is_empty(), "a repetition");
+    assert!(node.handle(grant.clone().into()).unwrap().is_empty(), "a duplicate grant is ignored");
     let other =
         UploadGrant { granted: nodes(&[0, 1, 2, 4]), ..grant }.signed_by(&cluster.aggregator);
     assert_blames(node.handle(other.into()), Party::Aggregator, "two different UploadGrant");
@@ -95,7 +99,7 @@ fn second_grant_after_the_upload_releases_nothing() {
 }
 
 /// Returns the verdict of the evidence that the victim's state machine holds.
-fn proof(outcome: &common::Outcome) -> (Party, String) {
+fn verify_victim_evidence(outcome: &common::Outcome) -> (Party, String) {
     let evidence = outcome.nodes[&VICTIM].evidence().expect("a proof");
     evidence.verify(&cluster().roster).unwrap()
 }
@@ -108,12 +112,12 @@ fn node_rejects_an_upload_turn_that_skips_chunks() {
         })
     };
     let outcome = skip(1);
-    assert_refused(&outcome, "asked for chunk 1 of a vector of which it has nothing");
+    assert_refused(&outcome, "requested chunk 1 before the upload had started");
     assert!(!outcome.charged.contains_key(&VICTIM));
-    assert_refused(&skip(u32::MAX), "asked for chunk 4294967295");
-    // After the upload as well, past the end.
+    assert_refused(&skip(u32::MAX), "requested chunk 4294967295");
+    // After the upload, a request past the last chunk is also rejected.
     let mut cluster = cluster();
-    let (mut outcome, message) = stopped_at(&mut cluster, Kind::SurvivorManifest);
+    let (mut outcome, message) = run_until(&mut cluster, Kind::SurvivorManifest);
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
     let turn = UploadTurn { context: message.context(), first_chunk: 2 };
     assert_blames(node.handle(turn.into()), Party::Aggregator, "asked for chunk 2 of 1");
@@ -124,7 +128,7 @@ fn node_rejects_an_upload_turn_that_skips_chunks() {
 #[test]
 fn repeated_upload_turn_during_the_charge_is_ignored() {
     let mut cluster = cluster();
-    let (mut outcome, grant) = stopped_at(&mut cluster, Kind::UploadGrant);
+    let (mut outcome, grant) = run_until(&mut cluster, Kind::UploadGrant);
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
     node.handle(grant.clone()).unwrap();
     let turn = UploadTurn { context: grant.context(), first_chunk: 0 };
@@ -137,7 +141,7 @@ fn repeated_upload_turn_during_the_charge_is_ignored() {
 #[test]
 fn node_rejects_an_upload_turn_before_the_grant() {
     let mut cluster = cluster();
-    let (mut outcome, grant) = stopped_at(&mut cluster, Kind::UploadGrant);
+    let (mut outcome, grant) = run_until(&mut cluster, Kind::UploadGrant);
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
     let turn = UploadTurn { context: grant.context(), first_chunk: 0 };
     let expected_text = "sent a UploadTurn while this node was waiting for permission";
@@ -148,7 +152,7 @@ fn node_rejects_an_upload_turn_before_the_grant() {
 #[test]
 fn a_second_turn_gives_the_identical_bytes() {
     let mut cluster = cluster();
-    let (mut outcome, grant) = stopped_at(&mut cluster, Kind::UploadGrant);
+    let (mut outcome, grant) = run_until(&mut cluster, Kind::UploadGrant);
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
     node.handle(grant.clone()).unwrap();
     let turn = |first_chunk| UploadTurn { context: grant.context(), first_chunk }.into();
@@ -167,14 +171,14 @@ fn a_second_turn_gives_the_identical_bytes() {
 #[test]
 fn node_rejects_more_than_sixteen_upload_turns() {
     let mut cluster = cluster();
-    let (mut outcome, grant) = stopped_at(&mut cluster, Kind::UploadGrant);
+    let (mut outcome, grant) = run_until(&mut cluster, Kind::UploadGrant);
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
     node.handle(grant.clone()).unwrap();
     let turn = |first_chunk| UploadTurn { context: grant.context(), first_chunk }.into();
     node.handle(turn(0)).unwrap();
     only_upload(node.release_upload().unwrap());
-    for asked in 2..=16u32 {
-        only_upload(node.handle(turn(asked % 2)).unwrap());
+    for request_number in 2..=16u32 {
+        only_upload(node.handle(turn(request_number % 2)).unwrap());
     }
     let expected_text = "asked for the upload 17 times";
     assert_blames(node.handle(turn(0)), Party::Aggregator, expected_text);
@@ -185,7 +189,7 @@ fn node_rejects_more_than_sixteen_upload_turns() {
 #[test]
 fn late_upload_turns_and_sum_chunks_are_ignored() {
     let mut cluster = cluster();
-    let aggregator = |message: ServerMessage| {
+    let append_late_turn = |message: ServerMessage| {
         let context = message.context();
         let turn = ServerMessage::from(UploadTurn { context, first_chunk: 0 });
         match message {
@@ -205,7 +209,7 @@ fn late_upload_turns_and_sum_chunks_are_ignored() {
             sum = Some(message.clone());
         }
         let repeated = (message.kind() == Kind::RoundResult).then(|| sum.clone().unwrap());
-        let mut sent = aggregator(message);
+        let mut sent = append_late_turn(message);
         sent.extend(repeated);
         sent
     };
@@ -224,10 +228,10 @@ fn late_upload_turns_and_sum_chunks_are_ignored() {
     let uploads = recorded
         .iter()
         .filter(|(node, message)| *node == VICTIM && message.kind() == Kind::MaskedDone);
-    assert_eq!(uploads.count(), 1, "what was asked for late is not given");
+    assert_eq!(uploads.count(), 1, "a late turn causes no second upload");
     drop(recorded);
     // A sum chunk that arrives before the node has revealed its shares is a violation.
-    let (mut outcome, manifest) = stopped_at(&mut self::cluster(), Kind::SurvivorManifest);
+    let (mut outcome, manifest) = run_until(&mut self::cluster(), Kind::SurvivorManifest);
     let chunk = tributary_secagg::messages::SumChunk {
         context: manifest.context(),
         index: 0,
@@ -238,12 +242,12 @@ fn late_upload_turns_and_sum_chunks_are_ignored() {
     assert_blames(node.handle(chunk.into()), Party::Aggregator, expected_text);
 }
 
-// Misuse by the node's own driver, and finished state machines.
+// Misuse by the node's caller, and finished state machines.
 
 #[test]
 fn out_of_order_calls_are_reported_as_misuse() {
     let mut cluster = cluster();
-    let (mut outcome, _) = stopped_at(&mut cluster, Kind::UploadGrant);
+    let (mut outcome, _) = run_until(&mut cluster, Kind::UploadGrant);
     let node = outcome.nodes.get_mut(&NodeIndex(0)).unwrap();
     let fault = node.provide_vector(vec![9u32; 3]).unwrap_err();
     assert!(matches!(fault, Fault::Misuse { .. }));
@@ -258,7 +262,7 @@ fn out_of_order_calls_are_reported_as_misuse() {
 #[test]
 fn no_vector_is_sent_before_the_budget_charge() {
     let mut cluster = cluster();
-    let (mut outcome, grant) = stopped_at(&mut cluster, Kind::UploadGrant);
+    let (mut outcome, grant) = run_until(&mut cluster, Kind::UploadGrant);
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
     node.handle(grant.clone()).unwrap();
     let turn = UploadTurn { context: grant.context(), first_chunk: 0 };

@@ -9,20 +9,21 @@ use std::collections::BTreeMap;
 
 use common::attack::assert_blames;
 use common::keying::{Setup, four_node_thresholds, with_keys};
-use common::{Keying, key_agreement, sends};
+use common::{EpochSetupState, key_agreement, sends};
 use tributary_secagg::messages::{
-    EpochDone, EpochHello, EpochKem, KEM_KEY, PublicKeys, SignedMessage as _,
+    EpochDone, EpochHello, EpochKem, KEM_KEY_BYTES, PublicKeys, SignedMessage as _,
 };
 use tributary_secagg::{
     AbortReason, Fault, NodeIndex, NodeMessage, NodeSet, Party, ServerMessage, ServerOutput,
     Thresholds,
 };
 
-/// Eight nodes of which three may be missing and one corrupt; that one changes what it sends.
+/// Runs epoch setup for eight nodes, tolerating three dropouts and one corrupt node. `change` alters the messages of
+/// `liar`.
 fn run_epoch_with_liar(
     liar: u16,
     change: impl Fn(NodeMessage) -> Option<NodeMessage>,
-) -> (NodeSet, Vec<(u16, String)>, BTreeMap<NodeIndex, Keying>) {
+) -> (NodeSet, Vec<(u16, String)>, BTreeMap<NodeIndex, EpochSetupState>) {
     let thresholds = Thresholds::complete_graph(8, 0.1, 0.4, 5).unwrap();
     let setup = Setup::new(thresholds);
     let config =
@@ -30,10 +31,10 @@ fn run_epoch_with_liar(
     let tamper = |node: NodeIndex, message| {
         if node.0 == liar { change(message) } else { Some(message) }
     };
-    let (server, states, log) = key_agreement(&setup.seats, &config.unwrap(), tamper);
+    let (server, states, log) = key_agreement(&setup.node_configs, &config.unwrap(), tamper);
     let evicted = log.into_iter().filter_map(|output| match output {
         ServerOutput::Evicted { node, why, evidence } => {
-            assert!(evidence.is_none(), "one word against another");
+            assert!(evidence.is_none(), "a dispute yields no evidence");
             Some((node.0, why))
         }
         _ => None,
@@ -42,7 +43,7 @@ fn run_epoch_with_liar(
     (members.unwrap_or_else(|| NodeSet::new(8)), evicted.collect(), states)
 }
 
-/// Changes the parcels of a lying node towards some of its peers.
+/// Returns a hook that corrupts a node's key confirmations for the peers in `towards`.
 fn bad_confirmation(towards: &[u16]) -> impl Fn(NodeMessage) -> Option<NodeMessage> {
     let setup = Setup::new(Thresholds::complete_graph(8, 0.1, 0.4, 5).unwrap());
     move |message| {
@@ -58,12 +59,14 @@ fn bad_confirmation(towards: &[u16]) -> impl Fn(NodeMessage) -> Option<NodeMessa
 }
 
 #[test]
-fn a_bad_key_confirmation_towards_one_separates_the_pair() {
+fn one_bad_key_confirmation_evicts_both_peers() {
     let (members, evicted, states) = run_epoch_with_liar(2, bad_confirmation(&[5]));
     assert_eq!(members, NodeSet::from_nodes(8, [0, 1, 3, 4, 6, 7].map(NodeIndex)));
     let expected_text = |node| format!("its key confirmation and that of node {node} do not fit");
     assert_eq!(evicted, [(2, expected_text(5)), (5, expected_text(2))]);
-    let Keying::Done(epoch) = &states[&NodeIndex(5)] else { panic!("node 5 has its keys") };
+    let EpochSetupState::Done(epoch) = &states[&NodeIndex(5)] else {
+        panic!("node 5 has its keys")
+    };
     assert!(!epoch.keyed_peers().contains(NodeIndex(2)));
 }
 
@@ -76,7 +79,7 @@ fn many_bad_key_confirmations_evict_only_their_sender() {
 }
 
 /// The converse: a node falsely reports other nodes' valid confirmations as invalid.
-fn slander(against: &[u16]) -> impl Fn(NodeMessage) -> Option<NodeMessage> {
+fn false_report(against: &[u16]) -> impl Fn(NodeMessage) -> Option<NodeMessage> {
     let setup = Setup::new(Thresholds::complete_graph(8, 0.1, 0.4, 5).unwrap());
     move |message| {
         let NodeMessage::EpochDone(mut done) = message else { return Some(message) };
@@ -87,12 +90,12 @@ fn slander(against: &[u16]) -> impl Fn(NodeMessage) -> Option<NodeMessage> {
 
 #[test]
 fn false_confirmation_report_evicts_at_most_one_honest_node() {
-    let (members, evicted, _) = run_epoch_with_liar(2, slander(&[6]));
+    let (members, evicted, _) = run_epoch_with_liar(2, false_report(&[6]));
     assert_eq!(members, NodeSet::from_nodes(8, [0, 1, 3, 4, 5, 7].map(NodeIndex)));
     assert_eq!(evicted.iter().map(|(node, _)| *node).collect::<Vec<_>>(), [2, 6]);
-    let (members, evicted, _) = run_epoch_with_liar(2, slander(&[0, 1, 3, 4, 5, 6, 7]));
+    let (members, evicted, _) = run_epoch_with_liar(2, false_report(&[0, 1, 3, 4, 5, 6, 7]));
     assert_eq!(members, NodeSet::from_nodes(8, [0, 1, 3, 4, 5, 6, 7].map(NodeIndex)));
-    assert_eq!(evicted.len(), 1, "whoever accuses everybody goes alone: {evicted:?}");
+    assert_eq!(evicted.len(), 1, "only the node that accuses all others is evicted: {evicted:?}");
 }
 
 /// A node with a bad key is refused at its hello, and the others begin without it.
@@ -100,7 +103,7 @@ fn false_confirmation_report_evicts_at_most_one_honest_node() {
 fn bad_keys_are_refused_at_the_hello_and_the_others_go_on() {
     let setup = Setup::new(Thresholds::complete_graph(8, 0.1, 0.4, 5).unwrap());
     let changes: [fn(&mut PublicKeys); 2] =
-        [|keys| keys.x25519 = [0; 32], |keys| *keys.kem_key = [0xff; KEM_KEY]];
+        [|keys| keys.x25519 = [0; 32], |keys| *keys.kem_key = [0xff; KEM_KEY_BYTES]];
     for change in changes {
         let (members, evicted, _) = run_epoch_with_liar(4, |message| {
             let NodeMessage::EpochHello(mut hello) = message else { return Some(message) };
@@ -136,8 +139,9 @@ fn the_aggregator_refuses_bad_hellos_and_goes_on() {
         one,
         "other epoch keys than it signed",
     );
-    let small = resigned(&setup, 1, |hello| with_keys(hello, |keys| keys.x25519 = [0; 32]));
-    assert_blames(setup.server.handle(NodeIndex(1), small.into()), one, "of small order");
+    let small_order_key =
+        resigned(&setup, 1, |hello| with_keys(hello, |keys| keys.x25519 = [0; 32]));
+    assert_blames(setup.server.handle(NodeIndex(1), small_order_key.into()), one, "of small order");
     let bad = resigned(&setup, 1, |hello| with_keys(hello, |keys| keys.kem_key.fill(0xff)));
     assert_blames(setup.server.handle(NodeIndex(1), bad.into()), one, "FIPS 203");
     let stale = resigned(&setup, 1, |hello| hello.context.0[0] ^= 1);
@@ -163,11 +167,11 @@ fn the_aggregator_refuses_bad_hellos_and_goes_on() {
     );
     // Reuse of either of another node's two keys.
     let zero = Party::Node(NodeIndex(0));
-    let halves: [fn(&mut PublicKeys, &PublicKeys); 2] = [
+    let key_copiers: [fn(&mut PublicKeys, &PublicKeys); 2] = [
         |keys, other| keys.x25519 = other.x25519,
         |keys, other| keys.kem_key = other.kem_key.clone(),
     ];
-    for copy in halves {
+    for copy in key_copiers {
         let mut copied = setup.hellos[0].clone();
         with_keys(&mut copied, |keys| copy(keys, &honest.keys));
         setup.resign_hello(&mut copied);
@@ -257,7 +261,7 @@ fn aggregator_rejects_epoch_messages_of_the_wrong_phase() {
     let expected_text = "sent a Ready in an epoch";
     assert_blames(setup.server.handle(zero, ready.into()), Party::Node(zero), expected_text);
     assert_eq!(setup.server.waiting_for().len(), 4);
-    // A duplicate hello after the roll was sent has no effect.
+    // A duplicate hello after the hello list was sent has no effect.
     setup.collect_hellos();
     let hello = setup.hellos[0].clone();
     assert!(setup.server.handle(zero, hello.into()).unwrap().is_empty());
@@ -272,7 +276,7 @@ fn epoch_deadline_drops_silent_nodes_or_aborts() {
     assert_eq!(setup.server.waiting_for(), NodeSet::from_nodes(4, [NodeIndex(3)]));
     let out = sends(setup.server.deadline());
     assert_eq!(out.iter().filter(|(node, _)| node.0 == 3).count(), 0);
-    assert_eq!(out.len(), 6, "roll and keys for three nodes");
+    assert_eq!(out.len(), 6, "three nodes each get the hello list and their peers' keys");
 
     // Only one of the four nodes sends its hello, which is too few for an epoch.
     let mut setup = Setup::new(four_node_thresholds());

@@ -9,8 +9,8 @@ use crate::common;
 use std::collections::BTreeMap;
 
 use common::attack::six_node_cluster;
-use common::cheat::{
-    CHEAT, Round, assert_cheater_evicted, assert_cheating_proven, cheat, cheat_with, set_of_six,
+use common::malicious_node::{
+    CHEATER, Round, assert_cheater_evicted, assert_cheating_proven, cheat, cheat_with, set_of_six,
 };
 use common::{Script, run, sends};
 use tributary_secagg::messages::{Kind, MaskedDone, Ready, SignedMessage as _, UnmaskShares};
@@ -35,14 +35,14 @@ fn invalid_acknowledgement_evicts_its_sender() {
         vec![ack.into()]
     });
     assert_cheater_evicted(no_tags, "for other nodes", true);
-    let two = cheat(Kind::SurvivorAck, |identity, message| {
+    let conflicting = cheat(Kind::SurvivorAck, |identity, message| {
         let NodeMessage::SurvivorAck(mut other) = message.clone() else { unreachable!() };
         other.manifest = Digest::ZERO;
         vec![message, other.signed_by(identity).into()]
     });
-    let outcome = assert_cheater_evicted(two, "sent two different SurvivorAck", true);
+    let outcome = assert_cheater_evicted(conflicting, "sent two different SurvivorAck", true);
     assert_cheating_proven(&outcome, "signed two different SurvivorAck messages");
-    // Wrong tags only cost the cheat its own vote at the receivers.
+    // Invalid pairwise MACs only make the receivers disregard the cheating node's signature.
     let (outcome, _) = cheat(Kind::SurvivorAck, |_, message| {
         let NodeMessage::SurvivorAck(mut ack) = message else { unreachable!() };
         for (_, tag) in &mut ack.tags {
@@ -53,8 +53,11 @@ fn invalid_acknowledgement_evicts_its_sender() {
     assert_eq!(outcome.node_certified.len(), 6, "{outcome:?}");
 }
 
-/// The cheat changes the shares it reveals and signs them again.
-fn reveals(dies: BTreeMap<NodeIndex, Kind>, change: impl Fn(&mut UnmaskShares)) -> Round {
+/// Runs a round in which the cheating node alters its revealed shares and signs them again.
+fn run_with_altered_shares(
+    dies: BTreeMap<NodeIndex, Kind>,
+    change: impl Fn(&mut UnmaskShares),
+) -> Round {
     cheat_with(dies, Kind::UnmaskShares, move |identity, message| {
         let NodeMessage::UnmaskShares(mut shares) = message else { unreachable!() };
         change(&mut shares);
@@ -64,42 +67,49 @@ fn reveals(dies: BTreeMap<NodeIndex, Kind>, change: impl Fn(&mut UnmaskShares)) 
 
 #[test]
 fn altered_share_evicts_its_holder_and_is_not_used() {
-    let none = BTreeMap::new;
-    let bad = reveals(none(), |shares| shares.self_shares[4].1.0[0] ^= 1);
+    let no_dropouts = BTreeMap::new;
+    let bad = run_with_altered_shares(no_dropouts(), |shares| shares.self_shares[4].1.0[0] ^= 1);
     let outcome = assert_cheater_evicted(bad, "bad share of node 4", true);
-    let evidence =
-        assert_cheating_proven(&outcome, "revealed another share of node 4 than it had accepted");
+    let evidence = assert_cheating_proven(
+        &outcome,
+        "revealed a share of node 4 that differs from the one it accepted",
+    );
     assert!(matches!(evidence, Evidence::BadShare { .. }));
-    let own = reveals(none(), |shares| shares.self_shares[2].1.0[0] ^= 1);
-    let outcome = assert_cheater_evicted(own, "bad share of node 2", true);
-    let evidence =
-        assert_cheating_proven(&outcome, "revealed another share of its own seed than it kept");
+    let altered_own_share =
+        run_with_altered_shares(no_dropouts(), |shares| shares.self_shares[2].1.0[0] ^= 1);
+    let outcome = assert_cheater_evicted(altered_own_share, "bad share of node 2", true);
+    let evidence = assert_cheating_proven(
+        &outcome,
+        "revealed a share of its own seed that contradicts its commit",
+    );
     assert!(matches!(evidence, Evidence::BadOwnShare { .. }));
     let dies = BTreeMap::from([(NodeIndex(5), Kind::MaskedChunk)]);
-    let (outcome, _) = reveals(dies, |shares| shares.escrow_shares[0].1.0[31] ^= 1);
-    assert!(outcome.evicted[&CHEAT].contains("bad share of node 5"));
-    assert_cheating_proven(&outcome, "another share of node 5");
+    let (outcome, _) = run_with_altered_shares(dies, |shares| shares.escrow_shares[0].1.0[31] ^= 1);
+    assert!(outcome.evicted[&CHEATER].contains("bad share of node 5"));
+    assert_cheating_proven(&outcome, "a share of node 5 that differs");
     assert!(outcome.certified.is_some());
 }
 
 #[test]
 fn share_list_must_match_the_survivor_manifest() {
     let expected_text = "other nodes than the manifest asks for";
-    let none = BTreeMap::new;
+    let no_dropouts = BTreeMap::new;
     assert_cheater_evicted(
-        reveals(none(), |shares| shares.self_shares.truncate(5)),
+        run_with_altered_shares(no_dropouts(), |shares| shares.self_shares.truncate(5)),
         expected_text,
         true,
     );
     assert_cheater_evicted(
-        reveals(none(), |shares| shares.self_shares.swap(0, 1)),
+        run_with_altered_shares(no_dropouts(), |shares| shares.self_shares.swap(0, 1)),
         expected_text,
         true,
     );
-    let twice = reveals(none(), |shares| shares.self_shares[1] = shares.self_shares[0]);
+    let twice = run_with_altered_shares(no_dropouts(), |shares| {
+        shares.self_shares[1] = shares.self_shares[0]
+    });
     assert_cheater_evicted(twice, expected_text, true);
     // Unsolicited shares of both kinds for one node are rejected.
-    let both = reveals(none(), |shares| {
+    let both = run_with_altered_shares(no_dropouts(), |shares| {
         let (node, share) = shares.self_shares[3];
         let share = tributary_secagg::messages::RevealedEscrowShare(share.0);
         shares.escrow_shares.push((node, share));
@@ -118,12 +128,12 @@ fn shares_signed_by_another_node_evict_the_sender() {
 
 #[test]
 fn conflicting_shares_yield_equivocation_evidence() {
-    let two = cheat(Kind::UnmaskShares, |identity, message| {
+    let conflicting = cheat(Kind::UnmaskShares, |identity, message| {
         let NodeMessage::UnmaskShares(mut other) = message.clone() else { unreachable!() };
         other.self_shares[0].1.0[0] ^= 1;
         vec![message, other.signed_by(identity).into()]
     });
-    let outcome = assert_cheater_evicted(two, "sent two different UnmaskShares", true);
+    let outcome = assert_cheater_evicted(conflicting, "sent two different UnmaskShares", true);
     assert_cheating_proven(&outcome, "signed two different UnmaskShares messages");
 }
 
@@ -168,7 +178,7 @@ fn duplicate_node_messages_are_ignored() {
     let vectors = cluster.vectors(3);
     let view = cluster.view(0, 0, 3);
     let node = |node, message: NodeMessage| {
-        if node != CHEAT {
+        if node != CHEATER {
             return vec![message];
         }
         let late = old.take();
@@ -238,12 +248,12 @@ fn message_signed_by_another_node_evicts_the_sender() {
 
 #[test]
 fn conflicting_or_unsigned_ready_evicts_its_sender() {
-    let two = cheat(Kind::Ready, |identity, message| {
+    let conflicting = cheat(Kind::Ready, |identity, message| {
         let NodeMessage::Ready(mut other) = message.clone() else { unreachable!() };
         other.relay = Digest::ZERO;
         vec![message, other.signed_by(identity).into()]
     });
-    let outcome = assert_cheater_evicted(two, "two different Ready", false);
+    let outcome = assert_cheater_evicted(conflicting, "two different Ready", false);
     let evidence =
         assert_cheating_proven(&outcome, "signed two different Ready messages in one context");
     assert!(matches!(evidence, Evidence::Equivocation { .. }));
@@ -266,26 +276,26 @@ fn conflicting_or_unsigned_ready_evicts_its_sender() {
 /// A node whose `Ready` names a relay that the aggregator did not send must not be in the sum.
 #[test]
 fn ready_for_a_different_relay_evicts_its_sender() {
-    let expected_text = "works with another relay than the one it was sent";
-    let none = cheat(Kind::Ready, |identity, message| {
+    let expected_text = "acknowledged a share relay other than the one it was sent";
+    let unknown_relay = cheat(Kind::Ready, |identity, message| {
         let NodeMessage::Ready(ready) = message else { unreachable!() };
         vec![Ready { relay: Digest::ZERO, ..ready }.signed_by(identity).into()]
     });
-    let outcome = assert_cheater_evicted(none, expected_text, false);
+    let outcome = assert_cheater_evicted(unknown_relay, expected_text, false);
     assert!(outcome.evidence.is_empty());
     // The `Ready` names the relay of another node, which received different shares.
-    let mut others = None;
+    let mut other_nodes_relay = None;
     let mut cluster = six_node_cluster();
-    let identity = cluster.identities[usize::from(CHEAT.0)].clone();
-    let vectors = cluster.vectors(common::cheat::LANES);
-    let view = cluster.view(0, 0, common::cheat::LANES as u32);
+    let identity = cluster.identities[usize::from(CHEATER.0)].clone();
+    let vectors = cluster.vectors(common::malicious_node::VECTOR_LEN);
+    let view = cluster.view(0, 0, common::malicious_node::VECTOR_LEN as u32);
     let node = |node, message: NodeMessage| match message {
-        NodeMessage::Ready(ready) if node == CHEAT => {
-            let relay = others.unwrap();
+        NodeMessage::Ready(ready) if node == CHEATER => {
+            let relay = other_nodes_relay.unwrap();
             vec![Ready { relay, ..ready }.signed_by(&identity).into()]
         }
         NodeMessage::Ready(ready) => {
-            others.get_or_insert(ready.relay);
+            other_nodes_relay.get_or_insert(ready.relay);
             vec![ready.into()]
         }
         other => vec![other],

@@ -6,7 +6,7 @@
 use crate::common;
 
 use common::attack::{
-    VICTIM, assert_blames, assert_refused, attack, cluster, only_send, stopped_at,
+    VICTIM, assert_blames, assert_refused, attack, cluster, only_send, run_until,
 };
 use common::{Script, lanes, run, state_of, words};
 use tributary_secagg::messages::{Kind, ResultAck, ResultQc, SignedMessage as _, SurvivorAck};
@@ -84,9 +84,9 @@ fn invalid_result_certificates_are_rejected() {
     let quorum = outcome.certified.unwrap();
     let roster = &cluster.roster;
     assert!(quorum.verify(roster).is_ok());
-    assert_eq!(quorum.signatures.len(), 4, "as many as are needed");
+    assert_eq!(quorum.signatures.len(), 4, "exactly a quorum of signatures");
     // A certificate with a fifth signature is rejected, because no party verifies more than a quorum.
-    let all = ResultQc {
+    let signed_by_all = ResultQc {
         signatures: (0u16..)
             .map(NodeIndex)
             .zip(&cluster.identities)
@@ -94,18 +94,18 @@ fn invalid_result_certificates_are_rejected() {
             .collect(),
         ..quorum.clone()
     };
-    let words = "5 signatures where 4 make a quorum";
-    assert_blames(all.verify(roster), Party::Aggregator, words);
-    assert_eq!(all.digest(), quorum.digest());
+    let expected_text = "5 signatures where 4 make a quorum";
+    assert_blames(signed_by_all.verify(roster), Party::Aggregator, expected_text);
+    assert_eq!(signed_by_all.digest(), quorum.digest());
     // Any quorum for one statement has the same digest.
     for left_out in 0..5 {
-        let mut good = all.clone();
+        let mut good = signed_by_all.clone();
         good.signatures.remove(left_out);
         assert!(good.verify(roster).is_ok());
         assert_eq!(good.digest(), quorum.digest());
         good.signatures.remove(1);
-        let words = "3 signatures are no quorum of 4";
-        assert_blames(good.verify(roster), Party::Aggregator, words);
+        let expected_text = "3 signatures are no quorum of 4";
+        assert_blames(good.verify(roster), Party::Aggregator, expected_text);
     }
     let good = quorum;
     let mut bad = vec![good.clone(); 7];
@@ -164,14 +164,14 @@ fn node_rejects_a_certificate_with_surplus_signatures() {
     );
 }
 
-/// A slow node may see the certificate before it has computed its own state. It
-/// still compares: an equal state certifies, another one is a loud disagreement.
+/// A slow node may receive the certificate before it has computed its own state. It compares them afterwards: an equal
+/// state is certified, and a different state returns `Fault::Incompatible`.
 #[test]
 fn early_certificate_is_checked_against_the_nodes_state() {
     let mut cluster = cluster();
-    let (mut outcome, message) = stopped_at(&mut cluster, Kind::RoundResult);
+    let (mut outcome, message) = run_until(&mut cluster, Kind::RoundResult);
     let ServerMessage::RoundResult(result) = message else { unreachable!() };
-    let (sum, survivors) = outcome.opened.clone().unwrap();
+    let (sum, survivors) = outcome.unmasked.clone().unwrap();
     let state = state_of(&sum);
     let (slow, wrong) = (VICTIM, NodeIndex(1));
     let mut signatures = Vec::new();

@@ -1,5 +1,6 @@
-//! A malicious aggregator at the start of an attempt and at the relay of the shares:
-//! every attack is refused by the nodes, by name, and before anything is charged.
+//! Tests a malicious aggregator at the start of an attempt, and when it relays the *parcels* of secret shares from
+//! their senders (*dealers*). The nodes reject every attack and identify the offender before any privacy budget is
+//! charged.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -83,7 +84,7 @@ fn node_rejects_any_node_set_that_omits_it() {
 #[test]
 fn duplicate_dealers_signers_and_keys_are_rejected() {
     let twice = with_relay(|relay| relay.parcels[1] = relay.parcels[0].clone());
-    assert_refused(&twice, "other shares than those of the nodes");
+    assert_refused(&twice, "dealers differ from the committed nodes");
     assert_refused(&with_relay(|relay| relay.quorum[1] = relay.quorum[0]), "counted twice");
     let honest = cluster().roster;
     let mut members = honest.members.clone();
@@ -92,7 +93,10 @@ fn duplicate_dealers_signers_and_keys_are_rejected() {
     assert!(matches!(refusal, Err(ParameterError::DuplicateKey { .. })));
     let as_member = honest.members[0];
     let refusal = Roster::new(honest.job, honest.members.clone(), as_member, honest.thresholds);
-    assert!(matches!(refusal, Err(ParameterError::DuplicateKey { .. })), "nor the aggregator");
+    assert!(
+        matches!(refusal, Err(ParameterError::DuplicateKey { .. })),
+        "the aggregator cannot share a member's key"
+    );
 }
 
 #[test]
@@ -101,15 +105,15 @@ fn altered_thresholds_are_rejected_or_change_the_context() {
     let honest = cluster().roster;
     let good = honest.thresholds;
     let members = honest.members.clone();
-    for (weak, number) in [
+    for (weak, threshold_name) in [
         (Thresholds { quorum: 3, ..good }, "quorum"),
         (Thresholds { shamir_t: 3, ..good }, "shamir_t"),
         (Thresholds { u_min: 3, ..good }, "u_min"),
         (Thresholds { corrupt: 3, ..good }, "quorum"),
     ] {
         let refusal = Roster::new(honest.job, members.clone(), honest.aggregator, weak);
-        let expected_text = refusal.unwrap_err().to_string();
-        assert!(expected_text.starts_with(&format!("{number} is")), "{expected_text}");
+        let message = refusal.unwrap_err().to_string();
+        assert!(message.starts_with(&format!("{threshold_name} is")), "{message}");
     }
     // ... and one with other, still sound, thresholds gives another context.
     let other = Thresholds { u_min: 5, ..honest.thresholds };
@@ -155,11 +159,14 @@ fn node_rejects_messages_not_signed_by_the_aggregator() {
 fn tampered_share_ciphertexts_convict_the_aggregator() {
     type Change = fn(&mut tributary_secagg::messages::ShareRelay);
     let changes: [(Change, &str); 5] = [
-        (|relay| relay.parcels[1].slot += 1, "another slot than the graph gives this node"),
-        (|relay| relay.parcels[1].sealed_shares = relay.parcels[2].sealed_shares, "do not open"),
-        (|relay| relay.parcels[1].sealed_shares[30] ^= 1, "do not open"),
-        (|relay| relay.parcels[1].edge_tag[0] ^= 1, "published tag"),
-        (|relay| relay.parcels[1].escrow_share_hash = Digest::ZERO, "hashes were published"),
+        (
+            |relay| relay.parcels[1].slot += 1,
+            "share index differs from the one that the graph assigns to this node",
+        ),
+        (|relay| relay.parcels[1].sealed_shares = relay.parcels[2].sealed_shares, "do not decrypt"),
+        (|relay| relay.parcels[1].sealed_shares[30] ^= 1, "do not decrypt"),
+        (|relay| relay.parcels[1].edge_tag[0] ^= 1, "published edge tag"),
+        (|relay| relay.parcels[1].escrow_share_hash = Digest::ZERO, "their published hashes"),
     ];
     for (change, expected_text) in changes {
         let mut cluster = six_node_cluster();
@@ -181,11 +188,11 @@ fn tampered_share_ciphertexts_convict_the_aggregator() {
         assert!(why.contains(expected_text), "{why}");
         // The aggregator's state machine is honest and sent no such relay, so it evicts the node that accepted it, and
         // no other.
-        let expected_text = "works with another relay than the one it was sent";
+        let expected_text = "acknowledged a share relay other than the one it was sent";
         assert_eq!(outcome.evicted, BTreeMap::from([(VICTIM, expected_text.to_owned())]));
-        assert!(outcome.evidence.is_empty(), "nothing proves anything of the victim");
+        assert!(outcome.evidence.is_empty(), "there is no evidence against the victim");
         let rest = NodeSet::from_nodes(6, [1, 2, 3, 4, 5].map(NodeIndex));
-        assert_eq!(outcome.opened.unwrap().1, rest);
+        assert_eq!(outcome.unmasked.unwrap().1, rest);
         assert!(!outcome.charged.contains_key(&VICTIM));
         let evidence = Evidence::AlteredRelay {
             commit: tap.frame_from_node(2, Kind::RoundCommit),
@@ -215,10 +222,10 @@ fn node_stops_if_too_many_share_ciphertexts_are_invalid() {
 #[test]
 fn node_rejects_missing_or_misrouted_share_parcels() {
     let swapped = with_relay(|relay| relay.parcels.swap(0, 1));
-    assert_refused(&swapped, "other shares than those of the nodes");
+    assert_refused(&swapped, "dealers differ from the committed nodes");
     assert_refused(&with_relay(|relay| relay.parcels[0].to = NodeIndex(2)), "for another node");
     let missing = with_relay(|relay| relay.parcels.truncate(3));
-    assert_refused(&missing, "other shares than those of the nodes");
+    assert_refused(&missing, "dealers differ from the committed nodes");
 }
 
 /// Shares from an earlier attempt cannot be decrypted with this attempt's keys.
@@ -246,7 +253,7 @@ fn node_rejects_shares_replayed_from_an_earlier_attempt() {
     let script = second.script_with_hooks(server, |_, message| vec![message]);
     let outcome = run(&mut cluster, &view, &vectors, script);
     let [(VICTIM, NodeIndex(2), why)] = outcome.complaints.as_slice() else { panic!() };
-    assert!(why.contains("do not open under the pair's key and this context"), "{why}");
+    assert!(why.contains("do not decrypt under the pair's key and this context"), "{why}");
     let evidence = Evidence::AlteredRelay {
         commit: second.frame_from_node(2, Kind::RoundCommit),
         relay: second.frame_to_node(0, Kind::ShareRelay),
@@ -303,5 +310,5 @@ fn context_certificate_with_invalid_signers_is_rejected() {
         let last = relay.quorum[3].1;
         relay.quorum[3] = (NodeIndex(5), last);
     });
-    assert_refused(&outcome, "signer 5 has no vote");
+    assert_refused(&outcome, "signer 5 is not eligible");
 }

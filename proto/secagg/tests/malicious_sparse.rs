@@ -8,7 +8,7 @@ use crate::common;
 
 use std::collections::BTreeMap;
 
-use common::attack::{Tap, VICTIM, assert_refused, attack_in, restrict};
+use common::attack::{Tap, VICTIM, assert_refused, attack_in, restrict_survivors};
 use common::keying::ring_thresholds;
 use common::{Cluster, Outcome, Script, plain_sum, run};
 use tributary_secagg::messages::{Kind, SignedMessage as _, UploadGrant};
@@ -18,7 +18,7 @@ use tributary_secagg::{
 };
 
 fn cluster() -> Cluster {
-    Cluster::with(ring_thresholds())
+    Cluster::from_thresholds(ring_thresholds())
 }
 
 /// A large enough set in which only seven of the victim's twelve neighbours are left.
@@ -34,8 +34,9 @@ fn few_holders(cluster: &Cluster) -> NodeSet {
 
 #[track_caller]
 fn assert_too_few_holders(outcome: &Outcome, name: &str) {
-    let expected_text =
-        format!("named {name} that hold 7 holders of this node's shares, fewer than shamir_t = 8");
+    let expected_text = format!(
+        "named {name} that include 7 holders of this node's shares, fewer than shamir_t = 8"
+    );
     assert_refused(outcome, &expected_text);
 }
 
@@ -84,7 +85,7 @@ fn node_rejects_survivors_with_too_few_share_holders() {
     let outcome =
         attack_in(&mut cluster, BTreeMap::new(), Kind::SurvivorManifest, |key, message| {
             let ServerMessage::SurvivorManifest(mut manifest) = message else { unreachable!() };
-            restrict(&mut manifest, set.clone());
+            restrict_survivors(&mut manifest, set.clone());
             vec![manifest.signed_by(key).into()]
         });
     assert_too_few_holders(&outcome, "survivors");
@@ -114,7 +115,7 @@ fn too_many_altered_ciphertexts_leave_too_few_holders() {
 
 /// One complaint is tolerated: the pair is evicted, and the other nodes get their sum.
 #[test]
-fn one_altered_ciphertext_separates_the_pair() {
+fn one_altered_ciphertext_evicts_both_peers() {
     let mut cluster = cluster();
     let vectors = cluster.vectors(6);
     let view = cluster.view(0, 0, 6);
@@ -130,16 +131,16 @@ fn one_altered_ciphertext_separates_the_pair() {
     };
     let script = Script { node: Some(Box::new(node)), ..Script::default() };
     let outcome = run(&mut cluster, &view, &vectors, script);
-    let [(by, about, _)] = outcome.complaints.as_slice() else { panic!("{outcome:?}") };
-    assert_eq!((*by, *about), (VICTIM, dealer));
-    let out = NodeSet::from_nodes(16, [VICTIM, dealer]);
-    assert_eq!(NodeSet::from_nodes(16, outcome.evicted.keys().copied()), out);
-    let rest = NodeSet::full(16).difference(&out);
-    assert_eq!(outcome.opened.unwrap(), (plain_sum(&vectors, &rest), rest));
+    let [(by, accused, _)] = outcome.complaints.as_slice() else { panic!("{outcome:?}") };
+    assert_eq!((*by, *accused), (VICTIM, dealer));
+    let evicted = NodeSet::from_nodes(16, [VICTIM, dealer]);
+    assert_eq!(NodeSet::from_nodes(16, outcome.evicted.keys().copied()), evicted);
+    let rest = NodeSet::full(16).difference(&evicted);
+    assert_eq!(outcome.unmasked.unwrap(), (plain_sum(&vectors, &rest), rest));
 }
 
-/// The least number of shares of a sparse graph is computed again from its degree and the
-/// corrupt nodes; no roster is made with less.
+/// The minimum Shamir threshold is recomputed from the degree and the number of corrupt nodes. A roster with a lower
+/// threshold is rejected.
 #[test]
 fn roster_rejects_a_lowered_sparse_shamir_threshold() {
     let good = cluster().roster;
@@ -181,8 +182,8 @@ fn cheat(
     run(cluster, &view, &vectors, script)
 }
 
-/// A commit with another self seed than it shares. The slots are in the commit, so the
-/// proof needs no coin, which a third party might be told wrong.
+/// A node commits to one self seed and shares another. Its commit lists the shares' x-coordinates, so the proof does
+/// not need the graph's random seed (the coin), about which a third party could be misled.
 #[test]
 fn an_inconsistent_dealing_is_proved_without_the_coin() {
     let mut cluster = cluster();
@@ -198,14 +199,13 @@ fn an_inconsistent_dealing_is_proved_without_the_coin() {
     assert_eq!(outcome.aborted.unwrap().reason, AbortReason::BadSharing);
     let evidence = &outcome.evidence[&NodeIndex(2)];
     let Evidence::BadDealing { shares, .. } = evidence else { panic!("{evidence:?}") };
-    assert_eq!(shares.len(), 8, "as many holders as open a seed");
+    assert_eq!(shares.len(), 8, "exactly shamir_t holders");
     let (who, what) = evidence.verify(&cluster.roster).unwrap();
     assert_eq!(who, Party::Node(NodeIndex(2)));
-    assert!(what.contains("shared another self seed"), "{what}");
+    assert!(what.contains("shared a self seed that contradicts"), "{what}");
 }
 
-/// Whatever the coin is said to have been: no choice of honest holders convicts an honest
-/// dealer, nor do its shares in another order of the slots.
+/// No subset of honest holders' shares, in either order, convicts an honest dealer.
 #[test]
 fn no_subset_of_holders_convicts_an_honest_dealer() {
     let mut cluster = cluster();
@@ -235,10 +235,10 @@ fn no_subset_of_holders_convicts_an_honest_dealer() {
     }
     // A node that is not a neighbour of the dealer holds nothing of its seeds.
     let peers = cluster.epochs[0].graph().peers(VICTIM);
-    let stranger = (1..16).find(|node| *node != 5 && !peers.contains(NodeIndex(*node))).unwrap();
+    let non_peer = (1..16).find(|node| *node != 5 && !peers.contains(NodeIndex(*node))).unwrap();
     let evidence = Evidence::BadDealing {
         commit: tap.frame_from_node(0, Kind::RoundCommit),
-        shares: vec![tap.frame_from_node(stranger, Kind::UnmaskShares); 8],
+        shares: vec![tap.frame_from_node(non_peer, Kind::UnmaskShares); 8],
     };
     assert!(evidence.verify(&cluster.roster).is_err());
 }
@@ -250,7 +250,7 @@ fn altered_share_convicts_its_holder_in_the_sparse_graph() {
     let tap = Tap::default();
     let outcome = cheat(&tap, &mut cluster, BTreeMap::new(), Kind::UnmaskShares, |_, message| {
         let NodeMessage::UnmaskShares(mut shares) = message else { unreachable!() };
-        assert_eq!(shares.self_shares.len(), 12, "of its peers, none of its own");
+        assert_eq!(shares.self_shares.len(), 12, "one share per peer, and none of its own seed");
         shares.self_shares[0].1.0[0] ^= 1;
         shares.signed_by(&identity).into()
     });
@@ -272,15 +272,15 @@ fn dealer_that_keeps_own_shares_is_evicted() {
     assert!(outcome.evicted[&NodeIndex(2)].contains("kept shares of its own"));
 }
 
-/// A node that is not a neighbour dealt nothing that could be bad.
+/// A non-neighbour sent no shares, so a complaint about it is invalid.
 #[test]
 fn complaint_about_a_non_peer_evicts_its_sender() {
     let mut cluster = cluster();
     let identity = cluster.identities[2].clone();
     let tap = Tap::default();
     let outcome = cheat(&tap, &mut cluster, BTreeMap::new(), Kind::Ready, |peers, message| {
-        let stranger = (0..16).map(NodeIndex).find(|node| node.0 != 2 && !peers.contains(*node));
-        let against = NodeSet::from_nodes(16, stranger);
+        let non_peer = (0..16).map(NodeIndex).find(|node| node.0 != 2 && !peers.contains(*node));
+        let against = NodeSet::from_nodes(16, non_peer);
         tributary_secagg::messages::Complaint {
             context: message.context(),
             against,

@@ -1,5 +1,6 @@
-//! A malicious aggregator after the upload: it tries to open more than one sum, or too
-//! small a one, and to forge the quorum on the survivors.
+//! Tests a malicious aggregator after the upload. It tries to unmask more than one sum or a sum over too few nodes, and
+//! to forge the quorum on the survivor manifest. A *tag* is a pairwise MAC that accompanies a signature on the
+//! manifest.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -10,7 +11,7 @@ use std::collections::BTreeMap;
 
 use common::attack::{
     Tap, VICTIM, assert_blames, assert_disputed, assert_refused, attack, attack_with, cluster,
-    nodes, only_send, only_upload, restrict, stopped_at, with_manifest, with_quorum,
+    nodes, only_send, only_upload, restrict_survivors, run_until, with_manifest, with_quorum,
 };
 use common::{Cluster, Script, plain_sum, run};
 use tributary_secagg::messages::{
@@ -24,12 +25,18 @@ use tributary_secagg::{
 
 #[test]
 fn node_rejects_fewer_survivors_than_u_min() {
-    assert_refused(&with_manifest(|m| restrict(m, nodes(&[0, 1, 2]))), "fewer than u_min");
+    assert_refused(
+        &with_manifest(|m| restrict_survivors(m, nodes(&[0, 1, 2]))),
+        "fewer than u_min",
+    );
 }
 
 #[test]
 fn node_rejects_a_survivor_set_that_omits_it() {
-    assert_refused(&with_manifest(|m| restrict(m, nodes(&[1, 2, 3, 4]))), "leave this node out");
+    assert_refused(
+        &with_manifest(|m| restrict_survivors(m, nodes(&[1, 2, 3, 4]))),
+        "leave this node out",
+    );
 }
 
 #[test]
@@ -41,7 +48,7 @@ fn node_rejects_survivors_outside_the_granted_set() {
         manifest.roots.push(Digest::ZERO);
         vec![manifest.signed_by(aggregator).into()]
     });
-    assert_refused(&outcome, "hold nodes (4) outside the set before");
+    assert_refused(&outcome, "include nodes (4) outside the previous phase's set");
 }
 
 #[test]
@@ -49,7 +56,7 @@ fn node_rejects_a_manifest_with_a_wrong_grant_or_roots() {
     assert_refused(&with_manifest(|m| m.granted_hash = Digest::ZERO), "different P2");
     assert_refused(&with_manifest(|m| m.roots[0] = Digest::ZERO), "another root for this node");
     assert_refused(&with_manifest(|m| m.roots.swap(0, 1)), "another root for this node");
-    assert_refused(&with_manifest(|m| m.roots.truncate(4)), "other roots");
+    assert_refused(&with_manifest(|m| m.roots.truncate(4)), "number of root hashes");
 }
 
 #[test]
@@ -57,7 +64,7 @@ fn conflicting_manifests_yield_equivocation_evidence() {
     let outcome = attack(Kind::SurvivorManifest, |aggregator, message| {
         let ServerMessage::SurvivorManifest(manifest) = &message else { unreachable!() };
         let mut other = manifest.clone();
-        restrict(&mut other, nodes(&[0, 1, 2, 3]));
+        restrict_survivors(&mut other, nodes(&[0, 1, 2, 3]));
         vec![message.clone(), other.signed_by(aggregator).into()]
     });
     assert_refused(&outcome, "two different SurvivorManifest");
@@ -83,15 +90,20 @@ fn peer_cannot_be_both_survivor_and_dropout() {
         let NodeMessage::UnmaskShares(shares) = tap.sent_by(node, Kind::UnmaskShares) else {
             unreachable!()
         };
-        let of_self: Vec<u16> = shares.self_shares.iter().map(|(node, _)| node.0).collect();
-        let of_escrow: Vec<u16> = shares.escrow_shares.iter().map(|(node, _)| node.0).collect();
-        assert_eq!((of_self.as_slice(), of_escrow.as_slice()), (&[0, 1, 2, 3][..], &[4][..]));
+        let self_share_dealers: Vec<u16> =
+            shares.self_shares.iter().map(|(node, _)| node.0).collect();
+        let escrow_share_dealers: Vec<u16> =
+            shares.escrow_shares.iter().map(|(node, _)| node.0).collect();
+        assert_eq!(
+            (self_share_dealers.as_slice(), escrow_share_dealers.as_slice()),
+            (&[0, 1, 2, 3][..], &[4][..])
+        );
     }
     // A manifest cannot claim both: one that lists node 4's root without listing it as a survivor is rejected.
     let both = with_manifest(|manifest| {
         manifest.survivors = nodes(&[0, 1, 2, 3]);
     });
-    assert_refused(&both, "other roots than those of the survivors");
+    assert_refused(&both, "root hashes that differs from the number of survivors");
 }
 
 /// The manifest is withheld from a node that uploaded. Its vector stays in the sum, because the others reconstruct its
@@ -121,7 +133,7 @@ fn node_without_a_manifest_reveals_no_shares() {
         tap.script_with_hooks(server, |_, message| vec![message]),
     );
     let full = NodeSet::full(5);
-    assert_eq!(outcome.opened.unwrap(), (plain_sum(&vectors, &full), full));
+    assert_eq!(outcome.unmasked.unwrap(), (plain_sum(&vectors, &full), full));
     assert_eq!(outcome.node_certified, [1, 2, 3, 4].map(NodeIndex));
     assert_eq!(outcome.nodes[&VICTIM].phase(), NodePhase::Uploaded);
     assert!(outcome.charged.contains_key(&VICTIM), "it is charged all the same");
@@ -141,8 +153,8 @@ fn node_without_a_manifest_reveals_no_shares() {
     assert_blames(nodes.get_mut(&VICTIM).unwrap().handle(quorum), Party::Aggregator, expected_text);
 }
 
-/// The attack the whole protocol is built against: after the survivors are known
-/// the aggregator wants the other kind of share of one of them as well.
+/// The main attack on secure aggregation: after obtaining the shares of a survivor's self seed, the aggregator also
+/// requests those of its escrow seed, which would unmask its vector.
 #[test]
 fn node_never_reveals_both_share_kinds_for_one_peer() {
     let revealed = RefCell::new(Vec::new());
@@ -159,7 +171,7 @@ fn node_never_reveals_both_share_kinds_for_one_peer() {
         // With the quorum in hand, ask again with node 4 "dropped".
         ServerMessage::SurvivorQc(quorum) if node == VICTIM => {
             let mut other: SurvivorManifest = manifest.borrow().clone().unwrap();
-            restrict(&mut other, nodes(&[0, 1, 2, 3]));
+            restrict_survivors(&mut other, nodes(&[0, 1, 2, 3]));
             let other = other.signed_by(&aggregator);
             let again = SurvivorQc { manifest: other.digest(), ..quorum.clone() };
             vec![quorum.into(), other.into(), again.into()]
@@ -177,8 +189,8 @@ fn node_never_reveals_both_share_kinds_for_one_peer() {
     let outcome = run(&mut cluster, &view, &vectors, script);
     assert_refused(&outcome, "two different SurvivorManifest");
     let revealed = revealed.into_inner();
-    assert_eq!(revealed.len(), 1, "shares leave once");
-    assert!(revealed[0].escrow_shares.is_empty(), "and of one kind for each node");
+    assert_eq!(revealed.len(), 1, "shares are revealed only once");
+    assert!(revealed[0].escrow_shares.is_empty(), "only one kind of share is revealed per node");
 }
 
 #[test]
@@ -232,7 +244,7 @@ fn node_rejects_a_quorum_signed_by_a_non_survivor() {
         quorum.signatures.push((NodeIndex(4), last.1));
         vec![quorum.into()]
     });
-    assert_refused(&outcome, "signer 4 has no vote");
+    assert_refused(&outcome, "signer 4 is not eligible");
 }
 
 #[test]
@@ -242,13 +254,18 @@ fn node_rejects_a_quorum_with_too_few_signers_or_tags() {
         quorum.tags.truncate(2);
     });
     assert_refused(&too_few, "3 signatures are no quorum of 4");
-    assert_refused(&with_quorum(|quorum| quorum.tags.truncate(2)), "other tags");
-    assert_refused(&with_quorum(|quorum| quorum.tags[1] = quorum.tags[0]), "other tags");
+    assert_refused(
+        &with_quorum(|quorum| quorum.tags.truncate(2)),
+        "tags that do not match the signers",
+    );
+    assert_refused(
+        &with_quorum(|quorum| quorum.tags[1] = quorum.tags[0]),
+        "tags that do not match the signers",
+    );
 }
 
-/// The aggregator cannot check tags. Signers that make theirs wrong for one node leave it
-/// below the quorum; it names the first of them and the aggregator, and not the aggregator
-/// alone, which did nothing.
+/// Signers that send one node invalid tags can leave it without a quorum. The aggregator cannot check tags, so the node
+/// reports a dispute between the first such signer and the aggregator, instead of blaming the aggregator alone.
 #[test]
 fn invalid_tags_of_colluders_are_reported_as_a_dispute() {
     let mut cluster = Cluster::new(11, 0.15, 0.2, 6);
@@ -256,10 +273,10 @@ fn invalid_tags_of_colluders_are_reported_as_a_dispute() {
     assert_eq!((t.corrupt, t.quorum, t.u_min), (2, 7, 9));
     let vectors = cluster.vectors(3);
     let view = cluster.view(0, 0, 3);
-    // Two are lost before the acknowledgement and two collude: nine sign, seven count.
-    let colluders = |more: &'static [u16]| {
+    // Two nodes drop out before acknowledging and two collude, so nine sign and seven signatures count.
+    let colluders = |colluding_nodes: &'static [u16]| {
         move |node: NodeIndex, message: NodeMessage| match message {
-            NodeMessage::SurvivorAck(mut ack) if more.contains(&node.0) => {
+            NodeMessage::SurvivorAck(mut ack) if colluding_nodes.contains(&node.0) => {
                 for (to, tag) in &mut ack.tags {
                     tag[0] ^= u8::from(*to == VICTIM);
                 }
@@ -268,9 +285,9 @@ fn invalid_tags_of_colluders_are_reported_as_a_dispute() {
             other => vec![other],
         }
     };
-    let lost: BTreeMap<_, _> = [9, 10].map(|node| (NodeIndex(node), Kind::SurvivorAck)).into();
+    let dropouts: BTreeMap<_, _> = [9, 10].map(|node| (NodeIndex(node), Kind::SurvivorAck)).into();
     let script = Script {
-        dies_before: lost.clone(),
+        dies_before: dropouts.clone(),
         node: Some(Box::new(colluders(&[4, 6]))),
         ..Script::default()
     };
@@ -278,10 +295,13 @@ fn invalid_tags_of_colluders_are_reported_as_a_dispute() {
     assert!(outcome.faults.is_empty(), "seven are a quorum: {outcome:?}");
     // After a third dropout, the victim has only six valid signers. The others continue.
     let view = cluster.view(1, 0, 3);
-    let mut lost = lost;
-    lost.insert(NodeIndex(8), Kind::SurvivorAck);
-    let script =
-        Script { dies_before: lost, node: Some(Box::new(colluders(&[4, 6]))), ..Script::default() };
+    let mut dropouts = dropouts;
+    dropouts.insert(NodeIndex(8), Kind::SurvivorAck);
+    let script = Script {
+        dies_before: dropouts,
+        node: Some(Box::new(colluders(&[4, 6]))),
+        ..Script::default()
+    };
     let outcome = run(&mut cluster, &view, &vectors, script);
     let expected_text =
         "no quorum on the manifest without the wrong tags of nodes 4, 6: 6 signatures";
@@ -311,10 +331,10 @@ fn a_signature_without_its_pairwise_tag_does_not_count() {
 #[test]
 fn no_two_manifests_can_both_find_a_quorum() {
     let mut cluster = cluster();
-    let (mut outcome, message) = stopped_at(&mut cluster, Kind::SurvivorManifest);
+    let (mut outcome, message) = run_until(&mut cluster, Kind::SurvivorManifest);
     let ServerMessage::SurvivorManifest(full) = message else { unreachable!() };
     let mut reduced = full.clone();
-    restrict(&mut reduced, nodes(&[0, 1, 2, 3]));
+    restrict_survivors(&mut reduced, nodes(&[0, 1, 2, 3]));
     let reduced = reduced.signed_by(&cluster.aggregator);
     let corrupt = &cluster.identities[4];
     for (manifest, shown_to) in [(&full, [0u16, 1]), (&reduced, [2, 3])] {
@@ -356,7 +376,7 @@ fn no_two_manifests_can_both_find_a_quorum() {
 #[test]
 fn inconsistent_grants_are_detected_at_the_manifest() {
     let mut cluster = cluster();
-    let (mut outcome, message) = stopped_at(&mut cluster, Kind::UploadGrant);
+    let (mut outcome, message) = run_until(&mut cluster, Kind::UploadGrant);
     let ServerMessage::UploadGrant(full) = message else { unreachable!() };
     let reduced = UploadGrant { granted: nodes(&[1, 2, 3, 4]), ..full.clone() }
         .signed_by(&cluster.aggregator);
@@ -395,11 +415,11 @@ fn inconsistent_grants_are_detected_at_the_manifest() {
 #[test]
 fn after_a_fault_everything_is_refused() {
     let mut cluster = cluster();
-    let (mut outcome, message) = stopped_at(&mut cluster, Kind::SurvivorManifest);
+    let (mut outcome, message) = run_until(&mut cluster, Kind::SurvivorManifest);
     let ServerMessage::SurvivorManifest(honest) = message else { unreachable!() };
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
     let mut bad = honest.clone();
-    restrict(&mut bad, nodes(&[0, 1, 2]));
+    restrict_survivors(&mut bad, nodes(&[0, 1, 2]));
     assert!(node.handle(bad.signed_by(&cluster.aggregator).into()).is_err());
     assert_eq!(node.phase(), NodePhase::Faulted);
     let fault = node.handle(honest.into()).unwrap_err();

@@ -1,5 +1,5 @@
-//! Malicious uploads: too short, too long, endless, out of order, out of turn, or masked
-//! for another set. Each is named, costs the others nothing, and never enters the sum.
+//! Malicious uploads: too short, too long, endless, out of order, out of turn, or masked for the wrong node set. The
+//! sender is evicted, its vector is excluded, and the other nodes complete the round.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -8,15 +8,15 @@ use crate::common;
 use std::collections::BTreeMap;
 
 use common::attack::six_node_cluster;
-use common::cheat::{
-    CHEAT, Round, assert_cheater_evicted, assert_cheating_proven, cheat, set_of_six,
+use common::malicious_node::{
+    CHEATER, Round, assert_cheater_evicted, assert_cheating_proven, cheat, set_of_six,
 };
 use common::{Cluster, Outcome, Script, plain_sum, run};
 use tributary_secagg::messages::{Kind, MaskedChunk, MaskedDone, SignedMessage as _};
 use tributary_secagg::{Digest, LaneBits, NodeIndex, NodeMessage, NodeSet, RoundView, hash};
 
 /// Changes the second chunk of the cheat's upload.
-fn second_chunk(change: fn(MaskedChunk) -> Vec<MaskedChunk>) -> Round {
+fn run_with_altered_second_chunk(change: fn(MaskedChunk) -> Vec<MaskedChunk>) -> Round {
     cheat(Kind::MaskedChunk, move |_, message| match message {
         NodeMessage::MaskedChunk(chunk) if chunk.index == 1 => {
             change(chunk).into_iter().map(NodeMessage::from).collect()
@@ -27,24 +27,25 @@ fn second_chunk(change: fn(MaskedChunk) -> Vec<MaskedChunk>) -> Round {
 
 #[test]
 fn upload_of_the_wrong_length_evicts_its_sender() {
-    let short = second_chunk(|mut chunk| {
+    let short = run_with_altered_second_chunk(|mut chunk| {
         chunk.data.truncate(12);
         vec![chunk]
     });
     assert_cheater_evicted(
         short,
-        "sent 12 bytes in chunk 1; 16 of 4 lanes of 32 bits were due",
+        "sent 12 bytes in chunk 1; expected 16 bytes for 4 lanes of 32 bits",
         false,
     );
-    let long = second_chunk(|mut chunk| {
+    let long = run_with_altered_second_chunk(|mut chunk| {
         chunk.data.push(0);
         vec![chunk]
     });
     assert_cheater_evicted(long, "sent 17 bytes in chunk 1", false);
-    let empty = second_chunk(|chunk| vec![MaskedChunk { data: Vec::new(), ..chunk }]);
+    let empty =
+        run_with_altered_second_chunk(|chunk| vec![MaskedChunk { data: Vec::new(), ..chunk }]);
     assert_cheater_evicted(empty, "sent 0 bytes in chunk 1", false);
     assert_cheater_evicted(
-        second_chunk(|_| Vec::new()),
+        run_with_altered_second_chunk(|_| Vec::new()),
         "ended its vector after 1 of 2 chunks",
         false,
     );
@@ -54,20 +55,20 @@ fn upload_of_the_wrong_length_evicts_its_sender() {
 
 #[test]
 fn surplus_chunks_evict_their_sender() {
-    let endless = second_chunk(|chunk| {
+    let endless = run_with_altered_second_chunk(|chunk| {
         let more = (2..2000).map(|index| MaskedChunk { index, ..chunk.clone() });
         [chunk.clone()].into_iter().chain(more).collect()
     });
     assert_cheater_evicted(endless, "sent more than the 65540 lanes of the vector", false);
     // Repeating one chunk does not advance the upload.
-    let again = second_chunk(|chunk| vec![chunk; 200]);
+    let again = run_with_altered_second_chunk(|chunk| vec![chunk; 200]);
     assert!(again.0.evicted.is_empty());
     assert_eq!(again.0.node_certified.len(), 6);
 }
 
 #[test]
 fn out_of_order_chunks_evict_their_sender() {
-    let skipping = second_chunk(|chunk| vec![MaskedChunk { index: 7, ..chunk }]);
+    let skipping = run_with_altered_second_chunk(|chunk| vec![MaskedChunk { index: 7, ..chunk }]);
     assert_cheater_evicted(skipping, "sent chunk 7 where 1 was due", false);
     let backwards = cheat(Kind::MaskedChunk, |_, message| {
         let NodeMessage::MaskedChunk(chunk) = message else { unreachable!() };
@@ -78,13 +79,13 @@ fn out_of_order_chunks_evict_their_sender() {
 
 #[test]
 fn conflicting_chunks_or_a_wrong_root_evict_the_sender() {
-    let different = second_chunk(|chunk| {
+    let different = run_with_altered_second_chunk(|chunk| {
         let mut other = chunk.clone();
         other.data[0] ^= 1;
         vec![chunk, other]
     });
-    assert_cheater_evicted(different, "sent two different chunks number 1", false);
-    let altered = second_chunk(|mut chunk| {
+    assert_cheater_evicted(different, "sent two different versions of chunk 1", false);
+    let altered = run_with_altered_second_chunk(|mut chunk| {
         chunk.data[0] ^= 1;
         vec![chunk]
     });
@@ -99,7 +100,7 @@ fn nonzero_padding_bits_evict_the_sender() {
     let bits = LaneBits::new(7).unwrap();
     let view = RoundView { lane_bits: bits, ..cluster.view(0, 0, 3) };
     let node = |node, message: NodeMessage| match message {
-        NodeMessage::MaskedChunk(mut chunk) if node == CHEAT => {
+        NodeMessage::MaskedChunk(mut chunk) if node == CHEATER => {
             *chunk.data.last_mut().unwrap() |= 0x80;
             vec![chunk.into()]
         }
@@ -107,8 +108,11 @@ fn nonzero_padding_bits_evict_the_sender() {
     };
     let script = Script { node: Some(Box::new(node)), ..Script::default() };
     let outcome = run(&mut cluster, &view, &vectors, script);
-    assert_eq!(outcome.evicted[&CHEAT], "sent 3 bytes in chunk 0; 3 of 3 lanes of 7 bits were due");
-    assert_eq!(outcome.opened.unwrap().1, set_of_six(&[0, 1, 3, 4, 5]));
+    assert_eq!(
+        outcome.evicted[&CHEATER],
+        "sent 3 bytes in chunk 0; expected 3 bytes for 3 lanes of 7 bits"
+    );
+    assert_eq!(outcome.unmasked.unwrap().1, set_of_six(&[0, 1, 3, 4, 5]));
 }
 
 /// Runs a small round in which the last of six nodes sends an extra message directly after its `Ready`, while four
@@ -133,7 +137,7 @@ fn assert_last_node_evicted((outcome, vectors): (Outcome, Vec<Vec<u32>>), expect
     let why = outcome.evicted.get(&NodeIndex(5)).unwrap_or_else(|| panic!("{outcome:?}"));
     assert!(why.contains(expected_text), "{why}");
     let rest = NodeSet::from_nodes(6, (0..5).map(NodeIndex));
-    assert_eq!(outcome.opened.unwrap(), (plain_sum(&vectors, &rest), rest));
+    assert_eq!(outcome.unmasked.unwrap(), (plain_sum(&vectors, &rest), rest));
     assert_eq!(outcome.node_certified.len(), 5);
 }
 
@@ -162,7 +166,7 @@ fn chunks_after_a_completed_upload_are_ignored() {
     let view = cluster.view(0, 0, 3);
     let node = |from: NodeIndex, message: NodeMessage| {
         let is_upload = matches!(message.kind(), Kind::MaskedChunk | Kind::MaskedDone);
-        if from != CHEAT || !is_upload {
+        if from != CHEATER || !is_upload {
             return vec![message];
         }
         upload.borrow_mut().push(message.clone());
@@ -178,7 +182,7 @@ fn chunks_after_a_completed_upload_are_ignored() {
     let outcome = run(&mut cluster, &view, &vectors, script);
     assert!(outcome.evicted.is_empty(), "{outcome:?}");
     let all = NodeSet::full(6);
-    assert_eq!(outcome.opened.unwrap(), (plain_sum(&vectors, &all), all));
+    assert_eq!(outcome.unmasked.unwrap(), (plain_sum(&vectors, &all), all));
     assert_eq!(outcome.node_certified.len(), 6);
 }
 
@@ -194,26 +198,25 @@ fn masking_against_a_different_grant_evicts_the_sender() {
 
 #[test]
 fn conflicting_masked_done_yields_equivocation_evidence() {
-    let two = cheat(Kind::MaskedDone, |identity, message| {
+    let conflicting = cheat(Kind::MaskedDone, |identity, message| {
         let NodeMessage::MaskedDone(mut other) = message.clone() else { unreachable!() };
         other.root = Digest::ZERO;
         vec![message, other.signed_by(identity).into()]
     });
-    let outcome = assert_cheater_evicted(two, "sent two different MaskedDone", true);
+    let outcome = assert_cheater_evicted(conflicting, "sent two different MaskedDone", true);
     assert_cheating_proven(&outcome, "signed two different MaskedDone messages");
 }
 
-/// A vector that never ends holds up the others only until the deadline, and half of it
-/// is not in the sum.
+/// An unfinished upload delays the round only until the deadline, and its chunks are excluded from the sum.
 #[test]
 fn incomplete_upload_is_excluded_from_the_sum() {
     let mut cluster = six_node_cluster();
-    let vectors = cluster.vectors(common::cheat::LANES);
-    let view = cluster.view(0, 0, common::cheat::LANES as u32);
-    let dies_before = BTreeMap::from([(CHEAT, Kind::MaskedDone)]);
+    let vectors = cluster.vectors(common::malicious_node::VECTOR_LEN);
+    let view = cluster.view(0, 0, common::malicious_node::VECTOR_LEN as u32);
+    let dies_before = BTreeMap::from([(CHEATER, Kind::MaskedDone)]);
     let script = Script { dies_before, silently: true, ..Script::default() };
     let outcome = run(&mut cluster, &view, &vectors, script);
     let rest = set_of_six(&[0, 1, 3, 4, 5]);
-    assert_eq!(outcome.opened.unwrap(), (plain_sum(&vectors, &rest), rest));
-    assert!(outcome.evicted.is_empty(), "a missing node has broken nothing");
+    assert_eq!(outcome.unmasked.unwrap(), (plain_sum(&vectors, &rest), rest));
+    assert!(outcome.evicted.is_empty(), "a dropout is not a protocol violation");
 }

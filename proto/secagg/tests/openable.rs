@@ -9,90 +9,94 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
 use common::attack::VICTIM;
-use common::cheat::set_of_six;
 use common::keying::ring_thresholds;
-use common::{Cluster, Keying, Script, key_agreement, plain_sum, run, run_cohort, sends};
+use common::malicious_node::set_of_six;
+use common::{Cluster, EpochSetupState, Script, key_agreement, plain_sum, run, run_cohort, sends};
 use tributary_secagg::messages::Kind;
 use tributary_secagg::{
     AbortReason, Fault, Graph, NodeConfig, NodeIndex, NodeMessage, NodeSet, ServerConfig,
     ServerEpoch, ServerMessage, ServerOutput, ServerPhase, ServerRound,
 };
 
-/// Returns the ring with five of node 0's twelve neighbours missing: seven hold its shares, but reconstruction needs
-/// eight.
+/// Returns five of node 0's twelve neighbours, and the remaining nodes. Seven of the remaining nodes hold node 0's
+/// shares, but reconstruction needs eight.
 fn five_missing(cluster: &Cluster) -> (NodeSet, NodeSet) {
     let peers = cluster.epochs[0].graph().peers(VICTIM);
     let missing = NodeSet::from_nodes(16, peers.iter().take(5));
-    let left = NodeSet::full(16).difference(&missing);
-    (missing, left)
+    let remaining = NodeSet::full(16).difference(&missing);
+    (missing, remaining)
 }
 
 #[test]
 fn cohort_must_have_enough_share_holders_for_every_node() {
-    let mut cluster = Cluster::with(ring_thresholds());
-    let (_, left) = five_missing(&cluster);
+    let mut cluster = Cluster::from_thresholds(ring_thresholds());
+    let (_, remaining) = five_missing(&cluster);
     let view = cluster.view(0, 0, 3);
-    let refusal = ServerRound::open(&cluster.server, &cluster.facts, view.clone(), left.clone());
+    let refusal =
+        ServerRound::open(&cluster.server, &cluster.facts, view.clone(), remaining.clone());
     let fault = refusal.map(drop).unwrap_err();
     assert!(matches!(fault, Fault::Misuse { .. }), "{fault}");
-    let words = "a cohort in which a node has too few holders of its shares";
-    assert!(fault.to_string().contains(words), "{fault}");
+    let expected_text = "a cohort in which a node has too few holders of its shares";
+    assert!(fault.to_string().contains(expected_text), "{fault}");
     // The openable subset: every member has enough share holders within it, and no other node could be added.
-    let open = cluster.facts.openable(&cluster.roster, &left);
+    let openable = cluster.facts.openable(&cluster.roster, &remaining);
     let graph = Graph::new(&cluster.roster.thresholds, &cluster.facts.coin);
-    assert!(open.is_subset(&left) && !open.contains(VICTIM));
-    assert_eq!(open, graph.openable_subset(left.clone(), 8));
-    for node in open.iter() {
-        assert!(graph.holders(node).intersection(&open).len() >= 8);
+    assert!(openable.is_subset(&remaining) && !openable.contains(VICTIM));
+    assert_eq!(openable, graph.openable_subset(remaining.clone(), 8));
+    for node in openable.iter() {
+        assert!(graph.holders(node).intersection(&openable).len() >= 8);
     }
     // With any four nodes missing, every node's seeds can be reconstructed.
-    let mut four = left;
-    let back = graph.peers(VICTIM).iter().next().unwrap();
-    four.insert(back);
-    assert_eq!(cluster.facts.openable(&cluster.roster, &four), four);
+    let mut four_missing = remaining;
+    let returning_peer = graph.peers(VICTIM).iter().next().unwrap();
+    four_missing.insert(returning_peer);
+    assert_eq!(cluster.facts.openable(&cluster.roster, &four_missing), four_missing);
     let vectors = cluster.vectors(3);
-    let outcome = run_cohort(&mut cluster, &view, four.clone(), &vectors, Script::default());
-    assert_eq!(outcome.opened.unwrap(), (plain_sum(&vectors, &four), four));
+    let outcome =
+        run_cohort(&mut cluster, &view, four_missing.clone(), &vectors, Script::default());
+    assert_eq!(outcome.unmasked.unwrap(), (plain_sum(&vectors, &four_missing), four_missing));
     // Non-members of the epoch are excluded too.
     let mut facts = cluster.facts.clone();
     facts.members.remove(NodeIndex(9));
     assert!(!facts.openable(&cluster.roster, &NodeSet::full(16)).contains(NodeIndex(9)));
 }
 
-/// The vectors are in the sum already, and one of their owners has too few holders among
-/// the survivors: its mask would never come off, so the attempt ends before a manifest.
+/// A survivor's vector is already in the sum, but too few holders of its shares survive. Its self mask cannot be
+/// removed, so the attempt aborts before a survivor manifest is sent.
 #[test]
 fn a_survivor_with_too_few_holders_ends_the_upload() {
-    let mut cluster = Cluster::with(ring_thresholds());
-    let (missing, left) = five_missing(&cluster);
+    let mut cluster = Cluster::from_thresholds(ring_thresholds());
+    let (missing, remaining) = five_missing(&cluster);
     let vectors = cluster.vectors(3);
     let view = cluster.view(0, 0, 3);
     let dies_before = missing.iter().map(|node| (node, Kind::MaskedDone)).collect();
     let outcome = run(&mut cluster, &view, &vectors, Script { dies_before, ..Script::default() });
     let abort = outcome.aborted.unwrap();
     let graph = Graph::new(&cluster.roster.thresholds, &cluster.facts.coin);
-    let min_holders = left.iter().map(|node| graph.holders(node).intersection(&left).len()).min();
+    let min_holders =
+        remaining.iter().map(|node| graph.holders(node).intersection(&remaining).len()).min();
     assert_eq!(abort.reason, AbortReason::TooFewShares);
     assert_eq!((usize::from(abort.have), abort.need), (min_holders.unwrap(), 8));
-    assert!(outcome.opened.is_none() && outcome.evicted.is_empty());
+    assert!(outcome.unmasked.is_none() && outcome.evicted.is_empty());
     let phase_of = |node: &NodeIndex| outcome.nodes[node].phase();
-    assert!(left.iter().all(|node| phase_of(&node) == tributary_secagg::NodePhase::Aborted));
+    assert!(remaining.iter().all(|node| phase_of(&node) == tributary_secagg::NodePhase::Aborted));
 }
 
 /// Five neighbours of a node send no encapsulations. The node is excluded from the epoch, as is every node that then
 /// has too few peers.
 #[test]
 fn epoch_excludes_nodes_with_too_few_peers() {
-    let cluster = Cluster::with(ring_thresholds());
+    let cluster = Cluster::from_thresholds(ring_thresholds());
     let mut missing: Option<NodeSet> = None;
-    let (server, states, log) = key_agreement(&cluster.seats, &cluster.server, |node, message| {
-        if let (VICTIM, NodeMessage::EpochKem(kem)) = (node, &message) {
-            missing =
-                Some(NodeSet::from_nodes(16, kem.parcels[..5].iter().map(|parcel| parcel.to)));
-        }
-        let silent = missing.as_ref().is_some_and(|missing| missing.contains(node));
-        Some(message).filter(|message| message.kind() != Kind::EpochKem || !silent)
-    });
+    let (server, states, log) =
+        key_agreement(&cluster.node_configs, &cluster.server, |node, message| {
+            if let (VICTIM, NodeMessage::EpochKem(kem)) = (node, &message) {
+                missing =
+                    Some(NodeSet::from_nodes(16, kem.parcels[..5].iter().map(|parcel| parcel.to)));
+            }
+            let silent = missing.as_ref().is_some_and(|missing| missing.contains(node));
+            Some(message).filter(|message| message.kind() != Kind::EpochKem || !silent)
+        });
     let answered = NodeSet::full(16).difference(&missing.unwrap());
     let coins = log.iter().find_map(|output| match output {
         ServerOutput::Send(_, ServerMessage::EpochPeers(peers)) => Some(peers.coins.clone()),
@@ -108,7 +112,10 @@ fn epoch_excludes_nodes_with_too_few_peers() {
     let graph = Graph::new(&cluster.roster.thresholds, &coin);
     let expected = graph.openable_subset(answered.clone(), 8);
     assert!(!expected.contains(VICTIM));
-    assert!(!matches!(states[&VICTIM], Keying::Failed(_)), "nobody refuses");
+    assert!(
+        !matches!(states[&VICTIM], EpochSetupState::Failed(_)),
+        "the excluded node reports no fault"
+    );
     let aborted = log.iter().find_map(|output| match output {
         ServerOutput::Aborted(abort) => Some(abort),
         _ => None,
@@ -133,22 +140,25 @@ fn epoch_neither_awaits_nor_accepts_an_uninvited_node() {
     let cluster = Cluster::new(6, 0.1, 0.34, 4);
     let (mut server, out) = ServerEpoch::open(&cluster.server, 2, set_of_six(&[3]));
     let starts = sends(out);
-    let asked = NodeSet::from_nodes(6, starts.iter().map(|(node, _)| *node));
-    assert_eq!(asked, set_of_six(&[0, 1, 2, 4, 5]));
-    assert_eq!(server.waiting_for(), asked);
+    let invited = NodeSet::from_nodes(6, starts.iter().map(|(node, _)| *node));
+    assert_eq!(invited, set_of_six(&[0, 1, 2, 4, 5]));
+    assert_eq!(server.waiting_for(), invited);
     let ServerMessage::EpochStart(start) = &starts[0].1 else { panic!("expected a start") };
-    assert!(start.excluded.is_empty(), "left out is not excluded: it did nothing in this epoch");
+    assert!(
+        start.excluded.is_empty(),
+        "the excluded set lists only nodes that withheld their coin"
+    );
     let mut rng = cluster.rng;
     let mut hello = |config: &NodeConfig| {
         let (_, hello) = tributary_secagg::NodeEpochHello::open(config, start, &mut rng).unwrap();
         hello
     };
-    let uninvited = server.handle(NodeIndex(3), hello(&cluster.seats[3]));
+    let uninvited = server.handle(NodeIndex(3), hello(&cluster.node_configs[3]));
     assert!(matches!(uninvited, Err(Fault::Stale { .. })), "{uninvited:?}");
-    for node in asked.iter() {
-        server.handle(node, hello(&cluster.seats[usize::from(node.0)])).unwrap();
+    for node in invited.iter() {
+        server.handle(node, hello(&cluster.node_configs[usize::from(node.0)])).unwrap();
     }
-    assert_eq!(server.waiting_for(), asked, "the others go on");
+    assert_eq!(server.waiting_for(), invited, "the others go on");
 }
 
 /// The aggregator awaits all uploads, but only nodes with a turn block it. It reports the progress of each.
@@ -158,7 +168,7 @@ fn only_nodes_with_an_upload_turn_block_the_phase() {
     let two = NonZeroUsize::new(2).unwrap();
     let config = ServerConfig::new(cluster.roster.clone(), cluster.aggregator.clone()).unwrap();
     let config = config.with_uploads(two);
-    let lanes = common::cheat::LANES;
+    let lanes = common::malicious_node::VECTOR_LEN;
     let view = cluster.view(0, 0, lanes as u32);
     let cohort = NodeSet::full(6);
     let (mut server, starts) =

@@ -7,7 +7,7 @@ use crate::common;
 
 use std::collections::BTreeMap;
 
-use common::attack::{Tap, VICTIM, assert_blames, cluster, nodes, only_send, stopped_at};
+use common::attack::{Tap, VICTIM, assert_blames, cluster, nodes, only_send, run_until};
 use common::{Cluster, MAX_ATTEMPTS, Script, parties, run};
 use tributary_secagg::messages::{Kind, Ready, ShareRelay, SignedMessage as _, quorum_statement};
 use tributary_secagg::{
@@ -16,7 +16,7 @@ use tributary_secagg::{
 };
 
 /// The aggregator's start of an attempt, signed.
-fn start_of(cluster: &Cluster, view: &RoundView, cohort: NodeSet) -> RoundStart {
+fn signed_start(cluster: &Cluster, view: &RoundView, cohort: NodeSet) -> RoundStart {
     let ctx = context(&cluster.roster, &cluster.facts.transcript, view, &cohort);
     RoundStart { context: ctx, epoch: 1, view: view.clone(), cohort, signature: [0; 64] }
         .signed_by(&cluster.aggregator)
@@ -36,7 +36,7 @@ fn node_rejects_replayed_rounds_and_attempts() {
     }
     // The same attempt, an earlier attempt of the round, an earlier round.
     let earlier = cluster.view(4, 3, 2);
-    starts.push(start_of(&cluster, &earlier, NodeSet::full(5)));
+    starts.push(signed_start(&cluster, &earlier, NodeSet::full(5)));
     for start in starts {
         let view = start.view.clone();
         let expected_text = "this node is past round 5 attempt 2";
@@ -44,12 +44,12 @@ fn node_rejects_replayed_rounds_and_attempts() {
     }
     // More attempts than the job has.
     let view = cluster.view(6, MAX_ATTEMPTS, 2);
-    let start = start_of(&cluster, &view, NodeSet::full(5));
+    let start = signed_start(&cluster, &view, NodeSet::full(5));
     let expected_text = "opened attempt 4 of round 6; the job allows 4";
     assert_blames(cluster.open_node(VICTIM, start, &view), Party::Aggregator, expected_text);
     // A refused start leaves the epoch as it was: the next honest one works.
     let view = cluster.view(6, 0, 2);
-    let start = start_of(&cluster, &view, NodeSet::full(5));
+    let start = signed_start(&cluster, &view, NodeSet::full(5));
     assert!(cluster.open_node(VICTIM, start, &view).is_ok());
 }
 
@@ -61,10 +61,10 @@ fn node_rejects_a_round_of_an_earlier_epoch() {
     let mut new = cluster();
     assert_ne!(old.facts.transcript, new.facts.transcript);
     let view = new.view(0, 0, 2);
-    let renumbered = RoundStart { epoch: 0, ..start_of(&new, &view, NodeSet::full(5)) };
+    let renumbered = RoundStart { epoch: 0, ..signed_start(&new, &view, NodeSet::full(5)) };
     let renumbered = renumbered.signed_by(&new.aggregator);
     assert_blames(new.open_node(VICTIM, renumbered, &view), Party::Aggregator, "in epoch 0");
-    let replayed = start_of(&old, &view, NodeSet::full(5));
+    let replayed = signed_start(&old, &view, NodeSet::full(5));
     assert_blames(
         new.open_node(VICTIM, replayed.clone(), &view),
         Party::Aggregator,
@@ -80,7 +80,7 @@ fn two_cohorts_of_one_attempt_cannot_both_reach_a_quorum() {
     let mut cluster = cluster();
     let view = cluster.view(0, 0, 2);
     let [one, other] =
-        [&[0, 1, 2, 3][..], &[0, 1, 2, 4][..]].map(|set| start_of(&cluster, &view, nodes(set)));
+        [&[0, 1, 2, 3][..], &[0, 1, 2, 4][..]].map(|set| signed_start(&cluster, &view, nodes(set)));
     assert_ne!(one.context, other.context);
     // The aggregator gets 0 and 1 into the first, 2 into the second; 3 and 4 are corrupt
     // and sign whatever it likes.
@@ -130,13 +130,13 @@ fn a_restarted_node_does_not_open_a_spent_attempt_again() {
     run(&mut cluster, &view, &vectors, Script::default());
     let stored = cluster.epochs[0].to_secret_bytes();
     assert_ne!(*old, *stored);
-    let again = NodeEpoch::from_secret_bytes(&cluster.roster, &stored).unwrap();
-    assert_eq!(again.last_spent(), Some((0, 0)));
-    assert_eq!((again.epoch(), again.transcript()), (1, cluster.facts.transcript));
-    assert_eq!(*again.members(), NodeSet::full(5));
-    assert_eq!(again.keyed_peers(), nodes(&[1, 2, 3, 4]));
-    cluster.epochs[0] = again;
-    let start = start_of(&cluster, &view, NodeSet::full(5));
+    let restored = NodeEpoch::from_secret_bytes(&cluster.roster, &stored).unwrap();
+    assert_eq!(restored.last_spent(), Some((0, 0)));
+    assert_eq!((restored.epoch(), restored.transcript()), (1, cluster.facts.transcript));
+    assert_eq!(*restored.members(), NodeSet::full(5));
+    assert_eq!(restored.keyed_peers(), nodes(&[1, 2, 3, 4]));
+    cluster.epochs[0] = restored;
+    let start = signed_start(&cluster, &view, NodeSet::full(5));
     let expected_text = "this node is past round 0 attempt 0";
     assert_blames(cluster.open_node(VICTIM, start, &view), Party::Aggregator, expected_text);
     // Damaged bytes and another roster's are refused.
@@ -149,9 +149,8 @@ fn a_restarted_node_does_not_open_a_spent_attempt_again() {
     assert!(refusal.unwrap_err().to_string().contains("another roster"));
 }
 
-/// A node crashes at every point from its commit to its certificate, and its program
-/// would like to go on with another vector: whatever was durable, the attempt is spent,
-/// and there is no machine that could mask a second vector in it.
+/// A node crashes at each point between its commit and the certificate. After the restart the attempt cannot be
+/// reopened, so the node cannot mask a second vector in it.
 #[test]
 fn attempt_stays_spent_after_a_crash_at_any_step() {
     for point in [
@@ -163,18 +162,18 @@ fn attempt_stays_spent_after_a_crash_at_any_step() {
         Kind::ResultQc,
     ] {
         let mut cluster = cluster();
-        let (outcome, _) = stopped_at(&mut cluster, point);
-        // The crash: the machine is gone, the epoch is what was stored before the commit.
+        let (outcome, _) = run_until(&mut cluster, point);
+        // Simulate the crash: drop the state machine, and restore the epoch that was stored before the commit.
         let stored = cluster.epochs[0].to_secret_bytes();
         drop(outcome);
         cluster.epochs[0] = NodeEpoch::from_secret_bytes(&cluster.roster, &stored).unwrap();
         let view = cluster.view(0, 0, 3);
-        let start = start_of(&cluster, &view, NodeSet::full(5));
+        let start = signed_start(&cluster, &view, NodeSet::full(5));
         let expected_text = "this node is past round 0 attempt 0";
         assert_blames(cluster.open_node(VICTIM, start, &view), Party::Aggregator, expected_text);
         // The next attempt is another context with other keys and fresh seeds.
         let view = cluster.view(0, 1, 3);
-        let start = start_of(&cluster, &view, NodeSet::full(5));
+        let start = signed_start(&cluster, &view, NodeSet::full(5));
         assert!(cluster.open_node(VICTIM, start, &view).is_ok());
     }
 }
@@ -183,10 +182,10 @@ fn attempt_stays_spent_after_a_crash_at_any_step() {
 #[test]
 fn node_rejects_a_second_vector_in_one_context() {
     let mut cluster = cluster();
-    let (mut outcome, _) = stopped_at(&mut cluster, Kind::UploadGrant);
+    let (mut outcome, _) = run_until(&mut cluster, Kind::UploadGrant);
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
     let fault = node.provide_vector(vec![9u32; 3]).unwrap_err();
-    assert!(matches!(&fault, Fault::Misuse { what } if what.contains("a vector was handed in")));
+    assert!(matches!(&fault, Fault::Misuse { what } if what.contains("a vector was supplied")));
     let fault = node.provide_vector(vec![9u32; 3]).unwrap_err();
     assert!(fault.to_string().contains("the attempt is over"), "{fault}");
 }
@@ -196,15 +195,15 @@ fn node_rejects_a_second_vector_in_one_context() {
 fn no_bit_of_the_ready_depends_on_the_vector() {
     for vector in [vec![0, 0, 0], vec![1, u32::MAX, 77]] {
         let mut cluster = cluster();
-        let (mut outcome, relay) = stopped_at(&mut cluster, Kind::ShareRelay);
+        let (mut outcome, relay) = run_until(&mut cluster, Kind::ShareRelay);
         let node = outcome.nodes.get_mut(&VICTIM).unwrap();
         let (statement, _) = relay.signed_statement().unwrap();
         let context = relay.context();
         assert_eq!(node.handle(relay).unwrap(), [NodeOutput::VectorNeeded]);
         // This message, including its signature, can be built without the vector.
-        let known = Ready { context, relay: statement, signature: [0; 64] }
+        let expected_ready = Ready { context, relay: statement, signature: [0; 64] }
             .signed_by(&cluster.identities[usize::from(VICTIM.0)]);
-        assert_eq!(only_send(node.provide_vector(vector).unwrap()), known.into());
+        assert_eq!(only_send(node.provide_vector(vector).unwrap()), expected_ready.into());
     }
 }
 
@@ -230,7 +229,7 @@ fn commit_after_a_restored_backup_is_fresh_and_detected() {
         cluster.epochs[0] = NodeEpoch::from_secret_bytes(&cluster.roster, &backup).unwrap();
     }
     let [first, second] = <[_; 2]>::try_from(commits).unwrap();
-    // The pairwise edges are the same again, while everything derived from fresh seeds differs.
+    // The pairwise mask secrets (edges) are the same again, while everything derived from fresh seeds differs.
     for (one, other) in first.entries.iter().zip(&second.entries) {
         assert_eq!(one.parcel.edge_tag, other.parcel.edge_tag);
         assert_ne!(one.sealed_edge, other.sealed_edge);

@@ -7,18 +7,19 @@ use std::io::{self, Cursor, Read, Seek, SeekFrom, Write};
 use tributary_secagg::{AbortReason, CHUNK_LANES, Digest, NodeMessage, Scratch};
 
 use crate::common::attack::six_node_cluster;
-use crate::common::cheat::{CHEAT, LANES, Round, set_of_six};
+use crate::common::malicious_node::{CHEATER, Round, VECTOR_LEN, set_of_six};
 use crate::common::{Script, plain_sum, run};
 
-/// A round in which one node sends all its chunks and then nothing until the deadline, or an end that it has not signed.
+/// Runs a round in which one node sends all its chunks, and then either stays silent until the deadline or sends a
+/// `MaskedDone` with an invalid signature.
 fn with_dropout(scratch: &Scratch, silently: bool) -> Round {
     let mut cluster = six_node_cluster();
     cluster.server = cluster.server.with_scratch(scratch.clone());
-    let vectors = cluster.vectors(LANES);
-    let view = cluster.view(0, 0, LANES as u32);
+    let vectors = cluster.vectors(VECTOR_LEN);
+    let view = cluster.view(0, 0, VECTOR_LEN as u32);
     let node = |from, message| match message {
-        NodeMessage::MaskedDone(_) if from == CHEAT && silently => Vec::new(),
-        NodeMessage::MaskedDone(mut done) if from == CHEAT => {
+        NodeMessage::MaskedDone(_) if from == CHEATER && silently => Vec::new(),
+        NodeMessage::MaskedDone(mut done) if from == CHEATER => {
             done.root = Digest::ZERO;
             vec![done.into()]
         }
@@ -30,30 +31,30 @@ fn with_dropout(scratch: &Scratch, silently: bool) -> Round {
 
 #[test]
 fn partial_upload_is_subtracted_at_any_scratch_capacity() {
-    for capacity in [0, 1000, 4 * CHUNK_LANES, 4 * LANES] {
+    for capacity in [0, 1000, 4 * CHUNK_LANES, 4 * VECTOR_LEN] {
         let scratch =
             Scratch::new(0, move || Ok(Cursor::new(vec![9_u8; capacity].into_boxed_slice())));
         for silently in [false, true] {
             let (outcome, vectors) = with_dropout(&scratch, silently);
             let rest = set_of_six(&[0, 1, 3, 4, 5]);
-            assert!(outcome.opened.unwrap() == (plain_sum(&vectors, &rest), rest), "{capacity}");
+            assert!(outcome.unmasked.unwrap() == (plain_sum(&vectors, &rest), rest), "{capacity}");
         }
     }
 }
 
 /// A medium that accepts all writes and returns corrupted bytes or an error.
-struct Damaged {
+struct FaultyMedium {
     returns_error: bool,
 }
 
-impl Read for Damaged {
+impl Read for FaultyMedium {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         into.fill(0);
         if self.returns_error { Err(io::Error::other("a bad sector")) } else { Ok(into.len()) }
     }
 }
 
-impl Write for Damaged {
+impl Write for FaultyMedium {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         Ok(bytes.len())
     }
@@ -63,7 +64,7 @@ impl Write for Damaged {
     }
 }
 
-impl Seek for Damaged {
+impl Seek for FaultyMedium {
     fn seek(&mut self, _: SeekFrom) -> io::Result<u64> {
         Ok(0)
     }
@@ -73,12 +74,12 @@ impl Seek for Damaged {
 fn unreadable_scratch_aborts_the_attempt_without_blame() {
     for (read_fails, silently) in [(false, false), (false, true), (true, false), (true, true)] {
         let (outcome, _) = with_dropout(
-            &Scratch::new(0, move || Ok(Damaged { returns_error: read_fails })),
+            &Scratch::new(0, move || Ok(FaultyMedium { returns_error: read_fails })),
             silently,
         );
         let abort = outcome.aborted.unwrap();
         assert_eq!(abort.reason, AbortReason::Internal);
-        assert!(outcome.opened.is_none() && abort.blamed.is_empty());
+        assert!(outcome.unmasked.is_none() && abort.blamed.is_empty());
         assert_eq!(outcome.evicted.len(), usize::from(!silently));
     }
 }

@@ -18,7 +18,7 @@ use tributary_secagg::{
 };
 
 /// The agency whose connection fails.
-const UNLUCKY: NodeIndex = NodeIndex(3);
+const DROPOUT: NodeIndex = NodeIndex(3);
 
 /// Delivers one message to each node and collects the nodes' outputs.
 fn deliver(
@@ -56,9 +56,9 @@ fn collect(
 
 #[test]
 fn five_nodes_complete_a_round_with_one_dropout() {
-    // Before the first round the nodes have agreed on pairwise keys (an epoch).
-    // Five nodes, one of which may be corrupt: four signatures make a quorum,
-    // four shares open a seed, four survivors are the least that is ever opened.
+    // Before the first round, the nodes have agreed on pairwise keys (a key epoch). One of the five nodes may be
+    // corrupt. A quorum is therefore four signatures, four shares reconstruct a seed, and a sum needs at least four
+    // survivors. R0 to R6 below are the steps of `PROTOCOL.md`.
     let mut cluster = Cluster::new(5, 0.2, 0.2, 4);
     let t = cluster.roster.thresholds;
     assert_eq!((t.n, t.corrupt, t.quorum, t.shamir_t, t.u_min), (5, 1, 4, 4, 4));
@@ -69,11 +69,10 @@ fn five_nodes_complete_a_round_with_one_dropout() {
     let (mut server, invitations) =
         ServerRound::open(&cluster.server, &cluster.facts, view.clone(), NodeSet::full(5)).unwrap();
 
-    // R1. A node compares the invitation with its own view - its own model hash,
-    // parameters, round number - and computes the context itself. It draws two
-    // seeds, b (its self mask) and z (the key to its escrowed edges), and deals
-    // shares of both to all nodes. Its program stores the stepped epoch before
-    // the commit leaves.
+    // R1. Each node compares the invitation with its own model hash, parameters and round number, and computes the
+    // context itself. It draws two seeds: b generates its self mask, and z encrypts its edges (the secrets behind its
+    // pairwise masks). It deals Shamir shares of both seeds to all nodes. The caller stores the advanced key ratchet
+    // before it sends the commit.
     let mut nodes = BTreeMap::new();
     let mut commits = Vec::new();
     for (node, message) in sends(invitations) {
@@ -114,7 +113,7 @@ fn five_nodes_complete_a_round_with_one_dropout() {
     let mut uploads = Vec::new();
     for (node, output) in charges {
         assert!(matches!(output, NodeOutput::ChargeNeeded { .. }));
-        if node == UNLUCKY {
+        if node == DROPOUT {
             continue;
         }
         // ... the charge is durable now ...
@@ -141,8 +140,8 @@ fn five_nodes_complete_a_round_with_one_dropout() {
         let last = outputs.into_iter().map(|output| (node, output)).collect();
         assert!(collect(&mut server, last).is_empty());
     }
-    assert_eq!(server.waiting_for(), NodeSet::from_nodes(5, [UNLUCKY]));
-    let manifests = server.drop_node(UNLUCKY);
+    assert_eq!(server.waiting_for(), NodeSet::from_nodes(5, [DROPOUT]));
+    let manifests = server.drop_node(DROPOUT);
 
     // R4. The aggregator fixes the survivors U. Every survivor checks them and
     // signs this one manifest; it will never sign another in this context.
@@ -161,7 +160,7 @@ fn five_nodes_complete_a_round_with_one_dropout() {
         let owners: Vec<_> = shares.self_shares.iter().map(|(node, _)| *node).collect();
         assert_eq!(owners, survivors.iter().collect::<Vec<_>>());
         let owners: Vec<_> = shares.escrow_shares.iter().map(|(node, _)| *node).collect();
-        assert_eq!(owners, [UNLUCKY]);
+        assert_eq!(owners, [DROPOUT]);
     }
 
     // With b the aggregator removes the survivors' self masks. With z it opens the dropout's edges and removes the
@@ -206,7 +205,7 @@ fn five_nodes_complete_a_round_with_one_dropout() {
     assert!(digests.len() == 4 && digests.iter().all(|digest| *digest == digests[0]));
     for (node, machine) in &nodes {
         let expected =
-            if *node == UNLUCKY { NodePhase::AwaitingCharge } else { NodePhase::Certified };
+            if *node == DROPOUT { NodePhase::AwaitingCharge } else { NodePhase::Certified };
         assert_eq!(machine.phase(), expected);
     }
 }

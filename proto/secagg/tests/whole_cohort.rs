@@ -1,4 +1,5 @@
-//! Attempts whose noise is calibrated for the whole cohort: no smaller sum can be opened, whatever the aggregator does.
+//! Attempts whose noise is calibrated for the whole cohort: no smaller sum can be unmasked, whatever the aggregator
+//! does.
 
 #![allow(clippy::unwrap_used, reason = "a test may stop")]
 
@@ -13,7 +14,8 @@ use crate::common::{Cluster, Outcome, Script, plain_sum, run, run_cohort};
 /// Five nodes with `u_min = 4` that insist on all five. A cheating aggregator goes on with four.
 fn strict_cluster(aggregator_is_honest: bool) -> Cluster {
     let mut cluster = cluster();
-    cluster.seats = cluster.seats.drain(..).map(|seat| seat.with_min_survivors(5)).collect();
+    cluster.node_configs =
+        cluster.node_configs.drain(..).map(|config| config.with_min_survivors(5)).collect();
     if aggregator_is_honest {
         cluster.server = cluster.server.clone().with_min_survivors(5);
     }
@@ -37,11 +39,11 @@ fn an_aggregator_that_leaves_a_node_out_gets_no_share() {
     for kind in BEFORE_THE_UPLOAD_ENDS {
         let (outcome, revealed) = with_dropout(&mut strict_cluster(false), kind);
         assert_refused(&outcome, "the noise of this attempt needs 5");
-        assert!(!revealed && outcome.opened.is_none(), "{kind}");
+        assert!(!revealed && outcome.unmasked.is_none(), "{kind}");
         assert_eq!(outcome.charged.is_empty(), kind != Kind::MaskedDone, "{kind}");
-        // The same dropout opens a sum over four where the nodes tolerate it.
+        // Control: if the nodes require only `u_min` survivors, the same dropout yields a sum over four nodes.
         let (outcome, revealed) = with_dropout(&mut cluster(), kind);
-        assert!(revealed && outcome.opened.unwrap().1.len() == 4, "{kind}");
+        assert!(revealed && outcome.unmasked.unwrap().1.len() == 4, "{kind}");
     }
 }
 
@@ -59,7 +61,7 @@ fn an_honest_aggregator_aborts_and_is_not_blamed() {
     for kind in BEFORE_THE_UPLOAD_ENDS {
         let (outcome, revealed) = with_dropout(&mut strict_cluster(true), kind);
         assert!(outcome.faults.is_empty(), "{kind}: {:?}", outcome.faults);
-        assert!(!revealed && outcome.opened.is_none(), "{kind}");
+        assert!(!revealed && outcome.unmasked.is_none(), "{kind}");
     }
 }
 
@@ -70,5 +72,5 @@ fn a_node_that_leaves_after_its_upload_stays_in_the_sum() {
     let dies_before = BTreeMap::from([(NodeIndex(4), Kind::SurvivorAck)]);
     let outcome = run(&mut cluster, &view, &vectors, Script { dies_before, ..Script::default() });
     let full = NodeSet::full(5);
-    assert_eq!(outcome.opened.unwrap(), (plain_sum(&vectors, &full), full));
+    assert_eq!(outcome.unmasked.unwrap(), (plain_sum(&vectors, &full), full));
 }

@@ -5,7 +5,7 @@
 
 use crate::wire_frames::{MEMBERS, hello_entry, node_messages, server_messages};
 use proptest::prelude::*;
-use tributary_secagg::messages::{EpochHellos, KEM_KEY, Kind, MaskedChunk, ResultQc};
+use tributary_secagg::messages::{EpochHellos, KEM_KEY_BYTES, Kind, MaskedChunk, ResultQc};
 use tributary_secagg::{
     CHUNK_LANES, DecodeError, Digest, Limits, MAX_ROSTER, NodeMessage, PROTOCOL_VERSION,
     ServerMessage, hash,
@@ -57,7 +57,10 @@ fn every_frame_round_trips_and_nothing_else_decodes() {
     for message in node_messages() {
         let bytes = message.encode();
         assert_eq!(NodeMessage::decode(&bytes, &limits), Ok(message));
-        assert!(ServerMessage::decode(&bytes, &limits).is_err(), "directions are apart");
+        assert!(
+            ServerMessage::decode(&bytes, &limits).is_err(),
+            "a node message must not decode as an aggregator message"
+        );
         assert_corruption_is_handled(&bytes, |bytes| {
             NodeMessage::decode(bytes, &limits).map(|m| m.encode())
         });
@@ -65,7 +68,10 @@ fn every_frame_round_trips_and_nothing_else_decodes() {
     for message in server_messages() {
         let bytes = message.encode();
         assert_eq!(ServerMessage::decode(&bytes, &limits), Ok(message));
-        assert!(NodeMessage::decode(&bytes, &limits).is_err(), "directions are apart");
+        assert!(
+            NodeMessage::decode(&bytes, &limits).is_err(),
+            "an aggregator message must not decode as a node message"
+        );
         assert_corruption_is_handled(&bytes, |bytes| {
             ServerMessage::decode(bytes, &limits).map(|m| m.encode())
         });
@@ -91,8 +97,8 @@ fn assert_corruption_is_handled(
     for position in (2..bytes.len()).step_by(1 + bytes.len() / 500) {
         let mut changed = bytes.to_vec();
         changed[position] ^= 0x41;
-        if let Ok(again) = decode(&changed) {
-            assert_eq!(again, changed, "one value, one encoding");
+        if let Ok(reencoded) = decode(&changed) {
+            assert_eq!(reencoded, changed, "the encoding must be canonical");
         }
     }
 }
@@ -106,7 +112,7 @@ fn server_message(kind: Kind) -> ServerMessage {
 }
 
 /// Bytes in front of the body of a message: version, kind and context.
-const HEAD: usize = 2 + 1 + 32;
+const HEADER_BYTES: usize = 2 + 1 + 32;
 
 #[test]
 fn sample_messages_cover_every_kind() {
@@ -148,7 +154,7 @@ fn earlier_protocol_versions_are_rejected() {
 fn only_lane_widths_of_1_to_32_bits_decode() {
     let mut bytes = server_message(Kind::RoundStart).encode();
     // The field follows epoch, round, attempt, operation and vector length.
-    let at = HEAD + 4 + 4 + 2 + 1 + 4;
+    let at = HEADER_BYTES + 4 + 4 + 2 + 1 + 4;
     assert_eq!(bytes[at], 26);
     for bits in 0..=u8::MAX {
         bytes[at] = bits;
@@ -165,7 +171,7 @@ fn only_lane_widths_of_1_to_32_bits_decode() {
 #[test]
 fn flags_other_than_zero_or_one_are_rejected() {
     let mut bytes = node_message(Kind::RoundCommit).encode();
-    let at = HEAD + 32 + 32;
+    let at = HEADER_BYTES + 32 + 32;
     assert_eq!(bytes[at], 1);
     for flag in [2, 0x81, u8::MAX] {
         bytes[at] = flag;
@@ -185,7 +191,7 @@ fn flags_other_than_zero_or_one_are_rejected() {
 fn unknown_abort_reasons_are_rejected() {
     let mut bytes = server_message(Kind::Abort).encode();
     for reason in 0..=u8::MAX {
-        bytes[HEAD] = reason;
+        bytes[HEADER_BYTES] = reason;
         let found = ServerMessage::decode(&bytes, &limits());
         assert_eq!(found.is_ok(), (1..=14).contains(&reason), "{reason}");
     }
@@ -195,44 +201,44 @@ fn unknown_abort_reasons_are_rejected() {
 #[test]
 fn node_indices_outside_the_roster_are_rejected() {
     let outside = DecodeError::Malformed("a node index lies outside the roster");
-    let of_node = |kind, at: usize| {
+    let check_node_frame = |kind, at: usize| {
         let mut bytes = node_message(kind).encode();
         bytes[at..at + 2].copy_from_slice(&MEMBERS.to_le_bytes());
         assert_eq!(NodeMessage::decode(&bytes, &limits()), Err(outside.clone()), "{kind} {at}");
     };
-    let of_server = |kind, at: usize| {
+    let check_server_frame = |kind, at: usize| {
         let mut bytes = server_message(kind).encode();
         bytes[at..at + 2].copy_from_slice(&MEMBERS.to_le_bytes());
         assert_eq!(ServerMessage::decode(&bytes, &limits()), Err(outside.clone()), "{kind} {at}");
     };
-    of_node(Kind::EpochHello, HEAD);
-    let parcels = HEAD + 32 + 2;
-    of_node(Kind::EpochKem, parcels);
-    of_node(Kind::EpochKem, parcels + 2);
-    let entries = HEAD + 32 + 32 + 1 + 64 + 2;
-    of_node(Kind::RoundCommit, entries + 32);
-    of_node(Kind::RoundCommit, entries + 34);
-    of_node(Kind::SurvivorAck, HEAD + 32 + 64 + 2);
-    of_node(Kind::UnmaskShares, HEAD + 2);
-    of_node(Kind::UnmaskShares, HEAD + 2 + 34 + 2);
-    of_server(Kind::EpochHellos, HEAD + 2);
-    of_server(Kind::EpochPeers, HEAD + 2);
-    of_server(Kind::EpochPeers, HEAD + 2 + 2 * 34 + 2);
-    of_server(Kind::EpochKems, parcels);
-    let set = 2 + 1;
-    of_server(Kind::ShareRelay, HEAD + set + 2);
-    of_server(Kind::SurvivorQc, HEAD + 32 + 2);
-    of_server(Kind::ResultQc, HEAD + 3 * 32 + set + 2);
+    check_node_frame(Kind::EpochHello, HEADER_BYTES);
+    let parcels = HEADER_BYTES + 32 + 2;
+    check_node_frame(Kind::EpochKem, parcels);
+    check_node_frame(Kind::EpochKem, parcels + 2);
+    let entries = HEADER_BYTES + 32 + 32 + 1 + 64 + 2;
+    check_node_frame(Kind::RoundCommit, entries + 32);
+    check_node_frame(Kind::RoundCommit, entries + 34);
+    check_node_frame(Kind::SurvivorAck, HEADER_BYTES + 32 + 64 + 2);
+    check_node_frame(Kind::UnmaskShares, HEADER_BYTES + 2);
+    check_node_frame(Kind::UnmaskShares, HEADER_BYTES + 2 + 34 + 2);
+    check_server_frame(Kind::EpochHellos, HEADER_BYTES + 2);
+    check_server_frame(Kind::EpochPeers, HEADER_BYTES + 2);
+    check_server_frame(Kind::EpochPeers, HEADER_BYTES + 2 + 2 * 34 + 2);
+    check_server_frame(Kind::EpochKems, parcels);
+    let node_set_bytes = 2 + 1;
+    check_server_frame(Kind::ShareRelay, HEADER_BYTES + node_set_bytes + 2);
+    check_server_frame(Kind::SurvivorQc, HEADER_BYTES + 32 + 2);
+    check_server_frame(Kind::ResultQc, HEADER_BYTES + 3 * 32 + node_set_bytes + 2);
 }
 
 #[test]
 fn node_sets_with_a_wrong_size_or_padding_bits_are_rejected() {
     // `at` is the byte offset of the node set in each frame.
-    for (kind, at) in [(Kind::Complaint, HEAD), (Kind::EpochDone, HEAD + 32)] {
+    for (kind, at) in [(Kind::Complaint, HEADER_BYTES), (Kind::EpochDone, HEADER_BYTES + 32)] {
         let good = node_message(kind).encode();
         let mut other = good.clone();
         other[at] = 6;
-        let expected_text = "a node set is over another roster size";
+        let expected_text = "a node set has the wrong roster size";
         assert_eq!(
             NodeMessage::decode(&other, &limits()),
             Err(DecodeError::Malformed(expected_text))
@@ -271,14 +277,14 @@ fn decoder_enforces_size_limits() {
     // Lists are no longer than the roster.
     let hellos = vec![hello_entry(0); usize::from(MEMBERS) + 1];
     let long = ServerMessage::from(EpochHellos { context: Digest::ZERO, hellos });
-    let expected_text = "a list has more entries than the roster members";
+    let expected_text = "a list has more entries than the roster has members";
     assert_eq!(
         ServerMessage::decode(&long.encode(), &limits()),
         Err(DecodeError::Malformed(expected_text))
     );
     // Every frame of the largest roster fits as well, and no roster makes it larger.
     let largest = Limits::for_members(MAX_ROSTER);
-    assert!(largest.max_frame > usize::from(MAX_ROSTER) * (KEM_KEY + 200));
+    assert!(largest.max_frame > usize::from(MAX_ROSTER) * (KEM_KEY_BYTES + 200));
     assert!(largest.max_frame < 1 << 22);
     assert_eq!(Limits::for_members(u16::MAX), largest);
 }

@@ -4,11 +4,11 @@
 
 use tributary_secagg::messages::{
     Abort, AbortReason, CommitEntry, Complaint, EpochDone, EpochHello, EpochHellos, EpochKem,
-    EpochKems, EpochPeers, EpochReveal, EpochStart, HelloEntry, KEM_CIPHERTEXT, KEM_KEY, KemParcel,
-    MaskedChunk, MaskedDone, PublicKeys, Ready, ResultAck, ResultQc, RevealedEscrowShare,
-    RevealedSelfShare, RoundCommit, RoundResult, RoundStart, ShareParcel, ShareRelay,
-    SignedMessage, SumChunk, SurvivorAck, SurvivorManifest, SurvivorQc, UnmaskShares, UploadGrant,
-    UploadTurn,
+    EpochKems, EpochPeers, EpochReveal, EpochStart, HelloEntry, KEM_CIPHERTEXT, KEM_KEY_BYTES,
+    KemParcel, MaskedChunk, MaskedDone, PublicKeys, Ready, ResultAck, ResultQc,
+    RevealedEscrowShare, RevealedSelfShare, RoundCommit, RoundResult, RoundStart, ShareParcel,
+    ShareRelay, SignedMessage, SumChunk, SurvivorAck, SurvivorManifest, SurvivorQc, UnmaskShares,
+    UploadGrant, UploadTurn,
 };
 use tributary_secagg::{
     Digest, Identity, LaneBits, Lanes, NodeIndex, NodeMessage, NodeSet, RoundView, ServerMessage,
@@ -41,7 +41,7 @@ fn set() -> NodeSet {
 }
 
 fn keys() -> PublicKeys {
-    PublicKeys { x25519: fill("x25519"), kem_key: Box::new(fill::<KEM_KEY>("kem key")) }
+    PublicKeys { x25519: fill("x25519"), kem_key: Box::new(fill::<KEM_KEY_BYTES>("kem key")) }
 }
 
 pub fn hello_entry(node: u16) -> HelloEntry {
@@ -98,7 +98,7 @@ fn signatures() -> Vec<(NodeIndex, [u8; 64])> {
     vec![(NodeIndex(0), fill("signature 0")), (NodeIndex(3), fill("signature 3"))]
 }
 
-/// Three lanes of 26 bits.
+/// Returns three vector elements (lanes), packed to 26 bits each.
 fn packed() -> Vec<u8> {
     let bits = LaneBits::new(26).unwrap();
     let bytes = Lanes::from(vec![1u32, 0x02ad_beef, 0x03ff_ffff]).pack(bits);
@@ -106,7 +106,7 @@ fn packed() -> Vec<u8> {
     bytes
 }
 
-/// One of every message of a node; commits of both graphs.
+/// Returns one node message of every kind, with a commit for the complete graph and one for the sparse graph.
 pub fn node_messages() -> Vec<NodeMessage> {
     let context = digest("context");
     let signature = [0; 64];

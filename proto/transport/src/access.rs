@@ -57,7 +57,8 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
         "/tributary.v1.Control/FetchEvidence",
         &[Person(Operator), Person(Researcher), Person(Auditor)],
     ),
-    // Researchers may arrange only their own jobs, and may not move them ahead of other users' jobs.
+    // `ArrangeJob` changes a job's place in the queue. Researchers may change only their own jobs, and may not move
+    // them ahead of other users' jobs.
     ("/tributary.v1.Control/ArrangeJob", &[Person(Operator), Person(Researcher)]),
     (
         "/tributary.v1.Control/SearchCatalogue",
@@ -71,7 +72,7 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
     ("/tributary.v1.Control/FetchRelease", &[Person(Operator), Person(Researcher)]),
     // The portal shows only the pages that the caller's role may see.
     ("/tributary.v1.Control/OpenPortal", &[Person(Operator), Person(Researcher), Person(Auditor)]),
-    // The service refuses a waiver from the user who submitted the job.
+    // The service refuses a waiver of the fairness gate from the user who submitted the job.
     ("/tributary.v1.Control/WaiveModel", &[Person(Operator)]),
     // Researchers see only their own projects, in this call and in all others.
     (
@@ -106,15 +107,15 @@ impl Caller {
 
 /// Returns the permitted callers of a method, or `None` if the method is unknown.
 pub fn allowed_callers(path: &str) -> Option<&'static [Caller]> {
-    ACCESS.iter().find(|(known, _)| *known == path).map(|(_, callers)| *callers)
+    ACCESS.iter().find(|(method_path, _)| *method_path == path).map(|(_, callers)| *callers)
 }
 
 /// Authorises one call.
 ///
 /// # Errors
-/// `UNAUTHENTICATED` for a caller without a certificate where one is needed (or on a connection that
-/// this crate did not accept), `PERMISSION_DENIED` for one of another kind, or that has been revoked
-/// since it connected.
+/// `UNAUTHENTICATED` for a caller without a certificate where one is needed (or on a connection that this crate did not
+/// accept), `PERMISSION_DENIED` for a caller whose role may not use the method, or that has been revoked since it
+/// connected.
 pub fn authorise(path: &str, peer: Option<&PeerInfo>) -> Result<(), Status> {
     let Some(peer) = peer else {
         return Err(Status::unauthenticated("the connection has no identity"));
@@ -129,7 +130,9 @@ pub fn authorise(path: &str, peer: Option<&PeerInfo>) -> Result<(), Status> {
         // Anonymous callers must not learn which methods exist.
         return Err(match caller {
             Anonymous => needs_certificate(),
-            _ => Status::unimplemented("there is no such call; which side is newer?"),
+            _ => Status::unimplemented(
+                "unknown gRPC method; the client may be newer than the aggregator",
+            ),
         });
     };
     if callers.contains(&caller) {
@@ -203,15 +206,15 @@ mod tests {
                 calls.push(format!("/tributary.v1.{service}/{call}"));
             }
         }
-        let ruled: Vec<_> = ACCESS.iter().map(|(path, _)| (*path).to_owned()).collect();
-        assert_eq!(calls, ruled);
+        let paths_with_rules: Vec<_> = ACCESS.iter().map(|(path, _)| (*path).to_owned()).collect();
+        assert_eq!(calls, paths_with_rules);
     }
 
     #[test]
     fn only_enrolment_is_anonymous_and_agencies_have_no_control_calls() {
         for (path, callers) in ACCESS {
-            let open = callers.contains(&Anonymous);
-            assert_eq!(open, *path == ENROL, "{path}");
+            let allows_anonymous = callers.contains(&Anonymous);
+            assert_eq!(allows_anonymous, *path == ENROL, "{path}");
             if path.contains(".Control/") {
                 assert!(!callers.contains(&Agency), "{path}");
                 assert!(callers.contains(&Person(Operator)), "{path}");

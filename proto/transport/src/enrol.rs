@@ -12,7 +12,7 @@ use tributary_wire::limits::MAX_AUTHORITIES;
 use tributary_wire::{Member, PROTOCOL_VERSION, Text, WireError};
 use zeroize::Zeroizing;
 
-use crate::client::{ClientOptions, connect_for_enrolment, connect_for_enrolment_with};
+use crate::client::{ClientOptions, connect_for_enrolment, connect_for_enrolment_with_certificate};
 use crate::error::TransportError;
 use crate::pki::ca::CaError;
 use crate::pki::certificate::{self, Fingerprint};
@@ -26,17 +26,17 @@ use crate::services::enrolment_client;
 
 /// The result of enrolment. The caller must persist it before use.
 pub struct Enrolment {
-    /// The key, certificate and authorities.
+    /// The private key, the client certificate and the trusted certificate authorities (CAs).
     pub credentials: NodeCredentials,
-    /// Ed25519 key that signs the aggregator's protocol messages. Pin it.
+    /// Ed25519 key that signs the aggregator's protocol messages. The caller must pin this key.
     pub aggregator_signing_key: [u8; 32],
     /// The enrolled member.
     pub member: Member,
 }
 
-/// A certificate of an agency's own authority, with its key.
+/// A certificate issued by an agency's own CA, with its private key.
 pub struct OwnCertificate {
-    /// Leaf first, PEM.
+    /// The certificate chain as PEM, leaf first.
     pub chain_pem: String,
     /// The private key, PKCS#8: a secret.
     pub key_pem: Zeroizing<String>,
@@ -86,8 +86,8 @@ pub async fn enrol(
     enrol_with_request(endpoint, token, request, signing_key, software_version, options).await
 }
 
-/// As [`enrol`], with a key that the caller has drawn. A caller that stores the request first can repeat it after a lost
-/// reply.
+/// Like [`enrol`], but with a key and certificate request that the caller has generated. A caller that stores the
+/// request first can repeat the enrolment after a lost reply.
 ///
 /// # Errors
 /// Any [`EnrolError`].
@@ -124,14 +124,16 @@ pub async fn enrol_with_request(
 pub async fn enrol_with_own_certificate(
     endpoint: &str,
     token: &EnrolmentToken,
-    own: OwnCertificate,
+    own_certificate: OwnCertificate,
     signing_key: [u8; 32],
     software_version: &str,
     options: &ClientOptions,
 ) -> Result<Enrolment, EnrolError> {
     token.check_expiry(SystemTime::now())?;
-    let (ca, OwnCertificate { chain_pem, key_pem }) = (token.ca_fingerprint(), own);
-    let channel = connect_for_enrolment_with(endpoint, ca, (&chain_pem, &key_pem), options).await?;
+    let (ca, OwnCertificate { chain_pem, key_pem }) = (token.ca_fingerprint(), own_certificate);
+    let channel =
+        connect_for_enrolment_with_certificate(endpoint, ca, (&chain_pem, &key_pem), options)
+            .await?;
     let reply =
         request_enrolment(channel, token, None, Some(signing_key), software_version).await?;
     Ok(Enrolment {
@@ -166,16 +168,16 @@ async fn request_enrolment(
     let reply = Enrolled::try_from(reply.into_inner())?;
     let unacceptable = EnrolError::Unacceptable;
     let authorities = certificate::from_pem(&reply.ca_pem)
-        .map_err(|_| unacceptable("the authority cannot be read"))?;
+        .map_err(|_| unacceptable("the CA certificate cannot be parsed"))?;
     // The reply may list further CAs during a rotation. They are trusted because this CA authenticated the connection.
     if !authorities.iter().any(|ca| Fingerprint::from_der(ca) == token.ca_fingerprint()) {
-        return Err(unacceptable("the authority is not the one that the token names"));
+        return Err(unacceptable("no CA certificate matches the token's fingerprint"));
     }
     if authorities.len() > MAX_AUTHORITIES {
-        return Err(unacceptable("there are too many authorities"));
+        return Err(unacceptable("there are too many CA certificates"));
     }
     if reply.member != *token.member() {
-        return Err(unacceptable("it is for another member than the token"));
+        return Err(unacceptable("the enrolled member differs from the token's member"));
     }
     Ok(reply)
 }
@@ -196,16 +198,18 @@ pub(crate) fn check_chain(
     if key != request.public_key_der {
         return Err("the certificate is for another key");
     }
-    let named = identity::member_from_certificate(leaf, &options.trust_domain)
+    let certified_member = identity::member_from_certificate(leaf, &options.trust_domain)
         .map_err(|_| "the certificate names no member of this federation")?;
-    if named != *member {
+    if certified_member != *member {
         return Err("the certificate is for another member");
     }
-    let authorities = certificate::from_pem(ca_pem).map_err(|_| "the authority cannot be read")?;
-    let roots = root_store(authorities).map_err(|_| "the authority cannot be used")?;
+    let authorities =
+        certificate::from_pem(ca_pem).map_err(|_| "the CA certificate cannot be parsed")?;
+    let roots =
+        root_store(authorities).map_err(|_| "the CA certificate is not a usable trust anchor")?;
     WebPkiClientVerifier::builder_with_provider(roots, tls::provider())
         .build()
-        .map_err(|_| "the authority cannot be used")?
+        .map_err(|_| "the CA certificate is not a usable trust anchor")?
         .verify_client_cert(leaf, intermediates, UnixTime::now())
         .map_err(|_| "the certificate does not verify; check the clock")?;
     Ok(())

@@ -14,7 +14,7 @@ use crate::pki::credentials::CredentialsError;
 use crate::pki::identity::IdentityError;
 use crate::pki::verify::Pinned;
 
-/// A step of connecting that can take too long.
+/// A connection step that can time out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
     /// Name resolution and the TCP connection.
@@ -33,7 +33,7 @@ pub enum TransportError {
     #[error("{endpoint:?} is not an address of an aggregator: {problem}; write https://host:port")]
     Endpoint { endpoint: String, problem: &'static str },
     /// The local credentials are unusable.
-    #[error("own credentials: {0}")]
+    #[error("client credentials: {0}")]
     Credentials(#[from] CredentialsError),
     /// The TCP connection was refused.
     #[error("{endpoint}: connection refused; is the aggregator running, is the port right?")]
@@ -56,16 +56,16 @@ pub enum TransportError {
     /// The server's certificate is for another host.
     #[error("{endpoint}: the server's certificate is for another name ({problem})")]
     NameMismatch { endpoint: String, problem: String },
-    /// The server's certificate is not from the federation's authority.
+    /// The server's certificate was not issued by the federation's certificate authority (CA).
     #[error(
         "{endpoint}: the server's certificate does not come from the federation's authority; an attacker may be \
          intercepting the connection, or the aggregator has a new authority"
     )]
     ForeignServer { endpoint: String },
-    /// The server does not show the authority that the enrolment token names.
+    /// The server does not present the CA whose fingerprint is in the enrolment token.
     #[error(
-        "{endpoint}: the server does not show the authority {expected} that the enrolment token names; the token is \
-         for another aggregator, or an attacker is intercepting the connection"
+        "{endpoint}: the server does not present the certificate authority {expected} that the enrolment token \
+         names; the token is for another aggregator, or an attacker is intercepting the connection"
     )]
     WrongFingerprint { endpoint: String, expected: String },
     /// The server's certificate has expired.
@@ -83,16 +83,16 @@ pub enum TransportError {
     /// The server's certificate belongs to the federation, but not to the aggregator.
     #[error("{endpoint}: not the aggregator: {source}")]
     NotTheAggregator { endpoint: String, source: IdentityError },
-    /// The server says that our certificate has expired.
+    /// The server rejected the client's certificate as expired.
     #[error(
         "{endpoint}: the aggregator refused our certificate as expired (it ends at {}); renew it, \
          and check the clock of both machines", format_time(*not_after)
     )]
     OwnCertificateExpired { endpoint: String, not_after: Option<SystemTime> },
-    /// The server does not know the authority of our certificate.
+    /// The server does not trust the CA that issued the client's certificate.
     #[error(
-        "{endpoint}: the aggregator does not accept the authority of our certificate; enrol with \
-         this aggregator"
+        "{endpoint}: the aggregator does not accept the authority that issued our certificate; enrol with this \
+         aggregator"
     )]
     OwnCertificateForeign { endpoint: String },
     /// The client's certificate does not identify a member.
@@ -100,12 +100,14 @@ pub enum TransportError {
     OwnCertificateNotAnAgency { endpoint: String },
     /// The member or its certificate is revoked.
     #[error(
-        "{endpoint}: this agency, or this certificate of it, is revoked; ask an operator of the aggregator for a new \
-         token and enrol again"
+        "{endpoint}: this agency or its certificate is revoked; ask an operator of the aggregator for a new token \
+         and enrol again"
     )]
     Revoked { endpoint: String },
     /// The peer closed the connection.
-    #[error("{endpoint}: the other side closed the connection; it may be full or stopping")]
+    #[error(
+        "{endpoint}: the other side closed the connection; it may be at its connection limit or shutting down"
+    )]
     Closed { endpoint: String },
     /// The port serves web pages or another protocol.
     #[error(
@@ -116,10 +118,10 @@ pub enum TransportError {
     /// Any other failure of the handshake.
     #[error("{endpoint}: TLS handshake failed: {problem}")]
     Handshake { endpoint: String, problem: String },
-    /// The gRPC layer failed for a reason of its own.
+    /// The gRPC layer failed for a reason that no other variant covers.
     #[error("{endpoint}: {problem}")]
     Rpc { endpoint: String, problem: String },
-    /// The server cannot go on listening.
+    /// The server's listener failed.
     #[error("the server stopped: {0}")]
     Serve(String),
 }
@@ -162,14 +164,16 @@ impl TransportError {
         let mut each = Vec::new();
         for error in &errors {
             match error {
-                Self::NoAddress { each: more } => each.extend_from_slice(more),
+                Self::NoAddress { each: nested_messages } => {
+                    each.extend_from_slice(nested_messages)
+                }
                 error => each.push(error.to_string()),
             }
         }
         each.sort();
         each.dedup();
-        let only = errors.first().filter(|_| each.len() == 1);
-        permanent.or(only).cloned().unwrap_or(Self::NoAddress { each })
+        let sole_error = errors.first().filter(|_| each.len() == 1);
+        permanent.or(sole_error).cloned().unwrap_or(Self::NoAddress { each })
     }
 
     /// Classifies a failed TCP connection.
@@ -312,10 +316,10 @@ mod tests {
         let revoked = alert(AlertDescription::CertificateRevoked);
         assert_eq!(revoked, TransportError::Revoked { endpoint: endpoint() });
         assert!(!revoked.is_transient());
-        let pages = TransportError::WebPages { endpoint: endpoint() };
-        assert_eq!(alert(AlertDescription::NoApplicationProtocol), pages);
-        let plain = rustls::InvalidMessage::InvalidContentType;
-        assert_eq!(classify(rustls::Error::InvalidMessage(plain)), pages);
+        let web_port_error = TransportError::WebPages { endpoint: endpoint() };
+        assert_eq!(alert(AlertDescription::NoApplicationProtocol), web_port_error);
+        let not_tls = rustls::InvalidMessage::InvalidContentType;
+        assert_eq!(classify(rustls::Error::InvalidMessage(not_tls)), web_port_error);
         let foreign = alert(AlertDescription::UnknownCA);
         assert_eq!(foreign, TransportError::OwnCertificateForeign { endpoint: endpoint() });
     }

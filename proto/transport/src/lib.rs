@@ -1,5 +1,5 @@
-//! The transport between members and the aggregator: mutual TLS 1.3 with post-quantum key exchange, certificate
-//! identities, enrolment, revocation, resource limits and actionable errors.
+//! The transport between members (agencies and users) and the aggregator: mutual TLS 1.3 with post-quantum key
+//! exchange, certificate identities, enrolment, revocation, resource limits and actionable errors.
 //!
 //! This crate handles sockets, certificates and the generated gRPC services. It must not depend on jobs, rounds,
 //! budgets, databases or frame contents. No guarantee of secure aggregation relies on this layer: TLS keeps outsiders

@@ -50,14 +50,14 @@ impl PeerInfo {
         else {
             return Ok(());
         };
-        match self.revocations.reason(member, certificate) {
+        match self.revocations.rejection_reason(member, certificate) {
             None => Ok(()),
             Some(reason) => Err(Status::permission_denied(format!("{member} {reason}"))),
         }
     }
 }
 
-/// The member that makes this request, with its certificate.
+/// Returns the member (agency or user) that made this request, with its certificate.
 ///
 /// # Errors
 /// `UNAUTHENTICATED` without a client certificate (or on a connection that this crate did not
@@ -80,7 +80,7 @@ pub fn remote_address<T>(request: &Request<T>) -> Option<SocketAddr> {
     request.extensions().get::<PeerInfo>().map(|peer| peer.remote)
 }
 
-/// The agency that makes this request.
+/// Returns the agency that made this request.
 ///
 /// # Errors
 /// As [`require_member`], and `PERMISSION_DENIED` for a person.
@@ -118,7 +118,7 @@ mod tests {
         };
         let mut request = Request::new(());
         let code = |r: &Request<()>| require_agency(r).unwrap_err().code();
-        assert_eq!(code(&request), tonic::Code::Unauthenticated, "no information at all");
+        assert_eq!(code(&request), tonic::Code::Unauthenticated, "the request has no PeerInfo");
         request.extensions_mut().insert(info(PeerIdentity::Anonymous));
         assert_eq!(code(&request), tonic::Code::Unauthenticated);
         let ada = PeerIdentity::Member("researcher/ada".parse().unwrap());

@@ -76,10 +76,11 @@ impl Relay {
     /// # Errors
     /// If the cryptographic library fails.
     pub fn new(secret: &[u8]) -> Result<Self, CredentialsError> {
-        Self::derive(secret).map_err(|error| CredentialsError::Mismatch(error.to_string()))
+        Self::derive_tls_configs(secret)
+            .map_err(|error| CredentialsError::Mismatch(error.to_string()))
     }
 
-    /// Takes sessions from other processes, for as long as it is polled.
+    /// Accepts sessions that other processes forward, until the future is dropped.
     pub async fn serve(self, listener: TcpListener, federation: impl Federation) {
         let (federation, permits) =
             (Arc::new(federation), Arc::new(Semaphore::new(MAX_HANDSHAKES)));
@@ -94,7 +95,7 @@ impl Relay {
             let service = FederationServer(federation.clone());
             tokio::spawn(async move {
                 let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT, handshake).await else {
-                    return tracing::debug!(%from, "not a process of this aggregator");
+                    return tracing::debug!(%from, "relay handshake failed: the peer did not authenticate as a process of this aggregator");
                 };
                 drop(permit);
                 let call = move |request| service.clone().oneshot(attach_origin(request));
@@ -114,7 +115,7 @@ impl Relay {
     /// session has its own connection, so that a slow node blocks no other.
     ///
     /// # Errors
-    /// `UNAVAILABLE` if that process does not answer, and its own refusal.
+    /// `UNAVAILABLE` if that process does not answer, or the status with which it refuses the session.
     pub async fn forward_session(
         &self,
         to: &str,
@@ -149,7 +150,7 @@ impl Relay {
         Ok(federation_client(channel).session(request).await?.into_inner())
     }
 
-    fn derive(secret: &[u8]) -> Result<Self, Box<dyn std::error::Error>> {
+    fn derive_tls_configs(secret: &[u8]) -> Result<Self, Box<dyn std::error::Error>> {
         let mut seed = Zeroizing::new([0; 32]);
         let key = hkdf::Salt::new(hkdf::HKDF_SHA256, b"tributary relay").extract(secret);
         key.expand(&[b"authority"], hkdf::HKDF_SHA256)?.fill(&mut *seed)?;
@@ -218,29 +219,37 @@ mod tests {
     #[tokio::test]
     async fn relay_accepts_only_processes_with_the_shared_secret() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let to = listener.local_addr().unwrap().to_string();
+        let target_address = listener.local_addr().unwrap().to_string();
         tokio::spawn(Relay::new(b"ours").unwrap().serve(listener, Echo));
         let session =
             RelayedSession { agency: "nih".parse().unwrap(), address: "10.0.0.7:5".into() };
-        let pass = async |relay: Relay| {
+        let forward = async |relay: Relay| {
             relay
-                .forward_session(&to, &session, tokio_stream::once(FromNode::Heartbeat.into()))
+                .forward_session(
+                    &target_address,
+                    &session,
+                    tokio_stream::once(FromNode::Heartbeat.into()),
+                )
                 .await
         };
-        let mut frames = pass(Relay::new(b"ours").unwrap()).await.unwrap();
+        let mut frames = forward(Relay::new(b"ours").unwrap()).await.unwrap();
         let expected = ToNode::Idle { text: Text::clipped("nih at 10.0.0.7:5") };
         assert_eq!(frames.message().await.unwrap(), Some(expected.into()));
-        assert!(pass(Relay::new(b"theirs").unwrap()).await.is_err());
+        assert!(forward(Relay::new(b"theirs").unwrap()).await.is_err());
         // An outside client that trusts this relay, and presents its own certificate or none.
-        let (ours, theirs) = (Relay::new(b"ours").unwrap(), Relay::new(b"theirs").unwrap());
-        let bare = ClientConfig::builder_with_provider(tls::provider());
-        let bare = bare.with_safe_default_protocol_versions().unwrap();
-        let bare =
-            bare.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth();
-        for presented in [&*theirs.client, &bare] {
-            let mut client = (*ours.client).clone();
+        let (cluster_relay, outside_relay) =
+            (Relay::new(b"ours").unwrap(), Relay::new(b"theirs").unwrap());
+        let anonymous_config = ClientConfig::builder_with_provider(tls::provider());
+        let anonymous_config = anonymous_config.with_safe_default_protocol_versions().unwrap();
+        let anonymous_config = anonymous_config
+            .with_root_certificates(rustls::RootCertStore::empty())
+            .with_no_client_auth();
+        for presented in [&*outside_relay.client, &anonymous_config] {
+            let mut client = (*cluster_relay.client).clone();
             client.client_auth_cert_resolver = presented.client_auth_cert_resolver.clone();
-            assert!(pass(Relay { client: Arc::new(client), ..ours.clone() }).await.is_err());
+            assert!(
+                forward(Relay { client: Arc::new(client), ..cluster_relay.clone() }).await.is_err()
+            );
         }
     }
 }

@@ -17,13 +17,13 @@ use crate::pki::request::CertificateRequest;
 use crate::services::membership_client;
 
 /// Timeout of one request.
-const PATIENCE: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A renewal failure. The current credentials are unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RenewError {
     /// The local credentials are unusable.
-    #[error("own credentials: {0}")]
+    #[error("client credentials: {0}")]
     Credentials(#[from] CredentialsError),
     /// The key or certificate request could not be generated.
     #[error(transparent)]
@@ -31,8 +31,8 @@ pub enum RenewError {
     /// The connection failed.
     #[error(transparent)]
     Transport(#[from] TransportError),
-    /// No answer in time.
-    #[error("the aggregator did not answer within {PATIENCE:?}")]
+    /// The request timed out.
+    #[error("the aggregator did not answer within {REQUEST_TIMEOUT:?}")]
     TimedOut,
     /// The aggregator refused the request.
     #[error("the aggregator refused: {reason}")]
@@ -57,7 +57,7 @@ pub struct CredentialStatus {
     pub renew_now: bool,
 }
 
-/// Asks for a certificate of a fresh key. Nothing is stored here.
+/// Generates a new key and requests a certificate for it. The caller must persist the returned credentials.
 ///
 /// # Errors
 /// Any [`RenewError`].
@@ -81,13 +81,16 @@ pub async fn renew(
 ///
 /// # Errors
 /// Any [`RenewError`].
-pub async fn refresh(
+pub async fn fetch_credential_status(
     channel: Channel,
     current: &NodeCredentials,
 ) -> Result<CredentialStatus, RenewError> {
     let reply = request_renewal(channel, current, None).await?;
-    let same = authority_fingerprints(&reply.ca_pem)? == current.authorities()?;
-    Ok(CredentialStatus { ca_pem: (!same).then_some(reply.ca_pem), renew_now: reply.renew_now })
+    let authorities_unchanged = authority_fingerprints(&reply.ca_pem)? == current.authorities()?;
+    Ok(CredentialStatus {
+        ca_pem: (!authorities_unchanged).then_some(reply.ca_pem),
+        renew_now: reply.renew_now,
+    })
 }
 
 async fn request_renewal(
@@ -102,7 +105,7 @@ async fn request_renewal(
     };
     let mut client = membership_client(channel);
     let call = client.renew(tributary_wire::v1::RenewRequest::from(message));
-    let reply = tokio::time::timeout(PATIENCE, call)
+    let reply = tokio::time::timeout(REQUEST_TIMEOUT, call)
         .await
         .map_err(|_| RenewError::TimedOut)?
         .map_err(|status| match TransportError::find_in_chain(&status) {
@@ -110,17 +113,15 @@ async fn request_renewal(
             None => RenewError::Refused { reason: Text::clipped(status.message()).into_string() },
         })?;
     let reply = Renewed::try_from(reply.into_inner())?;
-    let offered = authority_fingerprints(&reply.ca_pem)
-        .map_err(|_| RenewError::Unacceptable("the authorities cannot be read"))?;
-    if offered.len() > MAX_AUTHORITIES {
-        return Err(RenewError::Unacceptable("there are too many authorities"));
+    let offered_authorities = authority_fingerprints(&reply.ca_pem)
+        .map_err(|_| RenewError::Unacceptable("the CA certificates cannot be parsed"))?;
+    if offered_authorities.len() > MAX_AUTHORITIES {
+        return Err(RenewError::Unacceptable("there are too many CA certificates"));
     }
     // Old and new CAs overlap during a rotation. A set without any currently trusted CA would lock this member out or
     // let another party take it over.
-    if !offered.iter().any(|fingerprint| trusted.contains(fingerprint)) {
-        return Err(RenewError::Unacceptable(
-            "none of the authorities is one that is trusted here",
-        ));
+    if !offered_authorities.iter().any(|fingerprint| trusted.contains(fingerprint)) {
+        return Err(RenewError::Unacceptable("it lists no CA that this client currently trusts"));
     }
     Ok(reply)
 }

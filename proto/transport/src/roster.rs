@@ -1,6 +1,7 @@
-//! Fetches the roster from the aggregator, and computes the one fingerprint by which agencies compare it.
+//! Fetches the roster (the agencies and their public signing keys) from the aggregator, and computes the fingerprint by
+//! which agencies confirm that they received the same roster.
 //!
-//! The reasoning behind the fingerprint is in `docs/trust/roster.md`. This module pins nothing.
+//! The reasoning behind the fingerprint is in `docs/trust/roster.md`. Pinning the keys is left to the caller.
 
 use std::fmt;
 use std::str::FromStr;
@@ -42,13 +43,13 @@ pub struct InvalidRosterFingerprint;
 /// Why the roster could not be fetched.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RosterError {
-    /// No connection.
+    /// The connection failed.
     #[error(transparent)]
     Transport(#[from] TransportError),
-    /// No answer in time.
+    /// The request timed out.
     #[error("the aggregator did not answer within {TIMEOUT:?}")]
     TimedOut,
-    /// The aggregator's software does not have the call.
+    /// The aggregator's version does not implement the `ShowRoster` call.
     #[error(
         "the aggregator's software is too old to list the roster; ask the central team for an update, or pin each key \
          with `agency-node peers add`"
@@ -57,7 +58,7 @@ pub enum RosterError {
     /// The aggregator refused, with this message.
     #[error("the aggregator refused: {0}")]
     Refused(Text),
-    /// The reply breaks the format.
+    /// The reply is malformed.
     #[error(transparent)]
     Reply(#[from] WireError),
 }
@@ -97,7 +98,7 @@ impl RosterFingerprint {
         Self { agencies: roster.members.len(), hash }
     }
 
-    /// The number of agencies that have to confirm it.
+    /// Returns the number of agencies in the roster, all of which must confirm the fingerprint.
     pub fn agencies(&self) -> usize {
         self.agencies
     }

@@ -31,8 +31,8 @@ macro_rules! limited {
     };
 }
 
-/// The two services that every node needs, for [`crate::serve`], which puts the gate of
-/// [`crate::access`] in front. All are limited to [`MAX_MESSAGE_BYTES`] per message.
+/// Returns the routes of the enrolment and federation services, which every node needs. [`crate::serve`] wraps them in
+/// the authorisation middleware of [`crate::access`]. Both are limited to [`MAX_MESSAGE_BYTES`] per message.
 pub fn routes(enrolment: impl Enrolment, federation: impl Federation) -> Routes {
     Routes::new(limited!(EnrolmentServer::new(enrolment)))
         .add_service(FederationServer(Arc::new(federation)))
@@ -74,9 +74,9 @@ pub fn enrolment_client(channel: Channel) -> EnrolmentClient<Channel> {
     EnrolmentClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }
 
-/// A client of the federation service with the federation's message limit. What it sends is not
-/// limited here: the server's refusal names the size and the limit, a local one would surface as an
-/// unexplained HTTP/2 reset.
+/// Returns a client of the federation service that limits the size of incoming messages. Outgoing messages are limited
+/// only by the server, whose error states the size and the limit. A client-side limit would surface as an unexplained
+/// HTTP/2 reset.
 pub fn federation_client(channel: Channel) -> FederationClient<Channel> {
     FederationClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
-/// No Nagle delay; a probe after 30 s of silence, then every 10 s.
-pub(crate) fn tune(stream: &TcpStream) -> io::Result<()> {
+/// Disables Nagle's algorithm and enables TCP keepalive: a probe after 30 s of silence, then every 10 s.
+pub(crate) fn configure_tcp(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new()
         .with_time(Duration::from_secs(30))

@@ -21,7 +21,7 @@ async fn call(channel: Channel, path: &'static str) -> Status {
     let codec = tonic_prost::ProstCodec::<(), ()>::default();
     let request = Request::new(tokio_stream::iter([()]));
     match grpc.streaming(request, PathAndQuery::from_static(path), codec).await {
-        Ok(mut answers) => match answers.get_mut().message().await {
+        Ok(mut responses) => match responses.get_mut().message().await {
             Ok(_) => Status::ok("answered"),
             Err(status) => status,
         },
@@ -29,39 +29,40 @@ async fn call(channel: Channel, path: &'static str) -> Status {
     }
 }
 
-fn credentials(world: &World, member: &str) -> NodeCredentials {
+fn credentials(server: &TestServer, member: &str) -> NodeCredentials {
     let request = CertificateRequest::generate().unwrap();
     let member: Member = member.parse().unwrap();
     let chain_pem =
-        world.ca.issue_member(&request.request_der, &member, HOUR, SystemTime::now()).unwrap();
-    let ca_pem = world.ca.certificate_pem().to_owned();
+        server.ca.issue_member(&request.request_der, &member, HOUR, SystemTime::now()).unwrap();
+    let ca_pem = server.ca.certificate_pem().to_owned();
     NodeCredentials { ca_pem, chain_pem, key_pem: request.key_pem }
 }
 
-async fn channel(world: &World, caller: Caller) -> Channel {
+async fn channel(server: &TestServer, caller: Caller) -> Channel {
     let options = ClientOptions::default();
     let member = match caller {
         Caller::Anonymous => {
-            let ca = world.ca.fingerprint();
-            return connect_for_enrolment(&world.endpoint, ca, &options).await.unwrap();
+            let ca = server.ca.fingerprint();
+            return connect_for_enrolment(&server.endpoint, ca, &options).await.unwrap();
         }
         Caller::Agency => "north".to_owned(),
         Caller::Person(role) => format!("{role}/ada"),
     };
-    connect(&world.endpoint, &credentials(world, &member), &options).await.unwrap()
+    connect(&server.endpoint, &credentials(server, &member), &options).await.unwrap()
 }
 
 #[tokio::test]
 async fn access_table_is_enforced_for_every_method_and_caller() {
-    let world = World::start().await;
+    let server = TestServer::start().await;
     let mut callers = vec![Caller::Anonymous, Caller::Agency];
     callers.extend(Role::ALL.map(Caller::Person));
     let (mut permitted, mut refused) = (0, 0);
     for caller in callers {
         for (path, allowed) in ACCESS {
-            let status = call(channel(&world, caller).await, path).await;
+            let status = call(channel(&server, caller).await, path).await;
             if allowed.contains(&caller) {
-                // The control service reports that it was reached; the other services reject the empty message.
+                // The stub control service returns `DataLoss` to show that it was reached; the other services reject
+                // the empty message.
                 let reached = matches!(
                     status.code(),
                     Code::DataLoss | Code::Ok | Code::InvalidArgument | Code::Internal
@@ -83,21 +84,21 @@ async fn access_table_is_enforced_for_every_method_and_caller() {
 
 #[tokio::test]
 async fn method_missing_from_the_access_table_is_denied() {
-    let world = World::start().await;
+    let server = TestServer::start().await;
     let path = "/tributary.v1.Control/Reboot";
     let operator = Caller::Person(Role::Operator);
-    let status = call(channel(&world, operator).await, path).await;
+    let status = call(channel(&server, operator).await, path).await;
     assert_eq!(status.code(), Code::Unimplemented, "{status}");
-    let status = call(channel(&world, Caller::Anonymous).await, path).await;
+    let status = call(channel(&server, Caller::Anonymous).await, path).await;
     assert_eq!(status.code(), Code::Unauthenticated, "{status}");
 }
 
 #[tokio::test]
 async fn permission_error_names_the_required_role_and_remedy() {
-    let world = World::start().await;
+    let server = TestServer::start().await;
     let researcher = Caller::Person(Role::Researcher);
     let path = "/tributary.v1.Control/Revoke";
-    let status = call(channel(&world, researcher).await, path).await;
+    let status = call(channel(&server, researcher).await, path).await;
     for words in ["Revoke is for an operator", "researcher/ada", "ask an operator"] {
         assert!(status.message().contains(words), "{status}");
     }
@@ -106,41 +107,44 @@ async fn permission_error_names_the_required_role_and_remedy() {
 #[tokio::test]
 async fn a_member_has_a_bounded_number_of_connections() {
     let limits = ServerOptions { max_connections_per_member: 2, ..short_timeouts() };
-    let world = World::with(authority(), SystemTime::now(), &["127.0.0.1"], limits).await;
-    let mut first = Session::open(world.connect("north").await).await.unwrap();
-    let second = Session::open(world.connect("north").await).await.unwrap();
-    let full = world.refusal(&world.node("north")).await;
-    assert_eq!(full, TransportError::Closed { endpoint: world.address() });
+    let server =
+        TestServer::start_with(new_test_ca(), SystemTime::now(), &["127.0.0.1"], limits).await;
+    let mut first = Session::open(server.connect("north").await).await.unwrap();
+    let second = Session::open(server.connect("north").await).await.unwrap();
+    let limit_error = server.connection_error(&server.agency_credentials("north")).await;
+    assert_eq!(limit_error, TransportError::Closed { endpoint: server.address() });
     // Other members are unaffected, and a released connection slot can be reused.
-    Session::open(world.connect("south").await).await.unwrap();
+    Session::open(server.connect("south").await).await.unwrap();
     first.receive().await.unwrap();
     drop(second);
-    let again = async {
-        let (node, options) = (world.node("north"), ClientOptions::default());
-        while connect(&world.endpoint, &node, &options).await.is_err() {
+    let reconnect = async {
+        let (node, options) = (server.agency_credentials("north"), ClientOptions::default());
+        while connect(&server.endpoint, &node, &options).await.is_err() {
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(TEST_TIMEOUT, again).await.expect("the place is not given back");
+    tokio::time::timeout(TEST_TIMEOUT, reconnect)
+        .await
+        .expect("the connection slot was not released");
 }
 
 #[tokio::test]
 async fn a_revoked_person_is_cut_off_and_others_are_not() {
-    let world = World::start().await;
-    let ada = credentials(&world, "auditor/ada");
+    let server = TestServer::start().await;
+    let ada = credentials(&server, "auditor/ada");
     let options = ClientOptions::default();
-    let channel = connect(&world.endpoint, &ada, &options).await.unwrap();
+    let channel = connect(&server.endpoint, &ada, &options).await.unwrap();
     let path = "/tributary.v1.Control/FetchEvidence";
     assert_eq!(call(channel, path).await.code(), Code::DataLoss);
     let refused = RevocationSet {
         keys: [ada.certificate().unwrap().key.0].into(),
         ..RevocationSet::default()
     };
-    world.revocations.replace(refused);
-    let error = world.refusal(&ada).await;
-    assert_eq!(error, TransportError::Revoked { endpoint: world.address() });
-    // The person comes back with another certificate.
-    let again = credentials(&world, "auditor/ada");
-    let channel = connect(&world.endpoint, &again, &options).await.unwrap();
+    server.revocations.replace(refused);
+    let error = server.connection_error(&ada).await;
+    assert_eq!(error, TransportError::Revoked { endpoint: server.address() });
+    // The same user can connect with a new certificate.
+    let new_credentials = credentials(&server, "auditor/ada");
+    let channel = connect(&server.endpoint, &new_credentials, &options).await.unwrap();
     assert_eq!(call(channel, path).await.code(), Code::DataLoss);
 }

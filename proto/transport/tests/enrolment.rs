@@ -1,4 +1,4 @@
-//! Enrolment over a real connection: one token, one identity, and no trust in the reply.
+//! Tests of enrolment over a real connection, including the client's validation of the server and of its reply.
 
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs)]
 
@@ -11,15 +11,15 @@ use tributary_transport::*;
 use tributary_wire::session::ToNode;
 use tributary_wire::v1::EnrolReply;
 
-async fn attempt(world: &World, token: &EnrolmentToken) -> Result<Enrolment, EnrolError> {
-    enrol(&world.endpoint, token, Some([5; 32]), "0.1.0", &ClientOptions::default()).await
+async fn try_enrol(server: &TestServer, token: &EnrolmentToken) -> Result<Enrolment, EnrolError> {
+    enrol(&server.endpoint, token, Some([5; 32]), "0.1.0", &ClientOptions::default()).await
 }
 
 #[tokio::test]
 async fn enrolment_exchanges_a_token_for_working_credentials() {
-    let world = World::start().await;
-    let token = EnrolmentToken::parse(&world.token("north").to_string()).unwrap();
-    let enrolment = attempt(&world, &token).await.unwrap();
+    let server = TestServer::start().await;
+    let token = EnrolmentToken::parse(&server.token("north").to_string()).unwrap();
+    let enrolment = try_enrol(&server, &token).await.unwrap();
     assert_eq!(enrolment.member, agency("north").into());
     assert_eq!(enrolment.aggregator_signing_key, [8; 32]);
     // Save and reload the credentials, as after a restart.
@@ -27,7 +27,7 @@ async fn enrolment_exchanges_a_token_for_working_credentials() {
     enrolment.credentials.save(folder.path()).unwrap();
     let credentials = NodeCredentials::load(folder.path()).unwrap();
     assert_eq!(credentials.member(&TrustDomain::default()).unwrap(), agency("north").into());
-    let channel = connect(&world.endpoint, &credentials, &ClientOptions::default()).await.unwrap();
+    let channel = connect(&server.endpoint, &credentials, &ClientOptions::default()).await.unwrap();
     let mut session = Session::open(channel).await.unwrap();
     let ToNode::Welcome(welcome) = session.receive().await.unwrap() else { panic!() };
     assert!(welcome.software_version.as_str().starts_with("north "));
@@ -35,48 +35,50 @@ async fn enrolment_exchanges_a_token_for_working_credentials() {
 
 #[tokio::test]
 async fn a_token_of_another_authority_is_not_shown_to_this_server() {
-    let world = World::start().await;
-    let other = authority().fingerprint();
+    let server = TestServer::start().await;
+    let other = new_test_ca().fingerprint();
     let token = EnrolmentToken::new(agency("north"), other, SystemTime::now() + HOUR).unwrap();
-    let error = attempt(&world, &token).await.unwrap_err();
-    let expected =
-        TransportError::WrongFingerprint { endpoint: world.address(), expected: other.to_string() };
+    let error = try_enrol(&server, &token).await.unwrap_err();
+    let expected = TransportError::WrongFingerprint {
+        endpoint: server.address(),
+        expected: other.to_string(),
+    };
     assert_eq!(error, EnrolError::Transport(expected));
 }
 
 #[tokio::test]
 async fn pinning_the_leaf_is_not_enough() {
     // The fingerprint must be an authority's that the leaf verifies under, not the leaf's own.
-    let ca = authority();
+    let ca = new_test_ca();
     let credentials = ca.issue_server(&["127.0.0.1"], HOUR, SystemTime::now()).unwrap();
     let leaf = pki::certificate::leaf_from_pem(&credentials.chain_pem).unwrap();
     let pin = Fingerprint::from_der(&leaf);
-    let world = World::with_credentials(ca, credentials, short_timeouts()).await;
-    let error = connect_for_enrolment(&world.endpoint, pin, &ClientOptions::default()).await;
+    let server = TestServer::with_credentials(ca, credentials, short_timeouts()).await;
+    let error = connect_for_enrolment(&server.endpoint, pin, &ClientOptions::default()).await;
     assert!(matches!(error, Err(TransportError::WrongFingerprint { .. })));
 }
 
 #[tokio::test]
 async fn showing_the_right_authority_without_its_signature_is_not_enough() {
     // The attacker's own leaf, followed by a copy of the genuine authority's certificate.
-    let (genuine, attacker) = (authority(), authority());
+    let (genuine, attacker) = (new_test_ca(), new_test_ca());
     let mut credentials = attacker.issue_server(&["127.0.0.1"], HOUR, SystemTime::now()).unwrap();
     credentials.chain_pem.push_str(genuine.certificate_pem());
     let pin = genuine.fingerprint();
-    let world = World::with_credentials(attacker, credentials, short_timeouts()).await;
-    let error = connect_for_enrolment(&world.endpoint, pin, &ClientOptions::default()).await;
-    let endpoint = world.address();
+    let server = TestServer::with_credentials(attacker, credentials, short_timeouts()).await;
+    let error = connect_for_enrolment(&server.endpoint, pin, &ClientOptions::default()).await;
+    let endpoint = server.address();
     assert_eq!(error.err(), Some(TransportError::ForeignServer { endpoint }));
 }
 
 #[tokio::test]
 async fn an_expired_token_is_not_sent_and_an_unknown_one_is_refused() {
-    let world = World::start().await;
+    let server = TestServer::start().await;
     let past = SystemTime::now() - HOUR;
-    let expired = EnrolmentToken::new(agency("north"), world.ca.fingerprint(), past).unwrap();
-    let error = attempt(&world, &expired).await.unwrap_err();
+    let expired = EnrolmentToken::new(agency("north"), server.ca.fingerprint(), past).unwrap();
+    let error = try_enrol(&server, &expired).await.unwrap_err();
     assert!(matches!(error, EnrolError::Token(TokenError::Expired(_))));
-    let error = attempt(&world, &world.token("unknown")).await.unwrap_err();
+    let error = try_enrol(&server, &server.token("unknown")).await.unwrap_err();
     let reason = "this token is not known or was used".to_owned();
     assert_eq!(error, EnrolError::Refused { reason });
 }
@@ -89,16 +91,16 @@ async fn a_reply_is_checked_before_it_is_accepted() {
     let now = SystemTime::now();
     let tampers: Vec<(&str, Tamper)> = vec![
         (
-            "the authority is not the one that the token names",
+            "no CA certificate matches the token's fingerprint",
             Box::new(|_, _, reply: &mut EnrolReply| {
-                reply.ca_pem = authority().certificate_pem().to_owned();
+                reply.ca_pem = new_test_ca().certificate_pem().to_owned();
             }),
         ),
         (
-            "there are too many authorities",
+            "there are too many CA certificates",
             Box::new(|ca, _, reply| reply.ca_pem = ca.certificate_pem().repeat(9)),
         ),
-        ("the authority cannot be read", Box::new(|_, _, reply| reply.ca_pem = "x".into())),
+        ("the CA certificate cannot be parsed", Box::new(|_, _, reply| reply.ca_pem = "x".into())),
         (
             "the certificate is for another key",
             Box::new(move |ca, _, reply| {
@@ -121,11 +123,11 @@ async fn a_reply_is_checked_before_it_is_accepted() {
         (
             "the certificate does not verify; check the clock",
             Box::new(move |_, request, reply| {
-                reply.certificate_chain_pem = issue(&authority(), request, "north", now);
+                reply.certificate_chain_pem = issue(&new_test_ca(), request, "north", now);
             }),
         ),
         (
-            "it is for another member than the token",
+            "the enrolled member differs from the token's member",
             Box::new(|_, _, reply| reply.member = "south".into()),
         ),
         (
@@ -137,14 +139,14 @@ async fn a_reply_is_checked_before_it_is_accepted() {
             Box::new(|_, _, reply| reply.certificate_chain_pem = String::new()),
         ),
     ];
-    let world = World::start().await;
+    let server = TestServer::start().await;
     for (problem, tamper) in tampers {
-        *world.tamper.lock().unwrap() = Some(tamper);
-        let error = attempt(&world, &world.token("north")).await.unwrap_err();
+        *server.tamper.lock().unwrap() = Some(tamper);
+        let error = try_enrol(&server, &server.token("north")).await.unwrap_err();
         assert_eq!(error, EnrolError::Unacceptable(problem));
     }
-    *world.tamper.lock().unwrap() =
+    *server.tamper.lock().unwrap() =
         Some(Box::new(|_, _, reply| reply.aggregator_signing_key.truncate(31)));
-    let error = attempt(&world, &world.token("north")).await.unwrap_err();
+    let error = try_enrol(&server, &server.token("north")).await.unwrap_err();
     assert!(matches!(error, EnrolError::Reply(_)));
 }

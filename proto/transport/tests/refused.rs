@@ -13,14 +13,14 @@ use tokio::net::{TcpListener, TcpStream};
 use tributary_transport::*;
 use zeroize::Zeroizing;
 
-/// An authority of which the test holds the key, to issue what the built-in one never would.
-struct Rogue {
+/// A CA whose key the test holds, in order to issue certificates that the built-in CA would never issue.
+struct RogueCa {
     certificate_pem: String,
     key: KeyPair,
     ca: CertificateAuthority,
 }
 
-impl Rogue {
+impl RogueCa {
     fn new() -> Self {
         let now = SystemTime::now() - HOUR;
         let (ca, key) =
@@ -29,7 +29,8 @@ impl Rogue {
         Self { certificate_pem: ca.certificate_pem().to_owned(), key, ca }
     }
 
-    /// A leaf with these URIs (and 127.0.0.1), for this usage: (chain, key).
+    /// Issues a leaf certificate for these URIs and 127.0.0.1 with the given key usage. Returns the chain and the key
+    /// as PEM.
     fn issue(&self, uris: &[&str], usage: ExtendedKeyUsagePurpose) -> (String, Zeroizing<String>) {
         let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
         for uri in uris {
@@ -51,31 +52,31 @@ impl Rogue {
 
 #[tokio::test]
 async fn client_certificate_from_an_unknown_ca_is_rejected() {
-    let world = World::start().await;
-    let mut foreign = node_credentials(&authority(), "north", SystemTime::now());
+    let test_server = TestServer::start().await;
+    let mut foreign = node_credentials(&new_test_ca(), "north", SystemTime::now());
     // The node trusts the right server; it is the server that does not know the node.
-    foreign.ca_pem = world.ca.certificate_pem().to_owned();
-    let error = world.refusal(&foreign).await;
-    assert_eq!(error, TransportError::OwnCertificateForeign { endpoint: world.address() });
+    foreign.ca_pem = test_server.ca.certificate_pem().to_owned();
+    let error = test_server.connection_error(&foreign).await;
+    assert_eq!(error, TransportError::OwnCertificateForeign { endpoint: test_server.address() });
     assert!(!error.is_transient());
 }
 
 #[tokio::test]
 async fn server_certificate_from_an_unknown_ca_is_rejected() {
-    let world = World::start().await;
-    let mut credentials = world.node("north");
-    credentials.ca_pem = authority().certificate_pem().to_owned();
-    let error = world.refusal(&credentials).await;
-    assert_eq!(error, TransportError::ForeignServer { endpoint: world.address() });
+    let test_server = TestServer::start().await;
+    let mut credentials = test_server.agency_credentials("north");
+    credentials.ca_pem = new_test_ca().certificate_pem().to_owned();
+    let error = test_server.connection_error(&credentials).await;
+    assert_eq!(error, TransportError::ForeignServer { endpoint: test_server.address() });
 }
 
 #[tokio::test]
 async fn expired_client_certificate_is_reported() {
-    let world = World::start().await;
-    let expired = node_credentials(&world.ca, "north", SystemTime::now() - 2 * HOUR);
+    let test_server = TestServer::start().await;
+    let expired = node_credentials(&test_server.ca, "north", SystemTime::now() - 2 * HOUR);
     let not_after = Some(expired.not_after().unwrap());
-    let error = world.refusal(&expired).await;
-    let endpoint = world.address();
+    let error = test_server.connection_error(&expired).await;
+    let endpoint = test_server.address();
     assert_eq!(error, TransportError::OwnCertificateExpired { endpoint, not_after });
     assert!(error.to_string().contains("check the clock"), "{error}");
 }
@@ -83,27 +84,33 @@ async fn expired_client_certificate_is_reported() {
 #[tokio::test]
 async fn expired_server_certificate_is_reported() {
     let issued = SystemTime::now() - 2 * HOUR;
-    let world = World::with(authority(), issued, &["127.0.0.1"], short_timeouts()).await;
-    let error = world.refusal(&world.node("north")).await;
+    let test_server =
+        TestServer::start_with(new_test_ca(), issued, &["127.0.0.1"], short_timeouts()).await;
+    let error = test_server.connection_error(&test_server.agency_credentials("north")).await;
     let TransportError::ServerCertificateExpired { endpoint, not_after: Some(not_after) } = &error
     else {
         panic!("{error:?}");
     };
-    assert_eq!(*endpoint, world.address());
-    let past = SystemTime::now().duration_since(*not_after).unwrap();
-    assert!((HOUR - Duration::from_secs(5)..HOUR + Duration::from_secs(60)).contains(&past));
+    assert_eq!(*endpoint, test_server.address());
+    let time_since_expiry = SystemTime::now().duration_since(*not_after).unwrap();
+    assert!(
+        (HOUR - Duration::from_secs(5)..HOUR + Duration::from_secs(60))
+            .contains(&time_since_expiry)
+    );
     assert!(error.to_string().contains("check the clock"), "{error}");
-    // Enrolment is as strict.
+    // An enrolment connection also rejects the expired certificate.
     let options = ClientOptions::default();
-    let error = connect_for_enrolment(&world.endpoint, world.ca.fingerprint(), &options).await;
+    let error =
+        connect_for_enrolment(&test_server.endpoint, test_server.ca.fingerprint(), &options).await;
     assert!(matches!(error, Err(TransportError::ServerCertificateExpired { .. })));
 }
 
 #[tokio::test]
 async fn not_yet_valid_server_certificate_is_reported() {
     let issued = SystemTime::now() + 2 * HOUR;
-    let world = World::with(authority(), issued, &["127.0.0.1"], short_timeouts()).await;
-    let error = world.refusal(&world.node("north")).await;
+    let test_server =
+        TestServer::start_with(new_test_ca(), issued, &["127.0.0.1"], short_timeouts()).await;
+    let error = test_server.connection_error(&test_server.agency_credentials("north")).await;
     assert!(matches!(
         error,
         TransportError::ServerCertificateNotYetValid { not_before: Some(_), .. }
@@ -112,9 +119,14 @@ async fn not_yet_valid_server_certificate_is_reported() {
 
 #[tokio::test]
 async fn server_name_mismatch_is_reported() {
-    let world =
-        World::with(authority(), SystemTime::now(), &["other.example"], short_timeouts()).await;
-    let error = world.refusal(&world.node("north")).await;
+    let test_server = TestServer::start_with(
+        new_test_ca(),
+        SystemTime::now(),
+        &["other.example"],
+        short_timeouts(),
+    )
+    .await;
+    let error = test_server.connection_error(&test_server.agency_credentials("north")).await;
     assert!(
         matches!(&error, TransportError::NameMismatch { problem, .. }
         if problem.contains("other.example")),
@@ -124,33 +136,33 @@ async fn server_name_mismatch_is_reported() {
 
 #[tokio::test]
 async fn member_cannot_impersonate_the_aggregator() {
-    let rogue = Rogue::new();
+    let rogue = RogueCa::new();
     let north = "spiffe://tributary/agency/north";
     let (chain_pem, key_pem) = rogue.issue(&[north], ExtendedKeyUsagePurpose::ServerAuth);
     let credentials = ServerCredentials { chain_pem, key_pem };
-    let world = World::with_credentials(rogue.ca, credentials, short_timeouts()).await;
-    let error = world.refusal(&world.node("south")).await;
+    let test_server = TestServer::with_credentials(rogue.ca, credentials, short_timeouts()).await;
+    let error = test_server.connection_error(&test_server.agency_credentials("south")).await;
     assert!(
         matches!(&error, TransportError::NotTheAggregator {
         source: IdentityError::NotTheAggregator { uri, .. }, ..
     } if uri == north),
         "{error:?}"
     );
-    // The built-in authority gives agencies no certificate that could serve at all.
-    let ca = authority();
+    // An agency's certificate from the built-in CA is not valid for server authentication.
+    let ca = new_test_ca();
     let NodeCredentials { chain_pem, key_pem, .. } =
         node_credentials(&ca, "north", SystemTime::now());
     let credentials = ServerCredentials { chain_pem, key_pem };
-    let world = World::with_credentials(ca, credentials, short_timeouts()).await;
-    let error = world.refusal(&world.node("south")).await;
+    let test_server = TestServer::with_credentials(ca, credentials, short_timeouts()).await;
+    let error = test_server.connection_error(&test_server.agency_credentials("south")).await;
     assert!(!error.is_transient(), "{error:?}");
 }
 
 #[tokio::test]
 async fn certificate_without_a_member_identity_is_rejected() {
-    let rogue = Rogue::new();
+    let rogue = RogueCa::new();
     let client = || ExtendedKeyUsagePurpose::ClientAuth;
-    let wrong = [
+    let invalid_credentials = [
         rogue.node(&[], client()),
         rogue.node(&["spiffe://tributary/aggregator"], client()),
         rogue.node(&["spiffe://elsewhere/agency/north"], client()),
@@ -162,42 +174,46 @@ async fn certificate_without_a_member_identity_is_rejected() {
     let good = rogue.node(&["spiffe://tributary/agency/north"], client());
     let server =
         rogue.node(&["spiffe://tributary/agency/north"], ExtendedKeyUsagePurpose::ServerAuth);
-    let world = World::with(rogue.ca, SystemTime::now(), &["127.0.0.1"], short_timeouts()).await;
-    let endpoint = world.address();
-    for credentials in wrong {
-        let error = world.refusal(&credentials).await;
+    let test_server =
+        TestServer::start_with(rogue.ca, SystemTime::now(), &["127.0.0.1"], short_timeouts()).await;
+    let endpoint = test_server.address();
+    for credentials in invalid_credentials {
+        let error = test_server.connection_error(&credentials).await;
         let expected = TransportError::OwnCertificateNotAnAgency { endpoint: endpoint.clone() };
         assert_eq!(error, expected);
     }
     // A server certificate is not valid for a client, whatever its name. The valid control certificate is accepted.
-    assert!(matches!(world.refusal(&server).await, TransportError::Handshake { .. }));
-    connect(&world.endpoint, &good, &ClientOptions::default()).await.unwrap();
+    assert!(matches!(
+        test_server.connection_error(&server).await,
+        TransportError::Handshake { .. }
+    ));
+    connect(&test_server.endpoint, &good, &ClientOptions::default()).await.unwrap();
 }
 
 #[tokio::test]
 async fn revoked_agency_cannot_connect() {
-    let world = World::start().await;
-    world.revocations.replace([agency("north")]);
-    let error = world.refusal(&world.node("north")).await;
-    assert_eq!(error, TransportError::Revoked { endpoint: world.address() });
-    // Also with a fresh certificate, for it is the agency that is revoked.
-    let error = world.refusal(&world.node("north")).await;
-    assert_eq!(error, TransportError::Revoked { endpoint: world.address() });
-    world.connect("south").await;
+    let test_server = TestServer::start().await;
+    test_server.revocations.replace([agency("north")]);
+    let error = test_server.connection_error(&test_server.agency_credentials("north")).await;
+    assert_eq!(error, TransportError::Revoked { endpoint: test_server.address() });
+    // A new certificate is rejected too, because the agency is revoked by name.
+    let error = test_server.connection_error(&test_server.agency_credentials("north")).await;
+    assert_eq!(error, TransportError::Revoked { endpoint: test_server.address() });
+    test_server.connect("south").await;
 }
 
 #[tokio::test]
 async fn tls_1_2_is_rejected() {
-    let world = World::start().await;
+    let test_server = TestServer::start().await;
     let mut roots = rustls::RootCertStore::empty();
-    roots.add(pki::certificate::leaf_from_pem(world.ca.certificate_pem()).unwrap()).unwrap();
+    roots.add(pki::certificate::leaf_from_pem(test_server.ca.certificate_pem()).unwrap()).unwrap();
     let attempt = async |versions: &[&'static rustls::SupportedProtocolVersion]| {
         let config = rustls::ClientConfig::builder_with_provider(pki::tls::provider())
             .with_protocol_versions(versions)
             .unwrap()
             .with_root_certificates(roots.clone())
             .with_no_client_auth();
-        let tcp = TcpStream::connect(("127.0.0.1", world.port)).await.unwrap();
+        let tcp = TcpStream::connect(("127.0.0.1", test_server.port)).await.unwrap();
         let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
         connector.connect("127.0.0.1".try_into().unwrap(), tcp).await.map(drop)
     };
@@ -210,19 +226,19 @@ async fn tls_1_2_is_rejected() {
 
 #[tokio::test]
 async fn plain_http_is_dropped_and_the_server_keeps_serving() {
-    let world = World::start().await;
-    let mut tcp = TcpStream::connect(("127.0.0.1", world.port)).await.unwrap();
+    let test_server = TestServer::start().await;
+    let mut tcp = TcpStream::connect(("127.0.0.1", test_server.port)).await.unwrap();
     tokio::io::AsyncWriteExt::write_all(&mut tcp, b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     let mut answer = Vec::new();
     // The server hangs up (after an alert) and goes on serving others.
     let _ = tokio::io::AsyncReadExt::read_to_end(&mut tcp, &mut answer).await;
     assert!(!answer.starts_with(b"HTTP"));
-    world.connect("north").await;
+    test_server.connect("north").await;
 }
 
 #[tokio::test]
 async fn timeout_refusal_and_unknown_host_have_distinct_errors() {
-    let credentials = node_credentials(&authority(), "north", SystemTime::now());
+    let credentials = node_credentials(&new_test_ca(), "north", SystemTime::now());
     let options =
         ClientOptions { handshake_timeout: Duration::from_millis(200), ..ClientOptions::default() };
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
@@ -247,20 +263,21 @@ async fn timeout_refusal_and_unknown_host_have_distinct_errors() {
 async fn idle_client_is_closed_at_the_handshake_timeout() {
     let limits =
         ServerOptions { handshake_timeout: Duration::from_millis(100), ..short_timeouts() };
-    let world = World::with(authority(), SystemTime::now(), &["127.0.0.1"], limits).await;
-    let mut silent = TcpStream::connect(("127.0.0.1", world.port)).await.unwrap();
+    let test_server =
+        TestServer::start_with(new_test_ca(), SystemTime::now(), &["127.0.0.1"], limits).await;
+    let mut silent = TcpStream::connect(("127.0.0.1", test_server.port)).await.unwrap();
     let mut byte = [0];
     let read = tokio::io::AsyncReadExt::read(&mut silent, &mut byte);
     let read = tokio::time::timeout(TEST_TIMEOUT, read).await;
-    assert!(matches!(read.expect("still open"), Ok(0) | Err(_)));
+    assert!(matches!(read.expect("the idle connection is still open"), Ok(0) | Err(_)));
 }
 
 #[tokio::test]
 async fn mismatched_client_key_and_certificate_are_reported() {
-    let world = World::start().await;
-    let mut credentials = world.node("north");
-    credentials.key_pem = world.node("south").key_pem;
-    let error = world.refusal(&credentials).await;
+    let test_server = TestServer::start().await;
+    let mut credentials = test_server.agency_credentials("north");
+    credentials.key_pem = test_server.agency_credentials("south").key_pem;
+    let error = test_server.connection_error(&credentials).await;
     assert!(
         matches!(error, TransportError::Credentials(CredentialsError::Mismatch(_))),
         "{error:?}"

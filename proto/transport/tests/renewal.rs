@@ -1,4 +1,5 @@
-//! Renewal over a real connection: a fresh key, the same name, and no trust in the reply.
+//! Tests of certificate renewal over a real connection: the member keeps its name, gets a new key and validates the
+//! reply.
 
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs)]
 
@@ -12,17 +13,17 @@ use tributary_wire::session::ToNode;
 
 #[tokio::test]
 async fn a_member_renews_and_the_old_certificate_stays_good_until_it_ends() {
-    let world = World::start().await;
-    let old = world.node("north");
+    let server = TestServer::start().await;
+    let old = server.agency_credentials("north");
     let options = ClientOptions::default();
-    let channel = connect(&world.endpoint, &old, &options).await.unwrap();
+    let channel = connect(&server.endpoint, &old, &options).await.unwrap();
     let renewed = renew::renew(channel, &old, &options).await.unwrap();
     assert_eq!(renewed.member(&TrustDomain::default()).unwrap(), agency("north").into());
     let (before, after) = (old.certificate().unwrap(), renewed.certificate().unwrap());
     assert_ne!(before.key, after.key);
     assert_ne!(before.serial, after.serial);
     for credentials in [&old, &renewed] {
-        let channel = connect(&world.endpoint, credentials, &options).await.unwrap();
+        let channel = connect(&server.endpoint, credentials, &options).await.unwrap();
         let mut session = Session::open(channel).await.unwrap();
         let ToNode::Welcome(welcome) = session.receive().await.unwrap() else { panic!() };
         assert!(welcome.software_version.as_str().starts_with("north "));
@@ -37,14 +38,14 @@ async fn a_renewal_is_checked_before_it_is_accepted() {
     };
     let tampers: Vec<(&str, RenewTamper)> = vec![
         (
-            "none of the authorities is one that is trusted here",
-            Box::new(|_, _, reply| reply.ca_pem = authority().certificate_pem().to_owned()),
+            "it lists no CA that this client currently trusts",
+            Box::new(|_, _, reply| reply.ca_pem = new_test_ca().certificate_pem().to_owned()),
         ),
         (
-            "there are too many authorities",
+            "there are too many CA certificates",
             Box::new(|ca, _, reply| reply.ca_pem = ca.certificate_pem().repeat(9)),
         ),
-        ("the authorities cannot be read", Box::new(|_, _, reply| reply.ca_pem = "x".into())),
+        ("the CA certificates cannot be parsed", Box::new(|_, _, reply| reply.ca_pem = "x".into())),
         (
             "the certificate is for another key",
             Box::new(move |ca, _, reply| {
@@ -61,7 +62,7 @@ async fn a_renewal_is_checked_before_it_is_accepted() {
         (
             "the certificate does not verify; check the clock",
             Box::new(move |_, request, reply| {
-                reply.certificate_chain_pem = issue(&authority(), request, "north");
+                reply.certificate_chain_pem = issue(&new_test_ca(), request, "north");
             }),
         ),
         (
@@ -69,12 +70,12 @@ async fn a_renewal_is_checked_before_it_is_accepted() {
             Box::new(|_, _, reply| reply.certificate_chain_pem = String::new()),
         ),
     ];
-    let world = World::start().await;
-    let old = world.node("north");
+    let server = TestServer::start().await;
+    let old = server.agency_credentials("north");
     let options = ClientOptions::default();
     for (problem, tamper) in tampers {
-        *world.renewal_tamper.lock().unwrap() = Some(tamper);
-        let channel = connect(&world.endpoint, &old, &options).await.unwrap();
+        *server.renewal_tamper.lock().unwrap() = Some(tamper);
+        let channel = connect(&server.endpoint, &old, &options).await.unwrap();
         let error = renew::renew(channel, &old, &options).await.unwrap_err();
         assert_eq!(error, RenewError::Unacceptable(problem));
     }
@@ -82,19 +83,19 @@ async fn a_renewal_is_checked_before_it_is_accepted() {
 
 #[tokio::test]
 async fn a_new_authority_is_learnt_from_one_that_is_trusted() {
-    let world = World::start().await;
-    let old = world.node("north");
+    let server = TestServer::start().await;
+    let old = server.agency_credentials("north");
     let options = ClientOptions::default();
-    let connected = async || connect(&world.endpoint, &old, &options).await.unwrap();
-    let same = renew::refresh(connected().await, &old).await.unwrap();
-    assert_eq!(same, renew::CredentialStatus { ca_pem: None, renew_now: false });
-    let next = authority().certificate_pem().to_owned();
-    *world.renewal_tamper.lock().unwrap() = Some(Box::new(move |ca, _, reply| {
-        reply.ca_pem = format!("{}{next}", ca.certificate_pem());
+    let connected = async || connect(&server.endpoint, &old, &options).await.unwrap();
+    let unchanged_status = renew::fetch_credential_status(connected().await, &old).await.unwrap();
+    assert_eq!(unchanged_status, renew::CredentialStatus { ca_pem: None, renew_now: false });
+    let next_ca_pem = new_test_ca().certificate_pem().to_owned();
+    *server.renewal_tamper.lock().unwrap() = Some(Box::new(move |ca, _, reply| {
+        reply.ca_pem = format!("{}{next_ca_pem}", ca.certificate_pem());
         reply.renew_now = true;
     }));
-    let both = renew::refresh(connected().await, &old).await.unwrap();
-    assert!(both.renew_now);
-    let ca_pem = both.ca_pem.unwrap();
+    let rotation_status = renew::fetch_credential_status(connected().await, &old).await.unwrap();
+    assert!(rotation_status.renew_now);
+    let ca_pem = rotation_status.ca_pem.unwrap();
     assert_eq!(pki::credentials::authority_fingerprints(&ca_pem).unwrap().len(), 2);
 }

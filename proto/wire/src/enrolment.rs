@@ -1,4 +1,4 @@
-//! The two messages of enrolment, parsed and bounded. No prost type appears here.
+//! The validated enrolment request and reply. They are independent of the generated protobuf types.
 
 use std::fmt;
 
@@ -9,24 +9,24 @@ use crate::text::Text;
 
 /// A request to enrol with a one-time token.
 pub struct Enrol {
-    /// The protocol version it speaks; compare with [`crate::PROTOCOL_VERSION`].
+    /// The client's protocol version; compare with [`crate::PROTOCOL_VERSION`].
     pub protocol_version: u32,
     /// The one-time token as pasted by the operator: a secret.
     pub token: Zeroizing<String>,
-    /// PKCS#10 request, DER, not yet checked; none from an agency with an authority of its own.
+    /// The unverified PKCS#10 request as DER, or `None` if the agency uses its own CA.
     pub certificate_request: Option<Vec<u8>>,
-    /// Ed25519 public key that will sign the agency's protocol messages; none from a person.
+    /// The Ed25519 public key for the agency's protocol messages, or `None` for a user.
     pub signing_key: Option<[u8; 32]>,
     /// The client's software version, for display.
     pub software_version: Text,
 }
 
-/// The aggregator's answer.
+/// The aggregator's reply to a successful enrolment.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Enrolled {
     /// The member's certificate chain, leaf first, if a certificate was requested.
     pub certificate_chain_pem: Option<String>,
-    /// The authorities the member trusts from now on.
+    /// The CA certificates that the member trusts from now on, as PEM.
     pub ca_pem: String,
     /// Ed25519 public key that signs the aggregator's protocol messages.
     pub aggregator_signing_key: [u8; 32],

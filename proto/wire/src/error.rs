@@ -4,7 +4,7 @@
 /// nothing of the content is quoted, so the error may be logged and sent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// Not protobuf at all.
+    /// The bytes cannot be decoded as protobuf.
     #[error("frame from the peer: not a protobuf message of this schema")]
     NotProtobuf,
     /// A required field is absent.

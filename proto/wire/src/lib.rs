@@ -24,8 +24,8 @@ pub use members::{Member, Role};
 pub use names::{AgencyName, DatasetName, PersonName};
 pub use text::Text;
 
-/// Version of the session protocol that this software speaks: that of the secure-aggregation frames it
-/// carries, raised with them. A peer with another one is refused with a message that names both.
+/// The version of the session protocol. It equals the version of the secure-aggregation frames that sessions carry, and
+/// is raised with it. A peer with a different version is refused with a message that states both versions.
 pub const PROTOCOL_VERSION: u32 = 3;
 
 /// Generated from `proto/tributary.proto` by the program in `generate/`; never edited by hand.

@@ -53,7 +53,7 @@ impl Role {
 }
 
 impl Member {
-    /// The agency, if it is one.
+    /// Returns the agency's name, or `None` if the member is a user.
     pub fn agency(&self) -> Option<&AgencyName> {
         match self {
             Self::Agency(agency) => Some(agency),
@@ -122,7 +122,11 @@ mod tests {
         for text in ["north", "operator/ada", "researcher/grace-2", "auditor/x"] {
             assert_eq!(text.parse::<Member>().unwrap().to_string(), text);
         }
-        assert_eq!("operator".parse::<Member>().unwrap().to_string(), "operator", "an agency");
+        assert_eq!(
+            "operator".parse::<Member>().unwrap().to_string(),
+            "operator",
+            "a role name without a slash parses as an agency name"
+        );
         for text in ["", "/", "operator/", "king/ada", "operator/a/b", "Operator/ada", "operator/A"]
         {
             assert!(text.parse::<Member>().is_err(), "{text}");

@@ -26,7 +26,7 @@ pub struct DatasetName(String);
 macro_rules! name {
     ($name:ident) => {
         impl $name {
-            /// Checks the alphabet and the length.
+            /// Creates a name after validating its characters and length.
             ///
             /// # Errors
             /// [`NameError`] if the text is not a name.
@@ -40,7 +40,7 @@ macro_rules! name {
                 &self.0
             }
 
-            #[allow(dead_code)] // persons are parsed with their role
+            #[allow(dead_code)] // Unused for `PersonName`, which is parsed as part of a `Member`.
             pub(crate) fn parse(field: &'static str, name: String) -> Result<Self, WireError> {
                 let found = name.len();
                 Self::new(name).map_err(|_| match found {

@@ -1,15 +1,15 @@
-//! The two messages with which a member keeps its certificate fresh. No prost type appears here.
+//! The validated request and reply of certificate renewal. They are independent of the generated protobuf types.
 
-/// A member asks for a fresh certificate, or only for the authorities.
+/// A member's request for a new certificate, or only for the current list of certificate authorities (CAs).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Renew {
-    /// PKCS#10 request of a fresh key, DER, not yet checked.
+    /// The unverified PKCS#10 request for a new key as DER, or `None` to ask only for the CAs.
     pub certificate_request: Option<Vec<u8>>,
     /// SHA-256 fingerprints of the authorities that the member trusts now.
     pub trusted_authorities: Vec<[u8; 32]>,
 }
 
-/// The aggregator's answer.
+/// The aggregator's reply to a renewal request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Renewed {
     /// The new certificate chain, leaf first.

@@ -1,4 +1,5 @@
-//! The list of enrolled agencies that the aggregator shows to a node. No prost type appears here.
+//! The list of enrolled agencies that the aggregator shows to a node. It is independent of the generated protobuf
+//! types.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,11 +7,11 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use crate::v1::server_frame::Frame;
 use crate::v1::{NodeFrame, ServerFrame};
 
-/// Numbers in `tributary.proto` of `ServerFrame.secagg` and of its last field, `Secagg.frame`.
-const FIELDS: (u32, u32) = (4, 2);
+/// The protobuf field numbers of `ServerFrame.secagg` and of its last field, `Secagg.frame`.
+const SECAGG_FIELD_NUMBERS: (u32, u32) = (4, 2);
 
 impl NodeFrame {
-    /// Reads one message; a protocol frame in it shares these bytes.
+    /// Decodes one message. A secure-aggregation frame in it references `bytes` without copying.
     ///
     /// # Errors
     /// The protobuf decoding error, as text.
@@ -28,10 +28,10 @@ impl ServerFrame {
         match self.frame {
             Some(Frame::Secagg(mut secagg)) if !secagg.frame.is_empty() => {
                 let mut head = Vec::new();
-                write_field_header(FIELDS.0, secagg.encoded_len(), &mut head);
+                write_field_header(SECAGG_FIELD_NUMBERS.0, secagg.encoded_len(), &mut head);
                 let frame = std::mem::take(&mut secagg.frame);
                 head.extend(secagg.encode_to_vec());
-                write_field_header(FIELDS.1, frame.len(), &mut head);
+                write_field_header(SECAGG_FIELD_NUMBERS.1, frame.len(), &mut head);
                 (head, frame)
             }
             frame => (Self { frame }.encode_to_vec(), Bytes::new()),
@@ -58,12 +58,12 @@ mod tests {
         for frame in frames.into_iter().chain([None, Some(Frame::Idle(Idle { text: "a".into() }))])
         {
             let message = ServerFrame { frame };
-            let (head, rest) = message.clone().into_bytes();
-            assert!([&head[..], &rest].concat() == message.encode_to_vec());
+            let (head, payload) = message.clone().into_bytes();
+            assert!([&head[..], &payload].concat() == message.encode_to_vec());
             if let Some(Frame::Secagg(secagg)) = message.frame {
                 assert!(
-                    secagg.frame.is_empty() || secagg.frame.as_ptr() == rest.as_ptr(),
-                    "a copy"
+                    secagg.frame.is_empty() || secagg.frame.as_ptr() == payload.as_ptr(),
+                    "the payload was copied"
                 );
             }
         }

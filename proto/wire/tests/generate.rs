@@ -21,7 +21,7 @@ fn generated_code_is_current() {
         assert_eq!(
             first.strip_prefix("// schema and code: "),
             Some(hex::encode(hash.finish()).as_str()),
-            "{crate_dir}: after a change of the schema `cargo run --manifest-path proto/wire/generate/Cargo.toml`"
+            "{crate_dir}: the generated code is out of date; run `cargo run --manifest-path proto/wire/generate/Cargo.toml`"
         );
     }
 }

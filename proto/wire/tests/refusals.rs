@@ -21,18 +21,18 @@ fn field(error: &WireError) -> &'static str {
     }
 }
 
-/// Takes the sample frame `name`, breaks it and returns the named field.
-fn rejected_node_field(name: &str, break_it: impl Fn(&mut N)) -> &'static str {
+/// Corrupts the sample frame `name` and returns the field that the parser's error names.
+fn rejected_node_field(name: &str, corrupt: impl Fn(&mut N)) -> &'static str {
     let (_, frame) = common::node_frames().into_iter().find(|(n, _)| *n == name).unwrap();
     let mut wire = v1::NodeFrame::from(frame);
-    break_it(wire.frame.as_mut().unwrap());
+    corrupt(wire.frame.as_mut().unwrap());
     field(&FromNode::try_from(wire).unwrap_err())
 }
 
-fn rejected_server_field(name: &str, break_it: impl Fn(&mut S)) -> &'static str {
+fn rejected_server_field(name: &str, corrupt: impl Fn(&mut S)) -> &'static str {
     let (_, frame) = common::server_frames().into_iter().find(|(n, _)| *n == name).unwrap();
     let mut wire = v1::ServerFrame::from(frame);
-    break_it(wire.frame.as_mut().unwrap());
+    corrupt(wire.frame.as_mut().unwrap());
     field(&ToNode::try_from(wire).unwrap_err())
 }
 
@@ -40,7 +40,7 @@ fn rejected_server_field(name: &str, break_it: impl Fn(&mut S)) -> &'static str 
 macro_rules! with {
     ($frames:ident :: $kind:ident, |$m:ident| $change:expr) => {
         |frame: &mut $frames| {
-            let $frames::$kind($m) = frame else { panic!("another frame") };
+            let $frames::$kind($m) = frame else { panic!("unexpected frame type") };
             $change;
         }
     };
@@ -57,41 +57,41 @@ fn an_empty_frame_is_refused() {
 
 #[test]
 fn invalid_hello_fields_are_named() {
-    let long = "x".repeat(MAX_TEXT_CHARS + 1);
-    let break_version = with!(N::Hello, |m| m.software_version = long.clone());
+    let too_long = "x".repeat(MAX_TEXT_CHARS + 1);
+    let break_version = with!(N::Hello, |m| m.software_version = too_long.clone());
     assert_eq!(rejected_node_field("hello", break_version), "hello.software_version");
     let repeated = with!(N::Hello, |m| m.datasets.push(m.datasets[0].clone()));
     assert_eq!(rejected_node_field("hello", repeated), "hello.datasets");
-    let many = with!(N::Hello, |m| {
+    let too_many = with!(N::Hello, |m| {
         m.datasets = (0..=MAX_DATASETS)
             .map(|i| v1::Dataset { name: format!("d{i}"), declared_records: 1, card: Vec::new() })
             .collect();
     });
-    assert_eq!(rejected_node_field("hello", many), "hello.datasets");
-    let upper = with!(N::Hello, |m| m.datasets[0].name = "Intake".into());
-    assert_eq!(rejected_node_field("hello", upper), "hello.datasets.name");
+    assert_eq!(rejected_node_field("hello", too_many), "hello.datasets");
+    let upper_case_name = with!(N::Hello, |m| m.datasets[0].name = "Intake".into());
+    assert_eq!(rejected_node_field("hello", upper_case_name), "hello.datasets.name");
     let empty = with!(N::Hello, |m| m.datasets[0].declared_records = 0);
     assert_eq!(rejected_node_field("hello", empty), "hello.datasets.declared_records");
-    let short = with!(N::Hello, |m| m.resume.as_mut().unwrap().job_hash.truncate(31));
-    assert_eq!(rejected_node_field("hello", short), "hello.resume.job_hash");
-    let short = with!(N::Hello, |m| m.waiting_jobs = vec![vec![0; 31]]);
-    assert_eq!(rejected_node_field("hello", short), "hello.waiting_jobs");
-    let many = with!(N::Hello, |m| m.waiting_jobs = vec![vec![0; 32]; MAX_WAITING_JOBS + 1]);
-    assert_eq!(rejected_node_field("hello", many), "hello.waiting_jobs");
-    let twice = with!(N::Hello, |m| m.other_jobs = m.resume.iter().cloned().collect());
-    assert_eq!(rejected_node_field("hello", twice), "hello.other_jobs");
-    let many = with!(N::Hello, |m| {
+    let too_short = with!(N::Hello, |m| m.resume.as_mut().unwrap().job_hash.truncate(31));
+    assert_eq!(rejected_node_field("hello", too_short), "hello.resume.job_hash");
+    let too_short = with!(N::Hello, |m| m.waiting_jobs = vec![vec![0; 31]]);
+    assert_eq!(rejected_node_field("hello", too_short), "hello.waiting_jobs");
+    let too_many = with!(N::Hello, |m| m.waiting_jobs = vec![vec![0; 32]; MAX_WAITING_JOBS + 1]);
+    assert_eq!(rejected_node_field("hello", too_many), "hello.waiting_jobs");
+    let duplicate_job = with!(N::Hello, |m| m.other_jobs = m.resume.iter().cloned().collect());
+    assert_eq!(rejected_node_field("hello", duplicate_job), "hello.other_jobs");
+    let too_many = with!(N::Hello, |m| {
         m.other_jobs = (0..MAX_TRAINING_JOBS)
             .map(|n| v1::Resume { job_hash: vec![100 + n as u8; 32], ..Default::default() })
             .collect();
     });
-    assert_eq!(rejected_node_field("hello", many), "hello.other_jobs");
+    assert_eq!(rejected_node_field("hello", too_many), "hello.other_jobs");
 }
 
 #[test]
 fn invalid_reply_and_report_fields_are_named() {
-    let none = with!(N::JobReply, |m| m.answer = None);
-    assert_eq!(rejected_node_field("job_reply.accepted", none), "job_reply.answer");
+    let missing = with!(N::JobReply, |m| m.answer = None);
+    assert_eq!(rejected_node_field("job_reply.accepted", missing), "job_reply.answer");
     let hash = with!(N::JobReply, |m| m.job_hash.push(0));
     assert_eq!(rejected_node_field("job_reply.accepted", hash), "job_reply.job_hash");
     let code = with!(N::JobReply, |m| {
@@ -120,8 +120,8 @@ fn invalid_secagg_frames_are_rejected_in_both_directions() {
         rejected_node_field("secagg", with!(N::Secagg, |m| m.frame.clear())),
         "secagg.frame"
     );
-    let long = with!(N::Secagg, |m| m.frame = vec![0; MAX_SECAGG_BYTES + 1].into());
-    assert_eq!(rejected_node_field("secagg", long), "secagg.frame");
+    let too_long = with!(N::Secagg, |m| m.frame = vec![0; MAX_SECAGG_BYTES + 1].into());
+    assert_eq!(rejected_node_field("secagg", too_long), "secagg.frame");
     assert_eq!(
         rejected_server_field("secagg", with!(S::Secagg, |m| m.job_hash.clear())),
         "secagg.job_hash"
@@ -141,89 +141,95 @@ fn invalid_welcome_refusal_and_idle_fields_are_named() {
 
 #[test]
 fn invalid_job_offer_and_job_end_fields_are_named() {
-    let none = with!(S::JobOffer, |m| m.manifest.clear());
-    assert_eq!(rejected_server_field("job_offer", none), "job_offer.manifest");
-    let long = with!(S::JobOffer, |m| m.manifest = vec![b' '; MAX_MANIFEST_BYTES + 1]);
-    assert_eq!(rejected_server_field("job_offer", long), "job_offer.manifest");
-    let short = with!(S::JobOffer, |m| m.signature.truncate(63));
-    assert_eq!(rejected_server_field("job_offer", short), "job_offer.signature");
-    let bare = with!(S::JobOffer, |m| m.start.as_mut().unwrap().certificate.clear());
-    assert_eq!(rejected_server_field("job_offer.start", bare), "job_offer.start.certificate");
-    let long = with!(S::JobOffer, |m| m.start.as_mut().unwrap().manifest =
+    let missing = with!(S::JobOffer, |m| m.manifest.clear());
+    assert_eq!(rejected_server_field("job_offer", missing), "job_offer.manifest");
+    let too_long = with!(S::JobOffer, |m| m.manifest = vec![b' '; MAX_MANIFEST_BYTES + 1]);
+    assert_eq!(rejected_server_field("job_offer", too_long), "job_offer.manifest");
+    let too_short = with!(S::JobOffer, |m| m.signature.truncate(63));
+    assert_eq!(rejected_server_field("job_offer", too_short), "job_offer.signature");
+    let no_certificate = with!(S::JobOffer, |m| m.start.as_mut().unwrap().certificate.clear());
+    assert_eq!(
+        rejected_server_field("job_offer.start", no_certificate),
+        "job_offer.start.certificate"
+    );
+    let too_long = with!(S::JobOffer, |m| m.start.as_mut().unwrap().manifest =
         vec![b' '; MAX_MANIFEST_BYTES + 1]);
-    assert_eq!(rejected_server_field("job_offer.start", long), "job_offer.start.manifest");
+    assert_eq!(rejected_server_field("job_offer.start", too_long), "job_offer.start.manifest");
     assert_eq!(
         rejected_server_field("job_end", with!(S::JobEnd, |m| m.outcome = 5)),
         "job_end.outcome"
     );
     let uncertified = with!(S::JobEnd, |m| m.certificate.clear());
     assert_eq!(rejected_server_field("job_end", uncertified), "job_end.certificate");
-    let long = with!(S::JobEnd, |m| m.certificate = vec![0; MAX_CERTIFICATE_BYTES + 1]);
-    assert_eq!(rejected_server_field("job_end", long), "job_end.certificate");
+    let too_long = with!(S::JobEnd, |m| m.certificate = vec![0; MAX_CERTIFICATE_BYTES + 1]);
+    assert_eq!(rejected_server_field("job_end", too_long), "job_end.certificate");
 }
 
 #[test]
 fn invalid_state_chunk_fields_are_named() {
-    let bare = with!(S::StateChunk, |m| m.certificate.clear());
-    assert_eq!(rejected_server_field("state_chunk", bare), "state_chunk.certificate");
-    let late = with!(S::StateChunk, |m| m.certificate = vec![1]);
-    assert_eq!(rejected_server_field("state_chunk.later", late), "state_chunk.certificate");
-    let past = with!(S::StateChunk, |m| m.index = m.count);
-    assert_eq!(rejected_server_field("state_chunk.later", past), "state_chunk.index");
-    let endless = with!(S::StateChunk, |m| m.count = MAX_STATE_CHUNKS + 1);
-    assert_eq!(rejected_server_field("state_chunk", endless), "state_chunk.count");
-    let none = with!(S::StateChunk, |m| m.count = 0);
-    assert_eq!(rejected_server_field("state_chunk", none), "state_chunk.count");
+    let no_certificate = with!(S::StateChunk, |m| m.certificate.clear());
+    assert_eq!(rejected_server_field("state_chunk", no_certificate), "state_chunk.certificate");
+    let certificate_in_later_chunk = with!(S::StateChunk, |m| m.certificate = vec![1]);
+    assert_eq!(
+        rejected_server_field("state_chunk.later", certificate_in_later_chunk),
+        "state_chunk.certificate"
+    );
+    let index_out_of_range = with!(S::StateChunk, |m| m.index = m.count);
+    assert_eq!(rejected_server_field("state_chunk.later", index_out_of_range), "state_chunk.index");
+    let too_many_chunks = with!(S::StateChunk, |m| m.count = MAX_STATE_CHUNKS + 1);
+    assert_eq!(rejected_server_field("state_chunk", too_many_chunks), "state_chunk.count");
+    let missing = with!(S::StateChunk, |m| m.count = 0);
+    assert_eq!(rejected_server_field("state_chunk", missing), "state_chunk.count");
     let empty = with!(S::StateChunk, |m| m.data.clear());
     assert_eq!(rejected_server_field("state_chunk", empty), "state_chunk.data");
-    let long = with!(S::StateChunk, |m| m.data = vec![0; MAX_STATE_CHUNK_BYTES + 1].into());
-    assert_eq!(rejected_server_field("state_chunk", long), "state_chunk.data");
+    let too_long = with!(S::StateChunk, |m| m.data = vec![0; MAX_STATE_CHUNK_BYTES + 1].into());
+    assert_eq!(rejected_server_field("state_chunk", too_long), "state_chunk.data");
 }
 
 #[test]
 fn invalid_checkpoint_fields_are_named() {
-    let broken = |change: &dyn Fn(&mut v1::Checkpoint)| {
+    let rejected_field = |change: &dyn Fn(&mut v1::Checkpoint)| {
         rejected_server_field("checkpoint", |frame| {
-            let S::Checkpoint(m) = frame else { panic!("another frame") };
+            let S::Checkpoint(m) = frame else { panic!("unexpected frame type") };
             change(m);
         })
     };
-    assert_eq!(broken(&|m| m.job_hash.truncate(31)), "checkpoint.job_hash");
-    assert_eq!(broken(&|m| m.length = 0), "checkpoint.length");
-    assert_eq!(broken(&|m| m.head.push(0)), "checkpoint.head");
-    assert_eq!(broken(&|m| m.signature.clear()), "checkpoint.signature");
+    assert_eq!(rejected_field(&|m| m.job_hash.truncate(31)), "checkpoint.job_hash");
+    assert_eq!(rejected_field(&|m| m.length = 0), "checkpoint.length");
+    assert_eq!(rejected_field(&|m| m.head.push(0)), "checkpoint.head");
+    assert_eq!(rejected_field(&|m| m.signature.clear()), "checkpoint.signature");
 }
 
 #[test]
 fn invalid_card_fields_are_named() {
-    let short = with!(N::Hello, |m| m.datasets[0].card.truncate(31));
-    assert_eq!(rejected_node_field("hello.card", short), "hello.datasets.card");
+    let too_short = with!(N::Hello, |m| m.datasets[0].card.truncate(31));
+    assert_eq!(rejected_node_field("hello.card", too_short), "hello.datasets.card");
     assert_eq!(
         rejected_node_field("card", with!(N::Card, |m| m.dataset = "B".into())),
         "card.dataset"
     );
     assert_eq!(rejected_node_field("card", with!(N::Card, |m| m.card.clear())), "card.card");
-    let long = with!(N::Card, |m| m.card = vec![b' '; MAX_CARD_BYTES + 1]);
-    assert_eq!(rejected_node_field("card", long), "card.card");
+    let too_long = with!(N::Card, |m| m.card = vec![b' '; MAX_CARD_BYTES + 1]);
+    assert_eq!(rejected_node_field("card", too_long), "card.card");
     assert_eq!(
         rejected_node_field("card", with!(N::Card, |m| m.signature.truncate(63))),
         "card.signature"
     );
-    let none = with!(S::CardRequest, |m| m.dataset.clear());
-    assert_eq!(rejected_server_field("card_request", none), "card_request.dataset");
+    let missing = with!(S::CardRequest, |m| m.dataset.clear());
+    assert_eq!(rejected_server_field("card_request", missing), "card_request.dataset");
 }
 
 #[test]
 fn the_context_of_an_upload_has_32_bytes() {
-    let named = rejected_node_field("hello.upload", |frame| {
-        let N::Hello(m) = frame else { panic!("another frame") };
+    let rejected_field = rejected_node_field("hello.upload", |frame| {
+        let N::Hello(m) = frame else { panic!("unexpected frame type") };
         m.resume.as_mut().unwrap().upload_context.pop();
     });
-    assert_eq!(named, "hello.resume.upload_context");
+    assert_eq!(rejected_field, "hello.resume.upload_context");
 }
 
 #[test]
-fn a_refusal_detail_comes_from_its_field_or_else_from_the_released_text() {
+fn a_refusal_detail_comes_from_its_field_or_else_from_the_legacy_text() {
     use v1::JobRefusalCode::{PolicyOperation, SchemaMismatch, Unsupported};
     let unreadable = Some(RefusalDetail::DatasetUnreadable);
     for (code, detail, text, expected) in [

@@ -314,17 +314,17 @@ fn enrolment_round_trips_and_hides_its_token() {
 
 #[test]
 fn renewal_round_trips_and_its_bounds_hold() {
-    let ask = renewal::Renew {
+    let request = renewal::Renew {
         certificate_request: Some(vec![0x30]),
         trusted_authorities: vec![[1; 32], [2; 32]],
     };
-    let wire = v1::RenewRequest::from(ask.clone());
-    assert_eq!(renewal::Renew::try_from(wire.clone()), Ok(ask));
-    let none = v1::RenewRequest { certificate_request: vec![], ..wire.clone() };
-    assert_eq!(renewal::Renew::try_from(none).unwrap().certificate_request, None);
+    let wire = v1::RenewRequest::from(request.clone());
+    assert_eq!(renewal::Renew::try_from(wire.clone()), Ok(request));
+    let without_csr = v1::RenewRequest { certificate_request: vec![], ..wire.clone() };
+    assert_eq!(renewal::Renew::try_from(without_csr).unwrap().certificate_request, None);
     for trusted_authorities in [vec![vec![1; 31]], vec![vec![1; 32]; 9]] {
-        let wrong = v1::RenewRequest { trusted_authorities, ..wire.clone() };
-        let error = renewal::Renew::try_from(wrong).unwrap_err();
+        let invalid = v1::RenewRequest { trusted_authorities, ..wire.clone() };
+        let error = renewal::Renew::try_from(invalid).unwrap_err();
         let field = "renew.trusted_authorities";
         assert!(matches!(error, WireError::Length { field: f, .. } if f == field), "{error}");
     }
@@ -332,7 +332,10 @@ fn renewal_round_trips_and_its_bounds_hold() {
         renewal::Renewed { certificate_chain_pem: None, ca_pem: "ca".into(), renew_now: true };
     let wire = v1::RenewReply::from(reply.clone());
     assert_eq!(renewal::Renewed::try_from(wire), Ok(reply));
-    assert!(renewal::Renewed::try_from(v1::RenewReply::default()).is_err(), "no authority");
+    assert!(
+        renewal::Renewed::try_from(v1::RenewReply::default()).is_err(),
+        "a reply without CA certificates is invalid"
+    );
 }
 
 #[test]
@@ -356,8 +359,8 @@ fn control_requests_round_trip_and_enforce_their_limits() {
     let issued = control::IssuedToken::try_from(reply).unwrap();
     assert!(!format!("{issued:?}").contains("secret"));
     for (member, valid_hours) in [("king/ada", 1), ("", 1), ("north", 9000), ("north", 0)] {
-        let wrong = v1::IssueTokenRequest { member: member.into(), valid_hours };
-        assert!(control::IssueToken::try_from(wrong).is_err(), "{member} {valid_hours}");
+        let invalid = v1::IssueTokenRequest { member: member.into(), valid_hours };
+        assert!(control::IssueToken::try_from(invalid).is_err(), "{member} {valid_hours}");
     }
     for arrangement in control::Arrangement::ALL {
         let job = control::JobName::try_from(v1::JobRequest { job: "toy-1".into() }).unwrap();
@@ -366,8 +369,8 @@ fn control_requests_round_trip_and_enforce_their_limits() {
         assert_eq!(control::ArrangeJob::try_from(wire), Ok(arrange));
     }
     for (job, arrangement) in [("toy-1", 0), ("toy-1", 5), ("", 1)] {
-        let wrong = v1::ArrangeJobRequest { job: job.into(), arrangement };
-        assert!(control::ArrangeJob::try_from(wrong).is_err(), "{job} {arrangement}");
+        let invalid = v1::ArrangeJobRequest { job: job.into(), arrangement };
+        assert!(control::ArrangeJob::try_from(invalid).is_err(), "{job} {arrangement}");
     }
     let waive = |reason: &str| {
         let wire = v1::WaiveModelRequest { job: "toy-1".into(), reason: reason.into() };
@@ -411,20 +414,20 @@ fn control_requests_round_trip_and_enforce_their_limits() {
 
 #[test]
 fn the_catalogue_round_trips_and_its_bounds_hold() {
-    for wanted in [
+    for search in [
         control::CatalogueSearch::Words(Text::default()),
         control::CatalogueSearch::Words(Text::clipped("delay airports")),
         control::CatalogueSearch::parse_dataset("nih/flights").unwrap(),
     ] {
-        let wire = v1::CatalogueRequest::from(wanted.clone());
-        assert_eq!(control::CatalogueSearch::try_from(wire), Ok(wanted));
+        let wire = v1::CatalogueRequest::from(search.clone());
+        assert_eq!(control::CatalogueSearch::try_from(wire), Ok(search));
     }
     let long = "x".repeat(257);
     for (words, dataset) in
         [("", "nih"), ("", "nih/a/b"), ("x", "nih/a"), ("a\nb", ""), (long.as_str(), "")]
     {
-        let wrong = v1::CatalogueRequest { words: words.into(), dataset: dataset.into() };
-        assert!(control::CatalogueSearch::try_from(wrong).is_err(), "{words} {dataset}");
+        let invalid = v1::CatalogueRequest { words: words.into(), dataset: dataset.into() };
+        assert!(control::CatalogueSearch::try_from(invalid).is_err(), "{words} {dataset}");
     }
     let entry = control::CatalogueEntry {
         agency: "nih".parse().unwrap(),
@@ -441,9 +444,9 @@ fn the_catalogue_round_trips_and_its_bounds_hold() {
     assert!(control::CatalogueEntry::try_from(unsigned).is_err());
     let large = v1::CatalogueEntry { card: vec![b' '; 128 * 1024 + 1], ..wire };
     assert!(control::CatalogueEntry::try_from(large).is_err());
-    let bare = control::CatalogueEntry { card: None, away: false, limits: None, ..entry };
-    let wire = v1::CatalogueEntry::from(bare.clone());
-    assert_eq!(control::CatalogueEntry::try_from(wire), Ok(bare));
+    let minimal_entry = control::CatalogueEntry { card: None, away: false, limits: None, ..entry };
+    let wire = v1::CatalogueEntry::from(minimal_entry.clone());
+    assert_eq!(control::CatalogueEntry::try_from(wire), Ok(minimal_entry));
 }
 
 #[test]
@@ -470,23 +473,24 @@ fn file_chunks_reject_path_traversal() {
 
 #[test]
 fn submission_carries_the_job_with_and_without_defaults() {
-    let request = |open: &str| v1::SubmitJobRequest {
+    let request = |toml_without_defaults: &str| v1::SubmitJobRequest {
         job_toml: "settled".into(),
         from_job: String::new(),
-        open_job_toml: open.into(),
+        open_job_toml: toml_without_defaults.into(),
     };
-    for (open, expected) in [("", None), ("open", Some("open"))] {
-        let read = control::SubmitJob::try_from(request(open)).unwrap();
-        assert_eq!(read.open_job_toml.as_deref(), expected);
-        assert_eq!(v1::SubmitJobRequest::from(read), request(open));
+    for (toml_without_defaults, expected) in [("", None), ("open", Some("open"))] {
+        let parsed = control::SubmitJob::try_from(request(toml_without_defaults)).unwrap();
+        assert_eq!(parsed.open_job_toml.as_deref(), expected);
+        assert_eq!(v1::SubmitJobRequest::from(parsed), request(toml_without_defaults));
     }
     assert!(control::SubmitJob::try_from(request(&" ".repeat(1024 * 1024 + 1))).is_err());
-    // An older aggregator sends no flag, which differs from defaults that need no note.
+    // An older aggregator does not set `chose_defaults`, which gives `None`. A newer one without notes gives an empty
+    // list.
     for chose_defaults in [false, true] {
         let reply =
             v1::SubmitJobReply { job: "toy-1".into(), chose_defaults, ..Default::default() };
-        let read = control::SubmissionReply::try_from(reply.clone()).unwrap();
-        assert_eq!(read.default_notes, chose_defaults.then(Vec::new));
-        assert_eq!(v1::SubmitJobReply::from(read), reply);
+        let parsed = control::SubmissionReply::try_from(reply.clone()).unwrap();
+        assert_eq!(parsed.default_notes, chose_defaults.then(Vec::new));
+        assert_eq!(v1::SubmitJobReply::from(parsed), reply);
     }
 }

@@ -1,5 +1,5 @@
-//! The bytes of one of each frame. A change here breaks every deployed peer: raise
-//! `PROTOCOL_VERSION` or undo it.
+//! A snapshot of the encoded bytes of each frame type. A change to these bytes breaks every deployed peer, so either
+//! raise `PROTOCOL_VERSION` or revert the change.
 
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs)]
 

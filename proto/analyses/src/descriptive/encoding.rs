@@ -1,4 +1,5 @@
-//! Turns the cells that records add to into a unit's contribution, with survey weights and persons.
+//! Builds a privacy unit's contribution to a descriptive analysis, applying survey weights and averaging each person's
+//! records. A cell is one of the sums that the analysis releases.
 //!
 //! The vector is a block of cells; with a weight column, the same block again with squared weights, from which the
 //! sampling variance follows; and last the number of units without a usable record.
@@ -10,7 +11,7 @@
 use super::{find_number, read_cell};
 use crate::{AnalysisError, Context, Contribution, RoundProgram, Shape, Unit};
 
-/// The share of the squared norm that goes to the squared weights, which only intervals need.
+/// The share of the squared norm that goes to the squared weights, which only confidence intervals need.
 const SQUARES_SHARE: f64 = 0.15;
 
 /// Exact sums are multiplied by this, so that rounding them for secure aggregation loses less.
@@ -24,9 +25,9 @@ const MAX_LENGTH: usize = 1 << 19;
 pub struct Encoding {
     /// The number of cells in a block.
     pub block_length: usize,
-    /// The first block holds this times the weight times each cell's amount.
+    /// Scale of the first block, which holds `scale * weight * amount` for each cell.
     pub scale: f64,
-    /// The second block holds this times the squared weight times each amount. `None` without a weight column.
+    /// Scale of the second block, which holds `squares_scale * weight^2 * amount`. `None` without a weight column.
     pub squares_scale: Option<f64>,
     weight_position: Option<usize>,
 }

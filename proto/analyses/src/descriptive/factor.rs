@@ -17,7 +17,8 @@ pub const MAX_LEVELS: usize = 1000;
 pub struct Factor {
     /// The column's name.
     pub column: String,
-    /// The levels of a numeric column, ascending. It is empty for a column of texts, whose levels are its listed values.
+    /// The levels of a numeric column, ascending. It is empty for a categorical column, whose levels are its listed
+    /// values.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub numbers: Vec<f64>,
 }
@@ -41,7 +42,7 @@ impl Factor {
         };
         if !(1..=MAX_LEVELS).contains(&levels) {
             return Err(AnalysisError(format!(
-                "{:?} needs 1 to {MAX_LEVELS} levels: listed texts, or numbers in ascending order",
+                "{:?} needs 1 to {MAX_LEVELS} levels: listed categories, or numbers in ascending order",
                 self.column
             )));
         }

@@ -1,4 +1,5 @@
-//! Descriptive analyses of one round: the counts behind Kaplan-Meier curves, and the sums behind a Table 1.
+//! Descriptive analyses of one round: the counts behind Kaplan-Meier curves, and the sums behind a "Table 1" (baseline
+//! characteristics by group).
 //!
 //! Both add each record to the cells of its group. [`Encoding`] applies survey weights, makes each person count once,
 //! and scales the result to a norm of at most 1.
@@ -32,7 +33,7 @@ fn find_variable<'a>(
 fn find_number(context: &Context, name: &str) -> Result<(usize, f64), AnalysisError> {
     match find_variable(context, name)? {
         (position, VariableKind::Number { max, .. }) => Ok((position, *max)),
-        _ => Err(AnalysisError(format!("{name:?} holds texts; choose a column of numbers"))),
+        _ => Err(AnalysisError(format!("{name:?} is categorical; choose a column of numbers"))),
     }
 }
 

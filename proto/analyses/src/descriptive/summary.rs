@@ -1,4 +1,5 @@
-//! The sums behind a Table 1: counts, means and standard deviations of some columns, by group.
+//! The sums for a table of baseline characteristics ("Table 1"): counts, means and standard deviations by group. A cell
+//! is one released sum, and the block is the array of all cells.
 
 use std::f64::consts::SQRT_2;
 
@@ -47,7 +48,8 @@ pub enum Characteristic {
         /// The upper bound.
         max: f64,
     },
-    /// One cell for each level, one for values that are not listed, and one for missing values. A record adds 1 to one.
+    /// One cell for each level, one for values that are not listed, and one for missing values. A record adds 1 to
+    /// exactly one cell.
     Category(Factor),
 }
 
@@ -140,8 +142,9 @@ impl Method for Summary {
     fn describe(&self, context: &Context) -> Vec<String> {
         let mut sentences = vec![
             format!("The analysis summarises {}{}.", self.column_list(), describe_groups(&self.groups)),
-            "For each group it releases, summed over all agencies, the number of records, how often each category occurs, \
-             the mean, spread, skewness and weight of the tails of each numeric column, and how many values are missing."
+            "For each group it releases, summed over all agencies, the number of records, how often each category \
+             occurs, the mean, standard deviation, skewness and kurtosis of each numeric column, and how many values \
+             are missing."
                 .to_owned(),
         ];
         if context.is_exact {

@@ -17,10 +17,11 @@ pub const MAX_EXACT_INTERVALS: usize = 40_000;
 /// interval adds `f` to the second and `1 - f` to the third, so that it is at risk only for as long as it was observed.
 pub const CELLS_PER_INTERVAL: usize = 3;
 
-/// A time this close to an interval's end, relatively, lies on it: 3 * 0.1 is not 0.3 in floating point.
+/// Relative tolerance within which a time counts as equal to an interval's end, since 3 * 0.1 is not 0.3 in floating
+/// point.
 const GRID_TOLERANCE: f64 = 1e-12;
 
-/// Kaplan-Meier counts. The block is ordered by group, then interval, then cell.
+/// The settings of a Kaplan-Meier analysis. The released counts are ordered by group, then interval, then cell.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Survival {
@@ -28,7 +29,8 @@ pub struct Survival {
     pub time: String,
     /// The column that says whether the event occurred.
     pub event: String,
-    /// The cell of `event` that means an event: a number, or the index of a listed text. Other cells mean censoring.
+    /// The value of the `event` column that marks an event: a number, or a category's index. Other values mean
+    /// censoring.
     pub event_value: f64,
     /// The columns whose combinations each get a curve.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -48,7 +50,7 @@ pub enum Intervals {
     Regular {
         /// The width.
         width: f64,
-        /// Their number.
+        /// The number of intervals.
         count: u32,
     },
     /// The positive ends, ascending.

@@ -104,7 +104,7 @@ fn invalid_settings_are_refused() {
         (&with_intervals(Intervals::Regular { width: 1.0, count: u32::MAX }), "choose 1 to 200"),
         (&with_intervals(Intervals::Regular { width: NAN, count: 1 }), "ascending"),
         (&with_intervals(Intervals::Ends(vec![2.0, 1.0])), "ascending"),
-        (&Survival { time: "arm".into(), ..survival() }, "holds texts"),
+        (&Survival { time: "arm".into(), ..survival() }, "is categorical"),
         (&Survival { weight: Some("other".into()), ..survival() }, "not among its columns"),
         (&Survival { groups: vec![factor("arm", &[]); 6], ..survival() }, "the limit is 60"),
         (&Survival { groups: vec![factor("arm", &[]); 70], ..survival() }, "at most 6 columns"),

@@ -1,4 +1,4 @@
-//! Groups a column's cells into the bins by which pairs and triples are counted.
+//! Groups a column's histogram cells into the coarser bins that the two-way and three-way marginals use.
 //!
 //! Each bin adds noise to every table of its column, and within a bin all relations to other columns are lost. Rare
 //! categories therefore share a bin, and neighbouring ranges are merged while the expected loss is below the noise.
@@ -6,10 +6,11 @@
 use super::grid::Grid;
 use super::{BinnedColumn, CellValue, WeightedCell};
 
-/// A category needs this many standard deviations of rows for a bin of its own.
+/// Minimum row count, in standard deviations of the noise, for which a category gets its own bin.
 const MIN_CATEGORY_SIZE: f64 = 3.0;
 
-/// Ranges are merged while that misplaces fewer rows than this many standard deviations. It was tuned on census data.
+/// Ranges are merged while that misplaces fewer rows than this many standard deviations of the noise. The value was
+/// tuned on census data.
 const MAX_LOSS: f64 = 15.0;
 
 /// A column of at most this many distinct numbers is binned as finely as a category, so that a rare label keeps its bin.
@@ -37,7 +38,7 @@ impl Binning {
         let mut rows: Vec<f64> =
             values.iter().zip(rows).map(|(value, rows)| value.map_or(0.0, |_| *rows)).collect();
         if rows.iter().all(|rows| *rows <= 0.0) {
-            // Noise hides everything, so all possible values are equally likely.
+            // No count is distinguishable from noise, so assume a uniform distribution.
             rows = values
                 .iter()
                 .map(|value| f64::from(value.is_some_and(|value| value != CellValue::Missing)))
@@ -88,9 +89,9 @@ fn group_categories(rows: &[f64], noise: f64, max_groups: usize) -> Vec<Vec<usiz
 
 /// Repeatedly merges the two neighbouring groups whose merger misplaces the fewest rows.
 ///
-/// If groups of a and b rows differ by a total variation distance D in the other columns, merging them misplaces
-/// 2 D ab / (a + b) rows. D is unknown. For a quantity it grows with the share of rows that the groups span; for numeric
-/// codes it is large even between neighbours, and codes are recognised by their jagged histogram.
+/// If groups of a and b rows differ by a total variation distance D in the other columns, merging them misplaces 2 D ab
+/// / (a + b) rows. D is unknown. For a continuous quantity it grows with the share of rows that the groups span; for
+/// numeric codes it is large even between neighbours, and codes are recognised by their jagged histogram.
 fn group_numbers(rows: &[f64], noise: f64, max_groups: usize) -> Vec<Vec<usize>> {
     let total = rows.iter().sum::<f64>().max(f64::MIN_POSITIVE);
     let occupied: Vec<f64> = rows.iter().copied().filter(|rows| *rows > 0.0).collect();
@@ -123,6 +124,6 @@ fn group_numbers(rows: &[f64], noise: f64, max_groups: usize) -> Vec<Vec<usize>>
 
 /// Returns a number from 0 for a smooth histogram to 1 for one of isolated spikes.
 fn jaggedness(rows: &[f64]) -> f64 {
-    let bends = rows.windows(3).map(|run| (run[1] - 0.5 * (run[0] + run[2])).abs());
-    (bends.sum::<f64>() / rows.iter().sum::<f64>()).min(1.0)
+    let second_differences = rows.windows(3).map(|run| (run[1] - 0.5 * (run[0] + run[2])).abs());
+    (second_differences.sum::<f64>() / rows.iter().sum::<f64>()).min(1.0)
 }

@@ -1,13 +1,13 @@
-//! One round's vector: which tables it holds, what a row adds to them, and how they are read from the published sum.
+//! Lays out contingency tables in one round's vector, adds rows to them, and decodes them from the published sum.
 //!
-//! A row adds `w_t / R` to one cell of each table t, where the squares of all `w_t` add up to 1 and a unit has at most R
-//! rows. A unit's contribution thus has a norm of at most 1.
+//! A row adds `w_t / R` to one cell of each table t, where the squares of all `w_t` add up to 1 and a unit has at most
+//! R rows. A unit's contribution thus has a norm of at most 1.
 
 use super::grid::{Grid, MAX_DECIMALS, decimal_places};
 use super::{CountTable, MAX_COLUMNS};
 use crate::{Context, Contribution, PublishedSum, RoundProgram, Unit};
 
-/// The first round has a grid and the decimal places for each column, and the rows per person.
+/// The first round has the most axes: two per column (grid cell and decimal places), and one for the rows per person.
 const MAX_AXES: usize = 2 * MAX_COLUMNS + 1;
 
 /// A table's weight is its number of cells to this power, because noise adds up over the cells.
@@ -23,7 +23,7 @@ pub(super) const MIN_NOISE: f64 = 0.1;
 pub(super) enum Axis {
     /// The cell of a column's grid.
     Cells { column: usize, grid: Grid },
-    /// The bin of that cell.
+    /// The bin that contains the column's grid cell.
     Bins { column: usize, grid: Grid, bin_of_cell: Vec<usize>, bins: usize },
     /// The decimal places of a column's number. The last index is for missing numbers.
     Decimals { column: usize },
@@ -103,7 +103,7 @@ impl Counter {
         self.blocks.iter().map(|block| block.cells).sum()
     }
 
-    /// Reads the tables, in rows, from this round's sum. Their `columns` are the indices of their axes.
+    /// Decodes the tables from this round's sum, as row counts. Their `columns` are the indices of their axes.
     pub(super) fn read(&self, sum: &PublishedSum) -> Vec<CountTable> {
         let read_block = |block: &Block| {
             let in_rows = |value: f64| bounded(value) / block.weight;

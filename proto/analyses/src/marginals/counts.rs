@@ -1,8 +1,8 @@
-//! The decoded result of a measurement: each column's bins, and the noisy tables over them.
+//! The decoded marginals for synthetic data: each column's bins, and the noisy contingency tables over them.
 
 use serde::{Deserialize, Serialize};
 
-/// Everything that the rounds have measured, in rows.
+/// The results of all rounds, as row counts.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Counts {
@@ -42,7 +42,7 @@ pub struct WeightedCell {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CellValue {
-    /// No value, or a text that the card does not list.
+    /// A missing value, or a category that the dataset card does not list.
     Missing,
     /// The category with this index.
     Category(usize),

@@ -11,13 +11,13 @@ pub const MAX_DECIMALS: u8 = 4;
 /// Maximum number of cells of equal width in the first grid.
 const EVEN_CELLS: f64 = 128.0;
 
-/// The first grid has nine cells in each of this many powers of ten below its even width, for skewed numbers.
+/// For skewed columns, the first grid adds nine cells in each of this many powers of ten below the regular cell width.
 const DECADES: i32 = 5;
 
 /// Maximum number of cells that refinement adds to a column.
 const MAX_ADDED_CELLS: usize = 1000;
 
-/// A cell is split so that its parts have, on average, at least this many standard deviations of rows.
+/// Minimum average row count of the parts of a split cell, in standard deviations of the noise.
 const MIN_PART_SIZE: f64 = 2.0;
 
 /// The cells of one column. The last cell is for missing values.
@@ -41,13 +41,13 @@ impl Grid {
             }
             VariableKind::Number { min, max } => (*min, *max),
         };
-        let finest = if column.is_whole { 1.0 } else { 0.0 };
-        let step = Step::at_least((max / EVEN_CELLS - min / EVEN_CELLS).max(finest));
+        let min_width = if column.is_whole { 1.0 } else { 0.0 };
+        let step = Step::at_least((max / EVEN_CELLS - min / EVEN_CELLS).max(min_width));
         let mut edges = vec![min, max, 0.0];
         edges.extend(step.multiples_between(min, max, EVEN_CELLS as usize));
         for exponent in step.exponent - DECADES..=step.exponent {
             let small = (1..10).map(|digit| Step { digit: 1.0, exponent }.times(f64::from(digit)));
-            let small = small.filter(|edge| (finest..step.times(1.0)).contains(edge));
+            let small = small.filter(|edge| (min_width..step.times(1.0)).contains(edge));
             edges.extend(small.flat_map(|edge| [edge, -edge]));
         }
         // Many rows are often exactly at a bound or at zero, so these values get cells of their own.
@@ -103,14 +103,15 @@ impl Grid {
         let Self::Ranges(edges) = self else { return (self.clone(), parts) };
         let total: f64 = counts.iter().map(|count| count.max(0.0)).sum();
         let part_size = (MIN_PART_SIZE * noise).max(total / MAX_ADDED_CELLS as f64);
-        let finest = decimals.map_or(0.0, |places| 1.0 / power_of_ten(places.into()));
+        let min_width = decimals.map_or(0.0, |places| 1.0 / power_of_ten(places.into()));
         let mut refined = Vec::new();
         for (index, (&low, parts)) in edges.iter().zip(&mut parts).enumerate() {
             refined.push(low);
-            let wanted = counts.get(index).map_or(0.0, |count| (count / part_size).floor());
-            if let Some(&high) = edges.get(index + 1).filter(|_| wanted >= 2.0) {
-                let step = Step::at_least((high / wanted - low / wanted).max(finest));
-                let inner = step.multiples_between(low, high, wanted as usize);
+            let target_parts = counts.get(index).map_or(0.0, |count| (count / part_size).floor());
+            if let Some(&high) = edges.get(index + 1).filter(|_| target_parts >= 2.0) {
+                let step =
+                    Step::at_least((high / target_parts - low / target_parts).max(min_width));
+                let inner = step.multiples_between(low, high, target_parts as usize);
                 *parts += inner.len();
                 refined.extend(inner);
             }
@@ -118,7 +119,8 @@ impl Grid {
         (Self::Ranges(refined), parts)
     }
 
-    /// Returns what each cell stands for, or `None` for a range without a number of so few decimal places.
+    /// Returns the values that each cell represents, or `None` for a range that contains no number with at most
+    /// `decimals` decimal places.
     pub(super) fn values(&self, decimals: Option<u8>) -> Vec<Option<CellValue>> {
         let mut values: Vec<Option<CellValue>> = match self {
             Self::Categories(count) => {
@@ -146,7 +148,7 @@ impl Grid {
     }
 }
 
-/// Returns the first and last number from `low` to `high` that has at most so many decimal places, if there is one.
+/// Returns the first and last number from `low` to `high` that has at most `decimals` decimal places, if there is one.
 pub fn lattice_range(low: f64, high: f64, decimals: u8) -> Option<(f64, f64)> {
     let scale = power_of_ten(decimals.into());
     let (first, last) = ((low * scale).round(), (high * scale).round());

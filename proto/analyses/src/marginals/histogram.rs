@@ -6,7 +6,7 @@
 use super::CountTable;
 use super::grid::Grid;
 
-/// A count is significant from this many standard deviations on. One empty cell in 30,000 passes.
+/// Significance threshold of a count, in standard deviations of the noise. One empty cell in 30,000 exceeds it.
 pub(super) const SIGNIFICANCE: f64 = 4.0;
 
 /// The lengths of runs of neighbouring cells that are tested together, which finds thin tails.
@@ -24,13 +24,14 @@ pub(super) fn estimate(
     let mut children = Vec::new();
     let mut cells = Vec::new();
     for (&count, &parts) in coarse.counts.iter().zip(parts) {
-        let (own, later) = rest.split_at(parts.min(rest.len()));
-        rest = later;
-        children.push(own);
+        let (child_counts, remaining) = rest.split_at(parts.min(rest.len()));
+        rest = remaining;
+        children.push(child_counts);
         let precisions =
             (1.0 / (coarse.noise * coarse.noise), 1.0 / (fine.noise * fine.noise * parts as f64));
         let variance = 1.0 / (precisions.0 + precisions.1);
-        let count = (precisions.0 * count + precisions.1 * own.iter().sum::<f64>()) * variance;
+        let count =
+            (precisions.0 * count + precisions.1 * child_counts.iter().sum::<f64>()) * variance;
         cells.push(Cell { count, variance });
     }
     let mut totals: Vec<f64> =
@@ -82,10 +83,12 @@ fn keep_significant_runs(cells: &[Cell], totals: &mut [f64]) {
             }
         }
     }
-    let is_thin = |index: &usize| is_kept[*index] && !cells[*index].is_significant();
-    let thin: Vec<usize> = (0..cells.len()).filter(is_thin).collect();
-    let counts: Vec<f64> = thin.iter().map(|&index| cells[index].count).collect();
-    for (index, count) in thin.into_iter().zip(project_onto_simplex(&counts, counts.iter().sum())) {
+    let is_tail_cell = |index: &usize| is_kept[*index] && !cells[*index].is_significant();
+    let tail_cells: Vec<usize> = (0..cells.len()).filter(is_tail_cell).collect();
+    let counts: Vec<f64> = tail_cells.iter().map(|&index| cells[index].count).collect();
+    for (index, count) in
+        tail_cells.into_iter().zip(project_onto_simplex(&counts, counts.iter().sum()))
+    {
         totals[index] = count;
     }
 }

@@ -32,13 +32,14 @@ use crate::{AnalysisError, Context, Method, PublishedSum, RoundProgram, Shape, V
 /// Maximum number of columns of one measurement. The noise in each count grows in proportion to their number.
 pub const MAX_COLUMNS: usize = 40;
 
-/// Maximum number of distinct numbers that a column may list, as a card's list of codes may.
+/// Maximum number of distinct numbers that a column may list, as on a dataset card.
 const MAX_LISTED_NUMBERS: usize = 1000;
 
-/// Maximum number of values of a category, as on a dataset's card.
+/// Maximum number of values of a categorical column, as on a dataset card.
 const MAX_CATEGORY_VALUES: usize = 1000;
 
-/// The settings of a measurement. Settings of the synthetic rows are not among them, so changing those costs nothing.
+/// The settings for measuring marginals. They exclude the settings for generating rows, which can therefore change at
+/// no privacy cost.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Marginals {
@@ -55,7 +56,7 @@ pub struct Marginals {
 pub struct MarginalColumn {
     /// The column's name.
     pub name: String,
-    /// Whether its numbers are known to be whole. Otherwise the first round counts their decimal places.
+    /// Whether the values are known to be integers. Otherwise the first round counts their decimal places.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_whole: bool,
     /// Its distinct numbers in ascending order, if they are known.
@@ -103,7 +104,7 @@ impl Marginals {
             return Err(format!("the target {target:?} must be one of the measured columns"));
         }
         if context.records_per_person == Some(0) {
-            return Err("at least one row of each person must count".to_owned());
+            return Err("the limit on rows per person must be at least 1".to_owned());
         }
         for (column, variable) in self.columns.iter().zip(&context.variables) {
             let is_valid = match &variable.kind {

@@ -1,4 +1,5 @@
-//! The sequence of rounds: derives each round's tables from the earlier sums, and decodes all sums at the end.
+//! The round schedule for measuring marginals. It derives each round's contingency tables from the earlier sums, and
+//! decodes all sums at the end.
 
 use super::binning::Binning;
 use super::counter::{Axis, Counter, MIN_NOISE, bounded, rows_per_unit};
@@ -14,14 +15,14 @@ const SINGLE_ROUNDS: usize = 2;
 /// The later rounds, which count pairs and triples.
 const JOINT_ROUNDS: usize = 8;
 
-/// How many of those count triples, if there is a target.
+/// The number of joint rounds that count triples if there is a target column.
 const TRIPLE_ROUNDS: usize = 3;
 
 /// Maximum number of bins of a column. Tables with many columns get fewer, so that all pairs fit into
 /// [`MAX_PAIR_CELLS`].
 const MAX_BINS: usize = 64;
 
-/// The pairs of the widest table fit with this many bins in each column.
+/// Bins per column at which all pairs fit even with the maximum number of columns.
 const MIN_BINS: usize = 8;
 
 /// Maximum number of cells of all pairs together.
@@ -124,11 +125,12 @@ impl<'a> Stages<'a> {
         let singles = self.first_counter().read(first);
         let precision =
             |table: &CountTable| 1.0 / (table.noise * table.noise * table.counts.len() as f64);
-        let all = || singles.iter().chain(&tables);
-        let total_precision: f64 = all().map(precision).sum();
-        counts.rows =
-            all().map(|table| precision(table) * table.counts.iter().sum::<f64>()).sum::<f64>()
-                / total_precision;
+        let all_tables = || singles.iter().chain(&tables);
+        let total_precision: f64 = all_tables().map(precision).sum();
+        counts.rows = all_tables()
+            .map(|table| precision(table) * table.counts.iter().sum::<f64>())
+            .sum::<f64>()
+            / total_precision;
         counts.rows_noise = 1.0 / total_precision.sqrt();
 
         if let Some(sizes) = singles.last().filter(|_| self.person_size_limit().is_some()) {
@@ -158,8 +160,8 @@ impl<'a> Stages<'a> {
     }
 
     fn table_noise(&self, noise: f64, tables: usize, rounds: usize) -> f64 {
-        let dilution = (tables.max(1) as f64 / rounds.max(1) as f64).sqrt();
-        (bounded(noise) * rows_per_unit(self.context) * dilution).max(MIN_NOISE)
+        let noise_factor = (tables.max(1) as f64 / rounds.max(1) as f64).sqrt();
+        (bounded(noise) * rows_per_unit(self.context) * noise_factor).max(MIN_NOISE)
     }
 
     fn cell_limits(&self) -> impl Iterator<Item = usize> {
@@ -218,16 +220,17 @@ impl<'a> Stages<'a> {
         let mut tables = self.first_counter().read(first);
         let mut decimal_tables = tables.split_off(self.grids.len()).into_iter();
         let refine_column = |(column, (grid, counts)): (usize, (&Grid, CountTable))| {
-            let measured = if self.counts_decimals(column) { decimal_tables.next() } else { None };
+            let decimal_counts =
+                if self.counts_decimals(column) { decimal_tables.next() } else { None };
             let decimals = match (grid, &self.context.variables[column].kind) {
                 (Grid::Ranges(_), VariableKind::Number { min, max }) => {
-                    let min_decimals = measured.as_ref().map_or(0, significant_decimals);
+                    let min_decimals = decimal_counts.as_ref().map_or(0, significant_decimals);
                     (min_decimals..=MAX_DECIMALS)
                         .find(|&places| lattice_range(*min, *max, places).is_some())
                 }
                 _ => None,
             };
-            // The vector's length allows for no finer cells in a column that is declared whole.
+            // The vector has no room for cells narrower than 1 in a column that is declared as integer.
             let finest = if self.settings.columns[column].is_whole { Some(0) } else { decimals };
             let (grid, parts) = grid.refine(&counts.counts, counts.noise, finest);
             Refinement { counts, decimals, grid, parts }
@@ -312,8 +315,8 @@ impl<'a> Stages<'a> {
 /// Reads the sums of rounds that ran `counter`, and averages repeated tables.
 fn read_into(tables: &mut Vec<CountTable>, counter: &Counter, sums: &[PublishedSum]) {
     for table in sums.iter().flat_map(|sum| counter.read(sum)) {
-        match tables.iter_mut().find(|known| known.columns == table.columns) {
-            Some(known) => known.absorb(&table),
+        match tables.iter_mut().find(|existing| existing.columns == table.columns) {
+            Some(existing) => existing.absorb(&table),
             None => tables.push(table),
         }
     }

@@ -89,7 +89,7 @@ fn share(column: &BinnedColumn, condition: impl Fn(CellValue) -> bool) -> f64 {
 }
 
 /// Builds a table whose third column depends on the first two.
-fn related_table(units: usize, rows_of_unit: impl Fn(usize) -> usize) -> Table {
+fn correlated_table(units: usize, rows_of_unit: impl Fn(usize) -> usize) -> Table {
     let mut random = Random(3);
     table(3, units, |unit| {
         let row = |_| {
@@ -100,26 +100,26 @@ fn related_table(units: usize, rows_of_unit: impl Fn(usize) -> usize) -> Table {
     })
 }
 
-fn related_analysis(target: Option<&str>) -> (Marginals, Context) {
+fn correlated_analysis(target: Option<&str>) -> (Marginals, Context) {
     analysis(vec![category(3), number(0.0, 9.0), category(2)], target)
 }
 
 #[test]
 fn a_person_with_equal_rows_has_a_norm_of_one_in_every_round_without_clipping() {
-    let (settings, mut context) = related_analysis(Some("c2"));
+    let (settings, mut context) = correlated_analysis(Some("c2"));
     context.records_per_person = Some(3);
-    let sums = run(&settings, &context, &related_table(5000, |_| 3), 1.0);
+    let sums = run(&settings, &context, &correlated_table(5000, |_| 3), 1.0);
     let length = settings.shape(&context).unwrap().length;
     for row in [[2.0, 9.0, 1.0], [3.0, f64::NAN, f64::NAN], [1e300, -1e300, -1.0]] {
         let person = table(3, 1, |_| row.repeat(3));
         for round in 0..sums.len() {
-            let added = sum_units(
+            let contribution = sum_units(
                 &*settings.round(&context, &sums[..round]),
                 &person,
                 length,
                 Sensitivity::Unbounded,
             );
-            let squares: f64 = added.iter().map(|value| value * value).sum();
+            let squares: f64 = contribution.iter().map(|value| value * value).sum();
             assert!((squares - 1.0).abs() < 1e-9, "round {round}: {squares}");
         }
     }
@@ -191,9 +191,9 @@ fn rare_categories_share_a_bin_and_a_rare_label_keeps_its_own() {
 
 #[test]
 fn triples_are_counted_only_with_a_target() {
-    let rows = related_table(10_000, |_| 1);
+    let rows = correlated_table(10_000, |_| 1);
     for (target, largest) in [(None, 2), (Some("c2"), 3)] {
-        let (settings, context) = related_analysis(target);
+        let (settings, context) = correlated_analysis(target);
         let counts = measure(&settings, &context, &rows, NOISE);
         assert_eq!(counts.tables.iter().map(|table| table.columns.len()).max(), Some(largest));
     }
@@ -201,12 +201,12 @@ fn triples_are_counted_only_with_a_target() {
 
 #[test]
 fn rows_per_person_are_counted() {
-    let (settings, mut context) = related_analysis(None);
+    let (settings, mut context) = correlated_analysis(None);
     context.records_per_person = Some(3);
     let counts = measure(
         &settings,
         &context,
-        &related_table(10_000, |unit| if unit % 4 == 0 { 3 } else { 1 }),
+        &correlated_table(10_000, |unit| if unit % 4 == 0 { 3 } else { 1 }),
         4.0,
     );
     assert!((counts.rows - 15_000.0).abs() < 150.0, "{}", counts.rows);
@@ -223,11 +223,11 @@ fn arbitrary_sums_give_rounds_that_fit_the_vector_and_finite_counts() {
         number(1e18, 2e18),
         category(0),
     ];
-    let mut whole = analysis(vec![number(0.5, 300.5), number(-3.0, 3.0)], None);
-    whole.0.columns.iter_mut().for_each(|column| column.is_whole = true);
+    let mut integer_analysis = analysis(vec![number(0.5, 300.5), number(-3.0, 3.0)], None);
+    integer_analysis.0.columns.iter_mut().for_each(|column| column.is_whole = true);
     let widest = analysis(vec![category(70); MAX_COLUMNS], None);
     let mut random = Random(11);
-    for (settings, context) in [analysis(extreme, Some("c1")), whole, widest] {
+    for (settings, context) in [analysis(extreme, Some("c1")), integer_analysis, widest] {
         let shape = settings.shape(&context).unwrap();
         assert!(shape.rounds <= 10 && shape.length <= 60_000);
         for (scale, noise) in
@@ -263,11 +263,11 @@ fn invalid_settings_are_refused() {
     let refusal =
         |(settings, context): (Marginals, Context)| settings.shape(&context).unwrap_err().0;
     assert!(refusal(analysis(vec![category(2); MAX_COLUMNS + 1], None)).contains("--columns"));
-    assert!(refusal(related_analysis(Some("absent"))).contains("target"));
+    assert!(refusal(correlated_analysis(Some("absent"))).contains("target"));
     assert!(refusal(analysis(vec![number(0.0, f64::INFINITY)], None)).contains("finite"));
-    let mut unsorted = related_analysis(None);
+    let mut unsorted = correlated_analysis(None);
     unsorted.0.columns[1].values = vec![2.0, 1.0];
     assert!(refusal(unsorted).contains("ascending"));
-    let (settings, context) = related_analysis(None);
+    let (settings, context) = correlated_analysis(None);
     assert!(settings.counts(&context, &[]).is_err());
 }

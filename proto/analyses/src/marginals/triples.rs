@@ -12,7 +12,7 @@ pub(super) const MAX_TRIPLE_CELLS: usize = 4000;
 const NOISE_DEPENDENCE: f64 = 0.34;
 
 /// The mean of |z|: the error that measuring one more cell brings, in standard deviations.
-const CELL_PRICE: f64 = 0.8;
+const ERROR_PER_CELL: f64 = 0.8;
 
 /// Greedily chooses triples whose columns depend on each other by more than the noise of their cells, and which have at most
 /// `max_cells` cells together. `bins` has each column's number of bins, and `noise` is that of a triple's count.
@@ -37,17 +37,17 @@ pub(super) fn choose(
     let (mut chosen, mut free_cells) = (Vec::new(), max_cells);
     while chosen.len() < TRIPLES_PER_COLUMN * width {
         candidates.retain(|&triple| cells_of(triple) <= free_cells.min(MAX_TRIPLE_CELLS));
-        let worth = |triple: [usize; 3]| {
+        let score = |triple: [usize; 3]| {
             let gain: f64 = pairs_of(triple).iter().map(|&pair| strengths[pair]).sum();
-            let emphasis = if triple.contains(&target) { 2.0 } else { 1.0 };
-            emphasis * gain - CELL_PRICE * noise * cells_of(triple) as f64
+            let target_weight = if triple.contains(&target) { 2.0 } else { 1.0 };
+            target_weight * gain - ERROR_PER_CELL * noise * cells_of(triple) as f64
         };
         let best = candidates
             .iter()
-            .map(|&triple| worth(triple))
+            .map(|&triple| score(triple))
             .enumerate()
             .max_by(|a, b| a.1.total_cmp(&b.1));
-        let Some((index, _)) = best.filter(|(_, worth)| *worth > 0.0) else { break };
+        let Some((index, _)) = best.filter(|(_, score)| *score > 0.0) else { break };
         let triple = candidates.remove(index);
         // Halving spreads the later choices over other pairs.
         pairs_of(triple).into_iter().for_each(|pair| strengths[pair] /= 2.0);

@@ -1,4 +1,4 @@
-//! The baseline hazard of a Cox model with noise.
+//! The baseline hazard of a differentially private Cox model.
 //!
 //! Time is first replaced by the cumulative hazard of all records together, from a noisy histogram. On that scale the
 //! baseline hazard changes slowly however skewed the times are, so a few intervals with a constant hazard describe it.
@@ -9,7 +9,7 @@ use super::time_grid::{TimeBin, TimeGrid};
 /// Maximum number of intervals with a hazard of their own.
 pub(super) const MAX_INTERVALS: usize = 16;
 
-/// Returns the grid of the histogram, which spans 20 octaves.
+/// Returns the histogram's time grid: 60 geometric bins that span 20 doublings of time.
 pub(super) fn histogram_grid(design: &Design) -> TimeGrid {
     TimeGrid::geometric(design, 60, 3)
 }
@@ -35,7 +35,7 @@ struct Bin {
 }
 
 impl Baseline {
-    /// Chooses intervals with equally many events: more of them where the events stand further out of the noise.
+    /// Chooses intervals with equal event counts. The number of intervals grows with the ratio of events to noise.
     pub fn new(grid: TimeGrid, mut histogram: Vec<TimeBin>, noise: f64) -> Self {
         let is_occupied = |bin: &TimeBin| bin.events.max(bin.censored) > 4.0 * noise;
         let first = histogram.iter().position(is_occupied).unwrap_or(0);

@@ -33,7 +33,7 @@ pub(super) struct Design {
     pub records_per_person: Option<u32>,
 }
 
-/// The cells of a usable row besides its inputs. Duration and weight are 1 in a model without them.
+/// The outcome, duration and weight of a usable row. Duration and weight are 1 in a model without them.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Observation {
     pub outcome: f64,
@@ -181,8 +181,8 @@ impl Design {
         intercept.into_iter().chain(self.names.iter().cloned()).collect()
     }
 
-    /// Returns the matrix that maps `size` fitted parameters (terms, then baseline) to the results in the columns' own units.
-    /// Rows beyond the results are zero.
+    /// Returns the matrix that maps `size` fitted parameters (terms, then baseline) to coefficients in the columns'
+    /// original units. Rows beyond the results are zero.
     pub fn to_own_units(&self, standardisation: &Standardisation, size: usize) -> Matrix {
         let (count, first) = (self.terms.len(), usize::from(self.has_intercept()));
         let mut map = Matrix::diagonal(size, 0.0);

@@ -1,4 +1,4 @@
-//! The result of a regression, in the columns' own units.
+//! The result of a regression, in the columns' original, unstandardised units.
 
 use super::design::Design;
 use crate::linear_algebra::Matrix;
@@ -12,7 +12,7 @@ pub struct Fit {
     pub covariance: Matrix,
     /// How much data the model used.
     pub counts: Counts,
-    /// Whether the intervals were widened markedly for extreme units that the noise may hide.
+    /// Whether the confidence intervals were widened markedly to allow for outliers that the noise may hide.
     pub has_long_tail: bool,
 }
 
@@ -21,7 +21,7 @@ pub struct Fit {
 pub struct Estimate {
     /// The term's name.
     pub name: String,
-    /// Its value.
+    /// The estimated coefficient.
     pub value: f64,
     /// Why the value and its covariances must not be shown.
     pub withheld: Option<Withheld>,
@@ -30,7 +30,7 @@ pub struct Estimate {
 /// Why a term has no trustworthy estimate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Withheld {
-    /// Noise makes up more than a quarter of the term's information.
+    /// Noise makes up more than a quarter of the term's Fisher information.
     NoiseDominates,
     /// The estimate was still moving in the last rounds.
     NotConverged,
@@ -41,9 +41,10 @@ pub enum Withheld {
 pub struct Counts {
     /// The privacy units with at least one usable row.
     pub units: f64,
-    /// The usable rows. Their number is unknown for persons with noise.
+    /// The number of usable rows. `None` if the sums are noisy and the privacy unit is a person.
     pub records: Option<f64>,
-    /// The rows that were left out; for persons with noise, the persons without a usable row.
+    /// The number of excluded rows. With noisy sums and person-level privacy, the number of persons without a usable
+    /// row.
     pub left_out: f64,
     /// The events of a Cox model, or the rarer outcome of a logistic model.
     pub events: Option<f64>,

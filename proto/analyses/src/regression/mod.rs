@@ -87,7 +87,7 @@ impl Regression {
         Ok(private::forecast(&Design::new(self, context)?, rows, noise))
     }
 
-    /// Checks that the terms are linearly independent over some made-up rows that cover the columns' ranges. Terms that
+    /// Checks that the terms are linearly independent over synthetic rows that cover the columns' ranges. Terms that
     /// fail are collinear whatever the data are.
     ///
     /// # Errors
@@ -173,8 +173,9 @@ impl Method for Regression {
                 "The researcher fits the model {} and gets one coefficient for each term, with its standard error.",
                 self.formula()
             ),
-            "The released sums, over all agencies together, are the number of usable records, the mean and spread of each \
-             column, the count of each level, and sums of products of the terms with each other and with the model's errors."
+            "The released sums, over all agencies together, are the number of usable records, the mean and variance \
+             of each column, the count of each level, and sums of products of the terms with each other and with the \
+             model's residuals."
                 .to_owned(),
         ];
         let mut add =

@@ -8,17 +8,18 @@ const MAX_OPERATIONS: usize = 8;
 /// Larger bounds would overflow in the squares of products of inputs.
 const MAX_MAGNITUDE: f64 = 1e30;
 
-/// Where a transformation has no value at a bound, as `log` at 0, its range ends this share of the span inside.
+/// If a transformation is undefined at a bound, as `log` is at 0, it is evaluated this fraction of the range's width
+/// away from that bound.
 const POLE_DISTANCE: f64 = 1e-5;
 
-/// A quantity or a category, resolved against the analysis' variables.
+/// Reads a numeric or categorical model input, resolved against the analysis' variables.
 #[derive(Debug, Clone)]
 pub(super) struct Reader {
     /// The index of the cell in a row, or `None` for the agency's index.
     cell: Option<usize>,
     operations: Vec<Transformation>,
-    /// The number of values that the card lists, for a categorical column; infinite otherwise.
-    listed: f64,
+    /// The number of values that the dataset card lists, for a categorical column; infinite otherwise.
+    category_count: f64,
     /// The value that stands for each level; empty for a number.
     pub codes: Vec<f64>,
     /// The public range of a number. It only scales the first round, so a value outside it does no harm.
@@ -76,28 +77,34 @@ impl Reader {
             }
             range = map_range(operation, range);
             if !(range.0.abs() <= MAX_MAGNITUDE && range.1.abs() <= MAX_MAGNITUDE) {
-                return Err(fail("this has no finite value within the column's bounds"));
+                return Err(fail("the expression has no finite value within the column's bounds"));
             }
         }
         if !(range.0 <= range.1 && range.1 - range.0 <= 2.0 * MAX_MAGNITUDE) {
             return Err(fail("the column's bounds must be within 1e30 of 0; rescale it"));
         }
         let codes = levels.iter().map(code).collect::<Result<_, _>>()?;
-        let listed = values.map_or(f64::INFINITY, |values| values.len() as f64);
-        Ok(Self { cell: Some(cell), operations, listed, codes, range })
+        let category_count = values.map_or(f64::INFINITY, |values| values.len() as f64);
+        Ok(Self { cell: Some(cell), operations, category_count, codes, range })
     }
 
-    /// Creates the category whose levels are the agencies.
+    /// Creates a categorical input whose levels are the agencies.
     pub fn for_agencies(count: usize) -> Self {
         let codes = (0..count).map(|index| index as f64).collect();
-        Self { cell: None, operations: Vec::new(), listed: f64::INFINITY, codes, range: (0.0, 1.0) }
+        Self {
+            cell: None,
+            operations: Vec::new(),
+            category_count: f64::INFINITY,
+            codes,
+            range: (0.0, 1.0),
+        }
     }
 
     /// Returns the number, or the index of the level; `None` if the cell is missing, unlisted or has no finite result.
     #[inline]
     pub fn read(&self, row: &[f64], agency: usize) -> Option<f64> {
         let mut value = match self.cell {
-            Some(cell) => row.get(cell).copied().filter(|value| *value < self.listed)?,
+            Some(cell) => row.get(cell).copied().filter(|value| *value < self.category_count)?,
             None => agency as f64,
         };
         for operation in &self.operations {

@@ -2,7 +2,8 @@
 //!
 //! A row has standardised terms `u` (followed by the indicators of the baseline), a weight `w`, a residual `r` and a
 //! variance `v`. With the whitening matrix `W`, a unit's score is `g = Σ w r W u` and its information is
-//! `Σ w v (W u)(W u)'`, both summed over its rows before any clipping. Its meat is `g g'`.
+//! `Σ w v (W u)(W u)'`, both summed over its rows before any clipping. Its meat, the middle factor of the sandwich
+//! covariance, is `g g'`. A unit is a record or a person.
 
 use super::baseline::Baseline;
 use super::design::{Design, Observation, Standardisation};
@@ -15,7 +16,7 @@ use crate::{Contribution, RoundProgram, Unit};
 pub(super) const DISPERSION: usize = 0;
 /// The index of the negative log-likelihood. Only exact rounds send it.
 pub(super) const LOSS: usize = 1;
-/// The index of the number of units that were too large to send. Only exact rounds send it.
+/// The index of the number of units whose contribution would overflow the sum. Only rounds without noise send it.
 pub(super) const OVERFLOW: usize = 2;
 /// The index of the score. The packed matrix comes after it.
 pub(super) const SCORE: usize = 3;
@@ -43,8 +44,8 @@ pub(super) enum MatrixKind {
     Meat,
 }
 
-/// The factors by which a round multiplies its blocks. Each factor times its block's clip norm is the root of the
-/// block's share of the round, and the shares add up to 1.
+/// Scale factors for the parts of a round's vector. Each factor times its part's clip norm is the square root of that
+/// part's share of the squared sensitivity, and the shares sum to 1.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Factors {
     pub score: f64,
@@ -57,7 +58,8 @@ pub(super) struct Factors {
 pub(super) enum Bounds {
     /// The norm of the score and the trace of the information are clipped.
     Clipped { score: f64, trace: f64, dispersion: f64 },
-    /// Nothing is clipped. A unit whose trace exceeds `max_trace` only reports that, so that the sum cannot overflow.
+    /// Nothing is clipped. A unit whose trace exceeds `max_trace` contributes only to the overflow count, so that the
+    /// sum stays in range.
     Exact { max_trace: f64, loss_factor: f64 },
 }
 
@@ -71,7 +73,8 @@ pub(super) struct Point {
     pub whitening: Matrix,
     /// The reciprocal of the mean weight.
     pub weight_factor: f64,
-    /// A constant in the linear predictor that the round's step replaces; it starts models without an intercept.
+    /// A constant in the linear predictor that initialises models without an intercept. The round's Newton step
+    /// replaces it.
     pub offset: f64,
 }
 
@@ -273,7 +276,7 @@ impl RoundProgram for ScoreRound {
     }
 }
 
-/// The round in which each unit counts once, in the bin of its score's norm.
+/// The round that measures a histogram of the units' score norms.
 pub(super) struct NormRound {
     scorer: Scorer,
     ends: Vec<f64>,

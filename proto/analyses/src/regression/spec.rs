@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub struct Regression {
     /// The family, with the columns of the formula's left side.
     pub response: Response,
-    /// The numbers and categories from which the terms are built.
+    /// The numeric and categorical inputs from which the terms are built.
     pub inputs: Vec<Input>,
     /// The columns of the design matrix without the intercept. Each is the product of its factors.
     pub terms: Vec<Vec<Factor>>,
@@ -96,19 +96,20 @@ pub enum Transformation {
     Equals(f64),
     /// Whether the number differs from a constant.
     Differs(f64),
-    /// Whether a category has this value. It must be the first operation.
+    /// Whether a categorical column has this value. It must be the first operation.
     Is(String),
-    /// Whether a category has another of its listed values. It must be the first operation.
+    /// Whether a categorical column has a listed value other than this one. It must be the first operation.
     IsNot(String),
 }
 
-/// A number or a category on the formula's right side.
+/// A numeric or categorical variable on the formula's right side.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Input {
     /// The source column and its transformations.
     pub quantity: Quantity,
-    /// The levels of a category, beginning with the reference; empty for a number. Rows with other values are left out.
+    /// The levels of a categorical input, beginning with the reference level; empty for a numeric input. Rows with
+    /// other values are excluded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub levels: Vec<String>,
 }

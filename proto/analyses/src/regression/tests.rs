@@ -102,7 +102,7 @@ fn fit_exactly(model: &Regression, rows: &[Row], rows_per_unit: u32) -> Result<F
 }
 
 /// Draws rows in which `x` has the coefficient 0.5 (0.05 in the linear model), and `z` has none.
-fn draw(family: Family, count: usize, random: &mut Random) -> Vec<Row> {
+fn draw_rows(family: Family, count: usize, random: &mut Random) -> Vec<Row> {
     let row = |_| {
         let (x, z, chance) = (random.normal(), 1e6 + 1e-3 * random.normal(), random.uniform());
         match family {
@@ -145,7 +145,7 @@ fn cox_matches_the_published_fit_of_the_leukaemia_trial() {
 #[test]
 fn copies_of_a_persons_row_change_neither_estimates_nor_errors() {
     for family in [Family::Linear, Family::Logistic, Family::Poisson] {
-        let (model, rows) = (model(family, &["x", "z"]), draw(family, 200, &mut Random(1)));
+        let (model, rows) = (model(family, &["x", "z"]), draw_rows(family, 200, &mut Random(1)));
         let copies: Vec<Row> = rows.iter().flat_map(|row| [*row; 3]).collect();
         let [single, clustered] =
             [fit_exactly(&model, &rows, 1), fit_exactly(&model, &copies, 3)].map(Result::unwrap);
@@ -165,7 +165,7 @@ fn copies_of_a_persons_row_change_neither_estimates_nor_errors() {
 
 #[test]
 fn integer_weights_match_duplicated_rows() {
-    let mut rows = draw(Family::Logistic, 200, &mut Random(2));
+    let mut rows = draw_rows(Family::Logistic, 200, &mut Random(2));
     rows.iter_mut().for_each(|row| row[3] = 1.0 + f64::from(row[1] > row[0]));
     let copies: Vec<Row> = rows.iter().flat_map(|row| vec![*row; row[3] as usize]).collect();
     let plain = model(Family::Logistic, &["x"]);
@@ -178,7 +178,7 @@ fn integer_weights_match_duplicated_rows() {
 #[test]
 fn fit_errors_name_the_offending_terms() {
     let error = |change: fn(&mut Row)| {
-        let mut rows = draw(Family::Logistic, 200, &mut Random(3));
+        let mut rows = draw_rows(Family::Logistic, 200, &mut Random(3));
         rows.iter_mut().for_each(change);
         fit_exactly(&model(Family::Logistic, &["x", "z"]), &rows, 1).unwrap_err().0
     };
@@ -199,15 +199,15 @@ fn private_standard_errors_match_the_empirical_spread() {
     let (mut random, context) = (Random(4), context(false, None));
     let mut squares = 0.0;
     for family in FAMILIES.repeat(10) {
-        let (model, rows) = (model(family, &["x"]), draw(family, 1500, &mut random));
+        let (model, rows) = (model(family, &["x"]), draw_rows(family, 1500, &mut random));
         let fit = model
             .fit(&context, &publish(&model, &context, &table(&rows, 1), 3.0, &mut random))
             .unwrap();
         let (slope, truth) =
             (fit.terms.len() - 1, if family == Family::Linear { 0.05 } else { 0.5 });
-        let distance = (fit.terms[slope].value - truth) / fit.covariance[(slope, slope)].sqrt();
-        assert!(distance.abs() < 2.0 * Z_95, "{family:?}: {fit:?}");
-        squares += distance * distance / 40.0;
+        let z_score = (fit.terms[slope].value - truth) / fit.covariance[(slope, slope)].sqrt();
+        assert!(z_score.abs() < 2.0 * Z_95, "{family:?}: {fit:?}");
+        squares += z_score * z_score / 40.0;
     }
     assert!((0.5..1.6).contains(&squares), "{squares}");
 }
@@ -220,7 +220,7 @@ fn an_extreme_person_has_a_norm_of_at_most_one_in_every_round() {
         let sums = publish(
             &model,
             &context,
-            &table(&draw(family, 400, &mut Random(5)), 2),
+            &table(&draw_rows(family, 400, &mut Random(5)), 2),
             0.1,
             &mut Random(6),
         );
@@ -250,7 +250,7 @@ fn arbitrary_sums_cause_no_panic() {
         FAMILIES.into_iter().flat_map(|family| [(family, false), (family, true)])
     {
         let (model, context) = (model(family, &["x", "z"]), context(is_exact, None));
-        let rows = table(&draw(family, 30, &mut random), 1);
+        let rows = table(&draw_rows(family, 30, &mut random), 1);
         let honest = publish(&model, &context, &rows, f64::from(!is_exact), &mut random);
         for (first, scale) in
             (0..7).flat_map(|first| [0.0, 1e3, 1e300, f64::NAN].map(|scale| (first, scale)))
@@ -313,15 +313,15 @@ fn outliers_that_the_histogram_misses_are_kept_if_the_bounds_are_wide() {
     assert!(wide < 0.6 * tight, "{wide} against {tight}");
 }
 
-/// Fits a linear model to 5,000 rows whose outcome has the bounds 0 and 2,000. It is `amount` of a normal number, and
-/// three times as much in the fifth of the rows that have `x = 1`.
-fn fit_costs(amount: fn(f64) -> f64, random: &mut Random) -> Fit {
+/// Fits a linear model to 5,000 rows whose outcome has the bounds 0 and 2,000. The outcome is `transform` of a standard
+/// normal draw, tripled in the fifth of the rows that have `x = 1`.
+fn fit_costs(transform: fn(f64) -> f64, random: &mut Random) -> Fit {
     let (model, mut context) = (model(Family::Linear, &["x"]), context(false, None));
     context.variables[0].kind = VariableKind::Number { min: 0.0, max: 2000.0 };
     context.variables[1].kind = VariableKind::Number { min: 0.0, max: 1.0 };
     let row = |index: u32| {
         let x = f64::from(index < 1000);
-        [((1.0 + 2.0 * x) * amount(random.normal())).min(2000.0), x, 0.0, 1.0]
+        [((1.0 + 2.0 * x) * transform(random.normal())).min(2000.0), x, 0.0, 1.0]
     };
     let rows: Vec<Row> = (0..5000).map(row).collect();
     model.fit(&context, &publish(&model, &context, &table(&rows, 1), 8.0, random)).unwrap()
@@ -331,17 +331,20 @@ fn fit_costs(amount: fn(f64) -> f64, random: &mut Random) -> Fit {
 fn intervals_cover_the_effect_on_a_long_tailed_outcome() {
     let (mut random, truth) = (Random(9), 2.0 * libm::exp(1.5 * 1.5 / 2.0));
     let (mut covered, mut bias) = (0, 0.0);
-    let mut reported = 0;
+    let mut long_tail_count = 0;
     for _ in 0..60 {
         let fit = fit_costs(|normal| libm::exp(1.5 * normal), &mut random);
-        let distance = (fit.terms[1].value - truth) / fit.covariance[(1, 1)].sqrt();
-        covered += u32::from(fit.terms[1].withheld.is_none() && distance.abs() < Z_95);
-        bias += distance / 60.0;
-        reported += u32::from(fit.has_long_tail);
+        let z_score = (fit.terms[1].value - truth) / fit.covariance[(1, 1)].sqrt();
+        covered += u32::from(fit.terms[1].withheld.is_none() && z_score.abs() < Z_95);
+        bias += z_score / 60.0;
+        long_tail_count += u32::from(fit.has_long_tail);
     }
     // A coverage of 94 % gives 56.4 of 60, with a standard deviation of 1.8.
-    assert!(covered >= 53 && bias.abs() < 0.5, "{covered} of 60, with a bias of {bias} errors");
-    assert!(reported > 30, "{reported} of 60");
+    assert!(
+        covered >= 53 && bias.abs() < 0.5,
+        "{covered} of 60 intervals cover the true effect, with a bias of {bias} standard errors"
+    );
+    assert!(long_tail_count > 30, "{long_tail_count} of 60");
 }
 
 #[test]

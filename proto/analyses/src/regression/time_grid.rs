@@ -82,7 +82,7 @@ impl TimeGrid {
     }
 
     /// Splits heavy bins and merges light ones, so that each has about `1 / target` of the events and of the records.
-    /// The result has at most `3 * target + 1` bins. Two heavy ties never come to share a bin.
+    /// The result has at most `3 * target + 1` bins. Two bins with many tied times are never merged.
     pub fn refine(&self, histogram: &[TimeBin], target: usize) -> Self {
         let events = histogram.iter().map(|bin| bin.events.max(0.0)).sum::<f64>().max(1.0);
         let records =

@@ -1,7 +1,7 @@
 //! Symmetric and triangular matrices as packed vectors, for the loops that run once per row.
 //!
-//! A symmetric matrix is sent as the rows of its upper triangle, times √2 off the diagonal. The vector's L2 norm is then
-//! the matrix's Frobenius norm, which for a positive matrix is at most its trace.
+//! A symmetric matrix is sent as the rows of its upper triangle, times √2 off the diagonal. The vector's L2 norm is
+//! then the matrix's Frobenius norm, which for a positive semi-definite matrix is at most its trace.
 
 use std::f64::consts::SQRT_2;
 

@@ -1,8 +1,8 @@
 //! The running estimate of a recalibration: Newton steps on noisy sums, each damped as in a Kalman filter.
 //!
-//! Every coefficient has a variance. A step is weighted by that variance against the variance that noise gives the step,
-//! so exact sums are followed fully and sums that drown in noise leave the model nearly as it is. Only `+ - * /` on f64
-//! in a fixed order, so that every party has the same bits.
+//! Every coefficient has a variance. A step is weighted by that variance against the variance that noise gives the
+//! step, so exact sums give a full step and very noisy sums leave the model nearly unchanged. The code uses only
+//! `+ - * /` on f64 in a fixed order, so that all parties get bit-identical results.
 
 use super::{DERIVATIVE_GAIN, DERIVATIVE_WEIGHT, NUMBER_RANGE, Response, SLOPE_WEIGHT, Statistic};
 use crate::arithmetic::ln_ratio;
@@ -12,7 +12,7 @@ use crate::arithmetic::ln_ratio;
 const FOREST_SHIFT_PRIOR: f64 = 0.25;
 const NETWORK_SHIFT_PRIOR: f64 = 1.0;
 
-/// The same for a numeric label, in its standard deviations.
+/// Prior standard deviation of the shift for a continuous target, in standard deviations of the target.
 const NUMBER_SHIFT_PRIOR: f64 = 0.1;
 
 /// Standard deviation of the relative error of the scale before the first round.
@@ -104,7 +104,7 @@ impl Fit {
                 }
             }
             (Statistic::Slope, [residual, derivative, ..]) => {
-                // A derivative within the noise is taken at the noise's size, which makes the step small.
+                // Raise a derivative that is below the noise level to that level, which keeps the step small.
                 let derivative = derivative.max(noise).max(1e-3);
                 let derivative = derivative / (DERIVATIVE_WEIGHT * DERIVATIVE_GAIN);
                 self.update_scale(residual / SLOPE_WEIGHT, derivative, noise / SLOPE_WEIGHT);
@@ -147,8 +147,11 @@ impl Fit {
         }
         // Scaling moves the mean prediction. The effect is smaller for a numeric label, whose scores are nearly
         // centred on the mean.
-        let moved = STEP_ERROR * step * if self.response == Response::Number { 0.5 } else { 1.0 };
-        self.shift_variances.iter_mut().for_each(|variance| *variance += moved * moved);
+        let shift_uncertainty =
+            STEP_ERROR * step * if self.response == Response::Number { 0.5 } else { 1.0 };
+        self.shift_variances
+            .iter_mut()
+            .for_each(|variance| *variance += shift_uncertainty * shift_uncertainty);
     }
 
     fn centres(&self) -> Vec<f64> {
@@ -167,7 +170,7 @@ impl Fit {
 fn damp(step: f64, deviation: f64, variance: &mut f64) -> f64 {
     let total = *variance + deviation * deviation;
     let gain = if total > 0.0 { *variance / total } else { 1.0 };
-    let (taken, error) = (gain * step, STEP_ERROR * gain * step);
+    let (damped_step, error) = (gain * step, STEP_ERROR * gain * step);
     *variance = (1.0 - gain) * *variance + error * error;
-    taken
+    damped_step
 }

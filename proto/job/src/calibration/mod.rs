@@ -8,7 +8,8 @@
 //! A calibration round is a training round to the accountant, the budget ledger and the protocol: it has the same
 //! sampling rate, clip norm, vector length and noise. Only the function of a record that is summed differs
 //! ([`Statistic`]). The parameters stay fixed until the last round folds the correction into the output layer, so a
-//! released model needs no extra step. This module does not access records.
+//! released model needs no extra step. An empty round is one whose attempt failed, so that it has no sum. This module
+//! does not access records.
 
 mod fit;
 mod output_layer;
@@ -36,7 +37,7 @@ pub const DERIVATIVE_WEIGHT: f64 = 0.43;
 /// The derivative is multiplied by this and then limited to 1. It is below 0.3 for nearly all records.
 pub const DERIVATIVE_GAIN: f64 = 3.0;
 
-/// Standard deviations of a numeric label that make a residual of 1. Larger residuals are cut off.
+/// Residuals of a continuous target are divided by this many standard deviations and then clipped to a magnitude of 1.
 pub const NUMBER_RANGE: f64 = 4.0;
 
 /// The interpretation of a model's scores.
@@ -56,12 +57,14 @@ pub enum Response {
 /// most 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Statistic {
-    /// The label: 1 for its class, 1 for a number, and a count or an event limited to 1.
+    /// Label totals. A record adds 1 to its class, 1 for a continuous target, or its count or event indicator capped
+    /// at 1.
     Totals,
     /// Prediction minus label for each output, divided by [`Response::residual_bound`].
     Residuals,
-    /// Two numbers: the residual of the output that is furthest above its centre, and the derivative of that residual by
-    /// the logarithm of the scale. With one output the residual has the sign of the score's distance from the centre.
+    /// Two values: the residual of the output that is furthest above its centre (the best constant model's score), and
+    /// that residual's derivative with respect to the logarithm of the scale. With one output, the residual is
+    /// multiplied by the sign of the score's distance from the centre.
     Slope,
 }
 
@@ -135,7 +138,7 @@ impl Calibration {
     /// Returns the statistic for a training round, assuming no empty rounds.
     ///
     /// Scale and shift are correlated, so they are fitted in alternate rounds (Gauss-Seidel). The shift comes first
-    /// because it may be far off, and has the second half to itself because the mean prediction matters most.
+    /// because it may be far off, and gets all rounds of the second half because the mean prediction matters most.
     pub(crate) fn scheduled_statistic(&self, training_round: u32) -> Option<Statistic> {
         Some(match training_round.checked_sub(self.first_round)? {
             0 => Statistic::Totals,
@@ -208,8 +211,8 @@ impl Plan {
 
 /// The default of `training.calibration_rounds`: an eighth of the rounds, where the job allows any.
 pub(crate) fn default_rounds(spec: &JobSpec) -> u32 {
-    // Attribution linearises training around its last state, which a correction would move.
-    let attributes = spec.fairness.as_ref().is_some_and(|fairness| fairness.attribution);
+    // Fairness attribution linearises training around its final state, which recalibration would change.
+    let has_attribution = spec.fairness.as_ref().is_some_and(|fairness| fairness.attribution);
     // Defaults are filled in before the job is validated, and laying out an unchecked model can take any amount of memory.
     let (data, model) = (&spec.data, &spec.model);
     let is_valid = data
@@ -218,7 +221,7 @@ pub(crate) fn default_rounds(spec: &JobSpec) -> u32 {
         .and_then(|()| model.validate_for(data))
         .is_ok();
     match spec.training.rounds {
-        _ if attributes || !is_valid || check_support(spec).is_err() => 0,
+        _ if has_attribution || !is_valid || check_support(spec).is_err() => 0,
         ..12 => 0,
         rounds => (rounds / 8).clamp(3, MAX_DEFAULT_ROUNDS),
     }

@@ -1,4 +1,4 @@
-//! Where in a model's parameters a correction of its scores is folded in.
+//! Locates a model's output layer among its parameters, and folds a recalibration's scale and shift into it.
 
 use std::ops::Range;
 
@@ -23,7 +23,7 @@ pub enum OutputLayer {
         /// Position of the baseline's log hazards.
         baseline: Range<usize>,
     },
-    /// The starting outputs and the leaves of a forest.
+    /// The intercepts and leaf values of a tree ensemble.
     Forest(Shape),
 }
 

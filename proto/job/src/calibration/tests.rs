@@ -1,26 +1,27 @@
-//! Which jobs get calibration rounds, and what the rounds do to a state. What they do to predictions is tested with records in
-//! the engine's `contribution/tests/learning.rs`.
+//! Tests which jobs get calibration rounds, and how those rounds update the model state. The engine's
+//! `contribution/tests/learning.rs` tests their effect on predictions.
 
 use super::*;
 use crate::family::trees::Method;
-use crate::family::trees::tests::text;
+use crate::family::trees::tests::tree_job_toml;
 use crate::version::Version;
 
-fn trees(extra_toml: &str) -> JobSpec {
-    JobSpec::from_toml(&format!("{}\n{extra_toml}", text()))
+fn tree_job(extra_toml: &str) -> JobSpec {
+    JobSpec::from_toml(&format!("{}\n{extra_toml}", tree_job_toml()))
         .unwrap()
         .with_resolved_defaults(&[1000; 5])
 }
 
-fn network(extra_toml: &str) -> String {
-    format!("{}\n{extra_toml}", text().replace("\"trees\"", "\"mlp\"\nhidden = [4]"))
+fn network_job_toml(extra_toml: &str) -> String {
+    format!("{}\n{extra_toml}", tree_job_toml().replace("\"trees\"", "\"mlp\"\nhidden = [4]"))
 }
 
 #[test]
 fn a_private_job_with_defaults_ends_with_calibration_rounds() {
-    for spec in
-        [trees(""), JobSpec::from_toml(&network("")).unwrap().with_resolved_defaults(&[1000; 5])]
-    {
+    for spec in [
+        tree_job(""),
+        JobSpec::from_toml(&network_job_toml("")).unwrap().with_resolved_defaults(&[1000; 5]),
+    ] {
         assert_eq!((spec.training.rounds, spec.training.calibration_rounds), (100, 12));
         assert_eq!(Version::minimum_for(&spec), Version::THIRTEEN);
         let calibration = Calibration::from_job(&spec).unwrap();
@@ -38,7 +39,7 @@ fn a_private_job_with_defaults_ends_with_calibration_rounds() {
 fn calibration_rounds_cost_what_training_rounds_cost() {
     let privacy = |rounds: u32| {
         let training = format!("[training]\nrounds = 50\ncalibration_rounds = {rounds}");
-        let text = network(&training).replace("delta =", "clip_norm = 1.0\ndelta =");
+        let text = network_job_toml(&training).replace("delta =", "clip_norm = 1.0\ndelta =");
         let plan = Plan::expected(&JobSpec::from_toml(&text).unwrap(), &[1000; 5], false).unwrap();
         (plan.rounds, plan.main().attempts, plan.main().noise_in_units(5), plan.kinds())
     };
@@ -47,15 +48,15 @@ fn calibration_rounds_cost_what_training_rounds_cost() {
 
 #[test]
 fn lanes_hold_the_totals_of_a_large_table() {
-    let plan = Plan::expected(&trees(""), &[5_000_000; 5], false).unwrap();
+    let plan = Plan::expected(&tree_job(""), &[5_000_000; 5], false).unwrap();
     assert!(plan.main().release().unwrap().has_room_for(5e6));
 }
 
 #[test]
 fn tuned_jobs_and_older_nodes_get_no_calibration_rounds() {
-    let tuned = network("").replace("delta =", "clip_norm = 1.0\ndelta =");
+    let tuned = network_job_toml("").replace("delta =", "clip_norm = 1.0\ndelta =");
     assert_eq!(JobSpec::from_toml(&tuned).unwrap().training.calibration_rounds, 0);
-    for text in [text(), network("")] {
+    for text in [tree_job_toml(), network_job_toml("")] {
         let mut spec = JobSpec::from_toml(&text).unwrap();
         spec.limit_defaults_to(12);
         let spec = spec.with_resolved_defaults(&[1000; 5]);
@@ -72,20 +73,22 @@ fn tuned_jobs_and_older_nodes_get_no_calibration_rounds() {
 
 #[test]
 fn uncalibrated_network_gets_a_larger_clip_norm() {
-    let stopping = network("[evaluation]\nevery = 10\nkeep = \"best\"");
+    let stopping = network_job_toml("[evaluation]\nevery = 10\nkeep = \"best\"");
     let spec = JobSpec::from_toml(&stopping).unwrap().with_resolved_defaults(&[1000; 5]);
     assert_eq!((spec.training.calibration_rounds, spec.privacy.clip_norm), (0, 4.0));
 }
 
 #[test]
 fn an_explicit_zero_and_an_explicit_method_survive_rewriting_the_file() {
-    let text = text().replace("\"trees\"", "\"trees\"\nmethod = \"random\"");
+    let text = tree_job_toml().replace("\"trees\"", "\"trees\"\nmethod = \"random\"");
     let round_trip = |text: &str| {
         JobSpec::from_toml(&JobSpec::from_toml(text).unwrap().to_toml().unwrap()).unwrap()
     };
     assert_eq!(round_trip(&text).model.family().forest().unwrap().method, Method::Random);
     assert_eq!(
-        round_trip(&network("[training]\ncalibration_rounds = 0")).training.calibration_rounds,
+        round_trip(&network_job_toml("[training]\ncalibration_rounds = 0"))
+            .training
+            .calibration_rounds,
         0
     );
 }
@@ -100,7 +103,7 @@ fn impossible_calibration_rounds_are_refused_with_the_reason() {
             "early stopping",
         ),
     ] {
-        let error = JobSpec::from_toml(&network(extra_toml)).unwrap_err().to_string();
+        let error = JobSpec::from_toml(&network_job_toml(extra_toml)).unwrap_err().to_string();
         assert!(error.contains("training.calibration_rounds") && error.contains(reason), "{error}");
     }
 }
@@ -116,7 +119,7 @@ fn a_model_of_absurd_size_is_refused_before_it_is_laid_out() {
     assert!(error.contains("model.layers"), "{error}");
 }
 
-/// Sums come from other agencies, and noise has no bound.
+/// The fit must tolerate any sum, because other agencies are untrusted and noise is unbounded.
 #[test]
 fn no_sum_makes_the_scale_negative_or_a_parameter_infinite() {
     for response in [Response::Binary, Response::Classes(3), Response::Number, Response::Rate] {

@@ -99,22 +99,23 @@ impl DatasetCard {
     /// # Errors
     /// All mistakes in the file, with a suggestion for each unknown key.
     pub fn from_toml(text: &str, facts: RegistrationFacts) -> Result<Self, CardError> {
-        let (card, mut found) = match tributary_settings::via_json::parse::<Self>(text) {
+        let (card, mut collected_mistakes) = match tributary_settings::via_json::parse::<Self>(text)
+        {
             Ok(card) => (Some(card), Mistakes::default()),
-            Err(SettingsError { mistakes, repaired: mut rest }) => {
-                fill_gaps(&mut rest);
+            Err(SettingsError { mistakes, repaired: mut table }) => {
+                fill_missing_fields(&mut table);
                 (
-                    tributary_settings::via_json::from_table::<Self>(&rest).ok(),
+                    tributary_settings::via_json::from_table::<Self>(&table).ok(),
                     Mistakes::new(mistakes),
                 )
             }
         };
         if let Some(card) = &card {
-            card.collect_mistakes(&mut found);
+            card.collect_mistakes(&mut collected_mistakes);
             let problem = "is filled in by the program: leave it out";
-            found.require(is_default(&card.facts), "facts", problem);
+            collected_mistakes.require(is_default(&card.facts), "facts", problem);
         }
-        CardError::ensure_none("card", found)?;
+        CardError::ensure_none("card", collected_mistakes)?;
         let card = card.ok_or_else(|| CardError::new("card", "the file", "cannot be read"))?;
         let card = Self { facts, ..card };
         card.facts.check()?;
@@ -140,7 +141,8 @@ impl DatasetCard {
         let text = canonical_json(self);
         let text = text.map_err(|error| CardError::new("card", "the card", error.to_string()))?;
         if text.len() > MAX_CARD_BYTES {
-            let problem = format!("{} bytes, at most {MAX_CARD_BYTES} are published", text.len());
+            let problem =
+                format!("has {} bytes, but at most {MAX_CARD_BYTES} can be published", text.len());
             return Err(CardError::new("card", "the card", problem));
         }
         Ok(text)
@@ -156,80 +158,105 @@ impl DatasetCard {
         if card.to_canonical()? != text {
             return Err(CardError::new("card", "the card", "not in canonical form"));
         }
-        let mut found = Mistakes::default();
-        card.collect_mistakes(&mut found);
-        CardError::ensure_none("card", found)?;
+        let mut collected_mistakes = Mistakes::default();
+        card.collect_mistakes(&mut collected_mistakes);
+        CardError::ensure_none("card", collected_mistakes)?;
         card.facts.check()?;
         Ok(card)
     }
 
     /// Collects all mistakes in the user-written fields.
-    fn collect_mistakes(&self, found: &mut Mistakes) {
-        check_required_line(found, "title", &self.title, MAX_TITLE_CHARS);
-        check_required_line(found, "description", &self.description, MAX_DESCRIPTION_CHARS);
+    fn collect_mistakes(&self, collected_mistakes: &mut Mistakes) {
+        check_required_line(collected_mistakes, "title", &self.title, MAX_TITLE_CHARS);
+        check_required_line(
+            collected_mistakes,
+            "description",
+            &self.description,
+            MAX_DESCRIPTION_CHARS,
+        );
         for (field, text) in [
             ("collected", &self.collected),
             ("changed", &self.changed),
             ("limits", &self.limits),
             ("marking", &self.marking),
         ] {
-            found.check(check_line(field, text, MAX_DESCRIPTION_CHARS));
+            collected_mistakes.check(check_line(field, text, MAX_DESCRIPTION_CHARS));
         }
         let (limit, max_chars) = MAX_KEYWORDS;
-        found.require(self.keywords.len() <= limit, "keywords", "at most 50");
+        collected_mistakes.require(
+            self.keywords.len() <= limit,
+            "keywords",
+            "at most 50 keywords are allowed",
+        );
         for keyword in self.keywords.iter().take(limit) {
-            check_required_line(found, "keywords", keyword, max_chars);
+            check_required_line(collected_mistakes, "keywords", keyword, max_chars);
         }
-        let days = self.period.len() <= 2 && self.period.iter().all(|day| is_iso_date(day));
+        let has_valid_dates =
+            self.period.len() <= 2 && self.period.iter().all(|day| is_iso_date(day));
         let in_order = self.period.is_sorted();
-        let problem = "the first day and the last one, in this order, as in [\"2013-01-01\", \"2013-12-31\"]; \
-                       only the first one if records are still added";
-        found.require(days && in_order, "period", problem);
-        check_required_line(found, "contact.name", &self.contact.name, MAX_TITLE_CHARS);
-        let problem = "an address like data@nih.example";
-        found.require(is_email(&self.contact.email), "contact.email", problem);
-        self.terms.collect_mistakes(found);
-        found.require(self.columns.len() <= MAX_COLUMNS, "columns", "at most 500");
+        let problem = "must give the first and the last date, in this order, as in [\"2013-01-01\", \"2013-12-31\"]; only the \
+         first one if records are still added";
+        collected_mistakes.require(has_valid_dates && in_order, "period", problem);
+        check_required_line(
+            collected_mistakes,
+            "contact.name",
+            &self.contact.name,
+            MAX_TITLE_CHARS,
+        );
+        let problem = "must be an address like data@nih.example";
+        collected_mistakes.require(is_email(&self.contact.email), "contact.email", problem);
+        self.terms.collect_mistakes(collected_mistakes);
+        collected_mistakes.require(self.columns.len() <= MAX_COLUMNS, "columns", "at most 500");
         for (name, column) in self.columns.iter().take(MAX_COLUMNS) {
-            column.collect_mistakes(name, found);
+            column.collect_mistakes(name, collected_mistakes);
         }
     }
 }
 
 impl RegistrationFacts {
     fn check(&self) -> Result<(), CardError> {
-        let mut found = Mistakes::default();
-        found.check(check_name("facts.agency", &self.agency));
-        found.check(check_name("facts.dataset", &self.dataset));
-        found.check(check_name("facts.unit", &self.unit));
-        found.require(self.records > 0, "facts.records", "at least 1");
-        found.require(self.version > 0, "facts.version", "at least 1");
-        found.require(is_iso_date(&self.date), "facts.date", "a day, YYYY-MM-DD");
-        CardError::ensure_none("card", found)
+        let mut collected_mistakes = Mistakes::default();
+        collected_mistakes.check(check_name("facts.agency", &self.agency));
+        collected_mistakes.check(check_name("facts.dataset", &self.dataset));
+        collected_mistakes.check(check_name("facts.unit", &self.unit));
+        collected_mistakes.require(self.records > 0, "facts.records", "at least 1");
+        collected_mistakes.require(self.version > 0, "facts.version", "at least 1");
+        collected_mistakes.require(
+            is_iso_date(&self.date),
+            "facts.date",
+            "must be a date, YYYY-MM-DD",
+        );
+        CardError::ensure_none("card", collected_mistakes)
     }
 }
 
-/// Returns the hash of a card's canonical JSON, which a node signs and sends in its hello.
+/// Returns the hash of a card's canonical JSON, which a node signs and sends in its `Hello` message when it connects.
 pub fn card_digest(canonical: &[u8]) -> Digest {
     tributary_secagg::hash("tributary/card/v1", &[canonical])
 }
 
 /// Checks that a text is a non-empty printable line within the length limit.
-pub(super) fn check_required_line(found: &mut Mistakes, field: &str, text: &str, limit: usize) {
-    if found.check(check_line(field, text, limit)) {
-        found.require(!text.trim().is_empty(), field, "is empty");
+pub(super) fn check_required_line(
+    collected_mistakes: &mut Mistakes,
+    field: &str,
+    text: &str,
+    limit: usize,
+) {
+    if collected_mistakes.check(check_line(field, text, limit)) {
+        collected_mistakes.require(!text.trim().is_empty(), field, "is empty");
     }
 }
 
 /// Inserts placeholders for missing required fields, so that the other mistakes are still reported.
-fn fill_gaps(rest: &mut toml::Table) {
+fn fill_missing_fields(table: &mut toml::Table) {
     for (name, text) in [("title", "-"), ("description", "-")] {
-        rest.entry(name).or_insert_with(|| text.into());
+        table.entry(name).or_insert_with(|| text.into());
     }
     for (section, name, text) in
         [("contact", "name", "-"), ("contact", "email", "a@b.c"), ("terms", "permission", "GRU")]
     {
-        let section = rest.entry(section).or_insert_with(|| toml::Value::Table(toml::Table::new()));
+        let section =
+            table.entry(section).or_insert_with(|| toml::Value::Table(toml::Table::new()));
         if let Some(section) = section.as_table_mut() {
             section.entry(name).or_insert_with(|| text.into());
         }
@@ -238,7 +265,7 @@ fn fill_gaps(rest: &mut toml::Table) {
 
 /// Whether a text is a valid date in the form `YYYY-MM-DD`.
 pub(super) fn is_iso_date(text: &str) -> bool {
-    let is_valid_byte = |(at, byte): (usize, u8)| match at {
+    let is_valid_byte = |(index, byte): (usize, u8)| match index {
         4 | 7 => byte == b'-',
         _ => byte.is_ascii_digit(),
     };

@@ -10,7 +10,7 @@ impl DatasetCard {
             [first] => format!("from {first}"),
             days => days.join(" to "),
         };
-        let codes: Vec<String> = self.terms.uses().into_iter().map(|one| one.code).collect();
+        let codes: Vec<String> = self.terms.uses().into_iter().map(|term| term.code).collect();
         vec![
             ("about", self.description.clone()),
             ("period", period),

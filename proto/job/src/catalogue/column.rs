@@ -92,14 +92,14 @@ impl ColumnCard {
             return format!("{unit}{min} to {max}");
         }
         if let Some(DateCard { min, max, time }) = &self.date {
-            let with = if *time { ", with the time of the day" } else { "" };
-            return format!("{min} to {max}{with}");
+            let time_note = if *time { ", with the time of the day" } else { "" };
+            return format!("{min} to {max}{time_note}");
         }
         let Some(CategoryCard { values }) = &self.category else { return String::new() };
         let shown: Vec<&str> = values.iter().take(MAX_SHOWN_VALUES).map(String::as_str).collect();
         match values.len().saturating_sub(MAX_SHOWN_VALUES) {
             0 => shown.join(", "),
-            more => format!("{} and {more} more", shown.join(", ")),
+            omitted => format!("{} and {omitted} more", shown.join(", ")),
         }
     }
 
@@ -113,7 +113,7 @@ impl ColumnCard {
         mistakes.require(
             has_one_kind,
             &field(""),
-            "one of number, date, category and hidden, or none of them",
+            "set at most one of number, date, category and hidden",
         );
         if let Some(NumberCard { min, max, unit }) = &self.number {
             let is_valid = min.is_finite() && max.is_finite() && min < max;
@@ -121,13 +121,14 @@ impl ColumnCard {
             mistakes.check(check_line(&field(".number.unit"), unit, MAX_UNIT_CHARS));
         }
         if let Some(date) = &self.date {
-            let problem = "min and max are days such as \"2013-01-31\", the earlier one first";
+            let problem =
+                "min and max must be dates such as \"2013-01-31\", and min must not be after max";
             mistakes.require(date.days().is_some(), &field(".date"), problem);
         }
         if let Some(CategoryCard { values }) = &self.category {
             let field = field(".category.values");
             let is_valid = (1..=MAX_VALUES).contains(&values.len());
-            mistakes.require(is_valid, &field, "between 1 and 1000");
+            mistakes.require(is_valid, &field, "must list between 1 and 1000 values");
             for value in values.iter().take(MAX_VALUES) {
                 check_required_line(mistakes, &field, value, MAX_NAME_CHARS);
             }

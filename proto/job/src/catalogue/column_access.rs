@@ -1,4 +1,5 @@
-//! Checks the columns that a job reads against a dataset card and a study. Names are compared as table headers are.
+//! Checks the columns that a job reads against a dataset card and a study (a data access request). Names are normalised
+//! like table headers before comparison.
 
 use std::collections::BTreeSet;
 
@@ -34,12 +35,12 @@ impl UnpublishedColumns {
     }
 
     fn from_columns(columns: &[ColumnRead<'_>], card: Option<&DatasetCard>) -> Self {
-        let on_card = |hidden: bool| {
+        let card_columns = |hidden: bool| {
             let columns = card.iter().flat_map(|card| &card.columns);
             let matching = columns.filter(move |(_, column)| column.hidden == hidden);
             ColumnNames::new(matching.map(|(name, _)| name))
         };
-        let (hidden, shown) = (on_card(true), on_card(false));
+        let (hidden, shown) = (card_columns(true), card_columns(false));
         let mut unpublished = Self::default();
         for read in columns {
             // If two names on a card match the same column, it is hidden if either is.
@@ -101,12 +102,12 @@ fn parse_column_pattern(name: &str) -> ColumnRead<'_> {
 /// Returns the distinct columns that a job reads, except the person identifier.
 fn distinct_columns_read<'a>(spec: &'a JobSpec, persons: Option<&str>) -> Vec<ColumnRead<'a>> {
     let persons = persons.map(fold);
-    let is_for_persons = |read: &ColumnRead<'_>| {
-        read.is_person_id && persons.as_ref().is_some_and(|key| read.has(key))
+    let is_person_column = |read: &ColumnRead<'_>| {
+        read.is_person_id && persons.as_ref().is_some_and(|key| read.matches_key(key))
     };
     let mut seen = BTreeSet::new();
     let mut columns = spec.columns_read();
-    columns.retain(|read| !is_for_persons(read) && seen.insert(*read));
+    columns.retain(|read| !is_person_column(read) && seen.insert(*read));
     columns
 }
 
@@ -139,26 +140,34 @@ mod tests {
             let text = format!("{file}columns = {columns:?}\n");
             Study::from_toml(&text, requester.clone()).unwrap()
         };
-        assert_eq!(study(&[]).uncovered_columns(&spec, None), [""; 0], "the card says it");
-        let upper: Vec<String> = columns.iter().map(|name| name.to_uppercase()).collect();
-        assert_eq!(study(&upper).uncovered_columns(&spec, None), [""; 0]);
-        assert_eq!(study(&upper[1..]).uncovered_columns(&spec, None), columns[..1]);
+        assert_eq!(
+            study(&[]).uncovered_columns(&spec, None),
+            [""; 0],
+            "a study without columns defers to the dataset card"
+        );
+        let uppercase_names: Vec<String> = columns.iter().map(|name| name.to_uppercase()).collect();
+        assert_eq!(study(&uppercase_names).uncovered_columns(&spec, None), [""; 0]);
+        assert_eq!(study(&uppercase_names[1..]).uncovered_columns(&spec, None), columns[..1]);
         let block = FeatureSpec::Block { prefix: "Px".into(), count: 784, min: 0.0, max: 1.0 };
         spec.data.features.push(block);
-        assert_eq!(study(&upper).uncovered_columns(&spec, None), ["Px0 to Px783"]);
+        assert_eq!(study(&uppercase_names).uncovered_columns(&spec, None), ["Px0 to Px783"]);
         // A single column with the name of a block of numbered columns does not match any of them.
         let block = spec.data.features.pop().unwrap();
         let decoy =
             FeatureSpec::Category { column: "Px0 to Px783".into(), values: vec!["a".into()] };
         spec.data.features.extend([decoy, block]);
-        let named = [upper.clone(), vec!["px0 to px783".to_owned()]].concat();
+        let named = [uppercase_names.clone(), vec!["px0 to px783".to_owned()]].concat();
         assert_eq!(study(&named).uncovered_columns(&spec, None), ["Px0 to Px783"]);
         let block = spec.data.features.pop().unwrap();
         spec.data.features.pop();
         spec.data.features.push(block);
-        for (more, covers) in [("px*", true), ("p*", false), ("px0", false), ("*", false)] {
-            let named = [upper.clone(), vec![more.to_owned()]].concat();
-            assert_eq!(study(&named).uncovered_columns(&spec, None).is_empty(), covers, "{more}");
+        for (pattern, covers) in [("px*", true), ("p*", false), ("px0", false), ("*", false)] {
+            let named = [uppercase_names.clone(), vec![pattern.to_owned()]].concat();
+            assert_eq!(
+                study(&named).uncovered_columns(&spec, None).is_empty(),
+                covers,
+                "{pattern}"
+            );
         }
     }
 
@@ -166,10 +175,10 @@ mod tests {
     #[test]
     fn column_matching_scales_to_very_many_columns() {
         let column_count = 100_000;
-        let name = |at: usize| format!("{} {at} of these", "a long name ".repeat(5));
+        let name = |index: usize| format!("{} {index} of these", "a long name ".repeat(5));
         let columns: Vec<String> = (0..column_count).map(name).chain(["px*".to_owned()]).collect();
         let mut spec = JobSpec::from_toml(crate::plan::tests::JOB).unwrap();
-        let read = |at: usize| FeatureSpec::Category { column: name(at), values: Vec::new() };
+        let read = |index: usize| FeatureSpec::Category { column: name(index), values: Vec::new() };
         spec.data.features = (0..=column_count).map(read).collect();
         let block = |count: usize| FeatureSpec::Block {
             prefix: "px".into(),

@@ -21,23 +21,24 @@ pub(super) struct ColumnNames {
 struct Suffixes {
     smallest: u32,
     /// Number of consecutive suffixes starting at 0.
-    from_zero: u32,
+    consecutive_count: u32,
 }
 
 impl ColumnNames {
     /// Indexes the given names.
     pub(super) fn new<'a>(names: impl IntoIterator<Item = &'a String>) -> Self {
         let keys: BTreeSet<String> = names.into_iter().map(|name| fold(name)).collect();
-        let mut all: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
+        let mut suffixes_by_prefix: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
         for (name, number) in keys.iter().flat_map(|key| numbered(key)) {
-            all.entry(name).or_default().push(number);
+            suffixes_by_prefix.entry(name).or_default().push(number);
         }
-        let numbers = all.into_iter().map(|(name, mut numbers)| {
+        let numbers = suffixes_by_prefix.into_iter().map(|(name, mut numbers)| {
             numbers.sort_unstable();
-            let from_zero = (0..).zip(&numbers).take_while(|(at, number)| at == *number).count();
-            let from_zero = u32::try_from(from_zero).unwrap_or(u32::MAX);
+            let consecutive_count =
+                (0..).zip(&numbers).take_while(|(position, number)| position == *number).count();
+            let consecutive_count = u32::try_from(consecutive_count).unwrap_or(u32::MAX);
             let smallest = numbers.first().copied().unwrap_or(u32::MAX);
-            (name.to_owned(), Suffixes { smallest, from_zero })
+            (name.to_owned(), Suffixes { smallest, consecutive_count })
         });
         let numbers = numbers.collect();
         Self { keys, numbers }
@@ -58,7 +59,7 @@ impl ColumnNames {
         match read.block() {
             None => self.keys.contains(&read.key()),
             Some((name, count)) => {
-                self.numbers.get(&name).map_or(0, |numbers| numbers.from_zero) >= count
+                self.numbers.get(&name).map_or(0, |numbers| numbers.consecutive_count) >= count
             }
         }
     }

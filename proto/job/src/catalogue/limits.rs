@@ -12,7 +12,7 @@ use crate::spec::check_name;
 use crate::{JobSpec, Plan};
 
 /// Maximum number of entries in a list of modes, families or operations.
-const MAX_WORDS: usize = 32;
+const MAX_LIST_ENTRIES: usize = 32;
 
 /// What an agency's policy allows on one dataset. The fields are those of `policy.toml`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -63,15 +63,15 @@ pub struct Limits {
 pub struct Budget {
     /// Largest epsilon of all jobs together.
     pub epsilon: f64,
-    /// The delta at which the agency counts this budget, studies and projects.
+    /// The delta at which the agency computes epsilon for this budget, and for the limits of studies and projects.
     pub delta: f64,
     /// The remaining budget, if the agency publishes that and the reader may see it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining: Option<Remaining>,
 }
 
-/// What is left of a budget and of its yearly limit, as a share of the whole budget from 0 to 1. Shares of jobs add up,
-/// which their epsilons do not.
+/// The remaining budget, taking the yearly limit into account, as a share of the whole budget from 0 to 1. Unlike
+/// epsilons, the shares of jobs are additive.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Remaining {
     /// The share that remains after finished jobs.
@@ -85,9 +85,9 @@ pub struct Remaining {
 /// A published limit that a job would break.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// The key of the policy.
+    /// The name of the setting in `policy.toml`.
     pub key: &'static str,
-    /// What the job needs, what is allowed, and the remedy.
+    /// A message with the job's value, the limit and the remedy.
     pub text: String,
 }
 
@@ -98,15 +98,15 @@ impl Limits {
         serde_json::from_slice::<Self>(json).ok().filter(Self::is_valid)
     }
 
-    /// Parses what a node sends: limits by dataset. Entries that are malformed are left out.
+    /// Parses the limits that a node sends, keyed by dataset. Malformed entries are skipped.
     #[must_use]
     pub fn by_dataset(json: &[u8]) -> BTreeMap<String, Self> {
-        let all: BTreeMap<String, serde_json::Value> =
+        let entries: BTreeMap<String, serde_json::Value> =
             serde_json::from_slice(json).unwrap_or_default();
         let parse = |(dataset, limits)| {
             Some((dataset, serde_json::from_value(limits).ok().filter(Self::is_valid)?))
         };
-        all.into_iter().filter_map(parse).collect()
+        entries.into_iter().filter_map(parse).collect()
     }
 
     /// The limits as JSON.
@@ -115,7 +115,8 @@ impl Limits {
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// Every limit of the policy that a job would break. `epsilon` is that of its plan. The budget is not looked at.
+    /// Returns every policy limit that a job would violate. `epsilon` is the job's planned epsilon. The remaining
+    /// budget is not checked.
     #[must_use]
     pub fn violations(&self, spec: &JobSpec, plan: &Plan, epsilon: Option<f64>) -> Vec<Violation> {
         let mut found = Vec::new();
@@ -127,16 +128,16 @@ impl Limits {
             add("project_required", "every job has to be in a project (--project)".to_owned());
         }
         let (mode, family) = (spec.privacy.mode.name(), spec.model.policy_name());
-        if !contains_word(&self.modes, mode) {
+        if !contains_name(&self.modes, mode) {
             add("modes", format!("mode {mode} is not allowed, {}", describe_allowed(&self.modes)));
         }
-        if !spec.is_query() && !contains_word(&self.model_families, family) {
+        if !spec.is_query() && !contains_name(&self.model_families, family) {
             let allowed = describe_allowed(&self.model_families);
             add("model_families", format!("model family {family} is not allowed, {allowed}"));
         }
         let kinds = plan.releases().map(|planned| planned.operation.name());
         let denied: Vec<&str> =
-            kinds.filter(|kind| !contains_word(&self.operations, kind)).collect();
+            kinds.filter(|kind| !contains_name(&self.operations, kind)).collect();
         if !denied.is_empty() {
             let (denied, allowed) = (denied.join(", "), describe_allowed(&self.operations));
             add("operations", format!("operation {denied} is not allowed, {allowed}"));
@@ -151,7 +152,7 @@ impl Limits {
         }
         let local_epochs = spec.training.local.map_or(0, |local| local.epochs);
         let sums = if spec.query.is_some() { plan.main().vector_len } else { 0 };
-        for (key, what, needed, allowed) in [
+        for (key, quantity, needed, allowed) in [
             ("max_rounds", "secure rounds", u64::from(plan.rounds), u64::from(self.max_rounds)),
             (
                 "max_parameters",
@@ -163,7 +164,10 @@ impl Limits {
             ("max_cells", "sums", sums.into(), self.max_cells.into()),
         ] {
             if needed > allowed {
-                add(key, format!("the job has {needed} {what}, and at most {allowed} are allowed"));
+                add(
+                    key,
+                    format!("the job has {needed} {quantity}, and at most {allowed} are allowed"),
+                );
             }
         }
         let thresholds = plan.thresholds;
@@ -175,7 +179,7 @@ impl Limits {
                 "raise secure_aggregation.min_survivors"
             };
             let text = format!(
-                "the job opens sums of {u_min} agencies, and at least {required} are required"
+                "the job unmasks sums of {u_min} agencies, and at least {required} are required"
             );
             add("min_survivors", format!("{text}: {remedy}"));
         }
@@ -217,15 +221,17 @@ impl Limits {
         self.min_colluders.max(by_share as u16)
     }
 
-    /// Whether all numbers are in range and all words are safe to print.
+    /// Whether all numbers are in range and all names are safe to print.
     fn is_valid(&self) -> bool {
         let is_positive = |value: f64| value.is_finite() && value > 0.0;
         let is_share = |value: f64| (0.0..=1.0).contains(&value);
         let are_names = |words: &Vec<String>| {
-            words.len() <= MAX_WORDS && words.iter().all(|word| is_word(word))
+            words.len() <= MAX_LIST_ENTRIES && words.iter().all(|word| is_word(word))
         };
         let is_budget = |budget: Budget| {
-            let shares = |left: Remaining| is_share(left.share) && is_share(left.unreserved_share);
+            let shares = |remaining: Remaining| {
+                is_share(remaining.share) && is_share(remaining.unreserved_share)
+            };
             is_positive(budget.epsilon)
                 && is_share(budget.delta)
                 && budget.remaining.is_none_or(shares)
@@ -255,13 +261,13 @@ impl Budget {
     }
 }
 
-/// Whether a word of a policy can be published: a name such as `record-local`.
+/// Whether the name of a mode, model family or operation, such as `record-local`, is valid for publication.
 #[must_use]
 pub fn is_word(word: &str) -> bool {
     check_name("word", word).is_ok()
 }
 
-fn contains_word(words: &[String], word: &str) -> bool {
+fn contains_name(words: &[String], word: &str) -> bool {
     words.iter().any(|listed| listed == word)
 }
 

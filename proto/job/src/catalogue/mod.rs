@@ -55,7 +55,7 @@ impl CardError {
     }
 
     /// Returns an error if any mistake was collected.
-    fn ensure_none(what: &'static str, found: Mistakes) -> Result<(), Self> {
-        found.into_result().map_err(|error| Self::from_mistakes(what, error.mistakes()))
+    fn ensure_none(what: &'static str, mistakes: Mistakes) -> Result<(), Self> {
+        mistakes.into_result().map_err(|error| Self::from_mistakes(what, error.mistakes()))
     }
 }

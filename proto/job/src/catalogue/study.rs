@@ -29,7 +29,7 @@ const MAX_TITLE_CHARS: usize = 120;
 /// Maximum epsilon; larger values give no meaningful guarantee.
 const MAX_EPSILON: f64 = 100.0;
 
-/// A study.
+/// A study: a request to use a dataset for a stated purpose, with an epsilon limit and an end date.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Study {
@@ -46,8 +46,8 @@ pub struct Study {
     /// Agencies that receive the request. Defaults to all that have the dataset.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub agencies: Vec<String>,
-    /// Kind of research: `general`, `health`, `disease:MONDO:0005148` (with its number in MONDO), `ancestry` or
-    /// `methods`.
+    /// Kind of research: `general`, `health`, `disease:MONDO:0005148` (with the identifier from the MONDO disease
+    /// ontology), `ancestry` or `methods`.
     #[serde(default = "general")]
     pub research: String,
     /// Whether the results are used commercially.
@@ -194,15 +194,19 @@ impl Study {
         for column in self.columns.iter().take(MAX_COLUMNS) {
             check_required_line(found, "columns", column, MAX_NAME_CHARS);
         }
-        let problem = "general, health, disease:MONDO:0005148 (with the number of the disease), ancestry or methods";
+        let problem = "must be general, health, disease:MONDO:0005148 (with the number of the disease), ancestry or methods";
         found.require(self.kind().is_some(), "research", problem);
         found.check(check_line("ethics", &self.ethics, MAX_TITLE_CHARS));
-        found.require(!self.operations.is_empty(), "operations", "at least one");
+        found.require(
+            !self.operations.is_empty(),
+            "operations",
+            "must list at least one operation",
+        );
         let is_valid = self.epsilon > 0.0 && self.epsilon <= MAX_EPSILON;
-        found.require(is_valid, "epsilon", "above 0 and at most 100");
-        found.require(is_iso_date(&self.until), "until", "a day, YYYY-MM-DD");
+        found.require(is_valid, "epsilon", "must be above 0 and at most 100");
+        found.require(is_iso_date(&self.until), "until", "must be a date, YYYY-MM-DD");
         check_required_line(found, "asked.by", &self.asked.by, MAX_TITLE_CHARS);
-        found.require(is_iso_date(&self.asked.on), "asked.on", "a day, YYYY-MM-DD");
+        found.require(is_iso_date(&self.asked.on), "asked.on", "must be a date, YYYY-MM-DD");
         // ISO dates sort lexicographically.
         found.require(self.until >= self.asked.on, "until", "is in the past");
     }

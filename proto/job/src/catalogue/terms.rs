@@ -44,10 +44,11 @@ enum Detail {
     /// An identifier of the disease ontology MONDO.
     Disease,
     /// Optional free text.
-    Words,
+    FreeText,
 }
 
-/// Code, DUO number, description and argument type.
+/// Code, DUO number, description and argument type. The descriptions appear in model cards and provenance, so their
+/// wording is frozen. `COL` requires collaboration with the agency, and `CC` also permits use in clinical care.
 type Code = (&'static str, u32, &'static str, Detail);
 
 static PERMISSIONS: [Code; 5] = [
@@ -59,19 +60,19 @@ static PERMISSIONS: [Code; 5] = [
 ];
 
 static MODIFIERS: [Code; 18] = [
-    ("RS", 12, "only certain research", Detail::Words),
+    ("RS", 12, "only certain research", Detail::FreeText),
     ("NMDS", 15, "no development of general methods", Detail::None),
     ("GSO", 16, "only genetic studies", Detail::None),
     ("NPUNCU", 18, "no commercial use, and only by non-profit organisations", Detail::None),
     ("PUB", 19, "results must be published", Detail::None),
-    ("COL", 20, "together with the agency", Detail::Words),
+    ("COL", 20, "together with the agency", Detail::FreeText),
     ("IRB", 21, "with an ethics committee's approval", Detail::None),
-    ("GS", 22, "only in certain places", Detail::Words),
-    ("MOR", 24, "no publication before a date", Detail::Words),
+    ("GS", 22, "only in certain places", Detail::FreeText),
+    ("MOR", 24, "no publication before a date", Detail::FreeText),
     ("TS", 25, "for a limited time", Detail::Months),
-    ("US", 26, "only by certain people", Detail::Words),
-    ("PS", 27, "only in certain projects", Detail::Words),
-    ("IS", 28, "only at certain institutions", Detail::Words),
+    ("US", 26, "only by certain people", Detail::FreeText),
+    ("PS", 27, "only in certain projects", Detail::FreeText),
+    ("IS", 28, "only at certain institutions", Detail::FreeText),
     ("RTN", 29, "results go back to the agency", Detail::None),
     ("CC", 43, "clinical care too", Detail::None),
     ("NPOA", 44, "no research on populations and ancestry", Detail::None),
@@ -84,7 +85,7 @@ impl Terms {
     pub fn uses(&self) -> Vec<UseTerm> {
         let codes = [(&self.permission, &PERMISSIONS[..])].into_iter();
         let codes = codes.chain(self.modifiers.iter().map(|code| (code, &MODIFIERS[..])));
-        codes.filter_map(|(full_code, known)| look_up_code(full_code, known)).collect()
+        codes.filter_map(|(full_code, code_table)| look_up_code(full_code, code_table)).collect()
     }
 
     /// Describes all terms in one line.
@@ -93,15 +94,15 @@ impl Terms {
     }
 
     pub(super) fn collect_mistakes(&self, mistakes: &mut Mistakes) {
-        check("terms.permission", &self.permission, &PERMISSIONS, mistakes);
-        let free = self.permission != "NRES" || self.modifiers.is_empty();
+        check_code("terms.permission", &self.permission, &PERMISSIONS, mistakes);
+        let are_modifiers_allowed = self.permission != "NRES" || self.modifiers.is_empty();
         let problem = "NRES allows no modifiers: use GRU";
-        mistakes.require(free, "terms.modifiers", problem);
+        mistakes.require(are_modifiers_allowed, "terms.modifiers", problem);
         let mut seen = BTreeSet::new();
         for full_code in self.modifiers.iter().take(2 * MODIFIERS.len()) {
-            check("terms.modifiers", full_code, &MODIFIERS, mistakes);
-            let new = seen.insert(split_code(full_code).0);
-            mistakes.require(new, "terms.modifiers", "codes must be distinct");
+            check_code("terms.modifiers", full_code, &MODIFIERS, mistakes);
+            let is_new = seen.insert(split_code(full_code).0);
+            mistakes.require(is_new, "terms.modifiers", "codes must be distinct");
         }
     }
 }
@@ -114,9 +115,9 @@ pub(super) fn split_code(full_code: &str) -> (&str, Option<&str>) {
     }
 }
 
-fn look_up_code(full_code: &str, known: &[Code]) -> Option<UseTerm> {
+fn look_up_code(full_code: &str, code_table: &[Code]) -> Option<UseTerm> {
     let (code, detail) = split_code(full_code);
-    let (_, number, words, kind) = known.iter().find(|(name, ..)| *name == code)?;
+    let (_, number, words, kind) = code_table.iter().find(|(name, ..)| *name == code)?;
     let words = match (kind, detail) {
         (_, None) => (*words).to_owned(),
         (Detail::Months, Some(months)) => format!("for {months} months"),
@@ -125,10 +126,10 @@ fn look_up_code(full_code: &str, known: &[Code]) -> Option<UseTerm> {
     Some(UseTerm { code: full_code.to_owned(), term: format!("DUO:{number:07}"), words })
 }
 
-fn check(field: &str, full_code: &str, known: &[Code], mistakes: &mut Mistakes) {
+fn check_code(field: &str, full_code: &str, code_table: &[Code], mistakes: &mut Mistakes) {
     let (code, detail) = split_code(full_code);
-    let Some((.., kind)) = known.iter().find(|(name, ..)| *name == code) else {
-        let names = || known.iter().map(|(name, ..)| *name);
+    let Some((.., kind)) = code_table.iter().find(|(name, ..)| *name == code) else {
+        let names = || code_table.iter().map(|(name, ..)| *name);
         let problem = match nearest(code, names()) {
             Some(suggestion) => format!("unknown code {code:?}; did you mean {suggestion}?"),
             None => format!(
@@ -151,7 +152,9 @@ fn check(field: &str, full_code: &str, known: &[Code], mistakes: &mut Mistakes) 
             let problem = "needs the disease by its number in MONDO, as in DS:MONDO:0005148";
             (number.is_some_and(|n| is_number(n, 10)), problem)
         }
-        Detail::Words => (detail.is_none_or(|d| !d.trim().is_empty()), "is empty after the colon"),
+        Detail::FreeText => {
+            (detail.is_none_or(|d| !d.trim().is_empty()), "is empty after the colon")
+        }
     };
     mistakes.require(is_valid, field, &format!("{code} {problem}"));
     mistakes.check(check_line(field, detail.unwrap_or_default(), MAX_DETAIL_CHARS));

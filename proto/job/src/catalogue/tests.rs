@@ -44,7 +44,7 @@ fn mistakes(text: &str) -> Vec<String> {
     error.mistakes.iter().map(ToString::to_string).collect()
 }
 
-fn changed(changes: &[(&str, &str)]) -> String {
+fn edited_card(changes: &[(&str, &str)]) -> String {
     changes.iter().fold(CARD.to_owned(), |text, (from, to)| {
         assert!(text.contains(from), "{from}");
         text.replacen(from, to, 1)
@@ -63,17 +63,18 @@ fn card_round_trips_through_canonical_json_and_toml() {
     let text = card.to_canonical().unwrap();
     assert_eq!(DatasetCard::from_canonical(&text).unwrap(), card);
     // The card round-trips through TOML, and a change to any field makes it a different card.
-    let again = DatasetCard::from_toml(&card.to_toml().unwrap(), facts()).unwrap();
-    assert_eq!(again, card);
-    let later = DatasetCard::from_toml(CARD, RegistrationFacts { version: 4, ..facts() }).unwrap();
+    let reparsed = DatasetCard::from_toml(&card.to_toml().unwrap(), facts()).unwrap();
+    assert_eq!(reparsed, card);
+    let next_version =
+        DatasetCard::from_toml(CARD, RegistrationFacts { version: 4, ..facts() }).unwrap();
     let digest = |card: &DatasetCard| card_digest(card.to_canonical().unwrap().as_bytes());
-    assert_ne!(digest(&later), digest(&card));
+    assert_ne!(digest(&next_version), digest(&card));
     assert_ne!(digest(&card), tributary_secagg::hash("tributary/job/v1", &[text.as_bytes()]));
 }
 
 #[test]
 fn all_card_mistakes_are_reported_together() {
-    let text = changed(&[
+    let text = edited_card(&[
         ("title = \"Departures of 2013\"", "titel = \" \""),
         ("data@nih.example", "data at nih"),
         ("2013-12-31", "2013-02-29"),
@@ -86,15 +87,15 @@ fn all_card_mistakes_are_reported_together() {
     let expected = [
         "titel: unknown field `titel`, did you mean `title`?",
         "title: is empty",
-        "period: the first day and the last one, in this order, as in [\"2013-01-01\", \"2013-12-31\"]; \
-         only the first one if records are still added",
-        "contact.email: an address like data@nih.example",
+        "period: must give the first and the last date, in this order, as in [\"2013-01-01\", \"2013-12-31\"]; only \
+         the first one if records are still added",
+        "contact.email: must be an address like data@nih.example",
         "terms.permission: unknown code \"GRV\"; did you mean GRU?",
         "terms.modifiers: TS needs a number of months, as in TS:12",
         "terms.modifiers: codes must be distinct",
         "columns.dep_delay.number: min must be less than max, both finite",
         "columns.origin.category.values: values must be distinct",
-        "columns.tail_number: one of number, date, category and hidden, or none of them",
+        "columns.tail_number: set at most one of number, date, category and hidden",
     ];
     assert_eq!(mistakes(&text), expected);
 }
@@ -102,7 +103,7 @@ fn all_card_mistakes_are_reported_together() {
 #[test]
 fn missing_field_hides_no_other_error_and_facts_are_reserved() {
     let contact = "contact = { name = \"Data office\", email = \"data@nih.example\" }\n";
-    let text = changed(&[(contact, ""), ("\"GRU\"", "\"NCU\"")]);
+    let text = edited_card(&[(contact, ""), ("\"GRU\"", "\"NCU\"")]);
     let found = mistakes(&text);
     assert!(found.iter().any(|line| line == "contact: missing field `contact`"), "{found:#?}");
     assert!(found.iter().any(|line| line.starts_with("terms.permission: ")), "{found:#?}");
@@ -117,9 +118,10 @@ fn missing_field_hides_no_other_error_and_facts_are_reserved() {
 #[test]
 fn control_and_bidi_characters_are_rejected() {
     for bad in ["a\\u001b[31mb", "a\\nb", "a\\u202eb"] {
-        let found = mistakes(&changed(&[("three airports", bad)]));
+        let found = mistakes(&edited_card(&[("three airports", bad)]));
         assert!(found[0].starts_with("description: at most 2000 printable"), "{found:?}");
-        let found = mistakes(&changed(&[("[columns.origin]", &format!("[columns.\"{bad}\"]"))]));
+        let found =
+            mistakes(&edited_card(&[("[columns.origin]", &format!("[columns.\"{bad}\"]"))]));
         assert!(found[0].starts_with("columns: at most 256 printable"), "{found:?}");
     }
 }
@@ -128,15 +130,17 @@ fn control_and_bidi_characters_are_rejected() {
 fn received_cards_are_validated_like_card_files() {
     let card = DatasetCard::from_toml(CARD, facts()).unwrap();
     let text = card.to_canonical().unwrap();
-    let refused = |text: &str| DatasetCard::from_canonical(text).unwrap_err().to_string();
-    assert!(refused(&text.replacen(':', ": ", 1)).contains("canonical"));
-    assert!(refused(&text.replace("\"version\":3", "\"version\":0")).contains("facts.version"));
-    assert!(refused(&text.replace("\"EWR\"", "\"E\\u0007R\"")).contains("columns.origin"));
-    assert!(refused(&text.replace("\"title\"", "\"titel\"")).contains("titel"));
-    let without = text.find(",\"facts\"").unwrap()..text.find(",\"keywords\"").unwrap();
+    let error_message = |text: &str| DatasetCard::from_canonical(text).unwrap_err().to_string();
+    assert!(error_message(&text.replacen(':', ": ", 1)).contains("canonical"));
+    assert!(
+        error_message(&text.replace("\"version\":3", "\"version\":0")).contains("facts.version")
+    );
+    assert!(error_message(&text.replace("\"EWR\"", "\"E\\u0007R\"")).contains("columns.origin"));
+    assert!(error_message(&text.replace("\"title\"", "\"titel\"")).contains("titel"));
+    let facts_range = text.find(",\"facts\"").unwrap()..text.find(",\"keywords\"").unwrap();
     let mut without_facts = text.clone();
-    without_facts.replace_range(without, "");
-    assert!(refused(&without_facts).contains("facts.agency"));
+    without_facts.replace_range(facts_range, "");
+    assert!(error_message(&without_facts).contains("facts.agency"));
 }
 
 #[test]
@@ -160,13 +164,13 @@ fn duo_codes_are_described_and_invalid_ones_rejected() {
                  places (US); together with the agency";
     assert_eq!(valid.describe(), words);
     assert_eq!(valid.uses()[1].term, "DUO:0000046");
-    let refused = |terms: &Terms| {
+    let error_message = |terms: &Terms| {
         let mut found = Mistakes::default();
         terms.collect_mistakes(&mut found);
         CardError::ensure_none("card", found).err().map(|error| error.to_string())
     };
-    assert_eq!(refused(&valid), None);
-    assert_eq!(refused(&terms("NRES", &[])), None);
+    assert_eq!(error_message(&valid), None);
+    assert_eq!(error_message(&terms("NRES", &[])), None);
     for bad in [
         terms("NRES", &["NCU"]),
         terms("DS", &[]),
@@ -178,6 +182,6 @@ fn duo_codes_are_described_and_invalid_ones_rejected() {
         terms("GRU", &["NCU", "NCU"]),
         terms("", &[]),
     ] {
-        assert!(refused(&bad).is_some(), "{bad:?}");
+        assert!(error_message(&bad).is_some(), "{bad:?}");
     }
 }

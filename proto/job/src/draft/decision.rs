@@ -23,7 +23,7 @@ pub enum Topic {
     LeftOut,
     /// A column that is read as a category.
     Category,
-    /// Words in a numeric column.
+    /// Non-numeric text in a numeric column.
     Words,
     /// Values outside the bounds of a column.
     Bounds,
@@ -42,9 +42,10 @@ pub struct Decision {
     pub topic: Topic,
     /// The column concerned, if there is one.
     pub column: Option<String>,
-    /// Whole sentences on one line. They name no option, so that other front ends can show their own names.
+    /// The explanation, as whole sentences on one line. It names no command-line option, because other front ends name
+    /// their options differently.
     pub text: String,
-    /// The option that changes it, as `--flag VALUE`. The value is not quoted for a shell.
+    /// The option that overrides the decision, as `--flag VALUE`. The value is not quoted for a shell.
     pub option: Option<String>,
     /// Whether the user should check it before trusting the model.
     pub warning: bool,
@@ -96,7 +97,7 @@ impl Question {
     /// Asks, and returns the index of the answer.
     ///
     /// # Errors
-    /// Without an answer: the question, with the options that answer it.
+    /// If there is no answer. The message has the question and the options that answer it.
     pub fn answer(mut self, ask: Ask<'_>) -> Result<usize, String> {
         self.text = printable(&self.text);
         ask(&self).filter(|index| *index < self.choices.len()).ok_or_else(|| {
@@ -117,12 +118,14 @@ impl Question {
 pub fn split_words(name: &str) -> Vec<String> {
     let letters: Vec<char> = name.chars().collect();
     let mut spaced = String::new();
-    for (at, letter) in letters.iter().enumerate() {
-        let previous = at.checked_sub(1).and_then(|before| letters.get(before));
-        let next_is_lower = letters.get(at + 1).is_some_and(|next| next.is_lowercase());
+    for (index, letter) in letters.iter().enumerate() {
+        let previous = index.checked_sub(1).and_then(|before| letters.get(before));
+        let next_is_lower = letters.get(index + 1).is_some_and(|next| next.is_lowercase());
         let starts_word = previous.is_some_and(|previous| {
-            let is_hump = previous.is_lowercase() || (previous.is_uppercase() && next_is_lower);
-            (letter.is_uppercase() && is_hump) || previous.is_numeric() != letter.is_numeric()
+            let is_camel_case_boundary =
+                previous.is_lowercase() || (previous.is_uppercase() && next_is_lower);
+            (letter.is_uppercase() && is_camel_case_boundary)
+                || previous.is_numeric() != letter.is_numeric()
         });
         if starts_word {
             spaced.push(' ');

@@ -8,14 +8,14 @@ const QUANTILES: [f64; 10] = [0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9, 0.98]
 pub fn intervals_from_events(mut times: Vec<f64>) -> Vec<f64> {
     times.retain(|time| time.is_finite() && *time > 0.0);
     times.sort_unstable_by(f64::total_cmp);
-    let at = |share: f64| times.get((share * times.len() as f64) as usize).copied();
-    round_and_dedup(QUANTILES.into_iter().filter_map(at))
+    let quantile = |share: f64| times.get((share * times.len() as f64) as usize).copied();
+    round_and_dedup(QUANTILES.into_iter().filter_map(quantile))
 }
 
 /// Returns interval ends up to the maximum duration. Later intervals are longer, because most events occur early.
 #[must_use]
-pub fn intervals_up_to(longest: f64) -> Vec<f64> {
-    let ends = (1..=10).map(|at| longest * f64::from(at * at) / 100.0);
+pub fn intervals_up_to(max_duration: f64) -> Vec<f64> {
+    let ends = (1..=10).map(|index| max_duration * f64::from(index * index) / 100.0);
     round_and_dedup(ends.filter(|end| end.is_finite() && *end > 0.0))
 }
 
@@ -27,10 +27,10 @@ fn round_and_dedup(ends: impl Iterator<Item = f64>) -> Vec<f64> {
 }
 
 fn round_up(end: f64) -> f64 {
-    let unit = 10f64.powf(end.log10().floor() - 1.0);
+    let precision = 10f64.powf(end.log10().floor() - 1.0);
     // 7 times 0.1 is slightly above 0.7, and must not be rounded up further.
-    let up = (end / unit - 1e-9).ceil() * unit;
-    format!("{up:.1e}").parse().unwrap_or(end)
+    let rounded = (end / precision - 1e-9).ceil() * precision;
+    format!("{rounded:.1e}").parse().unwrap_or(end)
 }
 
 #[cfg(test)]

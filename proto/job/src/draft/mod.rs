@@ -27,8 +27,8 @@ use crate::spec::{BoundsFrom, FeatureSpec, JobSpec, SpecError, Transform};
 pub const FAMILIES: [&str; 3] = ["trees", "mlp", "cox"];
 
 /// The comment above `bounds_from = "table"` in a job that was drafted from a table.
-const TABLE_BOUNDS_COMMENT: &str = "# Bounds, values and classes were read from the table, and epsilon does not cover them. For a \
-                                    real job, put in\n# what is known without the records, then delete the next line.";
+const TABLE_BOUNDS_COMMENT: &str = "# Bounds, values and classes were read from the table, and epsilon does not cover them. For a real job, enter\n\
+ # publicly known ones, then delete the next line.";
 
 /// The model family used when the author specifies none.
 pub const DEFAULT_FAMILY: &str = FAMILIES[0];
@@ -138,7 +138,7 @@ impl Draft {
         line(format!("description = {}", quoted(&format!("Predicts {target_name}"))));
         line(format!("agencies = {}", list_to_toml(&self.agencies)));
         line(format!("dataset = {}\n", quoted(dataset)));
-        line("# Rounds, learning rate, clip norm and the like follow from the model, epsilon and the records.".into());
+        line("# Rounds, learning rate, clip norm and other hyperparameters are derived from the model, epsilon and record count.".into());
         line(format!("[model]\n{}\n", self.model_section()));
         line(self.privacy_section());
         if self.stops_early() {
@@ -172,10 +172,11 @@ impl Draft {
         out
     }
 
-    /// Trees without noise overfit unless they stop early. Evaluation rounds cannot measure times to an event.
+    /// Whether the draft enables early stopping, without which non-private trees overfit. Time-to-event targets are
+    /// excluded, because evaluation rounds do not support them.
     fn stops_early(&self) -> bool {
-        let is_greedy = self.epsilon.is_none() && self.family == FAMILIES[0];
-        is_greedy
+        let is_non_private_trees = self.epsilon.is_none() && self.family == FAMILIES[0];
+        is_non_private_trees
             && self.records >= MIN_RECORDS_FOR_STOPPING
             && !matches!(self.target, Target::Event { .. })
     }
@@ -202,12 +203,12 @@ impl Draft {
         let Some(epsilon) = self.epsilon else {
             return "[privacy]\nmode = \"none\"        # secure aggregation only: with \"record\" give epsilon and delta\n".into();
         };
-        let (mode, who) = match self.person {
+        let (mode, unit_phrase) = match self.person {
             Some(_) => ("person", "whether any one person"),
             None => ("record", "whether any one record"),
         };
         format!(
-            "[privacy]\nmode = \"{mode}\"      # hides {who} took part\nepsilon = {epsilon:?}\ndelta = {:e}\n",
+            "[privacy]\nmode = \"{mode}\"      # hides {unit_phrase} took part\nepsilon = {epsilon:?}\ndelta = {:e}\n",
             self.delta
         )
     }
@@ -249,9 +250,9 @@ fn quoted(text: &str) -> String {
 /// Formats a TOML array of strings, wrapping long lists.
 fn list_to_toml(texts: &[String]) -> String {
     let (mut out, mut width) = ("[".to_owned(), 0);
-    for (at, text) in texts.iter().enumerate() {
+    for (index, text) in texts.iter().enumerate() {
         let text = quoted(text);
-        if at > 0 {
+        if index > 0 {
             out += ",";
             out += if width > MAX_LINE_WIDTH { "\n    " } else { " " };
         }
@@ -268,7 +269,7 @@ mod tests {
 
     fn draft() -> Draft {
         let numeric = |column: &str| FeatureSpec::numeric(column, 0.0, 1500.0, Transform::Log1p);
-        let values = (0..90).map(|at| format!("value \"{at}\"")).collect();
+        let values = (0..90).map(|index| format!("value \"{index}\"")).collect();
         Draft {
             origin: "From a test.".into(),
             dataset: sanitise_name("Bad Loans (2019).csv"),
@@ -307,10 +308,10 @@ mod tests {
             (job.privacy.mode, job.data.person_column.as_deref()),
             (PrivacyMode::Person, Some("who"))
         );
-        let plain =
+        let non_private =
             Draft { epsilon: None, target: Target::Classes(vec!["p".into(), "q".into()]), ..draft };
         assert_eq!(
-            JobSpec::from_toml(&plain.to_toml().unwrap()).unwrap().privacy.mode,
+            JobSpec::from_toml(&non_private.to_toml().unwrap()).unwrap().privacy.mode,
             PrivacyMode::None
         );
     }
@@ -343,7 +344,7 @@ mod tests {
 
     #[test]
     fn draft_with_too_few_agencies_is_rejected() {
-        let two = Draft { agencies: vec!["a".into(), "b".into()], ..draft() };
-        assert!(two.to_toml().unwrap_err().to_string().contains("agencies: 2 named"));
+        let two_agencies = Draft { agencies: vec!["a".into(), "b".into()], ..draft() };
+        assert!(two_agencies.to_toml().unwrap_err().to_string().contains("agencies: 2 named"));
     }
 }

@@ -1,4 +1,4 @@
-//! Which of two values is the positive class, or the event of a time-to-event target.
+//! Decides which of a column's two values is the positive class, or the event of a time-to-event target.
 
 use tributary_value::matching::ValueIndex;
 
@@ -30,37 +30,37 @@ const NO_EVENT_WORDS: [&str; 9] =
 /// Words that negate the rest of a value.
 const NEGATIONS: [&str; 7] = ["no", "not", "non", "none", "never", "without", "free"];
 
-/// The index of the value that `named` means, under the spelling rules of a job (`1.0` is `1`, `YES` is `yes`).
+/// The index of the value that `requested` means, under the spelling rules of a job (`1.0` is `1`, `YES` is `yes`).
 ///
 /// # Errors
 /// If it is none of `values`. The message names `flag` and lists the first values.
 pub fn find_value(
     column: &str,
     values: &[&str],
-    (flag, named): (&str, &str),
+    (flag, requested): (&str, &str),
 ) -> Result<usize, String> {
     let index = ValueIndex::new((0..).zip(values.iter().copied()));
-    index.find(named.trim().as_bytes()).map(|at| at as usize).ok_or_else(|| {
+    index.find(requested.trim().as_bytes()).map(|position| position as usize).ok_or_else(|| {
         let shown = values.get(..10).unwrap_or(values);
-        format!("{flag} {named:?} is not a value of column {column:?}, which has {shown:?}")
+        format!("{flag} {requested:?} is not a value of column {column:?}, which has {shown:?}")
     })
 }
 
-/// The two-class target whose positive value is the event. `named` is the user's `--event`.
+/// The two-class target whose positive value is the event. `requested` is the user's `--event`.
 ///
-/// The values decide where their meaning is clear. Their frequency never does, because the event is the common outcome in
-/// many studies.
+/// The event is inferred from the values' wording if that is unambiguous. Their frequency is never used, because the
+/// event is the common outcome in many studies.
 ///
 /// # Errors
-/// If `named` is neither value, or the meaning is unclear and the user gives no answer.
+/// If `requested` is neither value, or the meaning is unclear and the user gives no answer.
 pub fn event_pair(
     column: &str,
     values: [&str; 2],
-    named: Option<&str>,
+    requested: Option<&str>,
     ask: Ask<'_>,
 ) -> Result<Target, String> {
-    let event = match (named, evident_event(column, values)) {
-        (Some(named), _) => find_value(column, &values, ("--event", named))?,
+    let event = match (requested, infer_event_index(column, values)) {
+        (Some(requested), _) => find_value(column, &values, ("--event", requested))?,
         (None, Some(event)) => event,
         (None, None) => {
             let [first, second] = values;
@@ -74,14 +74,20 @@ pub fn event_pair(
     Ok(with_positive(values, event))
 }
 
-/// The two-class target for a classifier. `named` is the user's `--positive`; the default is
+/// The two-class target for a classifier. `requested` is the user's `--positive`; the default is
 /// [`Target::from_two_values`].
 ///
 /// # Errors
-/// If `named` is neither value.
-pub fn class_pair(column: &str, values: [&str; 2], named: Option<&str>) -> Result<Target, String> {
-    let Some(named) = named else { return Ok(Target::from_two_values(values[0], values[1])) };
-    Ok(with_positive(values, find_value(column, &values, ("--positive", named))?))
+/// If `requested` is neither value.
+pub fn class_pair(
+    column: &str,
+    values: [&str; 2],
+    requested: Option<&str>,
+) -> Result<Target, String> {
+    let Some(requested) = requested else {
+        return Ok(Target::from_two_values(values[0], values[1]));
+    };
+    Ok(with_positive(values, find_value(column, &values, ("--positive", requested))?))
 }
 
 fn with_positive([first, second]: [&str; 2], index: usize) -> Target {
@@ -89,7 +95,7 @@ fn with_positive([first, second]: [&str; 2], index: usize) -> Target {
     Target::Pair { positive: positive.to_owned(), negative: negative.to_owned() }
 }
 
-fn evident_event(column: &str, [first, second]: [&str; 2]) -> Option<usize> {
+fn infer_event_index(column: &str, [first, second]: [&str; 2]) -> Option<usize> {
     let yes = [means_yes(first, second), means_yes(second, first)].iter().position(|yes| *yes);
     let scores = [first, second].map(event_score);
     let has_meaning = |value: &str| split_words(value).iter().any(|word| word_score(word) != 0);
@@ -126,8 +132,8 @@ fn word_score(word: &str) -> i32 {
 mod tests {
     use super::*;
 
-    fn event(column: &str, values: [&str; 2], named: Option<&str>) -> Result<String, String> {
-        match event_pair(column, values, named, &mut |_| None)? {
+    fn event(column: &str, values: [&str; 2], requested: Option<&str>) -> Result<String, String> {
+        match event_pair(column, values, requested, &mut |_| None)? {
             Target::Pair { positive, .. } => Ok(positive),
             other => panic!("{other:?}"),
         }

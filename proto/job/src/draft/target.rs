@@ -180,19 +180,20 @@ impl Target {
                 "exposure is the time or amount over which events were counted; without it all records have equal exposure"
             }
             None => {
-                "Were some records observed for longer than others? Add exposure = \"the column that says how long\""
+                "If observation times differ between records, add exposure = \"the column of observation times\""
             }
         };
         Some(format!(
-            "# Whole numbers from 0 are learned as counts (Poisson regression). For an amount write min and max, without \
-             counts.\n# {exposure}."
+            "# Whole numbers from 0 are learned as counts (Poisson regression). For a continuous target, set min and \
+             max and remove counts = true.\n\
+             # {exposure}."
         ))
     }
 
     /// Formats the label as an inline TOML table.
     pub(super) fn to_toml(&self, column: &str) -> String {
         let column = quoted(column);
-        let rest = match self {
+        let fields = match self {
             Self::Pair { positive, negative } => {
                 format!("positive = {}, negative = {}", quoted(positive), quoted(negative))
             }
@@ -204,11 +205,13 @@ impl Target {
                 format!("positive = {positive}, negative = {negative}, duration = {duration}")
             }
             Self::Count { max, exposure } => {
-                let exposure = exposure.as_ref().map(|by| format!(", exposure = {}", quoted(by)));
+                let exposure = exposure
+                    .as_ref()
+                    .map(|exposure_column| format!(", exposure = {}", quoted(exposure_column)));
                 format!("counts = true, max = {max:?}{}", exposure.unwrap_or_default())
             }
         };
-        format!("{{ column = {column}, {rest} }}")
+        format!("{{ column = {column}, {fields} }}")
     }
 }
 

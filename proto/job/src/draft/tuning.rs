@@ -1,4 +1,5 @@
-//! A first job file for tuning a pretrained language model. `simulate pin` completes it from the model's files.
+//! Generates a starter job file for fine-tuning a pretrained language model. `simulate pin` completes it from the
+//! model's files.
 
 use toml::Value;
 
@@ -19,7 +20,7 @@ pub enum Texts {
 }
 
 impl Texts {
-    /// The column that is learned.
+    /// Returns the column of training texts or answers.
     pub fn column(&self) -> &str {
         match self {
             Self::Plain(column) | Self::Conversations(column) => column,
@@ -58,13 +59,13 @@ pub struct TuningDraft {
     pub base: String,
     /// The training texts.
     pub texts: Texts,
-    /// Tokens of a record; `None` for the default.
+    /// Context length in tokens; `None` for the default.
     pub context: Option<u32>,
     /// The column that identifies persons, if they are the privacy unit.
     pub person: Option<String>,
     /// The target epsilon; `None` for no differential privacy.
     pub epsilon: Option<f64>,
-    /// The delta that goes with it.
+    /// The target delta.
     pub delta: f64,
 }
 

@@ -80,8 +80,8 @@ impl Bins {
                 probability
             }
             Self::LogOdds => {
-                let odds = (probability / (1.0 - probability)).ln();
-                0.5 + odds / (2.0 * MAX_LOG_ODDS)
+                let log_odds = (probability / (1.0 - probability)).ln();
+                0.5 + log_odds / (2.0 * MAX_LOG_ODDS)
             }
         };
         // Negative values and NaN go to the first bin, and values above 1 to the last.

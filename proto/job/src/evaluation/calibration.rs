@@ -1,6 +1,6 @@
 //! Calibration: how a model's predictions compare with the outcomes, and its loss with that of a constant prediction.
 //!
-//! This file holds the figures and the thresholds for warnings. They are measured from the sum of an evaluation round
+//! This file holds the metrics and the thresholds for warnings. They are measured from the sum of an evaluation round
 //! (`calibration_sum.rs`) or, in simulations, on a test table. No round depends on them.
 
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,8 @@ pub const CURVE_GROUPS: usize = 10;
 /// A mean prediction may differ from the observed mean by this share of [`Mean::new`]'s scale.
 const MEAN_TOLERANCE: f64 = 0.15;
 
-/// Largest acceptable mean distance of the curve from the diagonal, beyond the margins of its groups.
+/// Largest acceptable mean distance of the calibration curve from the diagonal, after subtracting each group's error
+/// margin.
 const CURVE_TOLERANCE: f64 = 0.05;
 
 /// A calibrated model gets a false warning about its means in one of `20 * FALSE_ALARM_DIVISOR` measurements.
@@ -84,13 +85,14 @@ pub struct Calibration {
     pub kind: PredictionKind,
     /// The model's loss compared with that of a constant prediction.
     pub loss: LossComparison,
-    /// One for each class, or a single one; empty where the mean was not measured.
+    /// The predicted and observed means, per class or for the single outcome. Empty if they were not measured.
     pub means: Vec<Mean>,
     /// Groups of similar predictions, ascending; empty where the curve was not measured.
     pub curve: Vec<Comparison>,
     /// Whether the loss is above the constant's by more than its margin.
     pub is_worse_than_constant: bool,
-    /// Whether a curve of probabilities lies, on average, more than 0.05 beyond its margins.
+    /// Whether the calibration curve's distance from the diagonal exceeds its error margins by more than 0.05 on
+    /// average. Only probabilities are checked.
     pub is_curve_off: bool,
 }
 
@@ -119,11 +121,13 @@ impl Comparison {
 }
 
 impl Mean {
-    /// Judges one of `outcomes` means that are measured together. The tolerated gap is a share of `scale`.
+    /// Tests a mean for bias, correcting for `outcomes` simultaneous comparisons. The tolerated gap is a fraction of
+    /// `scale`.
     #[must_use]
     pub fn new(outcome: String, overall: Comparison, scale: f64, outcomes: u32) -> Self {
-        let widened = z_score(outcomes.saturating_mul(FALSE_ALARM_DIVISOR)) / z_score(1);
-        let is_biased = overall.gap() > (MEAN_TOLERANCE * scale).max(widened * overall.margin);
+        let margin_factor = z_score(outcomes.saturating_mul(FALSE_ALARM_DIVISOR)) / z_score(1);
+        let is_biased =
+            overall.gap() > (MEAN_TOLERANCE * scale).max(margin_factor * overall.margin);
         Self { outcome, overall, is_biased }
     }
 
@@ -135,7 +139,7 @@ impl Mean {
 }
 
 impl Calibration {
-    /// Applies the thresholds to measured figures.
+    /// Applies the warning thresholds to the measured statistics.
     #[must_use]
     pub fn new(
         kind: PredictionKind,
@@ -201,7 +205,7 @@ mod tests {
         assert!(!underconfident(PredictionKind::Binary, 0.18).is_miscalibrated());
         assert!(
             !underconfident(PredictionKind::Number, 0.03).is_miscalibrated(),
-            "it has another unit"
+            "the curve tolerance applies only to probabilities"
         );
     }
 }

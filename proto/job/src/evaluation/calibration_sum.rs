@@ -30,8 +30,9 @@ struct Bin {
 }
 
 impl Calibration {
-    /// Reads a sum in units of records. `scale` is that of a label that is a number or a count. `None` for other models
-    /// than classifiers and regressions, and where noise hides the records or the constant's loss.
+    /// Computes calibration from a sum in units of records. `scale` is the label's scale for a continuous or count
+    /// target. Returns `None` for models other than classifiers and regressions, and if noise dominates the record
+    /// count or the constant prediction's loss.
     #[must_use]
     pub fn from_sum(
         sum: &[f64],
@@ -59,7 +60,8 @@ impl Calibration {
                     constant: (classes.len() as f64).ln(),
                     margin: z_score(1) * counts.log_loss_noise(source.sigma),
                 };
-                // The curve judges confidence: a share of an error rate near 0 would be far too strict.
+                // Only the curve is tested here, because a tolerance relative to an error rate near 0 would be far too
+                // strict.
                 let outcome = "the most probable class".to_owned();
                 (PredictionKind::TopClass, loss, Mean { outcome, overall, is_biased: false })
             }
@@ -80,7 +82,7 @@ fn bins(counts: &Counts<'_>, scale: Bins) -> Vec<Bin> {
     misses.iter().zip(hits).enumerate().map(bin).collect()
 }
 
-/// Compares some bins, which together hold at least one record.
+/// Compares the predicted and observed rates over bins that together hold at least one record.
 fn compare(bins: &[Bin], source: &SumProperties) -> Comparison {
     let records: f64 = bins.iter().map(|bin| bin.records).sum();
     let mean = |value: fn(&Bin) -> f64| bins.iter().map(value).sum::<f64>() / records;
@@ -94,19 +96,20 @@ fn compare(bins: &[Bin], source: &SumProperties) -> Comparison {
     Comparison { records, predicted, observed, margin }
 }
 
-/// Joins neighbouring bins into groups of about equal size that stand out of their noise.
+/// Merges neighbouring bins into groups of about equal size whose counts clearly exceed their noise.
 fn curve(bins: &[Bin], source: &SumProperties, total: f64) -> Vec<Comparison> {
     let is_enough = |records: f64, bins: usize, share: f64| {
         let noise = source.sigma * (2.0 * bins as f64).sqrt();
         records >= (share * total / CURVE_GROUPS as f64).max(MIN_SIGNAL_TO_NOISE * noise).max(1.0)
     };
-    let (mut groups, mut start, mut records, mut rest) = (Vec::new(), 0, 0.0, total);
+    let (mut groups, mut start, mut records, mut remaining) = (Vec::new(), 0, 0.0, total);
     for (end, bin) in (1..).zip(bins) {
         records += bin.records;
-        rest -= bin.records;
+        remaining -= bin.records;
         // A remainder that is too small for its own group joins this one.
-        let closes = is_enough(records, end - start, 1.0) && is_enough(rest, bins.len() - end, 0.5);
-        if closes || end == bins.len() {
+        let ends_group =
+            is_enough(records, end - start, 1.0) && is_enough(remaining, bins.len() - end, 0.5);
+        if ends_group || end == bins.len() {
             groups.push(compare(&bins[start..end], source));
             (start, records) = (end, 0.0);
         }
@@ -114,7 +117,7 @@ fn curve(bins: &[Bin], source: &SumProperties, total: f64) -> Vec<Comparison> {
     groups
 }
 
-/// The constant is the observed rate, whose log loss is the entropy of the label.
+/// Compares the model's log loss with that of always predicting the observed rate, which is the label's entropy.
 fn binary_losses(counts: &Counts<'_>, source: &SumProperties) -> Option<LossComparison> {
     let (negatives, positives) = counts.class_totals()?;
     let [miss_loss, hit_loss] = [negatives, positives].map(|n| -(n / counts.records).ln());
@@ -126,20 +129,21 @@ fn binary_losses(counts: &Counts<'_>, source: &SumProperties) -> Option<LossComp
     Some(LossComparison { model, constant, margin })
 }
 
-/// The constant is the mean of the training records. `unit` is the loss in the label's unit that counts as 1 in the sum.
+/// Compares the model's loss with that of always predicting the training mean. `loss_scale` converts the sum's
+/// normalised loss to the label's units.
 fn regression_losses(
     counts: &Counts<'_>,
     source: &SumProperties,
-    unit: f64,
+    loss_scale: f64,
 ) -> Option<LossComparison> {
     RegressionMetrics::from_counts(counts, source, z_score(1))?.explained?;
     let [_, constant] = counts.regression_means()?;
     let constant_noise = LOSS_CAP * counts.mean_noise(constant, source.sigma);
     let noise = counts.log_loss_noise(source.sigma) + constant_noise;
     Some(LossComparison {
-        model: unit * counts.log_loss(),
-        constant: unit * LOSS_CAP * constant,
-        margin: unit * z_score(1) * noise,
+        model: loss_scale * counts.log_loss(),
+        constant: loss_scale * LOSS_CAP * constant,
+        margin: loss_scale * z_score(1) * noise,
     })
 }
 
@@ -172,18 +176,20 @@ mod tests {
 
     #[test]
     fn a_histogram_tells_a_calibrated_model_from_a_biased_one() {
-        let good = read(&histogram(0.0), 0.0).unwrap();
-        // The integral of the sigmoid from -3 to 1, over 4, and its entropy.
-        let overall = good.means[0].overall;
-        assert!((overall.observed - 0.3162).abs() < 1e-3 && overall.gap() < 1e-3, "{good:?}");
-        assert!((good.loss.constant - 0.6239).abs() < 1e-3 && good.loss.margin == 0.0);
-        assert!(!good.is_miscalibrated() && !good.is_worse_than_constant);
-        assert!(good.curve.len() >= 5 && good.curve.iter().all(|group| group.gap() < 0.01));
-        let counted: f64 = good.curve.iter().map(|group| group.records).sum();
+        let calibrated = read(&histogram(0.0), 0.0).unwrap();
+        // The expected values are the mean of the sigmoid over `[-3, 1]`, and the entropy of that rate.
+        let overall = calibrated.means[0].overall;
+        assert!((overall.observed - 0.3162).abs() < 1e-3 && overall.gap() < 1e-3, "{calibrated:?}");
+        assert!((calibrated.loss.constant - 0.6239).abs() < 1e-3 && calibrated.loss.margin == 0.0);
+        assert!(!calibrated.is_miscalibrated() && !calibrated.is_worse_than_constant);
+        assert!(
+            calibrated.curve.len() >= 5 && calibrated.curve.iter().all(|group| group.gap() < 0.01)
+        );
+        let counted: f64 = calibrated.curve.iter().map(|group| group.records).sum();
         assert!((counted - 10_000.0).abs() < 1e-6);
 
-        let low = read(&histogram(-1.6), 14.0).unwrap();
-        assert!(low.means[0].is_biased && low.is_worse_than_constant, "{low:?}");
+        let biased = read(&histogram(-1.6), 14.0).unwrap();
+        assert!(biased.means[0].is_biased && biased.is_worse_than_constant, "{biased:?}");
         assert_eq!(read(&histogram(-1.6), 2000.0), None, "noise hides the records");
     }
 
@@ -196,7 +202,7 @@ mod tests {
         };
         let (sum, sigma) = (histogram(0.0), 60.0);
         let exact = read(&sum, 0.0).unwrap().loss;
-        let (mut warnings, mut outside) = (0, 0);
+        let (mut warnings, mut outside_margin) = (0, 0);
         for _ in 0..400 {
             let mut normal =
                 || (-2.0 * uniform().ln()).sqrt() * (std::f64::consts::TAU * uniform()).cos();
@@ -204,8 +210,8 @@ mod tests {
             let found = read(&noisy, sigma).unwrap();
             warnings += u32::from(found.is_miscalibrated() || found.is_worse_than_constant);
             let error = (found.loss.model - found.loss.constant) - (exact.model - exact.constant);
-            outside += u32::from(error.abs() > found.loss.margin);
+            outside_margin += u32::from(error.abs() > found.loss.margin);
         }
-        assert!(warnings <= 2 && (6..=36).contains(&outside), "{warnings} {outside}");
+        assert!(warnings <= 2 && (6..=36).contains(&outside_margin), "{warnings} {outside_margin}");
     }
 }

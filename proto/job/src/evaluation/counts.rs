@@ -73,12 +73,12 @@ impl<'a> Counts<'a> {
     /// kept, because clamping would bias the AUC towards 0.5.
     pub(super) fn auc(&self) -> Option<f64> {
         let (negatives, positives) = self.class_totals()?;
-        let (mut above, mut below) = (0.0, 0.0);
+        let (mut concordant_pairs, mut negatives_below) = (0.0, 0.0);
         for (negative, positive) in self.low.iter().zip(self.high) {
-            above += positive * (below + negative / 2.0);
-            below += negative;
+            concordant_pairs += positive * (negatives_below + negative / 2.0);
+            negatives_below += negative;
         }
-        Some((above / (negatives * positives)).clamp(0.0, 1.0))
+        Some((concordant_pairs / (negatives * positives)).clamp(0.0, 1.0))
     }
 
     /// Negatives and positives of a binary model, if there is at least one of each.
@@ -98,11 +98,15 @@ impl<'a> Counts<'a> {
     /// Returns the scaled mean absolute error and baseline loss of a regression, each in `[0, 1]`; see
     /// [`super::regression_contribution`].
     pub(super) fn regression_means(&self) -> Option<[f64; 2]> {
-        let (Bins::Regression { .. }, [_, low], [near, both]) = (self.bins, self.low, self.high)
+        let (Bins::Regression { .. }, [_, baseline_only], [error_only, both]) =
+            (self.bins, self.low, self.high)
         else {
             return None;
         };
-        Some([near + both, low + both].map(|sum| (sum / self.records).clamp(0.0, 1.0)))
+        Some(
+            [error_only + both, baseline_only + both]
+                .map(|sum| (sum / self.records).clamp(0.0, 1.0)),
+        )
     }
 
     /// Returns the noise standard deviation of a mean whose numerator is made of half of the counts.
@@ -169,20 +173,21 @@ impl<'a> Counts<'a> {
         variance.sqrt() / self.records
     }
 
-    /// Standard deviation of the AUC's noise: the sum over counts of its derivative, squared.
+    /// Returns the standard deviation of the AUC's noise: `sigma` times the norm of the AUC's gradient with respect to
+    /// the counts.
     pub(super) fn auc_noise(&self, sigma: f64) -> Option<f64> {
         let (negatives, positives) = self.class_totals()?;
         let auc = self.auc()?;
-        let (mut below, mut above, mut squares) = (0.0, positives, 0.0);
+        let (mut negatives_below, mut positives_above, mut squares) = (0.0, positives, 0.0);
         for (negative, positive) in self.low.iter().zip(self.high) {
-            above -= positive;
+            positives_above -= positive;
             let negative_derivative =
-                (above + positive / 2.0 - auc * positives) / (negatives * positives);
+                (positives_above + positive / 2.0 - auc * positives) / (negatives * positives);
             let positive_derivative =
-                (below + negative / 2.0 - auc * negatives) / (negatives * positives);
+                (negatives_below + negative / 2.0 - auc * negatives) / (negatives * positives);
             squares += negative_derivative * negative_derivative
                 + positive_derivative * positive_derivative;
-            below += negative;
+            negatives_below += negative;
         }
         Some(sigma * f64::sqrt(squares))
     }
@@ -202,9 +207,9 @@ impl<'a> Counts<'a> {
             squares += variance * (noise + sampling_variance);
         }
         let values = 2.0 * self.bin_count() as f64;
-        let counted = deviations * sigma * values.sqrt() + 0.4 * sigma * values;
+        let record_count_error = deviations * sigma * values.sqrt() + 0.4 * sigma * values;
         let error = self.calibration_error().unwrap_or_default();
-        (sum + deviations * squares.sqrt() + error * counted) / self.records
+        (sum + deviations * squares.sqrt() + error * record_count_error) / self.records
     }
 }
 
@@ -229,25 +234,25 @@ mod tests {
     #[test]
     fn noise_propagation_matches_finite_differences() {
         let counts = Counts::from_sum(&SUM, Bins::Probability).unwrap();
-        let finite_difference = |figure: &dyn Fn(&Counts<'_>) -> f64| {
-            let base = figure(&counts);
+        let finite_difference = |metric: &dyn Fn(&Counts<'_>) -> f64| {
+            let base = metric(&counts);
             let squares: f64 = (0..SUM.len())
                 .map(|i| {
-                    let mut moved = SUM;
-                    moved[i] += 1e-4;
+                    let mut perturbed = SUM;
+                    perturbed[i] += 1e-4;
                     let change =
-                        figure(&Counts::from_sum(&moved, Bins::Probability).unwrap()) - base;
+                        metric(&Counts::from_sum(&perturbed, Bins::Probability).unwrap()) - base;
                     (change / 1e-4) * (change / 1e-4)
                 })
                 .sum();
             3.0 * squares.sqrt()
         };
-        for (found, figure) in [
+        for (found, metric) in [
             (counts.accuracy_noise(3.0), finite_difference(&|c| c.accuracy())),
             (counts.log_loss_noise(3.0), finite_difference(&|c| c.log_loss())),
             (counts.auc_noise(3.0).unwrap(), finite_difference(&|c| c.auc().unwrap())),
         ] {
-            assert!((found / figure - 1.0).abs() < 1e-3, "{found} {figure}");
+            assert!((found / metric - 1.0).abs() < 1e-3, "{found} {metric}");
         }
         assert_eq!(counts.auc_noise(0.0), Some(0.0));
         assert!(
@@ -262,8 +267,8 @@ mod tests {
         // Noise that cancels across two adjacent bins of one class barely changes the metric.
         sum[0] += 50.0;
         sum[1] -= 50.0;
-        let moved = Counts::from_sum(&sum, Bins::Probability).unwrap().auc().unwrap();
-        assert!((moved - plain).abs() < 0.02, "{plain} {moved}");
+        let perturbed = Counts::from_sum(&sum, Bins::Probability).unwrap().auc().unwrap();
+        assert!((perturbed - plain).abs() < 0.02, "{plain} {perturbed}");
         assert!(Counts::from_sum(&SUM, Bins::Confidence).unwrap().auc().is_none());
     }
 

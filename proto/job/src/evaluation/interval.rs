@@ -164,16 +164,16 @@ mod tests {
         // 100 negatives and 50 positives, AUC 0.8, as in the paper's formula.
         let mut sum = [60.0, 20.0, 12.0, 8.0, 5.0, 10.0, 10.0, 25.0, 9.0];
         let source = SumProperties { bins: Bins::Probability, sigma: 0.0, weight: 1.0 };
-        let found = EvaluationMetrics::from_sum(&sum, &source, 1.96).unwrap();
-        let a: f64 = found.auc.unwrap().value;
+        let actual = EvaluationMetrics::from_sum(&sum, &source, 1.96).unwrap();
+        let a: f64 = actual.auc.unwrap().value;
         let (q1, q2) = (a / (2.0 - a), 2.0 * a * a / (1.0 + a));
         let variance = (a * (1.0 - a) + 49.0 * (q1 - a * a) + 99.0 * (q2 - a * a)) / 5000.0;
         let ties = (60.0 * 5.0 + 20.0 * 10.0 + 12.0 * 10.0 + 8.0 * 25.0) / 10_000.0;
-        assert!((found.auc.unwrap().high - a - 1.96 * variance.sqrt() - ties).abs() < 1e-12);
+        assert!((actual.auc.unwrap().high - a - 1.96 * variance.sqrt() - ties).abs() < 1e-12);
         let loss = 9.0 / 150.0 * 8.0;
-        let half = 1.96 * (loss * (8.0 - loss) / 150.0_f64).sqrt();
-        assert!((found.log_loss.high - loss - half).abs() < 1e-12);
-        // Noise, several records of a person and choosing among ten each widen every interval.
+        let half_width = 1.96 * (loss * (8.0 - loss) / 150.0_f64).sqrt();
+        assert!((actual.log_loss.high - loss - half_width).abs() < 1e-12);
+        // Noise, several records per person and selection among ten evaluations each widen every interval.
         let width = |m: &EvaluationMetrics| {
             let intervals = [m.accuracy, Some(m.log_loss), m.auc, m.calibration_error];
             intervals.map(Option::unwrap).map(|i| i.high - i.low)
@@ -183,7 +183,7 @@ mod tests {
             EvaluationMetrics::from_sum(&sum, &SumProperties { weight: 4.0, ..source }, 1.96),
             EvaluationMetrics::from_sum(&sum, &source, z_score(10)),
         ] {
-            let (narrow, wide) = (width(&found), width(&wider.unwrap()));
+            let (narrow, wide) = (width(&actual), width(&wider.unwrap()));
             assert!(narrow.iter().zip(wide).all(|(a, b)| b > *a), "{narrow:?} {wide:?}");
         }
         // Even a perfect score has an interval of non-zero width.
@@ -196,20 +196,20 @@ mod tests {
     fn numeric_targets_report_squared_error_and_no_accuracy() {
         // A hundred records with a mean squared error of 0.5.
         let source = SumProperties { bins: Bins::Numbers, sigma: 0.0, weight: 1.0 };
-        let found = EvaluationMetrics::from_sum(&[100.0, 0.0, 6.25], &source, 1.96).unwrap();
-        assert_eq!((found.accuracy, found.auc, found.calibration_error), (None, None, None));
-        assert_eq!((found.records, found.log_loss.value), (100.0, 0.5));
-        let json = serde_json::to_value(found).unwrap();
+        let actual = EvaluationMetrics::from_sum(&[100.0, 0.0, 6.25], &source, 1.96).unwrap();
+        assert_eq!((actual.accuracy, actual.auc, actual.calibration_error), (None, None, None));
+        assert_eq!((actual.records, actual.log_loss.value), (100.0, 0.5));
+        let json = serde_json::to_value(actual).unwrap();
         assert!(json.get("accuracy").is_none() && json.get("log_loss").is_some(), "{json}");
-        assert_eq!(serde_json::from_value::<EvaluationMetrics>(json).unwrap(), found);
+        assert_eq!(serde_json::from_value::<EvaluationMetrics>(json).unwrap(), actual);
     }
 
     #[test]
     fn z_score_grows_with_the_number_of_readings() {
         // True quantiles of the normal at 1 - 0.025 / n.
         for (n, quantile) in [(1, 1.959_964), (2, 2.241_403), (10, 2.807_034), (100, 3.480_756)] {
-            let found = z_score(n);
-            assert!(found >= quantile && found < quantile * 1.03, "{n}: {found} {quantile}");
+            let actual = z_score(n);
+            assert!(actual >= quantile && actual < quantile * 1.03, "{n}: {actual} {quantile}");
         }
         assert!((1..200).all(|n| z_score(n) <= z_score(n + 1)));
         assert_eq!(optimism(2.0, 1), 0.0);
@@ -226,7 +226,7 @@ mod tests {
             ((state >> 11) as f64 + 0.5) / 9_007_199_254_740_992.0
         };
         let source = SumProperties { bins: Bins::Probability, sigma: 6.0, weight: 1.0 };
-        // Positives lie in the upper of four bins with 0.7, negatives in the lower ones.
+        // 70 % of the positives fall into the upper two of four bins, and 70 % of the negatives into the lower two.
         let shares = [0.4, 0.3, 0.2, 0.1];
         let truth = (0.5 * 0.7 + 0.5 * 0.7, {
             let mut auc = 0.0;
@@ -249,9 +249,9 @@ mod tests {
         for _ in 0..trials {
             let mut sum = [0.0; 9];
             for record in 0..600 {
-                let (u, mut bin, mut left) = (uniform(), 0, 0.0);
-                while bin < 3 && u > left + shares[bin] {
-                    left += shares[bin];
+                let (u, mut bin, mut cumulative) = (uniform(), 0, 0.0);
+                while bin < 3 && u > cumulative + shares[bin] {
+                    cumulative += shares[bin];
                     bin += 1;
                 }
                 let positive = record % 2 == 0;
@@ -261,14 +261,14 @@ mod tests {
                 let radius = (-2.0 * uniform().ln()).sqrt();
                 *value += 6.0 * radius * (std::f64::consts::TAU * uniform()).cos();
             }
-            let found = EvaluationMetrics::from_sum(&sum, &source, 1.96).unwrap();
-            let (accuracy, auc) = (found.accuracy.unwrap(), found.auc.unwrap());
+            let actual = EvaluationMetrics::from_sum(&sum, &source, 1.96).unwrap();
+            let (accuracy, auc) = (actual.accuracy.unwrap(), actual.auc.unwrap());
             missed[0] += i32::from(accuracy.low > truth.0 || accuracy.high < truth.0);
             missed[1] += i32::from(auc.low > truth.1 || auc.high < truth.1);
         }
         // The limit is 5 % plus three binomial standard deviations. The AUC's interval also covers the unknown order
         // within the four bins.
         assert!(missed.iter().all(|m| *m <= 71), "{missed:?} of {trials}");
-        assert!(missed[0] >= 5, "far too wide: {missed:?}");
+        assert!(missed[0] >= 5, "the intervals are far too wide; misses: {missed:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! `evaluation.keep` of a job.
+//! The `evaluation.keep` setting, which selects the model that a job releases.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

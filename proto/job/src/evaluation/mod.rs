@@ -42,7 +42,8 @@ pub use stopping::{Metric, Reading, SelectionRules, StoppingSpec, StoppingState}
 /// error for numeric targets.
 pub const LOSS_CAP: f64 = 8.0;
 
-/// L2 norm of one record's contribution: one in a bin, at most one (its loss over [`LOSS_CAP`]) beside it.
+/// Maximum L2 norm of one record's contribution: 1 in a bin, and at most 1 (its loss divided by [`LOSS_CAP`]) in the
+/// last coordinate.
 pub const RECORD_NORM: f64 = std::f64::consts::SQRT_2;
 
 /// Length of a language model's evaluation vector: wrong tokens, correct tokens and loss. Numeric targets use the same
@@ -156,7 +157,7 @@ impl EvaluationSpec {
         Bins::from_spec(spec, version).count(self.bins, private) as usize * 2 + 1
     }
 
-    /// Checks every bound; fields are named within the section.
+    /// Validates all settings. Field names in errors are relative to this section.
     pub(crate) fn validate(&self, kind: EvaluationKind) -> Result<(), SpecError> {
         let problem = match kind {
             EvaluationKind::Numbers => {
@@ -174,7 +175,7 @@ impl EvaluationSpec {
         let noise = self.noise_multiplier.is_finite() && self.noise_multiplier > 0.0;
         require(noise, "noise_multiplier", "must be finite and positive")?;
         let Some(every) = self.every else {
-            let problem = "needs evaluation.every: say how often the model is measured";
+            let problem = "needs evaluation.every: set how often the model is evaluated";
             require(self.stopping.is_none(), "stopping", problem)?;
             let problem = "\"best\" needs evaluation.every: choosing the best model takes several evaluations";
             return require(self.keep != Some(Keep::Best), "keep", problem);

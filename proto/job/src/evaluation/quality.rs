@@ -37,7 +37,7 @@ pub struct Quality {
 
 impl Quality {
     /// Reads a sum of `2 bins + 1` values in units of records: the counts of [`super::Bins`], then the loss.
-    /// `None` if the sum has another shape or no record is left under the noise.
+    /// `None` if the sum has another shape or the noisy record count is below 1.
     pub fn from_sum(sum: &[f64], source: &SumProperties) -> Option<Self> {
         let counts = Counts::from_sum(sum, source.bins)?;
         let accuracy = source.bins.has_accuracy().then(|| counts.accuracy());
@@ -46,16 +46,16 @@ impl Quality {
             let variance = accuracy * (1.0 - accuracy) / counts.records + noise * noise;
             1.96 * variance.sqrt()
         };
-        let measured = EvaluationMetrics::from_sum(sum, source, z_score(1));
-        let misses = measured.as_ref().and_then(|measured| measured.misses);
-        let between = measured.and_then(|m| m.auc).map(|auc| [auc.low, auc.high]);
+        let metrics = EvaluationMetrics::from_sum(sum, source, z_score(1));
+        let misses = metrics.as_ref().and_then(|metrics| metrics.misses);
+        let auc_interval = metrics.and_then(|m| m.auc).map(|auc| [auc.low, auc.high]);
         Some(Self {
             records: counts.records,
             accuracy,
             accuracy_within: accuracy.map(margin),
             log_loss: counts.log_loss(),
             auc: counts.auc(),
-            auc_between: between,
+            auc_between: auc_interval,
             calibration_error: counts.calibration_error(),
             misses,
         })

@@ -57,15 +57,15 @@ impl RegressionMetrics {
         };
         let mean_deviation = |mean: f64| deviation(mean, counts.mean_noise(mean, source.sigma));
         let margin = deviations * mean_deviation(absolute);
-        let end = |value: f64| MAX_ABSOLUTE_ERROR * value.clamp(0.0, 1.0);
+        let clamp_endpoint = |value: f64| MAX_ABSOLUTE_ERROR * value.clamp(0.0, 1.0);
         let absolute = Interval {
-            value: end(absolute),
-            low: end(absolute - margin),
-            high: end(absolute + margin),
+            value: clamp_endpoint(absolute),
+            low: clamp_endpoint(absolute - margin),
+            high: clamp_endpoint(absolute + margin),
         };
-        let is_hidden =
+        let is_baseline_unknown =
             matches!(source.bins, Bins::Regression { exposed: true, .. }) && source.sigma > 0.0;
-        if is_hidden || baseline_loss <= deviations * mean_deviation(baseline_loss) {
+        if is_baseline_unknown || baseline_loss <= deviations * mean_deviation(baseline_loss) {
             return Some(Self { absolute, explained: None });
         }
         // First-order error propagation, assuming the worst-case correlation.
@@ -73,10 +73,13 @@ impl RegressionMetrics {
         let loss_deviation = deviation(loss, counts.log_loss_noise(source.sigma) / LOSS_CAP);
         let margin =
             deviations * (loss_deviation + ratio * mean_deviation(baseline_loss)) / baseline_loss;
-        let end = |value: f64| value.clamp(-1.0, 1.0);
+        let clamp_endpoint = |value: f64| value.clamp(-1.0, 1.0);
         let value = 1.0 - ratio;
-        let explained =
-            Interval { value: end(value), low: end(value - margin), high: end(value + margin) };
+        let explained = Interval {
+            value: clamp_endpoint(value),
+            low: clamp_endpoint(value - margin),
+            high: clamp_endpoint(value + margin),
+        };
         Some(Self { absolute, explained: Some(explained) })
     }
 }
@@ -96,9 +99,11 @@ mod tests {
     fn contribution_has_unit_weight_and_bounded_norm() {
         for value in [0.0, 0.3, 2.0, 9.0, 1e30] {
             for other in [0.0, 1.0, 7.9, 1e30] {
-                let added = regression_contribution(value, other, value * other);
-                assert!((added[..4].iter().sum::<f64>() - 1.0).abs() < 1e-12);
-                assert!(added.iter().map(|v| v * v).sum::<f64>().sqrt() <= RECORD_NORM + 1e-12);
+                let contribution = regression_contribution(value, other, value * other);
+                assert!((contribution[..4].iter().sum::<f64>() - 1.0).abs() < 1e-12);
+                assert!(
+                    contribution.iter().map(|v| v * v).sum::<f64>().sqrt() <= RECORD_NORM + 1e-12
+                );
             }
         }
         assert_eq!(regression_contribution(f64::NAN, 1.0, 1.0), [0.0; REGRESSION_LEN]);

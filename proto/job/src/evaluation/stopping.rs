@@ -43,7 +43,7 @@ pub struct StoppingSpec {
 /// The metric's value in one evaluation.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Reading {
-    /// In the metric's unit.
+    /// The metric's value.
     pub value: f64,
     /// Standard deviation of the noise, in the same unit, excluding sampling error.
     pub noise: f64,
@@ -65,8 +65,8 @@ pub struct SelectionRules {
     pub bins: Bins,
     /// Integer units of the sums per record.
     pub scale: f64,
-    /// Standard deviation of the noise in each value of a sum, in records, if every agency's vector is in
-    /// it. Fewer agencies make less noise: the threshold is then rather too high.
+    /// Standard deviation of the noise in each value of a sum over all agencies, in records. With dropouts there is
+    /// less noise, so the progress threshold is then slightly too high.
     pub sigma: f64,
 }
 
@@ -77,7 +77,7 @@ fn as_binary<S: serde::Serializer>(bins: &Bins, serializer: S) -> Result<S::Ok, 
 /// The early stopping state after the evaluations so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct StoppingState {
-    /// The best evaluation, counted from 0; `None` if none could be read.
+    /// The best evaluation, counted from 0; `None` if no evaluation gave a usable metric.
     pub best: Option<usize>,
     /// Evaluations since the last progress.
     pub stale: u32,
@@ -291,8 +291,8 @@ mod tests {
         );
     }
 
-    /// The default threshold: noise of the size that the plan says, on a model that does not change, looks
-    /// like progress about once in forty comparisons.
+    /// With the default threshold and the planned noise, an unchanged model appears to improve about once in forty
+    /// comparisons.
     #[test]
     fn noise_alone_is_rarely_progress() {
         let mut state = 3_u64;

@@ -121,7 +121,7 @@ mod tests {
         assert_eq!(cells.counts(&sum, 0, 0), Counts::default());
     }
 
-    /// Every group, label and side of the threshold.
+    /// Covers every group, both labels, and predictions on both sides of the threshold.
     #[test]
     fn record_contribution_stays_within_the_planned_clip_norm() {
         let job = job("");

@@ -1,8 +1,8 @@
 //! Accounts for gradient clipping in a record's influence on the model.
 //!
 //! Without hidden layers, a record's gradient is `(p - y) x`, where x includes a trailing 1. A clipped gradient keeps
-//! the length of the clip norm under small changes of the model, so that record adds no curvature to the loss. The
-//! score bound depends on this, so only `+ - * / sqrt` are used.
+//! the length of the clip norm under small changes of the model, so that record adds no curvature to the loss. All
+//! parties must derive the same bound on influence scores from this, so only `+ - * / sqrt` are used.
 
 use tributary_dp::Unit;
 
@@ -36,8 +36,8 @@ impl Clipping {
     /// Returns the score bound, as a multiple of the root mean square score. Each feature adds about 1 to a record's
     /// squared norm: a standardised number on average, a category always.
     pub(super) fn max_score(&self) -> f64 {
-        let usual_length = (1.0 + self.features as f64).sqrt();
-        MAX_SCORE.min(CLIPPED_SCORE_FACTOR * self.norm / usual_length)
+        let typical_norm = (1.0 + self.features as f64).sqrt();
+        MAX_SCORE.min(CLIPPED_SCORE_FACTOR * self.norm / typical_norm)
     }
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn accounts_for_clipping(spec: &JobSpec, plan: &Plan) -> bool {
     let training = plan.main();
     let layer = spec.model.family().last_layer(spec.data.input_width());
     let is_by_record = layer.is_some_and(|layer| layer.is_whole) && training.unit == Unit::Record;
-    is_by_record && training.version.explains_clipped_gradients()
+    is_by_record && training.version.attribution_accounts_for_clipping()
 }
 
 #[cfg(test)]
@@ -73,8 +73,12 @@ mod tests {
     #[test]
     fn score_bound_grows_with_the_clip_norm_up_to_max_score() {
         // 2 / sqrt(1 + 3), 1 / sqrt(1 + 3), 6 / sqrt(1 + 6) = 2.27.
-        for (norm, features, largest) in [(1.0, 3, 1.0), (0.5, 3, 0.5), (3.0, 6, 1.5)] {
-            assert_eq!(Clipping { norm, features }.max_score(), largest, "{norm} {features}");
+        for (norm, features, expected_bound) in [(1.0, 3, 1.0), (0.5, 3, 0.5), (3.0, 6, 1.5)] {
+            assert_eq!(
+                Clipping { norm, features }.max_score(),
+                expected_bound,
+                "{norm} {features}"
+            );
         }
     }
 
@@ -101,7 +105,7 @@ mod tests {
         for other in [text("attribution = true\n"), persons] {
             assert_eq!(clipping_for(&job(&other), None), None, "{other}");
         }
-        let before = Job::new(Manifest { version: 7, ..manifest(&linear) }).unwrap();
-        assert_eq!(clipping_for(&before, None), None);
+        let version_7_job = Job::new(Manifest { version: 7, ..manifest(&linear) }).unwrap();
+        assert_eq!(clipping_for(&version_7_job, None), None);
     }
 }

@@ -1,5 +1,6 @@
 //! Fixed constants of the fairness computations. All parties must agree on them, so a change needs a new manifest
-//! version (`version/`).
+//! version (`version/`). The direction round measures the gradient of a fairness gap and the curvature of the loss. The
+//! attribution round then sums each record's score, its estimated influence on that gap.
 
 /// A count is usable if it is this many noise standard deviations above zero. Ratios with it as denominator are then
 /// accurate to a fifth, and first-order intervals are valid.

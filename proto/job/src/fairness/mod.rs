@@ -1,4 +1,5 @@
-//! Group fairness: the counts that agencies contribute, the gate's verdict, and attribution of a gap to agencies.
+//! Group fairness: the counts that agencies contribute, the verdict of the fairness gate (the limit on gaps between
+//! groups), and attribution of a gap to agencies.
 //!
 //! After the last evaluation, one round counts held-out records by group, label and prediction. If the model does not
 //! pass, two more rounds can estimate how the gap would change without each agency's records. All three use the
@@ -10,8 +11,8 @@ mod clipping;
 mod constants;
 mod direction;
 mod explanation;
-mod figures;
 mod gate;
+mod group_metrics;
 mod pair;
 mod rates;
 mod scores;
@@ -22,8 +23,8 @@ pub use cells::Cells;
 pub(crate) use clipping::accounts_for_clipping;
 pub(crate) use constants::{ATTRIBUTION_NOISE_FACTOR, PRIMARY_WEIGHT};
 pub use direction::Direction;
-pub use figures::{GroupFigure, GroupFigures, OTHER};
 pub use gate::{Gate, GateLine, GateResult};
+pub use group_metrics::{GroupFigure, GroupFigures, OTHER};
 pub use pair::Verdict;
 pub(crate) use scores::mean_score;
 pub use scores::{AgencyPart, Attribution, Scores};

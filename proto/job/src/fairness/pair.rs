@@ -1,4 +1,4 @@
-//! Compares two groups under one gate criterion.
+//! Compares two groups under one criterion of the fairness gate: a bound on the difference or ratio of their metrics.
 //!
 //! Verdicts must be identical at all parties, so only `+ - * / sqrt` are used, in a fixed order.
 
@@ -60,15 +60,16 @@ impl Pair {
             None => difference(&low_rate, &high_rate, deviations, max_difference(criterion.metric)),
             Some(_) => ratio(&low_rate, &high_rate, deviations),
         };
-        let Interval { value, low: from, high: to } = interval;
-        let (excess, holds, breaks) = match (criterion.difference, criterion.ratio) {
-            (_, Some(bound)) => (bound - value, from >= bound, to < bound),
-            (bound, None) => {
-                let bound = bound.unwrap_or_default();
-                (value - bound, to <= bound, from > bound)
-            }
-        };
-        let verdict = match (holds, breaks) {
+        let Interval { value, low: lower_end, high: upper_end } = interval;
+        let (excess, is_within_bound, is_beyond_bound) =
+            match (criterion.difference, criterion.ratio) {
+                (_, Some(bound)) => (bound - value, lower_end >= bound, upper_end < bound),
+                (bound, None) => {
+                    let bound = bound.unwrap_or_default();
+                    (value - bound, upper_end <= bound, lower_end > bound)
+                }
+            };
+        let verdict = match (is_within_bound, is_beyond_bound) {
             (true, _) => Verdict::Pass,
             (_, true) => Verdict::Fail,
             _ => Verdict::Inconclusive,
@@ -81,8 +82,8 @@ impl Pair {
         let noise = low_rate.noise + weight * weight * high_rate.noise;
         let variance = noise + low_rate.sampling + weight * weight * high_rate.sampling;
         let variance = variance.max(f64::MIN_POSITIVE);
-        let beyond = weight * high_rate.value - low_rate.value - allowed_difference;
-        let mut decisiveness = beyond.abs() / (deviations * variance.sqrt());
+        let statistic = weight * high_rate.value - low_rate.value - allowed_difference;
+        let mut decisiveness = statistic.abs() / (deviations * variance.sqrt());
         if criterion.ratio.is_some() {
             // A ratio is also inconclusive while the higher rate may be zero.
             decisiveness =
@@ -120,16 +121,18 @@ fn max_difference(metric: Metric) -> f64 {
     if metric == Metric::Calibration { 2.0 } else { 1.0 }
 }
 
-/// How far the higher rate is above the lower one, `widest` at most.
-fn difference(low: &Rate, high: &Rate, deviations: f64, widest: f64) -> Interval {
+/// Returns the confidence interval of the higher rate minus the lower, clamped to `[0, max_gap]`.
+fn difference(low: &Rate, high: &Rate, deviations: f64, max_gap: f64) -> Interval {
     let value = high.value - low.value;
     let margin = deviations * (low.variance() + high.variance()).sqrt();
-    let [value, low, high] = [0.0, -margin, margin].map(|by| (value + by).clamp(0.0, widest));
+    let [value, low, high] =
+        [0.0, -margin, margin].map(|offset| (value + offset).clamp(0.0, max_gap));
     Interval { value, low, high }
 }
 
-/// The lower rate over the higher one: every ratio r for which `low - r high` may be zero (Fieller 1954, "Some problems in
-/// interval estimation"). All of them if the higher one may be zero itself.
+/// Returns the confidence interval of the lower rate divided by the higher: every ratio r for which `low - r high` is
+/// consistent with zero (Fieller 1954, "Some problems in interval estimation"). The interval is `[0, 1]` if the higher
+/// rate is itself consistent with zero.
 fn ratio(low: &Rate, high: &Rate, deviations: f64) -> Interval {
     let squared = deviations * deviations;
     let (low_margin_squared, high_margin_squared) =
@@ -142,10 +145,10 @@ fn ratio(low: &Rate, high: &Rate, deviations: f64) -> Interval {
     }
     let (b, c) = (high.value * low.value, low.value * low.value - low_margin_squared);
     let root = (b * b - a * c).max(0.0).sqrt();
-    let (from, to) = (((b - root) / a).max(0.0), ((b + root) / a).max(0.0));
+    let (lower_end, upper_end) = (((b - root) / a).max(0.0), ((b + root) / a).max(0.0));
     // Noise may have swapped the order of the two rates.
-    let from = if to > 1.0 { from.min(1.0 / to) } else { from };
-    Interval { value, low: from, high: to.min(1.0) }
+    let lower_end = if upper_end > 1.0 { lower_end.min(1.0 / upper_end) } else { lower_end };
+    Interval { value, low: lower_end, high: upper_end.min(1.0) }
 }
 
 #[cfg(test)]
@@ -193,17 +196,21 @@ mod tests {
     fn ratio_interval_is_capped_at_one_when_rates_may_be_swapped() {
         let exact = ratio(&rate(0.4, 0.0), &rate(0.5, 0.0), 2.0);
         assert!((exact.value - 0.8).abs() < 1e-12 && exact.high - exact.low < 1e-6);
-        // By first order: 0.8 sqrt(0.01^2 / 0.4^2 + 0.01^2 / 0.5^2), twice.
-        let near = ratio(&rate(0.4, 0.01), &rate(0.5, 0.01), 2.0);
-        assert!((near.high - near.low - 0.1025).abs() < 1e-3, "{near:?}");
+        // By the delta method, the standard error is 0.8 sqrt(0.01^2 / 0.4^2 + 0.01^2 / 0.5^2), and the interval is
+        // four times as wide.
+        let narrow = ratio(&rate(0.4, 0.01), &rate(0.5, 0.01), 2.0);
+        assert!((narrow.high - narrow.low - 0.1025).abs() < 1e-3, "{narrow:?}");
         let equal = ratio(&rate(0.5, 0.1), &rate(0.5, 0.1), 2.0);
         assert!(equal.high == 1.0 && equal.low < 0.6, "{equal:?}");
     }
 
     #[test]
     fn difference_interval_is_capped_at_the_metric_range() {
-        let (none, all) = (rate(0.05, 0.2), rate(0.95, 0.2));
-        assert_eq!(compare_rates(&gate_spec(Some(0.1), None), none, all).interval.high, 1.0);
+        let (near_zero, near_one) = (rate(0.05, 0.2), rate(0.95, 0.2));
+        assert_eq!(
+            compare_rates(&gate_spec(Some(0.1), None), near_zero, near_one).interval.high,
+            1.0
+        );
         let calibration = GateSpec { metric: Metric::Calibration, ..gate_spec(Some(0.1), None) };
         assert!(compare_rates(&calibration, rate(-0.5, 0.1), rate(0.5, 0.1)).interval.high > 1.1);
     }
@@ -242,13 +249,13 @@ mod tests {
                 2.0,
             )
         };
-        let (pair, none) = (compare_with(1.0, 1.0), compare_with(1.0, 0.0));
+        let (pair, noiseless) = (compare_with(1.0, 1.0), compare_with(1.0, 0.0));
         assert_eq!(pair.verdict, Verdict::Inconclusive);
         let Remedy { records, noise } = pair.remedy();
         assert!(records > 1.0 && noise.is_none(), "{records} {noise:?}");
         assert_eq!(compare_with(records * 1.01, 1.0).verdict, Verdict::Pass);
         assert_eq!(compare_with(records * 0.99, 1.0).verdict, Verdict::Inconclusive);
-        assert!(none.verdict == Verdict::Inconclusive && none.remedy().noise.is_none());
+        assert!(noiseless.verdict == Verdict::Inconclusive && noiseless.remedy().noise.is_none());
         let pair = Pair { noise_share: 0.99, ..pair };
         assert!(pair.remedy().noise.is_some_and(|noise| noise < 1.0));
     }

@@ -41,24 +41,28 @@ impl Rate {
     pub(super) fn from_counts(
         metric: Metric,
         counts: &Counts,
-        source: &RateParameters,
+        parameters: &RateParameters,
     ) -> Result<Self, TooFewRecords> {
         let [[true_negatives, false_positives], [false_negatives, true_positives]] = counts.records;
-        let all = counts.total();
+        let total = counts.total();
         match metric {
             Metric::SelectionRate => {
-                Self::share((false_positives + true_positives, 2.0), (all, 4.0), source)
+                Self::share((false_positives + true_positives, 2.0), (total, 4.0), parameters)
             }
-            Metric::TruePositiveRate => {
-                Self::share((true_positives, 1.0), (false_negatives + true_positives, 2.0), source)
-            }
-            Metric::FalsePositiveRate => {
-                Self::share((false_positives, 1.0), (true_negatives + false_positives, 2.0), source)
-            }
+            Metric::TruePositiveRate => Self::share(
+                (true_positives, 1.0),
+                (false_negatives + true_positives, 2.0),
+                parameters,
+            ),
+            Metric::FalsePositiveRate => Self::share(
+                (false_positives, 1.0),
+                (true_negatives + false_positives, 2.0),
+                parameters,
+            ),
             Metric::Accuracy => {
-                Self::share((true_negatives + true_positives, 2.0), (all, 4.0), source)
+                Self::share((true_negatives + true_positives, 2.0), (total, 4.0), parameters)
             }
-            Metric::Calibration => Self::calibration(counts, source),
+            Metric::Calibration => Self::calibration(counts, parameters),
         }
     }
 
@@ -67,60 +71,63 @@ impl Rate {
         self.sampling + self.noise
     }
 
-    /// The share of `hits` among `all`, each with how many values of the sum it is made of. The sampling variance is
-    /// that of Agresti and Coull 1998, "Approximate is better than 'exact' for interval estimation of binomial
-    /// proportions": with half of the squared deviations added on each side.
+    /// Computes the proportion `hits / total`. Each argument pairs a count with the number of noisy coordinates that
+    /// were summed for it. The sampling variance adds `z^2 / 2` pseudo-observations to each outcome (Agresti and Coull
+    /// 1998, "Approximate is better than 'exact' for interval estimation of binomial proportions").
     fn share(
         hits: (f64, f64),
-        all: (f64, f64),
-        source: &RateParameters,
+        total: (f64, f64),
+        parameters: &RateParameters,
     ) -> Result<Self, TooFewRecords> {
-        let (records, values) = all;
-        require_above_noise(records, values, source)?;
+        let (records, coordinates) = total;
+        require_above_noise(records, coordinates, parameters)?;
         let share = hits.0 / records;
         let (units, pseudo_count) =
-            (records / source.weight, source.deviations * source.deviations);
+            (records / parameters.weight, parameters.deviations * parameters.deviations);
         let adjusted =
             (share.clamp(0.0, 1.0) * units + pseudo_count / 2.0) / (units + pseudo_count);
-        // A value among the hits moves the share by (1 - share) / records, another one by -share / records.
+        // The derivative of the share is (1 - share) / records for a coordinate among the hits, and -share / records
+        // for any other.
         let (hit_derivative, other_derivative) = (1.0 - share, share);
-        let moved = hits.1 * hit_derivative * hit_derivative
-            + (values - hits.1) * other_derivative * other_derivative;
-        let relative_sigma = source.sigma / records;
+        let squared_derivatives = hits.1 * hit_derivative * hit_derivative
+            + (coordinates - hits.1) * other_derivative * other_derivative;
+        let relative_sigma = parameters.sigma / records;
         // Noise can make the count of hits negative or larger than the total.
         let (value, sampling) = (share.clamp(0.0, 1.0), adjusted * (1.0 - adjusted) / units);
-        Ok(Self { value, sampling, noise: relative_sigma * relative_sigma * moved })
+        Ok(Self { value, sampling, noise: relative_sigma * relative_sigma * squared_derivatives })
     }
 
-    /// Mean predicted probability minus the share of positives. A record that is predicted wrong is off by one at most,
-    /// another one by its side of the threshold.
-    fn calibration(counts: &Counts, source: &RateParameters) -> Result<Self, TooFewRecords> {
+    /// Computes the mean predicted probability minus the share of positives. The sampling variance uses worst-case
+    /// residuals: 1 for a misclassified record, `threshold` for a true negative, and `1 - threshold` for a true
+    /// positive.
+    fn calibration(counts: &Counts, parameters: &RateParameters) -> Result<Self, TooFewRecords> {
         let records = counts.total();
-        require_above_noise(records, 4.0, source)?;
+        require_above_noise(records, 4.0, parameters)?;
         let value = (counts.predicted - counts.with_label(Some(true))) / records;
         let [[true_negatives, false_positives], [false_negatives, true_positives]] =
             counts.records.map(|label| label.map(|n| n.max(0.0)));
-        let (low, high) = (source.threshold, 1.0 - source.threshold);
+        let (low, high) = (parameters.threshold, 1.0 - parameters.threshold);
         let squares = (false_positives
             + false_negatives
             + low * low * true_negatives
             + high * high * true_positives)
             / records;
-        let sampling = (squares - value * value).max(0.0) * source.weight / records;
+        let sampling = (squares - value * value).max(0.0) * parameters.weight / records;
         let positive_derivative = 1.0 + value;
-        let moved = 1.0 + 2.0 * positive_derivative * positive_derivative + 2.0 * value * value;
-        let relative_sigma = source.sigma / records;
-        Ok(Self { value, sampling, noise: relative_sigma * relative_sigma * moved })
+        let squared_derivatives =
+            1.0 + 2.0 * positive_derivative * positive_derivative + 2.0 * value * value;
+        let relative_sigma = parameters.sigma / records;
+        Ok(Self { value, sampling, noise: relative_sigma * relative_sigma * squared_derivatives })
     }
 }
 
-/// Whether a record count, summed over `values` noisy values, is significantly above its noise.
+/// Whether a record count, summed over `coordinates` noisy values, is significantly above its noise.
 fn require_above_noise(
     records: f64,
-    values: f64,
-    source: &RateParameters,
+    coordinates: f64,
+    parameters: &RateParameters,
 ) -> Result<(), TooFewRecords> {
-    let needed = (MIN_SIGNAL_TO_NOISE * source.sigma * values.sqrt()).max(1.0);
+    let needed = (MIN_SIGNAL_TO_NOISE * parameters.sigma * coordinates.sqrt()).max(1.0);
     if records >= needed { Ok(()) } else { Err(TooFewRecords { records, needed }) }
 }
 
@@ -130,20 +137,21 @@ mod tests {
 
     const COUNTS: Counts = Counts { records: [[500.0, 100.0], [80.0, 320.0]], predicted: 430.0 };
 
-    fn source(sigma: f64) -> RateParameters {
+    fn rate_parameters(sigma: f64) -> RateParameters {
         RateParameters { sigma, weight: 1.0, threshold: 0.5, deviations: 1.96 }
     }
 
     #[test]
     fn metrics_match_a_worked_example() {
-        let value = |metric| Rate::from_counts(metric, &COUNTS, &source(0.0)).unwrap().value;
+        let value =
+            |metric| Rate::from_counts(metric, &COUNTS, &rate_parameters(0.0)).unwrap().value;
         let rates = Metric::ALL.map(value);
         assert_eq!(rates[..4], [0.42, 0.8, 100.0 / 600.0, 0.82]);
         assert!((rates[4] - 0.03).abs() < 1e-12);
-        let accuracy = Rate::from_counts(Metric::Accuracy, &COUNTS, &source(0.0)).unwrap();
+        let accuracy = Rate::from_counts(Metric::Accuracy, &COUNTS, &rate_parameters(0.0)).unwrap();
         assert!((accuracy.sampling / (0.82 * 0.18 / 1000.0) - 1.0).abs() < 0.02);
         assert_eq!(accuracy.noise, 0.0);
-        let persons = RateParameters { weight: 4.0, ..source(0.0) };
+        let persons = RateParameters { weight: 4.0, ..rate_parameters(0.0) };
         let wider = Rate::from_counts(Metric::Accuracy, &COUNTS, &persons).unwrap().sampling;
         assert!(wider > 3.5 * accuracy.sampling, "{wider}");
     }
@@ -152,26 +160,28 @@ mod tests {
     #[test]
     fn noise_propagation_matches_finite_differences() {
         for metric in Metric::ALL {
-            let rate = |counts: &Counts| Rate::from_counts(metric, counts, &source(3.0)).unwrap();
+            let rate =
+                |counts: &Counts| Rate::from_counts(metric, counts, &rate_parameters(3.0)).unwrap();
             let change =
                 |counts: Counts| ((rate(&counts).value - rate(&COUNTS).value) / 1e-4).powi(2);
             let mut squares = change(Counts { predicted: COUNTS.predicted + 1e-4, ..COUNTS });
             for (label, predicted) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
-                let mut moved = COUNTS;
-                moved.records[label][predicted] += 1e-4;
-                squares += change(moved);
+                let mut perturbed = COUNTS;
+                perturbed.records[label][predicted] += 1e-4;
+                squares += change(perturbed);
             }
-            let (noise, wanted) = (rate(&COUNTS).noise, 9.0 * squares);
-            assert!((noise / wanted - 1.0).abs() < 1e-3, "{metric:?}: {noise} {wanted}");
+            let (noise, expected) = (rate(&COUNTS).noise, 9.0 * squares);
+            assert!((noise / expected - 1.0).abs() < 1e-3, "{metric:?}: {noise} {expected}");
         }
     }
 
     #[test]
     fn rate_stays_in_the_unit_interval_despite_negative_counts() {
-        let odd = Counts { records: [[900.0, -40.0], [-30.0, 430.0]], predicted: 430.0 };
+        let negative_counts =
+            Counts { records: [[900.0, -40.0], [-30.0, 430.0]], predicted: 430.0 };
         for (metric, value) in [(Metric::TruePositiveRate, 1.0), (Metric::FalsePositiveRate, 0.0)] {
             assert_eq!(
-                Rate::from_counts(metric, &odd, &source(20.0)).unwrap().value,
+                Rate::from_counts(metric, &negative_counts, &rate_parameters(20.0)).unwrap().value,
                 value,
                 "{metric:?}"
             );
@@ -180,11 +190,17 @@ mod tests {
 
     #[test]
     fn noise_dominated_counts_report_too_few_records() {
-        let few = Rate::from_counts(Metric::TruePositiveRate, &COUNTS, &source(60.0)).unwrap_err();
-        assert_eq!(few.records, 400.0);
-        assert!((few.needed - 300.0 * 2.0_f64.sqrt()).abs() < 1e-9);
-        assert!(Rate::from_counts(Metric::Accuracy, &COUNTS, &source(60.0)).is_ok());
-        let nothing = Counts::default();
-        assert!(Metric::ALL.iter().all(|m| Rate::from_counts(*m, &nothing, &source(0.0)).is_err()));
+        let shortfall =
+            Rate::from_counts(Metric::TruePositiveRate, &COUNTS, &rate_parameters(60.0))
+                .unwrap_err();
+        assert_eq!(shortfall.records, 400.0);
+        assert!((shortfall.needed - 300.0 * 2.0_f64.sqrt()).abs() < 1e-9);
+        assert!(Rate::from_counts(Metric::Accuracy, &COUNTS, &rate_parameters(60.0)).is_ok());
+        let empty = Counts::default();
+        assert!(
+            Metric::ALL
+                .iter()
+                .all(|m| Rate::from_counts(*m, &empty, &rate_parameters(0.0)).is_err())
+        );
     }
 }

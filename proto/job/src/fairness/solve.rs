@@ -20,29 +20,32 @@ impl Cholesky {
             let root = diagonal.sqrt();
             row.iter_mut().for_each(|value| *value /= root);
             *row.first_mut()? = root;
-            for (k, further) in rest.iter_mut().enumerate() {
+            for (k, later_row) in rest.iter_mut().enumerate() {
                 let others = row.get(k + 1..)?;
                 let factor = *others.first()?;
-                further.iter_mut().zip(others).for_each(|(to, entry)| *to -= factor * entry);
+                later_row
+                    .iter_mut()
+                    .zip(others)
+                    .for_each(|(target, entry)| *target -= factor * entry);
             }
         }
         Some(Self(rows))
     }
 
-    /// The x whose product with the matrix is `right`: first `U^T y = right`, then `U x = y`.
-    pub(super) fn solve(&self, right: &[f64]) -> Option<Vec<f64>> {
-        let mut x = right.to_vec();
+    /// Solves `U^T U x = rhs` for x: first `U^T y = rhs`, then `U x = y`.
+    pub(super) fn solve(&self, rhs: &[f64]) -> Option<Vec<f64>> {
+        let mut x = rhs.to_vec();
         for (i, row) in self.0.iter().enumerate() {
             let (done, rest) = x.split_at_mut_checked(i + 1)?;
             let (value, (diagonal, others)) = (done.last_mut()?, row.split_first()?);
             *value /= diagonal;
-            rest.iter_mut().zip(others).for_each(|(to, entry)| *to -= entry * *value);
+            rest.iter_mut().zip(others).for_each(|(target, entry)| *target -= entry * *value);
         }
         for (i, row) in self.0.iter().enumerate().rev() {
             let (done, rest) = x.split_at_mut_checked(i + 1)?;
             let (value, (diagonal, others)) = (done.last_mut()?, row.split_first()?);
-            let known: f64 = others.iter().zip(rest.iter()).map(|(entry, x)| entry * x).sum();
-            *value = (*value - known) / diagonal;
+            let partial_sum: f64 = others.iter().zip(rest.iter()).map(|(entry, x)| entry * x).sum();
+            *value = (*value - partial_sum) / diagonal;
         }
         x.iter().all(|value| value.is_finite()).then_some(x)
     }
@@ -68,17 +71,16 @@ mod tests {
 
     #[test]
     fn cholesky_solves_a_known_system_and_rejects_singular_ones() {
-        let close = |found: &[f64], wanted: [f64; 3]| {
-            assert!(found.iter().zip(wanted).all(|(a, b)| (a - b).abs() < 1e-12), "{found:?}");
+        let assert_close = |found: &[f64], expected: [f64; 3]| {
+            assert!(found.iter().zip(expected).all(|(a, b)| (a - b).abs() < 1e-12), "{found:?}");
         };
         // [[4, 2, 0], [2, 5, 4], [0, 4, 9]]
         let matrix = [vec![4.0, 2.0, 0.0], vec![5.0, 4.0], vec![9.0]];
-        close(&product(&matrix, &[1.0, 2.0, 3.0]), [8.0, 24.0, 35.0]);
-        let solved = |ridge, right: &[f64]| {
-            Cholesky::factorise(&matrix, ridge).unwrap().solve(right).unwrap()
-        };
-        close(&solved(0.0, &[8.0, 24.0, 35.0]), [1.0, 2.0, 3.0]);
-        close(&solved(1.0, &[9.0, 26.0, 38.0]), [1.0, 2.0, 3.0]);
+        assert_close(&product(&matrix, &[1.0, 2.0, 3.0]), [8.0, 24.0, 35.0]);
+        let solved =
+            |ridge, rhs: &[f64]| Cholesky::factorise(&matrix, ridge).unwrap().solve(rhs).unwrap();
+        assert_close(&solved(0.0, &[8.0, 24.0, 35.0]), [1.0, 2.0, 3.0]);
+        assert_close(&solved(1.0, &[9.0, 26.0, 38.0]), [1.0, 2.0, 3.0]);
         let singular = [vec![1.0, 1.0], vec![1.0]];
         assert!(
             Cholesky::factorise(&singular, 0.0).is_none()

@@ -34,19 +34,21 @@ pub(crate) fn job(extra_toml: &str) -> Job {
 }
 
 /// A fairness sum with the given true positive rates for 10,000 positive women and men each.
-fn fairness_sum(job: &Job, found: [f64; 2]) -> Vec<i64> {
+fn fairness_sum(job: &Job, true_positive_rate: [f64; 2]) -> Vec<i64> {
     let (cells, planned) = (Cells::from_spec(job.spec()), job.plan().fairness().unwrap());
     let mut sum = vec![0.0; cells.coordinates()];
-    for (sex, found) in (0..).zip(found) {
+    for (sex, true_positive_rate) in (0..).zip(true_positive_rate) {
         for (label, probability, records) in [
-            (true, 0.8, 10_000.0 * found),
-            (true, 0.2, 10_000.0 * (1.0 - found)),
+            (true, 0.8, 10_000.0 * true_positive_rate),
+            (true, 0.2, 10_000.0 * (1.0 - true_positive_rate)),
             (false, 0.8, 1000.0),
             (false, 0.2, 9000.0),
         ] {
-            let mut one = vec![0.0; sum.len()];
-            cells.add(&[sex, 0], label, probability, &mut one);
-            sum.iter_mut().zip(one).for_each(|(sum, one)| *sum += records * one);
+            let mut contribution = vec![0.0; sum.len()];
+            cells.add(&[sex, 0], label, probability, &mut contribution);
+            sum.iter_mut()
+                .zip(contribution)
+                .for_each(|(sum, contribution)| *sum += records * contribution);
         }
     }
     sum.iter().map(|value| (value * planned.scale()) as i64).collect()
@@ -76,23 +78,24 @@ fn run(job: &Job, sums: &[Vec<i64>]) -> ModelState {
 fn fairness_rounds_come_last_in_every_schedule() {
     let once = text(ATTRIBUTION);
     let periodic = once.replace("[evaluation]\n", "[evaluation]\nevery = 4\nkeep = \"best\"\n");
-    for (text, is_continuation, before) in
+    for (text, is_continuation, earlier_rounds) in
         [(&once, false, 12), (&once, true, 11), (&periodic, false, 14), (&periodic, true, 13)]
     {
         let schedule = Schedule::from_spec(&JobSpec::from_toml(text).unwrap(), is_continuation);
-        assert_eq!(schedule.rounds(), before + 3);
-        let last = (before - 1..before + 4).filter_map(|round| schedule.operation(round));
+        assert_eq!(schedule.rounds(), earlier_rounds + 3);
+        let last =
+            (earlier_rounds - 1..earlier_rounds + 4).filter_map(|round| schedule.operation(round));
         let last: Vec<&str> = last.map(Operation::name).collect();
         assert_eq!(last, ["evaluation", "fairness", "direction", "attribution"]);
-        for (rounds, checks) in (before..).zip([0, 1, 2, 3, 3]) {
+        for (rounds, checks) in (earlier_rounds..).zip([0, 1, 2, 3, 3]) {
             assert_eq!(
-                (schedule.trained_in(rounds), schedule.fairness_rounds_in(rounds)),
+                (schedule.training_rounds_in(rounds), schedule.fairness_rounds_in(rounds)),
                 (10, checks)
             );
             assert_eq!(schedule.evaluations_in(rounds), schedule.evaluations);
         }
     }
-    // The state carries both kinds of sums, whose bytes `run` reads back.
+    // The state holds both evaluation and fairness sums, and `run` checks that they survive encoding.
     let periodic = of(&periodic.replace("epsilon = 2.0", "noise_multiplier = 1.0"));
     let best = run(&periodic, &[fairness_sum(&periodic, [0.7, 0.7])]);
     let sums = (best.kept_sums.map(|sums| sums.len()), best.evaluations.map(|e| e.sums.len()));
@@ -123,8 +126,13 @@ fn attribution_counts_are_not_clamped_with_many_agencies() {
     let mut spec = JobSpec::from_toml(&text(ATTRIBUTION)).unwrap();
     spec.agencies = (0..100).map(|i| format!("a{i}")).collect();
     let plan = Plan::expected(&spec, &[100_000; 100], false).unwrap();
-    let own = plan.for_operation(Operation::Attribution).unwrap();
-    assert!(own.clamp() as f64 > 100_000.0 * own.scale(), "{} of {}", own.clamp(), own.scale());
+    let attribution_plan = plan.for_operation(Operation::Attribution).unwrap();
+    assert!(
+        attribution_plan.clamp() as f64 > 100_000.0 * attribution_plan.scale(),
+        "{} of {}",
+        attribution_plan.clamp(),
+        attribution_plan.scale()
+    );
 }
 
 #[test]
@@ -145,20 +153,32 @@ fn a_job_that_passes_ends_early_and_one_that_fails_goes_on() {
             (13, expected_verdict, expected_next),
             "{found:?}"
         );
-        assert_eq!(plan.is_settled(&state), expected_next.is_none());
+        assert_eq!(plan.is_ended_by_fairness_verdict(&state), expected_next.is_none());
     }
     // The verdict is inconclusive, and there is no gap to attribute.
     let length = |kind| plan.for_operation(kind).unwrap().vector_len as usize;
     let without_records = run(&job, &[vec![0; length(Operation::Fairness)]]);
     assert_eq!((verdict(&without_records), next(&without_records)), (Verdict::Inconclusive, None));
-    let rest = [Operation::Direction, Operation::Attribution].map(|kind| vec![0; length(kind)]);
-    let [direction, attribution] = rest;
-    let whole = run(&job, &[fairness_sum(&job, [0.5, 0.8]), direction, attribution]);
-    assert_eq!((whole.completed, next(&whole), plan.is_settled(&whole)), (15, None, false));
-    assert!(job.attribution(&whole).is_none(), "sums of nothing say nothing");
-    let short = self::job("");
-    let failed = run(&short, &[fairness_sum(&short, [0.5, 0.8])]);
-    assert!(short.plan().next(&failed).is_none() && !short.plan().is_settled(&failed));
+    let zero_sums =
+        [Operation::Direction, Operation::Attribution].map(|kind| vec![0; length(kind)]);
+    let [direction, attribution] = zero_sums;
+    let final_state = run(&job, &[fairness_sum(&job, [0.5, 0.8]), direction, attribution]);
+    assert_eq!(
+        (
+            final_state.completed,
+            next(&final_state),
+            plan.is_ended_by_fairness_verdict(&final_state)
+        ),
+        (15, None, false)
+    );
+    assert!(job.attribution(&final_state).is_none(), "all-zero sums must give no attribution");
+    let job_without_attribution = self::job("");
+    let failed =
+        run(&job_without_attribution, &[fairness_sum(&job_without_attribution, [0.5, 0.8])]);
+    assert!(
+        job_without_attribution.plan().next(&failed).is_none()
+            && !job_without_attribution.plan().is_ended_by_fairness_verdict(&failed)
+    );
 }
 
 #[test]
@@ -167,24 +187,24 @@ fn state_with_inconsistent_fairness_sums_is_rejected() {
     let plan = job.plan();
     let direction = vec![0; plan.for_operation(Operation::Direction).unwrap().vector_len as usize];
     let good = run(&job, &[fairness_sum(&job, [0.5, 0.8]), direction]);
-    let refused = |change: &dyn Fn(&mut Vec<Vec<i64>>)| {
+    let error_after = |change: &dyn Fn(&mut Vec<Vec<i64>>)| {
         let mut state = good.clone();
         change(state.kept_sums.as_mut().unwrap());
         plan.check_fairness(&state).unwrap_err().to_string()
     };
-    assert!(refused(&|sums| sums.truncate(1)).contains("sums that do not match"));
-    assert!(refused(&|sums| sums[1].truncate(1)).contains("sums that do not match"));
+    assert!(error_after(&|sums| sums.truncate(1)).contains("sums that do not match"));
+    assert!(error_after(&|sums| sums[1].truncate(1)).contains("sums that do not match"));
     let passed = fairness_sum(&job, [0.7, 0.7]);
-    assert!(refused(&|sums| sums[0].clone_from(&passed)).contains("had ended the job"));
-    let without = ModelState { kept_sums: None, ..good.clone() };
-    assert!(plan.check_fairness(&without).is_err());
+    assert!(error_after(&|sums| sums[0].clone_from(&passed)).contains("had ended the job"));
+    let without_sums = ModelState { kept_sums: None, ..good.clone() };
+    assert!(plan.check_fairness(&without_sums).is_err());
     let hash = |state: &ModelState| state.hash(&job.hash());
-    assert_ne!(hash(&without), hash(&good));
+    assert_ne!(hash(&without_sums), hash(&good));
     // Jobs without a fairness gate neither write nor accept these bytes.
     let plain = of(JOB);
     let first = plain.initial_state();
-    let foreign = ModelState { kept_sums: Some(Vec::new()), ..first.clone() };
+    let with_unexpected_sums = ModelState { kept_sums: Some(Vec::new()), ..first.clone() };
     assert_eq!((first.kept_sums.as_ref(), first.encode().len()), (None, plain.state_bytes().0));
-    assert!(plain.plan().check_fairness(&foreign).is_err());
-    assert!(plain.plan().read_state(&foreign.encode()).is_err());
+    assert!(plain.plan().check_fairness(&with_unexpected_sums).is_err());
+    assert!(plain.plan().read_state(&with_unexpected_sums.encode()).is_err());
 }

@@ -75,7 +75,7 @@ impl Family for Cox {
         TrainedBy::Cox(self)
     }
 
-    /// Records are computed one by one.
+    /// The trainer processes one record at a time, so it needs no microbatch memory.
     fn memory(&self, _: &DataSpec) -> Memory {
         Memory::from_microbatch(0)
     }
@@ -89,24 +89,27 @@ impl Family for Cox {
     }
 }
 
-/// Ends of intervals: positive, finite, each above the one before; finite in f32 too.
+/// Checks that the interval end points are positive, finite and strictly increasing, also after conversion to `f32`.
 pub(super) fn check_intervals(intervals: &[f64]) -> Result<(), SpecError> {
     let refuse = |problem: String| Err(SpecError::new("model.intervals", problem));
     if intervals.is_empty() || intervals.len() > MAX_INTERVALS {
-        return refuse(format!("{} ends: between 1 and {MAX_INTERVALS}", intervals.len()));
+        return refuse(format!(
+            "has {} end points; the number must be between 1 and {MAX_INTERVALS}",
+            intervals.len()
+        ));
     }
-    let mut before = 0.0;
+    let mut previous_end = 0.0;
     for (number, end) in (1..).zip(intervals) {
         if !(*end > 0.0 && *end <= 1e30) {
             return refuse(format!("end {number} is {end}: must be above 0 and at most 1e30"));
         }
-        // Durations are f32 where they are compared with an end.
-        if (*end as f32) <= (before as f32) {
+        // Trainers compare durations with the end points in `f32`.
+        if (*end as f32) <= (previous_end as f32) {
             return refuse(format!(
-                "end {number} is {end} after {before}: each must be above the one before"
+                "end {number} is {end} after {previous_end}: each must be above the one before"
             ));
         }
-        before = *end;
+        previous_end = *end;
     }
     Ok(())
 }
@@ -124,7 +127,7 @@ mod tests {
     fn interval_ends_must_be_positive_and_increasing() {
         assert!(cox(&[1.0]).validate().is_ok());
         assert!(cox(&[0.5, 1.0, 12.0]).validate().is_ok());
-        for (wrong, expected) in [
+        for (invalid, expected) in [
             (&[][..], "between 1 and 256"),
             (&[0.0, 1.0], "end 1 is 0: must be above 0"),
             (&[1.0, f64::NAN], "end 2 is NaN"),
@@ -133,9 +136,9 @@ mod tests {
             (&[1.0, 1.0], "each must be above the one before"),
             (&[1.0, 1.0 + 1e-12], "each must be above the one before"),
         ] {
-            let error = cox(wrong).validate().unwrap_err();
+            let error = cox(invalid).validate().unwrap_err();
             assert_eq!(error.field, "model.intervals");
-            assert!(error.problem.contains(expected), "{wrong:?}: {error}");
+            assert!(error.problem.contains(expected), "{invalid:?}: {error}");
         }
         assert!(cox(&[1.0; 257]).validate().is_err());
     }

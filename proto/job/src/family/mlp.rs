@@ -24,8 +24,9 @@ impl Family for Mlp {
     }
 
     fn validate(&self) -> Result<(), SpecError> {
-        let fits = self.hidden.len() <= 8 && self.hidden.iter().all(|w| (1..=65_536).contains(w));
-        require(fits, "model.hidden", "at most 8 layers of 1 to 65,536 units each")
+        let within_limits =
+            self.hidden.len() <= 8 && self.hidden.iter().all(|w| (1..=65_536).contains(w));
+        require(within_limits, "model.hidden", "at most 8 layers of 1 to 65,536 units each")
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
@@ -46,7 +47,7 @@ impl Family for Mlp {
         Some(total)
     }
 
-    /// `layers.N.weight` `[out, in]` and `layers.N.bias` of each layer.
+    /// Each layer has the tensors `layers.N.weight`, of shape `[out, in]`, and `layers.N.bias`.
     fn layout(&self, inputs: usize, outputs: usize) -> ParameterLayout {
         let mut widths = vec![inputs];
         widths.extend(self.hidden.iter().map(|w| *w as usize));
@@ -84,17 +85,17 @@ impl Family for Mlp {
     }
 
     fn describe_for(&self, data: &DataSpec) -> String {
-        let what = match data.label.values {
+        let target_kind = match data.label.values {
             LabelValues::Number { .. } => "number",
             LabelValues::Count { .. } => "rate",
             _ => return self.describe(data.output_width()),
         };
         let widths: Vec<_> = self.hidden.iter().map(u32::to_string).collect();
-        match (widths.is_empty(), what) {
+        match (widths.is_empty(), target_kind) {
             (true, "rate") => "Poisson regression".to_owned(),
             (true, _) => "linear regression".to_owned(),
             _ => format!(
-                "neural network with layers of {} that predicts a {what}",
+                "neural network with layers of {} that predicts a {target_kind}",
                 widths.join(", ")
             ),
         }

@@ -126,7 +126,7 @@ pub struct AdapterExport<'a> {
 pub struct LastLayer {
     /// Number of inputs.
     pub inputs: usize,
-    /// Whether it is the whole model: then its inputs are the model's.
+    /// Whether this layer is the entire model, so that its inputs are the model's inputs.
     pub is_whole: bool,
 }
 
@@ -143,13 +143,13 @@ pub trait Family {
     /// Checks every bound that does not depend on the data.
     ///
     /// # Errors
-    /// The field and what it must be.
+    /// If a setting is invalid. The error names the field and its requirement.
     fn validate(&self) -> Result<(), SpecError>;
 
     /// Checks that the data section suits this family.
     ///
     /// # Errors
-    /// The field and what it must be.
+    /// If a setting is invalid. The error names the field and its requirement.
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError>;
 
     /// Whether the model predicts time to event.
@@ -200,8 +200,8 @@ pub trait Family {
         None
     }
 
-    /// The parameters that its scores are linear in, for a job whose data fit it; `None` if it has none that a recalibration
-    /// could change.
+    /// Returns the output layer that recalibration adjusts, or `None` if the model has no suitable layer. The data
+    /// section must be valid for the model.
     fn output_layer(&self, _: &DataSpec) -> Option<OutputLayer> {
         None
     }
@@ -257,7 +257,7 @@ impl ModelSpec {
         }
     }
 
-    /// The base's name, commit, licence and files, for the families that pin a whole model folder.
+    /// The base model's name, commit, licence and files, for the families that pin a whole model folder.
     pub fn base_files(&self) -> Option<pretrained::BaseFiles<'_>> {
         let (name, revision, licence, files) = match self {
             Self::Pretrained(Pretrained { base, resolved, .. }) => {
@@ -303,7 +303,7 @@ impl ModelSpec {
     /// [`Family::validate`].
     ///
     /// # Errors
-    /// The field and what it must be.
+    /// If a setting is invalid. The error names the field and its requirement.
     pub fn validate(&self) -> Result<(), SpecError> {
         self.family().validate()
     }
@@ -341,15 +341,15 @@ impl ModelSpec {
 fn check_plain_label(data: &DataSpec, family: &dyn Family) -> Result<(), SpecError> {
     let name = family.name();
     if data.label.is_number() {
-        let instead = match family.custom_network() {
+        let alternatives = match family.custom_network() {
             Some(_) => {
-                "\"mlp\" and \"trees\" do. A network of your own learns numbers without a label: put the column \
+                "\"mlp\" and \"trees\" do. A custom network learns numeric targets without a label: put the column \
                  after the features that it reads, and set model.target = \"features\""
             }
             None => "\"mlp\" and \"trees\" do",
         };
         let problem =
-            format!("family {name:?} does not support numeric or count labels; {instead}");
+            format!("family {name:?} does not support numeric or count labels; {alternatives}");
         return Err(SpecError::new("data.label", problem));
     }
     let problem =
@@ -359,19 +359,19 @@ fn check_plain_label(data: &DataSpec, family: &dyn Family) -> Result<(), SpecErr
 
 /// Checks that each (field, value, maximum) lies between 1 and its maximum.
 fn check_all_bounded<const N: usize>(sizes: [(&str, u32, u32); N]) -> Mistakes {
-    let mut found = Mistakes::default();
+    let mut mistakes = Mistakes::default();
     for (field, value, max) in sizes {
-        found.check(check_bounded(field, value, max));
+        mistakes.check(check_bounded(field, value, max));
     }
-    found
+    mistakes
 }
 
 fn check_bounded(field: &str, value: u32, max: u32) -> Result<(), SpecError> {
     require((1..=max).contains(&value), field, format!("{value}: must be between 1 and {max}"))
 }
 
-/// Refuses text, for a family that `reads` something else.
-fn check_no_text(data: &DataSpec, family: &str, reads: &str) -> Result<(), SpecError> {
-    let problem = format!("{family:?} reads {reads}; text needs \"decoder\" or \"encoder\"");
+/// Rejects text data. `input_kind` describes the family's supported inputs for the error message.
+fn check_no_text(data: &DataSpec, family: &str, input_kind: &str) -> Result<(), SpecError> {
+    let problem = format!("{family:?} reads {input_kind}; text needs \"decoder\" or \"encoder\"");
     require(data.text.is_none(), "model.family", problem)
 }

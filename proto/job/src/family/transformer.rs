@@ -1,10 +1,11 @@
-//! Microbatch limits and memory estimates shared by the transformer families. This module depends on no specific
-//! family.
+//! Microbatch limits and memory estimates shared by the transformer families.
+//!
+//! A window is one input sequence of `context` tokens.
 
 use crate::spec::{DataSpec, SpecError};
 
 /// Default number of windows per microbatch.
-pub(super) const MICROBATCH: u32 = 16;
+pub(super) const DEFAULT_MICROBATCH: u32 = 16;
 
 /// Maximum positions per microbatch (windows times context).
 const MAX_MICROBATCH_POSITIONS: u64 = 1 << 16;
@@ -33,17 +34,17 @@ pub(super) fn check_memory(microbatch: u32, context: u32, logits: u32) -> Result
 
 /// Estimates one thread's activation bytes for a microbatch: ten vectors of model width and four of feed-forward width
 /// per position and block, three logit vectors per predicted position, and the same again for gradients. This matches
-/// `lm_step 3 1m` of the torch crate with microbatches of 1 to 32.
+/// measurements with the torch crate's example `lm_step 3 1m` with microbatches of 1 to 32.
 pub(super) fn microbatch_bytes(
     [layers, width, hidden, microbatch]: [u32; 4],
-    share_with_logits: f64,
+    predicted_fraction: f64,
     data: &DataSpec,
 ) -> u64 {
     let Some(text) = &data.text else { return 0 };
     let [layers, width, hidden, microbatch, context, vocabulary] =
         [layers, width, hidden, microbatch, text.context, text.tokenizer.vocabulary()]
             .map(u64::from);
-    let logits = (3.0 * share_with_logits * vocabulary as f64).ceil() as u64;
+    let logits = (3.0 * predicted_fraction * vocabulary as f64).ceil() as u64;
     let values = layers * (10 * width + 4 * hidden) + logits;
     (2 * 4 * microbatch * context).saturating_mul(values)
 }

@@ -1,4 +1,7 @@
 //! A job's fairness results, computed from the sums in its state.
+//!
+//! The fairness round measures the gap in a metric between groups. With attribution, two more rounds (direction and
+//! attribution) use influence functions to estimate how each agency's records affect that gap.
 
 use super::Job;
 use crate::fairness::{

@@ -10,7 +10,8 @@ use crate::plan::OperationPlan;
 use crate::release::EvaluationPoint;
 
 impl Job {
-    /// The evaluation rounds among these published sums (round and packed lanes), in order.
+    /// Returns the metrics of the evaluation rounds among the published sums, in order. Each sum is a round number and
+    /// a packed integer vector.
     #[must_use]
     pub fn evaluation_points<'a>(
         &self,
@@ -20,37 +21,38 @@ impl Job {
         let Some((operation, source)) = plan.evaluation().zip(self.evaluation_source()) else {
             return Vec::new();
         };
-        let wide = z_score(plan.schedule.evaluations);
+        let simultaneous_z = z_score(plan.schedule.evaluations);
         let point = |(round, lanes): (u32, &[u8])| {
-            let values = values(operation, lanes).unwrap_or_default();
+            let values = decode_sum(operation, lanes).unwrap_or_default();
             EvaluationPoint {
                 round,
-                trained: plan.schedule.trained_in(round),
+                trained: plan.schedule.training_rounds_in(round),
                 measured: EvaluationMetrics::from_sum(&values, &source, z_score(1)),
-                among_all: EvaluationMetrics::from_sum(&values, &source, wide),
+                among_all: EvaluationMetrics::from_sum(&values, &source, simultaneous_z),
             }
         };
-        let evaluates = |round| plan.operation(round).is_some_and(|o| o.operation.is_evaluation());
-        sums.into_iter().filter(|(round, _)| evaluates(*round)).map(point).collect()
+        let is_evaluation_round =
+            |round| plan.operation(round).is_some_and(|o| o.operation.is_evaluation());
+        sums.into_iter().filter(|(round, _)| is_evaluation_round(*round)).map(point).collect()
     }
 
-    /// Computes the metrics from an evaluation's published sum (packed lanes) and survivor count. `None` if the job has
-    /// no evaluation, or the sum is malformed or dominated by noise.
+    /// Computes the metrics from an evaluation's published sum (a packed integer vector) and survivor count. `None` if
+    /// the job has no evaluation, or the sum is malformed or dominated by noise.
     #[must_use]
     pub fn quality(&self, sum: &[u8], survivors: usize) -> Option<Quality> {
         let operation = self.plan.evaluation()?;
         let sigma = operation.noise_in_units(survivors);
         Quality::from_sum(
-            &values(operation, sum)?,
+            &decode_sum(operation, sum)?,
             &SumProperties { sigma, ..self.evaluation_source()? },
         )
     }
 
-    /// The calibration that an evaluation round's published sum (packed lanes) shows, with the noise of the whole roster;
-    /// `None` without such a round, or as [`Calibration::from_sum`].
+    /// Computes the model's calibration from an evaluation round's packed sum, assuming that all agencies added noise.
+    /// Returns `None` if the job has no evaluation, or if [`Calibration::from_sum`] does.
     #[must_use]
     pub fn calibration(&self, sum: &[u8], norm: &Normalisation) -> Option<Calibration> {
-        let (data, values) = (&self.spec().data, values(self.plan.evaluation()?, sum)?);
+        let (data, values) = (&self.spec().data, decode_sum(self.plan.evaluation()?, sum)?);
         let scale = LabelScale::from_data(data, norm);
         Calibration::from_sum(&values, &self.evaluation_source()?, &data.label, scale)
     }
@@ -60,7 +62,7 @@ impl Job {
     pub fn evaluation_source(&self) -> Option<SumProperties> {
         let (spec, operation) = (self.spec(), self.plan.evaluation()?);
         let weight = match operation.unit {
-            // A unit's total count is at most its L2 norm times the square root of the number of counts.
+            // A privacy unit's total count is at most its L2 norm times the square root of the number of counts.
             Unit::Person => {
                 let max_weight = (2.0 * f64::from(operation.vector_len)).sqrt();
                 f64::from(spec.data.records_per_person()).min(max_weight)
@@ -75,8 +77,8 @@ impl Job {
     }
 }
 
-/// A sum in real units.
-fn values(operation: &OperationPlan, lanes: &[u8]) -> Option<Vec<f64>> {
+/// Unpacks a sum and converts it from fixed-point integers to real values.
+fn decode_sum(operation: &OperationPlan, lanes: &[u8]) -> Option<Vec<f64>> {
     let values = operation.from_lanes(&operation.unpack(lanes)?);
     Some(values.iter().map(|v| *v as f64 / operation.scale()).collect())
 }

@@ -35,7 +35,7 @@ impl Job {
     /// Validates a newly assembled manifest and derives its plan.
     ///
     /// # Errors
-    /// When the manifest is out of bounds or its numbers do not fit together; the message names
+    /// When the manifest is out of bounds or its settings are inconsistent; the message names
     /// the section of the specification to change.
     pub fn new(manifest: Manifest) -> Result<Self, PlanError> {
         manifest.validate()?;
@@ -43,10 +43,10 @@ impl Job {
         Self::from_validated(manifest, text)
     }
 
-    /// Reads the canonical bytes of a manifest.
+    /// Parses and validates a manifest's canonical JSON.
     ///
     /// # Errors
-    /// As [`Job::new`], and for any other form.
+    /// As [`Job::new`], and if the JSON is not canonical.
     pub fn from_canonical(text: &str) -> Result<Self, PlanError> {
         Self::from_validated(Manifest::from_canonical(text)?, text.to_owned())
     }
@@ -95,7 +95,7 @@ impl Job {
         self.hash
     }
 
-    /// Members with their keys, and thresholds.
+    /// Returns the roster: the agencies' public keys and the secure aggregation thresholds.
     #[must_use]
     pub fn roster(&self) -> &Arc<Roster> {
         &self.roster
@@ -113,11 +113,12 @@ impl Job {
         self.manifest.roster.iter().map(|entry| entry.declared_records).sum()
     }
 
-    /// Returns the number of charged attempts that may fail before the job does.
+    /// Returns how many attempts that were charged to the privacy budget may fail before the job fails.
     #[must_use]
     pub fn spare_attempts(&self) -> u32 {
         if self.spec().analysis().is_some() {
-            // A reserve would have to come out of its epsilon and widen every interval, while its rounds take seconds.
+            // Budget for spare attempts would reduce the analysis's epsilon and widen every confidence interval, and
+            // its rounds take only seconds.
             0
         } else if self.spec().is_query() {
             // Agencies have reserved budget for every attempt of a query's single round.
@@ -127,7 +128,7 @@ impl Job {
         }
     }
 
-    /// The next state from a round's sum (signed integers, length as planned).
+    /// Computes the next state from a round's sum, given as signed integers of the planned length.
     ///
     /// # Errors
     /// If the job is over or the length is wrong.
@@ -195,7 +196,7 @@ fn roster(manifest: &Manifest, job: JobHash, thresholds: Thresholds) -> Result<R
     let members = manifest.roster.iter().map(|r| key(&r.agency, &r.signing_key));
     let members = members.collect::<Result<Vec<_>, _>>()?;
     let aggregator = key("the aggregator", &manifest.aggregator_key)?;
-    // Only simulations that mask nothing have more: see `Manifest::validate`.
-    let make = if thresholds.n > MAX_ROSTER { Roster::unmasked } else { Roster::new };
-    Ok(make(Digest(job.0), members, aggregator, thresholds)?)
+    // Only simulations without masking may exceed `MAX_ROSTER` agencies: see `Manifest::validate`.
+    let new_roster = if thresholds.n > MAX_ROSTER { Roster::unmasked } else { Roster::new };
+    Ok(new_roster(Digest(job.0), members, aggregator, thresholds)?)
 }

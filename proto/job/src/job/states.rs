@@ -46,7 +46,7 @@ impl Job {
             Ok(certificate) if certificate.state_hash == state.hash(&self.hash) => {
                 Ok((state, certificate))
             }
-            Ok(_) => refuse("its certificate is for another one".to_owned()),
+            Ok(_) => refuse("its certificate is for a different state".to_owned()),
             Err(fault) => refuse(fault.to_string()),
         }
     }

@@ -7,7 +7,7 @@
 /// The evaluations of a job so far.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Evaluations {
-    /// Certified sums of the evaluation rounds, in order, integer units.
+    /// The certified sums of the evaluation rounds, in order, as fixed-point integers.
     pub sums: Vec<Vec<i64>>,
     /// The best evaluation; `None` if the job releases the last model or no evaluation was usable.
     pub best: Option<Best>,
@@ -25,11 +25,11 @@ pub struct Best {
 /// The section tag. Read as a float it is far below any clip factor, which may occupy the same position.
 pub(crate) const TAG: &[u8; 8] = b"TRBEVAL1";
 /// Sentinel index for no best evaluation.
-const NONE: u32 = u32::MAX;
+const NO_BEST_EVALUATION: u32 = u32::MAX;
 
 impl Evaluations {
-    /// Canonical bytes, little endian: tag, number of sums, length of each, the sums, the best one. Its
-    /// parameters follow, and are left to the caller: they are as long as the model.
+    /// Appends the canonical little-endian encoding: the tag, the number of sums, their length, the sums, and the index
+    /// of the best evaluation. The caller appends the best parameters, which are as large as the model.
     pub(crate) fn encode_into(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(TAG);
         let length = self.sums.first().map_or(0, Vec::len);
@@ -39,7 +39,9 @@ impl Evaluations {
             out.extend_from_slice(&value.to_le_bytes());
         }
         let best = self.best.as_ref();
-        out.extend_from_slice(&best.map_or(NONE, |best| best.evaluation).to_le_bytes());
+        out.extend_from_slice(
+            &best.map_or(NO_BEST_EVALUATION, |best| best.evaluation).to_le_bytes(),
+        );
     }
 
     /// Decodes canonical bytes, given the parameter count and the `planned` length of each sum; `None` if they do not
@@ -57,7 +59,7 @@ impl Evaluations {
         let mut values = values.by_ref().map(i64::from_le_bytes);
         let sums = (0..count).map(|_| values.by_ref().take(length).collect()).collect();
         let (evaluation, bytes) = read_u32(bytes)?;
-        if evaluation == NONE {
+        if evaluation == NO_BEST_EVALUATION {
             return bytes.is_empty().then_some(Self { sums, best: None });
         }
         if bytes.len() != parameters.checked_mul(4)? || evaluation as usize >= count {

@@ -12,7 +12,7 @@ use crate::spec::{DataSpec, LabelSpec, LabelValues};
 /// Maximum absolute logarithm of an exposure.
 const MAX_LOG_EXPOSURE: f64 = 20.8;
 
-/// Standard deviations (or means) of a count per unit of gradient, as for a numeric label.
+/// The size of a count's training unit, in multiples of its standard deviation or mean, whichever is larger.
 const DEVIATIONS_PER_UNIT: f64 = 4.0;
 
 /// Cap on the assumed standard deviation of log exposures.
@@ -33,7 +33,7 @@ pub enum LabelRange {
     },
     /// A count, scaled so that `max` maps to 1.
     Count {
-        /// The bound.
+        /// The upper bound of the count.
         max: f64,
         /// Whether each record has an exposure.
         exposed: bool,
@@ -46,7 +46,7 @@ pub struct LabelScale {
     range: LabelRange,
     /// The prediction for an output of 0, in the table's unit; for counts, at the typical exposure.
     pub mean: f64,
-    /// The size of one training unit, in the table's unit.
+    /// The divisor that converts a label to a training target, in the label's original unit.
     pub unit: f64,
     /// Mean log exposure, which defines the typical exposure.
     mean_log_exposure: f64,
@@ -139,8 +139,8 @@ impl LabelRange {
     #[must_use]
     pub fn scale(self, norm: &Normalisation) -> LabelScale {
         let first = norm.mean.len().saturating_sub(self.cells());
-        let value_or = |values: &[f32], at: usize, otherwise: f64| {
-            values.get(at).map_or(otherwise, |value| f64::from(*value))
+        let value_or = |values: &[f32], at: usize, default: f64| {
+            values.get(at).map_or(default, |value| f64::from(*value))
         };
         let (mean, deviation) = (
             value_or(&norm.mean, first, 0.0),
@@ -148,8 +148,8 @@ impl LabelRange {
         );
         match self {
             Self::Number { min, max } => {
-                let half = (max - min) / 2.0;
-                let (mean, unit) = (min + half * (mean + 1.0), half * deviation);
+                let half_range = (max - min) / 2.0;
+                let (mean, unit) = (min + half_range * (mean + 1.0), half_range * deviation);
                 LabelScale {
                     range: self,
                     mean,
@@ -170,9 +170,13 @@ impl LabelRange {
                     0.0
                 };
                 // Assume log-normal exposures.
-                let spread = MAX_LOG_EXPOSURE / value_or(&norm.inverse_sd, first + 1, 1.0).max(1.0);
-                let log_mean_excess =
-                    if exposed { spread.min(MAX_LOG_EXPOSURE_SD).powi(2) / 2.0 } else { 0.0 };
+                let log_exposure_sd =
+                    MAX_LOG_EXPOSURE / value_or(&norm.inverse_sd, first + 1, 1.0).max(1.0);
+                let log_mean_excess = if exposed {
+                    log_exposure_sd.min(MAX_LOG_EXPOSURE_SD).powi(2) / 2.0
+                } else {
+                    0.0
+                };
                 LabelScale {
                     range: self,
                     mean,
@@ -193,8 +197,8 @@ impl LabelScale {
         LabelRange::from_label(&data.label).map(|range| range.scale(norm))
     }
 
-    /// Appends the training targets for cells that [`LabelRange`] has scaled: a standardised number, or a count in
-    /// units followed by the log of its expected units at the mean rate.
+    /// Appends the training targets for label values that [`LabelRange`] has scaled. A numeric label gives its
+    /// standardised value. A count gives `count / unit`, followed by its Poisson offset.
     pub fn append_targets(&self, cells: &[f32], out: &mut Vec<f32>) {
         let Some(value) = cells.first().map(|cell| self.range.value(*cell)) else { return };
         match self.range {
@@ -207,10 +211,10 @@ impl LabelScale {
         }
     }
 
-    /// Returns the constant prediction: the mean or mean rate. For counts with exposures, noise hides the exposures'
-    /// spread and therefore the mean rate.
+    /// Returns the constant baseline prediction: the mean or mean rate. For counts with exposures it is approximate,
+    /// because noise obscures the spread of the exposures.
     #[must_use]
-    pub fn constant(&self, exposure: Option<f64>) -> f64 {
+    pub fn constant_prediction(&self, exposure: Option<f64>) -> f64 {
         self.prediction(-self.log_mean_excess as f32, exposure)
     }
 
@@ -236,7 +240,7 @@ impl LabelScale {
         }
     }
 
-    /// Returns the log of the expected units at the mean rate.
+    /// Returns the Poisson offset: the logarithm of the expected `count / unit` at the mean rate.
     fn offset(&self, log_exposure: Option<f64>) -> f64 {
         (self.mean / self.unit).ln()
             + log_exposure.map_or(0.0, |exposure| exposure - self.mean_log_exposure)
@@ -312,8 +316,8 @@ mod tests {
         let norm = norm(&[0.05, month], &[20.0, 9.0]);
         let scale = range.scale(&norm);
         assert!((scale.mean - 2.0).abs() < 1e-6 && (scale.unit - 8.0).abs() < 1e-6);
-        let year = LabelRange::scaled_exposure(300.0).unwrap();
-        let found = training_targets(range, &norm, &[0.1, year]);
+        let ten_months = LabelRange::scaled_exposure(300.0).unwrap();
+        let found = training_targets(range, &norm, &[0.1, ten_months]);
         assert!((found[0] - 0.5).abs() < 1e-6 && (found[1] - 2.5_f32.ln()).abs() < 1e-4);
         let predictions =
             [Some(30.0), Some(300.0), None, Some(1e6)].map(|days| scale.prediction(0.0, days));

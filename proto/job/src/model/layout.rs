@@ -81,17 +81,17 @@ impl ParameterLayout {
         self.tensors.push(tensor);
     }
 
-    /// Adds a linear map's weight, `[outputs, inputs]`, and its bias.
+    /// Adds a linear layer's weight, `[outputs, inputs]`, and its bias.
     pub(crate) fn push_linear(&mut self, name: &str, inputs: usize, outputs: usize, bias: Initial) {
         self.push(format!("{name}.weight"), vec![outputs, inputs], inputs, Initial::Uniform);
         self.push(format!("{name}.bias"), vec![outputs], inputs, bias);
     }
 
-    /// Adds the two matrices of a low-rank adapter on a map, whose product is 0 at first.
-    pub(crate) fn push_adapter(&mut self, map: &str, inputs: usize, outputs: usize, rank: usize) {
-        self.push(format!("{map}.lora_A.weight"), vec![rank, inputs], inputs, Initial::Uniform);
+    /// Adds the two LoRA matrices of a linear layer. Their product is initially 0.
+    pub(crate) fn push_adapter(&mut self, layer: &str, inputs: usize, outputs: usize, rank: usize) {
+        self.push(format!("{layer}.lora_A.weight"), vec![rank, inputs], inputs, Initial::Uniform);
         self.push(
-            format!("{map}.lora_B.weight"),
+            format!("{layer}.lora_B.weight"),
             vec![outputs, rank],
             rank,
             Initial::Constant(0.0),
@@ -108,8 +108,8 @@ impl ParameterLayout {
         self.total
     }
 
-    /// Initial parameters, as [`Initial`] says: the same bits on every machine
-    /// (SHA-256 in counter mode, then only exactly rounded operations).
+    /// Returns the initial parameters, according to each tensor's [`Initial`]. They are bit-identical on every machine,
+    /// because they come from SHA-256 in counter mode and exactly rounded operations.
     pub fn initial_parameters(&self, seed: u64) -> Vec<f32> {
         let mut out = Vec::with_capacity(self.total);
         for tensor in &self.tensors {
@@ -130,11 +130,11 @@ impl TensorSpec {
     /// Appends uniform values within `bound` of 0, eight per hash block.
     fn draw_uniform(&self, seed: u64, bound: f64, out: &mut Vec<f32>) {
         for block in 0..self.len().div_ceil(8) {
-            let left = self.len() - block * 8;
-            for word in self.block(seed, block).chunks_exact(4).take(left) {
+            let remaining = self.len() - block * 8;
+            for word in self.block(seed, block).chunks_exact(4).take(remaining) {
                 let bits = u32::from_le_bytes([word[0], word[1], word[2], word[3]]);
-                let unit = f64::from(bits) / 2_147_483_648.0 - 1.0;
-                out.push((unit * bound) as f32);
+                let uniform = f64::from(bits) / 2_147_483_648.0 - 1.0;
+                out.push((uniform * bound) as f32);
             }
         }
     }
@@ -195,15 +195,15 @@ mod tests {
             };
             (mean(|v| v), mean(|v| v * v))
         };
-        let near = |found: f64, wanted: f64, by: f64| (found - wanted).abs() <= by;
+        let near = |found: f64, wanted: f64, tolerance: f64| (found - wanted).abs() <= tolerance;
         let (mean, square) = moments(parts[0]);
         assert!(near(mean, 0.0, 0.006) && near(square, 0.25 * 0.25 / 3.0, 0.001));
         assert!(parts[0].iter().all(|v| v.abs() <= 0.25));
         let (mean, square) = moments(parts[1]);
         assert!(near(mean, 0.0, 0.08) && near(square, 4.0, 0.25), "{mean} {square}");
         // Beyond two standard deviations are 4.5 % of a normal distribution.
-        let far = parts[1].iter().filter(|v| v.abs() > 4.0).count() as f64 / 9900.0;
-        assert!(near(far, 0.0455, 0.01), "{far}");
+        let tail_fraction = parts[1].iter().filter(|v| v.abs() > 4.0).count() as f64 / 9900.0;
+        assert!(near(tail_fraction, 0.0455, 0.01), "{tail_fraction}");
         assert!(parts[2].iter().all(|v| *v == -0.1));
     }
 }

@@ -20,32 +20,32 @@ const MAX_NAMES_SHOWN: usize = 16;
 /// A model of which some tensors stay at the agencies.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Personal {
-    whole: ParameterLayout,
+    full: ParameterLayout,
     shared: ParameterLayout,
-    own: ParameterLayout,
+    personalised: ParameterLayout,
     /// Each tensor's length, in order, and whether it is personalised.
     pieces: Vec<(usize, bool)>,
 }
 
 impl Personal {
     /// Splits a layout, personalising the tensors that match `entries`; `None` without entries.
-    pub fn new(whole: &ParameterLayout, entries: &[String]) -> Option<Self> {
+    pub fn new(full: &ParameterLayout, entries: &[String]) -> Option<Self> {
         if entries.is_empty() {
             return None;
         }
         let is_personal = |name: &str| entries.iter().any(|entry| matches_entry(entry, name));
-        let pieces = whole.tensors().iter().map(|t| (t.len(), is_personal(&t.name)));
+        let pieces = full.tensors().iter().map(|t| (t.len(), is_personal(&t.name)));
         Some(Self {
             pieces: pieces.collect(),
-            shared: whole.filtered(|tensor| !is_personal(&tensor.name)),
-            own: whole.filtered(|tensor| is_personal(&tensor.name)),
-            whole: whole.clone(),
+            shared: full.filtered(|tensor| !is_personal(&tensor.name)),
+            personalised: full.filtered(|tensor| is_personal(&tensor.name)),
+            full: full.clone(),
         })
     }
 
     /// Returns the complete layout, which trainers use.
-    pub fn whole(&self) -> &ParameterLayout {
-        &self.whole
+    pub fn full(&self) -> &ParameterLayout {
+        &self.full
     }
 
     /// Returns the layout of the shared tensors.
@@ -54,54 +54,54 @@ impl Personal {
     }
 
     /// Returns the layout of the personalised tensors.
-    pub fn own(&self) -> &ParameterLayout {
-        &self.own
+    pub fn personalised(&self) -> &ParameterLayout {
+        &self.personalised
     }
 
     /// Returns the names of the personalised tensors.
     pub fn names(&self) -> Vec<String> {
-        self.own.tensors().iter().map(|tensor| tensor.name.clone()).collect()
+        self.personalised.tensors().iter().map(|tensor| tensor.name.clone()).collect()
     }
 
-    /// The whole model of an agency; `None` if a part has another length.
+    /// Joins shared and personalised parameters into an agency's complete model; `None` if either has the wrong length.
     #[must_use]
-    pub fn join(&self, shared: &[f32], own: &[f32]) -> Option<Vec<f32>> {
-        if shared.len() != self.shared.total() || own.len() != self.own.total() {
+    pub fn join(&self, shared: &[f32], personalised: &[f32]) -> Option<Vec<f32>> {
+        if shared.len() != self.shared.total() || personalised.len() != self.personalised.total() {
             return None;
         }
-        let (mut shared, mut own) = (shared, own);
-        let mut whole = Vec::with_capacity(self.whole.total());
+        let (mut shared, mut personalised) = (shared, personalised);
+        let mut full = Vec::with_capacity(self.full.total());
         for (length, is_personal) in &self.pieces {
-            let from = if *is_personal { &mut own } else { &mut shared };
+            let from = if *is_personal { &mut personalised } else { &mut shared };
             let (piece, rest) = from.split_at_checked(*length)?;
-            whole.extend_from_slice(piece);
+            full.extend_from_slice(piece);
             *from = rest;
         }
-        Some(whole)
+        Some(full)
     }
 
     /// Splits complete parameters into shared and personalised ones; `None` if the length is wrong.
     #[must_use]
-    pub fn split(&self, mut whole: &[f32]) -> Option<(Vec<f32>, Vec<f32>)> {
-        if whole.len() != self.whole.total() {
+    pub fn split(&self, mut full: &[f32]) -> Option<(Vec<f32>, Vec<f32>)> {
+        if full.len() != self.full.total() {
             return None;
         }
         let mut shared = Vec::with_capacity(self.shared.total());
-        let mut own = Vec::with_capacity(self.own.total());
+        let mut personalised = Vec::with_capacity(self.personalised.total());
         for (length, is_personal) in &self.pieces {
-            let (piece, rest) = whole.split_at_checked(*length)?;
-            let to = if *is_personal { &mut own } else { &mut shared };
+            let (piece, rest) = full.split_at_checked(*length)?;
+            let to = if *is_personal { &mut personalised } else { &mut shared };
             to.extend_from_slice(piece);
-            whole = rest;
+            full = rest;
         }
-        Some((shared, own))
+        Some((shared, personalised))
     }
 }
 
 /// Serialises the personalised tensors' names, so that a round's parameter hash covers them.
 impl Serialize for Personal {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.own.tensors().iter().map(|tensor| &tensor.name))
+        serializer.collect_seq(self.personalised.tensors().iter().map(|tensor| &tensor.name))
     }
 }
 
@@ -146,8 +146,8 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     if spec.model.parameters(inputs, outputs).is_none_or(|total| total > MAX_PARAMETERS) {
         return Ok(());
     }
-    let whole = ParameterLayout::from_model(&spec.model, inputs, outputs);
-    let names: Vec<&str> = whole.tensors().iter().map(|tensor| tensor.name.as_str()).collect();
+    let full = ParameterLayout::from_model(&spec.model, inputs, outputs);
+    let names: Vec<&str> = full.tensors().iter().map(|tensor| tensor.name.as_str()).collect();
     if let Some(entry) =
         entries.iter().find(|entry| !names.iter().any(|name| matches_entry(entry, name)))
     {
@@ -157,7 +157,7 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
         return Err(SpecError::new(FIELD, problem));
     }
     let has_shared =
-        Personal::new(&whole, entries).is_some_and(|personal| personal.shared.total() > 0);
+        Personal::new(&full, entries).is_some_and(|personal| personal.shared.total() > 0);
     let problem = "is the whole model: nothing would be shared, and every agency would train alone";
     require(has_shared, FIELD, problem)
 }
@@ -171,7 +171,8 @@ mod tests {
     const LOCAL: &str =
         "[training.local]\nepochs = 3\nbatch_size = 100\nlearning_rate = 0.25\n\n[privacy]";
 
-    /// The job of the plan's tests (three inputs, a hidden layer of four, one logit) with local steps.
+    /// Returns the standard test job (three inputs, four hidden units, one logit) with local training and the given
+    /// `personal` setting.
     fn job(personal: &str) -> String {
         JOB.replace("mode = \"record\"\nepsilon = 2.0", "mode = \"none\"")
             .replace("sampling_rate = 0.1", "sampling_rate = 1.0")
@@ -203,24 +204,30 @@ mod tests {
 
     #[test]
     fn personal_tensors_are_excluded_from_vector_state_and_plan() {
-        let [all, some] = ["[]", "[\"layers.1\"]"].map(|personal| tests::job(&job(personal)));
-        let (whole, plan) = (all.plan(), some.plan());
+        let [shared_job, personalised_job] =
+            ["[]", "[\"layers.1\"]"].map(|personal| tests::job(&job(personal)));
+        let (full, plan) = (shared_job.plan(), personalised_job.plan());
         let personal = plan.personal.as_ref().unwrap();
         assert_eq!(personal.names(), ["layers.1.weight", "layers.1.bias"]);
-        let (d, own) = (whole.layout.total(), personal.own().total());
-        assert_eq!((whole.personal.as_ref(), own), (None, 5));
-        assert_eq!((plan.layout.total(), plan.full_layout()), (d - own, &whole.layout));
-        assert_eq!(plan.main().vector_len as usize, d - own);
-        let state = some.initial_state();
-        assert_eq!((state.parameters.len(), state.momentum.len()), (d - own, d - own));
+        let (d, personalised) = (full.layout.total(), personal.personalised().total());
+        assert_eq!((full.personal.as_ref(), personalised), (None, 5));
+        assert_eq!((plan.layout.total(), plan.full_layout()), (d - personalised, &full.layout));
+        assert_eq!(plan.main().vector_len as usize, d - personalised);
+        let state = personalised_job.initial_state();
+        assert_eq!(
+            (state.parameters.len(), state.momentum.len()),
+            (d - personalised, d - personalised)
+        );
         assert!(ModelState::decode(&state.encode(), d, plan.numeric_features, 0, &[]).is_err());
         // Both parts have the initial values of the whole model.
-        let seed = some.spec().training.seed;
-        let joined = personal.join(&state.parameters, &personal.own().initial_parameters(seed));
-        assert_eq!(joined.unwrap(), all.initial_state().parameters);
+        let seed = personalised_job.spec().training.seed;
+        let joined =
+            personal.join(&state.parameters, &personal.personalised().initial_parameters(seed));
+        assert_eq!(joined.unwrap(), shared_job.initial_state().parameters);
     }
 
-    /// Two choices of the same size make vectors of the same length: their masks must differ all the same.
+    /// Two equally sized choices of personalised tensors give vectors of the same length, but their secure aggregation
+    /// masks must still differ.
     #[test]
     fn params_hash_binds_the_choice_of_personal_tensors() {
         let length_and_hashes = |entry: &str| {
@@ -246,15 +253,15 @@ mod tests {
     fn split_and_join_round_trip() {
         let plan = plan(&job("[\"layers.0.bias\", \"layers.1.weight\"]"));
         let personal = plan.personal.unwrap();
-        let whole: Vec<f32> = (0..personal.whole().total()).map(|i| i as f32).collect();
-        let (shared, own) = personal.split(&whole).unwrap();
+        let full: Vec<f32> = (0..personal.full().total()).map(|i| i as f32).collect();
+        let (shared, personalised) = personal.split(&full).unwrap();
         // Tensors one after the other: 12 weights, 4 biases, 4 weights, 1 bias.
-        assert_eq!(own, (12..20).map(|i| i as f32).collect::<Vec<_>>());
+        assert_eq!(personalised, (12..20).map(|i| i as f32).collect::<Vec<_>>());
         assert_eq!(shared[11..], [11.0, 20.0]);
-        assert_eq!(personal.join(&shared, &own).unwrap(), whole);
-        assert_eq!(personal.join(&shared[1..], &own), None);
-        assert_eq!(personal.join(&shared, &whole), None);
-        assert_eq!(personal.split(&own), None);
+        assert_eq!(personal.join(&shared, &personalised).unwrap(), full);
+        assert_eq!(personal.join(&shared[1..], &personalised), None);
+        assert_eq!(personal.join(&shared, &full), None);
+        assert_eq!(personal.split(&personalised), None);
     }
 
     #[test]

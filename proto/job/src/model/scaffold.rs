@@ -1,9 +1,10 @@
 //! SCAFFOLD (Karimireddy et al. 2020, "SCAFFOLD: Stochastic controlled averaging for federated
 //! learning", Algorithm 1, option II): its validation and the server's update.
 //!
-//! Each agency keeps a control variate c_i, an estimate of its own mean gradient, and the state holds
-//! c, the mean of all c_i. Local steps are corrected by c - c_i, so that agencies whose records differ
-//! do not drift apart between two rounds. Only `+ - * /` in a fixed order. The node manages its own c_i.
+//! Each agency keeps a control variate c_i, an estimate of its own mean gradient, and the state holds c, the mean of
+//! all c_i. Local steps are corrected by c - c_i, so that agencies whose records differ do not drift apart between two
+//! rounds. Only `+ - * /` are used, in a fixed order, so all parties compute identical results. The node manages its
+//! own c_i.
 //!
 //! **Only the model update is transmitted.** As in the paper every agency takes the same number K of steps, so the
 //! change of c_i is a public multiple of the change of the model, less c, so every party can compute c from the sum of
@@ -16,8 +17,8 @@ use crate::spec::{LocalSpec, OptimiserKind, PrivacyMode, SpecError, TrainingSpec
 /// Minimum local learning rate after decay.
 const MIN_LEARNING_RATE: f64 = 1e-9;
 
-/// The steps K of a round: those of `epochs` passes over `records`, the mean of the declared counts
-/// less what is held out or not sampled. Public, and the same for all agencies.
+/// Returns the number K of local steps per round, for `epochs` passes over `records`. `records` is the mean declared
+/// record count, excluding held-out and unsampled records, so K is public and the same for all agencies.
 pub(crate) fn local_step_count(local: &LocalSpec, records: f64) -> u32 {
     let batches = (records / f64::from(local.batch_size)).ceil().max(1.0);
     (f64::from(local.epochs) * batches) as u32
@@ -25,12 +26,12 @@ pub(crate) fn local_step_count(local: &LocalSpec, records: f64) -> u32 {
 
 /// Returns `K eta`, the number of local steps times the decayed local learning rate, for a training round counted
 /// from 0.
-pub(crate) fn distance(steps: u32, local: &LocalSpec, training_round: u32) -> f64 {
+pub(crate) fn total_step_size(steps: u32, local: &LocalSpec, training_round: u32) -> f64 {
     let decayed = f64::from(local.learning_rate) * power(f64::from(local.decay), training_round);
     f64::from(steps) * decayed
 }
 
-/// `base^exponent` by squaring: products alone, in an order that the exponent fixes.
+/// Computes `base^exponent` by repeated squaring, which gives the same bits on every platform.
 pub(crate) fn power(base: f64, mut exponent: u32) -> f64 {
     let (mut square, mut out) = (base, 1.0);
     while exponent > 0 {
@@ -43,11 +44,12 @@ pub(crate) fn power(base: f64, mut exponent: u32) -> f64 {
     out
 }
 
-/// The server's control variate after a round. An agency's moves by `(x - y_i) / (K eta) - c` (line 12,
-/// option II), so `c += sum / divisor - share c`: `sums` are those of x - y_i in integer units, the
-/// divisor is their scale times `K eta` times the number N of all agencies, and `share` is |S|/N. So
-/// c moves by |S|/N of the survivors' mean (line 17) and stays the mean of all c_i, whichever agencies
-/// dropped out.
+/// Updates the server's control variate c after a round.
+///
+/// An agency's c_i changes by `(x - y_i) / (K eta) - c` (line 12, option II), where x is the shared model and y_i the
+/// agency's locally trained model. Hence `c += sum / divisor - share c`. `sums` holds the fixed-point sums of x - y_i,
+/// `divisor` is their scale times `K eta` times the number N of all agencies, and `share` is the fraction of agencies
+/// that survived. As in line 17, c thus remains the mean of all c_i, whichever agencies drop out.
 pub(crate) fn update_control(
     control: &mut [f32],
     sums: impl Iterator<Item = f64>,
@@ -69,24 +71,22 @@ pub(crate) fn check(training: &TrainingSpec, mode: PrivacyMode) -> Result<(), Sp
         mode.name()
     );
     require(mode == PrivacyMode::None, "training.local.scaffold", problem)?;
-    // Option II reads the mean gradient off how far the model has moved, which holds for plain SGD.
-    let plain = "with scaffold agencies take plain steps, from which their control variates are \
-                 read: leave it or scaffold out";
-    require(local.optimiser == OptimiserKind::Sgd, "training.local.optimiser", plain)?;
-    require(local.momentum == 0.0, "training.local.momentum", plain)?;
-    require(local.proximal == 0.0, "training.local.proximal", plain)?;
+    // Option II infers the mean gradient from the model update, which is valid only for plain SGD.
+    let local_sgd_problem = "scaffold derives its control variates from plain SGD steps: leave out this setting or scaffold";
+    require(local.optimiser == OptimiserKind::Sgd, "training.local.optimiser", local_sgd_problem)?;
+    require(local.momentum == 0.0, "training.local.momentum", local_sgd_problem)?;
+    require(local.proximal == 0.0, "training.local.proximal", local_sgd_problem)?;
     // Control variates are model updates divided by this rate.
-    let last_rate = distance(1, &local, training.rounds.saturating_sub(1));
+    let last_rate = total_step_size(1, &local, training.rounds.saturating_sub(1));
     let problem = format!(
         "with scaffold the agencies' learning rate must still be at least {MIN_LEARNING_RATE:e} in the \
          last round: raise it or take fewer rounds"
     );
     require(last_rate >= MIN_LEARNING_RATE, "training.local.decay", problem)?;
-    let server = "with scaffold the server takes the plain mean of the changes, which is what the \
-                  control variates correct for: leave it or scaffold out";
-    require(training.server.is_none(), "training.server", server)?;
-    require(training.optimiser == OptimiserKind::Sgd, "training.optimiser", server)?;
-    require(training.momentum == 0.0, "training.momentum", server)
+    let server_problem = "scaffold requires the server to take the plain mean of the model updates: leave out this setting or scaffold";
+    require(training.server.is_none(), "training.server", server_problem)?;
+    require(training.optimiser == OptimiserKind::Sgd, "training.optimiser", server_problem)?;
+    require(training.momentum == 0.0, "training.momentum", server_problem)
 }
 
 #[cfg(test)]
@@ -97,7 +97,7 @@ pub(crate) mod tests {
     const LOCAL: &str = "[training.local]\nepochs = 3\nbatch_size = 100\nlearning_rate = 0.25\n\
                          scaffold = true\n\n[privacy]";
 
-    /// The job of the plan's tests with five agencies of a thousand records, with SCAFFOLD.
+    /// Returns the standard test job (five agencies of 1,000 records each) with SCAFFOLD enabled.
     pub(crate) fn job() -> String {
         JOB.replace("mode = \"record\"\nepsilon = 2.0", "mode = \"none\"")
             .replace("[privacy]", LOCAL)
@@ -106,18 +106,18 @@ pub(crate) mod tests {
 
     #[test]
     fn scaffold_keeps_the_vector_length_and_binds_the_step_count() {
-        let with = plan(&job());
-        let without = job().replace("scaffold = true\n", "");
-        let without = plan(&without);
-        assert_eq!(without.main().vector_len, with.main().vector_len);
-        assert_eq!(without.main().local_distance(0), None);
-        // 3 passes over 1000 records by 100, at 0.25.
-        assert_eq!(with.main().local_steps, Some(30));
-        assert_eq!(with.main().local_distance(4), Some(7.5));
+        let with_scaffold = plan(&job());
+        let without_scaffold = job().replace("scaffold = true\n", "");
+        let without_scaffold = plan(&without_scaffold);
+        assert_eq!(without_scaffold.main().vector_len, with_scaffold.main().vector_len);
+        assert_eq!(without_scaffold.main().total_local_step_size(0), None);
+        // Three epochs over 1,000 records in batches of 100, at a learning rate of 0.25.
+        assert_eq!(with_scaffold.main().local_steps, Some(30));
+        assert_eq!(with_scaffold.main().total_local_step_size(4), Some(7.5));
         let hash = |plan: &Plan| plan.params_hash(plan.main()).unwrap();
-        assert_ne!(hash(&with), hash(&without));
-        assert_eq!(with.operation(0).unwrap().local_steps, None);
-        let text = serde_json::to_string(without.main()).unwrap();
+        assert_ne!(hash(&with_scaffold), hash(&without_scaffold));
+        assert_eq!(with_scaffold.operation(0).unwrap().local_steps, None);
+        let text = serde_json::to_string(without_scaffold.main()).unwrap();
         assert!(!text.contains("local_steps") && !text.contains("scaffold"), "{text}");
     }
 
@@ -126,14 +126,14 @@ pub(crate) mod tests {
         let job = job().replace("epochs = 3", "epochs = 3\ndecay = 0.5");
         let job = job.replace("sampling_rate = 1.0", "sampling_rate = 0.5");
         let spec = JobSpec::from_toml(&job).unwrap();
-        // 502 on average, half of them drawn: 3 batches of 100.
+        // The mean record count is 502. Sampling half of them gives 3 batches of 100.
         let plan = Plan::expected(&spec, &[10, 20, 30, 40, 2410], false).unwrap();
         assert_eq!(plan.main().local_steps, Some(9));
-        assert_eq!(plan.main().local_distance(0), Some(9.0 * 0.25));
-        assert_eq!(plan.main().local_distance(3), Some(9.0 * 0.25 / 8.0));
+        assert_eq!(plan.main().total_local_step_size(0), Some(9.0 * 0.25));
+        assert_eq!(plan.main().total_local_step_size(3), Some(9.0 * 0.25 / 8.0));
     }
 
-    /// By hand: five agencies, two of which are not in the sum.
+    /// A worked example with five agencies, two of which drop out.
     #[test]
     fn model_and_control_variate_move_by_a_share_of_all_agencies() {
         let job = tests::job(&job());
@@ -150,30 +150,32 @@ pub(crate) mod tests {
         let next = job.apply(&state, &sum, 3).unwrap();
         // Truncation to integers causes an error of at most 1 / (5 scale).
         let close = |a: f32, b: f32| (a - b).abs() < 2e-3;
-        // The mean change over all five is 7.5, at the server's rate of a half.
+        // The mean update over all five agencies is 7.5, and the server's learning rate is 0.5.
         assert!(close(next.parameters[0], state.parameters[0] - 3.75), "{:?}", next.parameters);
         assert_eq!(next.parameters[1..], state.parameters[1..]);
         // Three fifths of c are removed, and a mean gradient of 1 is added.
         let control = next.control.as_ref().unwrap();
         assert!(close(control[0], 0.5 - 0.3 + 1.0) && close(control[1], 0.2), "{control:?}");
         assert_eq!(control[2..], vec![0.0; d - 2]);
-        let whole = job.apply(&state, &sum, 5).unwrap().control.unwrap();
-        assert!(close(whole[0], 1.0) && whole[1] == 0.0, "{whole:?}");
+        let without_dropouts = job.apply(&state, &sum, 5).unwrap().control.unwrap();
+        assert!(
+            close(without_dropouts[0], 1.0) && without_dropouts[1] == 0.0,
+            "{without_dropouts:?}"
+        );
     }
 
-    /// Shows why all agencies must use the same K: two honest agencies beside colluders who know their own vectors. The
-    /// first sum hides each behind the other; a second one, weighted by other numbers of steps, does
-    /// not.
+    /// Shows why all agencies must use the same K. Suppose that all but two agencies collude. One sum hides the two
+    /// honest vectors, but a second sum that is weighted by different step counts reveals both.
     #[test]
     fn a_second_sum_with_other_weights_would_give_vectors_away() {
         let (v, steps) = ([3.0, -8.0], [20.0, 5.0]);
         let first: f64 = v.iter().sum();
         let second: f64 = v.iter().zip(steps).map(|(v, k)| v / k).sum();
-        let found = (first - steps[1] * second) / (1.0 - steps[1] / steps[0]);
-        assert!((found - v[0]).abs() < 1e-12, "{found}");
+        let recovered = (first - steps[1] * second) / (1.0 - steps[1] / steps[0]);
+        assert!((recovered - v[0]).abs() < 1e-12, "{recovered}");
         // With equal step counts, the second sum reveals nothing beyond the first.
-        let same: f64 = v.iter().map(|v| v / 20.0).sum();
-        assert!((same * 20.0 - first).abs() < 1e-12);
+        let equally_weighted: f64 = v.iter().map(|v| v / 20.0).sum();
+        assert!((equally_weighted * 20.0 - first).abs() < 1e-12);
     }
 
     #[test]
@@ -199,14 +201,24 @@ pub(crate) mod tests {
     fn settings_incompatible_with_scaffold_are_rejected() {
         assert!(JobSpec::from_toml(&job()).is_ok());
         for (from, to, field, expected) in [
-            ("epochs = 3", "epochs = 3\nmomentum = 0.5", "training.local.momentum", "plain steps"),
+            (
+                "epochs = 3",
+                "epochs = 3\nmomentum = 0.5",
+                "training.local.momentum",
+                "plain SGD steps",
+            ),
             (
                 "epochs = 3",
                 "epochs = 3\noptimiser = \"adam\"",
                 "training.local.optimiser",
-                "plain steps",
+                "plain SGD steps",
             ),
-            ("epochs = 3", "epochs = 3\nproximal = 0.1", "training.local.proximal", "plain steps"),
+            (
+                "epochs = 3",
+                "epochs = 3\nproximal = 0.1",
+                "training.local.proximal",
+                "plain SGD steps",
+            ),
             ("epochs = 3", "epochs = 3\ndecay = 0.1", "training.local.decay", "last round"),
             ("rounds = 10", "rounds = 10\nmomentum = 0.5", "training.momentum", "plain mean"),
             (
@@ -240,9 +252,9 @@ pub(crate) mod tests {
             assert_eq!(error.field, field, "{to}: {error}");
             assert!(error.problem.contains(expected), "{to}: {error}");
             // Without SCAFFOLD, this check does not apply to these settings.
-            let without = text.replace("scaffold = true\n", "");
+            let without_scaffold = text.replace("scaffold = true\n", "");
             if !field.ends_with("scaffold") {
-                assert!(JobSpec::from_toml(&without).is_ok(), "{to}");
+                assert!(JobSpec::from_toml(&without_scaffold).is_ok(), "{to}");
             }
         }
     }

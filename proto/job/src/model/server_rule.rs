@@ -1,8 +1,8 @@
-//! Adaptive steps at the server: FedAdagrad, FedAdam, FedYogi (Reddi et al. 2021, "Adaptive federated
-//! optimization", Algorithm 2).
+//! Adaptive server optimisers: FedAdagrad, FedAdam and FedYogi (Reddi et al. 2021, "Adaptive federated optimization",
+//! Algorithm 2).
 //!
-//! They act on the published sum alone, so they cost no privacy in any mode, and every node computes
-//! them again. Only `+ - * / sqrt` in f32, in a fixed order. This module is independent of plans and data.
+//! They only post-process the published sum, so they cost no privacy budget, and every node recomputes them. Only
+//! `+ - * / sqrt` on f32 are used, in a fixed order, so all parties compute bit-identical results.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -21,9 +21,10 @@ pub enum Rule {
     Yogi,
 }
 
-/// `[training.server]`: how the mean gradient, or the mean change of the agencies' models, moves the
-/// shared model: `m = beta1 m + (1 - beta1) g`, `p -= learning_rate m / (sqrt(v) + tau)`, v as the rule
-/// says, from `tau^2`. Without it the step is heavy-ball SGD with `training.momentum`.
+/// `[training.server]`: an adaptive server optimiser. With `g` the mean gradient or mean model update, it computes
+/// `m = beta1 m + (1 - beta1) g` and updates the parameters by `p -= learning_rate m / (sqrt(v) + tau)`. The second
+/// moment `v` starts at `tau^2` and follows `rule`. Without this section, the server uses heavy-ball SGD with
+/// `training.momentum`.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ServerRule {
@@ -103,18 +104,18 @@ mod tests {
             (Rule::Yogi, 0.25 + 0.25 * 4.0),
         ] {
             let rule = rule(kind);
-            let (mut p, mut m, mut second) = (0.0, 0.0, rule.initial(1)[0]);
-            rule.step(0.1, 2.0, &mut p, &mut m, &mut second);
-            assert_eq!((m, second), (1.0, v), "{kind:?}");
+            let (mut p, mut m, mut second_moment) = (0.0, 0.0, rule.initial(1)[0]);
+            rule.step(0.1, 2.0, &mut p, &mut m, &mut second_moment);
+            assert_eq!((m, second_moment), (1.0, v), "{kind:?}");
             assert_eq!(p, -(0.1 * 1.0 / (v.sqrt() + 0.5)));
         }
     }
 
-    /// What sets them apart: a large gradient once, small ones after it. Adagrad never recovers, adam
-    /// forgets at a steady rate, yogi lowers its second moment by no more than the gradient's square.
+    /// After one large gradient and many small ones, Adagrad's second moment never decreases, Adam's decays
+    /// exponentially, and Yogi's decreases by at most the squared gradient per step.
     #[test]
     fn rules_decay_the_second_moment_at_different_rates() {
-        let after = |kind| {
+        let fraction_of_peak = |kind| {
             let rule = rule(kind);
             let (mut p, mut m, mut v) = (0.0, 0.0, rule.initial(1)[0]);
             rule.step(0.1, 10.0, &mut p, &mut m, &mut v);
@@ -124,9 +125,9 @@ mod tests {
             }
             v / peak
         };
-        assert!(after(Rule::Adagrad) >= 1.0);
-        assert!(after(Rule::Adam) < 0.01);
-        assert!((0.9..1.0).contains(&after(Rule::Yogi)));
+        assert!(fraction_of_peak(Rule::Adagrad) >= 1.0);
+        assert!(fraction_of_peak(Rule::Adam) < 0.01);
+        assert!((0.9..1.0).contains(&fraction_of_peak(Rule::Yogi)));
     }
 
     #[test]

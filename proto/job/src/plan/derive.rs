@@ -37,7 +37,7 @@ impl Plan {
             return Err(PlanError::Size(format!("{agency} declares no records")));
         }
         let version = Version::newest_for(spec, declared, is_continuation);
-        // No number depends on the key.
+        // The rotation key affects no planned quantity, so a placeholder suffices.
         Self::derive(spec, declared, version, is_continuation, [0; 32])
     }
 
@@ -52,15 +52,15 @@ impl Plan {
     ) -> Result<Self, PlanError> {
         let thresholds = thresholds(declared.len(), spec, version)?;
         check_size(spec)?;
-        let whole = ParameterLayout::from_model(
+        let full_layout = ParameterLayout::from_model(
             &spec.model,
             spec.data.input_width(),
             spec.data.output_width(),
         );
-        let personal = Personal::new(&whole, &spec.training.personal);
-        let layout = personal.as_ref().map_or(whole, |personal| personal.shared().clone());
+        let personal = Personal::new(&full_layout, &spec.training.personal);
+        let layout = personal.as_ref().map_or(full_layout, |personal| personal.shared().clone());
         let numeric_features = spec.model.standardised_count(&spec.data);
-        let growth = spec
+        let grower = spec
             .model
             .family()
             .forest()
@@ -78,7 +78,7 @@ impl Plan {
             Some(_) => f64::from(thresholds.n),
             None => spec.privacy.sampling_rate * total as f64 * training_share * repair_share,
         };
-        // A node's key chains are hashed forward from the beginning of an epoch, and no further.
+        // Each attempt advances a node's key chains by one step, and a key epoch allows only `MAX_STEPS_AHEAD` steps.
         let schedule = Schedule::from_spec(spec, is_continuation);
         let others = u64::from(schedule.queries.max(1))
             + u64::from(schedule.evaluations.max(1))
@@ -104,7 +104,7 @@ impl Plan {
             max_records: declared.iter().copied().max().unwrap_or(1).max(1),
             records: total,
             parameters: layout.total(),
-            forest_grower: growth.as_ref(),
+            forest_grower: grower.as_ref(),
             personal: personal.as_ref(),
             batch,
             sampled_records: spec.privacy.sampling_rate * training_share * total as f64
@@ -120,7 +120,7 @@ impl Plan {
         Ok(Self {
             thresholds,
             numeric_features,
-            forest_grower: growth,
+            forest_grower: grower,
             calibration: Calibration::from_job(spec),
             rounds: schedule.rounds(),
             schedule,
@@ -142,7 +142,7 @@ impl Plan {
 /// Returns the maximum number of records per node for this job.
 fn max_records_per_node(spec: &JobSpec, version: Version) -> u64 {
     match &spec.data.text {
-        // Lanes have 31 bits and a sign.
+        // A count must fit into a signed 32-bit vector element.
         _ if spec.is_query() && spec.analysis().is_none() && version.counts_large_tables() => {
             (1 << 31) - 1
         }
@@ -169,7 +169,7 @@ fn check_size(spec: &JobSpec) -> Result<(), PlanError> {
 fn thresholds(n: usize, job: &JobSpec, version: Version) -> Result<Thresholds, PlanError> {
     let n = u16::try_from(n).map_err(|_| PlanError::Size("too many agencies".into()))?;
     let spec: &SecureAggregationSpec = &job.secure_aggregation;
-    // A share of 1/n is one agency.
+    // A corrupt fraction of 1/n assumes one colluding agency.
     let minimum = if version.expects_a_colluder() { 1.0 / f64::from(n.max(1)) } else { 0.0 };
     let corrupt = spec.corrupt_fraction.max(minimum);
     let needs_all = match job.privacy.mode {
@@ -183,18 +183,18 @@ fn thresholds(n: usize, job: &JobSpec, version: Version) -> Result<Thresholds, P
     };
     let (dropout_share, minimum) =
         if needs_all { (0.0, n) } else { (spec.dropout_fraction, spec.min_survivors) };
-    // Only simulations that mask nothing have more: see `Manifest::validate`.
+    // Only simulations without masking may exceed `MAX_ROSTER` agencies: see `Manifest::validate`.
     let solve = if n > MAX_ROSTER { Thresholds::unmasked } else { Thresholds::solve };
     Ok(solve(n, corrupt, dropout_share, minimum)?)
 }
 
-/// Returns the maximum attempts per round. Without noise, attempts are free and every dropout ends one, so the limit is
-/// raised as far as the key chains allow.
+/// Returns the maximum attempts per round. Without noise, attempts cost no privacy budget and any dropout aborts one,
+/// so the limit is raised as far as the key chains allow.
 fn max_attempts(spec: &JobSpec, version: Version, rounds: u64) -> u16 {
     let requested = spec.secure_aggregation.max_attempts;
     if spec.privacy.mode.is_private() || !version.repeats_exact_rounds() {
         return requested;
     }
-    let room = u16::try_from(MAX_STEPS_AHEAD / rounds).unwrap_or(u16::MAX);
-    requested.max(room.min(MAX_ATTEMPTS))
+    let attempts_available = u16::try_from(MAX_STEPS_AHEAD / rounds).unwrap_or(u16::MAX);
+    requested.max(attempts_available.min(MAX_ATTEMPTS))
 }

@@ -37,7 +37,7 @@ pub const MAX_RECORDS_PER_NODE: u64 = 50 << 20;
 /// and truncation at the limit would depend on all earlier texts, so no realistic dataset may come close.
 pub const MAX_WINDOWS_PER_NODE: u64 = 1 << 24;
 
-/// Bound eta on how much rounding of a node's sum can widen one record's influence, relative to
+/// Bound eta on how much floating-point error in a node's sum can increase the sensitivity, relative to
 /// the clip norm. Per-record gradients are exact inputs here; their weighted sum of at most
 /// m = 2^20 terms is taken in f64, whose error is at most gamma_m * sum |x_i| <= gamma_m * m * C on
 /// either of two neighbouring inputs (Higham, Accuracy and Stability, section 4.2), so
@@ -78,8 +78,8 @@ pub struct Plan {
     /// Training rounds that may stay [empty](crate::AttemptKind::Empty) before the job fails; 0 if spare attempts are
     /// reserved on top of the rounds.
     pub max_empty_rounds: u32,
-    /// The constant that a sum is divided by: B = sum of q N_i for gradients, n for the changes of
-    /// models after local training.
+    /// The public divisor of a training sum: the expected batch size over all agencies for gradients, or the number of
+    /// agencies for model updates from local training.
     pub batch: f64,
     /// Accounting of the whole job; absent in mode `none`.
     pub privacy: Option<JobPrivacy>,
@@ -108,7 +108,7 @@ pub enum PlanError {
 impl Plan {
     /// Returns the layout of the whole model, as a trainer uses it.
     pub fn full_layout(&self) -> &ParameterLayout {
-        self.personal.as_ref().map_or(&self.layout, Personal::whole)
+        self.personal.as_ref().map_or(&self.layout, Personal::full)
     }
 
     /// Whether the model is made of trees, for which the round of statistics counts records.
@@ -140,7 +140,7 @@ impl Plan {
         self.others.iter().chain([&self.main]).find(|planned| planned.operation == kind)
     }
 
-    /// Every kind of release that the job has, in the order of [`Operation::ALL`].
+    /// Returns the plan of each of the job's operations, in the order of [`Operation::ALL`].
     pub fn releases(&self) -> impl Iterator<Item = &OperationPlan> {
         Operation::ALL.into_iter().filter_map(move |kind| self.for_operation(kind))
     }
@@ -161,7 +161,7 @@ impl Plan {
     /// verdict ended the job.
     #[must_use]
     pub fn next(&self, state: &ModelState) -> Option<&OperationPlan> {
-        let is_over = self.stops_early(state) || self.is_settled(state);
+        let is_over = self.stops_early(state) || self.is_ended_by_fairness_verdict(state);
         if is_over { None } else { self.operation(state.completed) }
     }
 
@@ -180,8 +180,8 @@ impl Plan {
     pub fn initial_state(&self, training: &TrainingSpec) -> ModelState {
         let mut state = ModelState::initial(&self.layout, self.numeric_features, training.seed)
             .with_control(training);
-        if let Some(growth) = &self.forest_grower {
-            growth.initialise(&mut state.parameters);
+        if let Some(grower) = &self.forest_grower {
+            grower.initialise(&mut state.parameters);
         }
         state.evaluations = self.rules.map(|_| Evaluations::default());
         state.kept_sums = (self.gate.is_some() || self.is_analysis).then(Vec::new);
@@ -201,7 +201,8 @@ impl Plan {
         Ok(self.privacy.as_ref().map(JobPrivacy::epsilon).transpose()?)
     }
 
-    /// Hash of everything that a round's masks are bound to besides model and cohort.
+    /// Returns the hash of a round's public parameters. The secure aggregation masks depend on it, as well as on the
+    /// model and cohort.
     ///
     /// # Errors
     /// If the plan cannot be written as JSON.

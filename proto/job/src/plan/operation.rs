@@ -1,4 +1,7 @@
-//! The plan of one operation: all public parameters of its rounds.
+//! The plan of one operation, such as training or evaluation: all public parameters of its rounds.
+//!
+//! Real values are encoded as fixed-point integers. A lane is one element of the masked vector, an integer modulo
+//! `2^b`.
 
 use serde::Serialize;
 use tributary_dp::{Mechanism, Release, Rotation, Unit};
@@ -20,13 +23,13 @@ pub struct OperationPlan {
     pub operation: Operation,
     /// Length of the vector.
     pub vector_len: u32,
-    /// Sampling, clipping, integers and noise.
+    /// The parameters of sampling, clipping, fixed-point encoding and noise.
     #[serde(flatten)]
     pub mechanism: Mechanism,
     /// The largest declared record count, for which clamp and lanes are sized. Without noise, a node omits any further
     /// records.
     pub max_records: u64,
-    /// Fraction of the units that is held out. Training excludes them, and evaluation uses only them.
+    /// Fraction of the privacy units that is held out. Training excludes them, and evaluation uses only them.
     #[serde(skip_serializing_if = "is_default")]
     pub holdout: f64,
     /// Whether evaluation counts each person once, as the mean of their records. Otherwise the records count up to the
@@ -59,7 +62,7 @@ pub struct OperationPlan {
 }
 
 impl OperationPlan {
-    /// The private release; absent in mode `none`.
+    /// Returns the parameters of the differentially private release; `None` in mode `none`.
     #[must_use]
     pub fn release(&self) -> Option<&Release> {
         self.mechanism.release()
@@ -71,26 +74,27 @@ impl OperationPlan {
         Self { mechanism: Mechanism::Plain(self.mechanism.encoding()), ..self.clone() }
     }
 
-    /// Poisson sampling rate of units.
+    /// Returns the Poisson sampling rate of privacy units.
     #[must_use]
     pub fn sampling_rate(&self) -> f64 {
         self.mechanism.encoding().sampling_rate
     }
 
-    /// L2 bound of one unit's contribution.
+    /// Returns the L2 bound on one privacy unit's contribution.
     #[must_use]
     pub fn clip_norm(&self) -> f64 {
         self.mechanism.encoding().clip_norm
     }
 
-    /// Integer units per real unit.
+    /// Returns the fixed-point scale: the integer that represents 1.
     #[must_use]
     pub fn scale(&self) -> f64 {
         self.mechanism.encoding().scale
     }
 
-    /// Integer units per unit counted in the last coordinate; absent without adaptive clipping. A round's clip norm is
-    /// then `clip_norm` times the state's factor, and its scale `scale` over it.
+    /// With adaptive clipping, returns the fixed-point scale of the last coordinate, which counts unclipped privacy
+    /// units. A round's clip norm is then `clip_norm` times the state's clip factor, and its scale is `scale` divided
+    /// by that factor.
     #[must_use]
     pub fn count_scale(&self) -> Option<f64> {
         self.mechanism.encoding().count_scale
@@ -155,12 +159,12 @@ impl OperationPlan {
         Some(Rotation::new(rotated_len, seed.0))
     }
 
-    /// With SCAFFOLD, K times the agencies' learning rate in a 0-based round of training: how far a
-    /// mean gradient of one takes a model. Products alone, so that every party has the same bits.
+    /// With SCAFFOLD, returns the number of local steps times the local learning rate for a training round counted
+    /// from 0. Only multiplications are used, so all parties compute identical bits.
     #[must_use]
-    pub fn local_distance(&self, training_round: u32) -> Option<f64> {
+    pub fn total_local_step_size(&self, training_round: u32) -> Option<f64> {
         let (steps, local) = (self.local_steps?, self.local?);
-        Some(scaffold::distance(steps, &local, training_round))
+        Some(scaffold::total_step_size(steps, &local, training_round))
     }
 
     /// Signed integers as lanes of a vector.

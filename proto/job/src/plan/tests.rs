@@ -65,7 +65,7 @@ pub(crate) fn plan(text: &str) -> Plan {
     job(text).plan().clone()
 }
 
-/// How many releases of a kind are charged in advance.
+/// Returns the number of releases of an operation that the plan's privacy accounting includes.
 pub(crate) fn charged(plan: &Plan, kind: &str) -> u32 {
     plan.privacy.as_ref().unwrap().release(kind).map_or(0, |planned| planned.count)
 }
@@ -132,7 +132,7 @@ fn expected_plan_equals_the_plan_derived_from_the_manifest() {
 
 #[test]
 fn impossible_jobs_are_refused_with_the_section_to_change() {
-    let bad = |from: &str, to: &str| {
+    let error_with = |from: &str, to: &str| {
         let text = JOB.replace(from, to);
         assert_ne!(text, JOB, "{from}");
         match JobSpec::from_toml(&text) {
@@ -151,7 +151,7 @@ fn impossible_jobs_are_refused_with_the_section_to_change() {
         ("epsilon = 2.0", "epsilon = 0.001", "privacy"),
         ("[data]", "[data]\nperson_column = \"who\"", "person_column"),
     ] {
-        let error = bad(from, to);
+        let error = error_with(from, to);
         assert!(error.contains(expected), "{to}: {error}");
     }
 }
@@ -189,7 +189,7 @@ fn a_model_beyond_the_limit_is_refused_before_it_is_laid_out() {
 
 #[test]
 fn a_description_is_one_short_printable_line() {
-    for (good, text) in [
+    for (is_valid, text) in [
         (true, "x".repeat(256)),
         (false, "x".repeat(257)),
         (false, "two\\nlines".to_owned()),
@@ -199,7 +199,7 @@ fn a_description_is_one_short_printable_line() {
     ] {
         let job = JOB.replace("A small job for tests.", &text);
         let parsed = JobSpec::from_toml(&job);
-        assert_eq!(parsed.is_ok(), good, "{text:?}");
+        assert_eq!(parsed.is_ok(), is_valid, "{text:?}");
         assert!(parsed.is_ok() || parsed.unwrap_err().field == "description");
     }
 }
@@ -273,11 +273,11 @@ fn manifest_must_be_canonical_and_of_a_known_version() {
 }
 
 /// A decoder's job, as a researcher writes it.
-const LANGUAGE: &str = include_str!("../../../../simulations/scenarios/babble-job.toml");
+const LANGUAGE_MODEL_JOB: &str = include_str!("../../../../simulations/scenarios/babble-job.toml");
 
 #[test]
 fn decoder_job_parses_and_rejects_invalid_settings() {
-    let spec = JobSpec::from_toml(LANGUAGE).unwrap();
+    let spec = JobSpec::from_toml(LANGUAGE_MODEL_JOB).unwrap();
     let families = (spec.model.family().name(), spec.data.is_language_model());
     assert_eq!(families, ("decoder", true));
     for (from, to, message) in [
@@ -292,15 +292,16 @@ fn decoder_job_parses_and_rejects_invalid_settings() {
         ),
         ("mode = \"person\"", "mode = \"record\"", "data.person_column"),
     ] {
-        assert!(LANGUAGE.contains(from), "{from}");
-        let error = JobSpec::from_toml(&LANGUAGE.replacen(from, to, 1)).unwrap_err().to_string();
+        assert!(LANGUAGE_MODEL_JOB.contains(from), "{from}");
+        let error =
+            JobSpec::from_toml(&LANGUAGE_MODEL_JOB.replacen(from, to, 1)).unwrap_err().to_string();
         assert!(error.contains(message), "{from} -> {to}: {error}");
     }
 }
 
 #[test]
 fn a_language_models_evaluation_counts_tokens_and_is_charged_in_advance() {
-    let evaluated = format!("{LANGUAGE}\n[evaluation]\nevery = 10\nkeep = \"best\"\n");
+    let evaluated = format!("{LANGUAGE_MODEL_JOB}\n[evaluation]\nevery = 10\nkeep = \"best\"\n");
     let plan = plan(&evaluated);
     let evaluation = plan.evaluation().unwrap();
     assert_eq!((evaluation.vector_len, evaluation.holdout), (3, 0.2));
@@ -309,10 +310,13 @@ fn a_language_models_evaluation_counts_tokens_and_is_charged_in_advance() {
     // Three evaluations and as many spare attempts.
     assert_eq!(charged(&plan, "evaluation"), 6);
     assert!(privacy.epsilon().unwrap().epsilon <= 8.0);
-    let without = self::plan(LANGUAGE);
+    let without = self::plan(LANGUAGE_MODEL_JOB);
     let noise = |plan: &Plan| plan.main().release().unwrap().parameters.noise_multiplier;
     let ratio = noise(&plan) / noise(&without);
-    assert!((ratio - 1.0).abs() < 0.01, "held-out persons pay for it: {ratio}");
+    assert!(
+        (ratio - 1.0).abs() < 0.01,
+        "evaluation uses held-out persons, so it must not increase the training noise: {ratio}"
+    );
     let bins = JobSpec::from_toml(&evaluated.replace("every", "bins = 10\nevery")).unwrap_err();
     assert!(bins.to_string().contains("evaluation.bins"), "{bins}");
     let auc = format!("{evaluated}[evaluation.stopping]\nmetric = \"auc\"\npatience = 1\n");

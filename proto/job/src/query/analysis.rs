@@ -56,7 +56,7 @@ impl QuerySpec {
         Ok(Some(shape))
     }
 
-    /// Checks what does not depend on the agencies.
+    /// Validates the analysis settings that are independent of the agencies.
     pub(super) fn check_analysis(&self, analysis: &Analysis) -> Result<(), SpecError> {
         let has_no_sql =
             self.groups.is_empty() && self.tables.is_empty() && self.answer == Selection::default();
@@ -73,8 +73,9 @@ impl QuerySpec {
         )
     }
 
-    /// Describes the analysis for a data steward, or returns `None` for an SQL query. The last line says what leaves
-    /// the agency. Names and values come from the researcher, so control characters are removed.
+    /// Describes the analysis for a data steward, or returns `None` for an SQL query. The last line states what leaves
+    /// the agency; there, "opened" means unmasked and "what one row can change" is the sensitivity. Names and values
+    /// come from the researcher, so control characters are removed.
     pub(super) fn describe_analysis(&self, agencies: &[String]) -> Option<Vec<String>> {
         let (analysis, context) = self.analysis_at(agencies)?;
         let shape = self.analysis_shape(agencies).ok().flatten()?;

@@ -33,64 +33,61 @@ const MAX_CONDITIONS: usize = 1000;
 const MAX_MEASURES: usize = 1000;
 
 /// Maximum total number of nodes in all formulas.
-const MAX_STEPS: usize = 10_000;
+const MAX_FORMULA_NODES: usize = 10_000;
 
 /// Maximum length of a name or value, in bytes.
 const MAX_TEXT_BYTES: usize = 256;
 
-/// Products of two columns that can be summed.
+/// The exponent pairs `[a, b]` for which `x^a * y^b` can be summed.
 const PRODUCTS: [[u8; 2]; 6] = [[0, 0], [1, 0], [0, 1], [2, 0], [0, 2], [1, 1]];
 
 type Columns = BTreeMap<String, Column>;
 
 impl QuerySpec {
-    /// Checks every bound, and that the answer's formulas find the sums that they need.
+    /// Checks all limits, and that every sum that the answer's formulas use is computed.
     ///
     /// # Errors
-    /// All mistakes.
+    /// Reports every invalid setting.
     pub fn validate(&self) -> Result<(), SpecError> {
-        let mut mistakes = Mistakes::default();
-        let noise = (0.1..=1e6).contains(&self.noise_multiplier) || self.is_exact_analysis();
-        mistakes.require(noise, "noise_multiplier", "must be between 0.1 and 1e6");
-        mistakes.require(self.columns.len() <= MAX_COLUMNS, "columns", "at most 64");
+        let mut errors = Mistakes::default();
+        let noise_is_valid =
+            (0.1..=1e6).contains(&self.noise_multiplier) || self.is_exact_analysis();
+        errors.require(noise_is_valid, "noise_multiplier", "must be between 0.1 and 1e6");
+        errors.require(self.columns.len() <= MAX_COLUMNS, "columns", "at most 64");
         for (name, column) in &self.columns {
-            mistakes.check(column.validate(name));
+            errors.check(column.validate(name));
         }
         if let Some(person) = &self.person {
-            mistakes.check(check_name("person.column", &person.column));
+            errors.check(check_name("person.column", &person.column));
             let records = (1..=MAX_RECORDS_PER_PERSON).contains(&person.records)
                 || (self.is_exact_analysis() && person.records == u32::MAX);
-            mistakes.require(records, "person.records", "must be between 1 and 256");
+            errors.require(records, "person.records", "must be between 1 and 256");
         }
         let filters = self.tables.iter().filter_map(|tally| tally.filter.as_ref());
         let conditions: usize = self.filter.iter().chain(filters).map(Filter::size).sum();
         let measures: usize = self.tables.iter().map(|tally| tally.measures().count()).sum();
         // Stop here, because the remaining checks would be slow on so large a query.
         if conditions > MAX_CONDITIONS || measures > MAX_MEASURES {
-            let problem = "more than 1,000 conditions, or sums that one row adds to";
-            mistakes.report("tables", problem);
-            return mistakes.into_result();
+            let problem = "more than 1,000 conditions, or more than 1,000 sums per row";
+            errors.report("tables", problem);
+            return errors.into_result();
         }
-        mistakes.check(check_filter("filter", self.filter.as_ref(), &self.columns));
+        errors.check(check_filter("filter", self.filter.as_ref(), &self.columns));
         if let Some(analysis) = &self.analysis {
-            mistakes.check(self.check_analysis(analysis));
-            return mistakes.into_result();
+            errors.check(self.check_analysis(analysis));
+            return errors.into_result();
         }
-        mistakes.require(self.groups.len() <= MAX_GROUPS, "groups", "at most 4");
-        for (at, key) in self.groups.iter().enumerate() {
-            mistakes.check(key.validate(&format!("groups.{at}"), &self.columns));
+        errors.require(self.groups.len() <= MAX_GROUPS, "groups", "at most 4");
+        for (index, key) in self.groups.iter().enumerate() {
+            errors.check(key.validate(&format!("groups.{index}"), &self.columns));
         }
-        mistakes.require(
-            (1..=MAX_TABLES).contains(&self.tables.len()),
-            "tables",
-            "between 1 and 16",
-        );
-        for (at, tally) in self.tables.iter().enumerate() {
-            mistakes.check(tally.validate(&format!("tables.{at}"), self));
+        errors.require((1..=MAX_TABLES).contains(&self.tables.len()), "tables", "between 1 and 16");
+        for (index, tally) in self.tables.iter().enumerate() {
+            errors.check(tally.validate(&format!("tables.{index}"), self));
         }
         // Formulas can be resolved only if everything else is valid.
-        if !mistakes.is_empty() {
-            return mistakes.into_result();
+        if !errors.is_empty() {
+            return errors.into_result();
         }
         match self.layout().filter(|layout| layout.len() <= MAX_CELLS) {
             Some(layout) => self.check_answer(&layout),
@@ -102,26 +99,26 @@ impl QuerySpec {
     }
 
     fn check_answer(&self, layout: &Layout) -> Result<(), SpecError> {
-        let (mut mistakes, answer) = (Mistakes::default(), &self.answer);
+        let (mut errors, answer) = (Mistakes::default(), &self.answer);
         let columns = (1..=MAX_OUTPUTS).contains(&answer.columns.len());
-        mistakes.require(columns, "answer.columns", "between 1 and 64");
+        errors.require(columns, "answer.columns", "between 1 and 64");
         let formulas = answer.columns.iter().map(|output| &output.formula);
         let formulas = formulas.chain(answer.order.iter().map(|order| &order.formula));
         let formulas: Vec<&Formula> =
             formulas.chain(answer.having.iter().flat_map(Having::formulas)).collect();
-        if formulas.iter().map(|formula| formula.size()).sum::<usize>() > MAX_STEPS {
-            mistakes.report("answer", "at most 10,000 steps in all formulas together");
-            return mistakes.into_result();
+        if formulas.iter().map(|formula| formula.size()).sum::<usize>() > MAX_FORMULA_NODES {
+            errors.report("answer", "at most 10,000 steps in all formulas together");
+            return errors.into_result();
         }
         let mut names = BTreeSet::new();
         for output in &answer.columns {
             let name = &output.name;
-            mistakes.check(check_line("answer.columns", name, MAX_TEXT_BYTES));
+            errors.check(check_line("answer.columns", name, MAX_TEXT_BYTES));
             // In file output, interval ends are separate columns, whose names must be unique too.
             let interval_names = [format!("{name}_low"), format!("{name}_high")];
             let [low, high] = interval_names.map(|name| names.insert(name));
             if !(names.insert(name.clone()) && low && high) {
-                mistakes.report("answer.columns", format!("two are called {name:?}"));
+                errors.report("answer.columns", format!("two are called {name:?}"));
             }
         }
         let is_valid = |formula: &&Formula| {
@@ -131,11 +128,11 @@ impl QuerySpec {
         };
         if !formulas.iter().all(is_valid) {
             let problem = "a formula is too deep, or reads a sum that no table has";
-            mistakes.report("answer", problem);
+            errors.report("answer", problem);
         }
         let depth = answer.having.as_ref().is_none_or(|having| having.depth() <= MAX_DEPTH);
-        mistakes.require(depth, "answer.having", "at most 20 levels");
-        mistakes.into_result()
+        errors.require(depth, "answer.having", "at most 20 levels");
+        errors.into_result()
     }
 }
 
@@ -144,11 +141,11 @@ impl Column {
         // Check the name first, so that messages never repeat an invalid one.
         check_name("columns", name)?;
         let field = format!("columns.{name}");
-        let mut mistakes = Mistakes::default();
+        let mut errors = Mistakes::default();
         match self {
             Self::Number { min, max } => {
                 let bounds = min < max && (max - min).is_finite();
-                mistakes.require(bounds, &field, "needs finite bounds with min < max");
+                errors.require(bounds, &field, "needs finite bounds with min < max");
             }
             Self::Text { values } => {
                 let distinct: BTreeSet<&str> = values.iter().map(|value| value.trim()).collect();
@@ -156,106 +153,114 @@ impl Column {
                 let is_valid =
                     values.len() <= MAX_VALUES && distinct.len() == values.len() && short;
                 let problem = "at most 1,000 distinct values of at most 256 bytes";
-                mistakes.require(is_valid, &field, problem);
+                errors.require(is_valid, &field, problem);
             }
             Self::Time { column, min, max, .. } => {
-                mistakes.check(check_name(&field, column));
+                errors.check(check_name(&field, column));
                 let bounds = min < max && (max - min).is_finite();
-                mistakes.require(bounds, &field, "needs finite bounds with min < max");
+                errors.require(bounds, &field, "needs finite bounds with min < max");
             }
         }
-        mistakes.into_result()
+        errors.into_result()
     }
 }
 
 impl Key {
     fn validate(&self, field: &str, columns: &Columns) -> Result<(), SpecError> {
         let is_number = is_number(field, self.column(), columns)?;
-        let mut mistakes = Mistakes::default();
+        let mut errors = Mistakes::default();
         match self {
             Self::Values { .. } => {
-                mistakes.require(!is_number, field, "a column of numbers has no values: use bands");
+                errors.require(
+                    !is_number,
+                    field,
+                    "a numeric column has no list of values: use bands",
+                );
             }
             Self::Numbers { values, .. } => {
-                mistakes.require(is_number, field, "needs a column of numbers");
+                errors.require(is_number, field, "needs a column of numbers");
                 let ascending = values.is_sorted_by(|a, b| a < b);
                 let finite = values.iter().all(|value| value.is_finite());
                 let is_valid = values.len() <= MAX_VALUES && ascending && finite;
-                mistakes.require(is_valid, field, "at most 1,000 ascending numbers");
+                errors.require(is_valid, field, "at most 1,000 ascending numbers");
             }
             Self::Bands { width, first, count, times, .. } => {
-                mistakes.require(is_number, field, "needs a column of numbers");
+                errors.require(is_number, field, "needs a column of numbers");
                 let positive = width.is_finite() && *width > 0.0 && times.is_finite();
-                mistakes.require(positive, field, "needs a finite width above 0");
-                let whole = first.unsigned_abs() < 1 << 52;
+                errors.require(positive, field, "needs a finite width above 0");
+                let first_is_exact = first.unsigned_abs() < 1 << 52;
                 let count = (1..=MAX_VALUES).contains(&(*count as usize));
-                mistakes.require(whole && count, field, "between 1 and 1,000 bands, near 0");
+                errors.require(
+                    first_is_exact && count,
+                    field,
+                    "between 1 and 1,000 bands, with a first index below 2^52 in magnitude",
+                );
             }
         }
-        mistakes.into_result()
+        errors.into_result()
     }
 }
 
 impl Tally {
     fn validate(&self, field: &str, spec: &QuerySpec) -> Result<(), SpecError> {
-        let mut mistakes = Mistakes::default();
-        mistakes.check(check_filter(field, self.filter.as_ref(), &spec.columns));
+        let mut errors = Mistakes::default();
+        errors.check(check_filter(field, self.filter.as_ref(), &spec.columns));
         if let Some(bands) = &self.bands {
-            mistakes.check(bands.validate(field, &spec.columns));
-            let ranked = !matches!(bands, Key::Values { .. });
-            mistakes.require(ranked, field, "values have no order: use numbers or bands");
+            errors.check(bands.validate(field, &spec.columns));
+            let is_ordered = !matches!(bands, Key::Values { .. });
+            errors.require(is_ordered, field, "values have no order: use numbers or bands");
         }
         let only_counts_rows = self.rows && self.moments.is_empty();
-        let plain = self.bands.is_none() && !self.persons;
-        mistakes.require(
-            only_counts_rows || plain,
+        let allows_moments = self.bands.is_none() && !self.persons;
+        errors.require(
+            only_counts_rows || allows_moments,
             field,
-            "bands and persons are counted and nothing else",
+            "a table with bands or person counts can contain only counts",
         );
         let known = !self.persons || spec.person.is_some();
-        mistakes.require(known, field, "counts persons, but the query has no person column");
+        errors.require(known, field, "counts persons, but the query has no person column");
         let mut seen = BTreeSet::new();
-        let mut counted = self.rows;
+        let mut has_count = self.rows;
         for moments in &self.moments {
-            mistakes.check(moments.validate(field, &spec.columns));
-            mistakes.require(seen.insert(&moments.columns), field, "lists the same columns twice");
-            counted |= moments.products.contains(&[0, 0]);
+            errors.check(moments.validate(field, &spec.columns));
+            errors.require(seen.insert(&moments.columns), field, "lists the same columns twice");
+            has_count |= moments.products.contains(&[0, 0]);
         }
         let all_have_counts =
             self.moments.iter().all(|m| self.rows || m.products.contains(&[0, 0]));
-        mistakes.require(
-            counted && all_have_counts,
+        errors.require(
+            has_count && all_have_counts,
             field,
             "counts no rows, so its sums cannot be interpreted",
         );
-        mistakes.into_result()
+        errors.into_result()
     }
 }
 
 impl Moments {
     fn validate(&self, field: &str, columns: &Columns) -> Result<(), SpecError> {
-        let mut mistakes = Mistakes::default();
+        let mut errors = Mistakes::default();
         let ordered = self.columns.is_sorted_by(|a, b| a < b);
         let has_one_or_two = (1..=2).contains(&self.columns.len());
-        mistakes.require(has_one_or_two && ordered, field, "one column, or two in ascending order");
+        errors.require(has_one_or_two && ordered, field, "one column, or two in ascending order");
         let distinct: BTreeSet<_> = self.products.iter().collect();
         let known = self.products.iter().all(|powers| {
             PRODUCTS.contains(powers) && (self.columns.len() == 2 || powers.last() == Some(&0))
         });
         let is_valid = known && distinct.len() == self.products.len();
-        mistakes.require(is_valid, field, "distinct products of at most two factors");
-        let sums = self.products.iter().any(|powers| *powers != [0, 0]);
+        errors.require(is_valid, field, "distinct products of at most two factors");
+        let has_sums = self.products.iter().any(|powers| *powers != [0, 0]);
         for column in &self.columns {
             match is_number(field, column, columns) {
-                Ok(is_number) => mistakes.require(
-                    is_number || !sums,
+                Ok(is_number) => errors.require(
+                    is_number || !has_sums,
                     field,
                     "only numeric columns can be summed",
                 ),
-                Err(error) => _ = mistakes.check(Err(error)),
+                Err(error) => _ = errors.check(Err(error)),
             }
         }
-        mistakes.into_result()
+        errors.into_result()
     }
 }
 
@@ -278,31 +283,31 @@ fn check_name(field: &str, name: &str) -> Result<(), SpecError> {
 fn check_filter(field: &str, filter: Option<&Filter>, columns: &Columns) -> Result<(), SpecError> {
     let Some(filter) = filter else { return Ok(()) };
     require(filter.depth() <= MAX_DEPTH, field, "at most 20 levels of conditions")?;
-    let (mut mistakes, mut pending) = (Mistakes::default(), vec![filter]);
+    let (mut errors, mut pending) = (Mistakes::default(), vec![filter]);
     while let Some(part) = pending.pop() {
         pending.extend(part.parts());
         let (column, fits) = match part {
             Filter::All(_) | Filter::Any(_) | Filter::Not(_) => continue,
             Filter::Missing { column } => (column, None),
             Filter::Compare { column, to, .. } => {
-                mistakes.require(to.is_finite(), field, "compares with a non-finite number");
+                errors.require(to.is_finite(), field, "compares with a non-finite number");
                 (column, Some(true))
             }
             Filter::In { column, values } => {
                 let listed = columns.get(column).map(Column::values).unwrap_or_default();
                 let listed: BTreeSet<&String> = listed.iter().collect();
                 let known = values.iter().all(|value| listed.contains(value));
-                mistakes.require(known, field, "asks for a value that its column does not list");
+                errors.require(known, field, "asks for a value that its column does not list");
                 (column, Some(false))
             }
         };
         match is_number(field, column, columns) {
             Ok(is_number) => {
                 let fits = fits.is_none_or(|numbers| numbers == is_number);
-                mistakes.require(fits, field, "compares texts with numbers");
+                errors.require(fits, field, "compares texts with numbers");
             }
-            Err(error) => _ = mistakes.check(Err(error)),
+            Err(error) => _ = errors.check(Err(error)),
         }
     }
-    mistakes.into_result()
+    errors.into_result()
 }

@@ -18,6 +18,9 @@ impl QuerySpec {
     }
 
     /// Describes a query, with one line per table of sums and a final line on what leaves the agency.
+    ///
+    /// The text is for data stewards, and all but its last line becomes the description in the signed manifest. "Taken
+    /// to lie in" means clamped, "opened" means unmasked, and "what one row can change" is the sensitivity.
     pub fn describe_query(&self) -> Vec<String> {
         let rows = match &self.filter {
             Some(filter) => format!("rows where {}", self.describe_condition(filter)),
@@ -144,17 +147,17 @@ impl Person {
             1 => "1 row of each person counts".to_owned(),
             records => format!("{records} rows of each person count at most"),
         };
-        let which = if version.draws_rows_of_persons() {
+        let selection = if version.draws_rows_of_persons() {
             "drawn at random"
         } else {
             "at agencies with older software the first in the table"
         };
-        format!("{rows}, {which}")
+        format!("{rows}, {selection}")
     }
 }
 
 impl QuerySpec {
-    /// A condition on rows in words.
+    /// Describes a row filter in words.
     pub fn describe_condition(&self, filter: &Filter) -> String {
         let joined = |parts: &[Filter], word: &str| {
             let parts: Vec<String> = parts
@@ -214,9 +217,9 @@ fn quoted(text: &str) -> Cow<'_, str> {
 
 /// Formats the first values and the number of remaining ones.
 fn list<'a>(values: impl ExactSizeIterator<Item = &'a str>) -> String {
-    let more = values.len().saturating_sub(MAX_SHOWN_VALUES);
-    let named = values.take(MAX_SHOWN_VALUES).map(quoted).collect::<Vec<_>>().join(", ");
-    if more > 0 { format!("{named} and {more} more") } else { named }
+    let omitted = values.len().saturating_sub(MAX_SHOWN_VALUES);
+    let shown = values.take(MAX_SHOWN_VALUES).map(quoted).collect::<Vec<_>>().join(", ");
+    if omitted > 0 { format!("{shown} and {omitted} more") } else { shown }
 }
 
 #[cfg(test)]
@@ -227,9 +230,9 @@ mod tests {
 
     #[test]
     fn description_states_the_sums_and_what_leaves_the_agency() {
-        let words = spec().describe_query();
+        let description = spec().describe_query();
         assert_eq!(
-            words,
+            description,
             [
                 "Of all rows: the number of rows; the sum of x (taken to lie in 0 to 10), how many lack x.",
                 "One vector of 3 sums leaves, masked. Only the total over the agencies is opened, with noise of 20 \
@@ -242,24 +245,25 @@ mod tests {
         let ports = Filter::In { column: "port".into(), values: vec!["JFK".into()] };
         let either = Filter::Any(vec![ports, Filter::Missing { column: "port".into() }]);
         spec.filter = Some(Filter::All(vec![late, either]));
-        let words = spec.describe_query();
+        let description = spec.describe_query();
         let expected = "Of rows where x is at least 3 and (port is JFK or port is missing), for each port (EWR, JFK, \
                         LGA): the number of rows;";
-        assert!(words[0].starts_with(expected), "{}", words[0]);
+        assert!(description[0].starts_with(expected), "{}", description[0]);
     }
 
     #[test]
     fn descriptions_state_the_row_limit_per_person() {
         let person_with_limit = |records| Person { column: "who".into(), records };
-        for (records, steward) in [(1, "of which 1 counts, drawn"), (5, "of which 5 count, drawn")]
+        for (records, expected_text) in
+            [(1, "of which 1 counts, drawn"), (5, "of which 5 count, drawn")]
         {
-            let words =
+            let description =
                 QuerySpec { person: Some(person_with_limit(records)), ..spec() }.describe_query();
-            assert!(words.last().unwrap().contains(steward), "{words:?}");
+            assert!(description.last().unwrap().contains(expected_text), "{description:?}");
         }
         let reader = [1, 5].map(|records| person_with_limit(records).describe(Version::NEWEST));
         let expected = ["1 row of each person counts, ", "5 rows of each person count at most, "];
-        assert_eq!(reader, expected.map(|words| format!("{words}drawn at random")));
+        assert_eq!(reader, expected.map(|description| format!("{description}drawn at random")));
         // Under older manifest versions, it is unknown how each agency selected a person's rows.
         assert!(!person_with_limit(1).describe(Version::WITH_HEADROOM).contains("random"));
     }
@@ -271,10 +275,10 @@ mod tests {
         let values = values.map(str::to_owned).to_vec();
         spec.filter = Some(Filter::In { column: "port".into(), values: values.clone() });
         spec.columns.insert("port".into(), Column::Text { values });
-        let words = spec.describe_query();
+        let description = spec.describe_query();
         let listed = r#""x).\n\u{1b}[2JNothing leaves.", "JFK or port is LGA", "a, b", """#;
         let expected = format!("Of rows where port is {listed}, for each port ({listed}): ");
-        assert!(words[0].starts_with(&expected), "{}", words[0]);
+        assert!(description[0].starts_with(&expected), "{}", description[0]);
         let column = "x".to_owned();
         spec.groups = vec![Key::Bands { column, width: 0.5, first: 9, count: 2, times: 1.0 }];
         assert!(spec.describe_query()[0].contains("of 2 bands of x, 0.5 wide, from 4.5 on"));

@@ -8,10 +8,10 @@ pub(super) const DRAWS: usize = 400;
 /// Share of the draws that lies outside of an interval at either end.
 const TAIL: f64 = 0.025;
 
-/// Normal deviates, one from each of [`DRAWS`] equally likely ranges, in an order that is drawn for each sum: so the
-/// interval of a single sum is exact, whatever the order is (Latin hypercube sampling).
+/// Standard normal deviates, one from each of [`DRAWS`] equally likely strata, reshuffled for each sum (Latin hypercube
+/// sampling). The interval of a single sum is therefore exact in any order.
 pub(super) struct Draws {
-    scores: Vec<f64>,
+    deviates: Vec<f64>,
     state: u64,
 }
 
@@ -20,28 +20,28 @@ impl Draws {
         const STEP: f64 = 1e-3;
         let density = |x: f64| (-x * x / 2.0).exp() / std::f64::consts::TAU.sqrt();
         // Find the midpoint of each range by integrating the density.
-        let (mut x, mut below) = (-6.0, 0.0);
-        let middles = (0..DRAWS).map(|draw| (draw as f64 + 0.5) / DRAWS as f64);
-        let scores = middles.map(|share| {
-            while below < share {
-                below += density(x + STEP / 2.0) * STEP;
+        let (mut x, mut cdf) = (-6.0, 0.0);
+        let midpoints = (0..DRAWS).map(|draw| (draw as f64 + 0.5) / DRAWS as f64);
+        let deviates = midpoints.map(|probability| {
+            while cdf < probability {
+                cdf += density(x + STEP / 2.0) * STEP;
                 x += STEP;
             }
             x
         });
-        Self { scores: scores.collect(), state: 7 }
+        Self { deviates: deviates.collect(), state: 7 }
     }
 
     /// Reshuffles the deviates and returns them.
     pub(super) fn shuffled(&mut self) -> &[f64] {
-        for last in (1..self.scores.len()).rev() {
-            self.scores.swap(last, (splitmix64(&mut self.state) % (last as u64 + 1)) as usize);
+        for last in (1..self.deviates.len()).rev() {
+            self.deviates.swap(last, (splitmix64(&mut self.state) % (last as u64 + 1)) as usize);
         }
-        &self.scores
+        &self.deviates
     }
 }
 
-/// A generator of 64 bits (splitmix64).
+/// Returns the next output of the SplitMix64 generator.
 fn splitmix64(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let z = (*state ^ (*state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -56,12 +56,12 @@ pub(super) fn percentile_interval(mut values: Vec<f64>) -> Option<(f64, f64)> {
         return None;
     }
     values.sort_by(f64::total_cmp);
-    let place = (TAIL * values.len() as f64 - 0.5).max(0.0);
-    let (whole, rest) = (place as usize, place.fract());
-    let between = |a: f64, b: f64| a * (1.0 - rest) + b * rest;
+    let position = (TAIL * values.len() as f64 - 0.5).max(0.0);
+    let (index, fraction) = (position as usize, position.fract());
+    let interpolate = |a: f64, b: f64| a * (1.0 - fraction) + b * fraction;
     let last = values.len() - 1;
-    let low = between(*values.get(whole)?, *values.get(whole + 1)?);
-    let high = between(*values.get(last - whole)?, *values.get(last - whole - 1)?);
+    let low = interpolate(*values.get(index)?, *values.get(index + 1)?);
+    let high = interpolate(*values.get(last - index)?, *values.get(last - index - 1)?);
     Some((low, high))
 }
 
@@ -76,7 +76,7 @@ mod tests {
         assert!((low + 1.96).abs() < 3e-3 && (high - 1.96).abs() < 3e-3, "{low} {high}");
         let square: f64 = draws.shuffled().iter().map(|z| z * z).sum();
         assert!((square / DRAWS as f64 - 1.0).abs() < 0.01);
-        // A sum of two is wider by the square root of two.
+        // The interval of a sum of two independent draws is wider by the square root of two.
         let first = draws.shuffled().to_vec();
         let sum = first.iter().zip(draws.shuffled()).map(|(a, b)| a + b).collect();
         let (low, high) = percentile_interval(sum).unwrap();

@@ -1,4 +1,4 @@
-//! Conditions, on rows here and on groups in [`Having`](super::Having), with the three truth values of SQL.
+//! Row filters, and SQL's three-valued logic, which [`Having`](super::Having) also uses for conditions on groups.
 
 use std::ops::Not;
 
@@ -41,7 +41,7 @@ pub enum Filter {
     Any(Vec<Filter>),
     /// Negation.
     Not(Box<Filter>),
-    /// A number, as it is in the table, compared with a constant.
+    /// Compares a column's unclamped value with a constant.
     Compare {
         /// A column of numbers.
         column: String,
@@ -50,14 +50,14 @@ pub enum Filter {
         /// The constant.
         to: f64,
     },
-    /// A text that is one of these.
+    /// True if a text column has one of the given values (SQL's `IN`).
     In {
         /// A column of texts.
         column: String,
         /// Some of the column's listed values.
         values: Vec<String>,
     },
-    /// A cell that is missing.
+    /// True if a column's value is missing (SQL's `IS NULL`).
     Missing {
         /// Any column.
         column: String,
@@ -71,13 +71,13 @@ impl Truth {
     }
 
     /// Conjunction, without short-circuiting.
-    pub fn all(each: impl Iterator<Item = Self>) -> Self {
-        each.fold(Self::Yes, Ord::min)
+    pub fn all(operands: impl Iterator<Item = Self>) -> Self {
+        operands.fold(Self::Yes, Ord::min)
     }
 
     /// Disjunction, without short-circuiting.
-    pub fn any(each: impl Iterator<Item = Self>) -> Self {
-        each.fold(Self::No, Ord::max)
+    pub fn any(operands: impl Iterator<Item = Self>) -> Self {
+        operands.fold(Self::No, Ord::max)
     }
 }
 
@@ -119,7 +119,7 @@ impl Comparison {
 }
 
 impl Filter {
-    /// The conditions within this one.
+    /// Returns the direct subconditions.
     pub(super) fn parts(&self) -> &[Self] {
         match self {
             Self::All(parts) | Self::Any(parts) => parts,

@@ -12,12 +12,12 @@ use super::Column;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Key {
-    /// The values that a column of texts lists.
+    /// One group per listed value of a text column.
     Values {
         /// The column.
         column: String,
     },
-    /// Some numbers of a column.
+    /// One group per listed value of a numeric column.
     Numbers {
         /// The column.
         column: String,
@@ -30,7 +30,7 @@ pub enum Key {
         column: String,
         /// Width of a band.
         width: f64,
-        /// The first band.
+        /// The index k of the first band.
         first: i64,
         /// Number of bands.
         count: u32,
@@ -43,7 +43,7 @@ pub enum Key {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Label {
-    /// A value of a column of texts, or a day.
+    /// A value of a text column, or a formatted date.
     Text(String),
     /// A value of a column that lists `false` and `true`.
     Truth(bool),
@@ -56,7 +56,7 @@ pub enum Label {
 }
 
 impl Key {
-    /// The column that it reads.
+    /// Returns the name of the key's column.
     pub fn column(&self) -> &str {
         match self {
             Self::Values { column } | Self::Numbers { column, .. } | Self::Bands { column, .. } => {

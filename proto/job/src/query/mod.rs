@@ -2,9 +2,9 @@
 //! them.
 //!
 //! Each agency turns its rows into a vector of sums ([`Layout`]), and only the noisy total is unmasked. The answer can
-//! be recomputed from the query, that total and the number of survivors. Bounds, values and bands are public parts of
-//! the query and never come from records. The sensitivity is derived from the query ([`QuerySpec::norm`]), never
-//! supplied by a user.
+//! be recomputed from the query, that total and the number of survivors. Bounds, category values and bands (equal-width
+//! bins) are public parts of the query and never come from records. The sensitivity is derived from the query
+//! ([`QuerySpec::norm`]), never supplied by a user.
 //!
 //! This module is independent of SQL and does no I/O.
 
@@ -18,7 +18,7 @@ mod formula;
 mod key;
 mod norm;
 mod overlap;
-mod possible;
+mod partial_evaluation;
 mod release;
 mod tally;
 mod time;
@@ -57,7 +57,8 @@ pub struct QuerySpec {
     /// The privacy unit: a person with all their rows or, if absent, a single row.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub person: Option<Person>,
-    /// Standard deviation of the honest noise divided by the sensitivity. Only an analysis may have 0, for exact sums.
+    /// Standard deviation of the noise that honest agencies add, divided by the sensitivity. Only an analysis may have
+    /// 0, for exact sums.
     pub noise_multiplier: f64,
     /// The statistical analysis that takes the place of `groups`, `tables` and `answer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

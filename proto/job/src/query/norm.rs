@@ -1,4 +1,5 @@
-//! The L2 sensitivity of a query, which is always derived and never supplied by a user.
+//! The L2 sensitivity of a query, which is always derived and never supplied by a user. "Table" here means one of the
+//! query's tables of sums, and `records` is the limit on rows per person.
 //!
 //! **A row** falls into one cell of each table whose conditions it meets. There it adds 1 if rows are counted and, for
 //! each column list, either its products (each in `[-1, 1]`) or 1 to the missing count. Tables with mutually exclusive
@@ -37,13 +38,13 @@ impl QuerySpec {
 
     /// Returns the squared sensitivity, which is an integer.
     pub fn norm_squared(&self, version: Version) -> u64 {
-        let uses_tight_bound = version.bounds_rows_together();
+        let uses_tight_bound = version.has_tight_query_sensitivity();
         let Some(person) = &self.person else {
             let weights = self.tables.iter().map(Tally::row_norm_squared);
             return if uses_tight_bound {
                 let filters = self.tables.iter().map(|tally| tally.filter.as_ref());
                 let tables: Vec<_> = filters.zip(weights).collect();
-                // Noise needs a scale, even if the conditions never hold.
+                // Keep the sensitivity positive, even if no row can satisfy the conditions.
                 overlap::max_weight(self.filter.as_ref(), &tables).max(1)
             } else {
                 weights.fold(0, u64::saturating_add)
@@ -54,16 +55,16 @@ impl QuerySpec {
         persons.saturating_mul(weight * weight).saturating_add(rows)
     }
 
-    /// Squares of the norms of tables that count persons, each as 1, and of all others.
+    /// Returns the squared sensitivity of the tables that count persons, at weight 1, and that of all other tables.
     fn squared_norm_parts(&self, person: &Person, uses_tight_bound: bool) -> (u64, u64) {
         let records = u64::from(person.records);
         let norm_of = |tally: &Tally| {
-            let times = match (tally.persons, uses_tight_bound) {
+            let multiplier = match (tally.persons, uses_tight_bound) {
                 (true, true) => records.min(self.cells(tally)),
                 (true, false) => records,
                 (false, _) => records.saturating_mul(records),
             };
-            tally.row_norm_squared().saturating_mul(times)
+            tally.row_norm_squared().saturating_mul(multiplier)
         };
         let sum = |persons| {
             let tables = self.tables.iter().filter(|tally| tally.persons == persons);
@@ -75,7 +76,9 @@ impl QuerySpec {
     /// Returns a person's weight in person counts: the largest that raises the squared norm by at most a quarter.
     fn person_weight(&self, version: Version) -> u32 {
         let bounded = self.person.as_ref().filter(|person| person.records < u32::MAX);
-        let Some(person) = bounded.filter(|_| version.bounds_rows_together()) else { return 1 };
+        let Some(person) = bounded.filter(|_| version.has_tight_query_sensitivity()) else {
+            return 1;
+        };
         let (persons, rows) = self.squared_norm_parts(person, true);
         let max_squared_weight = rows / persons.saturating_mul(4).max(1);
         u32::try_from(max_squared_weight.isqrt()).unwrap_or(u32::MAX).clamp(1, MAX_PERSON_WEIGHT)
@@ -92,7 +95,7 @@ impl QuerySpec {
         self
     }
 
-    /// Cells of a table in all groups.
+    /// Returns a table's number of cells over all groups.
     fn cells(&self, tally: &Tally) -> u64 {
         let keys = self.groups.iter().chain(&tally.bands);
         keys.map(|key| key.cells(&self.columns) as u64).fold(1, u64::saturating_mul)
@@ -116,11 +119,16 @@ mod tests {
         let norm = |tables: &[Tally]| {
             let spec = QuerySpec { tables: tables.to_vec(), ..spec() };
             let norm = spec.norm_squared(Version::NEWEST);
-            assert_eq!(norm, spec.norm_squared(VERSION_9), "one row can be in all of these");
+            assert_eq!(
+                norm,
+                spec.norm_squared(VERSION_9),
+                "both versions must agree when one row can reach all tables"
+            );
             norm
         };
         assert_eq!(norm(&[rows()]), 1);
-        // A column that is missing adds no value: both together cost no more than one of them.
+        // A row adds either its value or 1 to the missing count, never both, so the two sums add only 1 to the squared
+        // norm.
         let mean = Tally { moments: vec![moments(&["x"], &[[1, 0]])], ..rows() };
         assert_eq!(norm(std::slice::from_ref(&mean)), 2);
         let present = Tally { moments: vec![moments(&["x"], &[[0, 0]])], ..Tally::default() };
@@ -138,12 +146,12 @@ mod tests {
         let mut spec = QuerySpec { tables: tables.to_vec(), groups: Vec::new(), ..by_port() };
         let norms = |spec: &QuerySpec| [Version::NEWEST, VERSION_9].map(|v| spec.norm_squared(v));
         assert_eq!(norms(&spec), [1, 3]);
-        // A person may have rows at every agency.
+        // A person may have rows that satisfy each of the conditions.
         spec.person = Some(Person { column: "who".into(), records: 1 });
         assert_eq!(norms(&spec), [3, 3]);
         spec.person = None;
         spec.filter = Some(Filter::Any(Vec::new()));
-        assert_eq!(norms(&spec), [1, 3], "noise is never without a scale");
+        assert_eq!(norms(&spec), [1, 3], "the sensitivity must stay positive");
     }
 
     #[test]
@@ -179,7 +187,7 @@ mod tests {
         assert_eq!(
             weights_and_norm(&[rows(), persons], u32::MAX).0,
             1,
-            "nobody's rows are bounded"
+            "without a row limit, person counts are not weighted"
         );
     }
 }

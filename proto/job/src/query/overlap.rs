@@ -1,6 +1,6 @@
 //! Finds which tables of sums one row can reach at once, by branch and bound over their conditions.
 //!
-//! The search fixes one column at a time to a class of values (`possible.rs`) and treats the remaining columns as
+//! The search fixes one column at a time to a class of values (`partial_evaluation.rs`) and treats the remaining columns as
 //! unconstrained. Every step therefore gives an upper bound, and the result is exact if [`SEARCH_BUDGET`] suffices.
 //! Columns are assumed independent, which can only overestimate.
 //!
@@ -9,13 +9,13 @@
 use std::cmp::Reverse;
 
 use super::Filter;
-use super::possible::{Columns, Condition};
+use super::partial_evaluation::{Columns, Condition};
 
 /// Maximum condition evaluations before the search settles for its upper bound; a few hundredths of a second.
 const SEARCH_BUDGET: usize = 1 << 22;
 
-/// The largest total weight of tables, each with its condition, that one row can be in. `common` has to hold for all of
-/// them.
+/// Returns the largest total weight of the tables that one row can reach. Each table is given as its condition and
+/// weight, and the row must also satisfy `common`.
 pub(super) fn max_weight(common: Option<&Filter>, tables: &[(Option<&Filter>, u64)]) -> u64 {
     max_weight_within(SEARCH_BUDGET, common, tables)
 }
@@ -26,7 +26,7 @@ pub fn is_possible(condition: Option<&Filter>) -> bool {
 }
 
 fn max_weight_within(
-    effort: usize,
+    budget: usize,
     common: Option<&Filter>,
     tables: &[(Option<&Filter>, u64)],
 ) -> u64 {
@@ -36,16 +36,16 @@ fn max_weight_within(
     let tables =
         tables.iter().map(|(filter, weight)| (Condition::compile(*filter, &mut columns), *weight));
     let tables = tables.collect();
-    let kinds = columns.value_classes();
+    let classes = columns.value_classes();
     let size = 1 + filters().map(Filter::size).sum::<usize>();
-    let row = vec![None; kinds.len()];
+    let row = vec![None; classes.len()];
     let mut search = Search {
         common,
         tables,
-        value_classes: kinds,
+        value_classes: classes,
         size,
         row,
-        remaining_budget: effort,
+        remaining_budget: budget,
         max_weight: 0,
     };
     let order = search.order();
@@ -68,34 +68,34 @@ struct Search {
 }
 
 impl Search {
-    /// The weight of all tables that may have a row with these cells.
+    /// Returns the total weight of all tables whose conditions the partial row may still satisfy.
     fn bound(&self) -> u64 {
         let may_hold = |condition: &Condition| condition.possible(&self.row).yes;
         if !may_hold(&self.common) {
             return 0;
         }
-        let having = self.tables.iter().filter(|(condition, _)| may_hold(condition));
-        having.fold(0, |sum, (_, weight)| sum.saturating_add(*weight))
+        let reachable = self.tables.iter().filter(|(condition, _)| may_hold(condition));
+        reachable.fold(0, |sum, (_, weight)| sum.saturating_add(*weight))
     }
 
     /// Returns the bound for each value class of a column, largest first; `None` if the budget is exhausted.
     fn bounds(&mut self, column: usize) -> Option<Vec<(u64, usize)>> {
-        let kinds = self.value_classes.get(column)?.clone();
+        let classes = self.value_classes.get(column)?.clone();
         self.remaining_budget =
-            self.remaining_budget.checked_sub(kinds.len().saturating_mul(self.size))?;
-        let mut bounds = Vec::with_capacity(kinds.len());
-        for kind in kinds {
-            self.fix(column, Some(kind));
-            bounds.push((self.bound(), kind));
+            self.remaining_budget.checked_sub(classes.len().saturating_mul(self.size))?;
+        let mut bounds = Vec::with_capacity(classes.len());
+        for class in classes {
+            self.fix(column, Some(class));
+            bounds.push((self.bound(), class));
         }
         self.fix(column, None);
         bounds.sort_by_key(|(bound, _)| Reverse(*bound));
         Some(bounds)
     }
 
-    fn fix(&mut self, column: usize, kind: Option<usize>) {
+    fn fix(&mut self, column: usize, class: Option<usize>) {
         if let Some(cell) = self.row.get_mut(column) {
-            *cell = kind;
+            *cell = class;
         }
     }
 
@@ -123,8 +123,8 @@ impl Search {
             self.max_weight = bound;
             return;
         };
-        for (bound, kind) in bounds {
-            self.fix(column, Some(kind));
+        for (bound, class) in bounds {
+            self.fix(column, Some(class));
             self.explore(unfixed, bound);
         }
         self.fix(column, None);
@@ -145,9 +145,9 @@ mod tests {
 
     /// A reference implementation of evaluating a condition on a row.
     fn holds(filter: &Filter, row: &Row) -> Truth {
-        let place = |column: &str| usize::from(column.ends_with('2'));
-        let text = |column: &str| row.0[place(column)];
-        let number = |column: &str| row.1[place(column)];
+        let column_index = |column: &str| usize::from(column.ends_with('2'));
+        let text = |column: &str| row.0[column_index(column)];
+        let number = |column: &str| row.1[column_index(column)];
         match filter {
             Filter::All(parts) => Truth::all(parts.iter().map(|part| holds(part, row))),
             Filter::Any(parts) => Truth::any(parts.iter().map(|part| holds(part, row))),

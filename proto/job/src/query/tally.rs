@@ -15,10 +15,10 @@ pub struct Tally {
     /// A row filter in addition to the query's; all rows if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filter: Option<Filter>,
-    /// Divides each group of the answer further, for a quantile.
+    /// A histogram within each group, from which quantiles are computed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bands: Option<Key>,
-    /// Whether persons are counted and not rows: each once in a cell.
+    /// Whether to count distinct persons per cell instead of rows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub persons: bool,
     /// Whether rows are counted.
@@ -33,7 +33,8 @@ pub struct Tally {
     pub weight: u32,
 }
 
-/// Sums over the rows in which none of some columns is missing, and the number of the other rows.
+/// Sums of powers and products of one or two columns, over the rows in which they are present, and the count of the
+/// remaining rows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Moments {
@@ -51,20 +52,20 @@ pub enum Measure<'a> {
     Rows,
     /// 1 if any of these columns is missing, else 0.
     Missing(&'a [String]),
-    /// The product of these powers if all columns are there, else 0.
+    /// The product of the columns raised to these powers, or 0 if any is missing.
     Product(&'a [String], [u8; 2]),
 }
 
 /// The layout of a query's vector: `[group][table][band][measure]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
-    /// Cells of each of the answer's keys; the last key varies fastest.
+    /// Number of cells of each grouping key. The last key varies fastest.
     pub keys: Vec<usize>,
     /// Number of groups: the product of the keys' cells.
     pub groups: usize,
     /// The tables within a group.
     pub tables: Vec<TableLayout>,
-    /// Sums of one group.
+    /// Number of sums per group.
     pub width: usize,
 }
 
@@ -72,10 +73,10 @@ pub struct Layout {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TableLayout {
     /// Offset of the table's first sum.
-    pub at: usize,
+    pub offset: usize,
     /// Number of bands; 1 without any.
     pub bands: usize,
-    /// Measures of a band.
+    /// Number of sums per band.
     pub measures: usize,
 }
 
@@ -113,7 +114,7 @@ impl QuerySpec {
         for tally in &self.tables {
             let bands = tally.bands.as_ref().map_or(1, |key| key.cells(&self.columns));
             let measures = tally.measures().count();
-            tables.push(TableLayout { at: width, bands, measures });
+            tables.push(TableLayout { offset: width, bands, measures });
             width = width.checked_add(bands.checked_mul(measures)?)?;
         }
         let len = groups.checked_mul(width)?;
@@ -141,7 +142,7 @@ mod tests {
         ];
         let layout = spec.layout().unwrap();
         let places = [(0, 1, 3), (3, 11, 1)].map(|(at, bands, measures)| TableLayout {
-            at,
+            offset: at,
             bands,
             measures,
         });
@@ -153,7 +154,7 @@ mod tests {
         let column = "x".to_owned();
         let wide = Key::Bands { column, width: 1.0, first: 0, count: 1000, times: 1.0 };
         spec.groups = vec![wide; 3];
-        assert!(spec.layout().is_none(), "nobody makes room for 10^9 groups");
+        assert!(spec.layout().is_none(), "a layout of 10^9 groups must be rejected");
         spec.tables.clear();
         spec.groups.clear();
         assert!(spec.layout().is_none());

@@ -63,7 +63,7 @@ fn query_round_trips_through_canonical_json() {
 }
 
 #[test]
-fn every_mistake_is_named_at_once() {
+fn validation_reports_all_errors_together() {
     let problems = |change: &dyn Fn(&mut QuerySpec)| {
         let mut spec = by_port();
         change(&mut spec);
@@ -108,7 +108,7 @@ fn every_mistake_is_named_at_once() {
             }),
         ),
         (
-            "sums that one row adds to",
+            "more than 1,000 sums per row",
             problems(&|spec| {
                 let names: Vec<String> = (0..60).map(|at| format!("c{at:02}")).collect();
                 for (at, one) in names.iter().enumerate() {
@@ -179,7 +179,7 @@ proptest! {
 
     /// Validating and answering an arbitrary query never panics.
     #[test]
-    fn no_question_panics(
+    fn arbitrary_queries_never_panic(
         first in any::<i64>(), count in any::<u32>(), width in any::<f64>(), table in 0..3_u32,
         limit in any::<Option<u64>>(), offset in any::<u64>(), total in prop::collection::vec(any::<i64>(), 0..40),
     ) {

@@ -12,7 +12,7 @@ use tributary_value::calendar::{CivilDate, Moment, SECONDS_PER_DAY};
 pub enum TimePart {
     /// Truncation to a unit, as the number of units since 1970-01-01.
     Unit(TimeUnit),
-    /// A number that repeats: the month of a year, the hour of a day.
+    /// A calendar or clock field, as in SQL's `EXTRACT`, such as the month of the year.
     Field(TimeField),
 }
 
@@ -38,7 +38,7 @@ pub enum TimeUnit {
     Year,
 }
 
-/// A number on a calendar or clock.
+/// A calendar or clock field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TimeField {

@@ -1,8 +1,9 @@
-//! The rounds of a statistical analysis: their plan, the encoding of an agency's sum, and the decoding of published sums.
+//! The rounds of a statistical analysis: their plan, the encoding of an agency's sum, and the decoding of published
+//! sums.
 //!
-//! With noise, every round is the wide encoding of contributions with an L2 norm of at most 1, so the sensitivity does not
-//! depend on the method. Without noise nothing is clipped, so one lane is too narrow: each value is a fixed-point number
-//! that is split into [`LIMBS`] lanes.
+//! With noise, every privacy unit's contribution has an L2 norm of at most 1 and uses the non-compact encoding, so the
+//! sensitivity does not depend on the method. Without noise nothing is clipped, so one lane (32-bit vector element) is
+//! too narrow: each value is a fixed-point number that is split over [`LIMBS`] lanes.
 
 use tributary_analyses::{PublishedSum, Sensitivity, Shape};
 use tributary_dp::{Encoding, JobPrivacy, Mechanism, Part, ReleaseParameters, SecretRng};
@@ -21,7 +22,7 @@ const LIMBS: usize = 6;
 /// Bits of a value in one lane. The sum over 2,000 agencies then fits into 31 bits.
 const LIMB_BITS: u32 = 19;
 
-/// Fixed-point units in 1, which is 2^60. The other 54 bits hold the whole part.
+/// The fixed-point representation of 1, with 60 fractional bits. The other 54 bits hold the integer part.
 const FIXED_POINT_ONE: f64 = (1_u64 << 60) as f64;
 
 /// Plans the rounds. Each may be charged once: see [`Job::spare_attempts`](crate::Job::spare_attempts).
@@ -40,8 +41,9 @@ pub(super) fn plan(job: &PlanInputs<'_>, query: &QuerySpec, shape: Shape) -> Pla
 }
 
 impl JobSpec {
-    /// Returns the smallest noise multiplier with which all rounds of this job's analysis together cost `epsilon`, at
-    /// agencies that declare so many records. The job's own noise multiplier must be above 0, and has no effect.
+    /// Returns the smallest noise multiplier with which all rounds of the job's analysis together cost `epsilon`, given
+    /// the agencies' `declared` record counts. The job's own noise multiplier must be positive, but does not affect the
+    /// result.
     ///
     /// # Errors
     /// If the job has no plan, or the epsilon cannot be met.
@@ -77,7 +79,7 @@ impl OperationPlan {
         }
     }
 
-    /// Converts the sum of so many agencies' integers back to real numbers.
+    /// Converts a fixed-point sum over the given number of agencies back to real numbers.
     #[must_use]
     pub fn decode_analysis_sum(&self, sum: &[i64], agencies: usize) -> PublishedSum {
         let values = match self.release() {

@@ -1,4 +1,5 @@
-//! The direction operation: how the gap between two groups depends on the training data.
+//! The direction operation, the first round of fairness attribution. It measures how the fairness gap between two
+//! groups depends on the training data.
 
 use super::fairness::store_sum;
 use super::outline::{PlanInputs, PlanResult};
@@ -11,7 +12,7 @@ use crate::plan::Plan;
 pub(super) struct Direction;
 
 impl OperationKind for Direction {
-    /// All units take part, including held-out ones.
+    /// All privacy units take part, including held-out ones.
     fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
         let noise = job.spec.fairness.as_ref()?.noise_multiplier * ATTRIBUTION_NOISE_FACTOR;
         let (dimension, attempts) = (Sum::coordinates(job.spec)?, u32::from(job.max_attempts));

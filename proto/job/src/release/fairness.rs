@@ -15,10 +15,10 @@ impl OperationKind for Fairness {
     fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
         let settings = job.spec.fairness.as_ref()?;
         let (cells, attempts) = (Cells::from_spec(job.spec), u32::from(job.max_attempts));
-        let wide =
+        let parameters =
             job.wide_parameters(cells.coordinates(), cells.norm(), settings.noise_multiplier);
         let holdout = holdout(job);
-        let plan = job.plan_measurement(Operation::Fairness, wide, attempts, holdout);
+        let plan = job.plan_measurement(Operation::Fairness, parameters, attempts, holdout);
         Some(plan.map(|plan| OperationPlan { holdout, ..plan }))
     }
 
@@ -31,7 +31,7 @@ impl OperationKind for Fairness {
     }
 }
 
-/// Share of the units that is held out.
+/// Returns the fraction of privacy units that is held out.
 pub(super) fn holdout(job: &PlanInputs<'_>) -> f64 {
     job.spec.evaluation.map_or(0.0, |evaluation| evaluation.holdout)
 }
@@ -51,7 +51,7 @@ pub(crate) fn gate(spec: &JobSpec, planned: &[OperationPlan], n: u16) -> Option<
         groups: spec.data.groups.clone(),
         scale: round.scale(),
         sigma: round.noise_in_units(usize::from(n)),
-        // A unit with several records contributes their mean.
+        // A privacy unit with several records contributes their mean.
         weight: 1.0,
     })
 }
@@ -63,10 +63,10 @@ impl Plan {
         self.for_operation(Operation::Fairness)
     }
 
-    /// Whether the sum of the fairness round ends the job before its last round: the model has passed, or no two groups are
-    /// apart whose gap could be explained.
+    /// Returns whether the fairness round's verdict ends the job early, because the model passed or there is no gap
+    /// between groups to attribute.
     #[must_use]
-    pub fn is_settled(&self, state: &ModelState) -> bool {
+    pub fn is_ended_by_fairness_verdict(&self, state: &ModelState) -> bool {
         let first = state.kept_sums.as_ref().and_then(|sums| sums.first());
         let gate_and_sum = self.gate.as_ref().zip(first);
         state.completed < self.rounds
@@ -116,16 +116,16 @@ impl Plan {
 
     /// The direction round's sum in a state, in real units, and the standard deviation of the noise in each value.
     pub(crate) fn direction_sum(&self, state: &ModelState) -> Option<(Vec<f64>, f64)> {
-        self.in_units(Operation::Direction, state.kept_sums.as_ref()?.get(1)?)
+        self.decode_with_noise(Operation::Direction, state.kept_sums.as_ref()?.get(1)?)
     }
 
     /// Returns the attribution round's sum in real units, with its noise standard deviation.
     pub(crate) fn attribution_sum(&self, state: &ModelState) -> Option<(Vec<f64>, f64)> {
-        self.in_units(Operation::Attribution, state.kept_sums.as_ref()?.get(2)?)
+        self.decode_with_noise(Operation::Attribution, state.kept_sums.as_ref()?.get(2)?)
     }
 
     /// Converts a sum to real units. The noise assumes the full roster, which is an upper bound.
-    fn in_units(&self, kind: Operation, sum: &[i64]) -> Option<(Vec<f64>, f64)> {
+    fn decode_with_noise(&self, kind: Operation, sum: &[i64]) -> Option<(Vec<f64>, f64)> {
         let planned = self.for_operation(kind)?;
         let values = sum.iter().map(|value| *value as f64 / planned.scale()).collect();
         Some((values, planned.noise_in_units(usize::from(self.thresholds.n))))

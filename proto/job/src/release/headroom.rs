@@ -1,4 +1,4 @@
-//! Headroom in the lanes for agencies' counts.
+//! Headroom for agencies' counts in the lanes, the modular integer elements of a masked vector.
 //!
 //! All agencies share a lane's range, so each contribution is limited by the plan's clamp. From version 9, measurement
 //! sums use a scale coarse enough for all counts to fit. In earlier versions a large table's counts could be clamped
@@ -13,8 +13,8 @@ use crate::plan::OperationPlan;
 impl PlanInputs<'_> {
     /// Bounds one agency's total in a coordinate, assuming its declared record count and an expected fraction `share`.
     ///
-    /// All records may fall into the same coordinate. Units are sampled and held out (by hash) independently, so the
-    /// bound fails with probability below 10^-13: less than once in 10^9 rounds for 2000 agencies.
+    /// All records may fall into the same coordinate. Privacy units are sampled and held out (by hash) independently,
+    /// so the bound fails with probability below 10^-13: less than once in 10^9 rounds for 2000 agencies.
     pub(super) fn max_coordinate_total(&self, clip_norm: f64, share: f64) -> f64 {
         let records = self.max_records as f64;
         // The maximum contribution of one unit and of all units. For text, the declared count is already in units.
@@ -32,23 +32,24 @@ impl OperationPlan {
     /// Whether an agency's counts always fit under the clamp. Training is not checked, because gradients rarely
     /// accumulate in one coordinate.
     pub(crate) fn has_headroom(&self) -> bool {
-        let measured = self.release().zip(self.room);
-        measured.is_none_or(|(release, room)| release.has_room_for(room))
+        let release_and_bound = self.release().zip(self.room);
+        release_and_bound.is_none_or(|(release, max_total)| release.has_room_for(max_total))
     }
 
     /// Returns a warning if an agency's counts may have been clamped in this sum.
     pub(crate) fn clamping_warning(&self, sum: &Lanes) -> Option<String> {
         let release = self.release().filter(|_| !self.has_headroom())?;
-        let is_full = |v: i64| v.unsigned_abs() as f64 + release.noise_tail >= self.clamp() as f64;
-        if !self.from_lanes(sum).into_iter().any(is_full) {
+        let may_be_clamped =
+            |v: i64| v.unsigned_abs() as f64 + release.noise_tail >= self.clamp() as f64;
+        if !self.from_lanes(sum).into_iter().any(may_be_clamped) {
             return None;
         }
         let (kind, agencies) = (self.operation.name(), release.parameters.cohort);
-        let room = self.clamp() as f64 / self.scale();
+        let max_total = self.clamp() as f64 / self.scale();
         Some(format!(
-            "figures of the {kind} may be wrong, because counts were cut off: with {agencies} agencies each has room for \
-             {room:.0} in a count, and the largest table may have more; new jobs have room for all of it once every \
-             agency has upgraded its node"
+            "results of the {kind} may be wrong, because counts were clamped: with {agencies} agencies each can \
+             contribute at most {max_total:.0} to a count, which the largest table may exceed; new jobs avoid this \
+             once every agency has upgraded its node"
         ))
     }
 }

@@ -40,7 +40,7 @@ trait OperationKind {
 pub(crate) enum StateAccess {
     /// No access, except that an evaluation may keep the parameters as the best.
     Outline,
-    /// Moves each coordinate by its own sum: [`training::step`].
+    /// Element-wise access, in which each coordinate depends only on its own sum: see [`training::step`].
     Coordinates,
     /// Arbitrary access to the whole state.
     Whole,
@@ -54,7 +54,7 @@ pub(crate) struct Round<'a> {
     pub(crate) operation: &'a OperationPlan,
     /// The state before the round.
     pub(crate) state: &'a ModelState,
-    /// Signed integers, as many as planned.
+    /// The sum as fixed-point integers, of the planned length.
     pub(crate) sum: &'a [i64],
     /// Agencies whose vectors are in the sum.
     pub(crate) survivors: usize,

@@ -15,8 +15,8 @@ use crate::release::schedule::Schedule;
 use crate::spec::JobSpec;
 use crate::version::{Version, has_holdout_split};
 
-/// Maximum records for which a plain sum stays within [`FLOAT_ERROR`]. On larger tables, statistics and evaluations
-/// sample about this many, which suffices for means and rates and costs less privacy.
+/// Maximum records for which an ungrouped floating-point sum stays within [`FLOAT_ERROR`]. On larger tables, statistics
+/// and evaluations sample about this many, which suffices for means and rates and costs less privacy.
 const MAX_MEASURED_RECORDS: u64 = 1 << 20;
 
 /// The inputs from which a job's operations are planned.
@@ -50,7 +50,7 @@ pub(crate) struct PlanInputs<'a> {
 /// The plan of one kind of round, or why there is none.
 pub(super) type PlanResult = Result<OperationPlan, PlanError>;
 
-/// Every release of a job.
+/// The plans of all of a job's operations, with their combined privacy cost.
 pub(crate) struct Releases {
     /// The auxiliary operations, in the order of [`Operation::ALL`].
     pub(crate) others: Vec<OperationPlan>,
@@ -67,8 +67,8 @@ impl PlanInputs<'_> {
         clip_norm: f64,
         noise_multiplier: f64,
     ) -> ReleaseParameters {
-        // Clamp and lanes are sized for this many units: measurements sample no more, and gradients rarely accumulate
-        // in one coordinate.
+        // The clamp and the integer width are sized for this many privacy units. Measurements sample no more than
+        // that, and gradients rarely accumulate in one coordinate.
         let units = if self.is_large() { MAX_MEASURED_RECORDS } else { self.max_records };
         ReleaseParameters {
             clip_norm,
@@ -90,7 +90,7 @@ impl PlanInputs<'_> {
         }
     }
 
-    /// Calibrates a release for the whole cohort, if the job allows it. Evaluations and comparisons of groups do not use
+    /// Calibrates a release for the whole cohort, if the job allows it. Evaluations and fairness rounds do not use
     /// this: their stopping rules and verdicts assume one noise level, which is fixed before the first round.
     pub(super) fn adapt_to_cohort(&self, parameters: ReleaseParameters) -> ReleaseParameters {
         let adapts =
@@ -103,23 +103,23 @@ impl PlanInputs<'_> {
     pub(super) fn plan_measurement(
         &self,
         kind: Operation,
-        wide: ReleaseParameters,
+        base_parameters: ReleaseParameters,
         attempts: u32,
         share: f64,
     ) -> PlanResult {
-        // An agency that is one unit cannot be sampled by its records.
+        // Records cannot be sampled if the privacy unit is the whole agency.
         let rate = match self.spec.unit() {
             Unit::Record | Unit::Person if self.is_large() => {
                 MAX_MEASURED_RECORDS as f64 / self.max_records as f64
             }
             _ => 1.0,
         };
-        let room = Some(self.max_coordinate_total(wide.clip_norm, rate * share));
+        let room = Some(self.max_coordinate_total(base_parameters.clip_norm, rate * share));
         let parameters = ReleaseParameters {
             // Without noise a sample gains nothing.
             sampling_rate: if self.spec.privacy.mode.is_private() { rate } else { 1.0 },
             room: room.filter(|_| self.version.has_headroom()),
-            ..wide
+            ..base_parameters
         };
         Ok(OperationPlan { room, ..self.plan(kind, &parameters, attempts)? })
     }
@@ -133,7 +133,9 @@ impl PlanInputs<'_> {
     pub(crate) fn releases(&self) -> Result<Releases, PlanError> {
         let others = self.plans(false)?;
         let Ok([main]) = <[OperationPlan; 1]>::try_from(self.plans(true)?) else {
-            return Err(PlanError::Size("a job is for one kind of release".into()));
+            return Err(PlanError::Size(
+                "a job must have exactly one main operation: training or a query".into(),
+            ));
         };
         let privacy = self.release_series(&main).map(|main| JobPrivacy {
             others: others.iter().filter_map(|other| self.release_series(other)).collect(),
@@ -174,7 +176,8 @@ impl PlanInputs<'_> {
         Some(ReleaseSeries { kind, release: plan.release()?.clone(), count: plan.attempts, part })
     }
 
-    /// Returns the units that are charged for an operation: see [`Version::composes_in_parallel`].
+    /// Returns the part of the data (training, held-out or all) whose privacy budget an operation uses: see
+    /// [`Version::composes_in_parallel`].
     fn part(&self, kind: Operation) -> Part {
         let is_partitioned = self.version.composes_in_parallel() && has_holdout_split(self.spec);
         if is_partitioned { kind.part() } else { Part::All }
@@ -185,31 +188,43 @@ impl PlanInputs<'_> {
     pub(super) fn plan(
         &self,
         operation: Operation,
-        p: &ReleaseParameters,
+        parameters: &ReleaseParameters,
         attempts: u32,
     ) -> PlanResult {
         let (mechanism, unit) = if self.spec.privacy.mode.is_private() {
-            (Mechanism::Private(Release::derive(p)?), self.spec.unit())
+            (Mechanism::Private(Release::derive(parameters)?), self.spec.unit())
         } else {
-            // An agency that trains between rounds is one unit.
+            // With local training, the agency's whole update is clipped as one unit.
             let is_local_training = operation.is_training() && self.spec.training.local.is_some();
             let (unit, units) = if is_local_training {
                 (Unit::Silo, 1)
             } else {
                 (self.spec.unit(), self.max_records)
             };
-            // A variance is a small difference of large sums, and a count must not meet the clamp.
-            // Neither must the histograms of greedy trees, in which all records may add up.
-            let counts = self.forest_grower.is_some_and(ForestGrower::is_greedy);
-            let finest = (counts || !is_main(operation)) && self.version.scales_by_noise();
-            let (rate_and_clip_norm, shape) =
-                ((p.sampling_rate, p.clip_norm), (p.dimension, p.cohort));
-            (Mechanism::Plain(Encoding::plain(rate_and_clip_norm, shape, units, finest)?), unit)
+            // Measurements use the finest scale at which nothing is clamped: a variance is a small difference of large
+            // sums, and counts must be complete. The same holds for the histograms of greedy trees, where all records
+            // may fall into one bucket.
+            let sums_histograms = self.forest_grower.is_some_and(ForestGrower::is_greedy);
+            let uses_finest_scale =
+                (sums_histograms || !is_main(operation)) && self.version.scales_by_noise();
+            let (rate_and_clip_norm, shape) = (
+                (parameters.sampling_rate, parameters.clip_norm),
+                (parameters.dimension, parameters.cohort),
+            );
+            (
+                Mechanism::Plain(Encoding::plain(
+                    rate_and_clip_norm,
+                    shape,
+                    units,
+                    uses_finest_scale,
+                )?),
+                unit,
+            )
         };
         Ok(OperationPlan {
             operation,
-            vector_len: u32::try_from(p.dimension).map_err(|_| {
-                let d = p.dimension;
+            vector_len: u32::try_from(parameters.dimension).map_err(|_| {
+                let d = parameters.dimension;
                 PlanError::Size(format!("a vector of {d} coordinates is too long"))
             })?,
             mechanism,

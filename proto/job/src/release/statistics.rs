@@ -1,5 +1,5 @@
-//! The round of statistics: count, sum and sum of squares of each standardised feature, from which the normalisation
-//! follows.
+//! The statistics round, which sums the count, values and squares of each standardised feature to derive the
+//! normalisation. `u` denotes a feature value scaled to `[-1, 1]` by its public bounds.
 
 use tributary_dp::Unit;
 use tributary_secagg::Lanes;
@@ -23,15 +23,15 @@ impl OperationKind for Statistics {
     fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
         let moments = job.spec.data.numeric_count() * 3;
         let counts = job.forest_grower.map(|grower| grower.statistics_shape());
-        let (dimension, norm) = counts.unwrap_or((moments, moments as f64));
+        let (dimension, squared_norm) = counts.unwrap_or((moments, moments as f64));
         let noise = job.spec.privacy.statistics_noise_multiplier;
-        let wide = job.wide_parameters(dimension, norm.sqrt(), noise);
+        let parameters = job.wide_parameters(dimension, squared_norm.sqrt(), noise);
         // These statistics become part of a tree model, so held-out records are excluded.
         let holdout = job.forest_grower.and(job.spec.evaluation).map_or(0.0, |e| e.holdout);
         job.schedule.statistics.then(|| {
             let plan = job.plan_measurement(
                 Operation::Statistics,
-                job.adapt_to_cohort(wide),
+                job.adapt_to_cohort(parameters),
                 job.max_attempts.into(),
                 1.0,
             )?;
@@ -77,15 +77,16 @@ impl OperationPlan {
         }
         let values = self.from_lanes(sum);
         let values: Vec<f64> = values.iter().map(|v| *v as f64 / self.scale()).collect();
-        let hidden = Normalisation::features_below_noise(&values, self.statistics_noise(survivors));
+        let below_noise =
+            Normalisation::features_below_noise(&values, self.statistics_noise(survivors));
         // The label follows the features and gets its own warning.
-        let (all, label_cells) =
+        let (total, label_cells) =
             (spec.data.numeric_count(), spec.data.label.standardised().count());
-        let features = all.saturating_sub(label_cells);
+        let features = total.saturating_sub(label_cells);
         let columns: Vec<&str> = spec.data.standardised().take(features).collect();
         let names = |by_noise: bool| {
             let affected =
-                hidden.iter().filter(|(_, floor)| (*floor > MIN_TYPICAL_VARIANCE) == by_noise);
+                below_noise.iter().filter(|(_, floor)| (*floor > MIN_TYPICAL_VARIANCE) == by_noise);
             let names: Vec<&str> =
                 affected.filter_map(|(at, _)| columns.get(*at).copied()).collect();
             Some(names.join(", ")).filter(|names| !names.is_empty())
@@ -97,22 +98,22 @@ impl OperationPlan {
         };
         let noisy = names(true).map(|names| {
             format!(
-                "noise hides how far the values of {names} spread, so the model may see less of these columns than of \
-                 others: more {units}, narrower bounds or a lower privacy.statistics_noise_multiplier help, and \
-                 scaling = \"unit\" goes by the bounds alone"
+                "noise hides how far the values of {names} spread, so standardisation may scale these columns down \
+                 too much: use more {units}, narrower bounds or a lower privacy.statistics_noise_multiplier, or set \
+                 scaling = \"unit\" to scale by the bounds alone"
             )
         });
         let narrow = names(false).map(|names| {
             format!(
-                "the values of {names} lie so close together within their bounds that no spread can be told, so the \
-                 model may see less of these columns than of others: narrow the bounds, or leave out a column whose \
-                 cells are all the same"
+                "the values of {names} lie so close together within their bounds that their variance cannot be \
+                 measured, so standardisation may scale these columns down too much: narrow the bounds, or leave out \
+                 a constant column"
             )
         });
-        let label = hidden.iter().any(|(at, _)| *at == features).then(|| {
+        let label = below_noise.iter().any(|(at, _)| *at == features).then(|| {
             format!(
-                "how far the values of {} spread cannot be told within their bounds, so the model learns them more slowly: \
-                 narrow the bounds of the label, or have more {units}",
+                "the variance of {} cannot be measured, because it is too small relative to its bounds, so the model \
+                 learns more slowly: narrow the bounds of the label, or use more {units}",
                 spec.data.label.column
             )
         });
@@ -133,8 +134,8 @@ mod tests {
         let plan =
             Plan::derive(&spec, &[records; 5], Version::WITH_HEADROOM, false, [0; 32]).unwrap();
         let operation = plan.for_operation(Operation::Statistics).unwrap();
-        let all = 5.0 * records as f64;
-        let sum = [all, 0.0, all * u * u].map(|value| (value * operation.scale()) as i64);
+        let total = 5.0 * records as f64;
+        let sum = [total, 0.0, total * u * u].map(|value| (value * operation.scale()) as i64);
         operation.variance_warnings(&spec, &operation.to_lanes(&sum), 5)
     }
 

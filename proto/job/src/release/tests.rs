@@ -5,13 +5,14 @@ use tributary_dp::{JobPrivacy, Part};
 use super::*;
 use crate::version::Version;
 
-/// The plans of two samples by each version, with the ratio of their training's noise to that of version 10.
+/// Returns the privacy accounting of two sample jobs under manifest versions 11 and 12, each with the ratio of its
+/// training noise to that of version 10.
 fn noise_by_version() -> Vec<[(JobPrivacy, f64); 2]> {
     let stopping = include_str!("../../../../simulations/scenarios/stopping-job.toml");
     let states = include_str!("../../../../simulations/scenarios/states-job.toml");
-    let of_job = |text| {
+    let compare_versions = |text| {
         let mut spec = JobSpec::from_toml(text).unwrap();
-        // The fixed default of the releases that had these versions.
+        // The software releases that created these manifest versions had this fixed default.
         if spec.fairness.is_some() {
             spec.evaluation.as_mut().unwrap().noise_multiplier = 10.0;
         }
@@ -24,11 +25,11 @@ fn noise_by_version() -> Vec<[(JobPrivacy, f64); 2]> {
         };
         assert_eq!(Version::known_for(&spec, &declared, false, 12), Version::TWELVE);
         assert_eq!(Version::known_for(&spec, &declared, false, 11), Version::WITH_LOSS_ACCOUNTANT);
-        let z = |job: &JobPrivacy| job.main.release.parameters.noise_multiplier;
-        let before = z(&planned(10));
-        [11, 12].map(planned).map(|job| (job.clone(), z(&job) / before))
+        let noise_multiplier = |job: &JobPrivacy| job.main.release.parameters.noise_multiplier;
+        let before = noise_multiplier(&planned(10));
+        [11, 12].map(planned).map(|job| (job.clone(), noise_multiplier(&job) / before))
     };
-    [stopping, states].map(of_job).into()
+    [stopping, states].map(compare_versions).into()
 }
 
 /// Up to version 11: a record can be held out in one round and trained on in another, if its table changes between them.

@@ -27,13 +27,14 @@ impl OperationKind for Training {
 
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {
         let Round { plan, spec, operation, state, sum, survivors } = *round;
-        let training_round = plan.schedule.trained_in(state.completed);
+        let training_round = plan.schedule.training_rounds_in(state.completed);
         if let Some(calibration) =
             plan.calibration().filter(|c| c.scheduled_statistic(training_round).is_some())
         {
-            let (clip_norm, used) = (operation.clip_norm(), calibration.response().coordinates());
-            let unit = operation.scale() * clip_norm;
-            let sums: Vec<f64> = sum.iter().take(used).map(|v| *v as f64 / unit).collect();
+            let (clip_norm, used_len) =
+                (operation.clip_norm(), calibration.response().coordinates());
+            let divisor = operation.scale() * clip_norm;
+            let sums: Vec<f64> = sum.iter().take(used_len).map(|v| *v as f64 / divisor).collect();
             calibration.apply(
                 training_round,
                 &sums,
@@ -64,11 +65,11 @@ impl OperationKind for Training {
 /// Plans training with the given noise multiplier, or one calibrated to the target epsilon.
 fn plan(job: &PlanInputs<'_>) -> PlanResult {
     let (privacy, training) = (&job.spec.privacy, &job.spec.training);
-    let summed = job.forest_grower.map_or(job.parameters, |grower| grower.sum_len());
-    let dimension = summed + usize::from(privacy.adaptive_clip.is_some());
-    let wide =
+    let sum_len = job.forest_grower.map_or(job.parameters, |grower| grower.sum_len());
+    let dimension = sum_len + usize::from(privacy.adaptive_clip.is_some());
+    let base_parameters =
         job.wide_parameters(dimension, privacy.clip_norm, privacy.noise_multiplier.unwrap_or(1.0));
-    let wide = job.adapt_to_cohort(wide);
+    let base_parameters = job.adapt_to_cohort(base_parameters);
     let mut parameters = ReleaseParameters {
         sampling_rate: privacy.sampling_rate,
         count_noise: privacy.adaptive_clip.map(|rule| rule.count_noise.unwrap_or(job.batch / 20.0)),
@@ -78,12 +79,12 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
             let records = job.max_records as f64;
             privacy.clip_norm * sample_size_bound(privacy.sampling_rate * records).min(records)
         }),
-        // Compact lanes are sized for a sample of the whole table.
+        // The integer width of compact encoding is sized for a sample of the whole table.
         max_units_per_node: match (privacy.compact, job.spec.unit()) {
             (Some(_), Unit::Record | Unit::Person) => job.max_records,
-            _ => wide.max_units_per_node,
+            _ => base_parameters.max_units_per_node,
         },
-        ..wide
+        ..base_parameters
     };
     let spare = job.spec.secure_aggregation.spare_attempts;
     let attempts = training.rounds + if job.reserves_spare_attempts { spare } else { 0 };
@@ -103,10 +104,11 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
     })
 }
 
-/// Counts an [empty](crate::AttemptKind::Empty) round. The model stays as it is, unless a recalibration ends with it.
+/// Advances the round count for an [empty](crate::AttemptKind::Empty) round. The model is unchanged, unless this is the
+/// last calibration round.
 pub(crate) fn skip(plan: &Plan, state: &mut ModelState) {
     if let Some(calibration) = plan.calibration() {
-        calibration.skip(plan.schedule.trained_in(state.completed), state);
+        calibration.skip(plan.schedule.training_rounds_in(state.completed), state);
     }
     state.completed += 1;
 }
@@ -124,9 +126,9 @@ pub(crate) fn unrotate(round: &Round<'_>, sum: impl Iterator<Item = i64>) -> Opt
 /// `unrotated` start at the same offset.
 pub(crate) fn step(round: &Round<'_>, unrotated: Option<&[f64]>, next: &mut ModelState) {
     let Round { plan, spec, operation, state, sum, survivors } = *round;
-    let training_round = plan.schedule.trained_in(state.completed);
+    let training_round = plan.schedule.training_rounds_in(state.completed);
     let scale = operation.scale_at(state);
-    let exact = || sum.iter().map(|v| *v as f64);
+    let sum_values = || sum.iter().map(|v| *v as f64);
     if let Some(unrotated) = unrotated {
         next.apply_training(
             &spec.training,
@@ -136,19 +138,21 @@ pub(crate) fn step(round: &Round<'_>, unrotated: Option<&[f64]>, next: &mut Mode
             plan.batch,
         );
     } else {
-        next.apply_training(&spec.training, training_round, exact(), scale, plan.batch);
+        next.apply_training(&spec.training, training_round, sum_values(), scale, plan.batch);
     }
-    let distance = operation.local_distance(training_round);
-    if let (Some(distance), Some(control)) = (distance, &mut next.control) {
-        let divisor = scale * distance * plan.batch;
-        scaffold::update_control(control, exact(), divisor, survivors as f64 / plan.batch);
+    let total_step_size = operation.total_local_step_size(training_round);
+    if let (Some(total_step_size), Some(control)) = (total_step_size, &mut next.control) {
+        let divisor = scale * total_step_size * plan.batch;
+        scaffold::update_control(control, sum_values(), divisor, survivors as f64 / plan.batch);
     }
 }
 
-/// Moves the clip norm by the count at the end of the sum, if there is one.
+/// With adaptive clipping, updates the clip norm from the count in the sum's last coordinate.
 pub(crate) fn adapt_clip(round: &Round<'_>, next: &mut ModelState) {
-    let counted = round.operation.count_scale().zip(round.sum.last());
-    if let (Some((unit, count)), Some(rule)) = (counted, &round.spec.privacy.adaptive_clip) {
-        next.adapt_clip(rule, *count as f64 / unit, round.plan.batch);
+    let scale_and_count = round.operation.count_scale().zip(round.sum.last());
+    if let (Some((divisor, count)), Some(rule)) =
+        (scale_and_count, &round.spec.privacy.adaptive_clip)
+    {
+        next.adapt_clip(rule, *count as f64 / divisor, round.plan.batch);
     }
 }

@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{SpecError, require};
 
-/// The longest fixed text around a cell or message, in bytes.
-pub(super) const MAX_PROMPT: usize = 8192;
+/// Maximum length in bytes of a prompt template or of a fixed text between messages.
+pub(super) const MAX_PROMPT_BYTES: usize = 8192;
 
-/// Who wrote a message.
+/// The author of a chat message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ChatRole {
@@ -19,7 +19,7 @@ pub enum ChatRole {
     System,
     /// The person who asks.
     User,
-    /// The model, whose messages are learned.
+    /// The model. The loss is computed on its messages.
     Assistant,
 }
 
@@ -52,7 +52,7 @@ pub struct NextMessage {
     pub assistant: Option<String>,
 }
 
-/// What a chat template writes around the messages. Special tokens are written by their names.
+/// The fixed texts that a chat template puts around messages. Special tokens appear by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ChatFormat {
@@ -67,7 +67,7 @@ pub struct ChatFormat {
     /// Added directly before the last assistant message, such as the empty `<think>` block of Qwen3.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub before_last_answer: String,
-    /// Roles whose messages lose the white space around them.
+    /// The roles whose messages are trimmed of surrounding white space.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trimmed: Vec<ChatRole>,
 }
@@ -139,15 +139,15 @@ impl ChatFormat {
 
     /// Every fixed text.
     pub fn texts(&self) -> impl Iterator<Item = &str> {
-        let befores = [None].into_iter().chain(ChatRole::ALL.map(Some));
+        let previous_roles = [None].into_iter().chain(ChatRole::ALL.map(Some));
         let between =
-            befores.flat_map(|before| ChatRole::ALL.map(|next| self.between(before, next)));
+            previous_roles.flat_map(|before| ChatRole::ALL.map(|next| self.between(before, next)));
         between.flatten().chain([self.before_last_answer.as_str()])
     }
 
     pub(super) fn validate(&self) -> Result<(), SpecError> {
         let field = "data.text.conversation";
-        let are_short = self.texts().all(|text| text.len() <= MAX_PROMPT);
+        let are_short = self.texts().all(|text| text.len() <= MAX_PROMPT_BYTES);
         require(are_short, field, "each text has at most 8,192 bytes")?;
         require(self.trimmed.len() <= ChatRole::ALL.len(), field, "trimmed: name each role once")?;
         let has_exchange = self.start.user.is_some() && self.after_user.assistant.is_some();

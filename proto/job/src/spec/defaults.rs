@@ -1,11 +1,13 @@
 //! Defaults that are independent of record counts.
 //!
 //! They are filled in when a job file is read, so manifests and older nodes always see explicit values. Defaults that
-//! depend on record counts are in `settle/`.
+//! depend on record counts are in `derived_defaults/`.
 
 use toml::de::DeTable;
 
-use super::settle::{CLIP_NORM, DefaultSettings, OpenSettings, PLACEHOLDER_RECORDS, SAMPLING_RATE};
+use super::derived_defaults::{
+    CLIP_NORM, DefaultSettings, OpenSettings, PLACEHOLDER_RECORDS, SAMPLING_RATE,
+};
 use super::{JobSpec, ModelSpec, SecureAggregationSpec};
 
 /// Placeholder delta for mode `none`, which does not use it.
@@ -110,7 +112,10 @@ mod tests {
         let gap = r#","secure_aggregation":{"#;
         let (before, rest) = text.split_once(gap).unwrap();
         let without = format!("{before}{}", rest.split_once('}').unwrap().1);
-        assert!(Manifest::from_canonical(&without).is_err(), "a manifest leaves nothing out");
+        assert!(
+            Manifest::from_canonical(&without).is_err(),
+            "a manifest must state every section explicitly"
+        );
     }
 
     #[test]
@@ -120,7 +125,7 @@ mod tests {
         assert_eq!((spec.min_survivors, spec.dropout_fraction), (5, 0.2));
     }
 
-    /// Roster sizes that already had a feasible graph keep their thresholds.
+    /// The default is lowered only if no secure aggregation graph of that size tolerates it.
     #[test]
     fn default_dropout_fraction_is_lowered_for_large_rosters() {
         let dropouts = |agencies: usize, lines: &str| {
@@ -129,7 +134,11 @@ mod tests {
         };
         assert_eq!([129, 364, 365, 2000].map(|n| dropouts(n, "")), [0.2, 0.2, 0.1, 0.1]);
         assert_eq!(dropouts(400, "corrupt_fraction = 0.05"), 0.2);
-        assert_eq!(dropouts(400, "dropout_fraction = 0.2"), 0.2, "what a file says stays");
+        assert_eq!(
+            dropouts(400, "dropout_fraction = 0.2"),
+            0.2,
+            "an explicit setting must be kept"
+        );
     }
 
     #[test]

@@ -10,7 +10,7 @@ const SURVIVAL: &str = include_str!("../../../../simulations/scenarios/demo/surv
 const MASKED_ENCODER_JOB: &str = include_str!("../../../../simulations/scenarios/gaps-job.toml");
 const DECODER_JOB: &str = include_str!("../../../../simulations/scenarios/babble-job.toml");
 
-fn refused(text: &str, from: &str, to: &str) -> String {
+fn error_after_replacing(text: &str, from: &str, to: &str) -> String {
     let changed = text.replacen(from, to, 1);
     assert_ne!(changed, text, "{from} is not in the job");
     JobSpec::from_toml(&changed).unwrap_err().to_string()
@@ -44,11 +44,12 @@ const MISSPELLINGS: [(&str, &str, &str); 6] = [
 #[test]
 fn every_family_rejects_unknown_settings() {
     for (text, setting, misspelling) in MISSPELLINGS {
-        let error = refused(text, &format!("\n{setting} ="), &format!("\n{misspelling} ="));
-        let wanted = format!(
+        let error =
+            error_after_replacing(text, &format!("\n{setting} ="), &format!("\n{misspelling} ="));
+        let expected = format!(
             "model.{misspelling}: unknown field `{misspelling}`, did you mean `{setting}`?"
         );
-        assert!(error.contains(&wanted), "{error}");
+        assert!(error.contains(&expected), "{error}");
         let model = JobSpec::from_toml(text).unwrap().model;
         let json = canonical_json(&model).unwrap();
         let family = format!("\"family\":\"{}\"", model.family().name());
@@ -65,7 +66,8 @@ fn unknown_family_error_lists_all_families() {
     let words =
         "nn dnn rnn gnn ann neural logreg logistic linear lstm gru bert gpt autoencoder svm cph";
     for word in words.split(' ') {
-        let error = refused(crate::plan::tests::JOB, "\"mlp\"", &format!("\"{word}\""));
+        let error =
+            error_after_replacing(crate::plan::tests::JOB, "\"mlp\"", &format!("\"{word}\""));
         for (text, ..) in MISSPELLINGS {
             let family = JobSpec::from_toml(text).unwrap().model.family().name();
             assert!(error.contains(&format!("`{family}`")), "{error}");
@@ -88,26 +90,30 @@ fn policies_name_every_family_that_needs_the_trainer_program() {
 
 #[test]
 fn a_network_that_does_not_fit_its_images_is_refused() {
-    let assert_message = |from: &str, to: &str, wanted: &str| {
-        let error = refused(DIGITS, from, to);
-        assert!(error.contains(wanted), "{error}");
+    let assert_message = |from: &str, to: &str, expected: &str| {
+        let error = error_after_replacing(DIGITS, from, to);
+        assert!(error.contains(expected), "{error}");
     };
     assert_message(
         "count = 784",
         "count = 783",
-        "model.image: 28 x 28 pixels of 1 channel(s) are 784 values",
+        "model.image: 28 x 28 pixels of 1 channel(s) make 784 values",
     );
     assert_message(
         "width = 28 }",
         "width = 28, channels = 3 }",
-        "are 2352 values, the features are 784",
+        "make 2352 values, but the features have 784",
     );
     assert_message("kernel = 5", "kernel = 29", "model.kernel: a kernel of 29 x 29 does not fit");
     assert_message("kernel = 5", "kernel = 13", "pixels that block 2 reads");
     assert_message("pool = 2", "pool = 16", "does not fit into the 1 x 1 pixels");
     assert_message("pool = 2", "pool = 20", "model.pool: 20: must be between 1 and 16");
     assert_message("pool = 2", "pool = 2\nstride = 2", "unknown field `stride`");
-    assert_message("[8, 16]", "[]", "model.channels: 0 blocks: between 1 and 6");
+    assert_message(
+        "[8, 16]",
+        "[]",
+        "model.channels: has 0 blocks; the number must be between 1 and 6",
+    );
     assert_message("[8, 16]", "[8, 5000]", "model.channels: 5000: must be between 1 and 4096");
     assert_message("kernel = 5", "kernel = 5\nmicrobatch = 1000", "model.microbatch: 1000");
     let category = "features = [{ kind = \"category\", column = \"c\", values = [\"x\"] }, {";
@@ -116,9 +122,9 @@ fn a_network_that_does_not_fit_its_images_is_refused() {
 
 #[test]
 fn times_to_an_event_need_durations_and_rising_intervals() {
-    let assert_message = |from: &str, to: &str, wanted: &str| {
-        let error = refused(SURVIVAL, from, to);
-        assert!(error.contains(wanted), "{error}");
+    let assert_message = |from: &str, to: &str, expected: &str| {
+        let error = error_after_replacing(SURVIVAL, from, to);
+        assert!(error.contains(expected), "{error}");
     };
     assert_message("[2, 4, 8,", "[2, 8, 4,", "model.intervals: end 3 is 4 after 8");
     assert_message("[2, 4, 8,", "[-2, 4, 8,", "model.intervals: end 1 is -2: must be above 0");
@@ -151,9 +157,9 @@ fn encoder_without_a_label_needs_valid_masking_settings() {
     let (inputs, outputs) = (job.data.input_width(), job.data.output_width());
     assert_eq!((inputs, outputs, job.data.is_language_model()), (33, 31, true));
     assert_eq!(job.model.parameters(inputs, outputs), Some(11_839));
-    let assert_message = |from: &str, to: &str, wanted: &str| {
-        let error = refused(MASKED_ENCODER_JOB, from, to);
-        assert!(error.contains(wanted), "{error}");
+    let assert_message = |from: &str, to: &str, expected: &str| {
+        let error = error_after_replacing(MASKED_ENCODER_JOB, from, to);
+        assert!(error.contains(expected), "{error}");
     };
     assert_message(
         "masking = 0.15",
@@ -166,7 +172,7 @@ fn encoder_without_a_label_needs_valid_masking_settings() {
         "",
         "data.text.masked: must be true: masking needs a mask token",
     );
-    assert_message("vocabulary = 31", "vocabulary = 30", "are 31 tokens with the mask");
+    assert_message("vocabulary = 31", "vocabulary = 30", "has 31 tokens with the mask");
     assert_message(
         "positions = 32",
         "positions = 31",
@@ -201,16 +207,19 @@ fn encoder_without_a_label_needs_valid_masking_settings() {
         &both,
         "masking = 0.15",
         &base,
-        "model.masking: adapters on a base learn labels",
+        "model.masking: adapters on a base model are trained on labels",
     );
     let adapters = both.replace("masked = true", "").replace("masking = 0.15", base_only(&base));
     let error = JobSpec::from_toml(&adapters).unwrap_err().to_string();
-    assert!(error.contains("data.label: adapters learn labels: texts need one"), "{error}");
+    assert!(
+        error.contains("data.label: is missing: adapters are trained on labelled texts"),
+        "{error}"
+    );
 }
 
-fn assert_error_for(text: &str, from: &str, to: &str, wanted: &str) {
-    let error = refused(text, from, to);
-    assert!(error.contains(wanted), "{error}");
+fn assert_error_for(text: &str, from: &str, to: &str, expected: &str) {
+    let error = error_after_replacing(text, from, to);
+    assert!(error.contains(expected), "{error}");
 }
 
 fn base_only(both: &str) -> &str {
@@ -230,13 +239,13 @@ fn an_encoder_learns_labels_from_scratch_or_by_adapters_on_any_tokens() {
     let (inputs, outputs) = (job.data.input_width(), job.data.output_width());
     assert_eq!((inputs, outputs), (32, 2));
     assert_eq!(job.model.parameters(inputs, outputs), Some(10_754));
-    // With or without a vector for the mask, which a base may have learned; nothing else.
+    // The vocabulary may include or omit the mask token, but no other size is accepted.
     assert!(JobSpec::from_toml(&labelled.replace("vocabulary = 31", "vocabulary = 30")).is_ok());
     assert_error_for(
         &labelled,
         "vocabulary = 31",
         "vocabulary = 30522",
-        "needs that one: kind = \"file\"",
+        "its own tokenizer needs kind = \"file\"",
     );
     let base = format!("positions = 32\nbase = \"{}\"", "0".repeat(64));
     let lora = "[model.lora]\nrank = 2\nalpha = 4.0\ntargets = [\"query\"]\n\n[training]";
@@ -252,6 +261,7 @@ fn an_encoder_learns_labels_from_scratch_or_by_adapters_on_any_tokens() {
     let file = format!("kind = \"file\"\nsha256 = \"{}\"\nvocabulary = 500", "0".repeat(64));
     let (from, _) = DECODER_JOB.split_once("characters = ").unwrap();
     let listed = DECODER_JOB[from.len()..].lines().next().unwrap();
-    let read = DECODER_JOB.replace("kind = \"characters\"", &file).replace(listed, "");
-    assert_eq!(JobSpec::from_toml(&read).unwrap().data.output_width(), 500);
+    let with_tokenizer_file =
+        DECODER_JOB.replace("kind = \"characters\"", &file).replace(listed, "");
+    assert_eq!(JobSpec::from_toml(&with_tokenizer_file).unwrap().data.output_width(), 500);
 }

@@ -28,7 +28,7 @@ pub enum FeatureSpec {
         #[serde(default, skip_serializing_if = "is_default")]
         scaling: Scaling,
     },
-    /// One 0/1 input per listed value; an unlisted or empty cell is all zeros.
+    /// A one-hot encoded categorical column. An unlisted or missing value is all zeros.
     Category {
         /// Source column.
         column: String,
@@ -65,12 +65,12 @@ pub enum Transform {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Scaling {
-    /// Mean 0 and standard deviation 1, both from the federated statistics round; an empty cell is
-    /// the mean.
+    /// Standardisation to mean 0 and standard deviation 1, as estimated by the federated statistics round. A missing
+    /// value becomes the mean.
     #[default]
     Standard,
-    /// `[-1, 1]` by the public bounds alone, without a part in the statistics round; an empty cell
-    /// is 0, the middle of the (transformed) bounds.
+    /// Scaling to `[-1, 1]` by the public bounds, which needs no statistics round. A missing value becomes 0, the
+    /// midpoint of the transformed bounds.
     Unit,
 }
 
@@ -129,8 +129,8 @@ impl FeatureSpec {
             ),
             Self::Category { values, .. } => {
                 let distinct: BTreeSet<_> = values.iter().collect();
-                let fine = !values.is_empty() && distinct.len() == values.len();
-                require(fine, &field, "needs distinct values, at least one")
+                let is_valid = !values.is_empty() && distinct.len() == values.len();
+                require(is_valid, &field, "needs distinct values, at least one")
             }
             Self::Block { count, .. } => {
                 require(*count > 0, &field, "needs a count of at least one")

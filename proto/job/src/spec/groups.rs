@@ -1,5 +1,5 @@
-//! The groups between which a model's metrics are compared. Their columns, values and edges are public parts of the
-//! job.
+//! The demographic groups between which fairness metrics are compared. Their columns, values and edges are public parts
+//! of the job. Records that match no group belong to an extra group, "other".
 
 use std::collections::BTreeSet;
 
@@ -54,8 +54,8 @@ impl GroupSpec {
     /// Returns the index of the group that contains a number.
     #[must_use]
     pub fn group_for_number(&self, number: f64) -> u8 {
-        let place = self.edges.iter().filter(|edge| number >= **edge).count();
-        if number.is_nan() { self.count() as u8 } else { place as u8 }
+        let index = self.edges.iter().filter(|edge| number >= **edge).count();
+        if number.is_nan() { self.count() as u8 } else { index as u8 }
     }
 
     fn validate(&self) -> Result<(), SpecError> {
@@ -71,8 +71,9 @@ impl GroupSpec {
                 refuse("between 2 and 16 distinct values, none of them empty")
             }
             (true, false) => {
-                let rise = self.edges.iter().zip(self.edges.iter().skip(1)).all(|(a, b)| a < b);
-                let is_valid = rise && self.edges.iter().all(|edge| edge.is_finite());
+                let is_increasing =
+                    self.edges.iter().zip(self.edges.iter().skip(1)).all(|(a, b)| a < b);
+                let is_valid = is_increasing && self.edges.iter().all(|edge| edge.is_finite());
                 if is_valid && self.edges.len() < MAX_GROUPS {
                     return Ok(());
                 }
@@ -85,11 +86,11 @@ impl GroupSpec {
 
 /// Checks the columns of groups by themselves and against the other columns.
 pub(super) fn check(data: &DataSpec) -> Result<(), SpecError> {
-    let mut mistakes = Mistakes::default();
-    mistakes.require(data.groups.len() <= MAX_COLUMNS, "data.groups", "at most 8 columns");
+    let mut errors = Mistakes::default();
+    errors.require(data.groups.len() <= MAX_COLUMNS, "data.groups", "at most 8 columns");
     let mut columns = BTreeSet::new();
     for groups in &data.groups {
-        mistakes.check(groups.validate());
+        errors.check(groups.validate());
         let column = groups.column.as_str();
         let problem = if column == data.label.column {
             "is the label"
@@ -100,9 +101,9 @@ pub(super) fn check(data: &DataSpec) -> Result<(), SpecError> {
         } else {
             continue;
         };
-        mistakes.report("data.groups", format!("{column} {problem}"));
+        errors.report("data.groups", format!("{column} {problem}"));
     }
-    mistakes.into_result()
+    errors.into_result()
 }
 
 #[cfg(test)]
@@ -125,8 +126,8 @@ mod tests {
 
         let age = edges(&[40.0, 65.5]);
         assert_eq!(age.names(), ["< 40", "40 to 65.5", "65.5 and more"]);
-        let places = [-1.0, 39.9, 40.0, 65.5, f64::INFINITY, f64::NAN];
-        assert_eq!(places.map(|cell| age.group_for_number(cell)), [0, 0, 1, 2, 2, 3]);
+        let ages = [-1.0, 39.9, 40.0, 65.5, f64::INFINITY, f64::NAN];
+        assert_eq!(ages.map(|cell| age.group_for_number(cell)), [0, 0, 1, 2, 2, 3]);
         assert_eq!((sex.count(), age.count()), (2, 3));
     }
 

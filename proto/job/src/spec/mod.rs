@@ -6,12 +6,12 @@
 mod conversation;
 mod data;
 mod defaults;
+mod derived_defaults;
 #[cfg(test)]
 mod family_tests;
 mod feature;
 mod groups;
 mod label;
-mod mistakes;
 mod person;
 mod privacy;
 mod prompt;
@@ -20,10 +20,10 @@ mod reading;
 mod reads;
 mod scale;
 mod secure_aggregation;
-mod settle;
 mod text;
 mod training;
 mod uses;
+mod validation_errors;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -44,13 +44,13 @@ pub use crate::family::{
 };
 pub use conversation::{ChatFormat, ChatPart, ChatRole, NextMessage};
 pub use data::{
-    BoundsFrom, DEFAULT_RECORDS_PER_PERSON, DataSpec, MAX_INPUTS, MAX_RECORDS_PER_PERSON, MAX_TEXT,
+    BoundsFrom, DEFAULT_RECORDS_PER_PERSON, DataSpec, MAX_INPUTS, MAX_NAME_BYTES,
+    MAX_RECORDS_PER_PERSON,
 };
+pub use derived_defaults::{OpenSettings, PLACEHOLDER_RECORDS};
 pub use feature::{FeatureSpec, Scaling, Transform};
 pub use groups::GroupSpec;
 pub use label::{LabelSpec, LabelValues, MAX_CLASSES};
-pub use mistakes::SpecError;
-pub(crate) use mistakes::{Mistakes, require};
 pub use privacy::{AdaptiveClip, PrivacyMode, PrivacySpec};
 pub use prompt::PromptPart;
 pub use question::DEFAULT_QUERY_SURVIVORS;
@@ -58,11 +58,12 @@ pub use reads::ColumnRead;
 pub(crate) use reads::numbered;
 pub use scale::Scale;
 pub use secure_aggregation::{MAX_ATTEMPTS, SecureAggregationSpec};
-pub use settle::{OpenSettings, PLACEHOLDER_RECORDS};
 pub(crate) use text::check_sha256;
 pub use text::{MAX_CONTEXT, MAX_VOCABULARY, TextSpec, TokenizerSpec};
 pub use training::{LocalSpec, OptimiserKind, TrainingSpec};
 pub use uses::FeatureUse;
+pub use validation_errors::SpecError;
+pub(crate) use validation_errors::{Mistakes, require};
 
 /// Maximum number of agencies in a simulation without masking; real jobs have [`MAX_ROSTER`] at most.
 pub const MAX_SIMULATED_AGENCIES: usize = 20_000;
@@ -84,7 +85,7 @@ pub struct JobSpec {
     /// Name under which every agency has registered its dataset.
     pub dataset: String,
     /// How rows become features and a label.
-    // A query has none of these three sections. The schema describes hand-written job files.
+    // A query has no `data`, `model` or `training` section. The schema describes only hand-written job files.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(!default, !skip_serializing_if)]
     pub data: DataSpec,
@@ -118,7 +119,8 @@ pub struct JobSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub query: Option<QuerySpec>,
-    /// The study under which agencies have approved such jobs: its hash, as `aggregator access status` shows it.
+    /// The hash of the approved study (data access request) that covers this job, as `aggregator access status` shows
+    /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub study: Option<String>,
     /// Name of the project to which the job belongs. Only its members see the job, and only agencies that have joined
@@ -134,11 +136,11 @@ pub struct JobSpec {
 impl JobSpec {
     /// Returns the privacy unit.
     pub fn unit(&self) -> Unit {
-        let persons = self.data.person_column.is_some();
+        let has_person_column = self.data.person_column.is_some();
         match self.privacy.mode {
             PrivacyMode::Silo => Unit::Silo,
             PrivacyMode::Person => Unit::Person,
-            PrivacyMode::RecordLocal | PrivacyMode::Central if persons => Unit::Person,
+            PrivacyMode::RecordLocal | PrivacyMode::Central if has_person_column => Unit::Person,
             _ => Unit::Record,
         }
     }
@@ -192,10 +194,10 @@ impl JobSpec {
             .map_err(|error| error.within("evaluation"))
     }
 
-    /// Checks every bound that does not depend on the roster.
+    /// Checks every limit that does not depend on the roster.
     ///
     /// # Errors
-    /// All mistakes.
+    /// Reports every invalid setting.
     pub fn validate(&self) -> Result<(), SpecError> {
         self.validate_with(usize::from(MAX_ROSTER))
     }
@@ -203,36 +205,36 @@ impl JobSpec {
     /// Validates the job of a simulation, which may have up to [`MAX_SIMULATED_AGENCIES`] agencies.
     ///
     /// # Errors
-    /// All mistakes.
+    /// Reports every invalid setting.
     pub fn validate_simulated(&self) -> Result<(), SpecError> {
         self.validate_with(MAX_SIMULATED_AGENCIES)
     }
 
     fn validate_with(&self, max_agencies: usize) -> Result<(), SpecError> {
-        let mut mistakes = Mistakes::default();
-        mistakes.check(check_name("name", &self.name));
-        mistakes.check(check_name("dataset", &self.dataset));
-        mistakes.check(check_line("description", &self.description, MAX_DESCRIPTION_CHARS));
-        mistakes.check(check_agencies(&self.agencies, max_agencies));
-        mistakes.check(match &self.query {
+        let mut errors = Mistakes::default();
+        errors.check(check_name("name", &self.name));
+        errors.check(check_name("dataset", &self.dataset));
+        errors.check(check_line("description", &self.description, MAX_DESCRIPTION_CHARS));
+        errors.check(check_agencies(&self.agencies, max_agencies));
+        errors.check(match &self.query {
             Some(query) => self.validate_query(query),
             None => self.validate_learning(),
         });
-        mistakes.check(self.secure_aggregation.validate());
+        errors.check(self.secure_aggregation.validate());
         if let Some(study) = &self.study {
             // Require one spelling of the hash, so that equal jobs have equal manifests.
             let is_hash = Digest::from_hex(study).is_ok_and(|hash| hash.to_string() == *study);
-            mistakes.require(is_hash, "study", "a study's hash: 64 lower-case hexadecimal digits");
+            errors.require(is_hash, "study", "a study's hash: 64 lower-case hexadecimal digits");
         }
         if let Some(project) = &self.project {
-            mistakes.check(check_name("project", project));
+            errors.check(check_name("project", project));
         }
-        mistakes.into_result()
+        errors.into_result()
     }
 
     /// Validates the sections of a training job.
     fn validate_learning(&self) -> Result<(), SpecError> {
-        let mut mistakes = Mistakes::default();
+        let mut errors = Mistakes::default();
         let require_section = |name: &str, is_missing: bool| {
             if is_missing {
                 Err(SpecError::new(name, format!("missing field `{name}`")))
@@ -243,38 +245,38 @@ impl JobSpec {
         // Checks across sections run only if each section is valid by itself.
         let data =
             require_section("data", is_default(&self.data)).and_then(|()| self.data.validate());
-        let data = mistakes.check(data.and_then(|()| self.data.check_label_for(&self.model)));
+        let data = errors.check(data.and_then(|()| self.data.check_label_for(&self.model)));
         let model =
             require_section("model", is_default(&self.model)).and_then(|()| self.model.validate());
-        let model = mistakes.check(model);
-        let fits = data && model && mistakes.check(self.model.validate_for(&self.data));
+        let model = errors.check(model);
+        let is_valid = data && model && errors.check(self.model.validate_for(&self.data));
         let training = require_section("training", is_default(&self.training));
-        let training = mistakes.check(training.and_then(|()| self.training.validate()));
-        let privacy = mistakes.check(self.privacy.validate());
-        let local = training && privacy && mistakes.check(self.validate_local());
-        if fits && local {
-            mistakes.check(crate::model::personal::check(self));
+        let training = errors.check(training.and_then(|()| self.training.validate()));
+        let privacy = errors.check(self.privacy.validate());
+        let local = training && privacy && errors.check(self.validate_local());
+        if is_valid && local {
+            errors.check(crate::model::personal::check(self));
         }
-        mistakes.check(self.validate_persons());
+        errors.check(self.validate_persons());
         if data {
-            mistakes.check(self.validate_evaluation());
+            errors.check(self.validate_evaluation());
         }
-        if fits {
-            mistakes.check(fairness::check(self));
-            mistakes.check(crate::calibration::check(self));
+        if is_valid {
+            errors.check(fairness::check(self));
+            errors.check(crate::calibration::check(self));
         }
-        if let Some(trees) = self.model.family().forest().filter(|_| fits) {
-            mistakes.check(family::trees::check(self, trees));
+        if let Some(trees) = self.model.family().forest().filter(|_| is_valid) {
+            errors.check(family::trees::check(self, trees));
         }
         if let Some(card) = &self.card {
-            mistakes.check(card.validate());
+            errors.check(card.validate());
         }
-        mistakes.into_result()
+        errors.into_result()
     }
 }
 
 fn check_agencies(agencies: &[String], limit: usize) -> Result<(), SpecError> {
-    let mut mistakes = Mistakes::default();
+    let mut errors = Mistakes::default();
     let count = agencies.len();
     if count < 3 {
         let problem = format!(
@@ -282,27 +284,27 @@ fn check_agencies(agencies: &[String], limit: usize) -> Result<(), SpecError> {
              the aggregator would see another's contribution; add {} more",
             3 - count
         );
-        mistakes.report("agencies", problem);
+        errors.report("agencies", problem);
     } else if count > limit {
-        mistakes.report("agencies", format!("{count} named, between 3 and {limit} are supported"));
+        errors.report("agencies", format!("{count} named, between 3 and {limit} are supported"));
     }
     let mut seen = std::collections::BTreeSet::new();
     for agency in agencies {
-        if mistakes.check(check_name("agencies", agency)) && !seen.insert(agency) {
-            mistakes.report("agencies", format!("{agency} is listed twice"));
+        if errors.check(check_name("agencies", agency)) && !seen.insert(agency) {
+            errors.report("agencies", format!("{agency} is listed twice"));
         }
     }
-    mistakes.into_result()
+    errors.into_result()
 }
 
 /// Checks that a text is one printable line within the length limit.
 pub(crate) fn check_line(field: &str, text: &str, limit: usize) -> Result<(), SpecError> {
-    let fits = text.chars().count() <= limit && text.chars().all(is_printable);
-    require(fits, field, format!("at most {limit} printable characters on one line"))
+    let is_valid = text.chars().count() <= limit && text.chars().all(is_printable);
+    require(is_valid, field, format!("at most {limit} printable characters on one line"))
 }
 
 pub(crate) fn check_name(field: &str, name: &str) -> Result<(), SpecError> {
     let ok = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    let fits = (1..=63).contains(&name.len()) && name.chars().all(ok);
-    require(fits, field, format!("{name:?} must be 1 to 63 characters of a-z, 0-9 and -"))
+    let is_valid = (1..=63).contains(&name.len()) && name.chars().all(ok);
+    require(is_valid, field, format!("{name:?} must be 1 to 63 characters of a-z, 0-9 and -"))
 }

@@ -44,7 +44,7 @@ impl PrivacyMode {
         }
     }
 
-    /// Whether there is a guarantee at all.
+    /// Returns whether the mode provides differential privacy.
     pub fn is_private(self) -> bool {
         self != Self::None
     }
@@ -59,6 +59,9 @@ impl PrivacyMode {
     }
 
     /// Describes the guarantee in a sentence. Model cards store this text, so never reword it.
+    ///
+    /// "Hides whether ... took part" means differential privacy for adding or removing that privacy unit. "The
+    /// tolerated colluders" are the agencies that may collude with the aggregator, and "a yardstick" is a baseline.
     pub fn guarantee(self) -> &'static str {
         match self {
             Self::Record => {
@@ -90,11 +93,11 @@ impl PrivacyMode {
 pub struct PrivacySpec {
     /// The mode.
     pub mode: PrivacyMode,
-    /// Target epsilon for the whole job, statistics included; the noise multiplier follows.
+    /// Target epsilon for the whole job, including the statistics round. The noise multiplier is calibrated to it.
     #[serde(default)]
     pub epsilon: Option<f64>,
-    /// Noise multiplier of a training round (standard deviation of the honest noise over the
-    /// sensitivity); epsilon follows.
+    /// Noise multiplier of a training round: the standard deviation of the honest agencies' noise divided by the
+    /// sensitivity. Epsilon is computed from it.
     #[serde(default)]
     pub noise_multiplier: Option<f64>,
     /// Delta for the whole job. Needed in every mode but `none`.
@@ -114,12 +117,12 @@ pub struct PrivacySpec {
     #[serde(default = "default_statistics_noise")]
     #[schemars(default = "not_given")]
     pub statistics_noise_multiplier: f64,
-    /// Adaptive clipping: `clip_norm` is that of the first round and then follows a quantile of the
-    /// units' norms.
+    /// Adaptive clipping. The clip norm starts at `clip_norm` and then tracks a quantile of the privacy units' gradient
+    /// or update norms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adaptive_clip: Option<AdaptiveClip>,
-    /// Compact encoding (`compact = { resolution = 4 }`): fewer bits a parameter, at a little more noise.
-    /// Without it the encoding is wide. `simulate privacy --nodes N --dim D` shows both.
+    /// Compact encoding (`compact = { resolution = 4 }`), which sends fewer bits per parameter at the cost of slightly
+    /// more noise. `simulate privacy --nodes N --dim D` compares it with the default wide encoding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compact: Option<Compact>,
 }
@@ -130,13 +133,13 @@ pub struct PrivacySpec {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AdaptiveClip {
-    /// Share of units that should be within the clip norm, in (0, 1).
+    /// Target fraction of privacy units that are not clipped, in (0, 1).
     pub quantile: f64,
-    /// How far one round moves the clip norm: by a factor of `1 - learning_rate (b - quantile)`, b the
-    /// noisy share within.
+    /// The clip norm's learning rate. Each round multiplies the norm by `1 - learning_rate (b - quantile)`, where b is
+    /// the noisy fraction of unclipped privacy units.
     pub learning_rate: f64,
-    /// Standard deviation of the count's noise, in units, counting the honest shares; a twentieth of
-    /// the planned batch by default.
+    /// Standard deviation of the noise that honest agencies add to the count of unclipped privacy units. The default is
+    /// a twentieth of the expected batch size.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub count_noise: Option<f64>,
 }
@@ -154,8 +157,8 @@ pub(super) fn default_statistics_noise() -> f64 {
 impl PrivacySpec {
     pub(super) fn validate(&self) -> Result<(), SpecError> {
         let positive = |v: f64| v.is_finite() && v > 0.0;
-        let mut mistakes = Mistakes::default();
-        let rate = positive(self.sampling_rate) && self.sampling_rate <= 1.0;
+        let mut errors = Mistakes::default();
+        let rate_is_valid = positive(self.sampling_rate) && self.sampling_rate <= 1.0;
         let delta = self.delta > 0.0 && self.delta < 0.01;
         for (field, value, is_valid, bounds) in [
             (
@@ -164,7 +167,7 @@ impl PrivacySpec {
                 (1e-20..=1e20).contains(&self.clip_norm),
                 "between 1e-20 and 1e20",
             ),
-            ("sampling_rate", self.sampling_rate, rate, "in (0, 1]"),
+            ("sampling_rate", self.sampling_rate, rate_is_valid, "in (0, 1]"),
             ("delta", self.delta, delta, "in (0, 0.01)"),
         ] {
             let problem = if value.is_nan() {
@@ -175,16 +178,20 @@ impl PrivacySpec {
             } else {
                 format!("must be {bounds}")
             };
-            mistakes.require(is_valid, &format!("privacy.{field}"), &problem);
+            errors.require(is_valid, &format!("privacy.{field}"), &problem);
         }
-        mistakes.check(self.adaptive_clip.as_ref().map_or(Ok(()), |clip| clip.validate(self.mode)));
+        errors.check(self.adaptive_clip.as_ref().map_or(Ok(()), |clip| clip.validate(self.mode)));
         if let Some(compact) = self.compact {
             let text = "trades noise for bytes, and mode \"none\" has no noise: remove it";
-            mistakes.require(self.mode.is_private(), "privacy.compact", text);
-            let within = (0.25..=100.0).contains(&compact.resolution);
-            mistakes.require(within, "privacy.compact.resolution", "must be between 0.25 and 100");
+            errors.require(self.mode.is_private(), "privacy.compact", text);
+            let is_in_range = (0.25..=100.0).contains(&compact.resolution);
+            errors.require(
+                is_in_range,
+                "privacy.compact.resolution",
+                "must be between 0.25 and 100",
+            );
         }
-        mistakes.check(match (self.mode, self.epsilon, self.noise_multiplier) {
+        errors.check(match (self.mode, self.epsilon, self.noise_multiplier) {
             (PrivacyMode::None, None, None) => Ok(()),
             (PrivacyMode::None, ..) => Err(SpecError::new(
                 "privacy.mode",
@@ -197,7 +204,7 @@ impl PrivacySpec {
                 "give exactly one of epsilon and noise_multiplier, positive",
             )),
         });
-        mistakes.into_result()
+        errors.into_result()
     }
 
     fn validate_statistics(&self) -> Result<(), SpecError> {
@@ -212,13 +219,13 @@ impl AdaptiveClip {
         let field = |name: &str| format!("privacy.adaptive_clip.{name}");
         let problem = "mode \"none\" has no clip norm to adapt: remove it";
         require(mode.is_private(), "privacy.adaptive_clip", problem)?;
-        let mut mistakes = Mistakes::default();
+        let mut errors = Mistakes::default();
         let quantile = self.quantile > 0.0 && self.quantile < 1.0;
-        mistakes.require(quantile, &field("quantile"), "must be in (0, 1)");
-        let rate = self.learning_rate > 0.0 && self.learning_rate <= 1.0;
-        mistakes.require(rate, &field("learning_rate"), "must be in (0, 1]");
+        errors.require(quantile, &field("quantile"), "must be in (0, 1)");
+        let rate_is_valid = self.learning_rate > 0.0 && self.learning_rate <= 1.0;
+        errors.require(rate_is_valid, &field("learning_rate"), "must be in (0, 1]");
         let noise = self.count_noise.is_none_or(|v| (1e-3..=1e9).contains(&v));
-        mistakes.require(noise, &field("count_noise"), "must be between 0.001 and 1e9");
-        mistakes.into_result()
+        errors.require(noise, &field("count_noise"), "must be between 0.001 and 1e9");
+        errors.into_result()
     }
 }

@@ -2,7 +2,7 @@
 
 use tributary_value::matching::fold;
 
-use super::conversation::MAX_PROMPT;
+use super::conversation::MAX_PROMPT_BYTES;
 use super::{DataSpec, SpecError, TextSpec, TokenizerSpec, require};
 
 /// Maximum number of column placeholders.
@@ -16,12 +16,12 @@ const UNMATCHED_BRACE: &str = "write a column in braces, as in {report}; double 
 pub enum PromptPart<'a> {
     /// Literal text.
     Text(&'a str),
-    /// The cell of this column.
+    /// A placeholder for the record's value in this column.
     Column(&'a str),
 }
 
 /// The pieces of a prompt, in order.
-fn parts(prompt: &str) -> Result<Vec<PromptPart<'_>>, &'static str> {
+fn parse_prompt(prompt: &str) -> Result<Vec<PromptPart<'_>>, &'static str> {
     let (mut parts, mut rest) = (Vec::new(), prompt);
     while let Some((text, tail)) = rest.find(['{', '}']).map(|at| rest.split_at(at)) {
         parts.extend((!text.is_empty()).then_some(PromptPart::Text(text)));
@@ -44,7 +44,7 @@ fn parts(prompt: &str) -> Result<Vec<PromptPart<'_>>, &'static str> {
 impl TextSpec {
     /// Returns the parts of the prompt; empty without a prompt.
     pub fn prompt_parts(&self) -> Vec<PromptPart<'_>> {
-        self.prompt.as_deref().and_then(|prompt| parts(prompt).ok()).unwrap_or_default()
+        self.prompt.as_deref().and_then(|prompt| parse_prompt(prompt).ok()).unwrap_or_default()
     }
 
     /// Returns the columns that the prompt names, possibly with duplicates.
@@ -84,14 +84,18 @@ impl TextSpec {
                 "data.text.end",
                 problem,
             )?;
-            return require(end.len() <= MAX_PROMPT, "data.text.end", "at most 8,192 bytes");
+            return require(end.len() <= MAX_PROMPT_BYTES, "data.text.end", "at most 8,192 bytes");
         };
         let field = "data.text.prompt";
         let longest = prompt.len().max(self.end.as_ref().map_or(0, String::len));
-        require(longest <= MAX_PROMPT, field, "at most 8,192 bytes, and data.text.end likewise")?;
+        require(
+            longest <= MAX_PROMPT_BYTES,
+            field,
+            "at most 8,192 bytes, and data.text.end likewise",
+        )?;
         let problem = "goes before an answer that is learned: leave it out where texts have a label or masked tokens";
         require(generates_text, field, problem)?;
-        parts(prompt).map_err(|problem| SpecError::new(field, problem))?;
+        parse_prompt(prompt).map_err(|problem| SpecError::new(field, problem))?;
         require(
             self.prompt_columns().count() <= MAX_COLUMNS,
             field,
@@ -115,10 +119,10 @@ mod tests {
         use PromptPart::{Column, Text};
         let wanted =
             vec![Text("Of "), Column("agency name"), Text(": "), Text("{"), Text("x"), Text("}")];
-        assert_eq!(parts("Of {agency name}: {{x}}"), Ok(wanted));
-        assert_eq!(parts(""), Ok(Vec::new()));
+        assert_eq!(parse_prompt("Of {agency name}: {{x}}"), Ok(wanted));
+        assert_eq!(parse_prompt(""), Ok(Vec::new()));
         for broken in ["{", "}", "a {b", "{}", "{a{b}}", "a } b"] {
-            assert!(parts(broken).is_err(), "{broken}");
+            assert!(parse_prompt(broken).is_err(), "{broken}");
         }
     }
 }

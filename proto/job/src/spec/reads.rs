@@ -49,7 +49,7 @@ impl<'a> ColumnRead<'a> {
     }
 
     /// Whether one of the columns matches `key`, a name normalised by [`fold`].
-    pub(crate) fn has(&self, key: &str) -> bool {
+    pub(crate) fn matches_key(&self, key: &str) -> bool {
         let Some((name, count)) = self.block() else { return self.key() == key };
         numbered(key).any(|(other, number)| other == name && number < count)
     }
@@ -191,10 +191,10 @@ mod tests {
         let block = FeatureSpec::Block { prefix: "Px ".into(), count: 12, min: 0.0, max: 1.0 };
         let read = block.column_read();
         for name in ["Px 0", "px 11", "PX\u{a0}3"] {
-            assert!(read.has(&fold(name)), "{name}");
+            assert!(read.matches_key(&fold(name)), "{name}");
         }
         for name in ["px 12", "px 03", "px", "px +1", "px3", "x 1"] {
-            assert!(!read.has(&fold(name)), "{name}");
+            assert!(!read.matches_key(&fold(name)), "{name}");
         }
         assert!(numbered("px102").eq([("px", 102), ("px10", 2)]));
         assert_eq!(read.to_string(), "Px 0 to Px 11");

@@ -15,7 +15,8 @@ pub struct Scale {
 }
 
 impl Scale {
-    /// From bounds to `[-1, 1]` if `centred`, otherwise to `[0, 1]`; `None` if the transformed bounds are not apart.
+    /// Creates a scale from the bounds to `[-1, 1]` if `centred`, and otherwise to `[0, 1]`. Returns `None` unless the
+    /// transformed bounds have a positive, finite width.
     #[must_use]
     pub fn new((min, max): (f64, f64), transform: Transform, centred: bool) -> Option<Self> {
         let low = transformed(transform, min);
@@ -45,8 +46,9 @@ impl Scale {
         (self.min..=self.max).contains(&value)
     }
 
-    /// `v = (t(x) - t(min)) / (t(max) - t(min))` of the clamped value, or `2 v - 1`, itself clamped
-    /// because the quotient may round past the end.
+    /// Scales a value. With transform t and the clamped value x, the result is
+    /// `v = (t(x) - t(min)) / (t(max) - t(min))`, or `2 v - 1` if centred. It is clamped again, because rounding may
+    /// push it out of range.
     #[inline]
     #[must_use]
     pub fn apply(&self, value: f64) -> f32 {
@@ -104,7 +106,7 @@ fn float_from_key(key: i64) -> f64 {
 mod tests {
     use super::*;
 
-    /// A value of 0.7 that lies exactly on a split takes the same branch in f32.
+    /// A value of 0.7 that lies exactly on a tree's split threshold takes the same branch in f32.
     #[test]
     fn value_on_a_split_keeps_its_branch_in_f32() {
         let scale = Scale::new((0.0, 1.4), Transform::Identity, true).unwrap();
@@ -122,7 +124,7 @@ mod tests {
             let scale = Scale::new(bounds, transform, true).unwrap();
             for input in [-0.99, -0.3, 0.0, 0.123_456_7, 0.9, 1.0] {
                 let min_value = scale.min_value_for(input);
-                // Rounding may have moved it by one f32.
+                // Rounding to f32 may have moved the result by one ulp.
                 let (before, after) = (min_value.next_down().next_down(), min_value.next_up());
                 assert!(scale.apply(after.into()) >= input, "{bounds:?} {input}: {min_value}");
                 assert!(scale.apply(before.into()) < input, "{bounds:?} {input}: {min_value}");

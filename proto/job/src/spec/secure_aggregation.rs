@@ -1,4 +1,4 @@
-//! `[secure_aggregation]`: how many agencies may collude or be missing, and how often a round is tried.
+//! The `[secure_aggregation]` section: how many agencies may collude or drop out, and how often a round is attempted.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -14,7 +14,7 @@ pub const MAX_ATTEMPTS: u16 = 16;
 /// The lowest survivor threshold; derived thresholds are never below it.
 const MIN_SURVIVORS: u16 = 3;
 
-/// A dropout fraction that a sparse graph of any size tolerates.
+/// A dropout fraction that the sparse pairwise masking graph tolerates for any number of agencies.
 const SPARSE_DROPOUT: f64 = 0.1;
 
 /// Thresholds of secure aggregation (see `proto/secagg`).
@@ -64,11 +64,14 @@ impl SecureAggregationSpec {
     /// [`MAX_COMPLETE_GRAPH`] agencies a tenth may be missing.
     #[must_use]
     pub fn for_agencies(agencies: usize) -> Self {
-        let one = 1.0 / agencies.max(3) as f64;
-        let complete = agencies <= usize::from(MAX_COMPLETE_GRAPH);
+        let one_agency = 1.0 / agencies.max(3) as f64;
+        let uses_complete_graph = agencies <= usize::from(MAX_COMPLETE_GRAPH);
         let section = Self::default();
-        let dropout_fraction =
-            if complete { section.dropout_fraction.max(one) } else { SPARSE_DROPOUT };
+        let dropout_fraction = if uses_complete_graph {
+            section.dropout_fraction.max(one_agency)
+        } else {
+            SPARSE_DROPOUT
+        };
         Self { dropout_fraction, min_survivors: MIN_SURVIVORS, ..section }
     }
 
@@ -77,8 +80,8 @@ impl SecureAggregationSpec {
         (self.reserve_spare_attempts, self.always_allow_dropouts) = (true, true);
     }
 
-    /// The section as a manifest of this version has it. Older versions do not know the two settings, and always behave as
-    /// if both were set.
+    /// Returns the section as a manifest of this version stores it. Versions before 13 lack `reserve_spare_attempts`
+    /// and `always_allow_dropouts`, and behave as if both were set.
     #[must_use]
     pub fn for_version(&self, version: Version) -> Self {
         if version.adapts_attempts() {
@@ -108,15 +111,15 @@ impl SecureAggregationSpec {
     }
 
     pub(super) fn validate(&self) -> Result<(), SpecError> {
-        let mut found = Mistakes::default();
+        let mut errors = Mistakes::default();
         for (field, is_valid, bounds) in [
             ("corrupt_fraction", (0.0..0.5).contains(&self.corrupt_fraction), "in [0, 0.5)"),
             ("dropout_fraction", (0.0..1.0).contains(&self.dropout_fraction), "in [0, 1)"),
             ("max_attempts", (1..=MAX_ATTEMPTS).contains(&self.max_attempts), "between 1 and 16"),
             ("spare_attempts", self.spare_attempts <= 100_000, "at most 100,000"),
         ] {
-            found.require(is_valid, &format!("secure_aggregation.{field}"), bounds);
+            errors.require(is_valid, &format!("secure_aggregation.{field}"), bounds);
         }
-        found.into_result()
+        errors.into_result()
     }
 }

@@ -54,11 +54,11 @@ pub struct TextSpec {
     /// answer. Each text gets half of the context.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pair: Option<String>,
-    /// For a column of conversations: what the model's chat template writes around the messages. Name the column as
-    /// `messages` in place of `column`, and `simulate pin` writes this section.
+    /// For a column of conversations: the fixed texts that the model's chat template puts around the messages. Set
+    /// `messages` instead of `column`, and `simulate pin` writes this section.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conversation: Option<ChatFormat>,
-    /// Whether a long answer may displace its prompt, as before manifest version 13. It is no setting:
+    /// Whether a long answer may displace its prompt, as before manifest version 13. Job files cannot set it:
     /// [`Job::data_spec`](crate::Job::data_spec) sets it from the version.
     #[serde(skip)]
     pub prefers_answer: bool,
@@ -68,24 +68,24 @@ pub struct TextSpec {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum TokenizerSpec {
-    /// A byte of UTF-8: 256 tokens, any text.
+    /// One token per UTF-8 byte: 256 tokens, which cover any text.
     Bytes,
-    /// One of these characters, in this order, and one token more for every other character.
+    /// One token per listed character, in the given order, plus one token for all unlisted characters.
     Characters {
-        /// The characters, each once; a line feed among them.
+        /// The characters, without duplicates. They must include a line feed.
         characters: String,
     },
-    /// A Hugging Face `tokenizer.json`, with its special tokens where texts have a
-    /// label. Every node must have the file.
+    /// A Hugging Face `tokenizer.json`. Its special tokens are added if the texts have a label. Every node must have
+    /// the file.
     File {
         /// SHA-256 of the file, hex.
         sha256: String,
-        /// Number of tokens, added ones included.
+        /// The vocabulary size, including added tokens.
         vocabulary: u32,
     },
 }
 
-/// 64 hex digits in lower case.
+/// Checks that a text is a SHA-256 hash: 64 lower-case hex digits.
 pub(crate) fn check_sha256(field: &str, text: &str) -> Result<(), SpecError> {
     let digit = |c: u8| c.is_ascii_digit() || (b'a'..=b'f').contains(&c);
     let is_hash = text.len() == 64 && text.bytes().all(digit);
@@ -106,8 +106,12 @@ impl TextSpec {
             let problem =
                 "needs a label of two values, which says whether the texts belong together";
             require(is_binary, "data.text.pair", problem)?;
-            let is_other = ![&self.column, &data.label.column].contains(&pair);
-            require(is_other, "data.text.pair", "must differ from the text and label columns")?;
+            let is_distinct_column = ![&self.column, &data.label.column].contains(&pair);
+            require(
+                is_distinct_column,
+                "data.text.pair",
+                "must differ from the text and label columns",
+            )?;
         }
         self.check_prompt(data)?;
         self.tokenizer.validate()

@@ -1,6 +1,6 @@
-//! How a job trains: rounds, the server's optimiser, and training at the agency between two rounds.
+//! The `[training]` section: rounds, the server's optimiser, and local training at the agencies.
 //!
-//! Numbers and their bounds only; the arithmetic is in [`crate::model::state`] and at the agency.
+//! This module holds only the settings and their limits. The arithmetic is in [`crate::model::state`] and in the node.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,10 +17,10 @@ pub struct TrainingSpec {
     /// records.
     #[schemars(default = "follows")]
     pub rounds: u32,
-    /// How many of the last `rounds` fit a scale and a shift of the model's scores instead of training, so that its
-    /// probabilities or amounts are right on average. They cost what any round costs. The default is an eighth of the
-    /// rounds (3 to 12) in a private job with a label that leaves `privacy.clip_norm` out, and otherwise 0. Needs
-    /// manifest version 13.
+    /// Number of final rounds that recalibrate the model instead of training it. They fit a scale and a shift of its
+    /// scores, so that predicted probabilities or values are correct on average, and have the same privacy cost as
+    /// other rounds. The default is an eighth of `rounds` (3 to 12) in a private job that has a label and omits
+    /// `privacy.clip_norm`, and otherwise 0. Needs manifest version 13.
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(default = "follows")]
     pub calibration_rounds: u32,
@@ -35,7 +35,7 @@ pub struct TrainingSpec {
     /// The server's optimiser; `sgd` by default.
     #[serde(alias = "optimizer", skip_serializing_if = "is_default")]
     pub optimiser: OptimiserKind,
-    /// An adaptive step at the server by Reddi et al.; without it the rule is `optimiser`.
+    /// An adaptive server optimiser (FedAdagrad, FedAdam or FedYogi; Reddi et al. 2021), used instead of `optimiser`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<ServerRule>,
     /// Seed of the initial model.
@@ -44,12 +44,11 @@ pub struct TrainingSpec {
     /// `silo`, optional in mode `none`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local: Option<LocalSpec>,
-    /// Tensors that every agency keeps for itself, by name, by layer (`"layers.1"`) or with `*` for any
-    /// characters (`"*norm*"`): the last layer (FedPer, Arivazhagan et al. 2019, "Federated learning with
-    /// personalization layers"), normalisations (FedBN, Li et al. 2021, "FedBN: Federated learning on
-    /// non-IID features via local batch normalization"), or others. They are initialised from `seed`, are trained
-    /// at the agency and never leave it: vectors, sums and the released model have the other tensors
-    /// alone. Needs `local`.
+    /// Personalised tensors, which each agency trains locally and never sends. Select them by name, by layer
+    /// (`"layers.1"`) or with the wildcard `*` (`"*norm*"`). Typical choices are the last layer (FedPer, Arivazhagan et
+    /// al. 2019, "Federated learning with personalization layers") and the normalisation layers (FedBN, Li et al. 2021,
+    /// "FedBN: Federated learning on non-IID features via local batch normalization"). They are initialised from
+    /// `seed`, and are excluded from the sums and the released model. Needs `local`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub personal: Vec<String>,
 }
@@ -76,7 +75,7 @@ pub struct LocalSpec {
     pub epochs: u32,
     /// Number of records per minibatch.
     pub batch_size: u32,
-    /// Learning rate at the agency; the server's multiplies the mean change.
+    /// The local learning rate. The server's learning rate then multiplies the mean model update.
     pub learning_rate: f32,
     /// Heavy-ball momentum in `[0, 1)`; not with Adam, whose decays are 0.9 and 0.999.
     #[serde(default)]
@@ -93,11 +92,10 @@ pub struct LocalSpec {
     /// out, is FedAvg.
     #[serde(default, skip_serializing_if = "is_default")]
     pub proximal: f32,
-    /// SCAFFOLD (Karimireddy et al. 2020, "SCAFFOLD: Stochastic controlled averaging for federated
-    /// learning", Algorithm 1, option II): every agency keeps an estimate of its own mean gradient, its
-    /// control variate, and corrects its steps by it. All agencies take equally many steps: those of
-    /// `epochs` passes over as many records as an agency has on average. In mode `none` alone, and with
-    /// plain steps at the agencies and at the server.
+    /// Whether to use SCAFFOLD (Karimireddy et al. 2020, "SCAFFOLD: Stochastic controlled averaging for federated
+    /// learning", Algorithm 1, option II). Each agency corrects its steps with a control variate, an estimate of its
+    /// own mean gradient. All agencies take the same number of steps: that of `epochs` passes over the mean number of
+    /// records per agency. Requires mode `none`, and plain SGD at the agencies and the server.
     #[serde(default, skip_serializing_if = "is_default")]
     pub scaffold: bool,
 }
@@ -116,12 +114,13 @@ impl TrainingSpec {
         self.server.is_some() || self.optimiser == OptimiserKind::Adam
     }
 
-    /// Rounds that train: all but those that calibrate.
+    /// Returns the number of training rounds, excluding calibration rounds.
     pub fn fitting_rounds(&self) -> u32 {
         self.rounds.saturating_sub(self.calibration_rounds)
     }
 
-    /// Learning rate of a 0-based training round; linear from first to last, `+ - * /` only.
+    /// Returns the learning rate of a training round counted from 0. It is interpolated linearly with only `+ - * /`,
+    /// so all parties compute the same bits.
     pub fn learning_rate_at(&self, round: u32) -> f32 {
         let last = self.final_learning_rate.unwrap_or(self.learning_rate);
         let rounds = self.fitting_rounds();
@@ -133,47 +132,51 @@ impl TrainingSpec {
     }
 
     pub(super) fn validate(&self) -> Result<(), SpecError> {
-        let mut mistakes = Mistakes::default();
+        let mut errors = Mistakes::default();
         let rounds = (1..=100_000).contains(&self.rounds);
-        mistakes.require(rounds, "training.rounds", "between 1 and 100,000");
+        errors.require(rounds, "training.rounds", "between 1 and 100,000");
         let text = "must be finite and positive";
-        mistakes.require(is_rate(self.learning_rate), "training.learning_rate", text);
-        let last = self.final_learning_rate.is_none_or(is_rate);
-        mistakes.require(last, "training.final_learning_rate", text);
+        errors.require(is_valid_learning_rate(self.learning_rate), "training.learning_rate", text);
+        let last = self.final_learning_rate.is_none_or(is_valid_learning_rate);
+        errors.require(last, "training.final_learning_rate", text);
         let momentum = (0.0..1.0).contains(&self.momentum);
-        mistakes.require(momentum, "training.momentum", "must be in [0, 1)");
+        errors.require(momentum, "training.momentum", "must be in [0, 1)");
         if let Some(rule) = &self.server {
-            mistakes.check(rule.validate().map_err(|error| error.within("training.server")));
+            errors.check(rule.validate().map_err(|error| error.within("training.server")));
             let text = "training.server has beta1 instead: leave it out";
-            mistakes.require(self.momentum == 0.0, "training.momentum", text);
+            errors.require(self.momentum == 0.0, "training.momentum", text);
             let text = "training.server takes its place: leave it out";
-            mistakes.require(self.optimiser == OptimiserKind::Sgd, "training.optimiser", text);
+            errors.require(self.optimiser == OptimiserKind::Sgd, "training.optimiser", text);
         }
-        mistakes.check(self.local.as_ref().map_or(Ok(()), LocalSpec::validate));
-        mistakes.into_result()
+        errors.check(self.local.as_ref().map_or(Ok(()), LocalSpec::validate));
+        errors.into_result()
     }
 }
 
-fn is_rate(rate: f32) -> bool {
+fn is_valid_learning_rate(rate: f32) -> bool {
     rate.is_finite() && rate > 0.0
 }
 
 impl LocalSpec {
     pub(super) fn validate(&self) -> Result<(), SpecError> {
-        let mut mistakes = Mistakes::default();
+        let mut errors = Mistakes::default();
         let momentum_fits_optimiser = self.optimiser != OptimiserKind::Adam || self.momentum == 0.0;
         for (field, is_valid, bounds) in [
             ("epochs", (1..=1000).contains(&self.epochs), "between 1 and 1000"),
             ("batch_size", (1..=1_048_576).contains(&self.batch_size), "between 1 and 1,048,576"),
-            ("learning_rate", is_rate(self.learning_rate), "must be finite and positive"),
+            (
+                "learning_rate",
+                is_valid_learning_rate(self.learning_rate),
+                "must be finite and positive",
+            ),
             ("momentum", (0.0..1.0).contains(&self.momentum), "must be in [0, 1)"),
             ("momentum", momentum_fits_optimiser, "has no meaning with adam: leave it out"),
             ("decay", self.decay > 0.0 && self.decay <= 1.0, "must be in (0, 1]"),
             ("proximal", (0.0..=1e6).contains(&self.proximal), "must be between 0 and 1e6"),
         ] {
-            mistakes.require(is_valid, &format!("training.local.{field}"), bounds);
+            errors.require(is_valid, &format!("training.local.{field}"), bounds);
         }
-        mistakes.into_result()
+        errors.into_result()
     }
 }
 

@@ -1,4 +1,5 @@
-//! Which features a model reads, and which it predicts in the place of a label.
+//! Classifies a job's features as model inputs or as regression targets, which a custom network can predict instead of
+//! a label.
 
 use std::ops::Range;
 
@@ -13,7 +14,7 @@ pub struct FeatureUse<'a> {
     pub feature: &'a FeatureSpec,
     /// The range of the feature's values; for a block, its columns.
     pub numbers: Range<usize>,
-    /// Whether the model predicts them and does not read them.
+    /// Whether these values are targets rather than inputs.
     pub is_target: bool,
 }
 
@@ -46,7 +47,7 @@ impl JobSpec {
         self.query.is_none() && !self.privacy.mode.is_private()
     }
 
-    /// Its features in order, and what its model uses them for: see [`DataSpec::used_by`].
+    /// Returns the job's features in order, each marked as input or target: see [`DataSpec::used_by`].
     #[must_use]
     pub fn feature_uses(&self) -> Vec<FeatureUse<'_>> {
         self.data.used_by(&self.model)
@@ -55,41 +56,44 @@ impl JobSpec {
     /// Returns, for each feature, whether any of its values is a target: those after a regression's inputs, or all for
     /// an autoencoder.
     #[must_use]
-    pub fn learned_features(&self) -> Vec<bool> {
+    pub fn target_feature_mask(&self) -> Vec<bool> {
         let network = self.model.family().custom_network();
         let first_target = network.and_then(|network| match network.target? {
             Target::Inputs => Some(0),
             Target::Features => usize::try_from(network.input_len()?).ok(),
         });
         let mut end = 0usize;
-        let is_learned = |feature: &FeatureSpec| {
+        let is_predicted = |feature: &FeatureSpec| {
             end = end.saturating_add(feature.width());
             first_target.is_some_and(|first_target| end > first_target)
         };
-        self.data.features.iter().map(is_learned).collect()
+        self.data.features.iter().map(is_predicted).collect()
     }
 }
 
 impl DataSpec {
-    /// The features in order. A block comes twice if the model reads its first columns and predicts the others.
+    /// Returns the features in order, each marked as input or target. A block appears twice if the model reads its
+    /// first columns and predicts the others.
     #[must_use]
     pub fn used_by(&self, model: &ModelSpec) -> Vec<FeatureUse<'_>> {
         let network = model.family().custom_network();
         let network = network.filter(|network| network.target == Some(Target::Features));
-        let read = network.and_then(Graph::input_len).and_then(|read| usize::try_from(read).ok());
-        // Other models read all of them.
-        let mut left = read.unwrap_or(usize::MAX);
+        let input_count = network
+            .and_then(Graph::input_len)
+            .and_then(|input_count| usize::try_from(input_count).ok());
+        // All other models use every feature as an input.
+        let mut remaining_inputs = input_count.unwrap_or(usize::MAX);
         let mut uses = Vec::with_capacity(self.features.len());
         for feature in &self.features {
             let width = feature.width();
-            let read = left.min(width);
-            left -= read;
-            let parts = [(0..read, false), (read..width, true)];
+            let input_count = remaining_inputs.min(width);
+            remaining_inputs -= input_count;
+            let parts = [(0..input_count, false), (input_count..width, true)];
             let parts = parts.into_iter().filter(|(numbers, _)| !numbers.is_empty());
-            uses.extend(parts.map(|(numbers, is_learned)| FeatureUse {
+            uses.extend(parts.map(|(numbers, is_predicted)| FeatureUse {
                 feature,
                 numbers,
-                is_target: is_learned,
+                is_target: is_predicted,
             }));
         }
         uses
@@ -107,10 +111,10 @@ mod tests {
         let (mut job, network) = forecast();
         let uses: Vec<_> = job.feature_uses().iter().map(|u| (u.name(), u.is_target)).collect();
         let wanted = [("day", false), ("s0 to s5", false), ("s6 to s7", true), ("cost", true)];
-        assert_eq!(uses, wanted.map(|(name, is_learned)| (name.to_owned(), is_learned)));
-        assert_eq!(job.learned_features(), [false, true, true]);
+        assert_eq!(uses, wanted.map(|(name, is_predicted)| (name.to_owned(), is_predicted)));
+        assert_eq!(job.target_feature_mask(), [false, true, true]);
         job.model = ModelSpec::Graph(Graph { target: Some(Target::Inputs), ..network });
-        assert_eq!(job.learned_features(), [true; 3], "an autoencoder");
+        assert_eq!(job.target_feature_mask(), [true; 3], "an autoencoder");
         let toy = JobSpec::from_toml(crate::plan::tests::JOB).unwrap();
         assert!(toy.feature_uses().iter().all(|each| !each.is_target));
         assert_eq!(toy.feature_uses().len(), toy.data.features.len());

@@ -8,7 +8,8 @@ pub(crate) struct Feature {
     pub(super) is_used_by: fn(&JobSpec) -> bool,
     /// The job field that enables the feature.
     pub(crate) field: &'static str,
-    /// The feature's name in error messages.
+    /// The feature's name in error messages. Compatibility snapshots contain these names, in which "questions" are
+    /// queries and "networks that a job brings" are custom networks.
     pub(crate) name: &'static str,
     /// The wait message for an agency with older software.
     pub(super) outdated_message: &'static str,

@@ -20,8 +20,8 @@
 //!
 //! All other jobs have at most version 3.
 
-pub(crate) mod chosen;
 mod feature;
+pub(crate) mod selection;
 mod thirteen;
 mod twelve;
 
@@ -61,7 +61,7 @@ impl Version {
     /// The first version with fairness gates and repair.
     pub const WITH_GROUPS: Self = Self(7);
 
-    /// The version that jobs with groups get; see [`Self::explains_clipped_gradients`].
+    /// The version that jobs with groups get; see [`Self::attribution_accounts_for_clipping`].
     pub const NEWEST_WITH_GROUPS: Self = Self(8);
 
     /// The first version with custom networks.
@@ -70,7 +70,8 @@ impl Version {
     /// The first version in which counts are never clamped; see [`Self::has_headroom`].
     pub const WITH_HEADROOM: Self = Self(9);
 
-    /// The first version whose queries can read dates and have tight sensitivity; see [`Self::bounds_rows_together`].
+    /// The first version whose queries can read dates and have tight sensitivity; see
+    /// [`Self::has_tight_query_sensitivity`].
     pub const WITH_DATES: Self = Self(10);
 
     /// The first version whose software can read a study that lists its columns. Jobs under such a study need no later
@@ -91,9 +92,9 @@ impl Version {
         "the installed version cannot continue from another job's model";
 
     /// The wait message for software that predates [`Self::WITH_HEADROOM`], if a job [needs](Self::needs_headroom) that
-    /// version.
-    pub const LACKS_HEADROOM: &'static str = "the installed version has no room for the counts of tables as large as these, and the model, or the verdict on \
-     it, would be wrong";
+    /// version. Such software would clamp the counts, which corrupts the model or its fairness verdict.
+    pub const LACKS_HEADROOM: &'static str = "the installed version has no room for the counts of tables this large, and clamping them would corrupt the \
+     model or its fairness verdict";
 
     /// `None` for a version that this software does not know.
     #[must_use]
@@ -128,13 +129,13 @@ impl Version {
         if let Some((since, _)) = newest_feature(spec) {
             return since;
         }
-        let windows = spec.privacy.mode.is_private()
+        let protects_whole_texts = spec.privacy.mode.is_private()
             && spec.data.is_language_model()
             && spec.unit() == Unit::Record;
         let colluders = spec.secure_aggregation.corrupt_fraction * spec.agencies.len() as f64;
         if is_one_versus_rest(spec) {
             Self(3)
-        } else if windows || colluders < 1e-6 {
+        } else if protects_whole_texts || colluders < 1e-6 {
             Self(2)
         } else {
             Self(1)
@@ -160,8 +161,8 @@ impl Version {
         self >= Self::THIRTEEN
     }
 
-    /// Whether a query may be over more records than a job may train on. Its sums are whole numbers, so the rounding
-    /// that limits training does not concern it; they only have to fit the lanes.
+    /// Whether a query may cover more records than a training job. Its sums are integers, so the floating-point error
+    /// that limits training does not apply; they only have to fit into the vector's elements.
     #[must_use]
     pub fn counts_large_tables(self) -> bool {
         self >= Self::TWELVE
@@ -182,7 +183,7 @@ impl Version {
     /// Whether attribution accounts for gradient clipping, and its intervals for approximation error. Version 7 used
     /// unclipped gradients and noise alone, which underestimated changes by a quarter if most gradients were clipped.
     #[must_use]
-    pub fn explains_clipped_gradients(self) -> bool {
+    pub fn attribution_accounts_for_clipping(self) -> bool {
         self >= Self::NEWEST_WITH_GROUPS
     }
 
@@ -196,12 +197,12 @@ impl Version {
     /// Whether a query's sensitivity is bounded jointly over its tables. Up to version 9, the per-table bounds were
     /// added.
     #[must_use]
-    pub fn bounds_rows_together(self) -> bool {
+    pub fn has_tight_query_sensitivity(self) -> bool {
         self >= Self::WITH_DATES
     }
 
-    /// Whether every agency draws at random which rows of a person count. Up to version 9 older software takes the first in
-    /// its table.
+    /// Whether every agency randomly samples the rows that it uses for each person. Up to version 9, older software
+    /// takes the first rows in its table.
     #[must_use]
     pub fn draws_rows_of_persons(self) -> bool {
         self >= Self::WITH_DATES
@@ -242,7 +243,7 @@ impl Version {
         self.0 >= 2
     }
 
-    /// Whether a text is one unit, whatever its length. In version 1 each of its windows was one.
+    /// Whether a whole text is one privacy unit. In version 1, each of its token windows was a separate unit.
     #[must_use]
     pub fn protects_texts(self) -> bool {
         self.0 >= 2
@@ -278,7 +279,7 @@ impl Version {
 }
 
 /// The features introduced before version 12.
-const EARLIER: [(Version, &Feature); 5] = [
+const FEATURES_BEFORE_12: [(Version, &Feature); 5] = [
     (Version::WITH_QUERIES, &feature::QUERIES),
     (Version::WITH_DATES, &feature::DATES),
     (Version::WITH_STUDY, &feature::STUDIES),
@@ -290,7 +291,7 @@ const EARLIER: [(Version, &Feature); 5] = [
 pub(crate) fn features(spec: &JobSpec) -> impl Iterator<Item = (Version, &'static Feature)> {
     let twelve = twelve::ALL.iter().map(|feature| (Version::TWELVE, feature));
     let thirteen = thirteen::ALL.iter().map(|feature| (Version::THIRTEEN, feature));
-    let all = EARLIER.into_iter().chain(twelve).chain(thirteen);
+    let all = FEATURES_BEFORE_12.into_iter().chain(twelve).chain(thirteen);
     all.filter(move |(_, feature)| (feature.is_used_by)(spec))
 }
 
@@ -305,7 +306,7 @@ pub(crate) fn needs(spec: &JobSpec, version: Version) -> bool {
 }
 
 /// Whether the training noise is calibrated to a target epsilon.
-pub(crate) fn has_target(spec: &JobSpec) -> bool {
+pub(crate) fn has_target_epsilon(spec: &JobSpec) -> bool {
     let privacy = &spec.privacy;
     privacy.mode.is_private() && privacy.epsilon.is_some() && privacy.noise_multiplier.is_none()
 }
@@ -345,7 +346,8 @@ mod tests {
         let newest = |is_continuation| Version::known_for(spec, &[1000; 5], is_continuation, 10);
         assert_eq!([newest(false), newest(true)], [Version(8); 2]);
         assert!(
-            !Version(7).explains_clipped_gradients() && newest(false).explains_clipped_gradients()
+            !Version(7).attribution_accounts_for_clipping()
+                && newest(false).attribution_accounts_for_clipping()
         );
         assert!(Version::outdated_message(spec).contains("groups"));
         let older = crate::Manifest { version: 6, ..fair.manifest().clone() };

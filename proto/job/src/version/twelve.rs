@@ -47,7 +47,7 @@ pub(super) static ALL: [Feature; 13] = [
             spec.model.family().custom_network().is_some_and(|own| own.base.is_some())
         },
         field: "model.base",
-        name: "networks that begin with trained weights",
+        name: "custom networks with pretrained weights",
         outdated_message: "the installed version cannot start training from pretrained weights",
     },
     Feature {
@@ -62,7 +62,7 @@ pub(super) static ALL: [Feature; 13] = [
         is_used_by: |spec| spec.data.input_width() > MAX_INPUTS_BEFORE_12,
         field: "data.features",
         name: "this many inputs",
-        outdated_message: "the installed version reads 100,000 numbers of a record at most",
+        outdated_message: "the installed version supports at most 100,000 inputs per record",
     },
     Feature {
         is_used_by: |spec| matches!(&spec.model, ModelSpec::Encoder(model) if !model.kind.is_bert()),
@@ -79,7 +79,7 @@ pub(super) static ALL: [Feature; 13] = [
     Feature {
         is_used_by: |spec| matches!(&spec.model, ModelSpec::Encoder(model) if model.origin.is_some()),
         field: "model.origin",
-        name: "names of bases",
+        name: "base model origins",
         outdated_message: "the installed version identifies base models only by hash; leave out model.origin to continue without an update",
     },
     Feature {
@@ -96,8 +96,9 @@ pub(super) static ALL: [Feature; 13] = [
     },
 ];
 
-/// Whether a private job splits its units into held-out and training parts. Such a job costs less under version 12, but
-/// also runs on older software. An agency as the unit is in every sum, so it has no split.
+/// Returns whether a private job splits its privacy units into held-out and training parts. Such a job has a lower
+/// privacy cost under version 12, but also runs on older software. If the unit is a whole agency, it contributes to
+/// every sum, so there is no split.
 pub(crate) fn has_holdout_split(spec: &JobSpec) -> bool {
     spec.privacy.mode.is_private() && spec.evaluation.is_some() && spec.unit() != Unit::Silo
 }

@@ -129,7 +129,7 @@ pub(super) fn quality(
             let Figure { name, interval, .. } = measured?;
             // The half-width is 1.96 standard deviations. Use the wider side, because the other may be clamped.
             let half_width = (interval.high - interval.value).max(interval.value - interval.low);
-            Some((name.clone(), optimism(half_width / 1.96, choice.readings)))
+            Some((name.clone(), optimism(half_width / 1.96, choice.planned_evaluations)))
         });
     let source = job.evaluation_source()?;
     Some(Quality {
@@ -137,7 +137,7 @@ pub(super) fn quality(
         of_released: chosen.is_some(),
         records: pointwise.records,
         noise: source.sigma,
-        readings: choice.readings,
+        readings: choice.planned_evaluations,
         figures,
         optimism,
     })
@@ -166,5 +166,5 @@ fn perplexity(nats: &Interval) -> Interval {
 
 /// Whether evaluations influenced model selection or early stopping.
 fn influences_selection(rules: &SelectionRules, choice: &ModelSelection) -> bool {
-    choice.readings > 1 && (rules.keep == Keep::Best || rules.patience.is_some())
+    choice.planned_evaluations > 1 && (rules.keep == Keep::Best || rules.patience.is_some())
 }

@@ -219,7 +219,7 @@ impl ModelCard {
             },
             training: Training {
                 rounds: choice.trained,
-                rounds_run: plan.schedule.trained_in(state.completed),
+                rounds_run: plan.schedule.training_rounds_in(state.completed),
                 rounds_planned: plan.schedule.training,
                 secure_rounds: state.completed,
                 stopped_early: choice.stopped,

@@ -41,7 +41,7 @@ pub struct Lineage {
     /// The terms that the model inherits from all its training datasets.
     pub terms: InheritedTerms,
     /// Lineages of the predecessor jobs, newest first. The list is flat: their own `earlier` is empty.
-    #[serde(default, rename = "from", with = "super::earlier")]
+    #[serde(default, rename = "from", with = "super::predecessors")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<Lineage>,
 }
@@ -161,7 +161,7 @@ impl Lineage {
     #[must_use]
     pub fn rounds_seen(job: &Job, state: &ModelState) -> u32 {
         let sums = state.evaluations.as_ref().map_or(&[][..], |evaluations| &evaluations.sums[..]);
-        job.plan().rounds_behind(state.completed, sums)
+        job.plan().contributing_rounds(state.completed, sums)
     }
 
     /// Iterates over this job and its predecessors, newest first.

@@ -7,9 +7,9 @@
 mod anonymise;
 mod bom;
 mod check;
-mod earlier;
 mod in_toto;
 mod lineage;
+mod predecessors;
 mod prov;
 mod signature;
 mod text;

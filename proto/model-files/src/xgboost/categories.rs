@@ -2,7 +2,7 @@
 //!
 //! XGBoost 3.2 cuts the UTF-8 bytes of a pandas column's categories at offsets that it has counted in characters, so it
 //! misreads every value from the first non-ASCII one on. The file therefore lists the misread spellings too, as aliases
-//! that go the same way at every split. They are those of a column whose categories are the job's values in order.
+//! that take the same branch at every split. They are those of a column whose categories are the job's values in order.
 
 use std::collections::HashMap;
 
@@ -12,7 +12,8 @@ use super::column::Column;
 
 /// The stored names of all columns.
 pub(super) struct Categories {
-    /// For each column its names by code, each with the index of the job's value that it stands for.
+    /// For each column, the category names in order of their XGBoost codes, each with the index of the job's value that
+    /// it represents.
     columns: Vec<Vec<(Vec<u8>, usize)>>,
     /// False if a misread spelling would stand for two values. Then no names are stored, and XGBoost takes codes as given.
     is_stored: bool,
@@ -63,15 +64,15 @@ fn names(values: &[String]) -> Vec<(Vec<u8>, usize)> {
 /// The values followed by their misread spellings; `None` if one spelling would stand for two values.
 fn with_aliases(values: &[String]) -> Option<Vec<(Vec<u8>, usize)>> {
     let mut names = names(values);
-    let mut meanings: HashMap<Vec<u8>, usize> = names.iter().cloned().collect();
+    let mut value_by_name: HashMap<Vec<u8>, usize> = names.iter().cloned().collect();
     let joined = values.concat();
     let mut rest = joined.as_bytes();
     for (index, value) in values.iter().enumerate() {
-        let (alias, behind) = rest.split_at_checked(value.chars().count())?;
-        rest = behind;
-        match meanings.insert(alias.to_vec(), index) {
+        let (alias, remaining) = rest.split_at_checked(value.chars().count())?;
+        rest = remaining;
+        match value_by_name.insert(alias.to_vec(), index) {
             None => names.push((alias.to_vec(), index)),
-            Some(meaning) if meaning == index => {}
+            Some(existing_index) if existing_index == index => {}
             Some(_) => return None,
         }
     }

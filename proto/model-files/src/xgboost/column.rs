@@ -14,9 +14,10 @@ const MIN_FLOATS_IN_RANGE: f64 = 1024.0;
 /// How numbers reach XGBoost, which keeps them in 32 bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Inputs {
-    /// As the table has them. Two numbers that round to the same float cannot go different ways.
+    /// Raw table values. Two numbers that round to the same f32 always take the same branch.
     AsInTable,
-    /// Converted by [`Column::encode`], which keeps every number on its side of every split.
+    /// Values converted by [`Column::encode`], so that each takes the same branch as in the original model at every
+    /// split.
     Encoded,
 }
 
@@ -28,12 +29,12 @@ pub struct Column {
     /// The listed values of a category; empty for numbers.
     pub(super) values: Vec<String>,
     /// `None` for a category.
-    pub(super) number: Option<Number>,
+    pub(super) number: Option<NumericColumn>,
 }
 
 /// How a numeric column is split.
 #[derive(Debug, Clone)]
-pub(super) struct Number {
+pub(super) struct NumericColumn {
     scale: Scale,
     /// Subtracted from cells and thresholds.
     offset: f64,
@@ -53,7 +54,12 @@ impl Column {
             let number = Scale::from_feature(feature).map(|scale| {
                 let offset = offset.unwrap_or(0.0);
                 let thresholds = thresholds(scale, offset, inputs);
-                Number { scale, offset, thresholds, missing_is_zero: !feature.is_standardised() }
+                NumericColumn {
+                    scale,
+                    offset,
+                    thresholds,
+                    missing_is_zero: !feature.is_standardised(),
+                }
             });
             let values = match feature {
                 FeatureSpec::Category { values, .. } => values.as_slice(),
@@ -73,10 +79,10 @@ impl Column {
         columns
     }
 
-    /// The input for a number of the table, for [`Inputs::Encoded`]. `None` if this column is a category.
+    /// Encodes a table value for [`Inputs::Encoded`]. Returns `None` for a categorical column.
     #[must_use]
     pub fn encode(&self, cell: f64) -> Option<f32> {
-        let Number { scale, offset, thresholds, .. } = self.number.as_ref()?;
+        let NumericColumn { scale, offset, thresholds, .. } = self.number.as_ref()?;
         if cell.is_nan() {
             return Some(f32::NAN);
         }
@@ -87,7 +93,8 @@ impl Column {
     }
 }
 
-/// Names of the features whose numbers are too large for the distances between them to survive in 32 bits.
+/// Returns the names of the features whose magnitude is so large relative to their range that f32 cannot distinguish
+/// nearby values.
 pub(super) fn imprecise_features(data: &DataSpec) -> impl Iterator<Item = &str> {
     data.features.iter().filter(|feature| offset(feature).is_some()).map(FeatureSpec::name)
 }
@@ -118,7 +125,7 @@ fn thresholds(scale: Scale, offset: f64, inputs: Inputs) -> Vec<f32> {
         let is_left = scale.apply(likeliest + offset) < input;
         let mut threshold = if is_left { nearest.next_up() } else { nearest };
         if inputs == Inputs::Encoded {
-            // Every bin needs an input of its own.
+            // Keep thresholds strictly increasing, so that every bin contains at least one f32.
             threshold = threshold.max(previous.next_up());
         }
         previous = threshold.clamp(f32::MIN, f32::MAX);
@@ -156,7 +163,7 @@ mod tests {
         DataSpec::new(LabelSpec::binary("y", "1", "0"), features.iter().map(numeric).collect())
     }
 
-    /// Whether XGBoost, given this input, takes the model's way at every split.
+    /// Returns whether XGBoost, given this input, takes the same branch as the model at every split.
     fn is_in_its_bin(column: &Column, cell: f64, input: f32) -> bool {
         let number = column.number.as_ref().unwrap();
         let found = number.thresholds.iter().filter(|threshold| input >= **threshold).count() - 1;

@@ -1,8 +1,8 @@
 //! Exports boosted trees in XGBoost's JSON format, for `xgboost.Booster(model_file = "xgboost.json")` and compatible
 //! readers.
 //!
-//! Each oblivious tree is expanded into an ordinary tree. The columns are the job's, with unscaled numbers. Categories
-//! are stored by name in the job's order, so data frames need no recoding.
+//! Each oblivious tree (one split per level) is expanded into an ordinary tree. The columns are the job's, with
+//! unscaled numbers. Categories are stored by name in the job's order, so data frames need no recoding.
 
 mod categories;
 mod column;
@@ -88,9 +88,9 @@ pub fn precision_note(model: &ModelSpec, data: &DataSpec) -> Option<String> {
     })
 }
 
-/// Boosting rounds of the file. A forest without trees has one, for the outputs that all records begin with.
+/// Returns the number of boosting rounds in the exported file. An empty forest gets one, which holds the intercepts.
 fn rounds(forest: &Forest<'_>) -> usize {
-    forest.grown().max(1)
+    forest.tree_count().max(1)
 }
 
 /// Appends the array of trees: for each tree of the forest, one for each output.
@@ -103,7 +103,7 @@ fn write_trees(
 ) {
     // Convert outputs to XGBoost's unit: the label's unit for regression, the log rate for counts.
     let baseline: f64 = forest.baseline().iter().map(|rate| f64::from(*rate)).sum();
-    let (unit, mean) = match (scale, &data.label.values) {
+    let (output_scale, mean) = match (scale, &data.label.values) {
         // For time to event, the log of the cumulative hazard at the end of the last interval.
         _ if data.label.duration.is_some() => (1.0, baseline.ln() as f32),
         (Some(scale), LabelValues::Count { .. }) => (1.0, scale.prediction(0.0, None).ln() as f32),
@@ -113,26 +113,27 @@ fn write_trees(
     let outputs = context.outputs;
     for number in 0..rounds(forest) {
         let (splits, leaves) =
-            if number < forest.grown() { forest.tree(number) } else { (Vec::new(), &[][..]) };
+            if number < forest.tree_count() { forest.tree(number) } else { (Vec::new(), &[][..]) };
         let (tree, weight) = (Tree::new(splits, leaves, context), forest.weight(number));
         for output in 0..outputs {
             // The intercept is folded into the first tree of each output.
-            let start = if number == 0 { mean + unit * forest.intercepts()[output] } else { 0.0 };
+            let intercept =
+                if number == 0 { mean + output_scale * forest.intercepts()[output] } else { 0.0 };
             let value = |leaf: usize| {
                 leaves
                     .get(leaf * outputs + output)
-                    .map_or(start, |leaf| start + unit * weight * leaf)
+                    .map_or(intercept, |leaf| intercept + output_scale * weight * leaf)
             };
             let id = number * outputs + output;
             file.push(if id == 0 { b'[' } else { b',' });
-            // Arrays of numbers always serialise, and a vector takes every write.
+            // This cannot fail: numeric arrays always serialise, and writing to a `Vec` is infallible.
             _ = serde_json::to_writer(&mut *file, &tree.with_values(id, value));
         }
     }
     file.push(b']');
 }
 
-/// The objects around the array of trees, outermost first, each with the key under which the next one stands.
+/// Returns the JSON objects that enclose the array of trees, outermost first, each with the key of its nested value.
 fn enclosing_objects(
     forest: &Forest<'_>,
     data: &DataSpec,
@@ -144,18 +145,19 @@ fn enclosing_objects(
         .iter()
         .map(|column| (column.name.as_str(), if column.number.is_some() { "float" } else { "c" }))
         .unzip();
-    let plain = |name: &str| json!({ "name": name, "reg_loss_param": { "scale_pos_weight": "1" } });
-    // An event is a count that is 0 or 1.
+    let simple_objective =
+        |name: &str| json!({ "name": name, "reg_loss_param": { "scale_pos_weight": "1" } });
+    // A time-to-event model is exported as a Poisson model of an event count of 0 or 1.
     let is_event = data.label.duration.is_some();
     let is_count = is_event || matches!(data.label.values, LabelValues::Count { .. });
-    // The score that each objective takes for an output of 0.
-    let (objective, class_count, base) = match data.label.values {
-        LabelValues::Number { .. } => (plain("reg:squarederror"), 0, "0E0"),
+    // `base_score` is the prediction that corresponds to a margin of 0 under each objective.
+    let (objective, class_count, base_score) = match data.label.values {
+        LabelValues::Number { .. } => (simple_objective("reg:squarederror"), 0, "0E0"),
         _ if is_count => {
             let parameter = json!({ "max_delta_step": "0.7" });
             (json!({ "name": "count:poisson", "poisson_regression_param": parameter }), 0, "1E0")
         }
-        _ if outputs == 1 => (plain("binary:logistic"), 0, "5E-1"),
+        _ if outputs == 1 => (simple_objective("binary:logistic"), 0, "5E-1"),
         _ => {
             let parameter = json!({ "num_class": outputs.to_string() });
             let objective =
@@ -168,7 +170,7 @@ fn enclosing_objects(
         "feature_names": names,
         "feature_types": kinds,
         "learner_model_param": {
-            "base_score": base,
+            "base_score": base_score,
             "boost_from_average": "0",
             "num_class": class_count.to_string(),
             "num_feature": columns.len().to_string(),
@@ -190,11 +192,13 @@ fn enclosing_objects(
     ]
 }
 
-/// Returns the `Booster.attributes` of a time-to-event model.
+/// Returns the `Booster.attributes` of a time-to-event model, whose wording is part of the exported file. They state
+/// that a prediction is the cumulative hazard at the last interval's end point, and list the fraction of it that is
+/// reached at each end point.
 fn attributes(forest: &Forest<'_>, data: &DataSpec) -> Value {
-    let (all, mut sum) = (forest.baseline().iter().sum::<f32>(), 0.0);
+    let (total_hazard, mut sum) = (forest.baseline().iter().sum::<f32>(), 0.0);
     let shares = forest.baseline().iter().zip(forest.intervals()).map(|(rate, end)| {
-        sum += rate / all;
+        sum += rate / total_hazard;
         format!("{end}: {sum:.4}")
     });
     let shares = shares.collect::<Vec<_>>().join(", ");

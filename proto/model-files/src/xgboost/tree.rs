@@ -18,7 +18,8 @@ const NO_PARENT: usize = i32::MAX as usize;
 /// TreeSHAP divides by covers, so none may round to zero.
 const MIN_COVER: f32 = 1e-30;
 
-/// Splits of categories with more values move towards the root: in memory XGBoost keeps the list once for each node.
+/// Splits on columns with more categories than this are moved towards the root, because XGBoost keeps a copy of the
+/// category list for every node in memory.
 const MAX_VALUES_IN_PLACE: usize = 32;
 
 /// Data shared by all trees of a model.
@@ -63,7 +64,7 @@ struct Level {
     /// The bit that going right sets in the leaf index.
     bit: usize,
     test: SplitCondition,
-    /// Whether XGBoost's sides are the opposite of the model's.
+    /// Whether XGBoost's left and right branches are the reverse of the model's.
     is_swapped: bool,
     /// The shares of all records that go left and right.
     shares: [f64; 2],
@@ -98,8 +99,8 @@ pub(super) struct OutputTree<'a> {
 }
 
 impl Tree {
-    /// `leaves` are by leaf and then by output. Splits that no record can pass both ways, or that change no output, are
-    /// left out.
+    /// Expands an oblivious tree whose `leaves` are indexed as `[leaf][output]`. Splits with an unreachable branch, or
+    /// with no effect on any output, are omitted.
     pub(super) fn new(splits: Vec<Split>, leaves: &[f32], context: &Context<'_>) -> Self {
         let (bits, mut codes) = ((0..splits.len()).rev().map(|level| 1 << level), Vec::new());
         let level = |(split, bit)| Level::new(split, bit, context, &mut codes);
@@ -119,16 +120,17 @@ impl Tree {
     pub(super) fn with_values(&self, id: usize, value: impl Fn(usize) -> f32) -> OutputTree<'_> {
         let count = self.nodes.len();
         let (mut means, mut gains) = (vec![0.0f32; count], vec![0.0f32; count]);
-        for (at, node) in self.nodes.iter().enumerate().rev() {
+        for (index, node) in self.nodes.iter().enumerate().rev() {
             let Some(left) = node.left else {
-                means[at] = value(node.leaf);
+                means[index] = value(node.leaf);
                 continue;
             };
             let right_share = self.nodes[left + 1].cover / node.cover;
-            let step = f64::from(means[left + 1]) - f64::from(means[left]);
-            means[at] = (f64::from(means[left]) + right_share * step) as f32;
-            gains[at] =
-                (self.nodes[left].cover * right_share * step * step).min(f32::MAX.into()) as f32;
+            let mean_difference = f64::from(means[left + 1]) - f64::from(means[left]);
+            means[index] = (f64::from(means[left]) + right_share * mean_difference) as f32;
+            gains[index] =
+                (self.nodes[left].cover * right_share * mean_difference * mean_difference)
+                    .min(f32::MAX.into()) as f32;
         }
         let condition =
             |(node, mean): (&Node, &f32)| node.left.map_or(*mean, |_| node.test.threshold);
@@ -153,20 +155,20 @@ impl Level {
         } else {
             let [left, right] = [false, true]
                 .map(|side| context.categories.codes(column, |value| split.right[value] == side));
-            // The shorter list is stored, but XGBoost takes no empty one.
+            // Store the shorter category list, unless it is empty, which XGBoost rejects.
             is_swapped = right.is_empty() || (!left.is_empty() && left.len() < right.len());
             let start = codes.len();
             codes.extend(if is_swapped { left } else { right });
             test.codes = start..codes.len();
         }
         test.missing_goes_left = split.right[missing] == is_swapped;
-        let shares = shares_of_sides(&split, &context.shares[column], |_| true);
+        let shares = branch_shares(&split, &context.shares[column], |_| true);
         Self { split, bit, test, is_swapped, shares }
     }
 }
 
 /// The shares of the records that go left and right, of those in the bins for which `reaches` holds.
-fn shares_of_sides(split: &Split, shares: &[f64], reaches: impl Fn(usize) -> bool) -> [f64; 2] {
+fn branch_shares(split: &Split, shares: &[f64], reaches: impl Fn(usize) -> bool) -> [f64; 2] {
     let mut sides = [0.0; 2];
     for (bin, (share, right)) in shares.iter().zip(&split.right).enumerate() {
         if reaches(bin) {
@@ -183,15 +185,16 @@ struct Builder<'a> {
 }
 
 impl Builder<'_> {
-    /// Grows the subtree of `node`. The first `passed` levels lie above it, and `leaf` has their bits.
-    fn expand(&mut self, node: usize, levels: &[&Level], passed: usize, leaf: usize) {
-        let (above, below) = levels.split_at(passed);
+    /// Builds the subtree of `node`. The first `depth` levels lie above it, and the bits of `leaf` record the branches
+    /// taken there.
+    fn expand(&mut self, node: usize, levels: &[&Level], depth: usize, leaf: usize) {
+        let (above, below) = levels.split_at(depth);
         let Some((Level { split, bit, test, is_swapped, shares }, rest)) = below.split_first()
         else {
             self.nodes[node].leaf = leaf;
             return;
         };
-        // Earlier splits of the same column keep some of its bins from getting here.
+        // Earlier splits on the same column make some of its bins unreachable at this node.
         let earlier: Vec<_> =
             above.iter().filter(|level| level.split.column == split.column).collect();
         let reaches = |bin: usize| {
@@ -200,16 +203,17 @@ impl Builder<'_> {
         let shares = if earlier.is_empty() {
             *shares
         } else {
-            shares_of_sides(split, &self.context.shares[split.column], reaches)
+            branch_shares(split, &self.context.shares[split.column], reaches)
         };
         if shares.contains(&0.0) {
             let leaf = if shares[0] == 0.0 { leaf | bit } else { leaf };
-            return self.expand(node, levels, passed + 1, leaf);
+            return self.expand(node, levels, depth + 1, leaf);
         }
         if self.are_equal(leaf, leaf | bit, rest) {
-            // Without this level, since its bit says nothing about the records below.
+            // Both subtrees are identical, so drop this level. It no longer restricts which records reach the nodes
+            // below.
             let remaining_levels = [above, rest].concat();
-            return self.expand(node, &remaining_levels, passed, leaf);
+            return self.expand(node, &remaining_levels, depth, leaf);
         }
         self.nodes[node].test = test.clone();
         let (left, cover) = (self.nodes.len(), self.nodes[node].cover);
@@ -220,7 +224,7 @@ impl Builder<'_> {
             self.nodes.push(Node { parent: node, cover, ..Node::default() });
         }
         for (child, side) in (left..).zip(sides) {
-            self.expand(child, levels, passed + 1, if side { leaf | bit } else { leaf });
+            self.expand(child, levels, depth + 1, if side { leaf | bit } else { leaf });
         }
     }
 
@@ -246,9 +250,9 @@ impl Structure {
             "size_leaf_vector": "1",
         });
         let mut structure = Self { categories, tree_param, ..Self::default() };
-        for (at, node) in nodes.iter().enumerate() {
+        for (index, node) in nodes.iter().enumerate() {
             if !node.test.codes.is_empty() {
-                structure.categories_nodes.push(at);
+                structure.categories_nodes.push(index);
                 structure.categories_segments.push(node.test.codes.start);
                 structure.categories_sizes.push(node.test.codes.len());
             }
@@ -290,7 +294,8 @@ mod tests {
         // The third leaf cannot be reached: "a" goes right at both levels.
         let sides = [[true, false, false, false], [true, true, false, false]];
         let [covers, gains, means] = expanded(&sides, &[0.0, 5.0, 99.0, 4.0]);
-        // The second level lists its shorter side, "c", so "c" and missing cells are XGBoost's right child.
+        // The second level stores its shorter category list, "c", so "c" and missing values form XGBoost's right
+        // child.
         assert_eq!(covers, [1.0, 0.5, 0.5, 0.2, 0.3]);
         assert_eq!((means[0], gains), (3.0, vec![1.0, 3.0, 0.0, 0.0, 0.0]));
     }

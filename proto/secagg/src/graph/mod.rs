@@ -33,11 +33,11 @@ pub struct Graph {
 enum Topology {
     Complete,
     Ring {
-        /// Neighbours on either side.
+        /// Number of neighbours on each side: half the degree k.
         half: u16,
-        /// Node at each place.
+        /// The node at each ring position.
         ring: Vec<NodeIndex>,
-        /// Place of each node.
+        /// The ring position of each node.
         places: Vec<u16>,
         /// Neighbours of each node.
         peers: Vec<NodeSet>,
@@ -45,15 +45,16 @@ enum Topology {
 }
 
 impl Graph {
-    /// Builds the graph of an epoch. The coin is ignored if `thresholds.degree` implies a complete graph. The
-    /// thresholds must come from a [`crate::Roster`], which has validated them.
+    /// Builds the graph of an epoch. `coin` is the nodes' jointly generated random seed. It is ignored if
+    /// `thresholds.degree` implies a complete graph. The thresholds must come from a [`crate::Roster`], which has
+    /// validated them.
     #[must_use]
     pub fn new(thresholds: &Thresholds, coin: &Digest) -> Self {
         let n = thresholds.n;
         if thresholds.is_complete() {
             return Self { n, shape: Topology::Complete };
         }
-        let ring = shuffled(n, coin);
+        let ring = shuffle_ring(n, coin);
         let mut places = vec![0; ring.len()];
         for (place, node) in (0u16..).zip(&ring) {
             if let Some(slot) = places.get_mut(node.position()) {
@@ -61,13 +62,13 @@ impl Graph {
             }
         }
         let half = thresholds.degree / 2;
-        let around = |place: usize| {
+        let neighbours_at = |place: usize| {
             let size = ring.len();
             let steps = 1..=usize::from(half);
             let places = steps.flat_map(move |step| [place + step, place + size - step]);
             NodeSet::from_nodes(n, places.filter_map(|at| ring.get(at % size).copied()))
         };
-        let peers = places.iter().map(|place| around(usize::from(*place))).collect();
+        let peers = places.iter().map(|place| neighbours_at(usize::from(*place))).collect();
         Self { n, shape: Topology::Ring { half, ring, places, peers } }
     }
 
@@ -121,12 +122,12 @@ impl Graph {
         let mut set = set;
         loop {
             let holders = |node: NodeIndex| self.holders(node).intersection(&set).len();
-            let enough = |node: &NodeIndex| holders(*node) >= usize::from(shamir_t);
-            let kept = NodeSet::from_nodes(self.n, set.iter().filter(enough));
-            if kept == set {
+            let has_enough_holders = |node: &NodeIndex| holders(*node) >= usize::from(shamir_t);
+            let remaining = NodeSet::from_nodes(self.n, set.iter().filter(has_enough_holders));
+            if remaining == set {
                 return set;
             }
-            set = kept;
+            set = remaining;
         }
     }
 
@@ -135,7 +136,7 @@ impl Graph {
         set.iter().map(|node| self.holders(node).intersection(set).len()).min().unwrap_or(0)
     }
 
-    /// The Shamir slot of a holder in a dealer's sharing, `None` if it holds no
+    /// The slot (Shamir x-coordinate) of a holder in a dealer's sharing, `None` if it holds no
     /// share.
     ///
     /// Complete: the holder's index plus 1. Sparse: counted along the ring from
@@ -168,11 +169,11 @@ impl Graph {
 }
 
 /// Shuffles the nodes into ring order, as specified in the module documentation.
-fn shuffled(n: u16, coin: &Digest) -> Vec<NodeIndex> {
+fn shuffle_ring(n: u16, coin: &Digest) -> Vec<NodeIndex> {
     let mut ring: Vec<NodeIndex> = (0..n).map(NodeIndex).collect();
     let mut words = CoinWordStream { coin, counter: 0, block: Vec::new() };
     for i in (1..n).rev() {
-        let j = words.below(u32::from(i) + 1);
+        let j = words.uniform_below(u32::from(i) + 1);
         ring.swap(usize::from(i), j);
     }
     ring
@@ -188,7 +189,7 @@ struct CoinWordStream<'a> {
 
 impl CoinWordStream<'_> {
     /// A uniform number below `m`, which is not 0.
-    fn below(&mut self, m: u32) -> usize {
+    fn uniform_below(&mut self, m: u32) -> usize {
         let acceptance_limit = (1u64 << 32) / u64::from(m) * u64::from(m);
         loop {
             let word = self.next();

@@ -1,5 +1,6 @@
-//! Tests the ring order against an independent implementation and for uniformity, and exhaustively checks the property
-//! on which the thresholds rely.
+//! Tests of the communication graph. The ring order, which is seeded by the joint *coin*, must be uniform and match an
+//! independent implementation. An exhaustive search checks that no disconnected component of honest nodes can be
+//! unmasked.
 
 use proptest::prelude::*;
 
@@ -24,11 +25,11 @@ fn ring(graph: &Graph) -> Vec<u16> {
 
 #[test]
 fn ring_order_matches_an_independent_implementation() {
-    // From a Python program that was written after the module's documentation.
+    // The expected values come from a Python implementation of the module's documentation.
     let small = ring(&sparse(130, 40, Digest::ZERO));
     assert_eq!(small[..10], [64, 67, 122, 5, 58, 85, 12, 15, 113, 8]);
     assert_eq!(small[127..], [120, 2, 24]);
-    // A coin with one rejected word.
+    // With this coin, rejection sampling discards one word.
     let large = ring(&sparse(2000, 40, coin(4147)));
     assert_eq!(large[..5], [1917, 1188, 904, 759, 1970]);
     assert_eq!(large[1995..], [1827, 1867, 1418, 449, 958]);
@@ -63,13 +64,13 @@ fn the_complete_graph_ignores_the_coin() {
 fn indices_outside_the_roster_have_no_neighbours() {
     let thresholds = Thresholds::solve(10, 0.2, 0.3, 5).unwrap();
     for graph in [Graph::new(&thresholds, &Digest::ZERO), sparse(10, 4, Digest::ZERO)] {
-        for stranger in [NodeIndex(10), NodeIndex(u16::MAX)] {
-            assert!(graph.peers(stranger).is_empty());
-            assert!(graph.holders(stranger).is_empty());
-            assert!(!graph.are_peers(stranger, NodeIndex(0)));
-            assert!(!graph.are_peers(NodeIndex(0), stranger));
-            assert_eq!(graph.slot(stranger, NodeIndex(0)), None);
-            assert_eq!(graph.slot(NodeIndex(0), stranger), None);
+        for out_of_range in [NodeIndex(10), NodeIndex(u16::MAX)] {
+            assert!(graph.peers(out_of_range).is_empty());
+            assert!(graph.holders(out_of_range).is_empty());
+            assert!(!graph.are_peers(out_of_range, NodeIndex(0)));
+            assert!(!graph.are_peers(NodeIndex(0), out_of_range));
+            assert_eq!(graph.slot(out_of_range, NodeIndex(0)), None);
+            assert_eq!(graph.slot(NodeIndex(0), out_of_range), None);
         }
     }
 }
@@ -77,7 +78,7 @@ fn indices_outside_the_roster_have_no_neighbours() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
     #[test]
-    fn neighbours_are_k_and_mutual(n in 4u16..300, half in 1u16..127, number: u32) {
+    fn the_graph_is_k_regular_and_symmetric(n in 4u16..300, half in 1u16..127, number: u32) {
         prop_assume!(2 * half < n - 1);
         let graph = sparse(n, 2 * half, coin(number));
         prop_assert_eq!(&graph, &sparse(n, 2 * half, coin(number)));
@@ -92,7 +93,7 @@ proptest! {
                 prop_assert_eq!(graph.are_peers(a, b), peers.contains(b));
                 prop_assert_eq!(graph.are_peers(b, a), peers.contains(b));
                 slots.extend(graph.slot(a, b));
-                // Seen from the other side, the offset has the other sign.
+                // Swapping dealer and holder negates the ring offset, which mirrors the share's slot.
                 let mirrored = graph.slot(b, a).map(|slot| 2 * half + 1 - u16::from(slot));
                 prop_assert_eq!(graph.slot(a, b).map(u16::from), mirrored);
             }
@@ -113,7 +114,7 @@ fn every_order_of_the_ring_is_equally_likely() {
     let expected = f64::from(DRAWS) / 24.0;
     let chi_square: f64 =
         counts.values().map(|count| (f64::from(*count) - expected).powi(2) / expected).sum();
-    assert!(chi_square < 49.7, "23 degrees of freedom, 1 in 1000: {chi_square}");
+    assert!(chi_square < 49.7, "23 degrees of freedom, significance level 0.001: {chi_square}");
 }
 
 /// Enumerates all sets of at most two corrupt nodes and all sets of live honest nodes, as bit masks. The Shamir
@@ -127,32 +128,33 @@ fn count_unmaskable_components(graph: &Graph, half: usize, extra: u32) -> (u32, 
     let peers: Vec<u32> = (0..n as u16)
         .map(|node| graph.peers(NodeIndex(node)).iter().fold(0, |set, peer| set | 1 << peer.0))
         .collect();
-    let (mut parts, mut open) = (0, 0);
+    let (mut components, mut unmaskable) = (0, 0);
     for corrupt in (0u32..1 << n).filter(|set| set.count_ones() <= 2) {
-        let among = |from: usize| {
+        let corrupt_in_window = |from: usize| {
             (0..half).filter(|step| corrupt >> order[(from + step) % n] & 1 == 1).count() as u32
         };
-        let t = half as u32 + (0..n).map(among).max().unwrap() + extra;
+        let t = half as u32 + (0..n).map(corrupt_in_window).max().unwrap() + extra;
         for live in (0u32..1 << n).filter(|live| live & corrupt == 0) {
             let mut rest = live;
             while rest != 0 {
-                let (mut part, mut frontier) = (0, rest & rest.wrapping_neg());
+                let (mut component, mut frontier) = (0, rest & rest.wrapping_neg());
                 while frontier != 0 {
-                    part |= frontier;
+                    component |= frontier;
                     let next = (0..n).filter(|node| frontier >> node & 1 == 1);
-                    frontier = next.fold(0, |set, node| set | peers[node]) & live & !part;
+                    frontier = next.fold(0, |set, node| set | peers[node]) & live & !component;
                 }
-                rest &= !part;
-                if part == live {
+                rest &= !component;
+                if component == live {
                     break;
                 }
-                parts += 1;
+                components += 1;
                 let holders = |node: usize| (peers[node] & (live | corrupt)).count_ones();
-                open += u32::from((0..n).all(|node| part >> node & 1 == 0 || holders(node) >= t));
+                unmaskable +=
+                    u32::from((0..n).all(|node| component >> node & 1 == 0 || holders(node) >= t));
             }
         }
     }
-    (parts, open)
+    (components, unmaskable)
 }
 
 #[test]
@@ -160,9 +162,9 @@ fn no_disconnected_component_can_be_unmasked() {
     for (n, half) in [(9, 2), (11, 2), (11, 3), (12, 4)] {
         let graph = sparse(n, 2 * half, coin(u32::from(n)));
         let half = usize::from(half);
-        let (parts, open) = count_unmaskable_components(&graph, half, 1);
-        assert!(parts > 100, "{parts} parts");
-        assert_eq!(open, 0, "n={n}, k={}, of {parts} parts", 2 * half);
+        let (components, unmaskable) = count_unmaskable_components(&graph, half, 1);
+        assert!(components > 100, "{components} components");
+        assert_eq!(unmaskable, 0, "n={n}, k={}, of {components} components", 2 * half);
         // Negative control: the property fails if the threshold is lowered by one.
         assert!(n < 11 || half > 2 || count_unmaskable_components(&graph, half, 0).1 > 0, "n={n}");
     }

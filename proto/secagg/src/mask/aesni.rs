@@ -19,7 +19,8 @@ pub(super) fn expand(key: &[u8; 32]) -> Schedule {
     })
 }
 
-/// Adds (or subtracts) the stream, from group `first` on, to `groups`.
+/// Adds the keystream to `groups`, or subtracts it if `MINUS`. A group is 32 AES blocks, and `first` is the keystream
+/// offset in groups.
 #[target_feature(enable = "aes")]
 pub(super) fn apply<L: Lane, const MINUS: bool>(
     keys: &RoundKeys,
@@ -27,11 +28,11 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
     groups: &mut [Group],
 ) {
     let batches = groups.as_flattened_mut().as_chunks_mut::<16>().0.as_chunks_mut::<8>().0;
-    for (batch, number) in batches.iter_mut().zip(first.wrapping_mul(BLOCKS as u64 / 8)..) {
+    for (batch, batch_index) in batches.iter_mut().zip(first.wrapping_mul(BLOCKS as u64 / 8)..) {
         // Reload the round keys for each batch. Otherwise the compiler would keep copies on the stack, which are never
         // wiped.
         let [whitening, rounds @ .., last] = &black_box(keys).0;
-        let counter = number.wrapping_mul(8).swap_bytes().cast_signed();
+        let counter = batch_index.wrapping_mul(8).swap_bytes().cast_signed();
         let base = _mm_xor_si128(_mm_set_epi64x(counter, 0), load(whitening));
         let mut state = [base; 8];
         for (block, state) in (0..).zip(&mut state) {
@@ -46,14 +47,14 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
         let key = load(last);
         for (lanes, state) in batch.iter_mut().zip(state) {
             let stream = _mm_aesenclast_si128(state, key);
-            store(lanes, fold::<L, MINUS>(load(lanes), stream));
+            store(lanes, add_or_subtract::<L, MINUS>(load(lanes), stream));
         }
     }
 }
 
 #[inline]
 #[target_feature(enable = "sse2")]
-fn fold<L: Lane, const MINUS: bool>(lanes: __m128i, stream: __m128i) -> __m128i {
+fn add_or_subtract<L: Lane, const MINUS: bool>(lanes: __m128i, stream: __m128i) -> __m128i {
     match (L::BYTES, MINUS) {
         (2, false) => _mm_add_epi16(lanes, stream),
         (2, true) => _mm_sub_epi16(lanes, stream),
@@ -65,13 +66,13 @@ fn fold<L: Lane, const MINUS: bool>(lanes: __m128i, stream: __m128i) -> __m128i 
 #[inline]
 #[target_feature(enable = "sse2")]
 fn load(bytes: &[u8; 16]) -> __m128i {
-    // SAFETY: the reference covers the 16 bytes; no alignment is asked for.
+    // SAFETY: the reference covers the 16 bytes; no alignment is required.
     unsafe { _mm_loadu_si128(bytes.as_ptr().cast()) }
 }
 
 #[inline]
 #[target_feature(enable = "sse2")]
 fn store(bytes: &mut [u8; 16], vector: __m128i) {
-    // SAFETY: the reference covers the 16 bytes; no alignment is asked for.
+    // SAFETY: the reference covers the 16 bytes; no alignment is required.
     unsafe { _mm_storeu_si128(bytes.as_mut_ptr().cast(), vector) }
 }

@@ -1,7 +1,7 @@
 //! The group of AES blocks, which is a mask kernel's unit of work.
 
-/// Blocks in a group. A power of two: within a group only the last byte of the
-/// counter differs, so that a kernel counts with one XOR and meets no carry.
+/// AES blocks per group. This is a power of two, so only the counter's last byte varies within a group, and a kernel
+/// can compute each counter with one XOR and no carry.
 pub(super) const BLOCKS: usize = 32;
 
 /// The bytes that a kernel processes in one step.

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use super::stream::Stream;
 use super::{Lane, MaskKey, Sign};
 
-/// An implementation of the mask stream. All give the same lanes.
+/// An implementation of the AES-256-CTR mask stream. All kernels produce identical output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Kernel {
     /// x86-64: four blocks in one instruction (VAES with AVX-512).
@@ -17,9 +17,9 @@ pub enum Kernel {
     AesNi,
     /// aarch64: the ARMv8 cryptographic extension.
     Armv8Ce,
-    /// The cryptographic library's AES-CTR: every machine, and the only one in FIPS mode.
+    /// The cryptographic library's AES-CTR. It runs on every machine, and is the only kernel used in FIPS mode.
     Module,
-    /// The `aes` and `ctr` crates: every machine, constant time.
+    /// The constant-time `aes` and `ctr` crates, which run on every machine.
     Portable,
 }
 
@@ -87,7 +87,7 @@ impl Kernel {
     fn agrees_with_portable(self) -> bool {
         fn agrees<L: Lane>(kernel: Kernel, sign: Sign) -> bool {
             let key = MaskKey::copied(&[0x5a; 32]);
-            // A ragged head, whole groups across block 2^32, a ragged tail.
+            // The range starts and ends inside a group of AES blocks, and crosses counter value 2^32.
             let first = (1u128 << 36) / L::BYTES as u128 - 1001;
             let (mut lanes, mut expected) = ([L::default(); 2003], [L::default(); 2003]);
             Stream::new(kernel, &key).apply(sign, first, &mut lanes);

@@ -1,4 +1,4 @@
-//! The two lane types and their byte views.
+//! The two integer types of a lane (vector element), and their byte views.
 #![expect(unsafe_code, reason = "a slice of integers is seen as its bytes without a copy")]
 
 use core::fmt::Debug;
@@ -35,7 +35,7 @@ pub(super) fn bytes_of<L: Lane>(lanes: &mut [L]) -> &mut [u8] {
 /// Adds (or subtracts, if `MINUS`) the little-endian words of `stream` to the lanes
 /// of type `L` whose memory is `lanes`. Both have the same length.
 #[inline]
-pub(super) fn fold<L: Lane, const MINUS: bool>(lanes: &mut [u8], stream: &[u8]) {
+pub(super) fn add_or_subtract<L: Lane, const MINUS: bool>(lanes: &mut [u8], stream: &[u8]) {
     if L::BYTES == 2 {
         let masks = stream.as_chunks::<2>().0.iter().map(|mask| u16::from_le_bytes(*mask));
         for (lane, mask) in lanes.as_chunks_mut::<2>().0.iter_mut().zip(masks) {

@@ -1,4 +1,4 @@
-//! Expansion of mask keys into lanes, which are added to or subtracted from a vector.
+//! Expansion of mask keys into pseudorandom lanes (vector elements), which are added to or subtracted from a vector.
 //!
 //! The stream of a key is AES-256-CTR (NIST SP 800-38A, 6.5) from an all-zero
 //! 128-bit big-endian counter block: every key is used for exactly one stream.

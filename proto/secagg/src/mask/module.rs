@@ -4,10 +4,10 @@ use aws_lc_rs::cipher::{AES_256, EncryptingKey, EncryptionContext, UnboundCipher
 use zeroize::Zeroize as _;
 
 use super::group::{BLOCKS, Group};
-use super::lane::{Lane, fold};
+use super::lane::{Lane, add_or_subtract};
 use crate::fips::halt;
 
-/// Groups whose stream is made at once: the buffer stays in the first-level cache.
+/// Groups of AES blocks per keystream batch, chosen so that the buffer fits in the L1 cache.
 const BATCH: usize = 16;
 
 /// Round keys, which the library wipes when they are dropped.
@@ -15,7 +15,8 @@ pub(super) fn expand(key: &[u8; 32]) -> EncryptingKey {
     UnboundCipherKey::new(&AES_256, key).and_then(EncryptingKey::ctr).unwrap_or_else(|_| halt())
 }
 
-/// Adds (or subtracts) the stream of `key`, from group `first` on, to `groups`.
+/// Adds the keystream of `key` to `groups`, or subtracts it if `MINUS`. A group is 32 AES blocks, and `first` is the
+/// keystream offset in groups.
 pub(super) fn apply<L: Lane, const MINUS: bool>(
     key: &EncryptingKey,
     first: u64,
@@ -31,7 +32,7 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
         if key.less_safe_encrypt(stream, from).is_err() {
             halt();
         }
-        fold::<L, MINUS>(lanes, stream);
+        add_or_subtract::<L, MINUS>(lanes, stream);
         counter += (BATCH * BLOCKS) as u128;
     }
     buffer.as_mut_slice().zeroize();

@@ -19,7 +19,8 @@ pub(super) fn expand(key: &[u8; 32]) -> Schedule {
     })
 }
 
-/// Adds (or subtracts) the stream, from group `first` on, to `groups`.
+/// Adds the keystream to `groups`, or subtracts it if `MINUS`. A group is 32 AES blocks, and `first` is the keystream
+/// offset in groups.
 #[target_feature(enable = "neon,aes")]
 pub(super) fn apply<L: Lane, const MINUS: bool>(
     keys: &RoundKeys,
@@ -70,13 +71,13 @@ fn fold<L: Lane, const MINUS: bool>(lanes: uint8x16_t, stream: uint8x16_t) -> ui
 #[inline]
 #[target_feature(enable = "neon")]
 fn load(bytes: &[u8; 16]) -> uint8x16_t {
-    // SAFETY: the reference covers the 16 bytes; no alignment is asked for.
+    // SAFETY: the reference covers the 16 bytes; no alignment is required.
     unsafe { vld1q_u8(bytes.as_ptr()) }
 }
 
 #[inline]
 #[target_feature(enable = "neon")]
 fn store(bytes: &mut [u8; 16], vector: uint8x16_t) {
-    // SAFETY: the reference covers the 16 bytes; no alignment is asked for.
+    // SAFETY: the reference covers the 16 bytes; no alignment is required.
     unsafe { vst1q_u8(bytes.as_mut_ptr(), vector) }
 }

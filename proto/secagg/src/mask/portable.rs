@@ -8,12 +8,13 @@ use ctr::{CtrCore, flavors};
 use zeroize::Zeroize as _;
 
 use super::group::{BLOCKS, Group};
-use super::lane::{Lane, fold};
+use super::lane::{Lane, add_or_subtract};
 
-/// Groups whose stream is made at once: the buffer stays in the first-level cache.
+/// Groups of AES blocks per keystream batch, chosen so that the buffer fits in the L1 cache.
 const BATCH: usize = 8;
 
-/// Adds (or subtracts) the stream of `cipher`, from group `first` on, to `groups`.
+/// Adds the keystream of `cipher` to `groups`, or subtracts it if `MINUS`. A group is 32 AES blocks, and `first` is the
+/// keystream offset in groups.
 pub(super) fn apply<L: Lane, const MINUS: bool>(cipher: &Aes256, first: u64, groups: &mut [Group]) {
     let counter = u128::from(first) * BLOCKS as u128;
     let mut counter =
@@ -23,7 +24,7 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(cipher: &Aes256, first: u64, gro
         counter.write_keystream_blocks(&mut stream);
         let blocks = groups.as_flattened_mut().as_chunks_mut::<16>().0;
         for (block, stream) in blocks.iter_mut().zip(&stream) {
-            fold::<L, MINUS>(block, stream);
+            add_or_subtract::<L, MINUS>(block, stream);
         }
     }
     stream.as_mut_slice().iter_mut().for_each(|block| block.as_mut_slice().zeroize());

@@ -22,11 +22,11 @@ impl Schedule {
         for (word, bytes) in words.iter_mut().zip(key.as_chunks::<4>().0) {
             *word = u32::from_le_bytes(*bytes);
         }
-        // Each turn writes two round keys; the last of the eight turns only one.
-        for (turn, pair) in schedule.0.0.chunks_mut(2).enumerate() {
-            if turn > 0 {
+        // Each of the eight iterations writes two round keys, except the last, which writes one.
+        for (iteration, pair) in schedule.0.0.chunks_mut(2).enumerate() {
+            if iteration > 0 {
                 let [a, b, c, d, e, f, g, h] = &mut *words;
-                *a ^= sub_word(h.rotate_right(8)) ^ (1 << (turn - 1));
+                *a ^= sub_word(h.rotate_right(8)) ^ (1 << (iteration - 1));
                 *b ^= *a;
                 *c ^= *b;
                 *d ^= *c;
@@ -66,14 +66,14 @@ mod tests {
 
     /// A slow S-box from its definition: the inverse in GF(2^8), then the affine map.
     fn s_box(byte: u8) -> u8 {
-        let times = |a: u8, b: u8| {
+        let gf_multiply = |a: u8, b: u8| {
             (0..8).rev().fold(0u8, |product, bit| {
                 let doubled = (product << 1) ^ if product & 0x80 == 0 { 0 } else { 0x1b };
                 doubled ^ if b >> bit & 1 == 1 { a } else { 0 }
             })
         };
-        let inverse = (0..254).fold(1, |power, _| times(power, byte));
-        (0..5).fold(0x63, |sum, turn| sum ^ inverse.rotate_left(turn))
+        let inverse = (0..254).fold(1, |power, _| gf_multiply(power, byte));
+        (0..5).fold(0x63, |sum, iteration| sum ^ inverse.rotate_left(iteration))
     }
 
     fn reference_sub_word(word: u32) -> u32 {

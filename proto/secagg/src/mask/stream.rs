@@ -1,9 +1,7 @@
-//! The mask stream of one key, over any range of lanes. Whole groups go directly to a kernel, and an unaligned head or
-//! tail goes through a temporary group.
-#![expect(
-    unsafe_code,
-    reason = "a kernel needs instructions that the compiler cannot see detected"
-)]
+//! The AES-CTR mask stream of one key, over any range of lanes (vector elements). A *kernel* is a CPU-specific
+//! implementation that processes *groups* of 32 AES blocks. Full groups go directly to the kernel, and an unaligned
+//! head or tail goes through a temporary group.
+#![expect(unsafe_code, reason = "the kernels need CPU features that are detected at run time")]
 
 use aes::Aes256;
 use aws_lc_rs::cipher::EncryptingKey;
@@ -44,7 +42,7 @@ impl Stream {
         let key = key.expose();
         let kernel = if kernel.is_available() { kernel } else { Kernel::Portable };
         Self(match kernel {
-            // SAFETY: `is_available` has just detected AES-NI; VAES implies it there.
+            // SAFETY: `is_available` has just detected AES-NI, which it also requires for the VAES kernels.
             #[cfg(target_arch = "x86_64")]
             Kernel::VaesAvx512 => Engine::VaesAvx512(unsafe { aesni::expand(key) }),
             // SAFETY: as above.
@@ -69,7 +67,7 @@ impl Stream {
         }
     }
 
-    /// Cuts the lanes' memory `bytes` at the borders of groups.
+    /// Applies the stream to the lanes' memory `bytes`, which it splits at group boundaries.
     fn apply_unaligned<L: Lane, const MINUS: bool>(&self, first: u128, bytes: &mut [u8]) {
         let group = size_of::<Group>() as u128;
         let start = first * L::BYTES as u128;
@@ -99,11 +97,11 @@ impl Stream {
             return;
         }
         let mut group = Zeroizing::new([0; 16 * BLOCKS]);
-        // The caller cut at the border of the group: the range lies inside.
-        let place = offset..offset + bytes.len();
-        group[place.clone()].copy_from_slice(bytes);
+        // The caller split at a group boundary, so the range is within the group.
+        let range = offset..offset + bytes.len();
+        group[range.clone()].copy_from_slice(bytes);
         self.apply_groups::<L, MINUS>(number, core::slice::from_mut(&mut group));
-        bytes.copy_from_slice(&group[place]);
+        bytes.copy_from_slice(&group[range]);
     }
 
     /// Applies whole groups, starting at group number `first`.

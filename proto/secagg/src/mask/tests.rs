@@ -13,7 +13,7 @@ use proptest::prelude::*;
 use super::lane::bytes_of;
 use super::*;
 
-/// Blocks 0 and 1 under 00 01 .. 1f.
+/// Keystream blocks 0 and 1 for the key with bytes 00 01 .. 1f.
 const FIRST_BLOCKS: &str = "f29000b62a499fd0a9f39a6add2e7780f05d76ae4ab99fe5a6f69b3148c2363d";
 
 /// Blocks 2^32 - 1 and 2^32 under the same key.
@@ -23,11 +23,11 @@ fn key(byte: u8) -> MaskKey {
     MaskKey::copied(&[byte; 32])
 }
 
-fn workers(number: usize) -> NonZeroUsize {
-    NonZeroUsize::new(number).unwrap()
+fn workers(worker_count: usize) -> NonZeroUsize {
+    NonZeroUsize::new(worker_count).unwrap()
 }
 
-/// Lanes with all sorts of values.
+/// Returns a deterministic pseudorandom vector. A lane is one vector element.
 fn pseudorandom_lanes<L: Lane>(length: usize) -> Vec<L> {
     let mut lanes = vec![L::default(); length];
     apply_with(Kernel::Portable, &key(0xee), Sign::Plus, 3, &mut lanes);
@@ -48,10 +48,10 @@ fn apply_sequentially<L: Lane>(masks: &[(MaskKey, Sign)], first: u64, lanes: &mu
 /// Bytes `from..` of the stream, by the `ctr` crate alone.
 fn oracle(key: &MaskKey, from: u128, length: usize) -> Vec<u8> {
     let counter = (from / 16).to_be_bytes();
-    let inside = (from % 16) as usize;
-    let mut bytes = vec![0; inside + length];
+    let block_offset = (from % 16) as usize;
+    let mut bytes = vec![0; block_offset + length];
     Ctr128BE::<Aes256>::new(key.expose().into(), &counter.into()).apply_keystream(&mut bytes);
-    bytes.split_off(inside)
+    bytes.split_off(block_offset)
 }
 
 /// NIST SP 800-38A, F.5.5: the oracle's cipher and counter are the standard's.
@@ -75,8 +75,8 @@ fn sp800_38a_ctr_aes256() {
     );
 }
 
-/// Fixed numbers (made with OpenSSL) for both lane types: the first blocks, and the
-/// two blocks at which a 32-bit counter would begin again.
+/// Known answers from OpenSSL for both lane types: the first two blocks, and the two blocks where a 32-bit counter
+/// would wrap.
 #[test]
 fn mask_stream_matches_openssl_vectors() {
     let key = MaskKey::copied(&core::array::from_fn(|i| i as u8));
@@ -132,7 +132,7 @@ fn kernels_agree<L: Lane>(from: u128, length: usize) {
         let mut lanes = vec![L::default(); length];
         apply_with(kernel, &key(9), Sign::Plus, first, &mut lanes);
         assert_eq!(lanes, expected, "{kernel} from lane {first}");
-        // Subtraction on other values, undone by another kernel.
+        // Subtract the mask from nonzero values, then undo that with the portable kernel.
         lanes.copy_from_slice(&old);
         apply_with(kernel, &key(9), Sign::Minus, first, &mut lanes);
         apply_with(Kernel::Portable, &key(9), Sign::Plus, first, &mut lanes);
@@ -168,10 +168,10 @@ fn assert_single_pass_matches_sequential<L: Lane>() {
     for (first, length) in [(0, 300_001), (12_345, 270_000), (1, 40_000), (7, 0), (0, 1)] {
         let mut expected = pseudorandom_lanes::<L>(length);
         apply_sequentially(&masks, first, &mut expected);
-        for number in 1..=5 {
+        for worker_count in 1..=5 {
             let mut lanes = pseudorandom_lanes::<L>(length);
-            apply_all(&masks, first, &mut lanes, workers(number));
-            assert!(lanes == expected, "{number} workers, {length} lanes from {first}");
+            apply_all(&masks, first, &mut lanes, workers(worker_count));
+            assert!(lanes == expected, "{worker_count} workers, {length} lanes from {first}");
         }
         for kernel in Kernel::available() {
             let mut lanes = pseudorandom_lanes::<L>(length);
@@ -190,24 +190,27 @@ fn single_pass_matches_sequential_masking() {
 /// A barrier at every block makes two threads share the blocks evenly. One of the workers is the calling thread.
 #[test]
 fn results_are_in_order_and_workers_are_threads() {
-    let turn = Barrier::new(2);
+    let barrier = Barrier::new(2);
     let blocks = apply_all_then(&[], &mut [0u16; 4], 1, workers(2), |index, _| {
-        turn.wait();
+        barrier.wait();
         (index, thread::current().id())
     });
     assert!(blocks.iter().map(|(index, _)| *index).eq(0..4));
     let is_calling_thread = |&&(_, id): &&(usize, ThreadId)| id == thread::current().id();
     assert_eq!(blocks.iter().filter(is_calling_thread).count(), 2);
-    let alone = apply_all_then(&[], &mut [0u16; 4], 1, workers(1), |_, _| thread::current().id());
-    assert_eq!(alone, [thread::current().id(); 4]);
+    let single_worker_ids =
+        apply_all_then(&[], &mut [0u16; 4], 1, workers(1), |_, _| thread::current().id());
+    assert_eq!(single_worker_ids, [thread::current().id(); 4]);
 }
 
 #[test]
 fn a_panic_of_the_callback_is_passed_on() {
-    for number in [1, 3] {
+    for worker_count in [1, 3] {
         let caught = std::panic::catch_unwind(|| {
             let mut lanes = [0u32; 10];
-            apply_all_then(&[], &mut lanes, 1, workers(number), |index, _| assert!(index < 7));
+            apply_all_then(&[], &mut lanes, 1, workers(worker_count), |index, _| {
+                assert!(index < 7)
+            });
         });
         assert!(caught.is_err());
     }
@@ -223,7 +226,7 @@ proptest! {
     }
 
     #[test]
-    fn halves_are_the_whole(first in 0..u64::MAX >> 1, length in 0usize..5000, cut in 0usize..5000) {
+    fn masking_in_two_parts_equals_masking_at_once(first in 0..u64::MAX >> 1, length in 0usize..5000, cut in 0usize..5000) {
         let mut whole = pseudorandom_lanes::<u16>(length);
         let mut halves = whole.clone();
         apply_from(&key(3), Sign::Plus, first, &mut whole);

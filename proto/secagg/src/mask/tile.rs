@@ -12,7 +12,7 @@ use super::{Kernel, Lane, MaskKey, Sign, kernel};
 /// round keys.
 const TILE_BYTES: usize = 64 * 1024;
 
-/// Lanes per unit of parallel work when the caller specifies no block size.
+/// Lanes (vector elements) per unit of parallel work when the caller specifies no block size.
 const DEFAULT_BLOCK_LANES: usize = 128 * 1024;
 
 /// Adds (or subtracts) the streams of all `masks` to `lanes` in one pass, starting at lane `first` of each stream.
@@ -95,7 +95,7 @@ fn run<L: Lane, R: Send>(
 }
 
 /// Applies all streams, tile by tile. Tiles end at multiples of their size in the
-/// stream, so that only the ends of a range are ragged.
+/// stream, so that only the ends of a range are unaligned.
 fn apply_tiled<L: Lane>(streams: &[(Stream, Sign)], first: u128, lanes: &mut [L]) {
     let tile = TILE_BYTES / L::BYTES;
     let (mut first, mut rest) = (first, lanes);

@@ -29,7 +29,7 @@ pub enum AbortReason {
     BadSharing = 7,
     /// Too few survivors arrived at the same state.
     TooFewAttestations = 8,
-    /// The aggregator did not arrive at a state in time.
+    /// The aggregator did not compute the new model state in time.
     NoState = 9,
     /// The receiving node was too late for the phase; the round goes on without it.
     NotIncluded = 10,
@@ -39,7 +39,8 @@ pub enum AbortReason {
     Cancelled = 12,
     /// The aggregator's own machine failed.
     Internal = 13,
-    /// The epoch restarted too often because nodes did not reveal their coins for the graph.
+    /// The epoch restarted too often because nodes did not reveal their coins (random contributions to the
+    /// communication graph).
     CoinNotOpened = 14,
 }
 
@@ -69,14 +70,16 @@ impl AbortReason {
             Self::TooFewUploads => "too few complete uploads arrived",
             Self::TooFewAcks => "too few survivors acknowledged the manifest",
             Self::TooFewShares => "too few survivors sent their shares",
-            Self::BadSharing => "a seed did not open to what its owner committed to",
+            Self::BadSharing => "a reconstructed seed does not match its owner's commitment",
             Self::TooFewAttestations => "too few survivors arrived at the same state",
-            Self::NoState => "the aggregator did not arrive at a state in time",
+            Self::NoState => "the aggregator did not compute the new state in time",
             Self::NotIncluded => "this node was too late and the round goes on without it",
             Self::Evicted => "this node broke the protocol",
             Self::Cancelled => "the operator of the aggregator ended the attempt",
             Self::Internal => "the aggregator's own machine failed",
-            Self::CoinNotOpened => "too often a node did not open its coin for the graph",
+            Self::CoinNotOpened => {
+                "nodes repeatedly failed to reveal their randomness for the communication graph"
+            }
         }
     }
 }

@@ -1,4 +1,8 @@
-//! Start of an attempt, the commitments to it, and the relay of the shares.
+//! Messages that start an attempt, commit to it, and relay the secret shares.
+//!
+//! Each node, as a *dealer*, sends Shamir shares of two seeds to its peers, the *holders*. The *self seed* generates
+//! the dealer's self mask. The *escrow seed* encrypts its *edges*, the secrets behind its pairwise masks. `PROTOCOL.md`
+//! defines the symbols.
 
 use super::Wire;
 use super::statement::{Kind, signed_message};
@@ -83,8 +87,8 @@ pub struct ShareParcel {
     pub from: NodeIndex,
     /// The holder v.
     pub to: NodeIndex,
-    /// The holder's slot in the sharing. It is determined by the graph, and is included so that a verifier without the
-    /// graph can check the shares.
+    /// The holder's slot (Shamir x-coordinate). It is determined by the graph, and is included so that a verifier
+    /// without the graph can check the shares.
     pub slot: u8,
     /// `H("edge tag", edge_uv)`, shortened; both ends publish the same.
     pub edge_tag: [u8; 16],
@@ -92,7 +96,7 @@ pub struct ShareParcel {
     pub sealed_shares: [u8; SEALED_SHARES],
     /// Hash of the holder's share of the dealer's self seed.
     pub self_share_hash: Digest,
-    /// Hash of the holder's share of the dealer's escrow key.
+    /// Hash of the holder's share of the dealer's escrow seed.
     pub escrow_share_hash: Digest,
 }
 
@@ -125,7 +129,7 @@ impl ShareParcel {
 /// One peer's part of a [`RoundCommit`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommitEntry {
-    /// The edge to the peer, sealed under the escrow key; stays at the aggregator.
+    /// The edge to the peer, sealed under the escrow seed; stays at the aggregator.
     pub sealed_edge: [u8; 32],
     /// The parcel that is relayed to the peer.
     pub parcel: ShareParcel,
@@ -138,16 +142,16 @@ pub struct RoundCommit {
     pub context: Digest,
     /// `com_b`, commitment to the self seed.
     pub self_commitment: Digest,
-    /// `com_z`, commitment to the escrow key.
+    /// `com_z`, commitment to the escrow seed.
     pub escrow_commitment: Digest,
     /// Hashes of the shares that the node keeps for itself: of the self seed, then
-    /// of the escrow key. In the complete graph only.
+    /// of the escrow seed. In the complete graph only.
     pub own_share_hashes: Option<[Digest; 2]>,
     /// One entry per peer in the cohort, in ascending order.
     pub entries: Vec<CommitEntry>,
     /// Signature over [`super::quorum_statement`] of the context.
     pub quorum_signature: Signature,
-    /// Signature of the node over all of it.
+    /// The node's signature over all preceding fields.
     pub signature: Signature,
 }
 
@@ -189,7 +193,7 @@ impl RoundCommit {
         self.entry(holder).map(|entry| entry.parcel.slot)
     }
 
-    /// The entry for a peer, if the entries are in order.
+    /// Returns the entry for a peer by binary search. The entries must be sorted.
     pub(crate) fn entry(&self, peer: NodeIndex) -> Option<&CommitEntry> {
         let position = self.entries.binary_search_by_key(&peer, |entry| entry.parcel.to).ok()?;
         self.entries.get(position)
@@ -287,7 +291,7 @@ impl Wire for ShareRelay {
 pub struct Complaint {
     /// The attempt's context hash.
     pub context: Digest,
-    /// The dealers.
+    /// The dealers whose shares are rejected.
     pub against: NodeSet,
     /// Signature of the node that complains.
     pub signature: Signature,
@@ -325,7 +329,7 @@ impl Wire for Complaint {
 pub struct Ready {
     /// The attempt's context hash.
     pub context: Digest,
-    /// Statement of the `ShareRelay` this node works with: which shares it accepted.
+    /// The signed digest of the `ShareRelay` whose shares this node accepted.
     pub relay: Digest,
     /// Signature of the node.
     pub signature: Signature,

@@ -1,5 +1,6 @@
-//! Messages of the first half of epoch setup: each node's keys and coin commitment, the coins revealed once all
-//! commitments are known, and the keys of a node's peers.
+//! Messages of the first half of key epoch setup. Each node sends a *hello* with its public keys and a commitment to
+//! its *coin*, a random contribution to the communication graph. The coins are revealed once the *roll*, the list of
+//! all hellos, is fixed.
 //!
 //! A hello's signature covers a hash of the keys, so that a node can verify the epoch's membership without receiving
 //! all keys. It receives its peers' keys later, once the joint coin has determined the graph.
@@ -13,7 +14,7 @@ use crate::ids::NodeIndex;
 use crate::roster::Roster;
 
 /// Bytes of an ML-KEM-768 encapsulation key (FIPS 203).
-pub const KEM_KEY: usize = 1184;
+pub const KEM_KEY_BYTES: usize = 1184;
 
 /// A node's fresh key-agreement keys for one epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,7 +22,7 @@ pub struct PublicKeys {
     /// X25519 public key (RFC 7748).
     pub x25519: [u8; 32],
     /// ML-KEM-768 encapsulation key.
-    pub kem_key: Box<[u8; KEM_KEY]>,
+    pub kem_key: Box<[u8; KEM_KEY_BYTES]>,
 }
 
 impl PublicKeys {
@@ -101,7 +102,7 @@ pub fn coin_commitment(context: &Digest, from: NodeIndex, coin: &[u8; 32]) -> Di
     hash("coin", &[&context.0, &from.to_bytes(), coin])
 }
 
-/// A node's keys and its hidden coin for one epoch, signed.
+/// A node's signed public keys and coin commitment for one epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochHello {
     /// Context of the epoch's set-up.
@@ -248,7 +249,7 @@ impl Wire for EpochPeers {
             coins: reader.list(limits.members, 2 + 32, |reader| {
                 Ok((reader.node(limits)?, reader.array()?))
             })?,
-            keys: reader.list(limits.members, 2 + 32 + KEM_KEY, |reader| {
+            keys: reader.list(limits.members, 2 + 32 + KEM_KEY_BYTES, |reader| {
                 Ok((reader.node(limits)?, PublicKeys::read(reader)?))
             })?,
         })

@@ -14,7 +14,8 @@ use crate::roster::Roster;
 /// redraw the graph.
 pub const MAX_EPOCHS: u32 = 16;
 
-/// Maximum number of times that an epoch may restart because a node did not reveal its coin.
+/// Maximum number of times that an epoch may restart because a node did not reveal its coin (its random contribution to
+/// the communication graph).
 pub const MAX_RESTARTS: u8 = 3;
 
 /// An epoch begins; every node of the roster answers with its hello.
@@ -56,15 +57,15 @@ impl EpochStart {
         }
         if self.epoch == 0 || self.epoch > MAX_EPOCHS || self.restart > MAX_RESTARTS {
             return Err(Fault::aggregator(format!(
-                "started epoch {} for the {}. time; a job has epochs 1 to {MAX_EPOCHS}, each with \
-                 at most {MAX_RESTARTS} restarts",
+                "started epoch {} (setup attempt {}); a job has epochs 1 to {MAX_EPOCHS}, each with at most \
+                 {MAX_RESTARTS} restarts",
                 self.epoch,
                 u16::from(self.restart) + 1
             )));
         }
         if (self.restart == 0) != self.excluded.is_empty() {
             return Err(Fault::aggregator(
-                "left nodes out of an epoch that did not start over, or started it over for nobody",
+                "excluded nodes without restarting the epoch, or restarted it without excluding a node",
             ));
         }
         if !self.is_signed_by(&roster.aggregator) {

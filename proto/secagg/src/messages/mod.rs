@@ -20,7 +20,7 @@ pub use abort::{Abort, AbortReason};
 pub(crate) use commit::SEALED_SHARES;
 pub use commit::{CommitEntry, Complaint, Ready, RoundCommit, RoundStart, ShareParcel, ShareRelay};
 pub use epoch::{
-    EpochHello, EpochHellos, EpochPeers, EpochReveal, HelloEntry, KEM_KEY, PublicKeys,
+    EpochHello, EpochHellos, EpochPeers, EpochReveal, HelloEntry, KEM_KEY_BYTES, PublicKeys,
     coin_commitment, joint_coin, transcript,
 };
 pub use epoch_start::{EpochStart, MAX_EPOCHS, MAX_RESTARTS};
@@ -140,7 +140,7 @@ direction! {
     NodeMessage {
         /// The node's key-agreement keys for an epoch.
         EpochHello,
-        /// The node's coin for the graph of the epoch.
+        /// The node's coin: its random contribution to the epoch's communication graph.
         EpochReveal,
         /// Encapsulations and key confirmations for every peer.
         EpochKem,
@@ -148,7 +148,7 @@ direction! {
         EpochDone,
         /// Commitments and sealed shares under one context.
         RoundCommit,
-        /// The shares of some dealers are refused.
+        /// The node rejects the secret shares that some peers sent it.
         Complaint,
         /// The node's vector is ready for masking.
         Ready,
@@ -203,29 +203,33 @@ impl ServerMessage {
     /// Returns the same frame as [`Self::encode`], without copying the chunks of an aggregator's sum.
     #[must_use]
     pub fn frame(&self) -> bytes::Bytes {
-        let ready = if let Self::SumChunk(chunk) = self { chunk.ready_frame() } else { None };
+        let ready = if let Self::SumChunk(chunk) = self { chunk.prebuilt_frame() } else { None };
         ready.unwrap_or_else(|| self.encode().into())
     }
 }
 
-/// Bytes of a chunk's frame before its packed lanes: version, type, context, number, length.
+/// Size in bytes of a chunk frame's header: version, type, context, chunk index and length.
 pub(crate) const CHUNK_HEAD: usize = 2 + 1 + 32 + 4 + 4;
 
 fn frame<M: Wire>(message: &M) -> Vec<u8> {
-    let mut writer = begin(M::KIND);
+    let mut writer = start_frame(M::KIND);
     message.write(&mut writer);
     writer.finish()
 }
 
 /// Starts a frame with its version and type.
-fn begin(kind: Kind) -> Writer {
+fn start_frame(kind: Kind) -> Writer {
     let mut writer = Writer::new();
     writer.u16(PROTOCOL_VERSION);
     writer.u8(kind as u8);
     writer
 }
 
-fn open_frame(reader: &mut Reader<'_>, length: usize, limits: &Limits) -> Result<u8, DecodeError> {
+fn read_frame_header(
+    reader: &mut Reader<'_>,
+    length: usize,
+    limits: &Limits,
+) -> Result<u8, DecodeError> {
     if length > limits.max_frame {
         return Err(DecodeError::TooLarge { length, limit: limits.max_frame });
     }

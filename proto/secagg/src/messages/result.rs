@@ -1,4 +1,5 @@
-//! The root of the sum, the state that follows from it, and the quorum on that state.
+//! Messages that end a round: the root hash of the sum, each node's signature on the resulting model state, and the
+//! round certificate.
 
 use super::Wire;
 use super::commit::{read_signatures, write_signatures};
@@ -119,12 +120,10 @@ pub struct ResultQc {
 }
 
 impl ResultQc {
-    /// Checks the certificate against a roster: a quorum of distinct survivors
-    /// signed exactly this statement.
+    /// Verifies that a quorum of distinct survivors on the roster signed exactly this statement.
     ///
     /// # Errors
-    /// [`Fault::PeerMisbehaved`] (the aggregator presents certificates) saying
-    /// what is wrong with it.
+    /// [`Fault::PeerMisbehaved`] with the defect. It blames the aggregator, which presents certificates.
     pub fn verify(&self, roster: &Roster) -> Result<(), Fault> {
         let blame =
             |what: String| Fault::aggregator(format!("presented a bad result certificate: {what}"));

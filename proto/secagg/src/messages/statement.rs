@@ -29,13 +29,13 @@ pub enum Kind {
     SurvivorAck = 0x07,
     /// Node: shares.
     UnmaskShares = 0x08,
-    /// Node: state reached.
+    /// Node: signature on the new model state.
     ResultAck = 0x09,
-    /// Node: its coin for the graph.
+    /// Node: its random contribution (coin) to the communication graph.
     EpochReveal = 0x0a,
     /// Node: key agreement complete.
     EpochDone = 0x0b,
-    /// Node: shares of some dealers refused.
+    /// Node: rejection of some peers' secret shares.
     Complaint = 0x0c,
     /// Aggregator: an epoch begins.
     EpochStart = 0x40,
@@ -67,7 +67,7 @@ pub enum Kind {
     UploadTurn = 0x4d,
     /// Statement inside `EpochKem`: one encapsulation.
     KemParcel = 0x81,
-    /// Statement inside `RoundCommit`: "I am in this context" (QC1).
+    /// Statement inside `RoundCommit` that confirms the node's context hash (QC1 in `PROTOCOL.md`).
     ContextQuorum = 0x83,
 }
 
@@ -161,7 +161,7 @@ pub(crate) fn named_signers(
         }
         last = Some(*signer);
         if !eligible.contains(*signer) {
-            return Err(format!("signer {signer} has no vote"));
+            return Err(format!("signer {signer} is not eligible"));
         }
         signers.insert(*signer);
     }

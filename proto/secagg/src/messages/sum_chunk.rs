@@ -17,7 +17,7 @@ pub struct SumChunk {
     pub context: Digest,
     /// Number of the chunk, counted from zero.
     pub index: u32,
-    /// [`crate::CHUNK_LANES`] packed lanes, fewer only in the last chunk.
+    /// [`crate::CHUNK_LANES`] bit-packed lanes (vector elements), fewer only in the last chunk.
     pub data: ChunkData,
 }
 
@@ -38,8 +38,8 @@ impl Wire for SumChunk {
 
 impl SumChunk {
     /// Returns the frame header for `bytes` bytes of packed lanes.
-    pub(crate) fn head(context: &Digest, index: u32, bytes: usize) -> Vec<u8> {
-        let mut writer = super::begin(Self::KIND);
+    pub(crate) fn frame_header(context: &Digest, index: u32, bytes: usize) -> Vec<u8> {
+        let mut writer = super::start_frame(Self::KIND);
         writer.digest(context);
         writer.u32(index);
         writer.length(bytes);
@@ -47,9 +47,9 @@ impl SumChunk {
     }
 
     /// Returns the underlying buffer if it already holds this message's complete frame.
-    pub(super) fn ready_frame(&self) -> Option<Bytes> {
+    pub(super) fn prebuilt_frame(&self) -> Option<Bytes> {
         let ChunkData { bytes, start } = &self.data;
-        let head = Self::head(&self.context, self.index, self.data.len());
+        let head = Self::frame_header(&self.context, self.index, self.data.len());
         (bytes.get(..*start) == Some(head.as_slice())).then(|| bytes.clone())
     }
 }

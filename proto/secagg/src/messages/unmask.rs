@@ -9,11 +9,11 @@ use crate::digest::Digest;
 use crate::identity::Signature;
 use crate::ids::NodeIndex;
 
-/// A share of a survivor's self seed, revealed to unmask the sum.
+/// A Shamir share of the seed of a survivor's self mask.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct RevealedSelfShare(pub [u8; 32]);
 
-/// A share of a dropped node's escrow key, revealed to unmask the sum.
+/// A Shamir share of a dropout's escrow seed, from which the aggregator recovers the dropout's pairwise masks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct RevealedEscrowShare(pub [u8; 32]);
 
@@ -29,8 +29,8 @@ impl fmt::Debug for RevealedEscrowShare {
     }
 }
 
-/// A node's shares: of the self seed for every survivor, of the escrow key for
-/// every node that was granted and did not finish. Never both for one node.
+/// The shares that a node reveals: of the self seed for every survivor, and of the escrow seed for every node that was
+/// permitted to upload but did not finish. It never reveals both for one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnmaskShares {
     /// The attempt's context hash.
@@ -44,13 +44,13 @@ pub struct UnmaskShares {
 }
 
 impl UnmaskShares {
-    /// The share of a survivor's self seed, if the list is in order.
+    /// Returns the share of a survivor's self seed. The list must be sorted.
     pub(crate) fn self_share(&self, owner: NodeIndex) -> Option<&[u8; 32]> {
         let at = self.self_shares.binary_search_by_key(&owner, |(node, _)| *node).ok()?;
         self.self_shares.get(at).map(|(_, share)| &share.0)
     }
 
-    /// The share of a dropped node's escrow key, if the list is in order.
+    /// Returns the share of a dropout's escrow seed. The list must be sorted.
     pub(crate) fn escrow_share(&self, owner: NodeIndex) -> Option<&[u8; 32]> {
         let at = self.escrow_shares.binary_search_by_key(&owner, |(node, _)| *node).ok()?;
         self.escrow_shares.get(at).map(|(_, share)| &share.0)
@@ -82,13 +82,13 @@ impl Wire for UnmaskShares {
     }
 
     fn read(reader: &mut Reader<'_>, limits: &Limits) -> Result<Self, DecodeError> {
-        const ENTRY: usize = 2 + 32;
+        const ENTRY_BYTES: usize = 2 + 32;
         Ok(Self {
             context: reader.digest()?,
-            self_shares: reader.list(limits.members, ENTRY, |reader| {
+            self_shares: reader.list(limits.members, ENTRY_BYTES, |reader| {
                 Ok((reader.node(limits)?, RevealedSelfShare(reader.array()?)))
             })?,
-            escrow_shares: reader.list(limits.members, ENTRY, |reader| {
+            escrow_shares: reader.list(limits.members, ENTRY_BYTES, |reader| {
                 Ok((reader.node(limits)?, RevealedEscrowShare(reader.array()?)))
             })?,
             signature: reader.array()?,

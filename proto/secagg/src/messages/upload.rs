@@ -75,7 +75,7 @@ pub struct MaskedChunk {
     pub context: Digest,
     /// Number of the chunk, counted from zero.
     pub index: u32,
-    /// [`crate::CHUNK_LANES`] packed lanes, fewer only in the last chunk.
+    /// [`crate::CHUNK_LANES`] bit-packed lanes (vector elements), fewer only in the last chunk.
     pub data: Vec<u8>,
 }
 
@@ -94,8 +94,8 @@ impl Wire for MaskedChunk {
 
 impl MaskedChunk {
     /// Returns the frame header for `bytes` bytes of packed lanes.
-    pub(crate) fn head(context: &Digest, index: u32, bytes: usize) -> Vec<u8> {
-        let mut writer = super::begin(Self::KIND);
+    pub(crate) fn frame_header(context: &Digest, index: u32, bytes: usize) -> Vec<u8> {
+        let mut writer = super::start_frame(Self::KIND);
         Self::write_head(&mut writer, context, index, bytes);
         writer.finish()
     }

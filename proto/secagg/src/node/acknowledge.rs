@@ -14,7 +14,7 @@ use crate::messages::{SignedMessage as _, SurvivorAck, SurvivorManifest, UploadT
 use crate::secret::AckKey;
 
 /// Maximum number of requests for one upload. It tolerates a few broken connections and bounds wasted bandwidth.
-const MAX_TURNS: u8 = 16;
+const MAX_UPLOAD_REQUESTS: u8 = 16;
 
 /// The state of a node that has released its masked vector.
 pub(super) struct Uploaded {
@@ -24,7 +24,7 @@ pub(super) struct Uploaded {
     pub(super) upload: Upload,
     /// Number of times that the aggregator has requested the upload.
     pub(super) turns: u8,
-    pub(super) held: BTreeMap<NodeIndex, SharePair>,
+    pub(super) held_shares: BTreeMap<NodeIndex, SharePair>,
     pub(super) ack_keys: BTreeMap<NodeIndex, AckKey>,
 }
 
@@ -40,7 +40,7 @@ impl Uploaded {
         }
         let resumed = self.upload.resume_at(turn.first_chunk);
         let turns = self.turns + 1;
-        if turns > MAX_TURNS {
+        if turns > MAX_UPLOAD_REQUESTS {
             return Err(Fault::aggregator(format!("asked for the upload {turns} times")));
         }
         Ok((State::Uploaded(Self { turns, ..self }), vec![NodeOutput::Upload(resumed)]))
@@ -50,12 +50,14 @@ impl Uploaded {
         attempt.check_signature(&manifest)?;
         if manifest.granted_hash != self.granted_hash {
             return Err(Fault::aggregator(
-                "granted other nodes another set than this node: the manifest rests on a different P2",
+                "sent a survivor manifest for a different P2 (granted set) than this node received",
             ));
         }
         attempt.check_set("survivors", &manifest.survivors, &self.granted)?;
         if manifest.roots.len() != manifest.survivors.len() {
-            return Err(Fault::aggregator("listed other roots than those of the survivors"));
+            return Err(Fault::aggregator(
+                "listed a number of root hashes that differs from the number of survivors",
+            ));
         }
         let own_position = manifest.survivors.iter().position(|node| node == attempt.config.me);
         if own_position.and_then(|own_position| manifest.roots.get(own_position))
@@ -66,17 +68,16 @@ impl Uploaded {
         let digest = manifest.digest();
         let mut tags = Vec::with_capacity(manifest.survivors.len());
         for peer in attempt.peers_in(&manifest.survivors).iter() {
-            let key = self
-                .ack_keys
-                .get(&peer)
-                .ok_or_else(|| Fault::misuse(format!("there is no tag key towards node {peer}")))?;
+            let key = self.ack_keys.get(&peer).ok_or_else(|| {
+                Fault::misuse(format!("there is no acknowledgement key for node {peer}"))
+            })?;
             tags.push((peer, key.tag(attempt.config.me, peer, &digest)?));
         }
         let ack = SurvivorAck { context: attempt.ctx, manifest: digest, signature: [0; 64], tags }
             .signed_by(&attempt.config.identity);
-        let Self { granted, held, ack_keys, .. } = self;
+        let Self { granted, held_shares, ack_keys, .. } = self;
         let survivors = manifest.survivors;
-        let next = Acknowledged { granted, survivors, manifest: digest, held, ack_keys };
+        let next = Acknowledged { granted, survivors, manifest: digest, held_shares, ack_keys };
         Ok((State::Acknowledged(next), vec![Attempt::send(ack)]))
     }
 }

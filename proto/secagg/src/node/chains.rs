@@ -33,11 +33,11 @@ pub struct NodeEpoch {
     me: NodeIndex,
     epoch: u32,
     transcript: Digest,
-    coin: Digest,
+    graph_seed: Digest,
     members: NodeSet,
     graph: Arc<Graph>,
     max_attempts: Option<u16>,
-    last: Option<(u32, u16)>,
+    last_spent: Option<(u32, u16)>,
     step: u64,
     chains: BTreeMap<NodeIndex, ChainKey>,
 }
@@ -59,11 +59,11 @@ impl NodeEpoch {
             me: config.me,
             epoch,
             transcript,
-            coin,
+            graph_seed: coin,
             members,
             graph,
             max_attempts: None,
-            last: None,
+            last_spent: None,
             step: 0,
             chains,
         }
@@ -84,7 +84,7 @@ impl NodeEpoch {
     /// The last (round, attempt) this node committed to.
     #[must_use]
     pub fn last_spent(&self) -> Option<(u32, u16)> {
-        self.last
+        self.last_spent
     }
 
     /// Returns the epoch's members.
@@ -109,18 +109,18 @@ impl NodeEpoch {
     /// must never replace a newer one.
     #[must_use]
     pub fn to_secret_bytes(&self) -> Zeroizing<Vec<u8>> {
-        let sets = 2 * usize::from(self.size).div_ceil(8);
-        let mut writer = Writer::with_capacity(256 + sets + self.chains.len() * 32);
+        let node_set_bytes = 2 * usize::from(self.size).div_ceil(8);
+        let mut writer = Writer::with_capacity(256 + node_set_bytes + self.chains.len() * 32);
         writer.u8(Self::FORMAT);
         writer.raw(&self.roster.0);
         writer.u16(self.me.0);
         writer.u32(self.epoch);
         writer.raw(&self.transcript.0);
-        writer.raw(&self.coin.0);
+        writer.raw(&self.graph_seed.0);
         self.members.write(&mut writer);
         writer.u16(self.max_attempts.unwrap_or(0));
-        let (round, attempt) = self.last.unwrap_or((0, 0));
-        writer.u8(u8::from(self.last.is_some()));
+        let (round, attempt) = self.last_spent.unwrap_or((0, 0));
+        writer.u8(u8::from(self.last_spent.is_some()));
         writer.u32(round);
         writer.u16(attempt);
         writer.u64(self.step);
@@ -168,7 +168,7 @@ impl NodeEpoch {
         if self.max_attempts.is_some_and(|known| known != max_attempts) {
             return Err(Fault::misuse("the number of attempts per round changed within an epoch"));
         }
-        if let Some((last_round, last_attempt)) = self.last
+        if let Some((last_round, last_attempt)) = self.last_spent
             && (round, attempt) <= (last_round, last_attempt)
         {
             return Err(Fault::aggregator(format!(
@@ -190,17 +190,17 @@ impl NodeEpoch {
         let mut derived = BTreeMap::new();
         let mut next = BTreeMap::new();
         for (peer, chain) in &self.chains {
-            let mut forward = None;
+            let mut advanced_key = None;
             for _ in 0..ahead {
-                forward = Some(forward.as_ref().unwrap_or(chain).ratchet()?);
+                advanced_key = Some(advanced_key.as_ref().unwrap_or(chain).ratchet()?);
             }
-            let current = forward.as_ref().unwrap_or(chain);
+            let current = advanced_key.as_ref().unwrap_or(chain);
             derived.insert(*peer, derive(*peer, current)?);
             next.insert(*peer, current.ratchet()?);
         }
         self.chains = next;
         self.step = step + 1;
-        self.last = Some((round, attempt));
+        self.last_spent = Some((round, attempt));
         self.max_attempts = Some(max_attempts);
         Ok(derived)
     }
@@ -238,11 +238,11 @@ impl NodeEpoch {
             me,
             epoch,
             transcript,
-            coin,
+            graph_seed: coin,
             members,
             graph,
             max_attempts,
-            last,
+            last_spent: last,
             step,
             chains,
         })
@@ -270,11 +270,11 @@ mod tests {
             me: NodeIndex(0),
             epoch: 1,
             transcript: Digest::ZERO,
-            coin: Digest::ZERO,
+            graph_seed: Digest::ZERO,
             members: NodeSet::full(3),
             graph: Arc::new(Graph::new(&thresholds, &Digest::ZERO)),
             max_attempts: None,
-            last: None,
+            last_spent: None,
             step: 0,
             chains: BTreeMap::from(chains),
         }
@@ -291,7 +291,7 @@ mod tests {
         let mut seen = BTreeSet::new();
         for at in [(0, 0), (0, 1), (1, 0), (1, 2), (2, 0)] {
             for key in spend(&mut present, at).unwrap() {
-                assert!(seen.insert(key), "no key comes twice");
+                assert!(seen.insert(key), "a key was derived twice");
             }
         }
         assert_eq!(spend(&mut absent, (2, 1)).unwrap(), spend(&mut present, (2, 1)).unwrap());

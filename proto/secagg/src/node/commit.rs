@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::chains::NodeEpoch;
 use super::config::NodeConfig;
-use super::relay::{Committed, Inbound};
+use super::relay::{Committed, PeerKeys};
 use super::{Attempt, NodeRound, State};
 use crate::context::{RoundView, context};
 use crate::dealing;
@@ -20,7 +20,8 @@ use crate::messages::{
 };
 use crate::secret::{AckKey, EdgeKey, EscrowSeed, SelfSeed, ShareKey};
 
-/// The keys for one peer that are derived from one ratchet step.
+/// The keys for one peer from one ratchet step: the pairwise mask secret (`edge`), the share encryption keys of both
+/// directions, and the acknowledgement MAC key.
 struct StepKeys {
     edge: EdgeKey,
     outbound: ShareKey,
@@ -40,7 +41,8 @@ impl NodeRound {
     /// On success `epoch` has moved past the step: store it **before** the
     /// returned commit is sent. On a fault it is unchanged.
     ///
-    /// `rng` draws the seeds and the coefficients of the sharing; in FIPS mode the module does.
+    /// `rng` draws the seeds and the coefficients of the sharing; in FIPS mode the cryptographic module's generator is
+    /// used instead.
     ///
     /// # Errors
     /// [`Fault`] identifying the party and the mismatch.
@@ -125,25 +127,25 @@ impl Attempt {
         rng: &mut dyn RngCore,
     ) -> Result<(Committed, RoundCommit), Fault> {
         let (ctx, me) = (&self.ctx, self.config.me);
-        let mut module = ModuleRng;
-        let rng: &mut dyn RngCore = if fips::is_enabled() { &mut module } else { rng };
+        let mut fips_rng = ModuleRng;
+        let rng: &mut dyn RngCore = if fips::is_enabled() { &mut fips_rng } else { rng };
         let self_seed = SelfSeed::random(rng);
         let escrow_seed = EscrowSeed::random(rng);
         let threshold = self.config.roster.thresholds.shamir_t;
         let holders = dealing::holders(&self.graph, me, &self.cohort);
         let dealt = dealing::deal(&self_seed, &escrow_seed, threshold, &holders, rng)?;
         let mut keys: BTreeMap<NodeIndex, StepKeys> = keys.collect();
-        let mut own = None;
+        let mut own_shares = None;
         let mut entries = Vec::with_capacity(dealt.len());
         let mut inbound = BTreeMap::new();
         for (peer, pair) in dealt {
             if peer == me {
-                own = Some(pair);
+                own_shares = Some(pair);
                 continue;
             }
-            let Some(StepKeys { edge, outbound, inbound: opening, ack }) = keys.remove(&peer)
+            let Some(StepKeys { edge, outbound, inbound: inbound_key, ack }) = keys.remove(&peer)
             else {
-                return Err(Fault::misuse(format!("there is no key chain towards node {peer}")));
+                return Err(Fault::misuse(format!("there is no key chain for node {peer}")));
             };
             let parcel = ShareParcel {
                 from: me,
@@ -156,26 +158,25 @@ impl Attempt {
             };
             let sealed_edge = escrow_seed.seal(ctx, peer, &edge)?;
             entries.push(CommitEntry { sealed_edge, parcel });
-            inbound.insert(peer, Inbound { edge, share_key: opening, ack });
+            inbound.insert(peer, PeerKeys { edge, share_key: inbound_key, ack });
         }
         let commit = RoundCommit {
             context: *ctx,
             self_commitment: self_seed.commitment(ctx, me),
             escrow_commitment: escrow_seed.commitment(ctx, me),
-            own_share_hashes: own
-                .as_ref()
-                .map(|own| [own.self_hash(ctx, me, me), own.escrow_hash(ctx, me, me)]),
+            own_share_hashes: own_shares.as_ref().map(|own_shares| {
+                [own_shares.self_hash(ctx, me, me), own_shares.escrow_hash(ctx, me, me)]
+            }),
             entries,
             quorum_signature: self.config.identity.sign(&quorum_statement(ctx).0),
             signature: [0; 64],
         }
         .signed_by(&self.config.identity);
-        Ok((Committed { self_seed, own, inbound }, commit))
+        Ok((Committed { self_seed, own_shares, inbound }, commit))
     }
 }
 
-/// Compares the aggregator's view with this node's, field by field, so that the
-/// fault can say what differs.
+/// Compares the aggregator's view with this node's, field by field, so that the fault names the field that differs.
 fn check_view(theirs: &RoundView, ours: &RoundView) -> Result<(), Fault> {
     let numbers = [
         ("round", u64::from(theirs.round), u64::from(ours.round)),

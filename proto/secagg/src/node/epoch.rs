@@ -1,6 +1,6 @@
-//! Epoch setup at a node. The node publishes fresh keys and a coin commitment, reveals the coin once all commitments
-//! are fixed, encapsulates to its peers in the resulting graph, and confirms the keys. The resulting key chains are in
-//! [`super::chains`].
+//! Epoch setup at a node. The node publishes fresh keys and a commitment to its *coin* (its random contribution to the
+//! communication graph), reveals the coin once all commitments are fixed, encapsulates to its peers in the resulting
+//! graph, and confirms the keys. The resulting key chains are in [`super::chains`].
 //!
 //! An epoch may start without unreachable nodes. They have no chain, so a cohort that includes them is rejected until
 //! the next epoch.
@@ -104,13 +104,15 @@ impl NodeEpochPeers {
     pub fn on_peers(self, message: EpochPeers) -> Result<(NodeEpochKem, NodeMessage), Fault> {
         let Self { base, keys, roll, hellos } = self;
         base.check_context(message.context)?;
-        let (graph, transcript, coin) = base.graph(&roll, &hellos, &message.coins)?;
+        let (graph, transcript, coin) = base.derive_graph(&roll, &hellos, &message.coins)?;
         let me = base.config.me;
         let size = base.config.roster.size();
         let members = NodeSet::from_nodes(size, hellos.keys().copied());
         let peers = graph.peers(me).intersection(&members);
         if !message.keys.iter().map(|(node, _)| *node).eq(peers.iter()) {
-            return Err(Fault::aggregator("passed on other keys than those of this node's peers"));
+            return Err(Fault::aggregator(
+                "relayed keys for a set of nodes that differs from this node's peers",
+            ));
         }
         let mut seen = BTreeSet::new();
         let mut outbound = BTreeMap::new();
@@ -119,7 +121,7 @@ impl NodeEpochPeers {
             let to = *to;
             if hellos.get(&to).is_none_or(|hello| hello.keys != public.digest()) {
                 return Err(Fault::aggregator(format!(
-                    "passed on other keys of node {to} than the node signed"
+                    "relayed keys of node {to} that differ from those it signed"
                 )));
             }
             if !seen.insert(public.x25519.to_vec()) || !seen.insert(public.kem_key.to_vec()) {
@@ -184,7 +186,7 @@ impl NodeEpochKem {
             ));
         }
         let mut chains: BTreeMap<NodeIndex, ChainKey> = BTreeMap::new();
-        let mut without = NodeSet::new(config.roster.size());
+        let mut unconfirmed_peers = NodeSet::new(config.roster.size());
         let mut last = None;
         for parcel in &message.parcels {
             let from = parcel.from;
@@ -213,7 +215,7 @@ impl NodeEpochKem {
                 &own_half.point,
             )?;
             if !constant_time_eq(&expected, &parcel.confirmation) {
-                without.insert(from);
+                unconfirmed_peers.insert(from);
                 continue;
             }
             let outward = Direction {
@@ -236,12 +238,17 @@ impl NodeEpochKem {
         if reached < usize::from(min_nodes) {
             let what = format!(
                 "an epoch in which this node reaches {reached} nodes, fewer than {min_nodes}; not \
-                 confirmed: {without}"
+                 confirmed: {unconfirmed_peers}"
             );
-            return Err(Fault::disputed(without.iter().next(), what));
+            return Err(Fault::disputed(unconfirmed_peers.iter().next(), what));
         }
-        let done = EpochDone { context: base.context, transcript, without, signature: [0; 64] }
-            .signed_by(&config.identity);
+        let done = EpochDone {
+            context: base.context,
+            transcript,
+            without: unconfirmed_peers,
+            signature: [0; 64],
+        }
+        .signed_by(&config.identity);
         let epoch = NodeEpoch::begin(config, base.epoch, facts, chains);
         Ok((epoch, done.into()))
     }
@@ -319,8 +326,8 @@ impl EpochSetup {
         Ok(())
     }
 
-    /// The graph, the transcript and the joint coin.
-    fn graph(
+    /// Verifies the coins against their commitments, and returns the graph, the transcript and the joint coin.
+    fn derive_graph(
         &self,
         roll: &Digest,
         hellos: &BTreeMap<NodeIndex, HelloEntry>,

@@ -2,9 +2,9 @@
 //!
 //! The state machine consumes messages and calls, and returns messages to send and requests to the caller. It has no
 //! clock and no storage. The caller must *persist, then send*. The following must be durable first: the advanced epoch
-//! (before the commit), the charge (before [`NodeRound::release_upload`]), the acknowledgement, the shares, and the
-//! result acknowledgement. The caller resends from its own store, because the state machine never generates a message
-//! twice.
+//! (before the commit), the privacy budget charge (before [`NodeRound::release_upload`]), the acknowledgement, the
+//! shares, and the result acknowledgement. The caller resends from its own store, because the state machine never
+//! generates a message twice.
 
 mod acknowledge;
 mod chains;
@@ -84,7 +84,7 @@ impl Attempt {
         let thresholds = &self.config.roster.thresholds;
         if !set.is_subset(outer) {
             return refuse(format!(
-                "hold nodes ({}) outside the set before",
+                "include nodes ({}) outside the previous phase's set",
                 set.difference(outer)
             ));
         }
@@ -108,7 +108,7 @@ impl Attempt {
         let holders = self.graph.holders(self.config.me).intersection(set).len();
         if holders < usize::from(thresholds.shamir_t) {
             return refuse(format!(
-                "hold {holders} holders of this node's shares, fewer than shamir_t = {}",
+                "include {holders} holders of this node's shares, fewer than shamir_t = {}",
                 thresholds.shamir_t
             ));
         }
@@ -116,8 +116,8 @@ impl Attempt {
     }
 }
 
-/// One phase's data. A transition takes the old value whole, so that whatever
-/// it does not pass on is dropped and wiped - also when the transition fails.
+/// The data of the current phase. A transition consumes the old state, so any secret that it does not pass on is wiped,
+/// even if the transition fails.
 enum State {
     Committed(relay::Committed),
     AwaitingVector(upload::AwaitingVector),
@@ -211,7 +211,7 @@ impl NodeRound {
         self.refuse_if_over()?;
         let step = match mem::replace(&mut self.state, State::Faulted) {
             State::AwaitingCharge(state) => state.release(&self.attempt),
-            other => Err(misuse("a release", &other)),
+            other => Err(misuse("an upload release", &other)),
         };
         self.apply_transition(step)
     }
@@ -347,5 +347,5 @@ impl State {
 }
 
 fn misuse(what: &str, state: &State) -> Fault {
-    Fault::misuse(format!("{what} was handed in while the node was {}", state.phase()))
+    Fault::misuse(format!("{what} was supplied while the node was {}", state.phase()))
 }

@@ -14,7 +14,7 @@ use crate::messages::{CHUNK_HEAD, MaskedChunk, MaskedDone, NodeMessage};
 #[derive(Clone, PartialEq, Eq)]
 pub struct Upload {
     context: Digest,
-    /// One `MaskedChunk` each.
+    /// One encoded `MaskedChunk` frame per chunk.
     chunks: Arc<Vec<Bytes>>,
     done: Option<MaskedDone>,
     next: u32,
@@ -42,8 +42,8 @@ impl Upload {
         u32::try_from(self.chunks.len()).unwrap_or(u32::MAX)
     }
 
-    /// The messages that are left, as the frames that [`NodeMessage::encode`] would make
-    /// of them. The bytes are shared with the machine and not copied.
+    /// Returns the remaining messages as frames, identical to the output of [`NodeMessage::encode`]. The bytes are
+    /// shared with the state machine, not copied.
     pub fn into_frames(mut self) -> impl Iterator<Item = Bytes> + Send {
         std::iter::from_fn(move || match self.next_chunk() {
             Some(frame) => Some(frame),
@@ -85,7 +85,7 @@ mod tests {
     fn upload_frames_equal_the_encoded_messages() {
         let context = crate::digest::hash("ctx", &[]);
         let frame = |index: u32, lanes: &[u8]| {
-            let mut frame = MaskedChunk::head(&context, index, lanes.len());
+            let mut frame = MaskedChunk::frame_header(&context, index, lanes.len());
             assert_eq!(frame.len(), CHUNK_HEAD);
             frame.extend_from_slice(lanes);
             Bytes::from(frame)

@@ -18,10 +18,10 @@ pub enum NodeOutput {
     Send(NodeMessage),
     /// Send these messages in order. They need not be persisted.
     Upload(Upload),
-    /// For the log: why this node refuses a dealer's shares. The complaint itself is
-    /// a message to send.
+    /// The node rejected a peer's secret shares. This event is for logging; the complaint message is a separate `Send`
+    /// output.
     Complained {
-        /// The dealer.
+        /// The peer that dealt the shares.
         against: NodeIndex,
         /// The defect of the shares that were relayed from that dealer.
         why: String,
@@ -39,7 +39,7 @@ pub enum NodeOutput {
     /// The sum over the survivors. Compute the state that follows from it and
     /// call [`NodeRound::acknowledge_result`].
     Opened {
-        /// Sum of the survivors' vectors, modulo 2 to the lane width.
+        /// Sum of the survivors' vectors modulo `2^b`, where `b` is the bit width of an element.
         sum: Lanes,
         /// U, the nodes in the sum.
         survivors: NodeSet,
@@ -59,7 +59,7 @@ pub enum NodePhase {
     Committed,
     /// Waiting for the caller to provide the vector.
     AwaitingVector,
-    /// Ready; waiting for the grant.
+    /// The vector is ready; waiting for permission to upload.
     Ready,
     /// Masked; waiting for its turn to upload.
     Masked,

@@ -1,6 +1,8 @@
-//! Validation of the share relay at a node (check 4 in `PROTOCOL.md`): a quorum is in the same context, every peer's
-//! share decrypts and matches the hash that its dealer published, and both ends of every edge have the same key. A bad
-//! share is detected before any vector is sent: the node complains, continues without that dealer, and rejects any
+//! Validation of the secret shares that the aggregator relays to a node (check 4 in `PROTOCOL.md`).
+//!
+//! A quorum must be in the same context. The *parcel* of shares from each peer (its *dealer*) must decrypt and match
+//! the published hashes, and both peers must have the same *edge*, the secret behind their pairwise mask. A bad share
+//! is detected before any vector is sent: the node complains, continues without that dealer, and rejects any upload
 //! grant that includes it.
 
 use std::collections::BTreeMap;
@@ -17,19 +19,19 @@ use crate::messages::{
 use crate::secret::{AckKey, EdgeKey, SelfSeed, ShareKey};
 
 /// The keys that a committed node keeps for one peer.
-pub(super) struct Inbound {
+pub(super) struct PeerKeys {
     pub(super) edge: EdgeKey,
     pub(super) share_key: ShareKey,
     pub(super) ack: AckKey,
 }
 
-/// The state of a node that has sent its commit. The escrow key was wiped after sealing the edges, and only the
+/// The state of a node that has sent its commit. The escrow seed was wiped after sealing the edges, and only the
 /// holders' shares can reconstruct it.
 pub(super) struct Committed {
     pub(super) self_seed: SelfSeed,
     /// In the complete graph a node holds a share of its own seeds.
-    pub(super) own: Option<SharePair>,
-    pub(super) inbound: BTreeMap<NodeIndex, Inbound>,
+    pub(super) own_shares: Option<SharePair>,
+    pub(super) inbound: BTreeMap<NodeIndex, PeerKeys>,
 }
 
 impl Committed {
@@ -42,8 +44,9 @@ impl Committed {
             .map_err(|what| Fault::aggregator(format!("has no quorum in this context: {what}")))?;
         check_parcels(me, &attempt.peers_in(&relay.committed), &relay.parcels)?;
 
-        let Self { self_seed, own, mut inbound } = self;
-        let mut held: BTreeMap<_, _> = own.map(|own| (me, own)).into_iter().collect();
+        let Self { self_seed, own_shares, mut inbound } = self;
+        let mut held_shares: BTreeMap<_, _> =
+            own_shares.map(|own_shares| (me, own_shares)).into_iter().collect();
         let mut refused = NodeSet::new(roster.size());
         let mut edges = BTreeMap::new();
         let mut ack_keys = BTreeMap::new();
@@ -55,7 +58,7 @@ impl Committed {
             };
             match open_parcel(attempt, parcel, &keys)? {
                 Ok(pair) => {
-                    held.insert(from, pair);
+                    held_shares.insert(from, pair);
                     edges.insert(from, keys.edge);
                     ack_keys.insert(from, keys.ack);
                 }
@@ -83,7 +86,7 @@ impl Committed {
         }
         outputs.push(NodeOutput::VectorNeeded);
         let relay = relay.statement();
-        let next = AwaitingVector { accepted, relay, self_seed, edges, held, ack_keys };
+        let next = AwaitingVector { accepted, relay, self_seed, edges, held_shares, ack_keys };
         Ok((State::AwaitingVector(next), outputs))
     }
 }
@@ -94,7 +97,7 @@ fn check_parcels(me: NodeIndex, expected: &NodeSet, parcels: &[ShareParcel]) -> 
     }
     if !parcels.iter().map(|parcel| parcel.from).eq(expected.iter()) {
         return Err(Fault::aggregator(
-            "passed on other shares than those of the nodes it says committed",
+            "relayed shares whose dealers differ from the committed nodes",
         ));
     }
     Ok(())
@@ -105,22 +108,22 @@ fn check_parcels(me: NodeIndex, expected: &NodeSet, parcels: &[ShareParcel]) -> 
 fn open_parcel(
     attempt: &Attempt,
     parcel: &ShareParcel,
-    keys: &Inbound,
+    keys: &PeerKeys,
 ) -> Result<Result<SharePair, &'static str>, Fault> {
     let (from, me, ctx) = (parcel.from, attempt.config.me, &attempt.ctx);
     if attempt.graph.slot(from, me) != Some(parcel.slot) {
-        return Ok(Err("the shares are for another slot than the graph gives this node"));
+        return Ok(Err("the share index differs from the one that the graph assigns to this node"));
     }
     if !constant_time_eq(&keys.edge.tag(ctx), &parcel.edge_tag) {
-        return Ok(Err("the published tag is of another edge key than the pair's"));
+        return Ok(Err("the published edge tag does not match the pair's edge key"));
     }
     let Some(pair) = SharePair::open(&keys.share_key, ctx, from, me, &parcel.sealed_shares)? else {
-        return Ok(Err("the shares do not open under the pair's key and this context"));
+        return Ok(Err("the shares do not decrypt under the pair's key and this context"));
     };
     if pair.self_hash(ctx, from, me) != parcel.self_share_hash
         || pair.escrow_hash(ctx, from, me) != parcel.escrow_share_hash
     {
-        return Ok(Err("the shares are others than those whose hashes were published"));
+        return Ok(Err("the shares do not match their published hashes"));
     }
     Ok(Ok(pair))
 }

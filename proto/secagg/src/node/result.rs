@@ -1,6 +1,5 @@
-//! The end of a round at a node (check 10 in `PROTOCOL.md`): take the sum, compare it with its
-//! root, sign the state that follows from it, and wait for a quorum that arrived
-//! at the same state.
+//! The end of a round at a node (check 10 in `PROTOCOL.md`). The node receives the sum, verifies it against its signed
+//! root hash, signs the resulting model state, and waits for a quorum certificate on the same state.
 
 use super::{Attempt, NodeOutput, State, Transition};
 use crate::CHUNK_LANES;

@@ -1,6 +1,6 @@
 //! The unmasking phase at a node (R5 and checks 8 and 9 in `PROTOCOL.md`). The node reveals shares only after a quorum
 //! has signed the same manifest as it did. It reveals one kind per node: the self seed share for a survivor, and the
-//! escrow key share for a dropout. It then wipes all shares.
+//! escrow seed share for a dropout. It then wipes all shares.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub(super) struct Acknowledged {
     pub(super) granted: NodeSet,
     pub(super) survivors: NodeSet,
     pub(super) manifest: Digest,
-    pub(super) held: BTreeMap<NodeIndex, SharePair>,
+    pub(super) held_shares: BTreeMap<NodeIndex, SharePair>,
     pub(super) ack_keys: BTreeMap<NodeIndex, AckKey>,
 }
 
@@ -33,15 +33,16 @@ impl Acknowledged {
                 "presented a quorum on another manifest than the one this node signed",
             ));
         }
-        let bad =
+        let no_quorum =
             |what: String| Fault::aggregator(format!("has no quorum on the manifest: {what}"));
         let roster = &attempt.config.roster;
-        let signers = named_signers(roster, &self.survivors, &quorum.signatures).map_err(bad)?;
+        let signers =
+            named_signers(roster, &self.survivors, &quorum.signatures).map_err(no_quorum)?;
         // Check the tags first, because they are much cheaper than signatures.
         let invalid_tag_signers = self.wrong_tags(attempt, &signers, quorum)?;
         verify_quorum(roster, &invalid_tag_signers, &quorum.statement(), &quorum.signatures).map_err(|what| {
             if invalid_tag_signers.is_empty() {
-                return bad(what);
+                return no_quorum(what);
             }
             // The aggregator cannot check tags, so the signers may be at fault.
             let what = format!(
@@ -55,7 +56,7 @@ impl Acknowledged {
         let owners = attempt.owners_in(&self.granted);
         for node in owners.iter() {
             let pair = self
-                .held
+                .held_shares
                 .get(&node)
                 .ok_or_else(|| Fault::misuse(format!("this node holds no share of node {node}")))?;
             if self.survivors.contains(node) {
@@ -71,7 +72,8 @@ impl Acknowledged {
         Ok((State::Revealed(next), vec![Attempt::send(shares)]))
     }
 
-    /// Returns the peers whose tag for this node is invalid. Their signatures do not count towards the quorum.
+    /// Returns the peers whose tag (pairwise MAC on the survivor manifest) for this node is invalid. Their signatures
+    /// do not count towards the quorum.
     fn wrong_tags(
         &self,
         attempt: &Attempt,
@@ -81,13 +83,19 @@ impl Acknowledged {
         let me = attempt.config.me;
         let peers = attempt.peers_in(signers);
         if !quorum.tags.iter().map(|(node, _)| *node).eq(peers.iter()) {
-            return Err(Fault::aggregator("passed on other tags than those of the signers"));
+            return Err(Fault::aggregator(
+                "relayed acknowledgement tags that do not match the signers",
+            ));
         }
         let mut invalid_tag_signers = NodeSet::new(attempt.config.roster.size());
         for (node, tag) in &quorum.tags {
             let expected = match self.ack_keys.get(node) {
                 Some(key) => key.tag(*node, me, &self.manifest)?,
-                None => return Err(Fault::misuse(format!("no tag key towards node {node}"))),
+                None => {
+                    return Err(Fault::misuse(format!(
+                        "there is no acknowledgement key for node {node}"
+                    )));
+                }
             };
             if !constant_time_eq(&expected, tag) {
                 invalid_tag_signers.insert(*node);

@@ -33,7 +33,7 @@ pub(super) struct AwaitingVector {
     pub(super) relay: Digest,
     pub(super) self_seed: SelfSeed,
     pub(super) edges: BTreeMap<NodeIndex, EdgeKey>,
-    pub(super) held: BTreeMap<NodeIndex, SharePair>,
+    pub(super) held_shares: BTreeMap<NodeIndex, SharePair>,
     pub(super) ack_keys: BTreeMap<NodeIndex, AckKey>,
 }
 
@@ -50,24 +50,25 @@ impl AwaitingVector {
         }
         let ready = ReadyMessage { context: attempt.ctx, relay: self.relay, signature: [0; 64] }
             .signed_by(&attempt.config.identity);
-        Ok((State::Ready(Ready { before: self, x }), vec![Attempt::send(ready)]))
+        Ok((State::Ready(Ready { previous_state: self, x }), vec![Attempt::send(ready)]))
     }
 }
 
 /// The state of a node that has sent `Ready`.
 pub(super) struct Ready {
-    before: AwaitingVector,
+    previous_state: AwaitingVector,
     x: Zeroizing<Lanes>,
 }
 
 impl Ready {
-    /// `y = x + PRG(self) + sum over peers v in P2 of +-PRG(mask_uv)  mod 2^b`, with
-    /// plus towards higher indices. Edges and self seed are wiped here.
+    /// Masks the vector: `y = x + PRG(self) + sum over peers v in P2 of +-PRG(mask_uv)  mod 2^b`. P2 is the granted
+    /// set, and the sign is plus for peers with a higher index. The self seed and the edges (pairwise mask secrets) are
+    /// wiped here.
     pub(super) fn on_grant(self, attempt: &Attempt, grant: &UploadGrant) -> Transition {
         attempt.check_signature(grant)?;
-        attempt.check_set("granted nodes", &grant.granted, &self.before.accepted)?;
-        let Self { before, mut x } = self;
-        let AwaitingVector { self_seed, edges, mut held, mut ack_keys, .. } = before;
+        attempt.check_set("granted nodes", &grant.granted, &self.previous_state.accepted)?;
+        let Self { previous_state, mut x } = self;
+        let AwaitingVector { self_seed, edges, mut held_shares, mut ack_keys, .. } = previous_state;
         let granted = grant.granted.clone();
         let me = attempt.config.me;
         let mut masks = vec![(self_seed.mask_key(&attempt.ctx)?, Sign::Plus)];
@@ -77,7 +78,7 @@ impl Ready {
                 masks.push((edge.mask_key()?, sign_towards(me, peer)));
             }
         }
-        held.retain(|node, _| granted.contains(*node));
+        held_shares.retain(|node, _| granted.contains(*node));
         ack_keys.retain(|node, _| granted.contains(*node));
         let packed = match &mut *x {
             Lanes::Narrow(words) => mask_and_pack(attempt, &masks, words),
@@ -87,7 +88,7 @@ impl Ready {
         let (frames, hashes): (Vec<Bytes>, Vec<Digest>) = packed.into_iter().unzip();
         let root = root_from_chunk_hashes(VectorKind::Masked, &attempt.ctx, attempt.shape, &hashes);
         let frames = Arc::new(frames);
-        Ok((State::Masked(Masked { granted, frames, root, held, ack_keys }), Vec::new()))
+        Ok((State::Masked(Masked { granted, frames, root, held_shares, ack_keys }), Vec::new()))
     }
 }
 
@@ -100,7 +101,7 @@ fn mask_and_pack<W: Lane + Word>(
     let (bits, ctx): (LaneBits, &Digest) = (attempt.shape.bits, &attempt.ctx);
     mask::apply_all_then(masks, words, CHUNK_LANES, attempt.config.threads, |index, chunk| {
         let number = u32::try_from(index).unwrap_or(u32::MAX);
-        let head = MaskedChunk::head(ctx, number, bits.packed_bytes(chunk.len()));
+        let head = MaskedChunk::frame_header(ctx, number, bits.packed_bytes(chunk.len()));
         let frame = packing::pack_with_prefix(&head, bits, chunk);
         let packed = frame.get(CHUNK_HEAD..).unwrap_or_default();
         let hash = chunk_hash(VectorKind::Masked, ctx, index, packed);
@@ -113,7 +114,7 @@ pub(super) struct Masked {
     granted: NodeSet,
     frames: Arc<Vec<Bytes>>,
     root: Digest,
-    held: BTreeMap<NodeIndex, SharePair>,
+    held_shares: BTreeMap<NodeIndex, SharePair>,
     ack_keys: BTreeMap<NodeIndex, AckKey>,
 }
 
@@ -121,7 +122,7 @@ impl Masked {
     pub(super) fn on_turn(self, turn: &UploadTurn) -> Transition {
         if turn.first_chunk != 0 {
             return Err(Fault::aggregator(format!(
-                "asked for chunk {} of a vector of which it has nothing",
+                "requested chunk {} before the upload had started",
                 turn.first_chunk
             )));
         }
@@ -131,19 +132,20 @@ impl Masked {
 
     /// Releases the masked vector once the budget charge is durable.
     pub(super) fn release(self, attempt: &Attempt) -> Transition {
-        let Self { granted, frames, root, held, ack_keys } = self;
+        let Self { granted, frames, root, held_shares, ack_keys } = self;
         let granted_hash = granted_hash(&attempt.ctx, &granted);
         let done = MaskedDone { context: attempt.ctx, granted_hash, root, signature: [0; 64] }
             .signed_by(&attempt.config.identity);
         let upload = Upload::new(attempt.ctx, frames, done);
         let outputs = vec![NodeOutput::Upload(upload.clone())];
-        let next = Uploaded { granted, granted_hash, root, upload, turns: 1, held, ack_keys };
+        let next =
+            Uploaded { granted, granted_hash, root, upload, turns: 1, held_shares, ack_keys };
         Ok((State::Uploaded(next), outputs))
     }
 }
 
-/// Which way the mask of an edge goes at `node`: the lower index adds, the
-/// higher subtracts, so that it cancels in the sum.
+/// Returns the sign with which `node` applies its pairwise mask with `peer`. The lower index adds and the higher
+/// subtracts, so the mask cancels in the sum.
 pub(crate) fn sign_towards(node: NodeIndex, peer: NodeIndex) -> Sign {
     if node < peer { Sign::Plus } else { Sign::Minus }
 }

@@ -12,44 +12,44 @@ pub enum ParameterError {
         value: f64,
     },
     /// The roster size is outside the range that the graph supports.
-    #[error("a roster of {n} nodes; the {graph} graph serves {least} to {most}")]
+    #[error("a roster of {n} nodes; the {graph} graph serves {min} to {max}")]
     RosterSize {
         /// The refused size.
         n: u16,
         /// Name of the graph type.
         graph: &'static str,
         /// Minimum roster size for that graph.
-        least: u16,
+        min: u16,
         /// Maximum roster size for that graph.
-        most: u16,
+        max: u16,
     },
-    /// The survivor floor cannot be met by the roster.
+    /// The minimum number of survivors (the survivor floor) exceeds the roster size.
     #[error(
         "u_min is {u_min} but the roster has only {n} nodes, so no round could end: enrol more \
          nodes, or lower the survivor floor (or the corrupt fraction, if the quorum is what asks \
          for this many)"
     )]
     Unreachable {
-        /// Smallest survivor set asked for.
+        /// The required minimum number of survivors.
         u_min: u16,
         /// Nodes on the roster.
         n: u16,
     },
     /// A threshold below what the roster size, the corrupt nodes or the graph demand.
-    #[error("{name} is {value}, it must be at least {least}: {why}")]
+    #[error("{name} is {value}, it must be at least {min}: {why}")]
     TooLow {
         /// Name of the threshold.
         name: &'static str,
         /// The refused value.
         value: u16,
         /// The least safe value.
-        least: u16,
+        min: u16,
         /// The reason for the minimum.
         why: &'static str,
     },
     /// A number of neighbours that no sparse graph has.
     #[error(
-        "degree is {degree}; in the sparse graph of {n} nodes it must be even and 2 to {most}, as \
+        "degree is {degree}; in the sparse graph of {n} nodes it must be even and 2 to {max}, as \
          a node has equally many neighbours on both sides and a share's slot is one byte"
     )]
     Degree {
@@ -58,12 +58,11 @@ pub enum ParameterError {
         /// Nodes on the roster.
         n: u16,
         /// Largest number allowed.
-        most: u16,
+        max: u16,
     },
     /// The Shamir threshold exceeds the number of shares dealt.
     #[error(
-        "shamir_t is {shamir_t} but only {degree} neighbours hold shares, so no round could end: \
-         raise degree"
+        "shamir_t is {shamir_t} but only {degree} neighbours hold shares, so no round could complete: raise degree"
     )]
     TooFewHolders {
         /// Number of shares needed to reconstruct a secret.
@@ -73,10 +72,10 @@ pub enum ParameterError {
     },
     /// No sparse graph is both safe and likely to finish a round.
     #[error(
-        "no graph with at most {most} neighbours a node protects {n} nodes against {corrupt} \
-         corrupt ones while {missing} may be missing: lower the dropout fraction (or raise the \
-         survivor floor) or lower the corrupt fraction. Every roster has a graph for a dropout \
-         fraction of 0.1 with a corrupt fraction of 0.2, for 0.15 with 0.1, and for 0.05 with 0.33"
+        "no graph with at most {max} neighbours per node protects {n} nodes against {corrupt} corrupt ones while \
+         {missing} may be missing: lower the dropout fraction (or raise the survivor floor) or lower the corrupt \
+         fraction. Every roster has a graph for a dropout fraction of 0.1 with a corrupt fraction of 0.2, for 0.15 \
+         with 0.1, and for 0.05 with 0.33"
     )]
     NoGraph {
         /// Nodes on the roster.
@@ -86,7 +85,7 @@ pub enum ParameterError {
         /// Missing nodes to be tolerated.
         missing: u16,
         /// Maximum degree of a node.
-        most: u16,
+        max: u16,
     },
     /// The member list and the thresholds disagree about the roster size.
     #[error("the thresholds are for {expected} nodes, the roster lists {found}")]

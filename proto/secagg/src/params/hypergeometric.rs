@@ -6,11 +6,11 @@
 //! Weights are relative to one near the peak, so nothing overflows, and what
 //! underflows is below `2^-1000` of the whole. All summands are positive; with
 //! at most `2^8` of them, each a product of at most `2^8` ratios, and two
-//! roundings a ratio, the relative error is below `2^-40`. [`ROUNDING`] is a
+//! roundings a ratio, the relative error is below `2^-40`. [`ROUNDING_MARGIN`] is a
 //! thousand times that and lies on the safe side.
 
 /// Relative margin by which a computed tail must stay below its bound.
-const ROUNDING: f64 = 1.0 / (1u64 << 30) as f64;
+const ROUNDING_MARGIN: f64 = 1.0 / (1u64 << 30) as f64;
 
 /// An urn with `marked` marked balls among `population`, of which `draws` (at most 254) are drawn without replacement.
 #[derive(Debug, Clone, Copy)]
@@ -29,15 +29,14 @@ impl Urn {
         let mut tail = 0.0;
         for (marked, weight) in weights.iter().rev() {
             tail += weight;
-            if tail * (1.0 + ROUNDING) > bound * total_weight {
+            if tail * (1.0 + ROUNDING_MARGIN) > bound * total_weight {
                 return *marked;
             }
         }
         0
     }
 
-    /// Numbers of marked balls that can be drawn, ascending, each with its
-    /// probability up to a common factor.
+    /// Returns the distribution's support in ascending order, with unnormalised probabilities.
     fn weights(self) -> Vec<(u16, f64)> {
         let Self { population, draws, .. } = self;
         let marked = self.marked.min(population);
@@ -64,8 +63,7 @@ impl Urn {
         weights
     }
 
-    /// `P(x + 1) / P(x)`; both numbers of marked balls can be drawn. The
-    /// products are exact.
+    /// Returns `P(x + 1) / P(x)`. Both `x` and `x + 1` must be in the distribution's support. The products are exact.
     fn ratio(self, x: u16) -> f64 {
         let [x, population, marked, draws] =
             [x, self.population, self.marked.min(self.population), self.draws].map(f64::from);
@@ -87,12 +85,12 @@ mod tests {
     /// By exact counting: the smallest q with `P(X > q) < 2^-bits`; a tail just on
     /// the bound counts as above it.
     fn exact_quantile(urn: Urn, bits: u32) -> u16 {
-        let all = choose(urn.population, urn.draws);
+        let total_combinations = choose(urn.population, urn.draws);
         let mut tail = 0u128;
         for x in (0..=urn.draws).rev() {
             tail += choose(urn.marked, x)
                 * choose(urn.population - urn.marked, urn.draws.saturating_sub(x));
-            if tail << bits >= all {
+            if tail << bits >= total_combinations {
                 return x;
             }
         }
@@ -119,11 +117,11 @@ mod tests {
 
     #[test]
     fn quantiles_of_degenerate_urns() {
-        let all = |marked, draws| Urn { population: 10, marked, draws }.upper_quantile(1e-9);
-        assert_eq!(all(0, 4), 0);
-        assert_eq!(all(10, 4), 4);
-        assert_eq!(all(3, 10), 3);
-        assert_eq!(all(99, 4), 4, "more marked balls than balls count as all");
+        let quantile = |marked, draws| Urn { population: 10, marked, draws }.upper_quantile(1e-9);
+        assert_eq!(quantile(0, 4), 0);
+        assert_eq!(quantile(10, 4), 4);
+        assert_eq!(quantile(3, 10), 3);
+        assert_eq!(quantile(99, 4), 4, "the marked count is capped at the population");
     }
 
     #[test]
@@ -131,7 +129,7 @@ mod tests {
         // P(X > 0) is exactly 1/4: the margin makes it count as above.
         let urn = Urn { population: 4, marked: 1, draws: 1 };
         assert_eq!(urn.upper_quantile(0.25), 1);
-        assert_eq!(urn.upper_quantile(0.25 * (1.0 + 4.0 * ROUNDING)), 0);
+        assert_eq!(urn.upper_quantile(0.25 * (1.0 + 4.0 * ROUNDING_MARGIN)), 0);
     }
 
     #[test]

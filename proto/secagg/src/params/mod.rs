@@ -87,7 +87,7 @@ impl Thresholds {
     ///
     /// `C`, `tau` and `u_min` are as in [`Self::complete_graph`], and
     /// `shamir_t = max(q_k, k/2 + q_(k/2), ceil((q_k + k - 1.25) / 2)) + 2`, where
-    /// q_m corrupt nodes among m are exceeded in no place of the graph, up to a
+    /// q_m bounds the corrupt nodes in every window of m ring positions, except with a
     /// probability of `2^-47` (Bell, Bonawitz, Gascon, Lepoint, Raykova, *Secure
     /// Single-Server Aggregation with (Poly)Logarithmic Overhead*, CCS 2020).
     /// `degree` is the smallest even k for which `shamir_t` holders are left to
@@ -104,15 +104,15 @@ impl Thresholds {
         dropout_fraction: f64,
         min_survivors: u16,
     ) -> Result<Self, ParameterError> {
-        let (least, most) = (MAX_COMPLETE_GRAPH + 1, MAX_ROSTER);
-        if !(least..=most).contains(&n) {
-            return Err(ParameterError::RosterSize { n, graph: "sparse", least, most });
+        let (min, max) = (MAX_COMPLETE_GRAPH + 1, MAX_ROSTER);
+        if !(min..=max).contains(&n) {
+            return Err(ParameterError::RosterSize { n, graph: "sparse", min, max });
         }
         let mut thresholds =
             Self::without_graph(n, corrupt_fraction, dropout_fraction, min_survivors)?;
         let (corrupt, missing) = (thresholds.corrupt, n - thresholds.u_min);
         let solved = sparse::solve_min_degree(n, corrupt, missing, sparse::PRODUCTION)
-            .ok_or(ParameterError::NoGraph { n, corrupt, missing, most: sparse::MAX_DEGREE })?;
+            .ok_or(ParameterError::NoGraph { n, corrupt, missing, max: sparse::MAX_DEGREE })?;
         (thresholds.degree, thresholds.shamir_t) = solved;
         thresholds.check()?;
         Ok(thresholds)
@@ -148,14 +148,14 @@ impl Thresholds {
     /// [`ParameterError`] naming the first rule that is broken.
     pub fn check(&self) -> Result<(), ParameterError> {
         let (n, complete) = (self.n, self.is_complete());
-        let (graph, least, most) =
+        let (graph, min, max) =
             if complete { ("complete", 2, MAX_COMPLETE_GRAPH) } else { ("sparse", 4, MAX_ROSTER) };
-        if !(least..=most).contains(&n) {
-            return Err(ParameterError::RosterSize { n, graph, least, most });
+        if !(min..=max).contains(&n) {
+            return Err(ParameterError::RosterSize { n, graph, min, max });
         }
         if !complete && !sparse::is_valid_degree(self.degree, n) {
-            let most = sparse::MAX_DEGREE.min(n - 2);
-            return Err(ParameterError::Degree { degree: self.degree, n, most });
+            let max = sparse::MAX_DEGREE.min(n - 2);
+            return Err(ParameterError::Degree { degree: self.degree, n, max });
         }
         if self.u_min > n {
             return Err(ParameterError::Unreachable { u_min: self.u_min, n });
@@ -166,7 +166,7 @@ impl Thresholds {
             "u_min",
             self.u_min,
             self.quorum,
-            "as many nodes must agree on the survivors as make a quorum",
+            "the survivors must be enough to form a quorum",
         )?;
         require_at_least(
             "u_min",
@@ -179,20 +179,20 @@ impl Thresholds {
                 "shamir_t",
                 self.shamir_t,
                 self.quorum,
-                "only those who agree on one set of survivors may open a seed",
+                "reconstructing a seed must require a quorum that agrees on the survivors",
             )?;
             require_at_least(
                 "u_min",
                 self.u_min,
                 self.shamir_t,
-                "the survivors must be able to open seeds",
+                "the survivors must be able to reconstruct seeds",
             )
         } else {
             require_at_least(
                 "shamir_t",
                 self.shamir_t,
                 sparse::min_shamir_t(n, self.corrupt, self.degree, sparse::PRODUCTION),
-                "with fewer the corrupt neighbours of a node could open what they must not",
+                "a lower threshold could let corrupt neighbours unmask a node's vector",
             )?;
             if self.shamir_t > self.degree {
                 return Err(ParameterError::TooFewHolders {
@@ -204,8 +204,7 @@ impl Thresholds {
         }
     }
 
-    /// Nodes that may be missing from a cohort of `cohort` nodes before the
-    /// attempt is given up.
+    /// Returns how many of `cohort` nodes may drop out before the attempt is aborted.
     #[must_use]
     pub fn tolerated_dropouts(&self, cohort: u16) -> u16 {
         cohort.saturating_sub(self.u_min)
@@ -254,11 +253,11 @@ impl Thresholds {
 fn require_at_least(
     name: &'static str,
     value: u16,
-    least: u16,
+    min: u16,
     why: &'static str,
 ) -> Result<(), ParameterError> {
-    if value < least {
-        return Err(ParameterError::TooLow { name, value, least, why });
+    if value < min {
+        return Err(ParameterError::TooLow { name, value, min, why });
     }
     Ok(())
 }

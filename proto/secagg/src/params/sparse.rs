@@ -1,34 +1,32 @@
-//! The solver for the sparse graph's degree and Shamir threshold. The ring itself is built in
-//! [`crate::graph`].
+//! The solver for the sparse graph's degree k and Shamir threshold. The ring itself is built in [`crate::graph`].
 //!
-//! Source: Bell, Bonawitz, Gascon, Lepoint, Raykova, *Secure Single-Server
-//! Aggregation with (Poly)Logarithmic Overhead*, CCS 2020, for the ring-Harary
-//! graph of a random order and for corrupt nodes that are fixed before it is
-//! drawn. Let q_m be the number of corrupt nodes among m places of the ring.
-//! `shamir_t` is the largest of three terms, plus 2:
+//! Source: Bell, Bonawitz, Gascon, Lepoint, Raykova, *Secure Single-Server Aggregation with (Poly)Logarithmic
+//! Overhead*, CCS 2020, for a Harary graph on a randomly ordered ring, with corrupt nodes that are fixed before the
+//! order is drawn. Let q_m be a high-probability bound on the corrupt nodes among m ring positions. `shamir_t` is 2
+//! plus the largest of three terms.
 //!
-//! - `q_k`: the corrupt neighbours of a node never open a seed by themselves;
-//! - `k/2 + q_(k/2)`: if the honest nodes that are left fall apart, each part is a piece of the ring, and its last node
-//!   has no honest neighbour on one side; at most k/2 neighbours on the other side and `q_(k/2)` corrupt ones on this
-//!   one do not open its self mask, so the part's sum stays hidden;
-//! - `ceil((q_k + k - 1.25) / 2)`: the honest neighbours reveal one kind of share each and the corrupt ones both,
-//!   `k + q_k` in all; that is less than twice `shamir_t`, so no node's two seeds are both opened.
+//! The term `q_k` ensures that a node's corrupt neighbours cannot reconstruct its seeds by themselves.
 //!
-//! **Why q_m is taken among all N nodes.** Any m places of the ring hold a
-//! uniform m-subset of the N nodes, and there are N windows of k/2 places and N
-//! of k places around a node. The union over all windows, whichever node is beside
-//! them, costs N times the tail among N. Asking only about windows beside an
-//! honest node gives `N - C` times the tail among the other N - 1, which is the
-//! same probability less that of windows beside corrupt nodes: never more. Each
-//! of the two kinds gets half of the failure probability.
+//! The term `k/2 + q_(k/2)` covers the case in which the remaining honest nodes are disconnected. Each component is
+//! then an arc of the ring, whose last node has no honest neighbour on one side. At most k/2 neighbours on the other
+//! side and `q_(k/2)` corrupt ones on this side cannot reconstruct its self mask, so the component's sum stays hidden.
 //!
-//! **Why dropouts are drawn without replacement.** More than `N - u_min` missing
-//! nodes end the attempt anyway, so exactly that many are what the graph must
-//! bear. The same union over N windows of k places applies.
+//! The term `ceil((q_k + k - 1.25) / 2)` ensures that no node's two seeds are both reconstructed. Honest neighbours
+//! reveal a share of one seed and corrupt neighbours of both. That is `k + q_k` shares in all, fewer than twice
+//! `shamir_t`.
+//!
+//! **Why q_m is computed over all N nodes.** Any m ring positions hold a uniform m-subset of the N nodes, and there are
+//! N windows of k/2 positions and N windows of k positions around a node. The union bound over all windows is N times
+//! the tail probability among N nodes. Counting only windows beside an honest node gives `N - C` times the tail among
+//! the other N - 1 nodes. That omits the windows beside corrupt nodes, so it is never larger. Each of the two window
+//! sizes gets half of the failure probability.
+//!
+//! **Why dropouts are drawn without replacement.** More than `N - u_min` dropouts abort the attempt anyway, so the
+//! graph must tolerate exactly that many. The same union bound over N windows of k positions applies.
 
 use super::hypergeometric::Urn;
 
-/// Maximum degree. A share's slot is one non-zero byte, and the degree must be even.
+/// Maximum degree. A share's x-coordinate is one non-zero byte, and the degree must be even.
 pub(super) const MAX_DEGREE: u16 = 254;
 
 /// Correctness parameter: with the tolerated number of dropouts, a round fails with probability at most `2^-20`, over
@@ -37,50 +35,53 @@ const CORRECTNESS_BITS: u32 = 20;
 
 /// The solver's security level and share accounting.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Convention {
+pub(super) struct SolverSettings {
     /// The graph exposes some node with probability at most `2^-security_bits`, over all nodes.
     pub security_bits: u32,
     /// Shares of its own seeds that a dealer keeps.
     pub own_shares: u16,
 }
 
-/// The production setting: 41 bits, and 6 more because the coin of the graph can be
-/// redrawn: 3 restarts in each of 16 epochs leave a choice of 64 graphs at most.
-/// A dealer keeps no share, as a missing dealer could not use it.
-pub(super) const PRODUCTION: Convention = Convention { security_bits: 41 + 6, own_shares: 0 };
+/// The production setting: 41 security bits, plus 6 because the graph can be redrawn. With 3 restarts in each of 16
+/// epochs, an adversary can choose among at most 64 graphs. A node keeps no share of its own seeds, because that share
+/// would be unavailable if it dropped out.
+pub(super) const PRODUCTION: SolverSettings =
+    SolverSettings { security_bits: 41 + 6, own_shares: 0 };
 
-/// Whether a sparse graph of `n` nodes can have this many neighbours a node.
+/// Returns whether `degree` is valid for a sparse graph of `n` nodes.
 pub(super) fn is_valid_degree(degree: u16, n: u16) -> bool {
     (2..=MAX_DEGREE).contains(&degree) && degree.is_multiple_of(2) && degree.saturating_add(1) < n
 }
 
 /// The least `shamir_t` that protects `n` nodes with `corrupt` corrupt ones
 /// among them in the graph of this degree.
-pub(super) fn min_shamir_t(n: u16, corrupt: u16, degree: u16, convention: Convention) -> u16 {
-    let bound = per_node_bound(n, convention.security_bits + 1);
+pub(super) fn min_shamir_t(n: u16, corrupt: u16, degree: u16, settings: SolverSettings) -> u16 {
+    let bound = per_node_bound(n, settings.security_bits + 1);
     let max_corrupt_among =
         |draws| Urn { population: n, marked: corrupt, draws }.upper_quantile(bound);
     let half = degree / 2;
     let (q_k, q_half) = (max_corrupt_among(degree), max_corrupt_among(half));
     // ceil((q_k + k - 1.25) / 2) in whole numbers.
-    let both_kinds = (q_k + degree) / 2;
-    q_k.max(half + q_half).max(both_kinds) + 2
+    let two_seed_bound = (q_k + degree) / 2;
+    q_k.max(half + q_half).max(two_seed_bound) + 2
 }
 
-/// The smallest degree, with its least `shamir_t`, that also lets a round end
-/// when `missing` nodes are missing; `None` if there is none.
+/// Returns the smallest degree, with its minimum `shamir_t`, at which a round can complete despite `missing` dropouts,
+/// or `None` if there is none.
 pub(super) fn solve_min_degree(
     n: u16,
     corrupt: u16,
     missing: u16,
-    convention: Convention,
+    settings: SolverSettings,
 ) -> Option<(u16, u16)> {
     let bound = per_node_bound(n, CORRECTNESS_BITS);
     (2..=MAX_DEGREE).step_by(2).take_while(|degree| is_valid_degree(*degree, n)).find_map(
         |degree| {
-            let shamir_t = min_shamir_t(n, corrupt, degree, convention);
-            let lost = Urn { population: n, marked: missing, draws: degree }.upper_quantile(bound);
-            (shamir_t + lost <= degree + convention.own_shares).then_some((degree, shamir_t))
+            let shamir_t = min_shamir_t(n, corrupt, degree, settings);
+            let max_missing_holders =
+                Urn { population: n, marked: missing, draws: degree }.upper_quantile(bound);
+            (shamir_t + max_missing_holders <= degree + settings.own_shares)
+                .then_some((degree, shamir_t))
         },
     )
 }

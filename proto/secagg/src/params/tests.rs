@@ -1,8 +1,10 @@
-//! Tests threshold values for the complete and sparse graphs, and the rejection of weaker thresholds.
+//! Tests threshold values for the complete and sparse graphs, and the rejection of weaker thresholds. `gamma` is the
+//! tolerated fraction of corrupt nodes, `delta` that of dropouts, and the *survivor floor* is the minimum number of
+//! nodes in a sum.
 
 use proptest::prelude::*;
 
-use super::sparse::{Convention, solve_min_degree};
+use super::sparse::{SolverSettings, solve_min_degree};
 use super::*;
 
 fn thresholds_for(
@@ -107,7 +109,7 @@ const CORRUPT_AND_DROPOUT_FRACTIONS: [(f64, f64); 6] =
 /// and a dealer that keeps one of its own shares.
 #[test]
 fn solver_reproduces_the_41_bit_reference_table() {
-    const DESIGN: Convention = Convention { security_bits: 41, own_shares: 1 };
+    const REFERENCE_SETTINGS: SolverSettings = SolverSettings { security_bits: 41, own_shares: 1 };
     let table = [
         (200, [(42, 33), (56, 47), (78, 60), (74, 65), (104, 85), (102, 93)]),
         (500, [(64, 50), (82, 66), (116, 87), (114, 96), (162, 128), (164, 143)]),
@@ -116,7 +118,7 @@ fn solver_reproduces_the_41_bit_reference_table() {
     for (n, row) in table {
         for ((gamma, delta), cell) in CORRUPT_AND_DROPOUT_FRACTIONS.into_iter().zip(row) {
             let floor = |fraction: f64| (fraction * f64::from(n) + 1e-9).floor() as u16;
-            let solved = solve_min_degree(n, floor(gamma), floor(delta), DESIGN);
+            let solved = solve_min_degree(n, floor(gamma), floor(delta), REFERENCE_SETTINGS);
             assert_eq!(solved, Some(cell), "n={n} gamma={gamma} delta={delta}");
         }
     }
@@ -154,11 +156,14 @@ fn integer_halving_equals_the_third_threshold_term() {
 
 #[test]
 fn parameter_errors_state_the_remedy() {
-    let sentence = |result: Result<Thresholds, ParameterError>| result.unwrap_err().to_string();
-    let too_much = sentence(thresholds_for(1000, 0.33, 0.3, 5));
-    assert!(too_much.contains("330 corrupt") && too_much.contains("300 may be missing"));
-    assert!(too_much.contains("lower the dropout fraction"), "{too_much}");
-    let floor = sentence(thresholds_for(4, 0.0, 0.2, 5));
+    let error_message =
+        |result: Result<Thresholds, ParameterError>| result.unwrap_err().to_string();
+    let no_graph_error = error_message(thresholds_for(1000, 0.33, 0.3, 5));
+    assert!(
+        no_graph_error.contains("330 corrupt") && no_graph_error.contains("300 may be missing")
+    );
+    assert!(no_graph_error.contains("lower the dropout fraction"), "{no_graph_error}");
+    let floor = error_message(thresholds_for(4, 0.0, 0.2, 5));
     assert!(floor.contains("enrol more nodes, or lower the survivor floor"), "{floor}");
     let good = thresholds_for(200, 0.2, 0.1, 5).unwrap();
     let weak = Thresholds { shamir_t: 50, ..good }.check().unwrap_err().to_string();
@@ -170,12 +175,12 @@ fn parameter_errors_state_the_remedy() {
 #[test]
 fn the_fractions_that_are_recommended_fit_every_roster() {
     let refused = thresholds_for(400, 0.2, 0.2, 5).unwrap_err().to_string();
-    for (gamma, delta, words) in [
+    for (gamma, delta, expected_text) in [
         (0.2, 0.1, "0.1 with a corrupt fraction of 0.2"),
         (0.1, 0.15, "0.15 with 0.1,"),
         (0.33, 0.05, "0.05 with 0.33"),
     ] {
-        assert!(refused.contains(words), "{refused}");
+        assert!(refused.contains(expected_text), "{refused}");
         for n in MAX_COMPLETE_GRAPH + 1..=MAX_ROSTER {
             assert!(
                 thresholds_for(n, gamma, delta, 5).is_ok(),
@@ -214,7 +219,7 @@ proptest! {
 
     /// `check` does not panic on any values from a manifest.
     #[test]
-    fn any_numbers_are_judged(
+    fn check_handles_arbitrary_thresholds(
         n: u16, corrupt: u16, quorum: u16, shamir_t: u16, u_min: u16, degree in 0u16..300,
     ) {
         let any = Thresholds { n, corrupt, quorum, shamir_t, u_min, degree };

@@ -1,13 +1,13 @@
 //! The commit and training phases at the aggregator (R1 and R2 in `PROTOCOL.md`): collect the commitments, resolve
-//! disputes over edge tags, relay the shares with a quorum's signatures on the context, and wait until the vectors are
-//! ready.
+//! disputes over edge tags (two peers' hashes of their pairwise mask secret), relay the shares with a quorum's
+//! signatures on the context, and wait until the vectors are ready.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::carried::{Commits, Relays};
-use super::separate::separate;
-use super::shared::{AttemptState, Next, Phase, Refusal, Shortfall};
+use super::disputes::resolve_disputes;
+use super::phase_state::{Commits, Relays};
+use super::shared::{AttemptState, Phase, PhaseOutcome, Refusal, Shortfall};
 use super::upload::Uploading;
 use super::{ServerOutput, ServerPhase};
 use crate::digest::Digest;
@@ -46,7 +46,7 @@ impl Phase for Committing {
         message: NodeMessage,
     ) -> Result<(), Refusal> {
         let NodeMessage::RoundCommit(commit) = message else {
-            return Err("sent something else than a commit".into());
+            return Err("sent a message other than a commit".into());
         };
         core.verify_signature(from, &commit)?;
         let peers = core.graph.peers(from).intersection(&core.cohort);
@@ -64,17 +64,22 @@ impl Phase for Committing {
         }
         if commit.own_share_hashes.is_some() != core.graph.is_complete() {
             return Err(
-                "kept shares of its own where the graph has none, or none where it has".into()
+                "kept shares of its own seeds in a sparse graph, or kept none in a complete graph"
+                    .into(),
             );
         }
         self.commits.insert(from, commit);
         Ok(())
     }
 
-    fn close(mut self: Box<Self>, core: &mut AttemptState, out: &mut Vec<ServerOutput>) -> Next {
+    fn close(
+        mut self: Box<Self>,
+        core: &mut AttemptState,
+        out: &mut Vec<ServerOutput>,
+    ) -> PhaseOutcome {
         self.commits.retain(|node, _| core.present.contains(*node));
         let (present, corrupt) = (core.present.clone(), core.config.roster.thresholds.corrupt);
-        for (node, against) in separate(contradictions(&self.commits), &present, corrupt) {
+        for (node, against) in resolve_disputes(contradictions(&self.commits), &present, corrupt) {
             self.commits.remove(&node);
             core.evict(node, format!("its edge tags contradict those of node {against}"), out);
         }
@@ -83,7 +88,7 @@ impl Phase for Committing {
         self.commits.retain(|node, _| committed.contains(*node));
         let need = core.config.min_survivors;
         if let Some(short) = Shortfall::check(AbortReason::TooFewCommits, committed.len(), need) {
-            return Next::Abort(short);
+            return PhaseOutcome::Abort(short);
         }
         core.leave_out(&core.cohort.difference(&committed), out);
         let quorum: Vec<_> = self
@@ -105,7 +110,13 @@ impl Phase for Committing {
         }
         let (ready, complaints) = (NodeSet::new(size), Vec::new());
         let relays = Arc::new(relays);
-        Next::Go(Box::new(Training { relays, statements, committed, ready, complaints }))
+        PhaseOutcome::Continue(Box::new(Training {
+            relays,
+            statements,
+            committed,
+            ready,
+            complaints,
+        }))
     }
 }
 
@@ -164,7 +175,7 @@ impl Phase for Training {
             NodeMessage::Ready(ready) => {
                 core.verify_signature(from, &ready)?;
                 if self.statements.get(&from) != Some(&ready.relay) {
-                    return Err("works with another relay than the one it was sent".into());
+                    return Err("acknowledged a share relay other than the one it was sent".into());
                 }
                 self.ready.insert(from);
             }
@@ -176,7 +187,7 @@ impl Phase for Training {
                 }
                 self.complaints.extend(complaint.against.iter().map(|dealer| (from, dealer)));
             }
-            _ => return Err("sent something else than a ready".into()),
+            _ => return Err("sent a message other than Ready or Complaint".into()),
         }
         Ok(())
     }
@@ -185,7 +196,7 @@ impl Phase for Training {
     /// sender has stopped because of the bad shares.
     fn pending_evictions(&self, core: &AttemptState) -> Vec<(NodeIndex, String)> {
         let corrupt = core.config.roster.thresholds.corrupt;
-        separate(self.complaints.clone(), &core.present, corrupt)
+        resolve_disputes(self.complaints.clone(), &core.present, corrupt)
             .into_iter()
             .map(|(node, against)| {
                 (node, format!("shares between it and node {against} were refused by one of them"))
@@ -193,19 +204,23 @@ impl Phase for Training {
             .collect()
     }
 
-    fn close(self: Box<Self>, core: &mut AttemptState, out: &mut Vec<ServerOutput>) -> Next {
+    fn close(
+        self: Box<Self>,
+        core: &mut AttemptState,
+        out: &mut Vec<ServerOutput>,
+    ) -> PhaseOutcome {
         for (node, why) in self.pending_evictions(core) {
             core.evict(node, why, out);
         }
         let granted = core.openable(self.ready.intersection(&core.present));
         let need = core.config.min_survivors;
         if let Some(short) = Shortfall::check(AbortReason::TooFewReady, granted.len(), need) {
-            return Next::Abort(short);
+            return PhaseOutcome::Abort(short);
         }
         core.leave_out(&core.cohort.difference(&granted), out);
         let grant = UploadGrant { context: core.ctx, granted: granted.clone(), signature: [0; 64] }
             .signed_by(&core.config.identity);
         core.send_all(&granted, &grant.into(), out);
-        Next::Go(Box::new(Uploading::new(core, self.relays, granted)))
+        PhaseOutcome::Continue(Box::new(Uploading::new(core, self.relays, granted)))
     }
 }

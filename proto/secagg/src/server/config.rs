@@ -55,10 +55,9 @@ impl ServerConfig {
         Self { threads, ..self }
     }
 
-    /// The same configuration, with `uploads` nodes uploading at a time. Every unfinished
-    /// upload is kept until it is whole, because a node that drops out must not leave
-    /// half a vector in the sum: so this bounds the scratch space of a round, whatever the
-    /// size of the cohort.
+    /// Sets the number of concurrent uploads. Each upload is kept until it is complete, so that a dropout's partial
+    /// vector can be subtracted from the sum. This number therefore bounds a round's scratch space, regardless of the
+    /// cohort size.
     #[must_use]
     pub fn with_uploads(self, uploads: NonZeroUsize) -> Self {
         Self { uploads, ..self }
@@ -76,9 +75,9 @@ impl ServerConfig {
 pub struct EpochFacts {
     /// Number of the epoch.
     pub epoch: u32,
-    /// Transcript; it enters every context.
+    /// Hash of the epoch's members, keys and graph. Every attempt's context hash includes it.
     pub transcript: Digest,
-    /// Joint coin of the graph; zero in the complete graph.
+    /// The nodes' jointly generated random seed of the communication graph; zero for the complete graph.
     pub coin: Digest,
     /// The nodes that may be invited.
     pub members: NodeSet,

@@ -1,11 +1,13 @@
-//! Epoch setup at the aggregator: collect and broadcast the hellos, collect the coins for a sparse graph, and relay
-//! public keys and encapsulations. The aggregator learns no secret key.
+//! Key epoch setup at the aggregator, which relays public keys and encapsulations and learns no secret key.
+//!
+//! It collects each node's *hello* (public keys and a coin commitment) and broadcasts their list, the *roll*. For a
+//! sparse graph it then collects the *coins*, the nodes' random contributions to the graph.
 
 use std::collections::BTreeMap;
 
 use super::ServerOutput;
 use super::config::{EpochFacts, ServerConfig};
-use super::separate::separate;
+use super::disputes::resolve_disputes;
 use crate::agreement::check_keys;
 use crate::context::epoch_context;
 use crate::digest::Digest;
@@ -38,9 +40,21 @@ pub struct ServerEpoch {
 
 enum Stage {
     Hellos(BTreeMap<NodeIndex, EpochHello>),
-    Reveals { roll: Roll, coins: BTreeMap<NodeIndex, [u8; 32]> },
-    Kems { facts: EpochFacts, graph: Graph, kems: BTreeMap<NodeIndex, EpochKem> },
-    Dones { facts: EpochFacts, graph: Graph, asked: NodeSet, dones: BTreeMap<NodeIndex, EpochDone> },
+    Reveals {
+        roll: Roll,
+        coins: BTreeMap<NodeIndex, [u8; 32]>,
+    },
+    Kems {
+        facts: EpochFacts,
+        graph: Graph,
+        kems: BTreeMap<NodeIndex, EpochKem>,
+    },
+    Dones {
+        facts: EpochFacts,
+        graph: Graph,
+        recipients: NodeSet,
+        dones: BTreeMap<NodeIndex, EpochDone>,
+    },
     Complete(EpochFacts),
     Aborted,
 }
@@ -130,8 +144,8 @@ impl ServerEpoch {
             Stage::Kems { facts, kems, .. } => {
                 facts.members.difference(&NodeSet::from_nodes(size, kems.keys().copied()))
             }
-            Stage::Dones { asked, dones, .. } => {
-                asked.difference(&NodeSet::from_nodes(size, dones.keys().copied()))
+            Stage::Dones { recipients, dones, .. } => {
+                recipients.difference(&NodeSet::from_nodes(size, dones.keys().copied()))
             }
             Stage::Complete(_) | Stage::Aborted => NodeSet::new(size),
         }
@@ -169,8 +183,8 @@ impl ServerEpoch {
     }
 
     fn invited(&self) -> NodeSet {
-        let everybody = NodeSet::full(self.config.roster.size());
-        everybody.difference(&self.excluded).difference(&self.uninvited)
+        let all_nodes = NodeSet::full(self.config.roster.size());
+        all_nodes.difference(&self.excluded).difference(&self.uninvited)
     }
 
     fn on_hello(&mut self, from: NodeIndex, hello: EpochHello) -> Result<(), Fault> {
@@ -212,7 +226,9 @@ impl ServerEpoch {
         let context = self.context;
         let (roll, coins) = match &mut self.stage {
             Stage::Reveals { roll, coins } => (roll, coins),
-            Stage::Hellos(_) => return refuse("opened its coin before it was shown the others'"),
+            Stage::Hellos(_) => {
+                return refuse("revealed its coin before it received the other nodes' commitments");
+            }
             _ => return Ok(()),
         };
         let Some(hello) = roll.hellos.get(&from) else {
@@ -271,12 +287,12 @@ impl ServerEpoch {
 
     fn on_done(&mut self, from: NodeIndex, done: EpochDone) -> Result<(), Fault> {
         let refuse = |what: &str| Err(Fault::node(from, what));
-        let (facts, graph, asked, dones) = match &mut self.stage {
-            Stage::Dones { facts, graph, asked, dones } => (facts, graph, asked, dones),
+        let (facts, graph, recipients, dones) = match &mut self.stage {
+            Stage::Dones { facts, graph, recipients, dones } => (facts, graph, recipients, dones),
             Stage::Complete(_) | Stage::Aborted => return Ok(()),
             _ => return refuse("confirmed keys that it cannot have"),
         };
-        if !asked.contains(from) {
+        if !recipients.contains(from) {
             let what = "it is not in the epoch".to_owned();
             return Err(Fault::Stale { who: Party::Node(from), what });
         }
@@ -286,8 +302,8 @@ impl ServerEpoch {
         if !self.config.roster.member(from).is_some_and(|key| done.is_signed_by(key)) {
             return refuse("confirmed its keys with a bad signature");
         }
-        if !done.without.is_subset(&graph.peers(from).intersection(asked)) {
-            return refuse("complained about nodes that confirmed nothing to it");
+        if !done.without.is_subset(&graph.peers(from).intersection(recipients)) {
+            return refuse("complained about nodes that sent it no key confirmation");
         }
         match dones.get(&from) {
             Some(known) if *known != done => {
@@ -304,10 +320,10 @@ impl ServerEpoch {
             Stage::Hellos(hellos) => self.close_hellos(hellos, out),
             Stage::Reveals { roll, coins } => self.close_reveals(roll, coins, out),
             Stage::Kems { facts, graph, kems } => self.close_kems(facts, graph, &kems, out),
-            Stage::Dones { facts, asked, dones, .. } => {
-                self.close_dones(facts, &asked, &dones, out)
+            Stage::Dones { facts, recipients, dones, .. } => {
+                self.close_dones(facts, &recipients, &dones, out)
             }
-            over => over,
+            finished => finished,
         };
     }
 
@@ -346,14 +362,14 @@ impl ServerEpoch {
         }
         for node in silent {
             self.excluded.insert(node);
-            let why = "it did not open its coin for the graph".to_owned();
+            let why = "it did not reveal its randomness for the communication graph".to_owned();
             out.push(ServerOutput::Evicted { node, why, evidence: None });
         }
-        let left = self.invited();
-        if self.restart >= MAX_RESTARTS || self.abort_if_too_few(&left, out) {
+        let remaining = self.invited();
+        if self.restart >= MAX_RESTARTS || self.abort_if_too_few(&remaining, out) {
             if self.restart >= MAX_RESTARTS {
                 let abort = self.abort(AbortReason::CoinNotOpened, 0, 0);
-                out.push(ServerOutput::SendAll(left, abort.clone().into()));
+                out.push(ServerOutput::SendAll(remaining, abort.clone().into()));
                 out.push(ServerOutput::Aborted(abort));
             }
             return Stage::Aborted;
@@ -419,7 +435,7 @@ impl ServerEpoch {
             };
             out.push(ServerOutput::Send(node, message.into()));
         }
-        Stage::Dones { facts, graph, asked: members, dones: BTreeMap::new() }
+        Stage::Dones { facts, graph, recipients: members, dones: BTreeMap::new() }
     }
 
     /// Completes the epoch. A failed key confirmation cannot be attributed to either node of the pair, so the dispute
@@ -427,7 +443,7 @@ impl ServerEpoch {
     fn close_dones(
         &self,
         facts: EpochFacts,
-        asked: &NodeSet,
+        recipients: &NodeSet,
         dones: &BTreeMap<NodeIndex, EpochDone>,
         out: &mut Vec<ServerOutput>,
     ) -> Stage {
@@ -438,7 +454,9 @@ impl ServerEpoch {
             .flat_map(|(node, done)| done.without.iter().map(|other| (*node, other)))
             .filter(|(_, other)| members.contains(*other))
             .collect();
-        for (node, against) in separate(pairs, &responders, self.config.roster.thresholds.corrupt) {
+        for (node, against) in
+            resolve_disputes(pairs, &responders, self.config.roster.thresholds.corrupt)
+        {
             members.remove(node);
             let why = format!("its key confirmation and that of node {against} do not fit");
             out.push(ServerOutput::Evicted { node, why, evidence: None });
@@ -446,7 +464,7 @@ impl ServerEpoch {
         if self.abort_if_too_few(&members, out) {
             return Stage::Aborted;
         }
-        self.leave_out(&asked.difference(&members), out);
+        self.leave_out(&recipients.difference(&members), out);
         Stage::Complete(EpochFacts { members, ..facts })
     }
 

@@ -4,13 +4,13 @@
 //! that violates the protocol is identified and evicted, and does not block the others. The aggregator holds masked
 //! vectors and the unmasked sum, but never a node's unmasked vector. Seeds are never printed.
 
-mod carried;
 mod commit;
 mod config;
+mod disputes;
 mod epoch;
 mod output;
+mod phase_state;
 mod result;
-mod separate;
 mod shared;
 mod survivors;
 mod unmask;
@@ -31,7 +31,7 @@ use crate::fault::Fault;
 use crate::graph::Graph;
 use crate::ids::{NodeIndex, NodeSet};
 use crate::messages::{AbortReason, Kind, NodeMessage, RoundStart, SignedMessage, UploadTurn};
-use shared::{AttemptState, Next, Phase, Refusal, Shortfall};
+use shared::{AttemptState, Phase, PhaseOutcome, Refusal, Shortfall};
 
 /// The aggregator's state machine for one attempt of one round.
 pub struct ServerRound {
@@ -188,8 +188,8 @@ impl ServerRound {
         out
     }
 
-    /// The state that follows from the sum, as the aggregator computes it. It has
-    /// an effect once, after [`ServerOutput::Opened`].
+    /// Supplies the hash of the model state that the aggregator computed from the sum. Only the first call after
+    /// [`ServerOutput::Opened`] has an effect.
     pub fn provide_state(&mut self, state_hash: Digest) -> Vec<ServerOutput> {
         let mut out = Vec::new();
         if self.phase() == ServerPhase::Certifying && self.core.state_hash.is_none() {
@@ -235,7 +235,7 @@ impl ServerRound {
         }
     }
 
-    /// Number of the chunk that is due next from a node whose turn it is to upload.
+    /// Returns the index of the next chunk expected from a node, if it is uploading.
     #[must_use]
     pub fn upload_progress(&self, node: NodeIndex) -> Option<u32> {
         match &self.stage {
@@ -285,15 +285,15 @@ impl ServerRound {
     fn close(&mut self, out: &mut Vec<ServerOutput>) {
         let stage = match std::mem::replace(&mut self.stage, Stage::Aborted) {
             Stage::Running(stage) => stage,
-            over => {
-                self.stage = over;
+            finished => {
+                self.stage = finished;
                 return;
             }
         };
         match stage.close(&mut self.core, out) {
-            Next::Go(next) => self.stage = Stage::Running(next),
-            Next::Certified => self.stage = Stage::Certified,
-            Next::Abort(shortfall) => self.core.abort(&shortfall, out),
+            PhaseOutcome::Continue(next) => self.stage = Stage::Running(next),
+            PhaseOutcome::Certified => self.stage = Stage::Certified,
+            PhaseOutcome::Abort(shortfall) => self.core.abort(&shortfall, out),
         }
     }
 

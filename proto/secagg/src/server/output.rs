@@ -20,11 +20,11 @@ pub enum ServerOutput {
     /// The sum over the survivors. Compute the state that follows from it and
     /// call [`ServerRound::provide_state`].
     Opened {
-        /// Sum of the survivors' vectors, modulo 2 to the lane width.
+        /// Sum of the survivors' vectors modulo `2^b`, where `b` is the bit width of an element.
         sum: PackedSum,
         /// U, the nodes in the sum.
         survivors: NodeSet,
-        /// Root of the sum.
+        /// Root hash of the sum's chunks.
         sum_root: Digest,
     },
     /// A quorum arrived at the aggregator's state. The round is over.

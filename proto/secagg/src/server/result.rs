@@ -1,9 +1,9 @@
-//! The certification phase at the aggregator (R6 in `PROTOCOL.md`): collect the states the survivors arrived at, and
-//! certify the one that a quorum shares with the aggregator.
+//! The certification phase at the aggregator (R6 in `PROTOCOL.md`). It collects the hash of the model state that each
+//! survivor computed from the sum, and certifies the aggregator's own state if a quorum agrees with it.
 
 use std::collections::BTreeMap;
 
-use super::shared::{AttemptState, Next, Phase, Refusal, Shortfall};
+use super::shared::{AttemptState, Phase, PhaseOutcome, Refusal, Shortfall};
 use super::{ServerOutput, ServerPhase};
 use crate::digest::Digest;
 use crate::ids::{NodeIndex, NodeSet};
@@ -54,7 +54,7 @@ impl Phase for Certifying {
         message: NodeMessage,
     ) -> Result<(), Refusal> {
         let NodeMessage::ResultAck(ack) = message else {
-            return Err("sent something else than its result".into());
+            return Err("sent a message other than its result".into());
         };
         core.verify_signature(from, &ack)?;
         if ack.manifest != self.manifest
@@ -67,9 +67,13 @@ impl Phase for Certifying {
         Ok(())
     }
 
-    fn close(mut self: Box<Self>, core: &mut AttemptState, out: &mut Vec<ServerOutput>) -> Next {
+    fn close(
+        mut self: Box<Self>,
+        core: &mut AttemptState,
+        out: &mut Vec<ServerOutput>,
+    ) -> PhaseOutcome {
         let Some(state_hash) = core.state_hash else {
-            return Next::Abort(Shortfall::new(AbortReason::NoState));
+            return PhaseOutcome::Abort(Shortfall::new(AbortReason::NoState));
         };
         let differing: Vec<_> = self
             .acks
@@ -89,7 +93,7 @@ impl Phase for Certifying {
         if let Some(short) =
             Shortfall::check(AbortReason::TooFewAttestations, self.acks.len(), need)
         {
-            return Next::Abort(short);
+            return PhaseOutcome::Abort(short);
         }
         let quorum = ResultQc {
             context: core.ctx,
@@ -106,6 +110,6 @@ impl Phase for Certifying {
         };
         core.send_all(&self.survivors, &quorum.clone().into(), out);
         out.push(ServerOutput::Certified(quorum));
-        Next::Certified
+        PhaseOutcome::Certified
     }
 }

@@ -28,7 +28,8 @@ pub(super) trait Phase {
         true
     }
 
-    /// Takes an answer of a present node, already known to be of this phase.
+    /// Validates and records a response. The caller has checked that the node is present and that the message belongs
+    /// to this phase.
     fn accept(
         &mut self,
         core: &AttemptState,
@@ -62,12 +63,13 @@ pub(super) trait Phase {
     }
 
     /// Closes the phase with the responses received so far.
-    fn close(self: Box<Self>, core: &mut AttemptState, out: &mut Vec<ServerOutput>) -> Next;
+    fn close(self: Box<Self>, core: &mut AttemptState, out: &mut Vec<ServerOutput>)
+    -> PhaseOutcome;
 }
 
 /// The outcome of closing a phase.
-pub(super) enum Next {
-    Go(Box<dyn Phase + Send + Sync>),
+pub(super) enum PhaseOutcome {
+    Continue(Box<dyn Phase + Send + Sync>),
     Certified,
     Abort(Shortfall),
 }
@@ -138,7 +140,7 @@ impl AttemptState {
             return stale("it was evicted from this attempt".to_owned());
         }
         if !self.present.contains(from) {
-            return stale("it was given up in this attempt".to_owned());
+            return stale("it was dropped from this attempt".to_owned());
         }
         if message.context() != self.ctx {
             return stale(format!("a {} of another context", message.kind()));

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use super::carried::MaskedSum;
-use super::shared::{AttemptState, Next, Phase, Refusal, Shortfall};
+use super::phase_state::MaskedSum;
+use super::shared::{AttemptState, Phase, PhaseOutcome, Refusal, Shortfall};
 use super::unmask::Unmasking;
 use super::{ServerOutput, ServerPhase};
 use crate::digest::Digest;
@@ -64,7 +64,7 @@ impl Phase for Acknowledging {
         message: NodeMessage,
     ) -> Result<(), Refusal> {
         let NodeMessage::SurvivorAck(ack) = message else {
-            return Err("sent something else than an acknowledgement".into());
+            return Err("sent a message other than an acknowledgement".into());
         };
         if ack.manifest != self.manifest {
             return Err("acknowledged another manifest".into());
@@ -78,10 +78,14 @@ impl Phase for Acknowledging {
         Ok(())
     }
 
-    fn close(self: Box<Self>, core: &mut AttemptState, out: &mut Vec<ServerOutput>) -> Next {
+    fn close(
+        self: Box<Self>,
+        core: &mut AttemptState,
+        out: &mut Vec<ServerOutput>,
+    ) -> PhaseOutcome {
         let need = core.config.roster.thresholds.quorum;
         if let Some(short) = Shortfall::check(AbortReason::TooFewAcks, self.acks.len(), need) {
-            return Next::Abort(short);
+            return PhaseOutcome::Abort(short);
         }
         let signatures: Vec<_> =
             self.acks.iter().map(|(node, ack)| (*node, ack.signature)).collect();
@@ -98,6 +102,6 @@ impl Phase for Acknowledging {
             };
             out.push(ServerOutput::Send(node, quorum.into()));
         }
-        Next::Go(Box::new(Unmasking::new(self.masked, self.manifest)))
+        PhaseOutcome::Continue(Box::new(Unmasking::new(self.masked, self.manifest)))
     }
 }

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use super::carried::MaskedSum;
+use super::phase_state::MaskedSum;
 use super::result::Certifying;
-use super::shared::{AttemptState, Next, Phase, Refusal, Shortfall};
+use super::shared::{AttemptState, Phase, PhaseOutcome, Refusal, Shortfall};
 use super::{ServerOutput, ServerPhase};
 use crate::dealing::{escrow_share_hash, self_share_hash};
 use crate::digest::Digest;
@@ -55,27 +55,27 @@ impl Unmasking {
             }
             held
         };
-        let of_self = shares.self_shares.iter().map(|(node, _)| *node);
-        let of_escrow = shares.escrow_shares.iter().map(|(node, _)| *node);
-        if !of_self.eq(held(&self.masked.survivors).iter())
-            || !of_escrow.eq(held(&self.dropped()).iter())
+        let self_share_dealers = shares.self_shares.iter().map(|(node, _)| *node);
+        let escrow_share_dealers = shares.escrow_shares.iter().map(|(node, _)| *node);
+        if !self_share_dealers.eq(held(&self.masked.survivors).iter())
+            || !escrow_share_dealers.eq(held(&self.dropped()).iter())
         {
             return Err("sent shares of other nodes than the manifest asks for".into());
         }
-        let bad = |dealer: NodeIndex| Refusal {
+        let bad_share = |dealer: NodeIndex| Refusal {
             why: format!("sent a bad share of node {dealer}: it is not the one dealt to it"),
             evidence: self.bad_share_evidence(core, dealer, holder, shares),
         };
         for (dealer, share) in &shares.self_shares {
             let found = self_share_hash(&core.ctx, *dealer, holder, &share.0);
-            if self.published(*dealer, holder).map(|[hash, _]| hash) != Some(found) {
-                return Err(bad(*dealer));
+            if self.published_share_hashes(*dealer, holder).map(|[hash, _]| hash) != Some(found) {
+                return Err(bad_share(*dealer));
             }
         }
         for (dealer, share) in &shares.escrow_shares {
             let found = escrow_share_hash(&core.ctx, *dealer, holder, &share.0);
-            if self.published(*dealer, holder).map(|[_, hash]| hash) != Some(found) {
-                return Err(bad(*dealer));
+            if self.published_share_hashes(*dealer, holder).map(|[_, hash]| hash) != Some(found) {
+                return Err(bad_share(*dealer));
             }
         }
         Ok(())
@@ -104,19 +104,19 @@ impl Unmasking {
     }
 
     /// The hashes a dealer published of a holder's two shares.
-    fn published(&self, dealer: NodeIndex, holder: NodeIndex) -> Option<[Digest; 2]> {
+    fn published_share_hashes(&self, dealer: NodeIndex, holder: NodeIndex) -> Option<[Digest; 2]> {
         self.masked.relays.commit(dealer)?.published_share_hashes(dealer, holder)
     }
 
-    /// The nodes whose seeds have to be opened, and which kind: all survivors, and the
-    /// dropped ones that a survivor has a mask with.
-    fn owners(&self, core: &AttemptState) -> Vec<(NodeIndex, SeedKind)> {
-        let survivors = self.masked.survivors.iter().map(|node| (node, SeedKind::OwnMask));
+    /// Returns the seeds to reconstruct: the self seed of every survivor, and the escrow seed of every dropout that
+    /// shares a pairwise mask with a survivor.
+    fn seeds_to_reconstruct(&self, core: &AttemptState) -> Vec<(NodeIndex, SeedKind)> {
+        let survivors = self.masked.survivors.iter().map(|node| (node, SeedKind::SelfMask));
         let dropped = self.dropped();
         let dropped = dropped.iter().filter(|node| {
             !core.graph.peers(*node).intersection(&self.masked.survivors).is_empty()
         });
-        survivors.chain(dropped.map(|node| (node, SeedKind::Edges))).collect()
+        survivors.chain(dropped.map(|node| (node, SeedKind::Escrow))).collect()
     }
 
     /// Returns every mask that remains on the sum, with the sign that removes it.
@@ -125,27 +125,28 @@ impl Unmasking {
     /// The node whose seed does not open to what it committed to, and how.
     fn masks(&self, core: &AttemptState) -> Masks {
         let holders = NodeSet::from_nodes(core.config.roster.size(), self.shares.keys().copied());
-        // In the complete graph all seeds are opened by the same holders.
+        // In the complete graph, all seeds are reconstructed from the same holders' shares.
         let shared = if core.graph.is_complete() {
             let first = self.masked.survivors.iter().next();
             first.map(|owner| self.interpolation(core, owner, &holders)).transpose()?
         } else {
             None
         };
-        let opened = workers::map(core.config.threads, self.owners(core), |(owner, kind)| {
-            let per_owner;
-            let opening = match &shared {
-                Some(shared) => shared,
-                None => {
-                    per_owner = self.interpolation(core, owner, &holders)?;
-                    &per_owner
+        let opened =
+            workers::map(core.config.threads, self.seeds_to_reconstruct(core), |(owner, kind)| {
+                let per_owner;
+                let opening = match &shared {
+                    Some(shared) => shared,
+                    None => {
+                        per_owner = self.interpolation(core, owner, &holders)?;
+                        &per_owner
+                    }
+                };
+                match kind {
+                    SeedKind::SelfMask => self.recover_self_mask(core, owner, opening),
+                    SeedKind::Escrow => self.recover_pairwise_masks(core, owner, opening),
                 }
-            };
-            match kind {
-                SeedKind::OwnMask => self.own_mask(core, owner, opening),
-                SeedKind::Edges => self.edges(core, owner, opening),
-            }
-        });
+            });
         let mut masks = Vec::new();
         for opened in opened {
             masks.extend(opened?);
@@ -153,15 +154,15 @@ impl Unmasking {
         Ok(masks)
     }
 
-    /// The first `shamir_t` holders of an owner's shares who sent theirs.
+    /// Selects the first `shamir_t` responding holders of `owner`'s shares, and prepares their Lagrange interpolation.
     fn interpolation(
         &self,
         core: &AttemptState,
         owner: NodeIndex,
-        sent: &NodeSet,
+        responders: &NodeSet,
     ) -> Result<(Vec<NodeIndex>, Interpolation), UnmaskError> {
         let threshold = usize::from(core.config.roster.thresholds.shamir_t);
-        let holders = core.graph.holders(owner).intersection(sent);
+        let holders = core.graph.holders(owner).intersection(responders);
         let chosen: Vec<NodeIndex> = holders.iter().take(threshold).collect();
         let slots: Vec<u8> =
             chosen.iter().filter_map(|holder| core.graph.slot(owner, *holder)).collect();
@@ -173,11 +174,11 @@ impl Unmasking {
         Ok((chosen, opening))
     }
 
-    fn own_mask(&self, core: &AttemptState, owner: NodeIndex, opening: &Opening) -> Masks {
+    fn recover_self_mask(&self, core: &AttemptState, owner: NodeIndex, opening: &Opening) -> Masks {
         let mut shares = Vec::with_capacity(opening.0.len());
         for holder in &opening.0 {
-            let of_holder = self.shares.get(holder).ok_or(UnmaskError::Failed)?;
-            shares.push(of_holder.self_share(owner).ok_or(UnmaskError::Failed)?);
+            let holder_shares = self.shares.get(holder).ok_or(UnmaskError::Failed)?;
+            shares.push(holder_shares.self_share(owner).ok_or(UnmaskError::Failed)?);
         }
         let seed =
             opening.1.reconstruct(&shares).map_err(|error| Fault::misuse(error.to_string()))?;
@@ -189,30 +190,36 @@ impl Unmasking {
         Ok(vec![(seed.mask_key(&core.ctx)?, Sign::Minus)])
     }
 
-    /// The masks between a dropped node and its peers among the survivors.
-    fn edges(&self, core: &AttemptState, owner: NodeIndex, opening: &Opening) -> Masks {
+    /// Reconstructs a dropout's escrow seed, decrypts its edges (pairwise mask secrets), and returns its masks with the
+    /// surviving peers.
+    fn recover_pairwise_masks(
+        &self,
+        core: &AttemptState,
+        owner: NodeIndex,
+        opening: &Opening,
+    ) -> Masks {
         let mut shares = Vec::with_capacity(opening.0.len());
         for holder in &opening.0 {
-            let of_holder = self.shares.get(holder).ok_or(UnmaskError::Failed)?;
-            shares.push(of_holder.escrow_share(owner).ok_or(UnmaskError::Failed)?);
+            let holder_shares = self.shares.get(holder).ok_or(UnmaskError::Failed)?;
+            shares.push(holder_shares.escrow_share(owner).ok_or(UnmaskError::Failed)?);
         }
         let seed =
             opening.1.reconstruct(&shares).map_err(|error| Fault::misuse(error.to_string()))?;
         let seed = EscrowSeed::copied(&seed);
         let commit = self.commit_of(owner)?;
         if seed.commitment(&core.ctx, owner) != commit.escrow_commitment {
-            let why = "the escrow key it shared is not the one it committed to";
+            let why = "the escrow seed it shared is not the one it committed to";
             return Err(self.bad_dealing(owner, why, &opening.0));
         }
         let mut masks = Vec::new();
         for survivor in core.graph.peers(owner).intersection(&self.masked.survivors).iter() {
             let Some(entry) = commit.entry(survivor) else {
-                let why = "it escrowed no edge towards a survivor";
+                let why = "it escrowed no pairwise mask secret for a surviving peer";
                 return Err(self.bad_dealing(owner, why, &opening.0));
             };
             let edge = seed.open(&core.ctx, survivor, &entry.sealed_edge)?;
             if edge.tag(&core.ctx) != entry.parcel.edge_tag {
-                let why = "an edge it escrowed is not the one whose tag it published";
+                let why = "a pairwise mask secret that it escrowed contradicts its published tag";
                 return Err(self.bad_dealing(owner, why, &opening.0));
             }
             // Cancel the mask that the survivor applied.
@@ -254,18 +261,18 @@ impl Unmasking {
         if core.graph.is_complete() {
             return Some(answers.len());
         }
-        self.owners(core).iter().map(count).min()
+        self.seeds_to_reconstruct(core).iter().map(count).min()
     }
 }
 
 type Opening = (Vec<NodeIndex>, Interpolation);
 type Masks = Result<Vec<(MaskKey, Sign)>, UnmaskError>;
 
-/// Which of a node's two seeds is opened.
+/// The seed to reconstruct: a survivor's self seed or a dropout's escrow seed.
 #[derive(Clone, Copy)]
 enum SeedKind {
-    OwnMask,
-    Edges,
+    SelfMask,
+    Escrow,
 }
 
 /// The reason why unmasking failed.
@@ -286,13 +293,15 @@ impl Phase for Unmasking {
     }
 
     fn awaited(&self, core: &AttemptState) -> NodeSet {
-        let sent = NodeSet::from_nodes(core.config.roster.size(), self.shares.keys().copied());
-        self.masked.survivors.intersection(&core.present).difference(&sent)
+        let responders =
+            NodeSet::from_nodes(core.config.roster.size(), self.shares.keys().copied());
+        self.masked.survivors.intersection(&core.present).difference(&responders)
     }
 
     fn shortfall(&self, core: &AttemptState) -> Option<Shortfall> {
-        let sent = NodeSet::from_nodes(core.config.roster.size(), self.shares.keys().copied());
-        let have = self.min_available_shares(core, &sent.union(&self.awaited(core)))?;
+        let responders =
+            NodeSet::from_nodes(core.config.roster.size(), self.shares.keys().copied());
+        let have = self.min_available_shares(core, &responders.union(&self.awaited(core)))?;
         Shortfall::check(AbortReason::TooFewShares, have, core.config.roster.thresholds.shamir_t)
     }
 
@@ -303,7 +312,7 @@ impl Phase for Unmasking {
         message: NodeMessage,
     ) -> Result<(), Refusal> {
         let NodeMessage::UnmaskShares(shares) = message else {
-            return Err("sent something else than shares".into());
+            return Err("sent a message other than shares".into());
         };
         core.verify_signature(from, &shares)?;
         self.check_shares(core, from, &shares)?;
@@ -311,24 +320,31 @@ impl Phase for Unmasking {
         Ok(())
     }
 
-    fn close(self: Box<Self>, core: &mut AttemptState, out: &mut Vec<ServerOutput>) -> Next {
+    fn close(
+        self: Box<Self>,
+        core: &mut AttemptState,
+        out: &mut Vec<ServerOutput>,
+    ) -> PhaseOutcome {
         let need = core.config.roster.thresholds.shamir_t;
-        let sent = NodeSet::from_nodes(core.config.roster.size(), self.shares.keys().copied());
-        let have = self.min_available_shares(core, &sent).unwrap_or(0);
+        let responders =
+            NodeSet::from_nodes(core.config.roster.size(), self.shares.keys().copied());
+        let have = self.min_available_shares(core, &responders).unwrap_or(0);
         if let Some(short) = Shortfall::check(AbortReason::TooFewShares, have, need) {
-            return Next::Abort(short);
+            return PhaseOutcome::Abort(short);
         }
         let masks = match self.masks(core) {
             Ok(masks) => masks,
             Err(UnmaskError::Node(node, refusal)) => {
                 core.evict(node, *refusal, out);
                 let blamed = vec![node];
-                return Next::Abort(Shortfall {
+                return PhaseOutcome::Abort(Shortfall {
                     blamed,
                     ..Shortfall::new(AbortReason::BadSharing)
                 });
             }
-            Err(UnmaskError::Failed) => return Next::Abort(Shortfall::new(AbortReason::Internal)),
+            Err(UnmaskError::Failed) => {
+                return PhaseOutcome::Abort(Shortfall::new(AbortReason::Internal));
+            }
         };
         let MaskedSum { survivors, sum, .. } = self.masked;
         let (sum, sum_root) =
@@ -342,6 +358,6 @@ impl Phase for Unmasking {
             .signed_by(&core.config.identity);
         core.send_all(&survivors, &result.into(), out);
         out.push(ServerOutput::Opened { sum, survivors: survivors.clone(), sum_root });
-        Next::Go(Box::new(Certifying::new(survivors, manifest, sum_root)))
+        PhaseOutcome::Continue(Box::new(Certifying::new(survivors, manifest, sum_root)))
     }
 }

@@ -1,14 +1,15 @@
-//! The upload phase at the aggregator (R3 in `PROTOCOL.md`): take masked vectors chunk by chunk, a few nodes at a time.
-//! Every chunk is added to the one sum as it comes in. A node that drops out must not
-//! leave half a vector there, so the chunks of an unfinished upload are also kept in
-//! scratch space, and taken out again unless it ends with their signed root. So memory
-//! grows with the vector alone, and scratch space with the turns and not with the cohort.
+//! The upload phase at the aggregator (R3 in `PROTOCOL.md`). It receives masked vectors in chunks from the few nodes
+//! that currently have a *turn*, and adds each chunk to the running sum on arrival.
+//!
+//! A dropout must not leave a partial vector in the sum. The chunks of an unfinished upload are therefore also kept in
+//! scratch space, and are subtracted unless the upload ends with their signed root hash. Memory grows only with the
+//! vector length, and scratch space with the number of concurrent uploads, not with the cohort.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::carried::{MaskedSum, Relays};
-use super::shared::{AttemptState, Next, Phase, Refusal, Shortfall};
+use super::phase_state::{MaskedSum, Relays};
+use super::shared::{AttemptState, Phase, PhaseOutcome, Refusal, Shortfall};
 use super::survivors::Acknowledging;
 use super::{ServerOutput, ServerPhase};
 use crate::context::granted_hash;
@@ -33,7 +34,7 @@ pub(super) struct Uploading {
     extra_turns: usize,
     roots: BTreeMap<NodeIndex, Digest>,
     shape: Shape,
-    /// The vectors of `roots`, and what has arrived of `partial`.
+    /// The running sum of all completed uploads and of the received chunks of unfinished ones.
     sum: Accumulator,
     /// Whether the sum contains chunks that could not be subtracted. Such a sum must never be unmasked.
     corrupted: bool,
@@ -62,7 +63,7 @@ impl Uploading {
     }
 
     fn on_chunk(&mut self, from: NodeIndex, chunk: &MaskedChunk) -> Result<(), Refusal> {
-        // Its vector is in the sum; a repetition adds nothing.
+        // The node's vector is already complete, so a repeated chunk is ignored.
         if self.roots.contains_key(&from) {
             return Ok(());
         }
@@ -143,7 +144,7 @@ impl Phase for Uploading {
         match message {
             NodeMessage::MaskedChunk(chunk) => self.on_chunk(from, &chunk),
             NodeMessage::MaskedDone(done) => self.on_done(core, from, &done),
-            _ => Err("sent something else than its masked vector".into()),
+            _ => Err("sent a message other than its masked vector".into()),
         }
     }
 
@@ -178,18 +179,22 @@ impl Phase for Uploading {
         self.partial.get(&node).map(|upload| upload.chunks.next_chunk())
     }
 
-    /// A vector that arrived whole stays in the sum even if its owner is gone by
-    /// now: the others can open its self mask.
-    fn close(mut self: Box<Self>, core: &mut AttemptState, out: &mut Vec<ServerOutput>) -> Next {
+    /// A complete vector stays in the sum even if its node has since dropped out, because the other nodes' shares
+    /// reconstruct its self mask.
+    fn close(
+        mut self: Box<Self>,
+        core: &mut AttemptState,
+        out: &mut Vec<ServerOutput>,
+    ) -> PhaseOutcome {
         let need = core.config.min_survivors;
         if let Some(short) = Shortfall::check(AbortReason::TooFewUploads, self.roots.len(), need) {
-            return Next::Abort(short);
+            return PhaseOutcome::Abort(short);
         }
         for upload in std::mem::take(&mut self.partial).into_values() {
             self.subtract_upload(&upload);
         }
         if self.corrupted {
-            return Next::Abort(Shortfall::new(AbortReason::Internal));
+            return PhaseOutcome::Abort(Shortfall::new(AbortReason::Internal));
         }
         let Self { relays, granted, granted_hash, roots, sum, .. } = *self;
         let survivors = NodeSet::from_nodes(core.config.roster.size(), roots.keys().copied());
@@ -197,12 +202,12 @@ impl Phase for Uploading {
         let need = core.config.roster.thresholds.shamir_t;
         let min_holders = core.graph.min_holders(&survivors);
         if let Some(short) = Shortfall::check(AbortReason::TooFewShares, min_holders, need) {
-            return Next::Abort(short);
+            return PhaseOutcome::Abort(short);
         }
         core.leave_out(&core.cohort.difference(&survivors), out);
         core.survivors = Some(survivors.clone());
         let masked = MaskedSum { relays, granted, survivors, sum };
         let roots = roots.into_values().collect();
-        Next::Go(Box::new(Acknowledging::new(core, masked, granted_hash, roots, out)))
+        PhaseOutcome::Continue(Box::new(Acknowledging::new(core, masked, granted_hash, roots, out)))
     }
 }

@@ -1,4 +1,4 @@
-//! A zero-copy concatenation of in-memory buffers and spools.
+//! A zero-copy concatenation of in-memory buffers and spools (append-only buffers that may be on disk).
 
 use std::sync::Arc;
 use std::{fmt, io};
@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{Spool, copy};
 
-/// One value made of parts that it shares with others, to be read piece by piece.
+/// A byte string made of reference-counted parts, which can be read in ranges.
 #[derive(Clone, Default)]
 pub struct Blob(Vec<Part>);
 
@@ -41,13 +41,13 @@ impl Blob {
     pub fn read(&self, mut first: usize, mut into: &mut [u8]) -> io::Result<()> {
         for part in &self.0 {
             let here = part.size().saturating_sub(first).min(into.len());
-            let (here, further) = into.split_at_mut(here);
+            let (here, remaining) = into.split_at_mut(here);
             match part {
                 _ if here.is_empty() => {}
                 Part::Bytes(bytes) => copy(bytes, first, here)?,
                 Part::Spool(spool) => spool.read(first, here)?,
             }
-            (first, into) = (first.saturating_sub(part.size()), further);
+            (first, into) = (first.saturating_sub(part.size()), remaining);
         }
         if into.is_empty() { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
     }

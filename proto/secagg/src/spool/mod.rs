@@ -13,11 +13,11 @@ pub use blob::Blob;
 /// Scratch space for large values, in memory by default. No secret is written to it.
 #[derive(Clone, Default)]
 pub struct Scratch {
-    open: Option<Arc<Open>>,
+    open: Option<Arc<OpenMedium>>,
     min_bytes: usize,
 }
 
-type Open = dyn Fn() -> io::Result<Box<dyn Medium>> + Send + Sync;
+type OpenMedium = dyn Fn() -> io::Result<Box<dyn Medium>> + Send + Sync;
 
 trait Medium: Read + Write + Seek + Send {}
 
@@ -39,7 +39,7 @@ impl Scratch {
     pub fn spool(&self, expected: usize) -> Spool {
         let open = self.open.as_ref().filter(|_| expected >= self.min_bytes);
         let medium = open.and_then(|open| open().ok()).map(Mutex::new);
-        Spool { medium, written: Vec::new(), rest: Vec::new(), expected }
+        Spool { medium, written: Vec::new(), memory_tail: Vec::new(), expected_bytes: expected }
     }
 }
 
@@ -59,27 +59,27 @@ pub struct Spool {
     /// an error.
     written: Vec<(Range<usize>, u64)>,
     /// The in-memory tail: all bytes since the first failed write to the medium.
-    rest: Vec<u8>,
-    expected: usize,
+    memory_tail: Vec<u8>,
+    expected_bytes: usize,
 }
 
 impl Spool {
     /// Appends bytes. If the disk is full, they are kept in memory.
     pub fn push(&mut self, bytes: &[u8]) {
-        if self.rest.is_empty() {
+        if self.memory_tail.is_empty() {
             let start = self.bytes_on_medium();
             if self.access_at(start, |medium| medium.write_all(bytes)).is_ok() {
                 return self.written.push((start..start + bytes.len(), checksum(bytes)));
             }
-            self.rest.reserve_exact(self.expected.saturating_sub(start));
+            self.memory_tail.reserve_exact(self.expected_bytes.saturating_sub(start));
         }
-        self.rest.extend_from_slice(bytes);
+        self.memory_tail.extend_from_slice(bytes);
     }
 
     /// Number of bytes.
     #[must_use]
     pub fn size(&self) -> usize {
-        self.bytes_on_medium() + self.rest.len()
+        self.bytes_on_medium() + self.memory_tail.len()
     }
 
     /// Fills `into` with the bytes from `first` on.
@@ -92,25 +92,28 @@ impl Spool {
             if into.is_empty() {
                 return Ok(());
             }
-            let (here, further) = into.split_at_mut(into.len().min(range.end - first));
-            if here.len() == range.len() {
-                self.read_push(range.start, *sum, here)?;
+            let (destination, remaining) = into.split_at_mut(into.len().min(range.end - first));
+            if destination.len() == range.len() {
+                self.read_segment(range.start, *sum, destination)?;
             } else {
-                let mut whole = vec![0; range.len()];
-                self.read_push(range.start, *sum, &mut whole)?;
-                copy(&whole, first - range.start, here)?;
+                let mut segment = vec![0; range.len()];
+                self.read_segment(range.start, *sum, &mut segment)?;
+                copy(&segment, first - range.start, destination)?;
             }
-            (first, into) = (range.end, further);
+            (first, into) = (range.end, remaining);
         }
-        copy(&self.rest, first.saturating_sub(self.bytes_on_medium()), into)
+        copy(&self.memory_tail, first.saturating_sub(self.bytes_on_medium()), into)
     }
 
-    fn read_push(&self, start: usize, sum: u64, into: &mut [u8]) -> io::Result<()> {
+    fn read_segment(&self, start: usize, sum: u64, into: &mut [u8]) -> io::Result<()> {
         self.access_at(start, |medium| medium.read_exact(into))?;
-        let other = || {
-            io::Error::new(io::ErrorKind::InvalidData, "other bytes came back than were written")
+        let mismatch_error = || {
+            io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the bytes read back differ from those written",
+            )
         };
-        if checksum(into) == sum { Ok(()) } else { Err(other()) }
+        if checksum(into) == sum { Ok(()) } else { Err(mismatch_error()) }
     }
 
     fn bytes_on_medium(&self) -> usize {
@@ -166,7 +169,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_range_comes_back_wherever_the_medium_is_full(
+        fn any_range_reads_back_at_any_medium_capacity(
             pushes in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..9), 0..6),
             room in 0usize..50,
             (first, length) in (0usize..60, 1usize..60),
@@ -204,7 +207,7 @@ mod tests {
         let in_memory = |scratch: &Scratch, length| {
             let mut spool = scratch.spool(length);
             spool.push(&vec![7; length]);
-            spool.rest.len()
+            spool.memory_tail.len()
         };
         assert_eq!([9, 10].map(|length| in_memory(&with_room(10, 99), length)), [9, 0]);
         let broken = Scratch::new(0, || Err::<Cursor<Vec<u8>>, _>(io::Error::other("no file")));

@@ -33,7 +33,7 @@ impl PackedSum {
         Self { shape, frames: sum.frames.freeze() }
     }
 
-    /// Length and lane width.
+    /// Returns the number of lanes (vector elements) and their bit width.
     #[must_use]
     pub fn shape(&self) -> Shape {
         self.shape
@@ -135,7 +135,7 @@ impl Accumulator {
                 Lanes::Wide(words) => mask::apply_all(masks, first, words, NonZeroUsize::MIN),
             }
             packed.copy_from_slice(&lanes.pack(bits));
-            head.copy_from_slice(&SumChunk::head(ctx, number, packed.len()));
+            head.copy_from_slice(&SumChunk::frame_header(ctx, number, packed.len()));
             chunk_hash(VectorKind::Sum, ctx, number as usize, packed)
         });
         let frames = self.frames.freeze();

@@ -1,4 +1,4 @@
-//! Compares the packed sum with a sum of unpacked lanes.
+//! Compares the packed sum with a sum of unpacked lanes (vector elements).
 
 use super::*;
 use crate::digest::hash;
@@ -6,7 +6,7 @@ use crate::messages::ServerMessage;
 use crate::secret::SelfSeed;
 use crate::vector::vector_root;
 
-const ONE: NonZeroUsize = NonZeroUsize::MIN;
+const ONE_THREAD: NonZeroUsize = NonZeroUsize::MIN;
 
 fn vector(Shape { length, bits }: Shape, factor: u32) -> Lanes {
     let words = (0..length).map(|i| (i as u32).wrapping_mul(factor).rotate_left(13));
@@ -33,13 +33,13 @@ fn packed_accumulator_matches_unpacked_arithmetic() {
                 }
                 sum.subtract(index, &subtracted.pack_chunk(bits, index));
             }
-            let (sum, root) = sum.unmask(&ctx, &masks, ONE.saturating_add(2), &spare);
+            let (sum, root) = sum.unmask(&ctx, &masks, ONE_THREAD.saturating_add(2), &spare);
 
             let mut expected = a;
             expected.add_packed(bits, 0, &b.pack(bits));
             match &mut expected {
-                Lanes::Narrow(words) => mask::apply_all(&masks, 0, words, ONE),
-                Lanes::Wide(words) => mask::apply_all(&masks, 0, words, ONE),
+                Lanes::Narrow(words) => mask::apply_all(&masks, 0, words, ONE_THREAD),
+                Lanes::Wide(words) => mask::apply_all(&masks, 0, words, ONE_THREAD),
             }
             let expected = expected.reduced(bits);
             assert_eq!(sum.unpack(), expected);
@@ -56,12 +56,15 @@ fn packed_accumulator_matches_unpacked_arithmetic() {
 fn sum_frames_equal_encoded_messages_without_copying() {
     let (ctx, spare) = (hash("ctx", &[]), SpareBuffer::default());
     let shape = Shape { length: CHUNK_LANES + 3, bits: LaneBits::new(26).unwrap() };
-    let (sum, _) = Accumulator::new(shape, &spare).unmask(&ctx, &[], ONE, &spare);
+    let (sum, _) = Accumulator::new(shape, &spare).unmask(&ctx, &[], ONE_THREAD, &spare);
     assert_eq!(sum.messages(ctx).count(), 2);
     for chunk in sum.messages(ctx) {
         let message = ServerMessage::from(chunk.clone());
         assert!(message.frame() == message.encode());
-        assert!(sum.frames.as_ptr_range().contains(&message.frame().as_ptr()), "a copy");
+        assert!(
+            sum.frames.as_ptr_range().contains(&message.frame().as_ptr()),
+            "the frame was copied"
+        );
         // A modified message is not sent with its old frame header.
         let changed = ServerMessage::from(SumChunk { index: 9, ..chunk });
         assert!(changed.frame() == changed.encode());
@@ -72,16 +75,16 @@ fn sum_frames_equal_encoded_messages_without_copying() {
 fn next_sum_reuses_an_unreferenced_buffer() {
     let (ctx, spare) = (hash("ctx", &[]), SpareBuffer::default());
     let (bits, length) = (LaneBits::FULL, 3);
-    let opened = |length| {
+    let unmasked_sum = |length| {
         let mut sum = Accumulator::new(Shape { length, bits }, &spare);
         sum.add(0, &Lanes::from(vec![7u32; length]).pack(bits));
-        sum.unmask(&ctx, &[], ONE, &spare).0
+        sum.unmask(&ctx, &[], ONE_THREAD, &spare).0
     };
-    let (held, second) = (opened(length), opened(length));
-    let place = second.frames.as_ptr();
-    assert_ne!(held.frames.as_ptr(), place);
-    drop((second, opened(1)));
-    let third = opened(length);
-    assert_eq!(third.frames.as_ptr(), place);
+    let (held, second) = (unmasked_sum(length), unmasked_sum(length));
+    let buffer_address = second.frames.as_ptr();
+    assert_ne!(held.frames.as_ptr(), buffer_address);
+    drop((second, unmasked_sum(1)));
+    let third = unmasked_sum(length);
+    assert_eq!(third.frames.as_ptr(), buffer_address);
     assert_eq!([held.unpack(), third.unpack()], [0, 1].map(|_| Lanes::from(vec![7u32; length])));
 }

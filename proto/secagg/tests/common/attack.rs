@@ -74,37 +74,37 @@ pub fn attack_in(
     run(cluster, &view, &vectors, script)
 }
 
-/// Asserts that the victim blames the aggregator with these words and sends nothing further.
+/// Asserts that the victim blames the aggregator with a message containing `expected_text`, and sends nothing further.
 #[track_caller]
-pub fn assert_refused(outcome: &Outcome, words: &str) {
+pub fn assert_refused(outcome: &Outcome, expected_text: &str) {
     let fault = outcome.faults.get(&VICTIM).unwrap_or_else(|| panic!("accepted: {outcome:?}"));
     assert_eq!(fault.blamed(), Some(Party::Aggregator), "{fault}");
-    assert!(fault.to_string().contains(words), "{fault}");
+    assert!(fault.to_string().contains(expected_text), "{fault}");
     assert!(!outcome.node_certified.contains(&VICTIM));
 }
 
-/// Asserts that a call failed and blamed this party with these words.
+/// Asserts that a call failed and blamed this party with a message containing `expected_text`.
 #[track_caller]
-pub fn assert_blames<T>(result: Result<T, Fault>, who: Party, words: &str) {
-    let fault = result.err().unwrap_or_else(|| panic!("accepted; expected: {words}"));
+pub fn assert_blames<T>(result: Result<T, Fault>, who: Party, expected_text: &str) {
+    let fault = result.err().unwrap_or_else(|| panic!("accepted; expected: {expected_text}"));
     assert_eq!(fault.blamed(), Some(who), "{fault}");
-    assert!(fault.to_string().contains(words), "{fault}");
+    assert!(fault.to_string().contains(expected_text), "{fault}");
 }
 
 /// Asserts that a call failed with a dispute between this node and the aggregator.
 #[track_caller]
-pub fn assert_disputes<T>(result: Result<T, Fault>, node: u16, words: &str) {
-    let fault = result.err().unwrap_or_else(|| panic!("accepted; expected: {words}"));
+pub fn assert_disputes<T>(result: Result<T, Fault>, node: u16, expected_text: &str) {
+    let fault = result.err().unwrap_or_else(|| panic!("accepted; expected: {expected_text}"));
     assert!(matches!(fault, Fault::Disputed { .. }), "{fault}");
     assert_eq!(fault.suspects(), [Party::Node(NodeIndex(node)), Party::Aggregator], "{fault}");
-    assert!(fault.to_string().contains(words), "{fault}");
+    assert!(fault.to_string().contains(expected_text), "{fault}");
 }
 
 /// Asserts that the victim stops, unable to determine whether this node or the aggregator is at fault.
 #[track_caller]
-pub fn assert_disputed(outcome: &Outcome, node: u16, words: &str) {
+pub fn assert_disputed(outcome: &Outcome, node: u16, expected_text: &str) {
     let fault = outcome.faults.get(&VICTIM).unwrap_or_else(|| panic!("accepted: {outcome:?}"));
-    assert_disputes::<()>(Err(fault.clone()), node, words);
+    assert_disputes::<()>(Err(fault.clone()), node, expected_text);
     assert!(!outcome.node_certified.contains(&VICTIM));
 }
 
@@ -117,10 +117,12 @@ pub fn with_manifest(change: impl Fn(&mut SurvivorManifest)) -> Outcome {
     })
 }
 
-pub fn restrict(manifest: &mut SurvivorManifest, survivors: NodeSet) {
-    let kept = manifest.survivors.iter().zip(&manifest.roots);
-    manifest.roots =
-        kept.filter(|(node, _)| survivors.contains(*node)).map(|(_, root)| *root).collect();
+pub fn restrict_survivors(manifest: &mut SurvivorManifest, survivors: NodeSet) {
+    let survivor_roots = manifest.survivors.iter().zip(&manifest.roots);
+    manifest.roots = survivor_roots
+        .filter(|(node, _)| survivors.contains(*node))
+        .map(|(_, root)| *root)
+        .collect();
     manifest.survivors = survivors;
 }
 
@@ -133,7 +135,7 @@ pub fn with_start(change: impl Fn(&mut RoundStart)) -> Outcome {
     })
 }
 
-/// Changes the victim's relay and signs it again.
+/// Alters the secret shares that are relayed to the victim, and signs the relay again.
 pub fn with_relay(change: impl Fn(&mut ShareRelay)) -> Outcome {
     with_relay_in(&mut cluster(), change)
 }
@@ -146,7 +148,7 @@ pub fn with_relay_in(cluster: &mut Cluster, change: impl Fn(&mut ShareRelay)) ->
     })
 }
 
-/// Grants the victim another set.
+/// Runs a round in which the victim's upload grant lists the nodes in `granted`.
 pub fn with_grant(granted: &[u16]) -> Outcome {
     attack(Kind::UploadGrant, |aggregator, message| {
         let ServerMessage::UploadGrant(grant) = message else { unreachable!() };
@@ -162,9 +164,9 @@ pub fn with_quorum(change: impl Fn(&mut SurvivorQc)) -> Outcome {
     })
 }
 
-/// Runs a round that stops where the aggregator would send `kind`, and gives the
-/// nodes' machines and what would have been sent to the victim.
-pub fn stopped_at(cluster: &mut Cluster, kind: Kind) -> (Outcome, ServerMessage) {
+/// Runs a round until the aggregator would send a message of `kind`. Returns the outcome, which holds the nodes' state
+/// machines, and the message withheld from the victim.
+pub fn run_until(cluster: &mut Cluster, kind: Kind) -> (Outcome, ServerMessage) {
     let withheld = RefCell::new(None);
     let hook = |node: NodeIndex, message: ServerMessage| {
         // A node whose grant is withheld gets no upload turn either.

@@ -1,5 +1,6 @@
-//! The set-up of an epoch step by step, for tests that change one message of it. Every
-//! node has made its hello; nothing has been handed to the aggregator yet.
+//! A step-by-step key epoch setup, for tests that alter one of its messages. Initially every node has created its
+//! *hello* (public keys and a commitment to its *coin*, a random contribution to the graph), and the aggregator has
+//! received none.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,8 +23,8 @@ pub fn four_node_thresholds() -> Thresholds {
     Thresholds::complete_graph(4, 0.0, 0.25, 3).unwrap()
 }
 
-/// Sixteen nodes on a ring, each with six neighbours on either side; eight of the twelve
-/// open its seeds, so whichever four are missing, every node's seeds can be opened.
+/// Sixteen nodes on a ring, each with six neighbours on either side. Any eight of a node's twelve neighbours can
+/// reconstruct its seeds, so any four nodes may be missing.
 pub fn ring_thresholds() -> Thresholds {
     let ring = Thresholds { n: 16, corrupt: 0, quorum: 9, shamir_t: 8, u_min: 9, degree: 12 };
     ring.check().unwrap();
@@ -34,7 +35,7 @@ pub struct Setup {
     pub roster: Arc<Roster>,
     pub identities: Vec<Arc<Identity>>,
     pub aggregator: Arc<Identity>,
-    pub seats: Vec<NodeConfig>,
+    pub node_configs: Vec<NodeConfig>,
     pub server: ServerEpoch,
     pub start: EpochStart,
     pub hellos: Vec<EpochHello>,
@@ -46,7 +47,7 @@ pub struct Setup {
 impl Setup {
     pub fn new(thresholds: Thresholds) -> Self {
         let (roster, identities, aggregator) = parties(thresholds);
-        let seats: Vec<NodeConfig> = (0u16..)
+        let node_configs: Vec<NodeConfig> = (0u16..)
             .zip(&identities)
             .map(|(node, key)| {
                 NodeConfig::new(roster.clone(), NodeIndex(node), key.clone()).unwrap()
@@ -59,14 +60,14 @@ impl Setup {
         };
         let mut rng = ChaCha20Rng::seed_from_u64(3);
         let (mut nodes, mut hellos) = (BTreeMap::new(), Vec::new());
-        for config in &seats {
+        for config in &node_configs {
             let (state, hello) = NodeEpochHello::open(config, &start, &mut rng).unwrap();
             let NodeMessage::EpochHello(hello) = hello else { panic!("expected a hello") };
             nodes.insert(config.me(), state);
             hellos.push(hello);
         }
         let peers = BTreeMap::new();
-        Self { roster, identities, aggregator, seats, server, start, hellos, nodes, peers }
+        Self { roster, identities, aggregator, node_configs, server, start, hellos, nodes, peers }
     }
 
     /// Passes all hellos to the aggregator and returns the list that it broadcasts (the roll).
@@ -143,7 +144,7 @@ impl Setup {
     }
 }
 
-/// Puts other keys into a hello and their digest with them; not signed.
+/// Alters a hello's keys and updates their digest, without signing it again.
 pub fn with_keys(hello: &mut EpochHello, change: impl Fn(&mut PublicKeys)) {
     change(&mut hello.keys);
     hello.entry.keys = hello.keys.digest();

@@ -4,9 +4,9 @@
 #![allow(dead_code, reason = "every test program uses another part of it")]
 
 pub mod attack;
-pub mod cheat;
-pub mod gullible;
 pub mod keying;
+pub mod malicious_node;
+pub mod unchecked_node;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::num::NonZeroUsize;
@@ -30,7 +30,7 @@ pub struct Cluster {
     pub roster: Arc<Roster>,
     pub identities: Vec<Arc<Identity>>,
     pub aggregator: Arc<Identity>,
-    pub seats: Vec<NodeConfig>,
+    pub node_configs: Vec<NodeConfig>,
     pub server: ServerConfig,
     pub epochs: Vec<NodeEpoch>,
     pub facts: EpochFacts,
@@ -52,7 +52,7 @@ pub fn parties(thresholds: Thresholds) -> (Arc<Roster>, Vec<Arc<Identity>>, Arc<
 }
 
 /// A node's state during epoch setup.
-pub enum Keying {
+pub enum EpochSetupState {
     Hello(NodeEpochHello),
     Peers(NodeEpochPeers),
     Kem(NodeEpochKem),
@@ -61,50 +61,50 @@ pub enum Keying {
 }
 
 /// Returns a node's next state and its reply to an aggregator message during epoch setup.
-pub fn keying_step(
+pub fn epoch_setup_step(
     config: &NodeConfig,
-    state: Option<Keying>,
+    state: Option<EpochSetupState>,
     message: ServerMessage,
     rng: &mut ChaCha20Rng,
-) -> (Option<Keying>, Option<NodeMessage>) {
-    let step = || -> Result<(Option<Keying>, Option<NodeMessage>), Fault> {
+) -> (Option<EpochSetupState>, Option<NodeMessage>) {
+    let step = || -> Result<(Option<EpochSetupState>, Option<NodeMessage>), Fault> {
         Ok(match (state, message) {
             (_, ServerMessage::EpochStart(start)) => {
                 let (state, hello) = NodeEpochHello::open(config, &start, rng)?;
-                (Some(Keying::Hello(state)), Some(hello))
+                (Some(EpochSetupState::Hello(state)), Some(hello))
             }
-            (Some(Keying::Hello(state)), ServerMessage::EpochHellos(message)) => {
+            (Some(EpochSetupState::Hello(state)), ServerMessage::EpochHellos(message)) => {
                 let (state, reveal) = state.on_hellos(&message)?;
-                (Some(Keying::Peers(state)), reveal)
+                (Some(EpochSetupState::Peers(state)), reveal)
             }
-            (Some(Keying::Peers(state)), ServerMessage::EpochPeers(message)) => {
+            (Some(EpochSetupState::Peers(state)), ServerMessage::EpochPeers(message)) => {
                 let (state, kem) = state.on_peers(message)?;
-                (Some(Keying::Kem(state)), Some(kem))
+                (Some(EpochSetupState::Kem(state)), Some(kem))
             }
-            (Some(Keying::Kem(state)), ServerMessage::EpochKems(message)) => {
-                let (epoch, done) = state.on_kems(&message)?;
-                (Some(Keying::Done(Box::new(epoch))), Some(done))
+            (Some(EpochSetupState::Kem(state)), ServerMessage::EpochKems(message)) => {
+                let (epoch, result) = state.on_kems(&message)?;
+                (Some(EpochSetupState::Done(Box::new(epoch))), Some(result))
             }
             (state, _) => (state, None),
         })
     };
     match step() {
-        Ok(done) => done,
-        Err(fault) => (Some(Keying::Failed(fault)), None),
+        Ok(result) => result,
+        Err(fault) => (Some(EpochSetupState::Failed(fault)), None),
     }
 }
 
 /// Runs epoch setup to completion. `tamper` may modify or withhold a node's messages. Deadlines expire when no messages
 /// remain.
 pub fn key_agreement(
-    seats: &[NodeConfig],
+    node_configs: &[NodeConfig],
     server: &ServerConfig,
     mut tamper: impl FnMut(NodeIndex, NodeMessage) -> Option<NodeMessage>,
-) -> (ServerEpoch, BTreeMap<NodeIndex, Keying>, Vec<ServerOutput>) {
+) -> (ServerEpoch, BTreeMap<NodeIndex, EpochSetupState>, Vec<ServerOutput>) {
     let mut rng = ChaCha20Rng::seed_from_u64(11);
-    let limits = Limits::for_members(seats.len() as u16);
-    let (mut machine, out) = ServerEpoch::open(server, 1, NodeSet::new(seats.len() as u16));
-    let mut states: BTreeMap<NodeIndex, Keying> = BTreeMap::new();
+    let limits = Limits::for_members(node_configs.len() as u16);
+    let (mut machine, out) = ServerEpoch::open(server, 1, NodeSet::new(node_configs.len() as u16));
+    let mut states: BTreeMap<NodeIndex, EpochSetupState> = BTreeMap::new();
     let mut log = Vec::new();
     let mut queue: VecDeque<ServerOutput> = out.into();
     for _ in 0..64 {
@@ -112,8 +112,9 @@ pub fn key_agreement(
             log.push(output.clone());
             for (node, message) in sends(vec![output]) {
                 let message = over_the_wire(&message, &limits);
-                let config = &seats[usize::from(node.0)];
-                let (state, answer) = keying_step(config, states.remove(&node), message, &mut rng);
+                let config = &node_configs[usize::from(node.0)];
+                let (state, answer) =
+                    epoch_setup_step(config, states.remove(&node), message, &mut rng);
                 states.extend(state.map(|state| (node, state)));
                 let Some(answer) = answer.and_then(|answer| tamper(node, answer)) else { continue };
                 // A rejection affects only this message; the state machine continues.
@@ -131,14 +132,15 @@ pub fn key_agreement(
 }
 
 impl Cluster {
-    /// A cluster of `n` nodes with C = ceil(gamma n) corrupt ones tolerated.
+    /// Creates a cluster of `n` nodes that tolerates a fraction `gamma` of corrupt nodes and a fraction `delta` of
+    /// dropouts, and requires at least `floor` survivors.
     pub fn new(n: u16, gamma: f64, delta: f64, floor: u16) -> Self {
-        Self::with(Thresholds::complete_graph(n, gamma, delta, floor).unwrap())
+        Self::from_thresholds(Thresholds::complete_graph(n, gamma, delta, floor).unwrap())
     }
 
-    pub fn with(thresholds: Thresholds) -> Self {
+    pub fn from_thresholds(thresholds: Thresholds) -> Self {
         let (roster, identities, aggregator) = parties(thresholds);
-        let seats: Vec<NodeConfig> = (0u16..)
+        let node_configs: Vec<NodeConfig> = (0u16..)
             .map(NodeIndex)
             .zip(&identities)
             .map(|(node, identity)| {
@@ -148,19 +150,20 @@ impl Cluster {
         let server = ServerConfig::new(roster.clone(), aggregator.clone())
             .unwrap()
             .with_threads(NonZeroUsize::new(2).unwrap());
-        let (machine, states, _) = key_agreement(&seats, &server, |_, message| Some(message));
+        let (machine, states, _) =
+            key_agreement(&node_configs, &server, |_, message| Some(message));
         assert!(machine.is_complete());
         let epochs = states
             .into_values()
             .map(|state| match state {
-                Keying::Done(epoch) => *epoch,
-                Keying::Failed(fault) => panic!("{fault}"),
+                EpochSetupState::Done(epoch) => *epoch,
+                EpochSetupState::Failed(fault) => panic!("{fault}"),
                 _ => panic!("a node has no keys"),
             })
             .collect();
         let facts = machine.facts().unwrap().clone();
         let rng = ChaCha20Rng::seed_from_u64(7);
-        Self { roster, identities, aggregator, seats, server, epochs, facts, rng }
+        Self { roster, identities, aggregator, node_configs, server, epochs, facts, rng }
     }
 
     pub fn size(&self) -> u16 {
@@ -187,7 +190,7 @@ impl Cluster {
         (0..self.roster.size()).map(|_| (0..length).map(|_| rng.next_u32()).collect()).collect()
     }
 
-    /// Opens one node's machine.
+    /// Starts an attempt at one node, and returns its state machine and its commit.
     pub fn open_node(
         &mut self,
         node: NodeIndex,
@@ -196,7 +199,7 @@ impl Cluster {
     ) -> Result<(NodeRound, NodeMessage), Fault> {
         let position = usize::from(node.0);
         NodeRound::open(
-            &self.seats[position],
+            &self.node_configs[position],
             &mut self.epochs[position],
             MAX_ATTEMPTS,
             start,
@@ -206,7 +209,7 @@ impl Cluster {
     }
 }
 
-/// The messages among a machine's outputs.
+/// Extracts the messages, with their recipients, from the aggregator's outputs.
 pub fn sends(outputs: Vec<ServerOutput>) -> Vec<(NodeIndex, ServerMessage)> {
     let mut found = Vec::new();
     for output in outputs {
@@ -223,23 +226,23 @@ pub fn sends(outputs: Vec<ServerOutput>) -> Vec<(NodeIndex, ServerMessage)> {
 
 /// Encodes and decodes, as the network does.
 pub trait OverTheWire: Sized {
-    fn pass(&self, limits: &Limits) -> Self;
+    fn round_trip(&self, limits: &Limits) -> Self;
 }
 
 impl OverTheWire for NodeMessage {
-    fn pass(&self, limits: &Limits) -> Self {
+    fn round_trip(&self, limits: &Limits) -> Self {
         Self::decode(&self.encode(), limits).unwrap()
     }
 }
 
 impl OverTheWire for ServerMessage {
-    fn pass(&self, limits: &Limits) -> Self {
+    fn round_trip(&self, limits: &Limits) -> Self {
         Self::decode(&self.encode(), limits).unwrap()
     }
 }
 
 pub fn over_the_wire<M: OverTheWire>(message: &M, limits: &Limits) -> M {
-    message.pass(limits)
+    message.round_trip(limits)
 }
 
 type ServerHook<'a> = Box<dyn FnMut(NodeIndex, ServerMessage) -> Vec<ServerMessage> + 'a>;
@@ -261,13 +264,13 @@ pub struct Script<'a> {
 /// The observed outcome of an attempt.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    pub opened: Option<(Vec<u32>, NodeSet)>,
+    pub unmasked: Option<(Vec<u32>, NodeSet)>,
     pub certified: Option<ResultQc>,
     pub aborted: Option<Abort>,
     pub evicted: BTreeMap<NodeIndex, String>,
     /// Evidence against evicted nodes.
     pub evidence: BTreeMap<NodeIndex, Evidence>,
-    /// Whose shares a node complained about, and why.
+    /// Each complaint about secret shares: the complaining node, the accused node and the reason.
     pub complaints: Vec<(NodeIndex, NodeIndex, String)>,
     pub faults: BTreeMap<NodeIndex, Fault>,
     /// Sums as the nodes received them.
@@ -276,9 +279,9 @@ pub struct Outcome {
     pub node_certified: Vec<NodeIndex>,
     /// The abort message that each node received.
     pub node_aborted: BTreeMap<NodeIndex, Abort>,
-    /// Payload hashes the nodes were asked to charge for.
+    /// The payload hash of each node that requested a privacy budget charge.
     pub charged: BTreeMap<NodeIndex, Digest>,
-    /// The nodes' machines as they stand at the end.
+    /// The nodes' final state machines.
     pub nodes: BTreeMap<NodeIndex, NodeRound>,
 }
 
@@ -303,7 +306,7 @@ pub fn run_cohort(
 ) -> Outcome {
     let (server, out) =
         ServerRound::open(&cluster.server, &cluster.facts, view.clone(), cohort).unwrap();
-    let mut world = World {
+    let mut simulation = RoundSimulation {
         limits: Limits::for_members(cluster.size()),
         cluster,
         server,
@@ -316,9 +319,9 @@ pub fn run_cohort(
         queue: VecDeque::new(),
         outcome: Outcome::default(),
     };
-    world.handle_server_outputs(out);
-    world.run();
-    Outcome { nodes: world.nodes, ..world.outcome }
+    simulation.handle_server_outputs(out);
+    simulation.run();
+    Outcome { nodes: simulation.nodes, ..simulation.outcome }
 }
 
 enum Event {
@@ -329,7 +332,7 @@ enum Event {
     Attest(NodeIndex),
 }
 
-struct World<'a, 'b> {
+struct RoundSimulation<'a, 'b> {
     limits: Limits,
     cluster: &'a mut Cluster,
     server: ServerRound,
@@ -344,7 +347,7 @@ struct World<'a, 'b> {
     outcome: Outcome,
 }
 
-impl World<'_, '_> {
+impl RoundSimulation<'_, '_> {
     fn run(&mut self) {
         for _ in 0..16 {
             loop {
@@ -383,17 +386,17 @@ impl World<'_, '_> {
             }
             Event::Provide(node) => {
                 let x = lanes(self.view.lane_bits, &self.vectors[usize::from(node.0)]);
-                let done = self.nodes.get_mut(&node).map(|round| round.provide_vector(x));
-                self.handle_node_outputs(node, done);
+                let result = self.nodes.get_mut(&node).map(|round| round.provide_vector(x));
+                self.handle_node_outputs(node, result);
             }
             Event::Release(node) => {
-                let done = self.nodes.get_mut(&node).map(NodeRound::release_upload);
-                self.handle_node_outputs(node, done);
+                let result = self.nodes.get_mut(&node).map(NodeRound::release_upload);
+                self.handle_node_outputs(node, result);
             }
             Event::Attest(node) => {
                 let state = state_of(&self.outcome.sums[&node]);
-                let done = self.nodes.get_mut(&node).map(|round| round.acknowledge_result(state));
-                self.handle_node_outputs(node, done);
+                let result = self.nodes.get_mut(&node).map(|round| round.acknowledge_result(state));
+                self.handle_node_outputs(node, result);
             }
         }
     }
@@ -417,8 +420,8 @@ impl World<'_, '_> {
             return;
         }
         let Some(round) = self.nodes.get_mut(&node) else { return };
-        let done = round.handle(message);
-        self.handle_node_outputs(node, Some(done));
+        let result = round.handle(message);
+        self.handle_node_outputs(node, Some(result));
     }
 
     /// Whether a node's attempt has ended, so that its program asks nothing more of it.
@@ -431,9 +434,9 @@ impl World<'_, '_> {
     fn handle_node_outputs(
         &mut self,
         node: NodeIndex,
-        done: Option<Result<Vec<NodeOutput>, Fault>>,
+        result: Option<Result<Vec<NodeOutput>, Fault>>,
     ) {
-        let outputs = match done {
+        let outputs = match result {
             None => return,
             Some(Ok(outputs)) => outputs,
             Some(Err(fault)) => {
@@ -523,7 +526,7 @@ impl World<'_, '_> {
                 ServerOutput::Opened { sum, survivors, .. } => {
                     let sum = words(&sum.unpack());
                     let state = state_of(&sum);
-                    self.outcome.opened = Some((sum, survivors));
+                    self.outcome.unmasked = Some((sum, survivors));
                     let out = self.server.provide_state(state);
                     self.handle_server_outputs(out);
                 }
@@ -546,7 +549,7 @@ pub fn words(lanes: &Lanes) -> Vec<u32> {
     }
 }
 
-/// Words as a vector of the width.
+/// Converts words to a vector whose lanes (elements) are `bits` bits wide.
 pub fn lanes(bits: LaneBits, words: &[u32]) -> Lanes {
     if bits.is_narrow() {
         Lanes::Narrow(words.iter().map(|word| *word as u16).collect())

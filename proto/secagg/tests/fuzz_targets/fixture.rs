@@ -27,7 +27,7 @@ pub struct Fixture {
     pub limits: Limits,
     pub identities: Vec<Arc<Identity>>,
     pub aggregator: Arc<Identity>,
-    pub seats: Vec<NodeConfig>,
+    pub node_configs: Vec<NodeConfig>,
     pub server: ServerConfig,
     pub facts: EpochFacts,
     /// The nodes' epochs before the round.
@@ -40,7 +40,7 @@ pub struct Fixture {
     pub to_server: Vec<(NodeIndex, Vec<u8>)>,
     pub setup_start: Vec<u8>,
     pub setup_to_server: Vec<(NodeIndex, Vec<u8>)>,
-    /// Frames of the set-up, of the aggregator.
+    /// The aggregator's frames during epoch setup.
     pub setup_of_server: Vec<Vec<u8>>,
     pub certificate: ResultQc,
 }
@@ -51,7 +51,7 @@ pub fn fixture() -> &'static Fixture {
     &FIXTURE
 }
 
-enum Keying {
+enum EpochSetupState {
     Hello(NodeEpochHello),
     Peers(NodeEpochPeers),
     Kem(NodeEpochKem),
@@ -66,23 +66,23 @@ pub struct SetUp {
     of_server: Vec<Vec<u8>>,
 }
 
-/// An epoch's set-up among real machines; `arrives` says what reaches a node in place
-/// of the aggregator's message.
+/// Runs epoch setup with real state machines. `tamper` returns the messages that a node receives in place of each
+/// aggregator message.
 pub fn set_up(
-    seats: &[NodeConfig],
+    node_configs: &[NodeConfig],
     server: &ServerConfig,
-    mut arrives: impl FnMut(NodeIndex, ServerMessage) -> Vec<ServerMessage>,
+    mut tamper: impl FnMut(NodeIndex, ServerMessage) -> Vec<ServerMessage>,
 ) -> SetUp {
     let mut rng = ChaCha20Rng::seed_from_u64(11);
     let (mut machine, out) = ServerEpoch::open(server, 1, NodeSet::new(NODES));
-    let mut states: BTreeMap<NodeIndex, Keying> = BTreeMap::new();
+    let mut states: BTreeMap<NodeIndex, EpochSetupState> = BTreeMap::new();
     let (mut to_server, mut of_server) = (Vec::new(), Vec::new());
     let mut queue: VecDeque<(NodeIndex, ServerMessage)> = sends(out).into();
     for _ in 0..4 {
         while let Some((node, message)) = queue.pop_front() {
             of_server.push(message.encode());
-            for message in arrives(node, message) {
-                let config = &seats[usize::from(node.0)];
+            for message in tamper(node, message) {
+                let config = &node_configs[usize::from(node.0)];
                 let Some(answer) = step(config, &mut states, node, message, &mut rng) else {
                     continue;
                 };
@@ -95,7 +95,7 @@ pub fn set_up(
         queue.extend(sends(machine.deadline()));
     }
     let done = |(node, state)| match state {
-        Keying::Done(epoch) => Some((node, *epoch)),
+        EpochSetupState::Done(epoch) => Some((node, *epoch)),
         _ => None,
     };
     let epochs = states.into_iter().filter_map(done).collect();
@@ -104,7 +104,7 @@ pub fn set_up(
 
 fn step(
     config: &NodeConfig,
-    states: &mut BTreeMap<NodeIndex, Keying>,
+    states: &mut BTreeMap<NodeIndex, EpochSetupState>,
     node: NodeIndex,
     message: ServerMessage,
     rng: &mut ChaCha20Rng,
@@ -112,19 +112,19 @@ fn step(
     let (state, answer) = match (states.remove(&node), message) {
         (_, ServerMessage::EpochStart(start)) => {
             let (state, hello) = NodeEpochHello::open(config, &start, rng).ok()?;
-            (Keying::Hello(state), Some(hello))
+            (EpochSetupState::Hello(state), Some(hello))
         }
-        (Some(Keying::Hello(state)), ServerMessage::EpochHellos(message)) => {
+        (Some(EpochSetupState::Hello(state)), ServerMessage::EpochHellos(message)) => {
             let (state, reveal) = state.on_hellos(&message).ok()?;
-            (Keying::Peers(state), reveal)
+            (EpochSetupState::Peers(state), reveal)
         }
-        (Some(Keying::Peers(state)), ServerMessage::EpochPeers(message)) => {
+        (Some(EpochSetupState::Peers(state)), ServerMessage::EpochPeers(message)) => {
             let (state, kem) = state.on_peers(message).ok()?;
-            (Keying::Kem(state), Some(kem))
+            (EpochSetupState::Kem(state), Some(kem))
         }
-        (Some(Keying::Kem(state)), ServerMessage::EpochKems(message)) => {
+        (Some(EpochSetupState::Kem(state)), ServerMessage::EpochKems(message)) => {
             let (epoch, done) = state.on_kems(&message).ok()?;
-            (Keying::Done(Box::new(epoch)), Some(done))
+            (EpochSetupState::Done(Box::new(epoch)), Some(done))
         }
         (state, _) => (state?, None),
     };
@@ -147,8 +147,7 @@ fn sends(outputs: Vec<ServerOutput>) -> Vec<(NodeIndex, ServerMessage)> {
 }
 
 impl Fixture {
-    /// A node's random numbers in the round: the same every time, so that the recorded
-    /// frames fit a machine that is opened again.
+    /// Returns a node's deterministic RNG, so that the recorded frames match a newly started state machine.
     pub fn rng_of(node: u16) -> ChaCha20Rng {
         ChaCha20Rng::seed_from_u64(100 + u64::from(node))
     }
@@ -165,7 +164,7 @@ impl Fixture {
         let job = hash("fuzz job", &[]);
         let roster = Roster::new(job, keys, aggregator.verifying_key(), thresholds).unwrap();
         let roster = Arc::new(roster);
-        let seats: Vec<_> = (0..NODES)
+        let node_configs: Vec<_> = (0..NODES)
             .map(NodeIndex)
             .zip(&identities)
             .map(|(node, identity)| {
@@ -175,7 +174,7 @@ impl Fixture {
         let server = ServerConfig::new(roster.clone(), aggregator.clone())
             .unwrap()
             .with_uploads(NonZeroUsize::new(2).unwrap());
-        let agreed = set_up(&seats, &server, |_, message| vec![message]);
+        let setup = set_up(&node_configs, &server, |_, message| vec![message]);
         let view = RoundView {
             round: 0,
             attempt: 0,
@@ -188,14 +187,14 @@ impl Fixture {
         };
         let mut rng = ChaCha20Rng::seed_from_u64(5);
         let vectors = (0..NODES).map(|_| (0..7).map(|_| rng.next_u32()).collect()).collect();
-        let facts = agreed.facts.unwrap();
+        let facts = setup.facts.unwrap();
         let epochs: Vec<Vec<u8>> =
-            agreed.epochs.values().map(|epoch| epoch.to_secret_bytes().to_vec()).collect();
+            setup.epochs.values().map(|epoch| epoch.to_secret_bytes().to_vec()).collect();
         let mut fixture = Self {
             limits: Limits::for_members(NODES),
-            setup_start: agreed.of_server[0].clone(),
-            setup_to_server: agreed.to_server,
-            setup_of_server: agreed.of_server,
+            setup_start: setup.of_server[0].clone(),
+            setup_to_server: setup.to_server,
+            setup_of_server: setup.of_server,
             to_node: Vec::new(),
             to_server: Vec::new(),
             certificate: ResultQc {
@@ -209,7 +208,7 @@ impl Fixture {
             roster,
             identities,
             aggregator,
-            seats,
+            node_configs,
             server,
             facts,
             epochs,
@@ -236,7 +235,7 @@ impl Fixture {
                 let position = usize::from(node.0);
                 let (bytes, mut rng) = (&self.epochs[position], Self::rng_of(node.0));
                 let mut epoch = NodeEpoch::from_secret_bytes(&self.roster, bytes).unwrap();
-                let (config, view) = (&self.seats[position], &self.view);
+                let (config, view) = (&self.node_configs[position], &self.view);
                 let (machine, commit) =
                     NodeRound::open(config, &mut epoch, MAX_ATTEMPTS, start, view, &mut rng)
                         .unwrap();
@@ -245,7 +244,7 @@ impl Fixture {
             } else {
                 let machine = machines.get_mut(&node).unwrap();
                 let outputs = machine.handle(message).unwrap();
-                self.follow(node, machine, outputs, &mut answers);
+                self.execute_outputs(node, machine, outputs, &mut answers);
             }
             for answer in answers {
                 self.to_server.push((node, answer.encode()));
@@ -262,7 +261,7 @@ impl Fixture {
         assert!(self.certificate.verify(&self.roster).is_ok());
     }
 
-    fn follow(
+    fn execute_outputs(
         &self,
         node: NodeIndex,
         machine: &mut NodeRound,
@@ -287,7 +286,7 @@ impl Fixture {
                 NodeOutput::Opened { .. } => machine.acknowledge_result(hash("state", &[])),
                 _ => continue,
             };
-            self.follow(node, machine, more.unwrap(), answers);
+            self.execute_outputs(node, machine, more.unwrap(), answers);
         }
     }
 
@@ -296,7 +295,7 @@ impl Fixture {
         NodeSet::new(NODES)
     }
 
-    /// Real frames of every kind of the nodes.
+    /// Returns valid frames of every node message kind.
     pub fn node_frames(&self) -> Vec<Vec<u8>> {
         let context = hash("ctx", &[]);
         let against = NodeSet::from_nodes(NODES, [NodeIndex(2)]);
@@ -310,7 +309,7 @@ impl Fixture {
         frames
     }
 
-    /// Real frames of every kind of the aggregator.
+    /// Returns valid frames of every aggregator message kind.
     pub fn server_frames(&self) -> Vec<Vec<u8>> {
         let blamed = NodeSet::from_nodes(NODES, [NodeIndex(3)]);
         let (context, reason) = (hash("ctx", &[]), AbortReason::TooFewUploads);
@@ -319,17 +318,22 @@ impl Fixture {
         self.setup_of_server.iter().chain(&self.to_node).cloned().chain([abort]).collect()
     }
 
-    /// Returns invalid evidence of every kind.
+    /// Returns inconclusive evidence of every kind. Byte 2 of a frame is its type: 0x03 is `RoundCommit`, 0x04 `Ready`,
+    /// 0x08 `UnmaskShares` and 0x44 `ShareRelay`.
     pub fn evidence(&self) -> Vec<Vec<u8>> {
-        let of = |kind: u8| {
+        let frame_of_kind = |kind: u8| {
             let mut frames = self.to_server.iter().map(|(_, frame)| frame);
             frames.find(|frame| frame[2] == kind).unwrap().clone()
         };
-        let (commit, shares) = (of(0x03), of(0x08));
+        let (commit, shares) = (frame_of_kind(0x03), frame_of_kind(0x08));
         let relay = self.to_node.iter().find(|frame| frame[2] == 0x44).unwrap().clone();
         [
-            Evidence::Equivocation { first: commit.clone(), second: of(0x04) },
-            Evidence::BadShare { ready: of(0x04), relay: relay.clone(), shares: shares.clone() },
+            Evidence::Equivocation { first: commit.clone(), second: frame_of_kind(0x04) },
+            Evidence::BadShare {
+                ready: frame_of_kind(0x04),
+                relay: relay.clone(),
+                shares: shares.clone(),
+            },
             Evidence::BadOwnShare { commit: commit.clone(), shares: shares.clone() },
             Evidence::BadDealing { commit: commit.clone(), shares: vec![shares] },
             Evidence::AlteredRelay { commit, relay },

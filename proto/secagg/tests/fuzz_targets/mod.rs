@@ -1,10 +1,9 @@
-//! The fuzz targets, as plain functions of bytes: the decoders, the stored epoch, and the
-//! machines of both sides. Shared by `fuzz_smoke.rs`, which runs them with a mutator of
-//! its own, and by the cargo-fuzz crate in `tests/fuzz` of the workspace.
+//! Fuzz targets for the decoders, the stored key epoch, and the state machines of the node and the aggregator.
+//! `fuzz_smoke.rs` runs them with its own mutator, and the cargo-fuzz crate in the workspace's `tests/fuzz` uses them
+//! too.
 //!
-//! Each function panics if its invariant does not hold: whatever decodes encodes to
-//! the very bytes it came from, no input panics a machine, a machine that has refused
-//! refuses from then on, and the aggregator opens no wrong sum.
+//! Each target panics if an invariant is violated: a decoded value re-encodes to the same bytes, no input makes a state
+//! machine panic, a faulted state machine rejects all further input, and the aggregator never unmasks a wrong sum.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 #![allow(dead_code, reason = "every program uses another part of it")]
 
@@ -38,7 +37,7 @@ pub const TARGETS: [(&str, Target); 7] = [
     ("server_machine", server_machine),
 ];
 
-/// Real inputs of a target.
+/// Returns the seed corpus of a target.
 pub fn corpus(name: &str) -> Vec<Vec<u8>> {
     let fixture = fixture();
     match name {
@@ -53,14 +52,14 @@ pub fn corpus(name: &str) -> Vec<Vec<u8>> {
 
 /// Returns mutation scripts, with one mutation of each kind at each position.
 fn machine_corpus() -> Vec<Vec<u8>> {
-    let sorts = [0u8, 1, 3, 4, 5, 6, 0x81, 0x86, 0x99];
+    let opcodes = [0u8, 1, 3, 4, 5, 6, 0x81, 0x86, 0x99];
     let mut programs = vec![vec![0]];
     for mode in [0, 3] {
-        for sort in sorts {
+        for opcode in opcodes {
             for place in 0..12usize {
                 let mut program = vec![mode];
                 program.resize(1 + place, 0);
-                program.extend([sort, 40, 0, 1, 0xff, 0xfe, 7, 9]);
+                program.extend([opcode, 40, 0, 1, 0xff, 0xfe, 7, 9]);
                 programs.push(program);
             }
         }
@@ -70,7 +69,7 @@ fn machine_corpus() -> Vec<Vec<u8>> {
 
 pub fn decode_node_message(bytes: &[u8]) {
     if let Ok(message) = NodeMessage::decode(bytes, &fixture().limits) {
-        assert_eq!(message.encode(), bytes, "one value, one encoding");
+        assert_eq!(message.encode(), bytes, "the encoding must be canonical");
         let _ = (message.kind(), message.context(), message.signed_statement());
         let _ = format!("{message:?}");
     }
@@ -78,7 +77,7 @@ pub fn decode_node_message(bytes: &[u8]) {
 
 pub fn decode_server_message(bytes: &[u8]) {
     if let Ok(message) = ServerMessage::decode(bytes, &fixture().limits) {
-        assert_eq!(message.encode(), bytes, "one value, one encoding");
+        assert_eq!(message.encode(), bytes, "the encoding must be canonical");
         let _ = (message.kind(), message.context(), message.signed_statement());
         let _ = format!("{message:?}");
     }
@@ -87,7 +86,7 @@ pub fn decode_server_message(bytes: &[u8]) {
 pub fn decode_result_qc(bytes: &[u8]) {
     let fixture = fixture();
     if let Ok(certificate) = ResultQc::decode(bytes, &fixture.limits) {
-        assert_eq!(certificate.encode(), bytes, "one value, one encoding");
+        assert_eq!(certificate.encode(), bytes, "the encoding must be canonical");
         // The digest leaves the signatures out and nothing else.
         let genuine = certificate.verify(&fixture.roster).is_ok();
         assert!(!genuine || certificate.digest() == fixture.certificate.digest());
@@ -97,7 +96,7 @@ pub fn decode_result_qc(bytes: &[u8]) {
 pub fn decode_evidence(bytes: &[u8]) {
     let fixture = fixture();
     if let Ok(evidence) = Evidence::decode(bytes, &fixture.limits) {
-        assert_eq!(evidence.encode(), bytes, "one value, one encoding");
+        assert_eq!(evidence.encode(), bytes, "the encoding must be canonical");
         // Every party in the fixture is honest.
         assert!(evidence.verify(&fixture.roster).is_err());
     }
@@ -107,9 +106,9 @@ pub fn decode_evidence(bytes: &[u8]) {
 pub fn epoch_secret_bytes(bytes: &[u8]) {
     let fixture = fixture();
     let Ok(mut epoch) = NodeEpoch::from_secret_bytes(&fixture.roster, bytes) else { return };
-    let again = epoch.to_secret_bytes();
-    let other = NodeEpoch::from_secret_bytes(&fixture.roster, &again).unwrap();
-    assert_eq!(*other.to_secret_bytes(), *again);
+    let reencoded = epoch.to_secret_bytes();
+    let other = NodeEpoch::from_secret_bytes(&fixture.roster, &reencoded).unwrap();
+    assert_eq!(*other.to_secret_bytes(), *reencoded);
     let ServerMessage::RoundStart(start) =
         ServerMessage::decode(&fixture.to_node[0], &fixture.limits).unwrap()
     else {
@@ -117,7 +116,7 @@ pub fn epoch_secret_bytes(bytes: &[u8]) {
     };
     let mut rng = ChaCha20Rng::seed_from_u64(1);
     let _ = NodeRound::open(
-        &fixture.seats[0],
+        &fixture.node_configs[0],
         &mut epoch,
         MAX_ATTEMPTS,
         start,
@@ -141,14 +140,16 @@ impl MutationScript<'_> {
         usize::from(u16::from_le_bytes([self.byte(), self.byte()]))
     }
 
-    /// Returns the frames that replace frame `at`, each with a flag for re-signing it.
+    /// Returns the frames that replace frame `at`, each with a flag for re-signing it. The low three bits of the next
+    /// script byte select the mutation: 1 or 2 corrupts the frame, 3 drops it, 4 duplicates it, 5 prepends another
+    /// frame, and 6 appends a corrupted copy. The high bit requests re-signing.
     fn frames<'a>(&mut self, at: usize, all: &'a [Vec<u8>]) -> Vec<(Cow<'a, [u8]>, bool)> {
-        let own = &all[at];
+        let original = &all[at];
         let op = self.byte();
         let sign = op & 0x80 != 0;
         match op & 7 {
             1 | 2 => {
-                let mut changed = own.clone();
+                let mut changed = original.clone();
                 for _ in 0..=(op >> 3 & 3) {
                     let place = self.number() % changed.len();
                     changed[place] ^= self.byte().max(1);
@@ -156,18 +157,18 @@ impl MutationScript<'_> {
                 vec![(changed.into(), sign)]
             }
             3 => Vec::new(),
-            4 => vec![(own.into(), false), (own.into(), false)],
+            4 => vec![(original.into(), false), (original.into(), false)],
             5 => {
                 let other = &all[self.number() % all.len()];
-                vec![(other.into(), false), (own.into(), false)]
+                vec![(other.into(), false), (original.into(), false)]
             }
             6 => {
-                let mut changed = own.clone();
+                let mut changed = original.clone();
                 let place = self.number() % changed.len();
                 changed[place] ^= self.byte().max(1);
-                vec![(own.into(), false), (changed.into(), sign)]
+                vec![(original.into(), false), (changed.into(), sign)]
             }
-            _ => vec![(own.into(), false)],
+            _ => vec![(original.into(), false)],
         }
     }
 }
@@ -199,7 +200,7 @@ fn signed_by_node(message: NodeMessage, key: &Identity) -> NodeMessage {
     }
 }
 
-/// Changed messages of the aggregator to a node, in a round or in an epoch's set-up.
+/// Feeds mutated aggregator messages to a node, in a round or in epoch setup.
 pub fn node_machine(bytes: &[u8]) {
     let mut changes = MutationScript(bytes);
     if changes.byte() & 3 == 3 { node_in_set_up(changes) } else { node_in_round(changes) }
@@ -216,9 +217,9 @@ fn node_in_round(mut changes: MutationScript<'_>) {
             if sign {
                 message = signed_by_aggregator(message, &fixture.aggregator);
             }
-            let Some(open) = &mut machine else {
+            let Some(round) = &mut machine else {
                 let ServerMessage::RoundStart(start) = message else { continue };
-                let config = &fixture.seats[0];
+                let config = &fixture.node_configs[0];
                 let before = epoch.to_secret_bytes();
                 match NodeRound::open(
                     config,
@@ -228,24 +229,24 @@ fn node_in_round(mut changes: MutationScript<'_>) {
                     &fixture.view,
                     &mut rng,
                 ) {
-                    Ok((open, _)) => machine = Some(open),
+                    Ok((round, _)) => machine = Some(round),
                     Err(_) => assert_eq!(*epoch.to_secret_bytes(), *before),
                 }
                 continue;
             };
-            let over = matches!(
-                open.phase(),
+            let is_finished = matches!(
+                round.phase(),
                 NodePhase::Certified | NodePhase::Aborted | NodePhase::Faulted
             );
-            match open.handle(message) {
+            match round.handle(message) {
                 Ok(outputs) => {
-                    assert!(!over, "a machine that is over takes messages");
-                    execute_node_outputs(fixture, open, outputs);
+                    assert!(!is_finished, "a finished state machine accepted a message");
+                    execute_node_outputs(fixture, round, outputs);
                 }
                 Err(fault) => {
-                    assert!(!over || matches!(fault, Fault::Misuse { .. }));
+                    assert!(!is_finished || matches!(fault, Fault::Misuse { .. }));
                     let _ = (fault.to_string(), fault.suspects());
-                    if let Some(evidence) = open.evidence() {
+                    if let Some(evidence) = round.evidence() {
                         assert!(evidence.verify(&fixture.roster).is_ok());
                     }
                 }
@@ -254,7 +255,7 @@ fn node_in_round(mut changes: MutationScript<'_>) {
     }
 }
 
-/// Does what a node's machine asks for, as its program would.
+/// Performs the actions that a node's state machine requests.
 fn execute_node_outputs(fixture: &Fixture, machine: &mut NodeRound, outputs: Vec<NodeOutput>) {
     for output in outputs {
         let more = match output {
@@ -284,12 +285,12 @@ fn execute_node_outputs(fixture: &Fixture, machine: &mut NodeRound, outputs: Vec
 /// A node's epoch setup uses fresh keys and cannot be replayed, so the other parties run for real.
 fn node_in_set_up(mut changes: MutationScript<'_>) {
     let fixture = fixture();
-    fixture::set_up(&fixture.seats, &fixture.server, |node, message| {
+    fixture::set_up(&fixture.node_configs, &fixture.server, |node, message| {
         if node != NodeIndex(0) {
             return vec![message];
         }
-        let own = [message.encode()];
-        let frames = changes.frames(0, &own);
+        let original = [message.encode()];
+        let frames = changes.frames(0, &original);
         let decode = |(frame, sign): (Cow<'_, [u8]>, bool)| {
             let message = ServerMessage::decode(&frame, &fixture.limits).ok()?;
             Some(if sign { signed_by_aggregator(message, &fixture.aggregator) } else { message })
@@ -300,11 +301,11 @@ fn node_in_set_up(mut changes: MutationScript<'_>) {
     if let Ok(ServerMessage::EpochStart(start)) =
         ServerMessage::decode(&fixture.setup_start, &fixture.limits)
     {
-        let _ = NodeEpochHello::open(&fixture.seats[0], &start, &mut rng);
+        let _ = NodeEpochHello::open(&fixture.node_configs[0], &start, &mut rng);
     }
 }
 
-/// Changed messages of nodes to the aggregator, in a round or in an epoch's set-up.
+/// Feeds mutated node messages to the aggregator, in a round or in epoch setup.
 pub fn server_machine(bytes: &[u8]) {
     let mut changes = MutationScript(bytes);
     if changes.byte() & 3 == 3 { server_in_set_up(changes) } else { server_in_round(changes) }
@@ -339,16 +340,16 @@ fn server_in_round(mut changes: MutationScript<'_>) {
     let (mut machine, _) =
         ServerRound::open(&fixture.server, &fixture.facts, fixture.view.clone(), cohort).unwrap();
     let frames: Vec<Vec<u8>> = fixture.to_server.iter().map(|(_, frame)| frame.clone()).collect();
-    let mut signed_anew = BTreeMap::new();
+    let mut resigning_nodes = BTreeMap::new();
     for (at, (from, _)) in fixture.to_server.iter().enumerate() {
         for (frame, sign) in changes.frames(at, &frames) {
             let Ok(mut message) = NodeMessage::decode(&frame, &fixture.limits) else { continue };
             if sign {
                 message = signed_by_node(message, &fixture.identities[usize::from(from.0)]);
-                signed_anew.insert(*from, ());
+                resigning_nodes.insert(*from, ());
             }
             if let Ok(outputs) = machine.handle(*from, message) {
-                check_server_outputs(fixture, &mut machine, outputs, signed_anew.is_empty());
+                check_server_outputs(fixture, &mut machine, outputs, resigning_nodes.is_empty());
             }
         }
         let outputs = match changes.byte() {
@@ -358,13 +359,13 @@ fn server_in_round(mut changes: MutationScript<'_>) {
             0xfc => machine.widen_uploads(),
             _ => continue,
         };
-        check_server_outputs(fixture, &mut machine, outputs, signed_anew.is_empty());
+        check_server_outputs(fixture, &mut machine, outputs, resigning_nodes.is_empty());
     }
     for _ in 0..8 {
         let outputs = machine.deadline();
-        check_server_outputs(fixture, &mut machine, outputs, signed_anew.is_empty());
+        check_server_outputs(fixture, &mut machine, outputs, resigning_nodes.is_empty());
     }
-    assert!(machine.waiting_for().is_empty(), "a round ends with its deadlines");
+    assert!(machine.waiting_for().is_empty(), "the round must end once all deadlines have passed");
 }
 
 /// Asserts that the aggregator's outputs are valid.
@@ -380,7 +381,7 @@ fn check_server_outputs(
                 decode_server_message(&message.encode());
             }
             ServerOutput::Opened { sum, survivors, .. } => {
-                let Lanes::Wide(sum) = sum.unpack() else { panic!("another width") };
+                let Lanes::Wide(sum) = sum.unpack() else { panic!("expected 32-bit lanes") };
                 let expected = |lane: usize| {
                     let lanes =
                         survivors.iter().map(|node| fixture.vectors[usize::from(node.0)][lane]);

@@ -9,7 +9,7 @@ pub const VICTIM: NodeIndex = NodeIndex(3);
 /// An attack in which the aggregator alters and re-signs one kind of message, with a word of the expected rejection.
 pub struct Lie(pub &'static str, pub fn(&Identity, &ServerMessage) -> Option<Vec<ServerMessage>>);
 
-/// Matches one kind of message and gives what is sent in its place.
+/// Defines an attack that replaces each message of one kind with the result of an expression.
 macro_rules! lie {
     ($words:literal, $kind:ident, |$by:ident, $message:ident| $change:expr) => {
         Lie($words, |$by, message| {

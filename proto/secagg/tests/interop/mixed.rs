@@ -14,7 +14,7 @@ use super::common::{lanes, parties, plain_sum, sends, state_of, words};
 use super::python::Python;
 use super::rust_node::{Plan, RustNode, configuration};
 
-pub enum Player {
+pub enum TestNode {
     Rust(Box<RustNode>),
     Python(Python),
 }
@@ -25,12 +25,12 @@ pub type Hook<'a> = Box<dyn Fn(&Identity, &ServerMessage) -> Option<Vec<ServerMe
 /// The faults to inject into an epoch or a round.
 #[derive(Default)]
 pub struct Script<'a> {
-    /// The node is gone from its first message of this kind on, sent or received.
-    pub gone_at: BTreeMap<NodeIndex, Kind>,
+    /// Each listed node drops out at the first message of this kind that it would send or receive.
+    pub drops_out_at: BTreeMap<NodeIndex, Kind>,
     /// The aggregator sends altered messages to this node, which then drops out.
     pub lie: Option<(NodeIndex, Hook<'a>)>,
     /// A hook that replaces messages to this node without removing the node.
-    pub instead: Option<(NodeIndex, Hook<'a>)>,
+    pub substitute: Option<(NodeIndex, Hook<'a>)>,
     /// This node's upload is interrupted after its first chunk and then resumed.
     pub interrupted_upload: Option<NodeIndex>,
 }
@@ -40,10 +40,10 @@ pub struct MixedCluster {
     pub roster: Arc<Roster>,
     pub aggregator: Arc<Identity>,
     pub server: ServerConfig,
-    players: Vec<Player>,
+    players: Vec<TestNode>,
     pub plan: Plan,
     pub facts: Option<EpochFacts>,
-    pub gone: NodeSet,
+    pub dropouts: NodeSet,
 }
 
 impl MixedCluster {
@@ -52,30 +52,30 @@ impl MixedCluster {
         let player = |(node, identity): (u16, &Arc<Identity>)| {
             if python_nodes.contains(&node) {
                 let configuration = configuration(&roster, node, plan);
-                return Player::Python(Python::start(python, &configuration));
+                return TestNode::Python(Python::start(python, &configuration));
             }
             let config =
                 NodeConfig::new(roster.clone(), NodeIndex(node), identity.clone()).unwrap();
-            Player::Rust(Box::new(RustNode::new(config, plan)))
+            TestNode::Rust(Box::new(RustNode::new(config, plan)))
         };
         let players = (0u16..).zip(&identities).map(player).collect();
         let server = ServerConfig::new(roster.clone(), aggregator.clone()).unwrap();
         let gone = NodeSet::new(thresholds.n);
         let plan = plan.clone();
-        Self { roster, aggregator, server, players, plan, facts: None, gone }
+        Self { roster, aggregator, server, players, plan, facts: None, dropouts: gone }
     }
 
-    /// Takes a message to its node and gives what the node answers. The node may be
-    /// gone before, meanwhile or afterwards.
+    /// Delivers a message to a node and returns its replies. The script may make the node drop out before, while or
+    /// after it handles the message.
     pub fn deliver(
         &mut self,
         node: NodeIndex,
         message: &ServerMessage,
         script: &Script<'_>,
     ) -> Vec<NodeMessage> {
-        let leaves = script.gone_at.get(&node);
-        if leaves == Some(&message.kind()) {
-            self.gone.insert(node);
+        let dropout_point = script.drops_out_at.get(&node);
+        if dropout_point == Some(&message.kind()) {
+            self.dropouts.insert(node);
         }
         let lie = match &script.lie {
             Some((victim, hook)) if *victim == node => hook(&self.aggregator, message),
@@ -83,38 +83,38 @@ impl MixedCluster {
         };
         let lied = lie.is_some();
         let mut answers = Vec::new();
-        let instead = match &script.instead {
+        let substitute = match &script.substitute {
             Some((at, hook)) if *at == node => hook(&self.aggregator, message),
             _ => None,
         };
-        for message in lie.or(instead).unwrap_or_else(|| vec![message.clone()]) {
-            if self.gone.contains(node) {
+        for message in lie.or(substitute).unwrap_or_else(|| vec![message.clone()]) {
+            if self.dropouts.contains(node) {
                 break;
             }
             let limits = Limits::for_members(self.roster.size());
             let frame = message.encode();
             let frames = match &mut self.players[usize::from(node.0)] {
-                Player::Python(python) => python.handle_frame(&frame),
-                Player::Rust(rust_node) => {
+                TestNode::Python(python) => python.handle_frame(&frame),
+                TestNode::Rust(rust_node) => {
                     rust_node.handle_message(ServerMessage::decode(&frame, &limits).unwrap())
                 }
             };
             for frame in frames {
                 let answer = NodeMessage::decode(&frame, &limits).unwrap();
-                if leaves == Some(&answer.kind()) {
-                    self.gone.insert(node);
+                if dropout_point == Some(&answer.kind()) {
+                    self.dropouts.insert(node);
                     break;
                 }
                 answers.push(answer);
             }
         }
         if lied {
-            self.gone.insert(node);
+            self.dropouts.insert(node);
         }
         answers
     }
 
-    /// Sets an epoch up; its members are those who stay to the end.
+    /// Runs epoch setup. The nodes that do not drop out become the members.
     pub fn set_up_epoch(&mut self, script: &Script<'_>) {
         let (mut machine, out) =
             ServerEpoch::open(&self.server, 1, NodeSet::new(self.roster.size()));
@@ -134,13 +134,13 @@ impl MixedCluster {
         panic!("the set-up of the epoch does not end");
     }
 
-    /// Runs the round at a place of the plan with all members and checks its sum.
+    /// Runs round `at` of the plan with all members and checks its sum. Returns the certificate and the evicted nodes.
     pub fn run(&mut self, at: usize, script: &Script<'_>) -> (ResultQc, NodeSet) {
         let (view, vectors) = self.plan.clone().0[at].clone();
         let facts = self.facts.clone().unwrap();
         let bits = view.lane_bits;
         let cohort = facts.members.clone();
-        self.gone = NodeSet::new(self.roster.size());
+        self.dropouts = NodeSet::new(self.roster.size());
         let (mut server, out) = ServerRound::open(&self.server, &facts, view, cohort).unwrap();
         let mut evicted = NodeSet::new(self.roster.size());
         let mut queue: VecDeque<_> = out.into();
@@ -167,7 +167,7 @@ impl MixedCluster {
                 }
             }
         }
-        panic!("round {at} stands still: {server:?} waits for {}", server.waiting_for());
+        panic!("round {at} is stalled: {server:?} waits for {}", server.waiting_for());
     }
 
     /// Delivers one message to a node and passes its replies to the aggregator.
@@ -178,7 +178,7 @@ impl MixedCluster {
         message: &ServerMessage,
         script: &Script<'_>,
     ) -> Vec<ServerOutput> {
-        let was_there = !self.gone.contains(node);
+        let was_present = !self.dropouts.contains(node);
         let mut out = Vec::new();
         let mut answers = self.deliver(node, message, script);
         if script.interrupted_upload == Some(node) && message.kind() == Kind::UploadTurn {
@@ -195,7 +195,7 @@ impl MixedCluster {
                 Err(fault) => panic!("{fault}"),
             }
         }
-        if was_there && self.gone.contains(node) {
+        if was_present && self.dropouts.contains(node) {
             out.extend(server.drop_node(node));
         }
         out
@@ -204,8 +204,8 @@ impl MixedCluster {
     /// Stops the nodes and returns their logs.
     pub fn end(self) -> Vec<Vec<String>> {
         let notes = |player| match player {
-            Player::Rust(rust_node) => rust_node.notes,
-            Player::Python(python) => python.end(),
+            TestNode::Rust(rust_node) => rust_node.notes,
+            TestNode::Python(python) => python.end(),
         };
         self.players.into_iter().map(notes).collect()
     }

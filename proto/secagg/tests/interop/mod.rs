@@ -1,10 +1,9 @@
-//! Rounds in which some nodes are programs in another language.
+//! Interoperability tests with a Python implementation of the node.
 //!
-//! `tests/interop` at the root of the repository holds a second implementation of a node, which
-//! shares no code and no library with this crate. Here it takes part in epochs and rounds beside the
-//! crate's own machines: every sum must come out exact, every node must hold the same certified
-//! result, and what an honest node must refuse, the other one refuses as well. It needs `python3`;
-//! without it the tests say so and pass, unless `TRIBUTARY_REQUIRE_PYTHON=1` is set.
+//! That implementation, in `tests/interop` at the repository root, shares no code or library with this crate. It joins
+//! epochs and rounds alongside Rust nodes. Every sum must be exact, all nodes must hold the same certificate, and the
+//! Python node must reject invalid messages. Without `python3` the tests print a notice and pass, unless
+//! `TRIBUTARY_REQUIRE_PYTHON=1` is set.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -29,9 +28,9 @@ use tributary_secagg::{
 };
 
 /// The expected log of each node: one certificate per round that it completed.
-struct Expected(Vec<Vec<String>>);
+struct ExpectedLogs(Vec<Vec<String>>);
 
-impl Expected {
+impl ExpectedLogs {
     fn round(&mut self, nodes: &NodeSet, quorum: &ResultQc) {
         for node in nodes.iter() {
             self.0[usize::from(node.0)].push(format!("certified {}", quorum.digest()));
@@ -39,9 +38,9 @@ impl Expected {
     }
 }
 
-fn gone_at(nodes: &[(u16, Kind)]) -> Script<'static> {
+fn dropout_script(nodes: &[(u16, Kind)]) -> Script<'static> {
     let gone_at = nodes.iter().map(|(node, kind)| (NodeIndex(*node), *kind)).collect();
-    Script { gone_at, ..Script::default() }
+    Script { drops_out_at: gone_at, ..Script::default() }
 }
 
 const EVERY_KIND: [Kind; 8] = [
@@ -55,8 +54,9 @@ const EVERY_KIND: [Kind; 8] = [
     Kind::ResultAck,
 ];
 
-/// Two of five nodes are programs in Python. For each of four lane widths two rounds, in each of
-/// which one node of either kind is lost: a Python node before every kind of message once.
+/// Two of five nodes run in Python, for two rounds at each of four lane widths (bits per vector element). One Python
+/// node and one Rust node drop out of each round. Over all rounds, a Python node drops out once before every kind of
+/// message.
 #[test]
 fn python_nodes_interoperate_with_dropouts_at_every_step() {
     let Some(python) = python() else { return };
@@ -65,51 +65,52 @@ fn python_nodes_interoperate_with_dropouts_at_every_step() {
     let rounds: Vec<(u8, u32)> = widths.into_iter().zip(lengths).collect();
     let plan = Plan::new(5, &rounds);
     let thresholds = Thresholds::complete_graph(5, 0.0, 0.4, 3).unwrap();
-    let mut mixed = MixedCluster::new(python, thresholds, &[1, 3], &plan);
-    mixed.set_up_epoch(&Script::default());
-    assert_eq!(mixed.facts.as_ref().unwrap().members, NodeSet::full(5));
-    let mut expected = Expected(vec![Vec::new(); 5]);
+    let mut cluster = MixedCluster::new(python, thresholds, &[1, 3], &plan);
+    cluster.set_up_epoch(&Script::default());
+    assert_eq!(cluster.facts.as_ref().unwrap().members, NodeSet::full(5));
+    let mut expected = ExpectedLogs(vec![Vec::new(); 5]);
     for (at, kind) in EVERY_KIND.into_iter().enumerate() {
         let (python_node, rust_node) = if at % 2 == 0 { (1, 4) } else { (3, 0) };
-        let mut script = gone_at(&[(python_node, kind), (rust_node, EVERY_KIND[(at + 3) % 8])]);
+        let mut script =
+            dropout_script(&[(python_node, kind), (rust_node, EVERY_KIND[(at + 3) % 8])]);
         script.interrupted_upload = (at == 5).then_some(NodeIndex(1));
-        let (quorum, evicted) = mixed.run(at, &script);
+        let (quorum, evicted) = cluster.run(at, &script);
         let lost = NodeSet::from_nodes(5, [python_node, rust_node].map(NodeIndex));
-        assert_eq!(mixed.gone, lost, "round {at}");
+        assert_eq!(cluster.dropouts, lost, "round {at}");
         assert!(evicted.is_empty());
         expected.round(&NodeSet::full(5).difference(&lost), &quorum);
     }
-    assert_eq!(mixed.end(), expected.0);
+    assert_eq!(cluster.end(), expected.0);
 }
 
-/// Twenty nodes in a ring, three of them in Python. One node never answers, and one does not open
-/// its coin, so that the set-up starts over; then two rounds with dropouts.
+/// Twenty nodes form a sparse graph, three of them in Python. One node never responds, and another withholds its coin
+/// (its randomness for the graph), which restarts the setup. Three rounds with dropouts follow.
 #[test]
 fn python_nodes_interoperate_in_a_restarted_sparse_epoch() {
     let Some(python) = python() else { return };
     let plan = Plan::new(20, &[(26, 50), (11, 40), (32, 3)]);
     let thresholds =
         Thresholds { n: 20, corrupt: 0, quorum: 11, shamir_t: 8, u_min: 11, degree: 12 };
-    let mut mixed = MixedCluster::new(python, thresholds, &[0, 7, 13], &plan);
-    mixed.set_up_epoch(&gone_at(&[(4, Kind::EpochStart), (9, Kind::EpochReveal)]));
-    let members = mixed.facts.as_ref().unwrap().members.clone();
+    let mut cluster = MixedCluster::new(python, thresholds, &[0, 7, 13], &plan);
+    cluster.set_up_epoch(&dropout_script(&[(4, Kind::EpochStart), (9, Kind::EpochReveal)]));
+    let members = cluster.facts.as_ref().unwrap().members.clone();
     assert_eq!(
         members,
         NodeSet::full(20).difference(&NodeSet::from_nodes(20, [4, 9].map(NodeIndex)))
     );
-    let mut expected = Expected(vec![Vec::new(); 20]);
+    let mut expected = ExpectedLogs(vec![Vec::new(); 20]);
     let lost = [
         [(7, Kind::MaskedDone), (11, Kind::MaskedChunk)],
         [(13, Kind::UnmaskShares), (19, Kind::Ready)],
         [(0, Kind::RoundStart), (1, Kind::SurvivorAck)],
     ];
     for (at, lost) in lost.iter().enumerate() {
-        let (quorum, evicted) = mixed.run(at, &gone_at(lost));
+        let (quorum, evicted) = cluster.run(at, &dropout_script(lost));
         assert!(evicted.is_empty());
         let lost = NodeSet::from_nodes(20, lost.map(|(node, _)| NodeIndex(node)));
         expected.round(&members.difference(&lost), &quorum);
     }
-    assert_eq!(mixed.end(), expected.0);
+    assert_eq!(cluster.end(), expected.0);
 }
 
 /// The Python node rejects invalid epoch setup messages.
@@ -118,12 +119,16 @@ fn python_node_rejects_tampered_epoch_messages() {
     let Some(python) = python() else { return };
     let thresholds = Thresholds { n: 8, corrupt: 0, quorum: 5, shamir_t: 5, u_min: 5, degree: 6 };
     let plan = Plan::new(8, &[(32, 1)]);
-    for Lie(words, change) in &SETUP_LIES {
-        let mut mixed = MixedCluster::new(python, thresholds, &[VICTIM.0], &plan);
-        mixed.set_up_epoch(&Script { lie: Some((VICTIM, Box::new(change))), ..Script::default() });
-        assert!(!mixed.facts.as_ref().unwrap().members.contains(VICTIM), "{words}");
-        let notes = mixed.end().swap_remove(usize::from(VICTIM.0));
-        assert!(notes.len() == 1 && notes[0].contains(words), "{notes:?}, not {words}");
+    for Lie(expected_text, change) in &SETUP_LIES {
+        let mut cluster = MixedCluster::new(python, thresholds, &[VICTIM.0], &plan);
+        cluster
+            .set_up_epoch(&Script { lie: Some((VICTIM, Box::new(change))), ..Script::default() });
+        assert!(!cluster.facts.as_ref().unwrap().members.contains(VICTIM), "{expected_text}");
+        let logs = cluster.end().swap_remove(usize::from(VICTIM.0));
+        assert!(
+            logs.len() == 1 && logs[0].contains(expected_text),
+            "{logs:?}, not {expected_text}"
+        );
     }
 }
 
@@ -133,39 +138,42 @@ fn python_node_rejects_tampered_round_messages() {
     let Some(python) = python() else { return };
     let plan = Plan::new(5, &[(26, 10); LIES.len() + 2]);
     let thresholds = Thresholds::complete_graph(5, 0.0, 0.4, 3).unwrap();
-    let mut mixed = MixedCluster::new(python, thresholds, &[VICTIM.0], &plan);
-    mixed.set_up_epoch(&Script::default());
+    let mut cluster = MixedCluster::new(python, thresholds, &[VICTIM.0], &plan);
+    cluster.set_up_epoch(&Script::default());
     for (at, Lie(_, change)) in LIES.iter().enumerate() {
         let lie = Some((VICTIM, Box::new(change) as Hook<'_>));
-        let (quorum, _) = mixed.run(at, &Script { lie, ..Script::default() });
-        quorum.verify(&mixed.roster).unwrap();
-        assert!(mixed.gone.contains(VICTIM), "round {at}");
+        let (quorum, _) = cluster.run(at, &Script { lie, ..Script::default() });
+        quorum.verify(&cluster.roster).unwrap();
+        assert!(cluster.dropouts.contains(VICTIM), "round {at}");
     }
-    // Two different manifests; it signs the first and sees the second.
-    let twice: Hook<'_> = Box::new(|by, message| {
+    // The Python node signs one survivor manifest and then receives a conflicting one.
+    let twice: Hook<'_> = Box::new(|aggregator, message| {
         let ServerMessage::SurvivorManifest(manifest) = message else { return None };
         let mut second = manifest.clone();
         second.granted_hash = Digest::ZERO;
-        Some(vec![message.clone(), second.signed_by(by).into()])
+        Some(vec![message.clone(), second.signed_by(aggregator).into()])
     });
-    mixed.run(LIES.len(), &Script { lie: Some((VICTIM, twice)), ..Script::default() });
-    let mut notes = mixed.end().swap_remove(usize::from(VICTIM.0));
-    assert_eq!(notes.pop().unwrap(), "refused two different SurvivorManifest messages");
-    assert_eq!(notes.len(), LIES.len(), "{notes:?}");
-    for (note, Lie(words, _)) in notes.iter().zip(&LIES) {
-        assert!(note.starts_with("refused ") && note.contains(words), "{note}, not {words}");
+    cluster.run(LIES.len(), &Script { lie: Some((VICTIM, twice)), ..Script::default() });
+    let mut logs = cluster.end().swap_remove(usize::from(VICTIM.0));
+    assert_eq!(logs.pop().unwrap(), "refused two different SurvivorManifest messages");
+    assert_eq!(logs.len(), LIES.len(), "{logs:?}");
+    for (note, Lie(expected_text, _)) in logs.iter().zip(&LIES) {
+        assert!(
+            note.starts_with("refused ") && note.contains(expected_text),
+            "{note}, not {expected_text}"
+        );
     }
 }
 
-/// A turn that comes when the manifest is out, and pieces of the sum that come again, change
-/// nothing: the Python node ignores them and ends with the others' certificate.
+/// The Python node ignores upload requests (turns) after the survivor manifest and duplicate chunks of the sum, and
+/// obtains the same certificate as the other nodes.
 #[test]
 fn python_node_ignores_late_turns_and_repeated_chunks() {
     let Some(python) = python() else { return };
     let plan = Plan::new(5, &[(26, 10)]);
     let thresholds = Thresholds::complete_graph(5, 0.0, 0.4, 3).unwrap();
-    let mut mixed = MixedCluster::new(python, thresholds, &[VICTIM.0], &plan);
-    mixed.set_up_epoch(&Script::default());
+    let mut cluster = MixedCluster::new(python, thresholds, &[VICTIM.0], &plan);
+    cluster.set_up_epoch(&Script::default());
     let sum = RefCell::new(None);
     let again: Hook<'_> = Box::new(|_, message| {
         let turn = UploadTurn { context: message.context(), first_chunk: 0 };
@@ -180,31 +188,34 @@ fn python_node_ignores_late_turns_and_repeated_chunks() {
         };
         Some(vec![message.clone(), late])
     });
-    let script = Script { instead: Some((VICTIM, again)), ..Script::default() };
-    let (quorum, evicted) = mixed.run(0, &script);
-    assert!(evicted.is_empty() && mixed.gone.is_empty());
-    let mut expected = Expected(vec![Vec::new(); 5]);
+    let script = Script { substitute: Some((VICTIM, again)), ..Script::default() };
+    let (quorum, evicted) = cluster.run(0, &script);
+    assert!(evicted.is_empty() && cluster.dropouts.is_empty());
+    let mut expected = ExpectedLogs(vec![Vec::new(); 5]);
     expected.round(&NodeSet::full(5), &quorum);
-    assert_eq!(mixed.end(), expected.0);
+    assert_eq!(cluster.end(), expected.0);
 }
 
 /// The evicted nodes, the survivors, and each node's log.
 type DealingOutcome = (NodeSet, Option<NodeSet>, Vec<Vec<String>>);
 
-/// A round of seven nodes, two of them in Python, in which some of this crate's nodes deal
-/// badly: what they change of their entry for the Python node is signed again.
-fn badly_dealt(dealers: &[u16], change: impl Fn(&mut ShareParcel)) -> Option<DealingOutcome> {
+/// Runs a round of seven nodes, two of them in Python. The Rust nodes in `dealers` apply `change` to the secret shares
+/// for the victim, a Python node, and sign their commits again.
+fn run_with_bad_dealers(
+    dealers: &[u16],
+    change: impl Fn(&mut ShareParcel),
+) -> Option<DealingOutcome> {
     let python = python()?;
     let plan = Plan::new(7, &[(16, 10)]);
     // One node may be corrupt, and at least five must survive.
     let thresholds = Thresholds::complete_graph(7, 0.1, 0.3, 4).unwrap();
-    let mut mixed = MixedCluster::new(python, thresholds, &[1, VICTIM.0], &plan);
-    mixed.set_up_epoch(&Script::default());
-    let (view, _) = mixed.plan.0[0].clone();
-    let facts = mixed.facts.clone().unwrap();
+    let mut cluster = MixedCluster::new(python, thresholds, &[1, VICTIM.0], &plan);
+    cluster.set_up_epoch(&Script::default());
+    let (view, _) = cluster.plan.0[0].clone();
+    let facts = cluster.facts.clone().unwrap();
     let (mut server, out) =
-        ServerRound::open(&mixed.server, &facts, view, NodeSet::full(7)).unwrap();
-    let (mut evicted, mut summed) = (NodeSet::new(7), None);
+        ServerRound::open(&cluster.server, &facts, view, NodeSet::full(7)).unwrap();
+    let (mut evicted, mut summed_nodes) = (NodeSet::new(7), None);
     let mut queue = VecDeque::from(out);
     while let Some(output) = queue.pop_front() {
         match output {
@@ -214,11 +225,11 @@ fn badly_dealt(dealers: &[u16], change: impl Fn(&mut ShareParcel)) -> Option<Dea
             ServerOutput::Opened { sum, survivors, .. } => {
                 let sum = sum.unpack();
                 queue.extend(server.provide_state(state_of(&words(&sum))));
-                summed = Some(survivors);
+                summed_nodes = Some(survivors);
             }
             output => {
                 for (node, message) in sends(vec![output]) {
-                    for answer in mixed.deliver(node, &message, &Script::default()) {
+                    for answer in cluster.deliver(node, &message, &Script::default()) {
                         let answer = match answer {
                             NodeMessage::RoundCommit(mut commit) if dealers.contains(&node.0) => {
                                 let entry =
@@ -242,21 +253,23 @@ fn badly_dealt(dealers: &[u16], change: impl Fn(&mut ShareParcel)) -> Option<Dea
             queue.extend(server.deadline());
         }
     }
-    Some((evicted, summed, mixed.end()))
+    Some((evicted, summed_nodes, cluster.end()))
 }
 
-/// A parcel is spoilt, or for another slot. The Python node complains, and the aggregator
-/// separates the pair.
+/// The Python node receives corrupted shares or a wrong share index. It complains, and the aggregator evicts both it
+/// and the dealer.
 #[test]
 fn aggregator_acts_on_the_python_nodes_complaint() {
     let changes: [fn(&mut ShareParcel); 2] =
         [|parcel| parcel.sealed_shares[20] ^= 1, |parcel| parcel.slot ^= 1];
     for change in changes {
-        let Some((evicted, summed, notes)) = badly_dealt(&[0], change) else { return };
+        let Some((evicted, summed_nodes, logs)) = run_with_bad_dealers(&[0], change) else {
+            return;
+        };
         assert_eq!(evicted, NodeSet::from_nodes(7, [NodeIndex(0), VICTIM]));
-        assert_eq!(summed, Some(NodeSet::from_nodes(7, [1, 2, 4, 5, 6].map(NodeIndex))));
-        assert_eq!(notes[usize::from(VICTIM.0)], ["complained 0", "aborted 11"]);
-        assert!(notes[1].len() == 1 && notes[1] == notes[2]);
+        assert_eq!(summed_nodes, Some(NodeSet::from_nodes(7, [1, 2, 4, 5, 6].map(NodeIndex))));
+        assert_eq!(logs[usize::from(VICTIM.0)], ["complained 0", "aborted 11"]);
+        assert!(logs[1].len() == 1 && logs[1] == logs[2]);
     }
 }
 
@@ -264,15 +277,15 @@ fn aggregator_acts_on_the_python_nodes_complaint() {
 /// 1, so it is treated as the corrupt node.
 #[test]
 fn python_node_sends_its_complaint_before_stopping() {
-    let Some((evicted, summed, notes)) =
-        badly_dealt(&[0, 2, 4], |parcel| parcel.sealed_shares[20] ^= 1)
+    let Some((evicted, summed_nodes, logs)) =
+        run_with_bad_dealers(&[0, 2, 4], |parcel| parcel.sealed_shares[20] ^= 1)
     else {
         return;
     };
     assert_eq!(evicted, NodeSet::from_nodes(7, [VICTIM]));
-    assert_eq!(summed, Some(NodeSet::full(7).difference(&NodeSet::from_nodes(7, [VICTIM]))));
-    let [complained, stopped, ..] = notes[usize::from(VICTIM.0)].as_slice() else {
-        panic!("{notes:?}")
+    assert_eq!(summed_nodes, Some(NodeSet::full(7).difference(&NodeSet::from_nodes(7, [VICTIM]))));
+    let [complained, stopped, ..] = logs[usize::from(VICTIM.0)].as_slice() else {
+        panic!("{logs:?}")
     };
     assert_eq!((complained.as_str(), &stopped[..8]), ("complained 0 2 4", "stopped "));
 }
@@ -284,7 +297,7 @@ fn python_implementation_reproduces_the_test_vectors() {
     let file = folder().join("../vectors/secagg-v3.json");
     let output = program(python, "check_vectors.py").arg(file).output().unwrap();
     let stdout = String::from_utf8_lossy(&output.stdout);
-    let complaints = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{stdout}{complaints}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{stdout}{stderr}");
     println!("{stdout}");
 }

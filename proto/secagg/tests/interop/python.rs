@@ -1,4 +1,4 @@
-//! Finding a Python that can run the second implementation, and a node that runs there.
+//! Locates a Python interpreter, and runs the Python implementation of the node as a child process.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
@@ -11,8 +11,8 @@ pub fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/interop")
 }
 
-/// A `python3` that has what `requirements.txt` names, in a virtual environment of its own if it
-/// must be; `None` if there is none and none is required.
+/// Returns a `python3` with the packages of `requirements.txt`, creating a virtual environment if necessary. Returns
+/// `None` if that fails, unless `TRIBUTARY_REQUIRE_PYTHON=1` makes it a test failure.
 pub fn python() -> Option<&'static Path> {
     static FOUND: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     match FOUND.get_or_init(find_python) {
@@ -36,28 +36,32 @@ fn find_python() -> Result<PathBuf, String> {
     // Several test programs may run this concurrently.
     let lock = File::create(temporary.join("interop-venv.lock")).map_err(|e| e.to_string())?;
     lock.lock().map_err(|error| error.to_string())?;
-    let home = temporary.join("interop-venv");
-    let venv_python = home.join(if cfg!(windows) { "Scripts/python.exe" } else { "bin/python3" });
+    let venv_dir = temporary.join("interop-venv");
+    let venv_python =
+        venv_dir.join(if cfg!(windows) { "Scripts/python.exe" } else { "bin/python3" });
     if !has_modules(&venv_python) {
         let mut venv = Command::new(&system);
-        succeeds(venv.args(["-m", "venv"]).arg(&home), "python3 makes no virtual environment")?;
+        run_checked(
+            venv.args(["-m", "venv"]).arg(&venv_dir),
+            "python3 cannot create a virtual environment",
+        )?;
         let mut pip = Command::new(&venv_python);
         pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "-r"]);
-        succeeds(pip.arg(folder().join("requirements.txt")), "pip does not install the packages")?;
+        run_checked(pip.arg(folder().join("requirements.txt")), "pip cannot install the packages")?;
     }
     Ok(venv_python)
 }
 
 fn has_modules(python: &Path) -> bool {
     let import = "import cryptography.hazmat.primitives.ciphers.aead";
-    succeeds(Command::new(python).args(["-c", import]), "").is_ok()
+    run_checked(Command::new(python).args(["-c", import]), "").is_ok()
 }
 
-fn succeeds(command: &mut Command, otherwise: &str) -> Result<(), String> {
+fn run_checked(command: &mut Command, error_context: &str) -> Result<(), String> {
     match command.output() {
         Ok(output) if output.status.success() => Ok(()),
-        Ok(output) => Err(format!("{otherwise}: {}", String::from_utf8_lossy(&output.stderr))),
-        Err(error) => Err(format!("{otherwise}: {error}")),
+        Ok(output) => Err(format!("{error_context}: {}", String::from_utf8_lossy(&output.stderr))),
+        Err(error) => Err(format!("{error_context}: {error}")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The test plan that all nodes share, and a driver for this crate's node.
+//! The test plan that all nodes share, and a wrapper that runs this crate's node state machine.
 
 use std::sync::Arc;
 
@@ -8,14 +8,14 @@ use tributary_secagg::{
     LaneBits, NodeConfig, NodeOutput, NodeRound, Roster, RoundView, ServerMessage, Thresholds, hash,
 };
 
-use super::common::{Keying, MAX_ATTEMPTS, keying_step, lanes, state_of, words};
+use super::common::{EpochSetupState, MAX_ATTEMPTS, epoch_setup_step, lanes, state_of, words};
 
 /// The inputs that all honest parties share: the attempts and every node's vectors.
 #[derive(Clone)]
 pub struct Plan(pub Arc<Vec<(RoundView, Vec<Vec<u32>>)>>);
 
 impl Plan {
-    /// One round for each lane width and length.
+    /// Creates one round for each pair of lane width (bits per element) and vector length.
     pub fn new(nodes: u16, rounds: &[(u8, u32)]) -> Self {
         let mut rng = ChaCha20Rng::seed_from_u64(5);
         let round = |(round, (bits, length)): (u32, &(u8, u32))| {
@@ -37,14 +37,14 @@ impl Plan {
     }
 }
 
-/// This crate's node with a minimal driver.
+/// A node that uses this crate's state machine.
 pub struct RustNode {
     config: NodeConfig,
     plan: Plan,
-    keying: Option<Keying>,
+    keying: Option<EpochSetupState>,
     round: Option<NodeRound>,
     /// Index of the current round in the plan.
-    at: usize,
+    round_index: usize,
     rng: ChaCha20Rng,
     pub notes: Vec<String>,
 }
@@ -53,16 +53,18 @@ impl RustNode {
     pub fn new(config: NodeConfig, plan: &Plan) -> Self {
         let rng = ChaCha20Rng::seed_from_u64(config.me().0.into());
         let (plan, notes) = (plan.clone(), Vec::new());
-        Self { config, plan, keying: None, round: None, at: 0, rng, notes }
+        Self { config, plan, keying: None, round: None, round_index: 0, rng, notes }
     }
 
     pub fn handle_message(&mut self, message: ServerMessage) -> Vec<Vec<u8>> {
         let (config, rng) = (&self.config, &mut self.rng);
         let outputs = match message {
             ServerMessage::RoundStart(start) => {
-                let Some(Keying::Done(epoch)) = &mut self.keying else { panic!("no keys") };
-                self.at = start.view.round as usize;
-                let view = &self.plan.0[self.at].0;
+                let Some(EpochSetupState::Done(epoch)) = &mut self.keying else {
+                    panic!("no keys")
+                };
+                self.round_index = start.view.round as usize;
+                let view = &self.plan.0[self.round_index].0;
                 let (round, commit) =
                     NodeRound::open(config, epoch, MAX_ATTEMPTS, start, view, rng).unwrap();
                 self.round = Some(round);
@@ -71,9 +73,10 @@ impl RustNode {
             message => match &mut self.round {
                 Some(round) => round.handle(message).unwrap(),
                 None => {
-                    let (state, answer) = keying_step(config, self.keying.take(), message, rng);
+                    let (state, answer) =
+                        epoch_setup_step(config, self.keying.take(), message, rng);
                     self.keying = state;
-                    if let Some(Keying::Failed(fault)) = &self.keying {
+                    if let Some(EpochSetupState::Failed(fault)) = &self.keying {
                         panic!("{fault}");
                     }
                     answer.into_iter().map(NodeOutput::Send).collect()
@@ -85,9 +88,9 @@ impl RustNode {
         frames
     }
 
-    /// Does what the machine asks for, at once.
+    /// Immediately performs the actions that the state machine requests.
     fn execute_outputs(&mut self, outputs: Vec<NodeOutput>, frames: &mut Vec<Vec<u8>>) {
-        let (view, vectors) = &self.plan.clone().0[self.at];
+        let (view, vectors) = &self.plan.clone().0[self.round_index];
         for output in outputs {
             let round = self.round.as_mut();
             let more = match output {

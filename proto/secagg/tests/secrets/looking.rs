@@ -1,5 +1,5 @@
-//! An allocator that looks through every block that is freed for patterns that the
-//! current thread is watching. It sees the heap only.
+//! An allocator that scans every freed heap block for byte patterns that the current thread has registered, to detect
+//! secrets that were not wiped.
 #![expect(unsafe_code, reason = "an allocator that looks at what is freed")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -55,7 +55,7 @@ unsafe impl GlobalAlloc for ScanningAllocator {
 static ALLOCATOR: ScanningAllocator = ScanningAllocator;
 
 /// Counts the occurrences of the patterns in memory that `work` frees on this thread.
-pub fn left_behind(patterns: &[[u8; 16]], work: impl FnOnce()) -> usize {
+pub fn count_unwiped(patterns: &[[u8; 16]], work: impl FnOnce()) -> usize {
     let mut all = [[0; 16]; MAX_PATTERNS];
     for (slot, pattern) in all.iter_mut().zip(patterns) {
         *slot = *pattern;

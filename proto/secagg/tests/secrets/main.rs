@@ -16,7 +16,7 @@ use std::marker::PhantomData;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, KeyType, Prk};
 use common::{Cluster, sends};
-use looking::left_behind;
+use looking::count_unwiped;
 use rand_chacha::rand_core::RngCore as _;
 use record::record;
 use tributary_secagg::mask::{self, MaskKey, Sign};
@@ -28,7 +28,7 @@ use tributary_secagg::{
     NodePhase, NodeSet, RoundView, ServerMessage, ServerRound,
 };
 
-/// The lane that all watched vectors are made of.
+/// The distinctive value of every lane (element) of the watched vectors.
 const LANE: u32 = 0xa5c3_f00d;
 
 /// Four of the lanes as they are in memory, bit-inverted.
@@ -51,28 +51,28 @@ fn chain_keys(epoch: &NodeEpoch) -> Vec<[u8; 32]> {
 #[test]
 fn allocator_detects_unwiped_freed_memory() {
     let vector = vec![LANE; 64];
-    assert!(left_behind(&[lane_pattern()], || drop(vector)) > 50);
+    assert!(count_unwiped(&[lane_pattern()], || drop(vector)) > 50);
     let kept = vec![LANE; 64];
-    assert_eq!(left_behind(&[lane_pattern()], || assert_eq!(kept.len(), 64)), 0);
+    assert_eq!(count_unwiped(&[lane_pattern()], || assert_eq!(kept.len(), 64)), 0);
     // A vector that reallocates leaves its old buffer unwiped.
     let mut grown = vec![LANE; 64];
-    assert!(left_behind(&[lane_pattern()], || grown.reserve_exact(10_000)) > 50);
+    assert!(count_unwiped(&[lane_pattern()], || grown.reserve_exact(10_000)) > 50);
     grown.fill(0);
 }
 
 #[test]
 fn mask_keys_are_wiped_on_drop() {
     let key = [0x5a; 32];
-    let made = MaskKey::copied(&key);
+    let mask_key = MaskKey::copied(&key);
     let mut zeros = vec![0u32; 1000];
-    let found = left_behind(&[first_half(&key)], || {
-        mask::apply(&made, Sign::Plus, &mut zeros);
-        drop(made);
+    let found = count_unwiped(&[first_half(&key)], || {
+        mask::apply(&mask_key, Sign::Plus, &mut zeros);
+        drop(mask_key);
     });
     assert_eq!(found, 0);
-    // A box of the same bytes is found.
-    let open = Box::new(key);
-    assert!(left_behind(&[first_half(&key)], || drop(open)) > 0);
+    // Control: an ordinary box of the same bytes is detected.
+    let plain_box = Box::new(key);
+    assert!(count_unwiped(&[first_half(&key)], || drop(plain_box)) > 0);
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn dropped_epoch_wipes_its_chain_keys() {
     let patterns: Vec<_> =
         chain_keys(&epoch).iter().map(|chain_key| first_half(chain_key)).collect();
     assert_eq!(patterns.len(), 3);
-    let found = left_behind(&patterns, || {
+    let found = count_unwiped(&patterns, || {
         let bytes = epoch.to_secret_bytes();
         let again = NodeEpoch::from_secret_bytes(&roster, &bytes).unwrap();
         assert_eq!(again.keyed_peers().len(), 3);
@@ -93,26 +93,26 @@ fn dropped_epoch_wipes_its_chain_keys() {
     let exposed = cluster.epochs.remove(0);
     let patterns: Vec<_> =
         chain_keys(&exposed).iter().map(|chain_key| first_half(chain_key)).collect();
-    assert!(left_behind(&patterns, || drop(exposed.to_secret_bytes().to_vec())) > 0);
+    assert!(count_unwiped(&patterns, || drop(exposed.to_secret_bytes().to_vec())) > 0);
 }
 
 /// Runs a round and counts the copies of the unmasked vector and of the used chain keys in freed memory.
-fn left_by_a_round(length: u32) -> usize {
+fn unwiped_after_round(length: u32) -> usize {
     let mut cluster = Cluster::new(4, 0.0, 0.25, 3);
     let mut watched = vec![lane_pattern()];
     watched.extend(chain_keys(&cluster.epochs[0]).iter().map(|chain_key| first_half(chain_key)));
     let x = vec![LANE; length as usize];
     let view = RoundView { lane_bits: LaneBits::FULL, ..cluster.view(0, 0, length) };
     let mut certified = 0;
-    let left = left_behind(&watched, || {
+    let unwiped = count_unwiped(&watched, || {
         certified = record(&mut cluster, &view, &x).certified;
     });
     assert_eq!(certified, 4);
-    left
+    unwiped
 }
 
 /// Counts the leftover copies of a vector when the attempt is dropped right after receiving it.
-fn left_by_a_dropped_attempt(length: usize) -> usize {
+fn unwiped_after_dropped_attempt(length: usize) -> usize {
     let mut cluster = Cluster::new(4, 0.0, 0.25, 3);
     let view = cluster.view(0, 0, length as u32);
     let cohort = NodeSet::full(4);
@@ -131,7 +131,7 @@ fn left_by_a_dropped_attempt(length: usize) -> usize {
     machine.handle(relay).unwrap();
     assert_eq!(machine.phase(), NodePhase::AwaitingVector);
     let x = Lanes::Wide(vec![LANE; length]);
-    let dropped = left_behind(&[lane_pattern()], || {
+    let dropped = count_unwiped(&[lane_pattern()], || {
         machine.provide_vector(x).unwrap();
         drop(machine);
     });
@@ -140,7 +140,7 @@ fn left_by_a_dropped_attempt(length: usize) -> usize {
     let mut machine = machines.remove(&node).unwrap();
     machine.handle(relay).unwrap();
     let short = Lanes::Wide(vec![LANE; length - 1]);
-    let refused = left_behind(&[lane_pattern()], || {
+    let refused = count_unwiped(&[lane_pattern()], || {
         assert!(machine.provide_vector(short).is_err());
     });
     dropped + refused
@@ -148,19 +148,19 @@ fn left_by_a_dropped_attempt(length: usize) -> usize {
 
 #[test]
 fn round_wipes_the_vector_and_used_chain_keys() {
-    assert_eq!(left_by_a_round(3200), 0);
+    assert_eq!(unwiped_after_round(3200), 0);
 }
 
 #[test]
 fn an_attempt_that_is_dropped_leaves_no_vector_behind() {
-    assert_eq!(left_by_a_dropped_attempt(3200), 0);
+    assert_eq!(unwiped_after_dropped_attempt(3200), 0);
 }
 
-/// Lengths that are no whole number of the packing's groups of 32 lanes.
+/// Tests lengths that are not a multiple of the 32 lanes that are packed together.
 #[test]
 fn vectors_with_a_partial_lane_group_are_wiped() {
-    assert_eq!((left_by_a_dropped_attempt(3000), left_by_a_round(3000)), (0, 0));
-    assert_eq!((left_by_a_dropped_attempt(3201), left_by_a_round(3201)), (0, 0));
+    assert_eq!((unwiped_after_dropped_attempt(3000), unwiped_after_round(3000)), (0, 0));
+    assert_eq!((unwiped_after_dropped_attempt(3201), unwiped_after_round(3201)), (0, 0));
 }
 
 /// Ways in which bytes might be printed.
@@ -178,14 +178,14 @@ fn printed_forms(secret: &[u8]) -> Vec<String> {
 }
 
 fn printed_lane_forms() -> Vec<String> {
-    let mut shapes = printed_forms(&[LANE.to_le_bytes(); 2].concat());
-    shapes.extend([LANE.to_string(), format!("{LANE:x}"), format!("{LANE:X}")]);
-    shapes
+    let mut forms = printed_forms(&[LANE.to_le_bytes(); 2].concat());
+    forms.extend([LANE.to_string(), format!("{LANE:x}"), format!("{LANE:X}")]);
+    forms
 }
 
 fn assert_no_secret_printed(text: &str, secrets: &[Vec<String>]) {
-    for shape in secrets.iter().flatten() {
-        assert!(!text.contains(shape.as_str()), "a secret is printed: {text}");
+    for form in secrets.iter().flatten() {
+        assert!(!text.contains(form.as_str()), "a secret is printed: {text}");
     }
 }
 
@@ -201,7 +201,7 @@ fn nothing_that_holds_a_secret_prints_it() {
     for debug_output in &recorded.debug_outputs {
         assert_no_secret_printed(debug_output, &secrets);
     }
-    // The sum of four equal vectors is as secret as long as it is not released.
+    // The sum of four equal vectors reveals each of them, so it must not be printed either.
     let sum = LANE.wrapping_mul(4);
     let sums = vec![vec![sum.to_string(), format!("{sum:x}")]];
     recorded
@@ -225,8 +225,8 @@ fn nothing_that_holds_a_secret_prints_it() {
             printed_forms(&share),
         ),
     ];
-    for (value, shapes) in values {
-        assert_no_secret_printed(&format!("{value:?} {value:#?}"), &[shapes]);
+    for (value, forms) in values {
+        assert_no_secret_printed(&format!("{value:?} {value:#?}"), &[forms]);
     }
     // The control: bytes that are printed are seen.
     let printed = std::panic::catch_unwind(|| {
@@ -235,16 +235,16 @@ fn nothing_that_holds_a_secret_prints_it() {
     assert!(printed.is_err());
 }
 
-/// Whether a type can be printed: the inherent method wins where its bound holds.
+/// Detects whether `T` implements `Debug`: if so, the inherent method takes precedence over the trait's default.
 struct Probe<T>(PhantomData<T>);
 
-trait Silent {
+trait NotDebug {
     fn prints(&self) -> bool {
         false
     }
 }
 
-impl<T> Silent for Probe<T> {}
+impl<T> NotDebug for Probe<T> {}
 
 impl<T: Debug> Probe<T> {
     fn prints(&self) -> bool {
@@ -261,15 +261,15 @@ fn states_of_the_set_up_cannot_be_printed() {
     assert!(Probe::<MaskKey>(PhantomData).prints(), "the probe works");
 }
 
-struct ThirtyTwo;
+struct KeyLength32;
 
-impl KeyType for ThirtyTwo {
+impl KeyType for KeyLength32 {
     fn len(&self) -> usize {
         32
     }
 }
 
-/// HKDF-Expand as the protocol's description has it, written once more.
+/// An independent implementation of the protocol's labelled HKDF-Expand.
 fn expand(key: &[u8; 32], label: &str, parts: &[&[u8]]) -> [u8; 32] {
     let mut info = Vec::new();
     for part in [label.as_bytes()].iter().chain(parts) {
@@ -278,12 +278,12 @@ fn expand(key: &[u8; 32], label: &str, parts: &[&[u8]]) -> [u8; 32] {
     }
     let mut out = [0; 32];
     let prk = Prk::new_less_safe(HKDF_SHA256, key);
-    prk.expand(&[&info], ThirtyTwo).unwrap().fill(&mut out).unwrap();
+    prk.expand(&[&info], KeyLength32).unwrap().fill(&mut out).unwrap();
     out
 }
 
 /// Returns whether the share key derived from this chain key decrypts the parcel.
-fn opens(chain_key: &[u8; 32], ctx: &Digest, parcel: &ShareParcel) -> bool {
+fn decrypts_parcel(chain_key: &[u8; 32], ctx: &Digest, parcel: &ShareParcel) -> bool {
     let (from, to) = (parcel.from.0.to_le_bytes(), parcel.to.0.to_le_bytes());
     let key = expand(chain_key, "share", &[&ctx.0, &from, &to]);
     let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &key).unwrap());
@@ -293,11 +293,10 @@ fn opens(chain_key: &[u8; 32], ctx: &Digest, parcel: &ShareParcel) -> bool {
     key.open_in_place(nonce, Aad::from(aad), &mut buffer[12..]).is_ok()
 }
 
-/// An attacker records all frames of a round and later steals a node's epoch: nothing
-/// that follows from it, however far it is ratcheted, opens a sealed share of that
-/// round. The epoch as it was before does (so this test can fail).
+/// Forward secrecy: an attacker records a round and later steals a node's chain keys. No key ratcheted from them
+/// decrypts that round's shares. As a control, the keys from before the round do.
 #[test]
-fn a_stolen_epoch_does_not_open_the_rounds_before() {
+fn stolen_epoch_keys_cannot_decrypt_earlier_rounds() {
     let mut cluster = Cluster::new(4, 0.0, 0.25, 3);
     let before = chain_keys(&cluster.epochs[0]);
     let x: Vec<u32> = (0..20).map(|_| cluster.rng.next_u32()).collect();
@@ -312,14 +311,19 @@ fn a_stolen_epoch_does_not_open_the_rounds_before() {
     };
     let ctx = start.context;
     for parcel in &recorded.parcels {
-        assert_eq!(before.iter().filter(|chain_key| opens(chain_key, &ctx, parcel)).count(), 1);
+        assert_eq!(
+            before.iter().filter(|chain_key| decrypts_parcel(chain_key, &ctx, parcel)).count(),
+            1
+        );
     }
     let after = chain_keys(&cluster.epochs[0]);
     let bytes = cluster.epochs[0].to_secret_bytes();
     assert!(before.iter().all(|chain_key| !bytes.windows(32).any(|window| window == chain_key)));
     for mut chain_key in after.iter().copied() {
         for _ in 0..500 {
-            assert!(recorded.parcels.iter().all(|parcel| !opens(&chain_key, &ctx, parcel)));
+            assert!(
+                recorded.parcels.iter().all(|parcel| !decrypts_parcel(&chain_key, &ctx, parcel))
+            );
             assert!(!recorded.frames.iter().any(|frame| frame.windows(32).any(|w| w == chain_key)));
             chain_key = expand(&chain_key, "ratchet", &[]);
         }

@@ -21,7 +21,7 @@ pub struct RecordedAttempt {
     pub certified: usize,
 }
 
-/// Runs one attempt with equal vectors everywhere, and remembers everything.
+/// Runs and records one attempt in which every node has the vector `x`.
 pub fn record(cluster: &mut Cluster, view: &RoundView, x: &[u32]) -> RecordedAttempt {
     let cohort = NodeSet::full(cluster.size());
     let (mut server, out) =

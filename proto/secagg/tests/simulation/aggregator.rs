@@ -1,6 +1,5 @@
-//! The aggregator's driver and its disk: facts of the epoch, number of the next
-//! attempt, the last certificate. An attempt does not survive a crash; the next one
-//! is opened instead.
+//! The simulated aggregator process and its durable state: the result of epoch setup, the next attempt number and the
+//! last certificate. An attempt does not survive a crash; the aggregator starts the next one instead.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -12,20 +11,20 @@ use tributary_secagg::{
 };
 
 use super::checks::RoundAttempt;
-use super::node::Results;
-use super::plan::{CrashTarget, Plan, pick};
+use super::node::CertifiedProgress;
+use super::plan::{CrashTarget, Plan, random_between};
 use super::world::{Ending, Event, Frame, Payload, Session, World, decode_node};
 
 /// The durable state, which survives a crash.
 #[derive(Default)]
 pub struct Disk {
-    /// The last epoch whose number was given out.
+    /// The highest epoch number used so far.
     pub epoch: u32,
     pub facts: Option<EpochFacts>,
     /// Round in which the epoch began.
     pub epoch_round: u32,
     pub attempt: u16,
-    pub results: Results,
+    pub results: CertifiedProgress,
     pub certificate: Option<Vec<u8>>,
 }
 
@@ -36,15 +35,15 @@ pub enum Activity {
     Attempt(Box<ServerRound>, RoundAttempt),
 }
 
-/// The simulated aggregator process and its disk. `life` counts crashes and `timer` counts phase timers, so that
+/// The simulated aggregator process and its disk. `incarnation` counts crashes and `timer` counts phase timers, so that
 /// outdated events can be ignored.
 pub struct AggregatorHost {
     pub up: bool,
-    pub life: u32,
+    pub incarnation: u32,
     pub timer: u32,
     pub session: Option<Session>,
     pub outbox: Vec<Vec<Frame>>,
-    /// Stored frames of the session that arrived, per node.
+    /// Number of frames received from each node in this session.
     pub received: Vec<u32>,
     pub disk: Disk,
     pub config: ServerConfig,
@@ -53,8 +52,8 @@ pub struct AggregatorHost {
     pub phase: Option<ServerPhase>,
     pub waits: u32,
     pub aborts: BTreeMap<RoundAttempt, String>,
-    /// The state it computes from the sum, until its program hands it in.
-    pub pending: Option<Digest>,
+    /// Hash of the state computed from the sum, until it is passed to the state machine.
+    pub pending_state: Option<Digest>,
 }
 
 /// Maximum number of waits for nodes to return. Each wait is longer than a reconnect takes.
@@ -70,7 +69,7 @@ impl AggregatorHost {
         let n = usize::from(roster.size());
         Self {
             up: true,
-            life: 0,
+            incarnation: 0,
             timer: 0,
             session: None,
             outbox: vec![Vec::new(); n],
@@ -82,7 +81,7 @@ impl AggregatorHost {
             phase: None,
             waits: 0,
             aborts: BTreeMap::new(),
-            pending: None,
+            pending_state: None,
         }
     }
 
@@ -90,7 +89,7 @@ impl AggregatorHost {
         self.session = Some(session);
         self.activity = activity;
         self.phase = None;
-        self.pending = None;
+        self.pending_state = None;
         self.outbox.iter_mut().for_each(Vec::clear);
         self.received.fill(0);
     }
@@ -139,8 +138,8 @@ impl World {
             }
             _ => {
                 self.aggregator.waits += 1;
-                let life = self.aggregator.life;
-                self.schedule(60, Event::Next { life });
+                let incarnation = self.aggregator.incarnation;
+                self.schedule(60, Event::Next { incarnation });
             }
         }
     }
@@ -148,14 +147,14 @@ impl World {
     fn open_epoch(&mut self) {
         let epoch = self.aggregator.disk.epoch + 1;
         if epoch > MAX_EPOCH_TRIES {
-            self.ending = Some(Ending::Stopped("no epoch comes about".to_owned()));
+            self.ending = Some(Ending::Stopped("epoch setup failed too often".to_owned()));
             return;
         }
         let (machine, out) =
             ServerEpoch::open(&self.aggregator.config, epoch, NodeSet::new(self.plan.thresholds.n));
         self.aggregator.waits = 0;
         self.aggregator.begin(Session::Epoch(epoch), Activity::Epoch(Box::new(machine)));
-        self.note(format_args!("aggregator opens epoch {epoch}"));
+        self.log_event(format_args!("aggregator opens epoch {epoch}"));
         self.handle_server_outputs(out);
         self.start_phase_timer();
     }
@@ -168,7 +167,7 @@ impl World {
         let (machine, out) = ServerRound::open(config, facts, view, cohort.clone()).unwrap();
         self.aggregator.waits = 0;
         self.aggregator.begin(Session::Attempt(at), Activity::Attempt(Box::new(machine), at));
-        self.note(format_args!("aggregator opens {at:?} with {cohort}"));
+        self.log_event(format_args!("aggregator opens {at:?} with {cohort}"));
         let last = self.aggregator.disk.certificate.clone();
         if let Some((certificate, round)) = last.zip(at.0.checked_sub(1)) {
             for node in cohort.iter() {
@@ -187,26 +186,26 @@ impl World {
             return;
         }
         let received = &mut host.received[usize::from(node.0)];
-        *received = (*received).max(frame.place + 1);
+        *received = (*received).max(frame.sequence + 1);
         let message = decode_node(&bytes, &self.limits);
         let line = format!("aggregator <- {} of {node}", message.kind());
-        let done = match &mut host.activity {
+        let result = match &mut host.activity {
             Activity::Idle => return,
             Activity::Epoch(machine) => machine.handle(node, message),
             Activity::Attempt(machine, _) => machine.handle(node, message),
         };
-        self.note(line);
-        match done {
+        self.log_event(line);
+        match result {
             Ok(out) => self.handle_server_outputs(out),
             Err(Fault::Stale { .. }) => {}
-            Err(fault) => self.checks.fault("the aggregator", &fault),
+            Err(fault) => self.checks.record_fault("the aggregator", &fault),
         }
     }
 
-    pub fn give_up(&mut self, node: NodeIndex) {
+    pub fn drop_node(&mut self, node: NodeIndex) {
         if let Activity::Attempt(machine, _) = &mut self.aggregator.activity {
             let out = machine.drop_node(node);
-            self.note(format_args!("aggregator gives up node {node}"));
+            self.log_event(format_args!("aggregator drops node {node}"));
             self.handle_server_outputs(out);
         }
     }
@@ -226,7 +225,11 @@ impl World {
             Activity::Attempt(machine, _) if widen => machine.widen_uploads(),
             Activity::Attempt(machine, _) => machine.deadline(),
         };
-        self.note(if widen { "aggregator widens" } else { "aggregator: time is up" });
+        self.log_event(if widen {
+            "aggregator allows one more concurrent upload"
+        } else {
+            "aggregator: time is up"
+        });
         self.handle_server_outputs(out);
         if !widen {
             self.start_phase_timer();
@@ -235,7 +238,7 @@ impl World {
 
     pub fn provide_state(&mut self) {
         let Activity::Attempt(machine, _) = &mut self.aggregator.activity else { return };
-        let Some(state) = self.aggregator.pending.take() else { return };
+        let Some(state) = self.aggregator.pending_state.take() else { return };
         let out = machine.provide_state(state);
         self.handle_server_outputs(out);
     }
@@ -243,7 +246,7 @@ impl World {
     pub fn crash_aggregator(&mut self) {
         let host = &mut self.aggregator;
         host.up = false;
-        host.life += 1;
+        host.incarnation += 1;
         host.session = None;
         host.activity = Activity::Idle;
         host.waits = 0;
@@ -255,21 +258,21 @@ impl World {
 
     pub fn restart_aggregator(&mut self) {
         self.aggregator.up = true;
-        self.note("aggregator restarts");
+        self.log_event("aggregator restarts");
         for node in 0..self.plan.thresholds.n {
-            let wait = pick(&mut self.rng, 1, 20);
+            let wait = random_between(&mut self.rng, 1, 20);
             self.schedule(wait, Event::Join(NodeIndex(node)));
         }
-        let life = self.aggregator.life;
-        self.schedule(25, Event::Next { life });
+        let incarnation = self.aggregator.incarnation;
+        self.schedule(25, Event::Next { incarnation });
     }
 
     /// Starts the timeout of a phase.
     pub fn start_phase_timer(&mut self) {
         self.aggregator.timer += 1;
-        let (life, timer) = (self.aggregator.life, self.aggregator.timer);
+        let (incarnation, timer) = (self.aggregator.incarnation, self.aggregator.timer);
         let timeout = self.plan.faults.timeout;
-        self.schedule(timeout / 2, Event::Deadline { life, timer, widen: true });
-        self.schedule(timeout, Event::Deadline { life, timer, widen: false });
+        self.schedule(timeout / 2, Event::Deadline { incarnation, timer, widen: true });
+        self.schedule(timeout, Event::Deadline { incarnation, timer, widen: false });
     }
 }

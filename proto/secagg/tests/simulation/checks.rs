@@ -15,7 +15,7 @@ pub type RoundAttempt = (u32, u16);
 /// The history against which the invariants are checked.
 #[derive(Default)]
 pub struct Checks {
-    /// The vector a node handed in for a context.
+    /// Each node's input vector per context.
     vectors: BTreeMap<(NodeIndex, Digest), Vec<u32>>,
     /// Which attempt a context belongs to.
     attempts: BTreeMap<Digest, RoundAttempt>,
@@ -45,7 +45,7 @@ impl Checks {
     }
 
     /// Records that the aggregator started an attempt.
-    pub fn attempt(&mut self, start: &RoundStart) {
+    pub fn record_attempt(&mut self, start: &RoundStart) {
         let at = (start.view.round, start.view.attempt);
         let other = self.attempts.values().any(|known| *known == at);
         self.require(!other, || format!("the aggregator opened {at:?} twice"));
@@ -53,7 +53,7 @@ impl Checks {
     }
 
     /// Records a node's input vector.
-    pub fn vector(&mut self, node: NodeIndex, ctx: Digest, x: Vec<u32>) {
+    pub fn record_vector(&mut self, node: NodeIndex, ctx: Digest, x: Vec<u32>) {
         let first = self.vectors.insert((node, ctx), x).is_none();
         self.require(first, || format!("node {node} hands in two vectors under one context"));
     }
@@ -83,12 +83,12 @@ impl Checks {
             }
         }
         let expected = lanes(bits, &expected.unwrap_or_default()).reduced(bits);
-        let right = words(sum) == words(&expected);
-        self.require(right, || format!("a wrong sum over {survivors} at {at:?}"));
+        let is_correct = words(sum) == words(&expected);
+        self.require(is_correct, || format!("a wrong sum over {survivors} at {at:?}"));
     }
 
-    /// A message leaves a node, whether it arrives or not. `charges` are the
-    /// (round, attempt)s that the node's disk says are charged.
+    /// Checks a message that a node sends, whether or not it arrives. `charges` lists the attempts whose privacy budget
+    /// charge is on the node's disk.
     pub fn check_outgoing(
         &mut self,
         node: NodeIndex,
@@ -103,13 +103,13 @@ impl Checks {
         };
         let known = *self.sent_once.entry((node, ctx, name.clone())).or_insert(frame);
         self.require(known == frame, || {
-            format!("node {node} says two different things under one context: {name}")
+            format!("node {node} sent conflicting messages under one context: {name}")
         });
         match message {
             NodeMessage::RoundCommit(_) => {
                 let Some(at) = self.attempts.get(&ctx).copied() else {
                     return self
-                        .require(false, || format!("node {node} is in a context of nobody"));
+                        .require(false, || format!("node {node} committed to an unknown context"));
                 };
                 let known = *self.opened.entry((node, at)).or_insert(ctx);
                 self.require(known == ctx, || format!("node {node} opens two contexts for {at:?}"));
@@ -127,9 +127,10 @@ impl Checks {
                 });
             }
             NodeMessage::UnmaskShares(shares) => {
-                let of_self = shares.self_shares.iter().map(|(owner, _)| (*owner, "self"));
-                let of_escrow = shares.escrow_shares.iter().map(|(owner, _)| (*owner, "escrow"));
-                for (owner, kind) in of_self.chain(of_escrow) {
+                let self_shares = shares.self_shares.iter().map(|(owner, _)| (*owner, "self"));
+                let escrow_shares =
+                    shares.escrow_shares.iter().map(|(owner, _)| (*owner, "escrow"));
+                for (owner, kind) in self_shares.chain(escrow_shares) {
                     let known = *self.revealed.entry((ctx, owner)).or_insert(kind);
                     self.require(known == kind, || {
                         format!("both kinds of shares of node {owner} are revealed")
@@ -147,15 +148,15 @@ impl Checks {
         self.require(known == digest, || format!("two certified results of round {round}"));
     }
 
-    /// Checks an eviction. The only silence that justifies one is an unrevealed coin, because that node could be
-    /// choosing among graphs.
-    pub fn evicted(&mut self, node: NodeIndex, why: &str) {
-        let silence = why == "it did not open its coin for the graph";
-        self.require(silence, || format!("an honest node is blamed: node {node} {why}"));
+    /// Checks an eviction. An honest node may be evicted only for not revealing its randomness for the graph, because
+    /// withholding it would let a node choose among graphs.
+    pub fn check_eviction(&mut self, node: NodeIndex, why: &str) {
+        let is_justified = why == "it did not reveal its randomness for the communication graph";
+        self.require(is_justified, || format!("an honest node is blamed: node {node} {why}"));
     }
 
     /// Checks a node's fault. All parties are honest, so none may be blamed.
-    pub fn fault(&mut self, who: &str, fault: &Fault) {
+    pub fn record_fault(&mut self, who: &str, fault: &Fault) {
         self.require(false, || format!("{who} refuses to go on: {fault}"));
     }
 

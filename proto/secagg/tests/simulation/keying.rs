@@ -1,11 +1,11 @@
-//! A node's part in the set-up of an epoch: no start is answered twice, also not after
-//! a crash, and the epoch is stored before the node says that it has it.
+//! A simulated node's part in key epoch setup. The node never answers the same `EpochStart` twice, even after a crash,
+//! and it stores the epoch before confirming it.
 
 use tributary_secagg::{EpochStart, NodeIndex, NodeMessage, ServerMessage};
 
 use super::node::Disk;
 use super::world::World;
-use crate::common::{Keying, keying_step};
+use crate::common::{EpochSetupState, epoch_setup_step};
 
 impl World {
     pub fn on_epoch_start(&mut self, node: NodeIndex, start: &EpochStart) {
@@ -18,7 +18,7 @@ impl World {
         host.epoch = None;
         let (config, mut rng) = (host.config.clone(), host.rng.clone());
         let (state, answer) =
-            keying_step(&config, None, ServerMessage::EpochStart(start.clone()), &mut rng);
+            epoch_setup_step(&config, None, ServerMessage::EpochStart(start.clone()), &mut rng);
         let host = self.host(node);
         (host.rng, host.keying, host.keying_context) = (rng, state, start.context);
         self.send_epoch_reply(node, answer, |disk| disk.answered = Some(epoch_and_restart));
@@ -32,11 +32,11 @@ impl World {
         }
         let Some(state) = host.keying.take() else { return };
         let (config, mut rng) = (host.config.clone(), host.rng.clone());
-        let (state, answer) = keying_step(&config, Some(state), message, &mut rng);
+        let (state, answer) = epoch_setup_step(&config, Some(state), message, &mut rng);
         let host = self.host(node);
         host.rng = rng;
         match state {
-            Some(Keying::Done(epoch)) => {
+            Some(EpochSetupState::Done(epoch)) => {
                 let bytes = epoch.to_secret_bytes().to_vec();
                 host.epoch = Some(*epoch);
                 self.send_epoch_reply(node, answer, |disk| {
@@ -57,9 +57,9 @@ impl World {
         answer: Option<NodeMessage>,
         store: impl FnOnce(&mut Disk),
     ) {
-        if let Some(Keying::Failed(fault)) = &self.host(node).keying {
+        if let Some(EpochSetupState::Failed(fault)) = &self.host(node).keying {
             let fault = fault.clone();
-            return self.checks.fault(&format!("node {node}"), &fault);
+            return self.checks.record_fault(&format!("node {node}"), &fault);
         }
         if let Some(answer) = answer {
             self.store_and_send(node, answer, store);

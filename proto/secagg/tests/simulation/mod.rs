@@ -1,32 +1,32 @@
-//! One aggregator and its nodes in a world of slow, breaking and repeating
-//! connections and of processes that crash: whatever happens, a round ends with the
-//! exact sum or with a named reason, and nothing is ever sent or charged twice.
+//! Deterministic simulation of an aggregator and its nodes under network faults and crashes. Every round must end with
+//! the exact sum or an abort reason, no node may send conflicting messages, and no upload may be charged twice. A
+//! *driver* is the code around a state machine that persists its state and sends its messages.
 //!
-//! One number drives everything: delays, breaks, partitions that heal or do not,
-//! repeated frames, crashes of nodes and of the aggregator before and after every
-//! record becomes durable, slow nodes, deadlines. Key pairs come from the crypto
-//! library's own generator, so nothing in a run may depend on their bytes; the trace
-//! (who, what, when) of a seed is the same every time. In the sparse graph the ring
-//! depends on the keys through the coin, so there only the plan is the same.
+//! One seed determines the delays, disconnects, partitions, duplicate frames, slow nodes, deadlines, and crashes before
+//! and after each durable write. Key pairs come from the cryptographic library's generator, so a run must not depend on
+//! their bytes: a seed always gives the same event trace. The sparse graph does depend on the keys, so for it only the
+//! plan is reproducible.
 //!
 //! ```text
-//! plan        what a seed decides            checks      what must hold after every event
-//! world       queue, connections             node, keying            a node's driver and disk
-//!                                            aggregator, outputs     the aggregator's
+//! plan                  parameters derived from the seed
+//! world                 event queue and network
+//! checks                invariants that hold after every event
+//! node, keying          a node's driver and disk
+//! aggregator, outputs   the aggregator's driver and disk
 //! ```
 //!
-//! Variables:
+//! Environment variables:
 //!
 //! ```sh
 //! TRIBUTARY_SIM_SEEDS=5000 cargo test -p tributary-secagg --test all seeds
 //! TRIBUTARY_SIM_SEED=42 cargo test -p tributary-secagg --test all one_seed -- --nocapture
 //! ```
 //!
-//! The first runs that many seeds (150 by default), the second replays one and prints
-//! its events. A run that fails prints the command that replays it.
+//! The first command runs that many seeds (150 by default). The second replays one seed and prints its events. A failed
+//! run prints the command that replays it.
 //!
-//! Regression tests for failures that the simulation found are at the end. Every seed repeats
-//! frames of every kind, also turns, uploads and pieces of the sum.
+//! Regression tests for failures that the simulation found are at the end. Any kind of frame may be duplicated,
+//! including upload requests, uploads and chunks of the sum.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -136,8 +136,8 @@ fn fault_free_run_certifies_every_round() {
     assert_eq!(rotated.ending, Some(Ending::Done));
 }
 
-/// Every durable step of a node and of the aggregator, each before and after its
-/// record, and the aggregator's also between two receivers.
+/// Crashes a node or the aggregator before and after each durable write, and the aggregator also partway through a
+/// broadcast.
 #[test]
 fn run_recovers_from_a_crash_at_every_durable_step() {
     let node = CrashTarget::Node(NodeIndex(1));
@@ -188,7 +188,7 @@ fn run_recovers_from_a_crash_at_every_durable_step() {
         points.push((CrashTarget::Aggregator, Step::Facts, when));
     }
     for (number, point) in points.into_iter().enumerate() {
-        // With a floor of 4 the other nodes can continue alone; with 5 they need every node.
+        // With `u_min = 4` the other nodes can continue without the crashed one; with 5 they need every node.
         for floor in [4, 5] {
             let mut plan = Plan::fault_free(number as u64);
             plan.thresholds.u_min = floor;
@@ -201,7 +201,7 @@ fn run_recovers_from_a_crash_at_every_durable_step() {
     }
 }
 
-/// The violations that a driver leads to over some seeds.
+/// Returns the invariant violations found in twelve seeded runs.
 fn violations(plan: impl Fn(u64) -> Plan) -> Vec<String> {
     (0..12)
         .filter_map(|seed| {
@@ -226,22 +226,21 @@ fn a_driver_that_restores_an_old_epoch_is_found() {
         crash_at: Some(crash),
         ..Plan::fault_free(seed)
     });
-    let twice = "says two different things under one context: RoundCommit";
-    assert!(found.iter().any(|what| what.contains(twice)), "{found:?}");
+    let expected_text = "sent conflicting messages under one context: RoundCommit";
+    assert!(found.iter().any(|what| what.contains(expected_text)), "{found:?}");
     // The same crash with the newest copy is harmless.
     let sound = violations(|seed| Plan { crash_at: Some(crash), ..Plan::fault_free(seed) });
     assert_eq!(sound, Vec::<String>::new());
 }
 
-/// Connections that repeat whatever they have carried, in order: also turns, uploads
-/// and pieces of the sum.
+/// Connections resend earlier frames in order, including upload requests, uploads and chunks of the sum.
 #[test]
 fn every_frame_may_be_repeated() {
     let found = violations(|seed| {
-        let calm = Plan::fault_free(seed);
+        let base_plan = Plan::fault_free(seed);
         let faults =
-            Faults { duplicate: 100, breaks: 150, permanent: 0, overlap: 9, ..calm.faults };
-        Plan { faults, rounds: 4, ..calm }
+            Faults { duplicate: 100, breaks: 150, permanent: 0, overlap: 9, ..base_plan.faults };
+        Plan { faults, rounds: 4, ..base_plan }
     });
     assert_eq!(found, Vec::<String>::new());
 }

@@ -1,5 +1,5 @@
-//! A simulated node's driver and disk. The driver persists before it sends, and recovers from its disk alone after a
-//! crash.
+//! A simulated node's driver and disk. The driver is the code that runs the state machine. It persists before it sends,
+//! and recovers from its disk alone after a crash.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use tributary_secagg::{
 };
 
 use super::checks::RoundAttempt;
-use super::plan::{CrashTarget, CrashTiming, Driver, Plan, Step, pick};
+use super::plan::{CrashTarget, CrashTiming, Driver, Plan, Step, random_between};
 use super::world::{Event, Frame, Payload, Session, Work, World, decode_server};
-use crate::common::{Keying, lanes, words};
+use crate::common::{EpochSetupState, lanes, words};
 
 /// The durable state, which survives a crash.
 #[derive(Default)]
@@ -21,28 +21,28 @@ pub struct Disk {
     pub epoch: Option<Vec<u8>>,
     /// The first epoch bytes ever stored; only a broken driver reads them.
     pub old_backup: Option<Vec<u8>>,
-    /// The last start of an epoch that was answered.
+    /// The (epoch, restart) of the last `EpochStart` that the node answered.
     pub answered: Option<(u32, u8)>,
     pub charges: Vec<RoundAttempt>,
-    pub results: Results,
+    pub results: CertifiedProgress,
 }
 
 /// The job's certified progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Results {
+pub struct CertifiedProgress {
     /// The round that comes next.
     pub round: u32,
     pub state: Digest,
     pub previous: Digest,
 }
 
-impl Default for Results {
+impl Default for CertifiedProgress {
     fn default() -> Self {
         Self { round: 0, state: Digest::ZERO, previous: Digest::ZERO }
     }
 }
 
-impl Results {
+impl CertifiedProgress {
     pub fn after(round: u32, certificate: &ResultQc) -> Self {
         Self { round: round + 1, state: certificate.state_hash, previous: certificate.digest() }
     }
@@ -75,18 +75,19 @@ pub struct OpenAttempt {
     pub sum: Option<Lanes>,
 }
 
-/// A simulated node process and its disk. `life` counts crashes, so that work scheduled before a crash can be ignored.
+/// A simulated node process and its disk. `incarnation` counts crashes, so that work scheduled before a crash can be
+/// ignored.
 pub struct NodeHost {
     pub config: NodeConfig,
     pub up: bool,
-    pub life: u32,
+    pub incarnation: u32,
     pub disk: Disk,
     pub session: Option<Session>,
-    /// Stored frames of the session that arrived.
+    /// Number of frames received in this session.
     pub received: u32,
     pub outbox: Vec<Vec<u8>>,
     pub rng: ChaCha20Rng,
-    pub keying: Option<Keying>,
+    pub keying: Option<EpochSetupState>,
     /// The set-up that `keying` belongs to.
     pub keying_context: Digest,
     pub epoch: Option<NodeEpoch>,
@@ -98,7 +99,7 @@ impl NodeHost {
         Self {
             config: NodeConfig::new(roster.clone(), me, identity).unwrap(),
             up: true,
-            life: 0,
+            incarnation: 0,
             disk: Disk::default(),
             session: None,
             received: 0,
@@ -111,8 +112,8 @@ impl NodeHost {
         }
     }
 
-    /// Whether the node will not go on in this session: the attempt is spent and no
-    /// machine for it is there.
+    /// Returns whether the node cannot continue this session, because it has used the attempt's keys and no longer has
+    /// its state machine.
     pub fn is_past(&self, session: Session) -> bool {
         let Session::Attempt(at) = session else { return false };
         let open = self.open.as_ref().is_some_and(|open| open.at == at);
@@ -134,7 +135,7 @@ impl World {
             host.received = 0;
             host.outbox.clear();
         }
-        host.received = host.received.max(frame.place + 1);
+        host.received = host.received.max(frame.sequence + 1);
         let message = match frame.payload {
             Payload::CatchUp { round, certificate } => {
                 return self.catch_up(
@@ -145,7 +146,7 @@ impl World {
             }
             Payload::Bytes(bytes) => decode_server(&bytes, &limits),
         };
-        self.note(format_args!("node {node} <- {}", message.kind()));
+        self.log_event(format_args!("node {node} <- {}", message.kind()));
         match message {
             ServerMessage::EpochStart(start) => self.on_epoch_start(node, &start),
             message @ (ServerMessage::EpochHellos(_)
@@ -155,13 +156,13 @@ impl World {
             message => {
                 let Some(open) = &mut self.host(node).open else { return };
                 let phase = open.machine.phase();
-                let over = matches!(phase, NodePhase::Certified | NodePhase::Aborted);
-                let foreign = message.context() != open.machine.ctx();
-                if over || foreign {
+                let is_finished = matches!(phase, NodePhase::Certified | NodePhase::Aborted);
+                let is_other_context = message.context() != open.machine.ctx();
+                if is_finished || is_other_context {
                     return;
                 }
-                let done = open.machine.handle(message);
-                self.handle_node_outputs(node, done);
+                let result = open.machine.handle(message);
+                self.handle_node_outputs(node, result);
             }
         }
     }
@@ -172,11 +173,11 @@ impl World {
             return;
         }
         if let Err(fault) = certificate.verify(&host.config.roster().clone()) {
-            return self.checks.fault(&format!("node {node}"), &fault);
+            return self.checks.record_fault(&format!("node {node}"), &fault);
         }
-        host.disk.results = Results::after(round, certificate);
+        host.disk.results = CertifiedProgress::after(round, certificate);
         self.checks.certified(round, certificate);
-        self.note(format_args!("node {node} catches up with round {round}"));
+        self.log_event(format_args!("node {node} catches up with round {round}"));
     }
 
     fn on_round_start(&mut self, node: NodeIndex, start: RoundStart) {
@@ -191,7 +192,7 @@ impl World {
         let view = host.disk.results.view(&plan, start.view.attempt);
         let (config, rng) = (&host.config, &mut host.rng);
         match NodeRound::open(config, epoch, plan.max_attempts, start, &view, rng) {
-            Err(fault) => self.checks.fault(&format!("node {node}"), &fault),
+            Err(fault) => self.checks.record_fault(&format!("node {node}"), &fault),
             Ok((machine, commit)) => {
                 let bytes = epoch.to_secret_bytes().to_vec();
                 host.open = Some(OpenAttempt { machine, at, sum: None });
@@ -200,17 +201,17 @@ impl World {
         }
     }
 
-    fn handle_node_outputs(&mut self, node: NodeIndex, done: Result<Vec<NodeOutput>, Fault>) {
-        let outputs = match done {
+    fn handle_node_outputs(&mut self, node: NodeIndex, result: Result<Vec<NodeOutput>, Fault>) {
+        let outputs = match result {
             Ok(outputs) => outputs,
             Err(fault) => {
-                self.note(format_args!("node {node} faults: {fault}"));
-                return self.checks.fault(&format!("node {node}"), &fault);
+                self.log_event(format_args!("node {node} faults: {fault}"));
+                return self.checks.record_fault(&format!("node {node}"), &fault);
             }
         };
-        let life = self.host(node).life;
+        let incarnation = self.host(node).incarnation;
         for output in outputs {
-            if self.host(node).life != life {
+            if self.host(node).incarnation != incarnation {
                 return;
             }
             match output {
@@ -221,7 +222,7 @@ impl World {
                         .record_violation(format!("node {node} complains about {against}: {why}"));
                 }
                 NodeOutput::Stopped(fault) => {
-                    self.checks.fault(&format!("node {node}"), &fault);
+                    self.checks.record_fault(&format!("node {node}"), &fault);
                 }
                 NodeOutput::VectorNeeded => self.schedule_work(node, Work::Vector),
                 NodeOutput::ChargeNeeded { .. } => self.schedule_work(node, Work::Charge),
@@ -234,7 +235,7 @@ impl World {
                     self.schedule_work(node, Work::State);
                 }
                 NodeOutput::Aborted(abort) => {
-                    self.note(format_args!("node {node}: {abort}"));
+                    self.log_event(format_args!("node {node}: {abort}"));
                     self.host(node).open = None;
                 }
                 NodeOutput::Certified(certificate) => self.node_certified(node, &certificate),
@@ -245,30 +246,30 @@ impl World {
     fn node_certified(&mut self, node: NodeIndex, certificate: &ResultQc) {
         let Some(open) = self.host(node).open.take() else { return };
         self.checks.certified(open.at.0, certificate);
-        let results = Results::after(open.at.0, certificate);
+        let results = CertifiedProgress::after(open.at.0, certificate);
         self.store(node, Step::Certificate, |disk| disk.results = results);
     }
 
     fn schedule_work(&mut self, node: NodeIndex, work: Work) {
-        let mut wait = pick(&mut self.rng, 1, self.plan.faults.work);
+        let mut wait = random_between(&mut self.rng, 1, self.plan.faults.work);
         if self.plan.faults.slow == Some(node) {
             wait *= 10;
         }
-        let life = self.host(node).life;
-        self.schedule(wait, Event::Work { node, life, work });
+        let incarnation = self.host(node).incarnation;
+        self.schedule(wait, Event::Work { node, incarnation, work });
     }
 
     pub fn run_node_work(&mut self, node: NodeIndex, work: Work) {
         let (bits, length, driver) = (self.plan.bits, self.plan.length, self.plan.driver);
         let host = self.host(node);
         let Some(open) = &mut host.open else { return };
-        let done = match (work, open.machine.phase()) {
+        let result = match (work, open.machine.phase()) {
             (Work::Vector, NodePhase::AwaitingVector) => {
                 let x: Vec<u32> = (0..length).map(|_| host.rng.next_u32()).collect();
-                let done = open.machine.provide_vector(lanes(bits, &x));
+                let result = open.machine.provide_vector(lanes(bits, &x));
                 let ctx = open.machine.ctx();
-                self.checks.vector(node, ctx, x);
-                done
+                self.checks.record_vector(node, ctx, x);
+                result
             }
             (Work::Charge, NodePhase::AwaitingCharge) => {
                 let at = open.at;
@@ -290,10 +291,10 @@ impl World {
             }
             _ => return,
         };
-        self.handle_node_outputs(node, done);
+        self.handle_node_outputs(node, result);
     }
 
-    /// Stores what a step needs; false if the node crashed before or after.
+    /// Persists a step. Returns `false` if the node crashed just before or after the write.
     fn store(&mut self, node: NodeIndex, step: Step, write: impl FnOnce(&mut Disk)) -> bool {
         if self.crashes_here(CrashTarget::Node(node), step, CrashTiming::Before) {
             self.crash_node(node);
@@ -333,21 +334,21 @@ impl World {
     }
 
     fn emit(&mut self, node: NodeIndex, message: &NodeMessage) {
-        self.note(format_args!("node {node} -> {}", message.kind()));
+        self.log_event(format_args!("node {node} -> {}", message.kind()));
         let charges = self.host(node).disk.charges.clone();
         self.checks.check_outgoing(node, message, &charges);
         let host = self.host(node);
         let Some(session) = host.session else { return };
         let bytes = message.encode();
-        let place = host.outbox.len() as u32;
+        let sequence = host.outbox.len() as u32;
         host.outbox.push(bytes.clone());
-        self.carry_to_aggregator(node, Frame { session, place, payload: Payload::Bytes(bytes) });
+        self.carry_to_aggregator(node, Frame { session, sequence, payload: Payload::Bytes(bytes) });
     }
 
     fn crash_node(&mut self, node: NodeIndex) {
         let host = self.host(node);
         host.up = false;
-        host.life += 1;
+        host.incarnation += 1;
         (host.keying, host.epoch, host.open, host.session) = (None, None, None, None);
         host.received = 0;
         host.outbox.clear();
@@ -364,9 +365,9 @@ impl World {
             bytes.as_ref().map(|bytes| NodeEpoch::from_secret_bytes(host.config.roster(), bytes));
         match restored.transpose() {
             Ok(epoch) => host.epoch = epoch,
-            Err(fault) => self.checks.fault(&format!("node {node}"), &fault),
+            Err(fault) => self.checks.record_fault(&format!("node {node}"), &fault),
         }
-        self.note(format_args!("node {node} restarts"));
+        self.log_event(format_args!("node {node} restarts"));
         self.join(node);
     }
 }

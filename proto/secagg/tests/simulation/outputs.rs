@@ -4,13 +4,13 @@ use tributary_secagg::messages::Kind;
 use tributary_secagg::{NodeIndex, NodeSet, ResultQc, ServerMessage, ServerOutput, ServerPhase};
 
 use super::aggregator::{Activity, Disk};
-use super::node::Results;
-use super::plan::{CrashTarget, CrashTiming, Step, pick};
+use super::node::CertifiedProgress;
+use super::plan::{CrashTarget, CrashTiming, Step, random_between};
 use super::world::{Event, Frame, Payload, World};
 
 impl World {
     pub fn handle_server_outputs(&mut self, outputs: Vec<ServerOutput>) {
-        let (n, life) = (self.plan.thresholds.n, self.aggregator.life);
+        let (n, incarnation) = (self.plan.thresholds.n, self.aggregator.incarnation);
         let (mut persisted_kind, mut sent) = (None, false);
         for output in outputs {
             match output {
@@ -31,47 +31,48 @@ impl World {
                     let Activity::Attempt(machine, _) = &self.aggregator.activity else { return };
                     let (ctx, bits) = (machine.ctx(), self.plan.bits);
                     self.checks.opened(None, ctx, bits, &sum, &survivors);
-                    self.aggregator.pending = Some(self.aggregator.disk.results.next_state(&sum));
-                    let wait = pick(&mut self.rng, 1, self.plan.faults.work);
-                    self.schedule(wait, Event::State { life });
+                    self.aggregator.pending_state =
+                        Some(self.aggregator.disk.results.next_state(&sum));
+                    let wait = random_between(&mut self.rng, 1, self.plan.faults.work);
+                    self.schedule(wait, Event::State { incarnation });
                 }
                 ServerOutput::Certified(certificate) => self.certify(&certificate),
                 ServerOutput::Aborted(abort) => {
-                    self.note(format_args!("aggregator aborts: {abort}"));
+                    self.log_event(format_args!("aggregator aborts: {abort}"));
                     let at = match self.aggregator.activity {
                         Activity::Attempt(_, at) => at,
                         _ => (self.aggregator.disk.results.round, self.plan.max_attempts),
                     };
                     self.aggregator.aborts.insert(at, abort.to_string());
                 }
-                ServerOutput::Evicted { node, why, .. } => self.checks.evicted(node, &why),
+                ServerOutput::Evicted { node, why, .. } => self.checks.check_eviction(node, &why),
             }
-            if self.aggregator.life != life {
+            if self.aggregator.incarnation != incarnation {
                 return;
             }
         }
-        self.settle(sent);
+        self.advance_activity(sent);
     }
 
     /// Takes the action that the state machine's current phase requires.
-    fn settle(&mut self, sent: bool) {
-        let life = self.aggregator.life;
+    fn advance_activity(&mut self, sent: bool) {
+        let incarnation = self.aggregator.incarnation;
         match &self.aggregator.activity {
             Activity::Idle => {}
             Activity::Epoch(machine) => {
                 if let Some(facts) = machine.facts().cloned() {
                     self.aggregator.activity = Activity::Idle;
-                    self.note(format_args!("aggregator: epoch of {}", facts.members));
+                    self.log_event(format_args!("aggregator: epoch of {}", facts.members));
                     let round = self.aggregator.disk.results.round;
                     if self.store_at_aggregator(Step::Facts, |disk| {
                         (disk.facts, disk.epoch_round) = (Some(facts), round);
                     }) {
-                        self.schedule(5, Event::Next { life });
+                        self.schedule(5, Event::Next { incarnation });
                     }
                 } else if machine.waiting_for().is_empty() {
                     // Aborted: neither complete nor waiting for anybody.
                     self.aggregator.activity = Activity::Idle;
-                    self.schedule(60, Event::Next { life });
+                    self.schedule(60, Event::Next { incarnation });
                 } else if sent {
                     self.start_phase_timer();
                 }
@@ -82,10 +83,10 @@ impl World {
                     return;
                 }
                 self.aggregator.phase = Some(phase);
-                self.note(format_args!("aggregator is {phase}"));
+                self.log_event(format_args!("aggregator is {phase}"));
                 if matches!(phase, ServerPhase::Certified | ServerPhase::Aborted) {
-                    let wait = pick(&mut self.rng, 1, 40);
-                    self.schedule(wait, Event::Next { life });
+                    let wait = random_between(&mut self.rng, 1, 40);
+                    self.schedule(wait, Event::Next { incarnation });
                 } else {
                     self.start_phase_timer();
                 }
@@ -98,7 +99,7 @@ impl World {
         let round = at.0;
         self.checks.certified(round, certificate);
         let disk = &mut self.aggregator.disk;
-        disk.results = Results::after(round, certificate);
+        disk.results = CertifiedProgress::after(round, certificate);
         disk.certificate = Some(certificate.encode());
         disk.attempt = 0;
     }
@@ -117,7 +118,7 @@ impl World {
         true
     }
 
-    /// A message to some nodes; what must be durable first is stored once per kind.
+    /// Sends a message to `nodes`, after persisting the state that it requires once per message kind.
     fn store_and_send_all(
         &mut self,
         nodes: &NodeSet,
@@ -136,16 +137,16 @@ impl World {
                 }
             } else {
                 *persisted_kind = Some(kind);
-                if !self.store_before(message) {
+                if !self.persist_before_sending(message) {
                     return;
                 }
             }
-            self.note(format_args!("aggregator -> {kind} to {node}"));
+            self.log_event(format_args!("aggregator -> {kind} to {node}"));
             self.send_stored(node, Payload::Bytes(message.encode()));
         }
     }
 
-    fn store_before(&mut self, message: &ServerMessage) -> bool {
+    fn persist_before_sending(&mut self, message: &ServerMessage) -> bool {
         let step = Step::Message(message.kind());
         match message {
             ServerMessage::EpochStart(start) => {
@@ -155,7 +156,7 @@ impl World {
                 let next = start.view.attempt + 1;
                 let stored = self.store_at_aggregator(step, |disk| disk.attempt = next);
                 if stored {
-                    self.checks.attempt(start);
+                    self.checks.record_attempt(start);
                 }
                 stored
             }
@@ -179,8 +180,8 @@ impl World {
     pub fn send_stored(&mut self, node: NodeIndex, payload: Payload) {
         let Some(session) = self.aggregator.session else { return };
         let outbox = &mut self.aggregator.outbox[usize::from(node.0)];
-        let place = outbox.len() as u32;
-        let frame = Frame { session, place, payload };
+        let sequence = outbox.len() as u32;
+        let frame = Frame { session, sequence, payload };
         outbox.push(frame.clone());
         self.carry_to_node(node, frame);
     }

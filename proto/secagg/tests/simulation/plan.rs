@@ -6,11 +6,11 @@ use tributary_secagg::messages::Kind;
 use tributary_secagg::{CHUNK_LANES, LaneBits, NodeIndex, Thresholds};
 
 /// A number out of `from..=to`.
-pub fn pick(rng: &mut ChaCha20Rng, from: u64, to: u64) -> u64 {
+pub fn random_between(rng: &mut ChaCha20Rng, from: u64, to: u64) -> u64 {
     from + rng.next_u64() % (to - from + 1)
 }
 
-/// True `parts` times out of ten thousand.
+/// Returns `true` with probability `parts / 10_000`.
 pub fn chance(rng: &mut ChaCha20Rng, parts: u64) -> bool {
     rng.next_u64() % 10_000 < parts
 }
@@ -27,11 +27,11 @@ pub enum CrashTarget {
 pub enum Step {
     /// Before this message.
     Message(Kind),
-    /// Before the upload.
+    /// The privacy budget charge, before the upload.
     Charge,
     /// A node's state and certificate.
     Certificate,
-    /// The aggregator's facts of an epoch.
+    /// The aggregator's result of epoch setup.
     Facts,
 }
 
@@ -46,7 +46,7 @@ pub enum CrashTiming {
     Midway,
 }
 
-/// Whether a driver follows the durability rules, or how it breaks them.
+/// Whether a node's driver (the code that runs its state machine) follows the durability rules, or how it breaks them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Driver {
     Sound,
@@ -61,7 +61,7 @@ pub enum Driver {
 pub struct Faults {
     /// Longest delay of a frame.
     pub delay: u64,
-    /// Longest time a node's own program takes.
+    /// Maximum duration of a node's local computation.
     pub work: u64,
     /// A node that takes ten times as long.
     pub slow: Option<NodeIndex>,
@@ -97,7 +97,7 @@ pub struct Plan {
     pub uploads: usize,
     pub faults: Faults,
     pub driver: Driver,
-    /// The one crash of a run that has no others.
+    /// A scripted crash, for runs without random crashes.
     pub crash_at: Option<(CrashTarget, Step, CrashTiming)>,
 }
 
@@ -106,39 +106,40 @@ impl Plan {
     pub fn from_seed(seed: u64) -> Self {
         let mut rng = ChaCha20Rng::seed_from_u64(seed);
         let rng = &mut rng;
-        let thresholds = if seed % 25 == 7 { sparse() } else { complete(rng) };
+        let thresholds =
+            if seed % 25 == 7 { sparse_thresholds() } else { random_complete_thresholds(rng) };
         let n = u64::from(thresholds.n);
-        let bits = LaneBits::new(pick(rng, 1, 32) as u8).unwrap();
-        let length = match pick(rng, 0, 7) {
-            0 if n < 7 => CHUNK_LANES + pick(rng, 0, 9) as usize,
+        let bits = LaneBits::new(random_between(rng, 1, 32) as u8).unwrap();
+        let length = match random_between(rng, 0, 7) {
+            0 if n < 7 => CHUNK_LANES + random_between(rng, 0, 9) as usize,
             1 => 1,
-            _ => pick(rng, 2, 40) as usize,
+            _ => random_between(rng, 2, 40) as usize,
         };
-        // A third of the runs has few faults, so that late phases see some as well.
-        let fault_level = pick(rng, 0, 2);
-        let slow = chance(rng, 3000).then(|| NodeIndex(pick(rng, 0, n - 1) as u16));
+        // A third of the runs have few faults, so that they reach the late phases.
+        let fault_level = random_between(rng, 0, 2);
+        let slow = chance(rng, 3000).then(|| NodeIndex(random_between(rng, 0, n - 1) as u16));
         let faults = Faults {
-            delay: pick(rng, 1, 12),
-            work: pick(rng, 1, 30),
+            delay: random_between(rng, 1, 12),
+            work: random_between(rng, 1, 30),
             slow,
-            breaks: pick(rng, 0, 40 * fault_level),
-            permanent: pick(rng, 0, 2500),
-            duplicate: pick(rng, 0, 400),
-            overlap: pick(rng, 0, 5),
-            crash: pick(rng, 0, 40 * fault_level),
-            aggregator_crash: pick(rng, 0, 60 * fault_level),
-            timeout: pick(rng, 60, 400),
-            reconnect_timeout: pick(rng, 20, 300),
+            breaks: random_between(rng, 0, 40 * fault_level),
+            permanent: random_between(rng, 0, 2500),
+            duplicate: random_between(rng, 0, 400),
+            overlap: random_between(rng, 0, 5),
+            crash: random_between(rng, 0, 40 * fault_level),
+            aggregator_crash: random_between(rng, 0, 60 * fault_level),
+            timeout: random_between(rng, 60, 400),
+            reconnect_timeout: random_between(rng, 20, 300),
         };
         Self {
             seed,
             thresholds,
             bits,
             length,
-            rounds: if thresholds.is_complete() { pick(rng, 1, 4) as u32 } else { 1 },
-            max_attempts: pick(rng, 1, 4) as u16,
-            rounds_per_epoch: pick(rng, 1, 4) as u32,
-            uploads: pick(rng, 1, 5) as usize,
+            rounds: if thresholds.is_complete() { random_between(rng, 1, 4) as u32 } else { 1 },
+            max_attempts: random_between(rng, 1, 4) as u16,
+            rounds_per_epoch: random_between(rng, 1, 4) as u32,
+            uploads: random_between(rng, 1, 5) as usize,
             faults,
             driver: Driver::Sound,
             crash_at: None,
@@ -175,11 +176,11 @@ impl Plan {
     }
 }
 
-fn complete(rng: &mut ChaCha20Rng) -> Thresholds {
+fn random_complete_thresholds(rng: &mut ChaCha20Rng) -> Thresholds {
     loop {
-        let n = pick(rng, 3, 9) as u16;
-        let corrupt = [0.0, 0.1, 0.2][pick(rng, 0, 2) as usize];
-        let missing = [0.0, 0.2, 0.34, 0.45][pick(rng, 0, 3) as usize];
+        let n = random_between(rng, 3, 9) as u16;
+        let corrupt = [0.0, 0.1, 0.2][random_between(rng, 0, 2) as usize];
+        let missing = [0.0, 0.2, 0.34, 0.45][random_between(rng, 0, 3) as usize];
         if let Ok(thresholds) = Thresholds::complete_graph(n, corrupt, missing, 2) {
             return thresholds;
         }
@@ -187,7 +188,7 @@ fn complete(rng: &mut ChaCha20Rng) -> Thresholds {
 }
 
 /// A sparse graph smaller than any that the solver gives out.
-pub fn sparse() -> Thresholds {
+pub fn sparse_thresholds() -> Thresholds {
     let thresholds =
         Thresholds { n: 20, corrupt: 0, quorum: 11, shamir_t: 8, u_min: 15, degree: 12 };
     thresholds.check().unwrap();

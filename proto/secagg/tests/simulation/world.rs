@@ -11,7 +11,7 @@ use tributary_secagg::{Limits, NodeIndex, NodeMessage, ServerMessage};
 use super::aggregator::AggregatorHost;
 use super::checks::{Checks, RoundAttempt};
 use super::node::NodeHost;
-use super::plan::{CrashTarget, CrashTiming, Plan, Step, chance, pick};
+use super::plan::{CrashTarget, CrashTiming, Plan, Step, chance, random_between};
 
 /// The scope of a frame: an epoch setup or an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,12 +20,12 @@ pub enum Session {
     Attempt(RoundAttempt),
 }
 
-/// A frame in transit. `place` is its sequence number in the session. All frames are stored for resending, including
-/// turns and uploads, which a real driver would regenerate.
+/// A frame in transit. `sequence` is its number in the session. All frames are stored for resending, including upload
+/// requests and uploads, which a real party would regenerate.
 #[derive(Clone)]
 pub struct Frame {
     pub session: Session,
-    pub place: u32,
+    pub sequence: u32,
     pub payload: Payload,
 }
 
@@ -33,11 +33,11 @@ pub struct Frame {
 pub enum Payload {
     /// A frame of the protocol.
     Bytes(Vec<u8>),
-    /// From driver to driver: the certificate of a round, for nodes that missed it.
+    /// A round's certificate for a node that missed it, sent outside the protocol.
     CatchUp { round: u32, certificate: Vec<u8> },
 }
 
-/// Deferred work of a node's driver.
+/// Deferred work at a node: computing its vector, charging its privacy budget, or computing the new state.
 #[derive(Debug, Clone, Copy)]
 pub enum Work {
     Vector,
@@ -45,21 +45,23 @@ pub enum Work {
     State,
 }
 
-/// A simulation event.
+/// A simulation event. `incarnation`, `connection` and `timer` are counters that identify events made obsolete by a
+/// crash, a reconnect or a new phase.
 pub enum Event {
     ToNode { node: NodeIndex, connection: u32, frame: Frame },
     ToAggregator { node: NodeIndex, connection: u32, frame: Frame },
-    Work { node: NodeIndex, life: u32, work: Work },
+    Work { node: NodeIndex, incarnation: u32, work: Work },
     Join(NodeIndex),
     Heal(NodeIndex),
     Restart(CrashTarget),
-    GiveUp { node: NodeIndex, connection: u32, life: u32 },
-    Deadline { life: u32, timer: u32, widen: bool },
-    State { life: u32 },
-    Next { life: u32 },
+    GiveUp { node: NodeIndex, connection: u32, incarnation: u32 },
+    Deadline { incarnation: u32, timer: u32, widen: bool },
+    State { incarnation: u32 },
+    Next { incarnation: u32 },
 }
 
-/// One node's stream.
+/// One node's connection. `to_node` and `to_aggregator` are the latest scheduled arrival times, which keep frames in
+/// order.
 #[derive(Default)]
 pub struct Link {
     pub connected: bool,
@@ -127,12 +129,12 @@ impl World {
             plan,
         };
         for node in 0..n {
-            let wait = pick(&mut world.rng, 0, world.plan.faults.delay);
+            let wait = random_between(&mut world.rng, 0, world.plan.faults.delay);
             world.schedule(wait, Event::Join(NodeIndex(node)));
         }
-        let life = world.aggregator.life;
+        let incarnation = world.aggregator.incarnation;
         let wait = world.plan.faults.delay + 1;
-        world.schedule(wait, Event::Next { life });
+        world.schedule(wait, Event::Next { incarnation });
         world
     }
 
@@ -158,20 +160,20 @@ impl World {
         self.queue.insert((self.now + wait, self.sequence), event);
     }
 
-    pub fn note(&mut self, line: impl fmt::Display) {
+    pub fn log_event(&mut self, line: impl fmt::Display) {
         self.trace.push(format!("{:>6} {line}", self.now));
     }
 
     /// Whether `who` crashes here.
     pub fn crashes_here(&mut self, who: CrashTarget, step: Step, when: CrashTiming) -> bool {
-        let parts = match who {
+        let crash_rate = match who {
             CrashTarget::Node(_) => self.plan.faults.crash,
             CrashTarget::Aggregator => self.plan.faults.aggregator_crash,
         };
         let is_planned = self.plan.crash_at == Some((who, step, when)) && self.crashes == 0;
-        if is_planned || chance(&mut self.rng, parts) {
+        if is_planned || chance(&mut self.rng, crash_rate) {
             self.crashes += 1;
-            self.note(format_args!("{who:?} crashes {when:?} {step:?}"));
+            self.log_event(format_args!("{who:?} crashes {when:?} {step:?}"));
             return true;
         }
         false
@@ -189,9 +191,9 @@ impl World {
                     self.deliver_to_aggregator(node, frame);
                 }
             }
-            Event::Work { node, life, work } => {
+            Event::Work { node, incarnation, work } => {
                 let host = &self.nodes[usize::from(node.0)];
-                if host.up && host.life == life {
+                if host.up && host.incarnation == incarnation {
                     self.run_node_work(node, work);
                 }
             }
@@ -202,25 +204,27 @@ impl World {
             }
             Event::Restart(CrashTarget::Node(node)) => self.restart_node(node),
             Event::Restart(CrashTarget::Aggregator) => self.restart_aggregator(),
-            Event::GiveUp { node, connection, life } => {
+            Event::GiveUp { node, connection, incarnation } => {
                 let link = &self.links[usize::from(node.0)];
-                if !link.connected && link.connection == connection && self.aggregator.life == life
+                if !link.connected
+                    && link.connection == connection
+                    && self.aggregator.incarnation == incarnation
                 {
-                    self.give_up(node);
+                    self.drop_node(node);
                 }
             }
-            Event::Deadline { life, timer, widen } => {
-                if self.aggregator.life == life && self.aggregator.timer == timer {
+            Event::Deadline { incarnation, timer, widen } => {
+                if self.aggregator.incarnation == incarnation && self.aggregator.timer == timer {
                     self.deadline(widen);
                 }
             }
-            Event::State { life } => {
-                if self.aggregator.life == life {
+            Event::State { incarnation } => {
+                if self.aggregator.incarnation == incarnation {
                     self.provide_state();
                 }
             }
-            Event::Next { life } => {
-                if self.aggregator.life == life {
+            Event::Next { incarnation } => {
+                if self.aggregator.incarnation == incarnation {
                     self.schedule_next_activity();
                 }
             }
@@ -252,9 +256,9 @@ impl World {
         self.links[usize::from(node.0)].cut = true;
         self.disconnect(node);
         if chance(&mut self.rng, self.plan.faults.permanent) {
-            self.note(format_args!("link {node} is gone for good"));
+            self.log_event(format_args!("link {node} is permanently down"));
         } else {
-            let wait = pick(&mut self.rng, 1, 120);
+            let wait = random_between(&mut self.rng, 1, 120);
             self.schedule(wait, Event::Heal(node));
         }
     }
@@ -265,10 +269,10 @@ impl World {
             return;
         }
         link.connected = false;
-        let (connection, life) = (link.connection, self.aggregator.life);
-        self.note(format_args!("link {node} breaks"));
-        let patience = self.plan.faults.reconnect_timeout;
-        self.schedule(patience, Event::GiveUp { node, connection, life });
+        let (connection, incarnation) = (link.connection, self.aggregator.incarnation);
+        self.log_event(format_args!("link {node} breaks"));
+        let reconnect_timeout = self.plan.faults.reconnect_timeout;
+        self.schedule(reconnect_timeout, Event::GiveUp { node, connection, incarnation });
     }
 
     /// Connects a node, which reports its progress.
@@ -281,15 +285,15 @@ impl World {
         link.connected = true;
         link.connection += 1;
         (link.to_node, link.to_aggregator) = (self.now, self.now);
-        self.note(format_args!("link {node} stands"));
-        self.send_again(node);
+        self.log_event(format_args!("link {node} is connected"));
+        self.resend_frames(node);
     }
 
     fn overlap(&mut self) -> u32 {
-        pick(&mut self.rng, 0, self.plan.faults.overlap) as u32
+        random_between(&mut self.rng, 0, self.plan.faults.overlap) as u32
     }
 
-    fn send_again(&mut self, node: NodeIndex) {
+    fn resend_frames(&mut self, node: NodeIndex) {
         let Some(session) = self.aggregator.session else { return };
         let host = &self.nodes[usize::from(node.0)];
         let same = host.session == Some(session);
@@ -299,18 +303,18 @@ impl World {
             (0, 0)
         };
         if host.is_past(session) {
-            return self.give_up(node);
+            return self.drop_node(node);
         }
         if same {
             let from = received_by_aggregator.saturating_sub(self.overlap());
-            for (place, bytes) in
+            for (sequence, bytes) in
                 self.nodes[usize::from(node.0)].outbox.clone().into_iter().enumerate()
             {
-                if place >= from as usize {
-                    let place = place as u32;
+                if sequence >= from as usize {
+                    let sequence = sequence as u32;
                     self.carry_to_aggregator(
                         node,
-                        Frame { session, place, payload: Payload::Bytes(bytes) },
+                        Frame { session, sequence, payload: Payload::Bytes(bytes) },
                     );
                 }
             }
@@ -325,35 +329,35 @@ impl World {
     }
 
     pub fn carry_to_node(&mut self, node: NodeIndex, frame: Frame) {
-        let (delay, twice) = self.transit();
+        let (delay, is_duplicated) = self.sample_delay_and_duplication();
         let link = &mut self.links[usize::from(node.0)];
         if !link.connected {
             return;
         }
         link.to_node = (self.now + delay).max(link.to_node);
         let (wait, connection) = (link.to_node - self.now, link.connection);
-        if twice {
+        if is_duplicated {
             self.schedule(wait, Event::ToNode { node, connection, frame: frame.clone() });
         }
         self.schedule(wait, Event::ToNode { node, connection, frame });
     }
 
     pub fn carry_to_aggregator(&mut self, node: NodeIndex, frame: Frame) {
-        let (delay, twice) = self.transit();
+        let (delay, is_duplicated) = self.sample_delay_and_duplication();
         let link = &mut self.links[usize::from(node.0)];
         if !link.connected {
             return;
         }
         link.to_aggregator = (self.now + delay).max(link.to_aggregator);
         let (wait, connection) = (link.to_aggregator - self.now, link.connection);
-        if twice {
+        if is_duplicated {
             self.schedule(wait, Event::ToAggregator { node, connection, frame: frame.clone() });
         }
         self.schedule(wait, Event::ToAggregator { node, connection, frame });
     }
 
-    fn transit(&mut self) -> (u64, bool) {
-        let delay = pick(&mut self.rng, 1, self.plan.faults.delay);
+    fn sample_delay_and_duplication(&mut self) -> (u64, bool) {
+        let delay = random_between(&mut self.rng, 1, self.plan.faults.delay);
         (delay, chance(&mut self.rng, self.plan.faults.duplicate))
     }
 
@@ -362,7 +366,7 @@ impl World {
         let is_permanent = matches!(who, CrashTarget::Node(_))
             && chance(&mut self.rng, self.plan.faults.permanent);
         if !is_permanent {
-            let wait = pick(&mut self.rng, 1, 80);
+            let wait = random_between(&mut self.rng, 1, 80);
             self.schedule(wait, Event::Restart(who));
         }
     }

@@ -1,8 +1,8 @@
-//! Every kind of message with fixed contents, its frame, and what its sender signs.
+//! Test vectors for every kind of message: fixed field values, the encoded frame and the signed statement.
 
 use tributary_secagg::messages::{
     CommitEntry, Complaint, EpochDone, EpochHello, EpochHellos, EpochKem, EpochKems, EpochPeers,
-    EpochReveal, HelloEntry, KEM_CIPHERTEXT, KEM_KEY, KemParcel, MaskedChunk, MaskedDone,
+    EpochReveal, HelloEntry, KEM_CIPHERTEXT, KEM_KEY_BYTES, KemParcel, MaskedChunk, MaskedDone,
     PublicKeys, Ready, ResultAck, RevealedEscrowShare, RevealedSelfShare, RoundCommit, RoundResult,
     ShareParcel, ShareRelay, SignedMessage, SumChunk, SurvivorAck, SurvivorManifest, SurvivorQc,
     UnmaskShares, UploadGrant, UploadTurn, quorum_statement,
@@ -13,7 +13,7 @@ use tributary_secagg::{
 };
 
 use super::{
-    N, digest, fill, hx, identity, list, nodes, number, object, set, text, view, view_fields,
+    N, digest, fill, hex_json, identity, list, nodes, number, object, set, text, view, view_fields,
 };
 
 type Fields = Vec<(&'static str, String)>;
@@ -44,17 +44,17 @@ fn hello_list(entry: &HelloEntry) -> Fields {
         ("from", number(entry.from)),
         ("keys", text(entry.keys)),
         ("coin", text(entry.coin)),
-        ("signature", hx(entry.signature)),
+        ("signature", hex_json(entry.signature)),
     ]
 }
 
 fn keys() -> PublicKeys {
-    PublicKeys { x25519: fill("x25519"), kem_key: Box::new(fill::<KEM_KEY>("kem key")) }
+    PublicKeys { x25519: fill("x25519"), kem_key: Box::new(fill::<KEM_KEY_BYTES>("kem key")) }
 }
 
 fn keys_list() -> Fields {
     let keys = keys();
-    vec![("x25519", hx(keys.x25519)), ("kem_key", hx(keys.kem_key.as_ref()))]
+    vec![("x25519", hex_json(keys.x25519)), ("kem_key", hex_json(keys.kem_key.as_ref()))]
 }
 
 fn kem(to: u16) -> KemParcel {
@@ -73,9 +73,9 @@ fn kem_fields(parcel: &KemParcel) -> String {
     object([
         ("from", number(parcel.from)),
         ("to", number(parcel.to)),
-        ("ciphertext", hx(parcel.ciphertext.as_ref())),
-        ("confirmation", hx(parcel.confirmation)),
-        ("signature", hx(parcel.signature)),
+        ("ciphertext", hex_json(parcel.ciphertext.as_ref())),
+        ("confirmation", hex_json(parcel.confirmation)),
+        ("signature", hex_json(parcel.signature)),
     ])
 }
 
@@ -96,40 +96,47 @@ fn parcel_list(parcel: &ShareParcel) -> Fields {
         ("from", number(parcel.from)),
         ("to", number(parcel.to)),
         ("slot", number(parcel.slot)),
-        ("edge_tag", hx(parcel.edge_tag)),
-        ("sealed_shares", hx(parcel.sealed_shares)),
+        ("edge_tag", hex_json(parcel.edge_tag)),
+        ("sealed_shares", hex_json(parcel.sealed_shares)),
         ("self_share_hash", text(parcel.self_share_hash)),
         ("escrow_share_hash", text(parcel.escrow_share_hash)),
     ]
 }
 
-/// A list of values beside nodes, in JSON.
+/// Encodes (node, bytes) pairs as a JSON array.
 fn per_node_json(name: &'static str, values: &[(NodeIndex, Vec<u8>)]) -> String {
-    list(values.iter().map(|(node, value)| object([("node", number(node)), (name, hx(value))])))
+    list(
+        values
+            .iter()
+            .map(|(node, value)| object([("node", number(node)), (name, hex_json(value))])),
+    )
 }
 
-fn commit(own: bool) -> (RoundCommit, Fields) {
-    let own = own.then(|| [digest("own self"), digest("own escrow")]);
+fn commit(own_shares: bool) -> (RoundCommit, Fields) {
+    let own_shares = own_shares.then(|| [digest("own self"), digest("own escrow")]);
     let entries = [0, 2].map(|to| CommitEntry { sealed_edge: fill("edge"), parcel: parcel(to) });
     let commit = signed(RoundCommit {
         context: digest("context"),
         self_commitment: digest("com_b"),
         escrow_commitment: digest("com_z"),
-        own_share_hashes: own,
+        own_share_hashes: own_shares,
         entries: entries.to_vec(),
         quorum_signature: identity(0).sign(&quorum_statement(&digest("context")).0),
         signature: [0; 64],
     });
     let entry = |entry: &CommitEntry| {
-        let sealed = ("sealed_edge", hx(entry.sealed_edge));
+        let sealed = ("sealed_edge", hex_json(entry.sealed_edge));
         object([sealed].into_iter().chain(parcel_list(&entry.parcel)))
     };
     let fields = vec![
         ("self_commitment", text(commit.self_commitment)),
         ("escrow_commitment", text(commit.escrow_commitment)),
-        ("own_share_hashes", own.map_or("null".to_owned(), |own| list(own.map(text)))),
+        (
+            "own_share_hashes",
+            own_shares.map_or("null".to_owned(), |own_shares| list(own_shares.map(text))),
+        ),
         ("entries", list(entries.iter().map(entry))),
-        ("quorum_signature", hx(commit.quorum_signature)),
+        ("quorum_signature", hex_json(commit.quorum_signature)),
     ];
     (commit, fields)
 }
@@ -147,7 +154,7 @@ fn node_messages() -> Vec<(NodeMessage, Fields)> {
         (EpochHello { context, entry, keys: keys() }.into(), hello_fields),
         (
             EpochReveal { context, roll: digest("roll"), coin: fill("coin") }.into(),
-            vec![("roll", text(digest("roll"))), ("coin", hx(fill::<32>("coin")))],
+            vec![("roll", text(digest("roll"))), ("coin", hex_json(fill::<32>("coin")))],
         ),
         (
             EpochKem { context, transcript, parcels }.into(),
@@ -169,7 +176,7 @@ fn node_messages() -> Vec<(NodeMessage, Fields)> {
         ),
         (
             MaskedChunk { context, index: 1, data: chunk.clone() }.into(),
-            vec![("index", number(1)), ("data", hx(chunk))],
+            vec![("index", number(1)), ("data", hex_json(chunk))],
         ),
         (
             signed(MaskedDone {
@@ -269,7 +276,7 @@ fn aggregator_messages() -> Vec<(ServerMessage, Fields)> {
     let data = vec![9u8, 8, 7, 6];
     let roots =
         manifest().roots.iter().map(|root| object([("root", text(root))])).collect::<Vec<_>>();
-    let of_round = [("epoch", number(3))].into_iter().chain(view_fields(&view));
+    let round_fields = [("epoch", number(3))].into_iter().chain(view_fields(&view));
     let coin = (NodeIndex(2), fill::<32>("coin"));
     let peer = object([("node", number(4))].into_iter().chain(keys_list()));
     let mut certified = result_fields();
@@ -301,7 +308,7 @@ fn aggregator_messages() -> Vec<(ServerMessage, Fields)> {
                 signature,
             })
             .into(),
-            of_round.chain([("cohort", set(&sample_node_set()))]).collect(),
+            round_fields.chain([("cohort", set(&sample_node_set()))]).collect(),
         ),
         (
             signed(ShareRelay {
@@ -347,7 +354,7 @@ fn aggregator_messages() -> Vec<(ServerMessage, Fields)> {
         ),
         (
             SumChunk { context, index: 0, data: data.clone().into() }.into(),
-            vec![("index", number(0)), ("data", hx(data))],
+            vec![("index", number(0)), ("data", hex_json(data))],
         ),
         (
             signed(RoundResult {
@@ -380,14 +387,14 @@ fn aggregator_messages() -> Vec<(ServerMessage, Fields)> {
     ]
 }
 
-/// Frames for a roster of [`N`] nodes. Where a message is signed as a whole, the statement stands
-/// beside it, signed by test identity 0.
+/// Returns the frame vectors for a roster of [`N`] nodes. The entry of a message that is signed as a whole includes its
+/// statement, signed by test identity 0.
 pub fn frames() -> Vec<String> {
     let entry = |kind: String, frame: Vec<u8>, signed: Option<(Digest, Signature)>, fields| {
         let mut fields: Fields = fields;
         fields.insert(0, ("context", text(digest("context"))));
         let statement = signed.map_or("null".to_owned(), |(statement, signature)| {
-            fields.push(("signature", hx(signature)));
+            fields.push(("signature", hex_json(signature)));
             text(statement)
         });
         object([
@@ -395,7 +402,7 @@ pub fn frames() -> Vec<String> {
             ("members", number(N)),
             ("fields", object(fields)),
             ("statement", statement),
-            ("frame", hx(frame)),
+            ("frame", hex_json(frame)),
         ])
     };
     let nodes = node_messages().into_iter().map(|(message, fields)| {
@@ -434,5 +441,5 @@ pub fn statements() -> Vec<String> {
 }
 
 fn certificate_bytes(certificate: &ResultQc) -> String {
-    object([("name", text("result certificate")), ("value", hx(certificate.encode()))])
+    object([("name", text("result certificate")), ("value", hex_json(certificate.encode()))])
 }

@@ -1,9 +1,9 @@
-//! Known answers of protocol version 3, for authors of other implementations.
+//! Known-answer vectors of protocol version 3, for authors of other implementations. `PROTOCOL.md` defines the terms.
 //!
-//! `tests/vectors/secagg-v3.json` at the root of the repository is made here and compared on every
-//! run; `TRIBUTARY_REGENERATE=1` writes it. Whatever is private in the crate is seen one level up:
-//! the key schedule, the sealing and the sharing in rounds with fixed chains and fixed randomness,
-//! whose frames stand there byte for byte. `tests/interop/check_vectors.py` computes all of it again.
+//! Every run regenerates the contents of `tests/vectors/secagg-v3.json` at the repository root and compares them with
+//! the file; `TRIBUTARY_REGENERATE=1` overwrites it. The crate's private key schedule, encryption and secret sharing
+//! are covered through the exact frames of rounds with fixed keys and randomness. `tests/interop/check_vectors.py`
+//! recomputes all vectors.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -31,7 +31,7 @@ fn text(value: impl Display) -> String {
     format!("\"{value}\"")
 }
 
-fn hx(bytes: impl AsRef<[u8]>) -> String {
+fn hex_json(bytes: impl AsRef<[u8]>) -> String {
     text(hex::encode(bytes))
 }
 
@@ -71,7 +71,7 @@ fn nodes(roster_size: u16, indices: &[u16]) -> NodeSet {
     NodeSet::from_nodes(roster_size, indices.iter().copied().map(NodeIndex))
 }
 
-/// Nodes 0 .. n and the aggregator 65535 of the test identities.
+/// Returns a roster with test identities `0..n` as nodes and test identity 65535 as the aggregator.
 fn roster(thresholds: Thresholds) -> Roster {
     let members = (0..thresholds.n).map(|node| identity(node).verifying_key()).collect();
     let aggregator = identity(u16::MAX).verifying_key();
@@ -90,7 +90,7 @@ fn thresholds_json(t: &Thresholds) -> String {
     object(fields.map(|(name, value)| (name, number(value))))
 }
 
-/// Words of all sorts, more than a lane's bits.
+/// Returns a pseudorandom 32-bit word, which may exceed the width of a lane (vector element).
 fn word(i: usize) -> u32 {
     (i as u32).wrapping_mul(2_654_435_761) ^ 0x5bd1_e995
 }
@@ -122,7 +122,7 @@ fn hashes() -> Vec<String> {
     ];
     let entry = |(label, parts): (&str, &[&[u8]])| {
         let digest = hash(label, parts);
-        let parts = list(parts.iter().map(hx));
+        let parts = list(parts.iter().map(hex_json));
         object([("label", text(label)), ("parts", parts), ("digest", text(digest))])
     };
     cases.map(entry).to_vec()
@@ -132,7 +132,7 @@ fn packings() -> Vec<String> {
     let entry = |bits: u8| {
         let width = LaneBits::new(bits).unwrap();
         let lanes = lanes(width, 37);
-        let packed = hx(lanes.pack(width));
+        let packed = hex_json(lanes.pack(width));
         object([("bits", number(bits)), ("lanes", words(&lanes)), ("packed", packed)])
     };
     (1..=32).map(entry).collect()
@@ -169,7 +169,7 @@ fn masks() -> Vec<String> {
             let both = [(2, list(narrow.iter().map(number))), (4, list(wide.iter().map(number)))];
             for (bytes, lanes) in both {
                 entries.push(object([
-                    ("key", hx(key)),
+                    ("key", hex_json(key)),
                     ("word_bytes", number(bytes)),
                     ("plus", number(plus)),
                     ("first", number(first)),
@@ -181,17 +181,17 @@ fn masks() -> Vec<String> {
     entries
 }
 
-/// Bytes that follow from a name and a number: in order, from blocks
-/// `hash("test draws", [name, counter])`, the counter with 8 bytes.
+/// A deterministic RNG whose output is the concatenation of `hash("test draws", [name, counter])`, with an 8-byte
+/// counter.
 struct HashRng {
     name: Vec<u8>,
     counter: u64,
-    left: VecDeque<u8>,
+    buffered: VecDeque<u8>,
 }
 
 impl HashRng {
     fn new(name: &[u8]) -> Self {
-        Self { name: name.to_vec(), counter: 0, left: VecDeque::new() }
+        Self { name: name.to_vec(), counter: 0, buffered: VecDeque::new() }
     }
 }
 
@@ -205,11 +205,11 @@ impl rand_core::RngCore for HashRng {
     }
 
     fn fill_bytes(&mut self, out: &mut [u8]) {
-        while self.left.len() < out.len() {
-            self.left.extend(hash("test draws", &[&self.name, &self.counter.to_le_bytes()]).0);
+        while self.buffered.len() < out.len() {
+            self.buffered.extend(hash("test draws", &[&self.name, &self.counter.to_le_bytes()]).0);
             self.counter += 1;
         }
-        let drawn = self.left.drain(..out.len()).collect::<Vec<_>>();
+        let drawn = self.buffered.drain(..out.len()).collect::<Vec<_>>();
         out.copy_from_slice(&drawn);
     }
 }
@@ -224,27 +224,27 @@ fn sharings() -> Vec<String> {
         let mut draws = HashRng::new(b"shamir");
         coefficients.iter_mut().for_each(|one| rand_core::RngCore::fill_bytes(&mut draws, one));
         object([
-            ("secret", hx(secret)),
+            ("secret", hex_json(secret)),
             ("threshold", number(threshold)),
             ("slots", list(slots.iter().map(number))),
-            ("coefficients", list(coefficients.iter().map(hx))),
-            ("shares", list(shares.iter().map(|share| hx(**share)))),
+            ("coefficients", list(coefficients.iter().map(hex_json))),
+            ("shares", list(shares.iter().map(|share| hex_json(**share)))),
         ])
     };
     cases.map(entry).to_vec()
 }
 
-/// The ring is given as it runs from node 0 on; only that follows from the public functions.
+/// Each ring is listed starting at node 0, because the public API reveals its order only up to rotation.
 fn graphs() -> Vec<String> {
     let base = Thresholds { n: 0, corrupt: 0, quorum: 0, shamir_t: 0, u_min: 0, degree: 0 };
     let entry = |(n, degree, name): (u16, u16, &str)| {
         let thresholds = Thresholds { n, degree, ..base };
         let graph = Graph::new(&thresholds, &digest(name));
         let next = |node: &NodeIndex| {
-            let behind = |other: &NodeIndex| {
+            let is_successor = |other: &NodeIndex| {
                 graph.slot(*node, *other).is_some_and(|slot| u16::from(slot) == degree / 2 + 1)
             };
-            graph.peers(*node).iter().find(behind)
+            graph.peers(*node).iter().find(is_successor)
         };
         let ring: Vec<_> =
             std::iter::successors(Some(NodeIndex(0)), next).take(usize::from(n)).collect();
@@ -299,23 +299,23 @@ fn thresholds() -> Vec<String> {
     cases.into_iter().map(entry).collect()
 }
 
-/// Thresholds as they are, and each number moved by one or two.
+/// Returns validation results for valid thresholds, and for variants with one field changed by 1 or 2.
 fn checks() -> Vec<String> {
     let complete = Thresholds::solve(10, 0.2, 0.3, 5).unwrap();
     let sparse = Thresholds::solve(200, 0.2, 0.1, 5).unwrap();
     let small = Thresholds { n: 20, corrupt: 0, quorum: 11, shamir_t: 8, u_min: 11, degree: 12 };
     let mut entries = Vec::new();
     for good in [complete, sparse, small] {
-        for by in [-2i16, -1, 1, 2] {
-            let moved = |value: u16| value.saturating_add_signed(by);
+        for offset in [-2i16, -1, 1, 2] {
+            let shift = |value: u16| value.saturating_add_signed(offset);
             for changed in [
                 good,
-                Thresholds { n: moved(good.n), ..good },
-                Thresholds { corrupt: moved(good.corrupt), ..good },
-                Thresholds { quorum: moved(good.quorum), ..good },
-                Thresholds { shamir_t: moved(good.shamir_t), ..good },
-                Thresholds { u_min: moved(good.u_min), ..good },
-                Thresholds { degree: moved(good.degree), ..good },
+                Thresholds { n: shift(good.n), ..good },
+                Thresholds { corrupt: shift(good.corrupt), ..good },
+                Thresholds { quorum: shift(good.quorum), ..good },
+                Thresholds { shamir_t: shift(good.shamir_t), ..good },
+                Thresholds { u_min: shift(good.u_min), ..good },
+                Thresholds { degree: shift(good.degree), ..good },
             ] {
                 let holds = number(changed.check().is_ok());
                 entries.push(object([("thresholds", thresholds_json(&changed)), ("holds", holds)]));
@@ -372,7 +372,7 @@ fn contexts() -> Vec<String> {
         ("restart", number(1)),
         ("excluded", set(&start.excluded)),
         ("epoch_context", text(start.context)),
-        ("coin", hx(fill::<32>("coin"))),
+        ("coin", hex_json(fill::<32>("coin"))),
         (
             "coin_commitment_of_2",
             text(coin_commitment(&start.context, NodeIndex(2), &fill("coin"))),

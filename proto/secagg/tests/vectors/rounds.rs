@@ -1,4 +1,5 @@
-//! Whole rounds with fixed chains and fixed randomness, frame by frame, and evidence made of them.
+//! Test vectors of complete rounds with fixed ratchet keys and randomness, and of evidence built from their frames.
+//! `PROTOCOL.md` defines the terms.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,7 +12,8 @@ use tributary_secagg::{
 };
 
 use super::{
-    HashRng, digest, hx, identity, lanes, list, number, object, roster, set, text, thresholds_json,
+    HashRng, digest, hex_json, identity, lanes, list, number, object, roster, set, text,
+    thresholds_json,
 };
 use super::{view, view_fields, words};
 
@@ -50,7 +52,7 @@ struct RoundTranscript {
 }
 
 pub fn rounds() -> Vec<String> {
-    cases().iter().map(|case| play(case).entry).collect()
+    cases().iter().map(|case| run_case(case).entry).collect()
 }
 
 /// Returns the initial chain key of two nodes.
@@ -59,8 +61,9 @@ fn initial_chain_key(one: u16, other: u16) -> [u8; 32] {
     hash("test chain", &[&low.to_le_bytes(), &high.to_le_bytes()]).0
 }
 
-/// The stored form of a fresh epoch: number 3, all nodes, step zero.
-fn stored(roster: &Roster, me: u16, coin: &Digest, peers: &NodeSet) -> Vec<u8> {
+/// Returns epoch 3 in the format of `NodeEpoch::to_secret_bytes`, with all nodes as members and the ratchet at step
+/// zero.
+fn encode_fresh_epoch(roster: &Roster, me: u16, coin: &Digest, peers: &NodeSet) -> Vec<u8> {
     let mut bytes = vec![2u8];
     bytes.extend(roster.digest().0);
     bytes.extend(me.to_le_bytes());
@@ -75,7 +78,7 @@ fn stored(roster: &Roster, me: u16, coin: &Digest, peers: &NodeSet) -> Vec<u8> {
 }
 
 /// A node with the fixed randomness that belongs to it.
-struct Player {
+struct TestNode {
     config: NodeConfig,
     epoch: NodeEpoch,
     draws: HashRng,
@@ -83,7 +86,7 @@ struct Player {
     round: Option<NodeRound>,
 }
 
-impl Player {
+impl TestNode {
     fn handle_message(&mut self, message: ServerMessage, view: &RoundView) -> Vec<NodeMessage> {
         let outputs = match message {
             ServerMessage::RoundStart(start) => {
@@ -134,7 +137,7 @@ fn state_of(sum: &Lanes) -> Digest {
     hash("test state", &[&bytes])
 }
 
-fn play(case: &Case) -> RoundTranscript {
+fn run_case(case: &Case) -> RoundTranscript {
     let roster = roster(case.thresholds);
     let (n, shared) = (roster.size(), Arc::new(roster.clone()));
     let graph = tributary_secagg::Graph::new(&case.thresholds, &case.coin);
@@ -142,14 +145,14 @@ fn play(case: &Case) -> RoundTranscript {
     let bits = LaneBits::new(case.bits).unwrap();
     let player = |node: u16| {
         let peers = graph.peers(NodeIndex(node));
-        let bytes = stored(&roster, node, &case.coin, &peers);
+        let bytes = encode_fresh_epoch(&roster, node, &case.coin, &peers);
         let mut vector = lanes(bits, usize::from(node) + case.length as usize).reduced(bits);
         match &mut vector {
             Lanes::Narrow(words) => drop(words.drain(..usize::from(node))),
             Lanes::Wide(words) => drop(words.drain(..usize::from(node))),
         }
         let identity = Arc::new(identity(node));
-        Player {
+        TestNode {
             config: NodeConfig::new(shared.clone(), NodeIndex(node), identity).unwrap(),
             epoch: NodeEpoch::from_secret_bytes(&roster, &bytes).unwrap(),
             draws: HashRng::new(&node.to_le_bytes()),
@@ -157,7 +160,7 @@ fn play(case: &Case) -> RoundTranscript {
             round: None,
         }
     };
-    let mut players: Vec<Player> = (0..n).map(player).collect();
+    let mut players: Vec<TestNode> = (0..n).map(player).collect();
     let vectors = list(players.iter().map(|player| words(&player.vector)));
     let server = ServerConfig::new(shared, Arc::new(identity(u16::MAX))).unwrap();
     let cohort = NodeSet::full(n);
@@ -202,7 +205,7 @@ fn play(case: &Case) -> RoundTranscript {
         }
     }
     let (sum, survivors) = result.expect("a result");
-    let stored = players.iter().map(|player| hx(player.epoch.to_secret_bytes().as_slice()));
+    let stored = players.iter().map(|player| hex_json(player.epoch.to_secret_bytes().as_slice()));
     let entry = object([
         ("thresholds", thresholds_json(&case.thresholds)),
         ("coin", text(case.coin)),
@@ -220,8 +223,8 @@ fn play(case: &Case) -> RoundTranscript {
     RoundTranscript { roster, coin: case.coin, entry, sent, received }
 }
 
-fn frame(way: &str, node: NodeIndex, bytes: &[u8]) -> String {
-    object([(way, number(node)), ("frame", hx(bytes))])
+fn frame(direction: &str, node: NodeIndex, bytes: &[u8]) -> String {
+    object([(direction, number(node)), ("frame", hex_json(bytes))])
 }
 
 /// Returns valid and invalid evidence of every kind.
@@ -229,82 +232,84 @@ pub fn evidence() -> Vec<String> {
     let cases = cases();
     let mut entries = Vec::new();
     for case in [&cases[0], &cases[2]] {
-        let played = play(case);
-        for (what, evidence) in claims(&played) {
-            let verdict = evidence.verify(&played.roster);
+        let round = run_case(case);
+        for (what, evidence) in evidence_cases(&round) {
+            let verdict = evidence.verify(&round.roster);
             let blamed = match verdict {
                 Ok((Party::Aggregator, _)) => text("aggregator"),
                 Ok((Party::Node(node), _)) => number(node),
                 Err(_) => "null".to_owned(),
             };
             let bytes = evidence.encode();
-            let limits = Limits::for_members(played.roster.size());
+            let limits = Limits::for_members(round.roster.size());
             assert_eq!(Evidence::decode(&bytes, &limits).unwrap(), evidence);
             entries.push(object([
                 ("what", text(what)),
                 ("thresholds", thresholds_json(&case.thresholds)),
                 ("blamed", blamed),
-                ("evidence", hx(bytes)),
+                ("evidence", hex_json(bytes)),
             ]));
         }
     }
     entries
 }
 
-/// Node 0 deals and one of its peers holds; the lost node's escrow key is opened by those that
-/// answered.
-fn claims(played: &RoundTranscript) -> Vec<(&'static str, Evidence)> {
-    let graph = tributary_secagg::Graph::new(&played.roster.thresholds, &played.coin);
-    let lost = NodeIndex(if played.coin == Digest::ZERO { 1 } else { 6 });
+/// Builds the evidence cases. Node 0 deals shares, one of its peers holds them, and the survivors' shares reconstruct
+/// the dropout's escrow seed. The case labels are stored in the vector file, so their wording is frozen.
+fn evidence_cases(round: &RoundTranscript) -> Vec<(&'static str, Evidence)> {
+    let graph = tributary_secagg::Graph::new(&round.roster.thresholds, &round.coin);
+    let lost = NodeIndex(if round.coin == Digest::ZERO { 1 } else { 6 });
     let dealer = NodeIndex(0);
     let holder = graph.peers(dealer).iter().find(|node| *node != lost).unwrap();
-    let sent = |node, kind| played.sent[&(node, kind)].clone();
-    let got = |node, kind| played.received[&(node, kind)].clone();
-    let (by_dealer, by_holder) = (identity(dealer.0), identity(holder.0));
+    let sent = |node, kind| round.sent[&(node, kind)].clone();
+    let received = |node, kind| round.received[&(node, kind)].clone();
+    let (dealer_identity, holder_identity) = (identity(dealer.0), identity(holder.0));
     let aggregator = identity(u16::MAX);
     let NodeMessage::RoundCommit(commit) = sent(dealer, Kind::RoundCommit) else { panic!() };
     let NodeMessage::UnmaskShares(shares) = sent(holder, Kind::UnmaskShares) else { panic!() };
     let NodeMessage::Ready(ready) = sent(dealer, Kind::Ready) else { panic!() };
     let accepted = sent(holder, Kind::Ready).encode();
-    let ServerMessage::ShareRelay(relay) = got(holder, Kind::ShareRelay) else { panic!() };
-    let ServerMessage::UploadGrant(grant) = got(holder, Kind::UploadGrant) else { panic!() };
-    let of_node = |message: NodeMessage| message.encode();
-    let of_server = |message: ServerMessage| message.encode();
-    let all: Vec<Vec<u8>> = played
+    let ServerMessage::ShareRelay(relay) = received(holder, Kind::ShareRelay) else { panic!() };
+    let ServerMessage::UploadGrant(grant) = received(holder, Kind::UploadGrant) else { panic!() };
+    let encode_node = |message: NodeMessage| message.encode();
+    let encode_server = |message: ServerMessage| message.encode();
+    let all: Vec<Vec<u8>> = round
         .sent
         .values()
         .filter(|message| message.kind() == Kind::UnmaskShares)
         .map(NodeMessage::encode)
         .collect();
-    let enough = |from: NodeIndex| -> Vec<Vec<u8>> {
+    let threshold_shares = |from: NodeIndex| -> Vec<Vec<u8>> {
         let holds = |node: &NodeIndex| graph.slot(from, *node).is_some();
-        played
+        round
             .sent
             .iter()
             .filter(|((node, kind), _)| *kind == Kind::UnmaskShares && holds(node))
             .map(|(_, message)| message.encode())
-            .take(usize::from(played.roster.thresholds.shamir_t))
+            .take(usize::from(round.roster.thresholds.shamir_t))
             .collect()
     };
 
     let mut another_ready = ready.clone();
     another_ready.relay = Digest::ZERO;
-    let another_ready = another_ready.signed_by(&by_dealer);
+    let another_ready = another_ready.signed_by(&dealer_identity);
     let mut unsigned_ready = another_ready.clone();
     unsigned_ready.signature[3] ^= 1;
     let mut another_grant = grant.clone();
     another_grant.granted.remove(NodeIndex(3));
     let another_grant = another_grant.signed_by(&aggregator);
-    let ServerMessage::ShareRelay(other_relay) = got(dealer, Kind::ShareRelay) else { panic!() };
+    let ServerMessage::ShareRelay(other_relay) = received(dealer, Kind::ShareRelay) else {
+        panic!()
+    };
     let mut wrong_shares = shares.clone();
-    let of_dealer = |(node, _): &&mut (NodeIndex, _)| *node == dealer;
-    wrong_shares.self_shares.iter_mut().find(of_dealer).unwrap().1.0[5] ^= 1;
-    let wrong_shares = wrong_shares.signed_by(&by_holder);
+    let is_dealer = |(node, _): &&mut (NodeIndex, _)| *node == dealer;
+    wrong_shares.self_shares.iter_mut().find(is_dealer).unwrap().1.0[5] ^= 1;
+    let wrong_shares = wrong_shares.signed_by(&holder_identity);
     let mut wrong_seed = commit.clone();
     wrong_seed.self_commitment = Digest::ZERO;
-    let wrong_seed = wrong_seed.signed_by(&by_dealer);
-    let NodeMessage::RoundCommit(of_lost) = sent(lost, Kind::RoundCommit) else { panic!() };
-    let mut wrong_edge = of_lost.clone();
+    let wrong_seed = wrong_seed.signed_by(&dealer_identity);
+    let NodeMessage::RoundCommit(dropout_commit) = sent(lost, Kind::RoundCommit) else { panic!() };
+    let mut wrong_edge = dropout_commit.clone();
     wrong_edge.entries[1].sealed_edge[0] ^= 1;
     let wrong_edge = wrong_edge.signed_by(&identity(lost.0));
     let mut altered = relay.clone();
@@ -315,13 +320,13 @@ fn claims(played: &RoundTranscript) -> Vec<(&'static str, Evidence)> {
     let mut framing = relay.clone();
     framing.parcels[at].self_share_hash = Digest::ZERO;
     let framing = framing.signed_by(&aggregator);
-    let NodeMessage::RoundCommit(of_holder) = sent(holder, Kind::RoundCommit) else { panic!() };
+    let NodeMessage::RoundCommit(holder_commit) = sent(holder, Kind::RoundCommit) else { panic!() };
     let mut wrong_own = shares.clone();
-    let of_own = |(node, _): &&mut (NodeIndex, _)| *node == holder;
-    if let Some((_, share)) = wrong_own.self_shares.iter_mut().find(of_own) {
+    let is_holder = |(node, _): &&mut (NodeIndex, _)| *node == holder;
+    if let Some((_, share)) = wrong_own.self_shares.iter_mut().find(is_holder) {
         share.0[5] ^= 1;
     }
-    let wrong_own = wrong_own.signed_by(&by_holder);
+    let wrong_own = wrong_own.signed_by(&holder_identity);
 
     let bad_share =
         |ready: &Vec<u8>, relay: &ShareRelay, shares: &UnmaskShares| Evidence::BadShare {
@@ -335,44 +340,50 @@ fn claims(played: &RoundTranscript) -> Vec<(&'static str, Evidence)> {
     };
     let equivocation = |first, second| Evidence::Equivocation { first, second };
     let dealing = |commit, shares| Evidence::BadDealing { commit, shares };
-    let frame = of_node(commit.into());
-    let ready = of_node(ready.into());
+    let frame = encode_node(commit.into());
+    let ready = encode_node(ready.into());
     vec![
-        ("two ready", equivocation(ready.clone(), of_node(another_ready.into()))),
+        ("two ready", equivocation(ready.clone(), encode_node(another_ready.into()))),
         ("the same ready twice", equivocation(ready.clone(), ready.clone())),
-        ("a forged ready", equivocation(ready.clone(), of_node(unsigned_ready.into()))),
+        ("a forged ready", equivocation(ready.clone(), encode_node(unsigned_ready.into()))),
         ("two kinds", equivocation(ready.clone(), frame.clone())),
         (
             "two grants",
-            equivocation(of_server(grant.into()), of_server(another_grant.clone().into())),
+            equivocation(encode_server(grant.into()), encode_server(another_grant.clone().into())),
         ),
         (
             "relays of two nodes",
-            equivocation(of_server(relay.clone().into()), of_server(other_relay.into())),
+            equivocation(encode_server(relay.clone().into()), encode_server(other_relay.into())),
         ),
         (
             "two relays of one node",
-            equivocation(of_server(relay.clone().into()), of_server(altered.clone().into())),
+            equivocation(
+                encode_server(relay.clone().into()),
+                encode_server(altered.clone().into()),
+            ),
         ),
         ("a wrong share", bad_share(&accepted, &relay, &wrong_shares)),
         ("a right share", bad_share(&accepted, &relay, &shares)),
         ("a share of a relay that was not accepted", bad_share(&accepted, &altered, &wrong_shares)),
         ("a wrong share of a framed holder", bad_share(&accepted, &framing, &shares)),
         ("a ready of another", bad_share(&ready, &relay, &wrong_shares)),
-        ("a wrong share of its own", own_share(&of_holder, &wrong_own)),
-        ("a right share of its own", own_share(&of_holder, &shares)),
-        ("another self seed", dealing(of_node(wrong_seed.into()), enough(dealer))),
-        ("another edge", dealing(of_node(wrong_edge.into()), enough(lost))),
-        ("an honest dealer", dealing(frame.clone(), enough(dealer))),
-        ("an honest lost dealer", dealing(of_node(of_lost.into()), enough(lost))),
+        ("a wrong share of its own", own_share(&holder_commit, &wrong_own)),
+        ("a right share of its own", own_share(&holder_commit, &shares)),
+        ("another self seed", dealing(encode_node(wrong_seed.into()), threshold_shares(dealer))),
+        ("another edge", dealing(encode_node(wrong_edge.into()), threshold_shares(lost))),
+        ("an honest dealer", dealing(frame.clone(), threshold_shares(dealer))),
+        (
+            "an honest lost dealer",
+            dealing(encode_node(dropout_commit.into()), threshold_shares(lost)),
+        ),
         ("too few shares", dealing(frame.clone(), all[..1].to_vec())),
         (
             "an altered relay",
-            Evidence::AlteredRelay { commit: frame.clone(), relay: of_server(altered.into()) },
+            Evidence::AlteredRelay { commit: frame.clone(), relay: encode_server(altered.into()) },
         ),
         (
             "an unaltered relay",
-            Evidence::AlteredRelay { commit: frame, relay: of_server(relay.into()) },
+            Evidence::AlteredRelay { commit: frame, relay: encode_server(relay.into()) },
         ),
     ]
 }

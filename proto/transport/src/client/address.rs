@@ -69,7 +69,7 @@ pub(crate) fn parse(endpoint: &str) -> Result<Vec<Address>, TransportError> {
         return Err(invalid(endpoint, "there must be at most 16 addresses"));
     }
     split_endpoint(endpoint)
-        .map(|one| Address::parse(one).map_err(|problem| invalid(one, problem)))
+        .map(|address| Address::parse(address).map_err(|problem| invalid(address, problem)))
         .collect()
 }
 
@@ -87,7 +87,7 @@ mod tests {
         assert_eq!(authorities("https://10.0.0.1:1/"), ["10.0.0.1:1"]);
         assert_eq!(authorities("https://[::1]:9"), ["[::1]:9"]);
         assert_eq!(parse("https://[::1]:9").unwrap()[0].host, "::1");
-        for (wrong, problem) in [
+        for (invalid_endpoint, problem) in [
             ("http://a:1", "the scheme must be https"),
             ("a:1", "the scheme must be https"),
             ("https://a", "the port is missing"),
@@ -97,9 +97,9 @@ mod tests {
             ("https://a:99999", "the port is missing"),
             ("", "it cannot be parsed"),
         ] {
-            let expected = TransportError::Endpoint { endpoint: wrong.into(), problem };
-            assert_eq!(parse(wrong), Err(expected.clone()));
-            assert_eq!(parse(&format!("https://good:1,{wrong}")), Err(expected));
+            let expected = TransportError::Endpoint { endpoint: invalid_endpoint.into(), problem };
+            assert_eq!(parse(invalid_endpoint), Err(expected.clone()));
+            assert_eq!(parse(&format!("https://good:1,{invalid_endpoint}")), Err(expected));
         }
     }
 

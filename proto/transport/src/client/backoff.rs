@@ -1,5 +1,5 @@
 //! Exponential back-off with full jitter: the n-th delay is uniform in
-//! `[0, min(cap, base * 2^n)]`, so that nodes which lost one aggregator do not return in step.
+//! `[0, min(cap, base * 2^n)]`, so that nodes which lost their connections together do not all reconnect at once.
 //! (Full jitter as in Brooker, "Exponential Backoff And Jitter", AWS Architecture Blog 2015.)
 //!
 //! The caller supplies the random generator and does the waiting.
@@ -17,7 +17,7 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Delays that start below `base` and never exceed `cap`.
+    /// Creates a back-off whose delays start below `base` and never exceed `cap`.
     pub fn new(base: Duration, cap: Duration) -> Self {
         Self { base, cap, failures: 0 }
     }
@@ -43,7 +43,7 @@ impl Backoff {
 }
 
 impl Default for Backoff {
-    /// One second at first, one minute at most.
+    /// Uses a base of one second and a cap of one minute.
     fn default() -> Self {
         Self::new(Duration::from_secs(1), Duration::from_secs(60))
     }
@@ -55,7 +55,7 @@ mod tests {
     use rand_chacha::ChaCha8Rng;
     use rand_chacha::rand_core::SeedableRng;
 
-    /// A generator that returns one number.
+    /// A generator that always returns the same number.
     struct Constant(u64);
 
     impl RngCore for Constant {
@@ -73,17 +73,17 @@ mod tests {
     #[test]
     fn ceilings_double_up_to_the_cap_and_start_over() {
         let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
-        let mut highest = Constant(u64::MAX);
+        let mut max_rng = Constant(u64::MAX);
         for ceiling in [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 60.0, 60.0] {
-            let delay = backoff.next_delay(&mut highest).as_secs_f64();
+            let delay = backoff.next_delay(&mut max_rng).as_secs_f64();
             assert!((ceiling - 1e-6..=ceiling).contains(&delay), "{delay} of {ceiling}");
         }
         for _ in 0..100 {
-            assert!(backoff.next_delay(&mut highest) <= Duration::from_secs(60));
+            assert!(backoff.next_delay(&mut max_rng) <= Duration::from_secs(60));
         }
         assert_eq!(backoff.failures, 108);
         backoff.reset();
-        assert!(backoff.next_delay(&mut highest) <= Duration::from_secs(1));
+        assert!(backoff.next_delay(&mut max_rng) <= Duration::from_secs(1));
         assert_eq!(backoff.next_delay(&mut Constant(0)), Duration::ZERO);
     }
 
@@ -96,7 +96,7 @@ mod tests {
             let delay = backoff.next_delay(&mut rng).as_secs_f64();
             quarters[(delay * 4.0) as usize] += 1;
         }
-        // 1000 expected in each, standard deviation 27.
+        // Each quarter of the range has an expected count of 1000, with standard deviation 27.
         assert!(quarters.iter().all(|n| (850..1150).contains(n)), "{quarters:?}");
     }
 }

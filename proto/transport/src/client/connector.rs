@@ -24,12 +24,13 @@ use crate::client::proxy::Proxy;
 use crate::error::{Step, TransportError};
 use crate::socket;
 
-/// Tries per address after a connection went silent. A load balancer or proxy may route to the frozen process again.
+/// Connection attempts per address after the previous connection timed out from inactivity. A load balancer or proxy
+/// may route to the frozen process again.
 const TRIES_AFTER_SILENCE: usize = 4;
-/// Delay between the starts of those tries.
+/// Delay between the starts of those connection attempts.
 const RETRY_STAGGER: Duration = Duration::from_secs(1);
 
-/// Everything an attempt needs; a channel keeps it for reconnecting.
+/// The settings of a connection attempt. The gRPC channel keeps them for reconnecting.
 pub(crate) struct Connector {
     pub(crate) addresses: Vec<Address>,
     pub(crate) config: Arc<ClientConfig>,
@@ -43,46 +44,53 @@ pub(crate) type AcceptedStream = TlsStream<MonitoredStream<TcpStream>>;
 
 impl Connector {
     pub(crate) async fn connect(self: Arc<Self>) -> Result<AcceptedStream, TransportError> {
-        let count = if self.options.liveness.silent().is_some() { TRIES_AFTER_SILENCE } else { 1 };
+        let count = if self.options.liveness.silent_destination().is_some() {
+            TRIES_AFTER_SILENCE
+        } else {
+            1
+        };
         let tries: Vec<_> = (0..count).map(|_| self.clone().connect_to_any_address()).collect();
-        let admitted = race(tries, RETRY_STAGGER).await.map_err(TransportError::from_attempts)?;
-        self.options.liveness.set_silent(None);
-        Ok(admitted)
+        let accepted_stream =
+            race(tries, RETRY_STAGGER).await.map_err(TransportError::from_attempts)?;
+        self.options.liveness.set_silent_destination(None);
+        Ok(accepted_stream)
     }
 
     async fn connect_to_any_address(self: Arc<Self>) -> Result<AcceptedStream, TransportError> {
-        let silent = self.options.liveness.silent().map(|destination| destination.authority);
+        let unresponsive =
+            self.options.liveness.silent_destination().map(|destination| destination.authority);
         let mut addresses = self.addresses.clone();
-        addresses.sort_by_key(|address| Some(address.authority()) == silent);
+        addresses.sort_by_key(|address| Some(address.authority()) == unresponsive);
         let attempts: Vec<_> =
-            addresses.into_iter().map(|to| self.clone().connect_to_host(to)).collect();
+            addresses.into_iter().map(|target| self.clone().connect_to_host(target)).collect();
         race(attempts, STAGGER).await.map_err(TransportError::from_attempts)
     }
 
     /// Races connections to all IP addresses of one host.
     async fn connect_to_host(
         self: Arc<Self>,
-        to: Address,
+        target: Address,
     ) -> Result<AcceptedStream, TransportError> {
         if let Some(proxy) = &self.options.proxy
-            && proxy.applies_to(&to.host, to.port)
+            && proxy.applies_to(&target.host, target.port)
         {
-            return self.connect_through_proxy(proxy, &to).await;
+            return self.connect_through_proxy(proxy, &target).await;
         }
-        let authority = to.authority();
-        let mut peers = self.tcp_step(&authority, dial::resolve(&to.host, to.port)).await?;
-        let silent = self.options.liveness.silent().and_then(|destination| destination.peer);
-        peers.sort_by_key(|peer| Some(*peer) == silent);
+        let authority = target.authority();
+        let mut peers = self.tcp_step(&authority, dial::resolve(&target.host, target.port)).await?;
+        let unresponsive =
+            self.options.liveness.silent_destination().and_then(|destination| destination.peer);
+        peers.sort_by_key(|peer| Some(*peer) == unresponsive);
         let attempts: Vec<_> = peers
             .iter()
             .copied()
-            .map(|peer| self.clone().connect_directly(to.clone(), peer))
+            .map(|peer| self.clone().connect_directly(target.clone(), peer))
             .collect();
         race(attempts, STAGGER).await.map_err(|errors| {
             let refused =
                 |e: &TransportError| matches!(e, TransportError::ConnectionRefused { .. });
             if errors.iter().all(refused) {
-                TransportError::ConnectionRefused { endpoint: describe_endpoint(&to, &peers) }
+                TransportError::ConnectionRefused { endpoint: describe_endpoint(&target, &peers) }
             } else {
                 TransportError::from_attempts(errors)
             }
@@ -91,12 +99,12 @@ impl Connector {
 
     async fn connect_directly(
         self: Arc<Self>,
-        to: Address,
+        target: Address,
         peer: SocketAddr,
     ) -> Result<AcceptedStream, TransportError> {
-        let endpoint = describe_endpoint(&to, &[peer]);
+        let endpoint = describe_endpoint(&target, &[peer]);
         let stream = self.tcp_step(&endpoint, TcpStream::connect(peer)).await?;
-        self.handshake(stream, &to, Some(peer)).await
+        self.handshake(stream, &target, Some(peer)).await
     }
 
     /// Runs name resolution or a TCP connect under the connect timeout.
@@ -107,7 +115,7 @@ impl Connector {
     ) -> Result<T, TransportError> {
         let limit = self.options.connect_timeout;
         match timeout(limit, step).await {
-            Ok(done) => done.map_err(|error| TransportError::from_connect(endpoint, &error)),
+            Ok(result) => result.map_err(|error| TransportError::from_connect(endpoint, &error)),
             Err(_) => {
                 let endpoint = endpoint.to_owned();
                 Err(TransportError::TimedOut { endpoint, step: Step::Connect, limit })
@@ -118,15 +126,16 @@ impl Connector {
     async fn connect_through_proxy(
         &self,
         proxy: &Proxy,
-        to: &Address,
+        target: &Address,
     ) -> Result<AcceptedStream, TransportError> {
-        let (endpoint, limit, mut tried) = (to.authority(), self.options.connect_timeout, vec![]);
-        let connected = timeout(limit, proxy.connect(&endpoint, &mut tried)).await;
+        let (endpoint, limit, mut tried_addresses) =
+            (target.authority(), self.options.connect_timeout, vec![]);
+        let connected = timeout(limit, proxy.connect(&endpoint, &mut tried_addresses)).await;
         let (proxy, problem) = match connected {
-            Ok(Ok(stream)) => return self.handshake(stream, to, None).await,
+            Ok(Ok(stream)) => return self.handshake(stream, target, None).await,
             Ok(Err(error)) => (proxy.to_string(), error.to_string()),
             Err(_) => (
-                dial::describe_host(&proxy.to_string(), &tried),
+                dial::describe_host(&proxy.to_string(), &tried_addresses),
                 format!("no answer within {limit:?}"),
             ),
         };
@@ -136,11 +145,12 @@ impl Connector {
     async fn handshake(
         &self,
         stream: TcpStream,
-        to: &Address,
+        target: &Address,
         peer: Option<SocketAddr>,
     ) -> Result<AcceptedStream, TransportError> {
-        let (endpoint, options) = (to.authority(), &self.options);
-        socket::tune(&stream).map_err(|error| TransportError::from_connect(&endpoint, &error))?;
+        let (endpoint, options) = (target.authority(), &self.options);
+        socket::configure_tcp(&stream)
+            .map_err(|error| TransportError::from_connect(&endpoint, &error))?;
         let limits = SilenceLimits {
             with_pulse: options.silence_limit,
             without_pulse: options.keep_alive_interval.saturating_add(options.keep_alive_timeout),
@@ -149,18 +159,18 @@ impl Connector {
         let stream = MonitoredStream::new(stream, destination, options.liveness.clone(), limits);
         let handshake = async {
             let connector = TlsConnector::from(self.config.clone());
-            let mut tls = connector.connect(to.name.clone(), stream).await?;
+            let mut tls = connector.connect(target.name.clone(), stream).await?;
             let is_closed = tls.fill_buf().await?.is_empty();
             io::Result::Ok((!is_closed).then_some(tls))
         };
         let limit = options.handshake_timeout;
         match timeout(limit, handshake).await {
-            Ok(Ok(admitted)) => admitted.ok_or(TransportError::Closed { endpoint }),
+            Ok(Ok(accepted_stream)) => accepted_stream.ok_or(TransportError::Closed { endpoint }),
             Ok(Err(error)) if error.kind() != io::ErrorKind::TimedOut => {
                 Err(TransportError::from_handshake(&endpoint, &error, self.own_not_after))
             }
             _ => {
-                let endpoint = describe_endpoint(to, peer.as_slice());
+                let endpoint = describe_endpoint(target, peer.as_slice());
                 Err(TransportError::TimedOut { endpoint, step: Step::Handshake, limit })
             }
         }
@@ -168,7 +178,7 @@ impl Connector {
 }
 
 /// Formats `host:port`, with the resolved IP addresses if the host is a name.
-fn describe_endpoint(to: &Address, peers: &[SocketAddr]) -> String {
-    let is_name = to.host.parse::<IpAddr>().is_err();
-    dial::describe_host(&to.authority(), if is_name { peers } else { &[] })
+fn describe_endpoint(target: &Address, peers: &[SocketAddr]) -> String {
+    let is_name = target.host.parse::<IpAddr>().is_err();
+    dial::describe_host(&target.authority(), if is_name { peers } else { &[] })
 }

@@ -28,8 +28,8 @@ pub(crate) async fn connect(
 
 /// The addresses of a host, at least one, in the order in which to try them.
 pub(crate) async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    let found: Vec<SocketAddr> = lookup_host((host, port)).await?.collect();
-    if found.is_empty() { Err(all_failed(&[])) } else { Ok(interleave_families(found)) }
+    let resolved: Vec<SocketAddr> = lookup_host((host, port)).await?.collect();
+    if resolved.is_empty() { Err(combine_errors(&[])) } else { Ok(interleave_families(resolved)) }
 }
 
 /// Returns the first successful result, or all errors. Each attempt starts when another fails, or after `stagger`.
@@ -41,7 +41,7 @@ where
 {
     // Dropping this set cancels the remaining attempts.
     let mut running = JoinSet::new();
-    let mut failed = Vec::new();
+    let mut failures = Vec::new();
     let mut waiting = attempts.into_iter();
     loop {
         if let Some(attempt) = waiting.next() {
@@ -49,10 +49,10 @@ where
         }
         let head_start = if waiting.as_slice().is_empty() { Duration::MAX } else { stagger };
         match timeout(head_start, running.join_next()).await {
-            Ok(Some(Ok(Ok(won)))) => return Ok(won),
-            Ok(Some(Ok(Err(error)))) => failed.push(error),
-            Ok(None) => return Err(failed),
-            // No answer yet, or the runtime ends.
+            Ok(Some(Ok(Ok(value)))) => return Ok(value),
+            Ok(Some(Ok(Err(error)))) => failures.push(error),
+            Ok(None) => return Err(failures),
+            // The stagger delay has elapsed, or the runtime is shutting down.
             Err(_) | Ok(Some(Err(_))) => {}
         }
     }
@@ -65,10 +65,10 @@ pub(crate) fn describe_host(host: &str, tried: &[SocketAddr]) -> String {
 }
 
 /// Interleaves the address families, starting with the resolver's first choice (RFC 8305, section 4).
-fn interleave_families(found: Vec<SocketAddr>) -> Vec<SocketAddr> {
-    let first = found.first().is_some_and(SocketAddr::is_ipv6);
+fn interleave_families(resolved: Vec<SocketAddr>) -> Vec<SocketAddr> {
+    let prefers_ipv6 = resolved.first().is_some_and(SocketAddr::is_ipv6);
     let (favoured, other): (Vec<_>, Vec<_>) =
-        found.into_iter().partition(|address| address.is_ipv6() == first);
+        resolved.into_iter().partition(|address| address.is_ipv6() == prefers_ipv6);
     let (mut favoured, mut other) = (favoured.into_iter(), other.into_iter());
     let mut interleaved = Vec::new();
     loop {
@@ -81,7 +81,7 @@ fn interleave_families(found: Vec<SocketAddr>) -> Vec<SocketAddr> {
 
 async fn connect_to_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     let attempts: Vec<_> = addresses.iter().copied().map(connect_to).collect();
-    race(attempts, STAGGER).await.map_err(|failed| all_failed(&failed))
+    race(attempts, STAGGER).await.map_err(|failures| combine_errors(&failures))
 }
 
 async fn connect_to(address: SocketAddr) -> Result<TcpStream, (SocketAddr, io::Error)> {
@@ -89,14 +89,15 @@ async fn connect_to(address: SocketAddr) -> Result<TcpStream, (SocketAddr, io::E
 }
 
 /// Combines the errors of all addresses.
-fn all_failed(failed: &[(SocketAddr, io::Error)]) -> io::Error {
-    if failed.is_empty() {
+fn combine_errors(failures: &[(SocketAddr, io::Error)]) -> io::Error {
+    if failures.is_empty() {
         return io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     }
-    let refused = failed.iter().all(|(_, e)| e.kind() == io::ErrorKind::ConnectionRefused);
+    let refused = failures.iter().all(|(_, e)| e.kind() == io::ErrorKind::ConnectionRefused);
     let kind = if refused { io::ErrorKind::ConnectionRefused } else { io::ErrorKind::Other };
-    let each: Vec<String> = failed.iter().map(|(to, error)| format!("{to}: {error}")).collect();
-    io::Error::new(kind, each.join("; "))
+    let messages: Vec<String> =
+        failures.iter().map(|(to, error)| format!("{to}: {error}")).collect();
+    io::Error::new(kind, messages.join("; "))
 }
 
 #[cfg(test)]
@@ -116,17 +117,23 @@ mod tests {
 
     #[test]
     fn ipv4_and_ipv6_addresses_are_interleaved() {
-        let six = ["[fd00::1]:1", "[fd00::2]:1", "[fd00::3]:1"];
-        let found = addresses(&[six[0], six[1], six[2], "10.0.0.1:1"]);
-        assert_eq!(interleave_families(found), addresses(&[six[0], "10.0.0.1:1", six[1], six[2]]));
-        let found = addresses(&["10.0.0.1:1", "10.0.0.2:1", six[0]]);
-        assert_eq!(interleave_families(found), addresses(&["10.0.0.1:1", six[0], "10.0.0.2:1"]));
+        let ipv6 = ["[fd00::1]:1", "[fd00::2]:1", "[fd00::3]:1"];
+        let resolved = addresses(&[ipv6[0], ipv6[1], ipv6[2], "10.0.0.1:1"]);
+        assert_eq!(
+            interleave_families(resolved),
+            addresses(&[ipv6[0], "10.0.0.1:1", ipv6[1], ipv6[2]])
+        );
+        let resolved = addresses(&["10.0.0.1:1", "10.0.0.2:1", ipv6[0]]);
+        assert_eq!(
+            interleave_families(resolved),
+            addresses(&["10.0.0.1:1", ipv6[0], "10.0.0.2:1"])
+        );
         assert!(interleave_families(Vec::new()).is_empty());
     }
 
     /// Returns an address that never answers a connection attempt while the other returned values are alive; `None` if
     /// the system answers anyway.
-    async fn silent() -> Option<(SocketAddr, Socket, Vec<TcpStream>)> {
+    async fn unresponsive_address() -> Option<(SocketAddr, Socket, Vec<TcpStream>)> {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
         socket.listen(0).unwrap();
@@ -148,13 +155,13 @@ mod tests {
         let refused = closed_address().await;
         let stream = connect_to_any(&[refused, good]).await.unwrap();
         assert_eq!(stream.peer_addr().unwrap(), good);
-        let held = silent().await;
-        let Some((silent, _, _)) = &held else {
+        let unresponsive_listener = unresponsive_address().await;
+        let Some((silent, _, _)) = &unresponsive_listener else {
             eprintln!("skipped: this system answers every connection");
             return;
         };
-        let head_start = timeout(2 * STAGGER, connect_to_any(&[*silent])).await;
-        assert!(head_start.is_err(), "it is silent");
+        let outcome = timeout(2 * STAGGER, connect_to_any(&[*silent])).await;
+        assert!(outcome.is_err(), "connecting to the unresponsive address should time out");
         let stream = connect_to_any(&[*silent, good]).await.unwrap();
         assert_eq!(stream.peer_addr().unwrap(), good);
     }
@@ -169,7 +176,7 @@ mod tests {
         assert!(text.contains(&one.to_string()) && text.contains(&two.to_string()), "{text}");
         assert_eq!(describe_host("agg:1", &tried), format!("agg:1 (tried {one}, {two})"));
         assert_eq!(describe_host("agg:1", &[]), "agg:1");
-        let none = connect_to_any(&[]).await.unwrap_err();
-        assert!(none.to_string().contains("no address"), "{none}");
+        let no_address_error = connect_to_any(&[]).await.unwrap_err();
+        assert!(no_address_error.to_string().contains("no address"), "{no_address_error}");
     }
 }

@@ -39,7 +39,7 @@ pub(crate) struct Destination {
     pub(crate) peer: Option<SocketAddr>,
 }
 
-/// Limits on silence, with and without a heartbeat.
+/// Inactivity timeouts, with and without the aggregator's heartbeat (pulse).
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SilenceLimits {
     pub(crate) with_pulse: Duration,
@@ -52,11 +52,11 @@ impl Liveness {
     }
 
     /// Returns the destination that went silent, unless a connection has succeeded since.
-    pub(crate) fn silent(&self) -> Option<Destination> {
+    pub(crate) fn silent_destination(&self) -> Option<Destination> {
         self.0.silent.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub(crate) fn set_silent(&self, destination: Option<Destination>) {
+    pub(crate) fn set_silent_destination(&self, destination: Option<Destination>) {
         *self.0.silent.lock().unwrap_or_else(PoisonError::into_inner) = destination;
     }
 }
@@ -68,7 +68,7 @@ pub(crate) struct MonitoredStream<S> {
     liveness: Liveness,
     limits: SilenceLimits,
     last_received: Instant,
-    /// Reset only when it fires, so that reads do not touch the timer.
+    /// The inactivity timer. It is reset only when it fires, so that reads do not have to update it.
     alarm: Pin<Box<Sleep>>,
     /// Bytes that were read while a write was blocked.
     read_ahead: Vec<u8>,
@@ -93,24 +93,24 @@ impl<S: AsyncRead + Unpin> MonitoredStream<S> {
         }
     }
 
-    /// Ready once the silence has lasted too long.
+    /// Returns a timeout error once nothing has arrived for longer than the limit.
     fn poll_silence(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
         loop {
             ready!(self.alarm.as_mut().poll(cx));
-            let SilenceLimits { with_pulse, without_pulse: without } = self.limits;
+            let SilenceLimits { with_pulse, without_pulse: limit_without_pulse } = self.limits;
             let has_pulse = self.liveness.0.has_pulse.load(Ordering::Relaxed);
-            let limit = if has_pulse { with_pulse } else { without };
-            let left = limit.saturating_sub(self.last_received.elapsed());
-            if left.is_zero() {
+            let limit = if has_pulse { with_pulse } else { limit_without_pulse };
+            let time_left = limit.saturating_sub(self.last_received.elapsed());
+            if time_left.is_zero() {
                 let text = format!("{}: no sign of life for {limit:?}", self.destination.authority);
-                if self.liveness.silent().as_ref() != Some(&self.destination) {
+                if self.liveness.silent_destination().as_ref() != Some(&self.destination) {
                     tracing::warn!("{text}; the aggregator is frozen, or the connection is broken");
-                    self.liveness.set_silent(Some(self.destination.clone()));
+                    self.liveness.set_silent_destination(Some(self.destination.clone()));
                 }
                 return Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, text));
             }
             // Check again soon, because a heartbeat may be negotiated in the meantime.
-            self.alarm.as_mut().reset(Instant::now() + left.min(with_pulse / 4));
+            self.alarm.as_mut().reset(Instant::now() + time_left.min(with_pulse / 4));
         }
     }
 
@@ -125,9 +125,9 @@ impl<S: AsyncRead + Unpin> MonitoredStream<S> {
             return written;
         }
         if self.last_received.elapsed() >= self.limits.with_pulse / 4 {
-            let mut piece = [0; READ_CHUNK_BYTES];
+            let mut chunk = [0; READ_CHUNK_BYTES];
             while self.read_ahead.len() < MAX_READ_AHEAD_BYTES {
-                let mut buf = ReadBuf::new(&mut piece);
+                let mut buf = ReadBuf::new(&mut chunk);
                 if Pin::new(&mut self.stream).poll_read(cx, &mut buf)?.is_pending()
                     || buf.filled().is_empty()
                 {
@@ -205,39 +205,42 @@ mod tests {
 
     /// Returns both ends of an in-memory stream with a 16-byte buffer.
     fn monitored_pair(liveness: &Liveness) -> (MonitoredStream<DuplexStream>, DuplexStream) {
-        let (ours, theirs) = duplex(16);
+        let (monitored, peer) = duplex(16);
         let destination = Destination { authority: "a:1".into(), peer: None };
         let limits = SilenceLimits { with_pulse: LIMIT, without_pulse: Duration::from_secs(3600) };
-        (MonitoredStream::new(ours, destination, liveness.clone(), limits), theirs)
+        (MonitoredStream::new(monitored, destination, liveness.clone(), limits), peer)
     }
 
     #[tokio::test]
     async fn short_silence_limit_applies_only_with_heartbeats() {
         let liveness = Liveness::default();
-        let (mut ours, _theirs) = monitored_pair(&liveness);
-        assert!(tokio::time::timeout(2 * LIMIT, ours.read_u8()).await.is_err());
-        assert_eq!(liveness.silent(), None);
+        let (mut monitored, _theirs) = monitored_pair(&liveness);
+        assert!(tokio::time::timeout(2 * LIMIT, monitored.read_u8()).await.is_err());
+        assert_eq!(liveness.silent_destination(), None);
         liveness.set_pulse(true);
-        assert_eq!(ours.read_u8().await.unwrap_err().kind(), io::ErrorKind::TimedOut);
-        assert_eq!(liveness.silent().unwrap().authority, "a:1");
+        assert_eq!(monitored.read_u8().await.unwrap_err().kind(), io::ErrorKind::TimedOut);
+        assert_eq!(liveness.silent_destination().unwrap().authority, "a:1");
     }
 
     #[tokio::test]
     async fn blocked_write_reads_ahead_and_times_out_on_silence() {
         let liveness = Liveness::default();
         liveness.set_pulse(true);
-        let (mut ours, mut theirs) = monitored_pair(&liveness);
+        let (mut monitored, mut peer) = monitored_pair(&liveness);
         let pulses = async {
             for byte in 0..12 {
-                theirs.write_u8(byte).await.unwrap();
+                peer.write_u8(byte).await.unwrap();
                 tokio::time::sleep(LIMIT / 6).await;
             }
-            theirs.read_exact(&mut [0; 32]).await.unwrap();
+            peer.read_exact(&mut [0; 32]).await.unwrap();
         };
-        tokio::join!(async { ours.write_all(&[0; 32]).await.unwrap() }, pulses);
+        tokio::join!(async { monitored.write_all(&[0; 32]).await.unwrap() }, pulses);
         for byte in 0..12 {
-            assert_eq!(ours.read_u8().await.unwrap(), byte);
+            assert_eq!(monitored.read_u8().await.unwrap(), byte);
         }
-        assert_eq!(ours.write_all(&[0; 32]).await.unwrap_err().kind(), io::ErrorKind::TimedOut);
+        assert_eq!(
+            monitored.write_all(&[0; 32]).await.unwrap_err().kind(),
+            io::ErrorKind::TimedOut
+        );
     }
 }

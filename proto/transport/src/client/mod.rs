@@ -31,7 +31,7 @@ use crate::pki::verify::Roots;
 /// HTTP/2 flow-control windows: the aggregator may have this much in flight to us.
 const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 
-/// Largest HTTP/2 frame that the aggregator may send: sums come in few frames.
+/// Largest HTTP/2 frame that the aggregator may send. It is large so that an aggregated vector needs few frames.
 const FRAME_BYTES: u32 = 256 * 1024;
 
 /// HTTP/2's ping timeout, effectively disabled because it can expire while other bytes still arrive. [`Liveness`]
@@ -45,15 +45,16 @@ pub struct ClientOptions {
     pub trust_domain: TrustDomain,
     /// The HTTP proxy, or `None` for direct connections.
     pub proxy: Option<Proxy>,
-    /// Limit for name resolution and TCP.
+    /// Timeout for name resolution and the TCP connection.
     pub connect_timeout: Duration,
-    /// Limit for the TLS handshake.
+    /// Timeout for the TLS handshake.
     pub handshake_timeout: Duration,
     /// HTTP/2 ping interval, also on idle connections.
     pub keep_alive_interval: Duration,
     /// The connection is considered dead if no byte arrives for this long after a ping was due.
     pub keep_alive_timeout: Duration,
-    /// The shorter limit on silence for an aggregator that sends heartbeats in a [session](crate::ServerFrames).
+    /// A shorter inactivity timeout, which applies if the aggregator sends heartbeats in a
+    /// [session](crate::ServerFrames).
     pub silence_limit: Duration,
     /// Liveness state from earlier connections. Reuse the options when reconnecting, so that it is kept.
     pub liveness: Liveness,
@@ -98,36 +99,41 @@ pub async fn connect(
 ) -> Result<Channel, TransportError> {
     let config = tls::node_config(credentials, &options.trust_domain)?;
     let not_after = credentials.not_after()?;
-    open(endpoint, config, Some(not_after), options).await
+    open_channel(endpoint, config, Some(not_after), options).await
 }
 
-/// Connects to `endpoint` (`https://host:port`) without a certificate, to enrol. The server must
-/// show a chain to the authority with exactly this fingerprint and be the aggregator under it.
+/// Connects to `endpoint` (`https://host:port`) without a client certificate, in order to enrol. The server must
+/// present an aggregator certificate that chains to the CA whose fingerprint is `ca`.
 ///
 /// # Errors
-/// Any [`TransportError`] that does not speak of our own certificate.
+/// Any [`TransportError`] except those about the client's certificate.
 pub async fn connect_for_enrolment(
     endpoint: &str,
     ca: Fingerprint,
     options: &ClientOptions,
 ) -> Result<Channel, TransportError> {
     let config = tls::enrolment_config(ca, &options.trust_domain)?;
-    open(endpoint, config, None, options).await
+    open_channel(endpoint, config, None, options).await
 }
 
-/// As [`connect_for_enrolment`], with a certificate of the agency's own authority (chain and key, PEM).
-pub(crate) async fn connect_for_enrolment_with(
+/// Like [`connect_for_enrolment`], but presents a certificate from the agency's own CA (chain and key as PEM).
+pub(crate) async fn connect_for_enrolment_with_certificate(
     endpoint: &str,
     ca: Fingerprint,
     chain_and_key: (&str, &str),
     options: &ClientOptions,
 ) -> Result<Channel, TransportError> {
     let config = tls::client_config(Roots::Pinned(ca), Some(chain_and_key), &options.trust_domain)?;
-    open(endpoint, config, Some(crate::pki::credentials::not_after(chain_and_key.0)?), options)
-        .await
+    open_channel(
+        endpoint,
+        config,
+        Some(crate::pki::credentials::not_after(chain_and_key.0)?),
+        options,
+    )
+    .await
 }
 
-async fn open(
+async fn open_channel(
     endpoint: &str,
     config: ClientConfig,
     own_not_after: Option<SystemTime>,

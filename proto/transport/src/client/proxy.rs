@@ -80,7 +80,7 @@ impl Proxy {
         !self.no_proxy.exempts(host, Some(port))
     }
 
-    /// A connection to `authority` (`host:port`) through the proxy, whose own addresses go to `tried`.
+    /// Opens a tunnel to `authority` (`host:port`) through the proxy. `tried` receives the proxy's resolved addresses.
     ///
     /// # Errors
     /// If the proxy is unreachable or refuses the tunnel.
@@ -99,14 +99,14 @@ impl Proxy {
         }
         request.push_str("\r\n");
         stream.write_all(request.as_bytes()).await?;
-        let answer = read_response(&mut stream).await?;
-        match parse_status(&answer) {
+        let response = read_response(&mut stream).await?;
+        match parse_status(&response) {
             Some(code) if (200..300).contains(&code) => Ok(stream),
-            Some(407) if !unsupported_auth_schemes(&answer).is_empty() => {
+            Some(407) if !unsupported_auth_schemes(&response).is_empty() => {
                 Err(io::Error::other(format!(
                     "it accepts only {} authentication (407), and this program supports only a user and a password \
                  (Basic). Enable Basic on the proxy, or exempt this address",
-                    unsupported_auth_schemes(&answer).join(" or ")
+                    unsupported_auth_schemes(&response).join(" or ")
                 )))
             }
             Some(407) if self.address.credentials.is_none() => {
@@ -131,29 +131,29 @@ impl fmt::Debug for Proxy {
     }
 }
 
-/// Reads up to the empty line and not a byte further: what follows belongs to TLS.
+/// Reads the proxy's response header up to its empty line and no further, because the following bytes belong to TLS.
 async fn read_response(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
-    let mut answer = Vec::new();
-    while !answer.ends_with(b"\r\n\r\n") {
-        if answer.len() >= MAX_RESPONSE_BYTES {
+    let mut response = Vec::new();
+    while !response.ends_with(b"\r\n\r\n") {
+        if response.len() >= MAX_RESPONSE_BYTES {
             return Err(io::Error::other("its response header is too long"));
         }
-        answer.push(stream.read_u8().await?);
+        response.push(stream.read_u8().await?);
     }
-    Ok(answer)
+    Ok(response)
 }
 
-fn parse_status(answer: &[u8]) -> Option<u16> {
-    let line = answer.split(|b| *b == b'\r').next()?;
+fn parse_status(response: &[u8]) -> Option<u16> {
+    let line = response.split(|b| *b == b'\r').next()?;
     let mut words = std::str::from_utf8(line).ok()?.split(' ');
     words.next().filter(|version| version.starts_with("HTTP/1."))?;
     words.next()?.parse().ok()
 }
 
 /// Returns the authentication schemes that the proxy offers, or an empty list if Basic is among them.
-fn unsupported_auth_schemes(answer: &[u8]) -> Vec<String> {
-    let answer = String::from_utf8_lossy(answer);
-    let headers = answer.lines().filter_map(|line| line.split_once(':'));
+fn unsupported_auth_schemes(response: &[u8]) -> Vec<String> {
+    let response = String::from_utf8_lossy(response);
+    let headers = response.lines().filter_map(|line| line.split_once(':'));
     let offers = headers.filter(|(name, _)| name.eq_ignore_ascii_case("proxy-authenticate"));
     // A comma is followed by another scheme, or by a parameter of the same scheme.
     let words = offers.flat_map(|(_, schemes)| schemes.split(','));
@@ -188,8 +188,16 @@ mod tests {
         let all = ("ALL_PROXY", "http://all:1");
         assert_eq!(choose(None, &[all]).unwrap(), "all:1");
         assert_eq!(choose(None, &[("all_proxy", "low:1"), all]).unwrap(), "low:1");
-        assert_eq!(choose(None, &[all, env]).unwrap(), "proxy:3128", "the closer name wins");
-        assert_eq!(choose(None, &[all, ("HTTPS_PROXY", "")]).unwrap(), "all:1", "empty is not set");
+        assert_eq!(
+            choose(None, &[all, env]).unwrap(),
+            "proxy:3128",
+            "HTTPS_PROXY takes precedence over ALL_PROXY"
+        );
+        assert_eq!(
+            choose(None, &[all, ("HTTPS_PROXY", "")]).unwrap(),
+            "all:1",
+            "an empty variable counts as unset"
+        );
         assert_eq!(choose(None, &[("HTTP_PROXY", "http://plain:1")]), None);
         assert_eq!(choose(None, &[("ALL_PROXY", "socks5h://other:1080")]), None);
         assert_eq!(choose(Some("http://mine:8080"), &[env]).unwrap(), "mine:8080");
@@ -236,13 +244,14 @@ mod tests {
 
     #[test]
     fn unsupported_auth_schemes_are_listed() {
-        let answer = |schemes: &str| format!("HTTP/1.1 407 No\r\n{schemes}\r\n\r\n").into_bytes();
-        let both = "Proxy-Authenticate: Negotiate\r\nproxy-authenticate: NTLM TlRMTVNT==";
-        assert_eq!(unsupported_auth_schemes(&answer(both)), ["Negotiate", "NTLM"]);
+        let response = |schemes: &str| format!("HTTP/1.1 407 No\r\n{schemes}\r\n\r\n").into_bytes();
+        let negotiate_and_ntlm =
+            "Proxy-Authenticate: Negotiate\r\nproxy-authenticate: NTLM TlRMTVNT==";
+        assert_eq!(unsupported_auth_schemes(&response(negotiate_and_ntlm)), ["Negotiate", "NTLM"]);
         let digest = "Proxy-Authenticate: Digest realm=\"a\", nonce=\"b\"";
-        assert_eq!(unsupported_auth_schemes(&answer(digest)), ["Digest"]);
-        for known in ["Proxy-Authenticate: NTLM, Basic realm=\"a\"", "Via: Negotiate", ""] {
-            assert!(unsupported_auth_schemes(&answer(known)).is_empty(), "{known}");
+        assert_eq!(unsupported_auth_schemes(&response(digest)), ["Digest"]);
+        for header in ["Proxy-Authenticate: NTLM, Basic realm=\"a\"", "Via: Negotiate", ""] {
+            assert!(unsupported_auth_schemes(&response(header)).is_empty(), "{header}");
         }
     }
 

@@ -1,4 +1,5 @@
-//! Reading certificates: PEM, validity, public key, fingerprint. Nothing here decides about trust.
+//! Parsing of X.509 certificates: PEM, validity period, public key and fingerprint. This module makes no trust
+//! decisions.
 
 use std::fmt;
 use std::str::FromStr;
@@ -28,7 +29,7 @@ pub enum CertificateFault {
     /// The PEM text holds no certificate, or a damaged one.
     #[error("no readable certificate in the PEM text")]
     Pem,
-    /// The DER bytes are no X.509 certificate.
+    /// The DER bytes are not an X.509 certificate.
     #[error("not an X.509 certificate")]
     Der,
     /// Not 64 hexadecimal digits.
@@ -142,7 +143,7 @@ pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateFault>
     }
 }
 
-/// A point in time from Unix seconds, also from before 1970.
+/// Converts Unix seconds, which may be negative, to a `SystemTime`.
 pub(crate) fn system_time(unix: i64) -> SystemTime {
     let distance = Duration::from_secs(unix.unsigned_abs());
     let time =

@@ -17,16 +17,16 @@ use crate::pki::certificate::{self, CertificateFault, Fingerprint};
 use crate::pki::identity::{self, IdentityError, TrustDomain};
 use crate::pki::revocation::{BACKDATE, PeerCertificate};
 
-const CA: &str = "ca.pem";
-const CHAIN: &str = "chain.pem";
-const KEY: &str = "key.pem";
-const GROUP: &str = "credentials";
+const CA_FILE: &str = "ca.pem";
+const CHAIN_FILE: &str = "chain.pem";
+const KEY_FILE: &str = "key.pem";
+const ATOMIC_SAVE_GROUP: &str = "credentials";
 
 /// A node's credentials. Files: `key.pem` (mode 0600), `chain.pem`, `ca.pem`.
 pub struct NodeCredentials {
-    /// The authority that the aggregator's certificate must come from.
+    /// The trusted CA certificates, one of which must have issued the aggregator's certificate.
     pub ca_pem: String,
-    /// The node's certificate, leaf first.
+    /// The node's certificate chain, leaf first.
     pub chain_pem: String,
     /// The private key, PKCS#8: a secret.
     pub key_pem: Zeroizing<String>,
@@ -34,7 +34,7 @@ pub struct NodeCredentials {
 
 /// The aggregator's credentials. Files: `key.pem` (mode 0600), `chain.pem`.
 pub struct ServerCredentials {
-    /// The aggregator's certificate, leaf first, the authority's last.
+    /// The aggregator's certificate chain, with the leaf first and the CA's certificate last.
     pub chain_pem: String,
     /// The private key, PKCS#8: a secret.
     pub key_pem: Zeroizing<String>,
@@ -55,13 +55,13 @@ pub enum CredentialsError {
         fault: CertificateFault,
     },
     /// The key file holds no private key.
-    #[error("{KEY} holds no readable private key")]
+    #[error("{KEY_FILE} holds no readable private key")]
     Key,
     /// The key is not the certificate's, or TLS cannot use it.
-    #[error("{KEY} and {CHAIN} cannot be used together: {0}")]
+    #[error("{KEY_FILE} and {CHAIN_FILE} cannot be used together: {0}")]
     Mismatch(String),
     /// The certificate has no valid identity.
-    #[error("{CHAIN}: {0}")]
+    #[error("{CHAIN_FILE}: {0}")]
     Identity(#[from] IdentityError),
 }
 
@@ -71,11 +71,11 @@ impl NodeCredentials {
     /// # Errors
     /// [`CredentialsError::File`], also for a key file that others may read.
     pub fn load(folder: &Path) -> Result<Self, CredentialsError> {
-        tributary_files::recover(folder, GROUP, &[KEY, CHAIN, CA])?;
+        tributary_files::recover(folder, ATOMIC_SAVE_GROUP, &[KEY_FILE, CHAIN_FILE, CA_FILE])?;
         Ok(Self {
-            key_pem: tributary_files::read_secret(&folder.join(KEY))?,
-            chain_pem: tributary_files::read_text(&folder.join(CHAIN))?,
-            ca_pem: tributary_files::read_text(&folder.join(CA))?,
+            key_pem: tributary_files::read_secret(&folder.join(KEY_FILE))?,
+            chain_pem: tributary_files::read_text(&folder.join(CHAIN_FILE))?,
+            ca_pem: tributary_files::read_text(&folder.join(CA_FILE))?,
         })
     }
 
@@ -85,11 +85,11 @@ impl NodeCredentials {
     /// [`CredentialsError::File`].
     pub fn save(&self, folder: &Path) -> Result<(), CredentialsError> {
         let entries = [
-            Entry { name: KEY, content: self.key_pem.as_bytes(), secret: true },
-            Entry { name: CHAIN, content: self.chain_pem.as_bytes(), secret: false },
-            Entry { name: CA, content: self.ca_pem.as_bytes(), secret: false },
+            Entry { name: KEY_FILE, content: self.key_pem.as_bytes(), secret: true },
+            Entry { name: CHAIN_FILE, content: self.chain_pem.as_bytes(), secret: false },
+            Entry { name: CA_FILE, content: self.ca_pem.as_bytes(), secret: false },
         ];
-        Ok(tributary_files::save_group(folder, GROUP, &entries)?)
+        Ok(tributary_files::save_group(folder, ATOMIC_SAVE_GROUP, &entries)?)
     }
 
     /// The member that the certificate names.
@@ -139,10 +139,10 @@ impl ServerCredentials {
     /// # Errors
     /// [`CredentialsError::File`], also for a key file that others may read.
     pub fn load(folder: &Path) -> Result<Self, CredentialsError> {
-        tributary_files::recover(folder, GROUP, &[KEY, CHAIN])?;
+        tributary_files::recover(folder, ATOMIC_SAVE_GROUP, &[KEY_FILE, CHAIN_FILE])?;
         Ok(Self {
-            key_pem: tributary_files::read_secret(&folder.join(KEY))?,
-            chain_pem: tributary_files::read_text(&folder.join(CHAIN))?,
+            key_pem: tributary_files::read_secret(&folder.join(KEY_FILE))?,
+            chain_pem: tributary_files::read_text(&folder.join(CHAIN_FILE))?,
         })
     }
 
@@ -152,10 +152,10 @@ impl ServerCredentials {
     /// [`CredentialsError::File`].
     pub fn save(&self, folder: &Path) -> Result<(), CredentialsError> {
         let entries = [
-            Entry { name: KEY, content: self.key_pem.as_bytes(), secret: true },
-            Entry { name: CHAIN, content: self.chain_pem.as_bytes(), secret: false },
+            Entry { name: KEY_FILE, content: self.key_pem.as_bytes(), secret: true },
+            Entry { name: CHAIN_FILE, content: self.chain_pem.as_bytes(), secret: false },
         ];
-        Ok(tributary_files::save_group(folder, GROUP, &entries)?)
+        Ok(tributary_files::save_group(folder, ATOMIC_SAVE_GROUP, &entries)?)
     }
 
     /// Returns the certificate's expiry time.
@@ -189,18 +189,20 @@ impl fmt::Debug for ServerCredentials {
 
 /// The certificates of `chain.pem`.
 pub(crate) fn chain(pem: &str) -> Result<Vec<CertificateDer<'static>>, CredentialsError> {
-    certificate::from_pem(pem).map_err(|fault| CredentialsError::Certificate { file: CHAIN, fault })
+    certificate::from_pem(pem)
+        .map_err(|fault| CredentialsError::Certificate { file: CHAIN_FILE, fault })
 }
 
 /// The certificates of `ca.pem`.
 pub(crate) fn authorities(pem: &str) -> Result<Vec<CertificateDer<'static>>, CredentialsError> {
-    certificate::from_pem(pem).map_err(|fault| CredentialsError::Certificate { file: CA, fault })
+    certificate::from_pem(pem)
+        .map_err(|fault| CredentialsError::Certificate { file: CA_FILE, fault })
 }
 
 /// The key of `key.pem`.
 ///
 /// # Errors
-/// If there is none.
+/// If the PEM text contains no private key.
 pub fn private_key(pem: &str) -> Result<PrivateKeyDer<'static>, CredentialsError> {
     PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| CredentialsError::Key)
 }
@@ -240,7 +242,7 @@ pub fn authority_fingerprints(ca_pem: &str) -> Result<Vec<Fingerprint>, Credenti
 }
 
 fn chain_file_error(fault: CertificateFault) -> CredentialsError {
-    CredentialsError::Certificate { file: CHAIN, fault }
+    CredentialsError::Certificate { file: CHAIN_FILE, fault }
 }
 
 #[cfg(test)]
@@ -276,7 +278,7 @@ mod tests {
         use std::os::unix::fs::PermissionsExt;
         let folder = tempfile::tempdir().unwrap();
         credentials().save(folder.path()).unwrap();
-        let key = folder.path().join(KEY);
+        let key = folder.path().join(KEY_FILE);
         std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o644)).unwrap();
         assert_eq!(
             NodeCredentials::load(folder.path()).unwrap_err(),
@@ -297,18 +299,18 @@ mod tests {
         let day = Duration::from_secs(86_400);
         let domain = TrustDomain::default();
         let (ca, _) = CertificateAuthority::create("t", domain, now, day * 100).unwrap();
-        let mut seen = std::collections::BTreeSet::new();
+        let mut renewal_times = std::collections::BTreeSet::new();
         for _ in 0..20 {
             let request = CertificateRequest::generate().unwrap().request_der;
             let north = "north".parse().unwrap();
             let pem = ca.issue_member(&request, &north, day * 30, now).unwrap();
             let der = certificate::leaf_from_pem(&pem).unwrap();
-            let at = renewal_time(&der).unwrap();
-            assert_eq!(renewal_time(&der).unwrap(), at);
-            let after = at.duration_since(now).unwrap();
-            assert!((day * 35 / 2..=day * 20).contains(&after), "{after:?}");
-            seen.insert(at);
+            let renew_at = renewal_time(&der).unwrap();
+            assert_eq!(renewal_time(&der).unwrap(), renew_at);
+            let age_at_renewal = renew_at.duration_since(now).unwrap();
+            assert!((day * 35 / 2..=day * 20).contains(&age_at_renewal), "{age_at_renewal:?}");
+            renewal_times.insert(renew_at);
         }
-        assert!(seen.len() > 10, "they come at different times");
+        assert!(renewal_times.len() > 10, "jitter should spread the renewal times");
     }
 }

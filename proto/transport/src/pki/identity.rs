@@ -31,7 +31,7 @@ pub enum IdentityError {
     /// Not exactly one URI.
     #[error("the certificate has {found} URI names, it must have exactly one")]
     UriCount {
-        /// URIs found.
+        /// The number of URIs in the certificate.
         found: usize,
     },
     /// The URI does not identify a member of this federation.
@@ -42,7 +42,7 @@ pub enum IdentityError {
         /// The trust domain expected.
         trust_domain: String,
     },
-    /// A certificate of an agency's own authority has another name than agreed.
+    /// A certificate from an agency's own CA lacks the name that is registered for the agency.
     #[error("the certificate does not carry the name {expected} that was agreed with the agency")]
     ForeignName {
         /// The name expected.
@@ -62,7 +62,7 @@ pub enum IdentityError {
 }
 
 impl TrustDomain {
-    /// Checks the alphabet and the length.
+    /// Creates a trust domain after validating its characters and length.
     ///
     /// # Errors
     /// [`IdentityError::TrustDomain`].
@@ -114,7 +114,7 @@ pub fn member_from_certificate(
     der: &[u8],
     trust_domain: &TrustDomain,
 ) -> Result<Member, IdentityError> {
-    let uri = only_uri(der)?;
+    let uri = single_san_uri(der)?;
     uri.strip_prefix("spiffe://")
         .and_then(|rest| rest.strip_prefix(trust_domain.0.as_str()))
         .and_then(member_from_path)
@@ -124,7 +124,7 @@ pub fn member_from_certificate(
         })
 }
 
-/// `/agency/<name>` or `/role/<role>/<name>`.
+/// Parses the path of a SPIFFE URI: `/agency/<name>` or `/role/<role>/<name>`.
 fn member_from_path(path: &str) -> Option<Member> {
     if let Some(name) = path.strip_prefix("/agency/") {
         return AgencyName::new(name).ok().map(Member::Agency);
@@ -133,8 +133,8 @@ fn member_from_path(path: &str) -> Option<Member> {
     Some(Member::Person(role.parse().ok()?, PersonName::new(name).ok()?))
 }
 
-/// The name that an agency's own authority writes into the node's certificate, as agreed with the
-/// central team: one URI or one DNS name, compared in full.
+/// The subject alternative name that an agency's own CA writes into the node's certificate, as agreed with the central
+/// team. It is one URI or one DNS name, and must match in full.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ForeignName {
     /// A URI, such as a SPIFFE identity of the agency's own trust domain.
@@ -177,13 +177,17 @@ impl FromStr for ForeignName {
 
     fn from_str(text: &str) -> Result<Self, IdentityError> {
         let error = || IdentityError::NameText(Text::clipped(text).into_string());
-        let plain = |name: &str| {
+        let is_valid_name = |name: &str| {
             (1..=255).contains(&name.len()) && name.bytes().all(|b| b.is_ascii_graphic())
         };
         match text.split_once(':').ok_or_else(error)? {
-            ("URI", uri) if plain(uri) && uri.contains("://") => Ok(Self::Uri(uri.to_owned())),
+            ("URI", uri) if is_valid_name(uri) && uri.contains("://") => {
+                Ok(Self::Uri(uri.to_owned()))
+            }
             // A wildcard would cover every host in the domain.
-            ("DNS", name) if plain(name) && !name.contains('*') => Ok(Self::Dns(name.to_owned())),
+            ("DNS", name) if is_valid_name(name) && !name.contains('*') => {
+                Ok(Self::Dns(name.to_owned()))
+            }
             _ => Err(error()),
         }
     }
@@ -194,7 +198,7 @@ impl FromStr for ForeignName {
 /// # Errors
 /// Any [`IdentityError`] but `NotAMember`.
 pub fn check_aggregator(der: &[u8], trust_domain: &TrustDomain) -> Result<(), IdentityError> {
-    let uri = only_uri(der)?;
+    let uri = single_san_uri(der)?;
     if uri == trust_domain.aggregator_uri() {
         return Ok(());
     }
@@ -204,7 +208,7 @@ pub fn check_aggregator(der: &[u8], trust_domain: &TrustDomain) -> Result<(), Id
     })
 }
 
-fn only_uri(der: &[u8]) -> Result<String, IdentityError> {
+fn single_san_uri(der: &[u8]) -> Result<String, IdentityError> {
     let certificate = certificate::parse(der).map_err(|_| IdentityError::Unreadable)?;
     // An Err here is a duplicated or damaged extension.
     let names = certificate.subject_alternative_name().map_err(|_| IdentityError::Unreadable)?;
@@ -307,8 +311,8 @@ mod tests {
 
     #[test]
     fn foreign_name_must_match_exactly() {
-        let theirs = certificate(&["spiffe://nih.example/node"]);
-        let check = |name: &str| name.parse::<ForeignName>().unwrap().check(&theirs);
+        let agency_certificate = certificate(&["spiffe://nih.example/node"]);
+        let check = |name: &str| name.parse::<ForeignName>().unwrap().check(&agency_certificate);
         check("URI:spiffe://nih.example/node").unwrap();
         check("DNS:HOST.example").unwrap();
         for other in ["URI:spiffe://nih.example/node2", "DNS:example", "DNS:a.host.example"] {

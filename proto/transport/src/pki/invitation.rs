@@ -19,7 +19,7 @@ pub struct Invitation {
 /// Text that is not an invitation. No variant repeats the text, which may hold a token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvitationError {
-    /// It does not have an address followed by one more line.
+    /// The text does not consist of an address followed by a token.
     #[error(
         "this is not an invitation, which has the aggregator's address on one line and a token on the next; the central \
          team writes one with `aggregator invite`"
@@ -55,7 +55,7 @@ impl Invitation {
     ///
     /// # Errors
     /// As [`EnrolmentToken::parse`].
-    pub fn token_in(text: &str) -> Result<EnrolmentToken, TokenError> {
+    pub fn extract_token(text: &str) -> Result<EnrolmentToken, TokenError> {
         match Self::parse(text) {
             Ok(invitation) => Ok(invitation.token),
             Err(InvitationError::Token(error)) => Err(error),
@@ -63,7 +63,7 @@ impl Invitation {
         }
     }
 
-    /// The content of the file. `command` is what its recipient runs.
+    /// Formats the invitation file. `command` is the enrolment command that the recipient should run.
     pub fn to_text(&self, command: &str) -> Zeroizing<String> {
         let Self { aggregator, token } = self;
         let (member, until) = (token.member(), token.expires().map(utc).unwrap_or_default());
@@ -89,22 +89,23 @@ mod tests {
     fn an_invitation_survives_mail_and_a_damaged_one_is_refused() {
         let agency = AgencyName::new("nih").unwrap();
         let token = EnrolmentToken::new(agency, Fingerprint([1; 32]), SystemTime::now()).unwrap();
-        let (bare, hash) = (token.to_string(), token.secret_hash());
+        let (token_text, hash) = (token.to_string(), token.secret_hash());
         let text = Invitation { aggregator: "https://a.example:7443".into(), token }.to_text("run");
-        let wrapped = text.replace(&bare, &format!("{}\n{}", &bare[..60], &bare[60..]));
+        let wrapped =
+            text.replace(&token_text, &format!("{}\n{}", &token_text[..60], &token_text[60..]));
         for text in [text.to_string(), format!("\u{feff}{}", wrapped.replace('\n', "\r\n"))] {
-            let read = Invitation::parse(&text).unwrap();
+            let parsed = Invitation::parse(&text).unwrap();
             assert_eq!(
-                (&*read.aggregator, read.token.secret_hash()),
+                (&*parsed.aggregator, parsed.token.secret_hash()),
                 ("https://a.example:7443", hash)
             );
-            assert_eq!(Invitation::token_in(&text).unwrap().secret_hash(), hash);
+            assert_eq!(Invitation::extract_token(&text).unwrap().secret_hash(), hash);
         }
-        assert_eq!(Invitation::token_in(&bare).unwrap().secret_hash(), hash);
-        for other in ["", &bare, "https://a.example:7443\n"] {
+        assert_eq!(Invitation::extract_token(&token_text).unwrap().secret_hash(), hash);
+        for other in ["", &token_text, "https://a.example:7443\n"] {
             assert_eq!(Invitation::parse(other).unwrap_err(), InvitationError::Format);
         }
-        let cut = &text[..text.len() - 9];
-        assert_eq!(Invitation::token_in(cut).unwrap_err(), TokenError::Damaged);
+        let truncated = &text[..text.len() - 9];
+        assert_eq!(Invitation::extract_token(truncated).unwrap_err(), TokenError::Damaged);
     }
 }

@@ -19,7 +19,7 @@ use crate::pki::revocation::{PeerCertificate, RevocationList};
 /// The CAs from which the aggregator accepts client certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientAuthorities {
-    /// The federation's authorities, PEM; two while one replaces the other.
+    /// The federation's CA certificates as PEM. There are two during a CA rotation.
     pub own_pem: String,
     /// The agencies' own CAs. An unusable entry locks out only its own agency.
     pub foreign: Vec<ForeignAuthority>,
@@ -34,8 +34,8 @@ impl From<&str> for ClientAuthorities {
 /// The client certificate verifier. It admits clients without a certificate, whose calls [`crate::access`] restricts.
 #[derive(Debug)]
 pub(crate) struct MemberVerifier {
-    own: Arc<dyn ClientCertVerifier>,
-    foreign: Vec<ForeignVerifier>,
+    federation_verifier: Arc<dyn ClientCertVerifier>,
+    agency_verifiers: Vec<ForeignVerifier>,
     hints: Vec<DistinguishedName>,
     trust_domain: TrustDomain,
     revocations: RevocationList,
@@ -47,13 +47,19 @@ impl MemberVerifier {
         trust_domain: TrustDomain,
         revocations: RevocationList,
     ) -> Result<Self, CredentialsError> {
-        let own = webpki(authorities(&clients.own_pem)?, Vec::new());
-        let own = own.map_err(CredentialsError::Mismatch)?;
+        let federation_verifier = webpki(authorities(&clients.own_pem)?, Vec::new());
+        let federation_verifier = federation_verifier.map_err(CredentialsError::Mismatch)?;
         let foreign: Vec<ForeignVerifier> =
             clients.foreign.iter().filter_map(ForeignVerifier::new).collect();
-        let mut hints = own.root_hint_subjects().to_vec();
+        let mut hints = federation_verifier.root_hint_subjects().to_vec();
         hints.extend(foreign.iter().flat_map(|f| f.hints().iter().cloned()));
-        Ok(Self { own, foreign, hints, trust_domain, revocations })
+        Ok(Self {
+            federation_verifier,
+            agency_verifiers: foreign,
+            hints,
+            trust_domain,
+            revocations,
+        })
     }
 
     /// Verifies a chain and identifies its member, without consulting the aggregator's revocations.
@@ -66,21 +72,22 @@ impl MemberVerifier {
         let unreadable = |_| Error::InvalidCertificate(CertificateError::BadEncoding);
         // Each error maps to a TLS alert, from which the node learns the cause.
         let reject_identity = |error: identity::IdentityError| {
-            tracing::warn!(%error, "refused a certificate of a trusted authority");
+            tracing::warn!(%error, "refused a certificate from a trusted CA because its identity is invalid");
             Error::from(CertificateError::ApplicationVerificationFailure)
         };
-        let mut problem = match self.own.verify_client_cert(leaf, intermediates, now) {
-            Ok(_) => {
-                let member = identity::member_from_certificate(leaf, &self.trust_domain)
-                    .map_err(reject_identity)?;
-                return Ok((member, PeerCertificate::read(leaf, false).map_err(unreadable)?));
-            }
-            Err(error) if is_unknown_issuer(&error) => error,
-            Err(error) => return Err(error),
-        };
+        let mut problem =
+            match self.federation_verifier.verify_client_cert(leaf, intermediates, now) {
+                Ok(_) => {
+                    let member = identity::member_from_certificate(leaf, &self.trust_domain)
+                        .map_err(reject_identity)?;
+                    return Ok((member, PeerCertificate::read(leaf, false).map_err(unreadable)?));
+                }
+                Err(error) if is_unknown_issuer(&error) => error,
+                Err(error) => return Err(error),
+            };
         // Agencies may share a CA, so the name in the certificate identifies the agency.
         let mut name_mismatch = None;
-        for foreign in &self.foreign {
+        for foreign in &self.agency_verifiers {
             match (foreign.verify(leaf, intermediates, now), foreign.name.check(leaf)) {
                 (Ok(()), Ok(())) => {
                     let member = Member::Agency(foreign.agency.clone());
@@ -90,7 +97,7 @@ impl MemberVerifier {
                 // The agency's own entry is decisive: no other entry may admit a certificate that it rejects.
                 (Err(error), Ok(())) => {
                     let (agency, reason) = (&foreign.agency, foreign.reason(&error));
-                    tracing::warn!(%agency, %reason, "refused a certificate of its own authority");
+                    tracing::warn!(%agency, %reason, "refused a certificate from the agency's own CA");
                     return Err(error);
                 }
                 (Ok(()), Err(error)) => name_mismatch = Some(error),
@@ -101,7 +108,7 @@ impl MemberVerifier {
     }
 }
 
-/// Whether a chain simply does not come from this authority.
+/// Returns whether the error means only that this CA did not issue the chain.
 fn is_unknown_issuer(error: &Error) -> bool {
     matches!(
         error,
@@ -138,7 +145,7 @@ impl ClientCertVerifier for MemberVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.own.verify_tls12_signature(message, cert, dss)
+        self.federation_verifier.verify_tls12_signature(message, cert, dss)
     }
 
     fn verify_tls13_signature(
@@ -147,10 +154,10 @@ impl ClientCertVerifier for MemberVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.own.verify_tls13_signature(message, cert, dss)
+        self.federation_verifier.verify_tls13_signature(message, cert, dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.own.supported_verify_schemes()
+        self.federation_verifier.supported_verify_schemes()
     }
 }

@@ -8,8 +8,8 @@ use zeroize::Zeroizing;
 
 use crate::pki::ca::CaError;
 
-/// A fresh ECDSA P-256 key with its PKCS#10 request. The request asks for no name: the aggregator
-/// writes the one that belongs to the token.
+/// A new ECDSA P-256 key with its PKCS#10 request. The request has no subject name, because the aggregator takes the
+/// member's name from the enrolment token.
 pub struct CertificateRequest {
     /// The private key, PKCS#8 PEM: a secret.
     pub key_pem: Zeroizing<String>,
@@ -25,12 +25,12 @@ impl CertificateRequest {
     /// # Errors
     /// [`CaError::Generator`] if the cryptographic library fails.
     pub fn generate() -> Result<Self, CaError> {
-        let generator = |e: rcgen::Error| CaError::Generator(e.to_string());
-        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(generator)?;
+        let generator_error = |e: rcgen::Error| CaError::Generator(e.to_string());
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(generator_error)?;
         let key = Zeroizing::new(key);
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
-        let request = params.serialize_request(&*key).map_err(generator)?;
+        let request = params.serialize_request(&*key).map_err(generator_error)?;
         Ok(Self {
             key_pem: Zeroizing::new(key.serialize_pem()),
             request_der: request.der().to_vec(),

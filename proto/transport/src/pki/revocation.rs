@@ -28,8 +28,8 @@ pub struct RevocationSet {
     /// When each member enrolled last: certificates of the federation's own authority that are older
     /// are superseded.
     pub enrolled: BTreeMap<Member, SystemTime>,
-    /// The time of each user's latest certificate revocation. Its holder may have used it to open a session that needs
-    /// no certificate, which must end too.
+    /// The time of each user's latest certificate revocation. The revoked certificate may have been used to open a
+    /// session that needs no certificate, such as a portal session, which must end too.
     pub signed_out: BTreeMap<Member, SystemTime>,
 }
 
@@ -44,7 +44,7 @@ pub struct PeerCertificate {
     pub not_before: SystemTime,
     /// Last second of its validity.
     pub not_after: SystemTime,
-    /// Whether an agency's own authority has issued it.
+    /// Whether the issuer is an agency's own CA rather than the federation's.
     pub foreign: bool,
 }
 
@@ -58,7 +58,11 @@ pub struct RevocationList(watch::Receiver<Arc<RevocationSet>>);
 
 impl RevocationSet {
     /// Returns the reason why a member with this certificate is rejected, if it is.
-    pub fn reason(&self, member: &Member, certificate: &PeerCertificate) -> Option<&'static str> {
+    pub fn rejection_reason(
+        &self,
+        member: &Member,
+        certificate: &PeerCertificate,
+    ) -> Option<&'static str> {
         if self.members.contains(member) {
             return Some("is revoked");
         }
@@ -82,7 +86,7 @@ impl RevocationSet {
         certificate: &PeerCertificate,
     ) -> Option<&'static str> {
         let blocks_handshake = !certificate.foreign || self.keys.contains(&certificate.key.0);
-        self.reason(member, certificate).filter(|_| blocks_handshake)
+        self.rejection_reason(member, certificate).filter(|_| blocks_handshake)
     }
 }
 
@@ -122,23 +126,23 @@ impl PeerCertificate {
 
 impl Revocations {
     /// Creates the handle with an initial revocation set.
-    pub fn new(refused: impl Into<RevocationSet>) -> Self {
-        Self(watch::Sender::new(Arc::new(refused.into())))
+    pub fn new(revoked: impl Into<RevocationSet>) -> Self {
+        Self(watch::Sender::new(Arc::new(revoked.into())))
     }
 
     /// Replaces the set and closes the newly revoked connections. Returns whether the set changed.
-    pub fn replace(&self, refused: impl Into<RevocationSet>) -> bool {
-        let refused = refused.into();
+    pub fn replace(&self, revoked: impl Into<RevocationSet>) -> bool {
+        let revoked = revoked.into();
         self.0.send_if_modified(|set| {
-            let changed = **set != refused;
+            let changed = **set != revoked;
             if changed {
-                *set = Arc::new(refused);
+                *set = Arc::new(revoked);
             }
             changed
         })
     }
 
-    /// Adds one agency; its live connections are closed.
+    /// Revokes one agency, which closes its open connections.
     pub fn revoke(&self, agency: AgencyName) {
         self.0.send_modify(|set| {
             Arc::make_mut(set).members.insert(Member::Agency(agency));
@@ -153,8 +157,12 @@ impl Revocations {
 
 impl RevocationList {
     /// Returns the reason why a member with this certificate is currently rejected, if it is.
-    pub fn reason(&self, member: &Member, certificate: &PeerCertificate) -> Option<&'static str> {
-        self.0.borrow().reason(member, certificate)
+    pub fn rejection_reason(
+        &self,
+        member: &Member,
+        certificate: &PeerCertificate,
+    ) -> Option<&'static str> {
+        self.0.borrow().rejection_reason(member, certificate)
     }
 
     /// As [`RevocationSet::handshake_refusal`].
@@ -174,15 +182,15 @@ impl RevocationList {
     /// Waits until this member or certificate is rejected, possibly forever. For a revoked member that connected to
     /// enrol again, waits until its certificate is rejected.
     pub async fn until_refused(mut self, member: &Member, certificate: &PeerCertificate) {
-        let enrolling = self.reason(member, certificate).is_some();
-        let refused = self.0.wait_for(|set| {
+        let enrolling = self.rejection_reason(member, certificate).is_some();
+        let revoked = self.0.wait_for(|set| {
             if enrolling {
                 set.handshake_refusal(member, certificate).is_some()
             } else {
-                set.reason(member, certificate).is_some()
+                set.rejection_reason(member, certificate).is_some()
             }
         });
-        if refused.await.is_err() {
+        if revoked.await.is_err() {
             // The write handle was dropped, so the process is shutting down.
             std::future::pending::<()>().await;
         }
@@ -197,7 +205,7 @@ mod tests {
         SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)
     }
 
-    fn issued(at_second: u64, key: u8) -> PeerCertificate {
+    fn certificate_issued_at(at_second: u64, key: u8) -> PeerCertificate {
         PeerCertificate {
             serial: "4001".into(),
             key: Fingerprint([key; 32]),
@@ -210,52 +218,62 @@ mod tests {
     #[test]
     fn old_certificate_stays_revoked_after_re_enrolment() {
         let north: Member = "north".parse().unwrap();
-        let (old, new) = (issued(1000, 1), issued(2000, 2));
-        let mut refused = RevocationSet::from([AgencyName::new("north").unwrap()]);
-        assert!(refused.reason(&north, &old).is_some() && refused.reason(&north, &new).is_some());
-        // After re-enrolment, an old certificate is rejected by its key or, if the key is unknown, by its age.
-        refused.members.clear();
-        refused.keys.insert([1; 32]);
-        assert!(refused.reason(&north, &old).is_some());
-        assert_eq!(refused.reason(&north, &new), None);
-        refused.keys.clear();
-        assert_eq!(refused.reason(&north, &old), None);
-        refused.enrolled.insert(north.clone(), at(2000));
-        assert!(refused.reason(&north, &old).is_some());
-        assert_eq!(refused.reason(&north, &new), None);
-        // The enrolment time does not apply to certificates from an agency's own authority.
-        let own = PeerCertificate { foreign: true, ..old.clone() };
-        assert_eq!(refused.reason(&north, &own), None);
-        // An agency that is revoked by name may connect with another certificate of its own, in order to enrol again.
-        refused.members.insert(north.clone());
-        assert!(refused.reason(&north, &own).is_some());
-        assert_eq!(refused.handshake_refusal(&north, &own), None);
-        assert!(refused.handshake_refusal(&north, &new).is_some(), "not with one of ours");
-        refused.keys.insert([1; 32]);
+        let (old, new) = (certificate_issued_at(1000, 1), certificate_issued_at(2000, 2));
+        let mut revoked = RevocationSet::from([AgencyName::new("north").unwrap()]);
         assert!(
-            refused.handshake_refusal(&north, &own).is_some(),
-            "nor with the one that was revoked"
+            revoked.rejection_reason(&north, &old).is_some()
+                && revoked.rejection_reason(&north, &new).is_some()
         );
-        refused.keys.clear();
-        refused.members.clear();
+        // After re-enrolment, an old certificate is rejected by its key or, if the key is unknown, by its age.
+        revoked.members.clear();
+        revoked.keys.insert([1; 32]);
+        assert!(revoked.rejection_reason(&north, &old).is_some());
+        assert_eq!(revoked.rejection_reason(&north, &new), None);
+        revoked.keys.clear();
+        assert_eq!(revoked.rejection_reason(&north, &old), None);
+        revoked.enrolled.insert(north.clone(), at(2000));
+        assert!(revoked.rejection_reason(&north, &old).is_some());
+        assert_eq!(revoked.rejection_reason(&north, &new), None);
+        // The enrolment time does not apply to certificates from an agency's own authority.
+        let agency_issued = PeerCertificate { foreign: true, ..old.clone() };
+        assert_eq!(revoked.rejection_reason(&north, &agency_issued), None);
+        // An agency that is revoked by name may connect with another certificate of its own, in order to enrol again.
+        revoked.members.insert(north.clone());
+        assert!(revoked.rejection_reason(&north, &agency_issued).is_some());
+        assert_eq!(revoked.handshake_refusal(&north, &agency_issued), None);
+        assert!(
+            revoked.handshake_refusal(&north, &new).is_some(),
+            "a revoked agency may not connect with a certificate from the federation's CA"
+        );
+        revoked.keys.insert([1; 32]);
+        assert!(
+            revoked.handshake_refusal(&north, &agency_issued).is_some(),
+            "a revoked key may not connect, even with a certificate from the agency's CA"
+        );
+        revoked.keys.clear();
+        revoked.members.clear();
         let south: Member = "south".parse().unwrap();
-        assert_eq!(refused.reason(&south, &old), None, "north's enrolment does not affect south");
+        assert_eq!(
+            revoked.rejection_reason(&south, &old),
+            None,
+            "north's enrolment does not affect south"
+        );
     }
 
     #[test]
     fn session_ends_on_revocation_or_re_enrolment() {
         let ada: Member = "researcher/ada".parse().unwrap();
-        let mut refused = RevocationSet::default();
-        assert!(!refused.ends_session(&ada, at(1000)), "the set has no entry for this member");
-        refused.enrolled.insert(ada.clone(), at(1000));
-        assert!(!refused.ends_session(&ada, at(1000)) && refused.ends_session(&ada, at(999)));
-        refused.signed_out.insert(ada.clone(), at(1500));
+        let mut revoked = RevocationSet::default();
+        assert!(!revoked.ends_session(&ada, at(1000)), "the set has no entry for this member");
+        revoked.enrolled.insert(ada.clone(), at(1000));
+        assert!(!revoked.ends_session(&ada, at(1000)) && revoked.ends_session(&ada, at(999)));
+        revoked.signed_out.insert(ada.clone(), at(1500));
         assert!(
-            refused.ends_session(&ada, at(1499)),
+            revoked.ends_session(&ada, at(1499)),
             "the revoked certificate may have opened this session"
         );
-        assert!(!refused.ends_session(&ada, at(1500)));
-        refused.members.insert(ada.clone());
-        assert!(refused.ends_session(&ada, at(2000)));
+        assert!(!revoked.ends_session(&ada, at(1500)));
+        revoked.members.insert(ada.clone());
+        assert!(revoked.ends_session(&ada, at(2000)));
     }
 }

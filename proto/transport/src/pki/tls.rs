@@ -17,7 +17,7 @@ use crate::pki::credentials::{
 use crate::pki::identity::TrustDomain;
 use crate::pki::verify::{AggregatorVerifier, Roots, root_store};
 
-/// gRPC speaks HTTP/2 and nothing else.
+/// The only ALPN protocol offered, because gRPC requires HTTP/2.
 const ALPN: &[u8] = b"h2";
 
 /// Makes aws-lc the process-wide provider. This crate names its provider at every use; this is for
@@ -28,8 +28,8 @@ pub fn install_provider() {
     let _ = aws_lc_rs::default_provider().install_default();
 }
 
-/// aws-lc with X25519MLKEM768 first; the classical groups serve peers behind old middleboxes. In FIPS mode
-/// X25519 alone is left out, which is not approved.
+/// Returns the aws-lc provider, preferring X25519MLKEM768. The classical groups serve peers behind old middleboxes.
+/// FIPS mode omits plain X25519, which is not approved.
 pub fn provider() -> Arc<CryptoProvider> {
     use aws_lc_rs::kx_group::{SECP256R1, X25519, X25519MLKEM768};
     let mut kx_groups = vec![X25519MLKEM768, X25519, SECP256R1];
@@ -42,7 +42,7 @@ pub fn provider() -> Arc<CryptoProvider> {
 /// Builds the TLS configuration of an enrolled node.
 ///
 /// # Errors
-/// [`CredentialsError`] if they cannot be used.
+/// [`CredentialsError`] if the credentials cannot be used.
 pub fn node_config(
     credentials: &NodeCredentials,
     trust_domain: &TrustDomain,
@@ -87,13 +87,13 @@ pub(crate) fn client_config(
         AggregatorVerifier { roots, provider: provider(), trust_domain: trust_domain.clone() };
     let builder = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
-        .map_err(unusable)?
+        .map_err(credentials_error)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match chain_and_key {
         Some((chain_pem, key_pem)) => builder
             .with_client_auth_cert(chain(chain_pem)?, private_key(key_pem)?)
-            .map_err(unusable)?,
+            .map_err(credentials_error)?,
         None => builder.with_no_client_auth(),
     };
     config.alpn_protocols = vec![ALPN.to_vec()];
@@ -108,14 +108,14 @@ pub(crate) fn client_config(
 /// [`CredentialsError`] if the credentials cannot be used.
 pub(crate) fn aggregator_config(
     credentials: &ServerCredentials,
-    members: Arc<dyn ClientCertVerifier>,
+    client_verifier: Arc<dyn ClientCertVerifier>,
 ) -> Result<ServerConfig, CredentialsError> {
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
-        .map_err(unusable)?
-        .with_client_cert_verifier(members)
+        .map_err(credentials_error)?
+        .with_client_cert_verifier(client_verifier)
         .with_single_cert(chain(&credentials.chain_pem)?, private_key(&credentials.key_pem)?)
-        .map_err(unusable)?;
+        .map_err(credentials_error)?;
     config.alpn_protocols = vec![ALPN.to_vec()];
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
@@ -123,6 +123,6 @@ pub(crate) fn aggregator_config(
     Ok(config)
 }
 
-fn unusable(error: rustls::Error) -> CredentialsError {
+fn credentials_error(error: rustls::Error) -> CredentialsError {
     CredentialsError::Mismatch(error.to_string())
 }

@@ -1,11 +1,12 @@
-//! The one-time enrolment token that an operator carries to an agency, or to a person who is to have
-//! a role.
+//! The one-time enrolment token that an operator gives to a new agency or user.
 //!
-//! `trb1_` and base64url (no padding) of: length of the member's name (1 byte), the name, SHA-256
-//! fingerprint of the aggregator's authority (32), secret (32), expiry in seconds since 1970 (8,
-//! big-endian), and the first 4 bytes of SHA-256 over all that, which catches a token that was cut
-//! while copying. The fingerprint lets the node authenticate the aggregator before it trusts
-//! anything; the aggregator stores only [`EnrolmentToken::secret_hash`].
+//! A token is `trb1_` followed by these fields in base64url without padding: the length of the member's name (1 byte),
+//! the name, the SHA-256 fingerprint of the aggregator's CA (32 bytes), the secret (32 bytes), the expiry in Unix
+//! seconds (8 bytes, big-endian), and a checksum. The checksum is the first 4 bytes of SHA-256 over the other fields,
+//! and detects a token that was truncated while copying.
+//!
+//! The fingerprint lets the node authenticate the aggregator on first contact. The aggregator stores only
+//! [`EnrolmentToken::secret_hash`].
 
 use std::fmt;
 use std::str::FromStr;
@@ -24,7 +25,7 @@ const CHECKSUM_BYTES: usize = 4;
 /// Domain separator for the token's hash.
 const HASH_LABEL: &[u8] = b"tributary/enrolment-token/v1\0";
 
-/// A token: a secret. It has no `Clone`; [`fmt::Display`] prints it in full for the operator, and
+/// A secret enrolment token. It has no `Clone`; [`fmt::Display`] prints it in full for the operator, and
 /// must not be used in logs.
 pub struct EnrolmentToken {
     member: Member,
@@ -49,7 +50,7 @@ pub enum TokenError {
     #[error("the enrolment token expired at {0}; ask for a new one, and check the clock")]
     Expired(String),
     /// The random generator failed.
-    #[error("no randomness for an enrolment token")]
+    #[error("cannot generate an enrolment token: the random number generator failed")]
     Randomness,
 }
 
@@ -85,7 +86,7 @@ impl EnrolmentToken {
         &self.member
     }
 
-    /// Fingerprint of the authority that the aggregator must show.
+    /// Returns the fingerprint of the CA that the aggregator must present.
     pub fn ca_fingerprint(&self) -> Fingerprint {
         self.ca
     }
@@ -123,9 +124,10 @@ impl EnrolmentToken {
     fn to_bytes(&self) -> Zeroizing<Vec<u8>> {
         let name = self.member.to_string();
         let name = name.as_bytes();
-        // Reserved in full: growing would leave copies of the secret behind.
+        // Allocate the full size, because reallocation would leave copies of the secret in memory. The fingerprint,
+        // secret and expiry take 72 bytes.
         let mut out = Zeroizing::new(Vec::with_capacity(1 + name.len() + 72 + CHECKSUM_BYTES));
-        // A name has at most 63 bytes, a role with its slash 11 more.
+        // The length fits in one byte: a name has at most 63 bytes, and a role prefix with its slash at most 11.
         out.push(name.len() as u8);
         out.extend_from_slice(name);
         out.extend_from_slice(&self.ca.0);
@@ -135,8 +137,9 @@ impl EnrolmentToken {
     }
 
     fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let (payload, sum) = bytes.split_at_checked(bytes.len().checked_sub(CHECKSUM_BYTES)?)?;
-        if checksum(payload) != sum {
+        let (payload, checksum_bytes) =
+            bytes.split_at_checked(bytes.len().checked_sub(CHECKSUM_BYTES)?)?;
+        if checksum(payload) != checksum_bytes {
             return None;
         }
         let (length, rest) = payload.split_first()?;
@@ -160,8 +163,8 @@ impl FromStr for EnrolmentToken {
 impl fmt::Display for EnrolmentToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut bytes = self.to_bytes();
-        let sum = checksum(&bytes);
-        bytes.extend_from_slice(&sum);
+        let checksum_bytes = checksum(&bytes);
+        bytes.extend_from_slice(&checksum_bytes);
         let text = Zeroizing::new(URL_SAFE_NO_PAD.encode(&*bytes));
         f.write_str(PREFIX)?;
         f.write_str(&text)
@@ -241,10 +244,10 @@ mod tests {
             assert_eq!(EnrolmentToken::parse(&text[..cut]).unwrap_err(), TokenError::Damaged);
         }
         for position in PREFIX.len()..text.len() - 1 {
-            let mut wrong = text.clone().into_bytes();
-            wrong[position] = if wrong[position] == b'A' { b'B' } else { b'A' };
-            let wrong = String::from_utf8(wrong).unwrap();
-            assert_eq!(EnrolmentToken::parse(&wrong).unwrap_err(), TokenError::Damaged);
+            let mut altered = text.clone().into_bytes();
+            altered[position] = if altered[position] == b'A' { b'B' } else { b'A' };
+            let altered = String::from_utf8(altered).unwrap();
+            assert_eq!(EnrolmentToken::parse(&altered).unwrap_err(), TokenError::Damaged);
         }
     }
 

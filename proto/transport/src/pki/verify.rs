@@ -15,9 +15,9 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use crate::pki::certificate::Fingerprint;
 use crate::pki::identity::{self, TrustDomain};
 
-/// The server did not present the pinned authority.
+/// An error: the server did not present the CA whose fingerprint is in the enrolment token.
 #[derive(Debug, thiserror::Error)]
-#[error("the chain does not hold the authority {expected}")]
+#[error("the certificate chain does not contain the pinned CA {expected}")]
 pub(crate) struct Pinned {
     pub(crate) expected: Fingerprint,
 }
@@ -33,7 +33,7 @@ pub(crate) struct AggregatorVerifier {
 /// A client's trust anchors.
 #[derive(Debug)]
 pub(crate) enum Roots {
-    /// The authorities in its credentials.
+    /// After enrolment: the CAs in the client's credentials.
     Known(Arc<RootCertStore>),
     /// During enrolment: the CA with the token's fingerprint, which the server must include in its chain.
     Pinned(Fingerprint),
@@ -51,10 +51,11 @@ impl ServerCertVerifier for AggregatorVerifier {
         let roots = match &self.roots {
             Roots::Known(roots) => roots.clone(),
             Roots::Pinned(ca) => {
-                let root = intermediates.iter().find(|der| Fingerprint::from_der(der) == *ca);
-                let root =
-                    root.ok_or_else(|| custom_certificate_error(Pinned { expected: *ca }))?;
-                root_store(vec![root.clone().into_owned()]).map_err(Error::General)?
+                let pinned_root =
+                    intermediates.iter().find(|der| Fingerprint::from_der(der) == *ca);
+                let pinned_root = pinned_root
+                    .ok_or_else(|| custom_certificate_error(Pinned { expected: *ca }))?;
+                root_store(vec![pinned_root.clone().into_owned()]).map_err(Error::General)?
             }
         };
         let verified = WebPkiServerVerifier::builder_with_provider(roots, self.provider.clone())
@@ -95,8 +96,8 @@ pub(crate) fn root_store(
     roots: Vec<CertificateDer<'static>>,
 ) -> Result<Arc<RootCertStore>, String> {
     let mut store = RootCertStore::empty();
-    for root in roots {
-        store.add(root).map_err(|e| e.to_string())?;
+    for pinned_root in roots {
+        store.add(pinned_root).map_err(|e| e.to_string())?;
     }
     Ok(Arc::new(store))
 }

@@ -51,7 +51,8 @@ pub(crate) enum CloseReason {
     Stopping,
 }
 
-/// Accepts until the stream is dropped or `stop` turns true.
+/// Returns a stream of authenticated connections. Dropping the stream stops the accept loop, and setting `stop` to true
+/// closes the open connections.
 pub(crate) fn incoming(
     listener: TcpListener,
     tls: Arc<ServerTls>,
@@ -61,12 +62,12 @@ pub(crate) fn incoming(
     let (sender, receiver) = mpsc::channel(1);
     let acceptor = Arc::new(Acceptor {
         tls,
-        handshakes: Arc::new(Semaphore::new(options.max_handshakes)),
-        members: Arc::new(Semaphore::new(options.max_connections)),
-        slots: ConnectionSlots::default(),
-        addresses: ConnectionSlots::default(),
+        handshake_permits: Arc::new(Semaphore::new(options.max_handshakes)),
+        member_permits: Arc::new(Semaphore::new(options.max_connections)),
+        slots_by_member: ConnectionSlots::default(),
+        slots_by_address: ConnectionSlots::default(),
         log_throttle: LogThrottle::new(20, Duration::from_secs(10)),
-        anonymous: Arc::new(Semaphore::new(options.max_anonymous_connections)),
+        anonymous_permits: Arc::new(Semaphore::new(options.max_anonymous_connections)),
         options,
         stop,
         sender,
@@ -77,12 +78,12 @@ pub(crate) fn incoming(
 
 struct Acceptor {
     tls: Arc<ServerTls>,
-    handshakes: Arc<Semaphore>,
-    members: Arc<Semaphore>,
-    slots: ConnectionSlots<Member>,
-    addresses: ConnectionSlots<IpAddr>,
+    handshake_permits: Arc<Semaphore>,
+    member_permits: Arc<Semaphore>,
+    slots_by_member: ConnectionSlots<Member>,
+    slots_by_address: ConnectionSlots<IpAddr>,
     log_throttle: LogThrottle,
-    anonymous: Arc<Semaphore>,
+    anonymous_permits: Arc<Semaphore>,
     options: ServerOptions,
     stop: watch::Receiver<bool>,
     sender: mpsc::Sender<io::Result<PeerStream>>,
@@ -98,14 +99,14 @@ impl Acceptor {
             let Some((stream, remote, permit)) = accepted else { continue };
             // One address must not occupy every handshake slot with idle connections.
             let limit = self.options.max_handshakes_per_address;
-            let Some(address) = self.addresses.try_acquire(&remote.ip(), limit) else {
+            let Some(address) = self.slots_by_address.try_acquire(&remote.ip(), limit) else {
                 self.log_refusal(remote, &format!("{limit} handshakes from this address already"));
                 continue;
             };
             let acceptor = self.clone();
             tokio::spawn(async move {
                 match acceptor.handshake(stream, remote).await {
-                    // The only error is a server that is stopping.
+                    // Sending fails only while the server is stopping.
                     Ok(peer) => drop(acceptor.sender.send(Ok(peer)).await),
                     Err(problem) => acceptor.log_refusal(remote, &problem),
                 }
@@ -119,17 +120,17 @@ impl Acceptor {
             None => {}
             Some(0) => tracing::warn!(%remote, problem, "connection refused"),
             Some(unsaid) => {
-                tracing::warn!(%remote, problem, unsaid, "connection refused, as many others before");
+                tracing::warn!(%remote, problem, unsaid, "connection refused; `unsaid` counts earlier refusals that were not logged");
             }
         }
     }
 
-    /// The next TCP connection, once there is room for a handshake.
+    /// Waits for a handshake permit, then accepts the next TCP connection.
     async fn accept(
         &self,
         listener: &TcpListener,
     ) -> Option<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
-        let permit = self.handshakes.clone().acquire_owned().await.ok()?;
+        let permit = self.handshake_permits.clone().acquire_owned().await.ok()?;
         match listener.accept().await {
             Ok((stream, remote)) => Some((stream, remote, permit)),
             Err(error) => {
@@ -142,7 +143,7 @@ impl Acceptor {
 
     /// Performs the TLS handshake, identifies the peer and applies the connection limits.
     async fn handshake(&self, stream: TcpStream, remote: SocketAddr) -> Result<PeerStream, String> {
-        socket::tune(&stream).map_err(|e| e.to_string())?;
+        socket::configure_tcp(&stream).map_err(|e| e.to_string())?;
         let settings = self.tls.watch();
         let current = settings.borrow().clone();
         let acceptor = TlsAcceptor::from(current.config.clone());
@@ -164,20 +165,20 @@ impl Acceptor {
             .collect();
         let (identity, certificate) = match chain.split_first() {
             None => (PeerIdentity::Anonymous, None),
-            Some((leaf, rest)) => {
-                let found = current.members.identify(leaf, rest, UnixTime::now());
+            Some((leaf, intermediates)) => {
+                let found = current.member_verifier.identify(leaf, intermediates, UnixTime::now());
                 let (member, certificate) = found.map_err(|e| e.to_string())?;
                 (PeerIdentity::Member(member), Some(certificate))
             }
         };
         let (connection_permits, slot) = match &identity {
-            PeerIdentity::Anonymous => (&self.anonymous, None),
+            PeerIdentity::Anonymous => (&self.anonymous_permits, None),
             PeerIdentity::Member(member) => {
                 let limit = self.options.max_connections_per_member;
-                let slot = self.slots.try_acquire(member, limit);
+                let slot = self.slots_by_member.try_acquire(member, limit);
                 let slot =
                     slot.ok_or_else(|| format!("{member} has {limit} connections already"))?;
-                (&self.members, Some(slot))
+                (&self.member_permits, Some(slot))
             }
         };
         let connection_permit =
@@ -205,12 +206,12 @@ impl PresentedIdentity {
                 // The sender was dropped, so the settings can no longer change.
                 std::future::pending::<()>().await;
             }
-            let members = self.settings.borrow_and_update().members.clone();
-            let Some((leaf, rest)) = self.chain.split_first() else { continue };
-            let same = members
-                .identify(leaf, rest, UnixTime::now())
+            let members = self.settings.borrow_and_update().member_verifier.clone();
+            let Some((leaf, intermediates)) = self.chain.split_first() else { continue };
+            let is_same_member = members
+                .identify(leaf, intermediates, UnixTime::now())
                 .is_ok_and(|(member, _)| PeerIdentity::Member(member) == self.info.identity);
-            if !same {
+            if !is_same_member {
                 return;
             }
         }
@@ -254,19 +255,19 @@ async fn reenrolment_timeout(
     certificate: &PeerCertificate,
     lifetime: Duration,
 ) {
-    if revocations.reason(member, certificate).is_none() {
+    if revocations.rejection_reason(member, certificate).is_none() {
         std::future::pending::<()>().await;
     }
     tokio::time::sleep(lifetime).await;
 }
 
-/// Sleeps in short steps until the wall clock has passed `time`, which may jump.
+/// Sleeps until the wall clock passes `time`. It sleeps in short steps because the wall clock may jump.
 async fn sleep_until_wall_clock(time: SystemTime) {
-    while let Ok(left) = time.duration_since(SystemTime::now()) {
-        if left.is_zero() {
+    while let Ok(remaining) = time.duration_since(SystemTime::now()) {
+        if remaining.is_zero() {
             return;
         }
-        tokio::time::sleep(left.min(Duration::from_secs(60))).await;
+        tokio::time::sleep(remaining.min(Duration::from_secs(60))).await;
     }
 }
 

@@ -8,21 +8,21 @@ use std::time::{Duration, Instant};
 pub struct LogThrottle {
     lines: u64,
     window: Duration,
-    /// When the current window began, and the lines since.
-    counted: Mutex<Option<(Instant, u64)>>,
+    /// The start of the current window, and the number of lines in it, including suppressed ones.
+    current_window: Mutex<Option<(Instant, u64)>>,
 }
 
 impl LogThrottle {
-    /// The first window begins with the first line.
+    /// Creates a throttle that allows `lines` log lines per `window`. The first window begins with the first line.
     pub fn new(lines: u64, window: Duration) -> Self {
-        Self { lines, window, counted: Mutex::default() }
+        Self { lines, window, current_window: Mutex::default() }
     }
 
     /// Returns `None` if the line must be suppressed. Otherwise returns the number of lines suppressed in the previous
     /// window, which is reported once.
     pub fn admit_line(&self, now: Instant) -> Option<u64> {
-        let mut counted = self.counted.lock().unwrap_or_else(PoisonError::into_inner);
-        let (since, count) = counted.get_or_insert((now, 0));
+        let mut current_window = self.current_window.lock().unwrap_or_else(PoisonError::into_inner);
+        let (since, count) = current_window.get_or_insert((now, 0));
         let mut suppressed = 0;
         if now.saturating_duration_since(*since) >= self.window {
             suppressed = count.saturating_sub(self.lines);
@@ -47,6 +47,10 @@ mod tests {
         let admitted = (0..1000).filter(|_| log_throttle.admit_line(start).is_some()).count();
         assert_eq!(admitted as u64, LINES);
         assert_eq!(log_throttle.admit_line(start + WINDOW), Some(1000 - LINES));
-        assert_eq!(log_throttle.admit_line(start + WINDOW), Some(0), "counted once");
+        assert_eq!(
+            log_throttle.admit_line(start + WINDOW),
+            Some(0),
+            "suppressed lines are reported only once"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! The aggregator's one port: TLS settings that can be replaced while it runs, and limits.
+//! Configuration of the aggregator's gRPC port: connection limits, and TLS settings that can be replaced at run time.
 
 pub(crate) mod accept;
 pub(crate) mod log_throttle;
@@ -19,7 +19,7 @@ use crate::pki::tls;
 /// Limits of the server.
 #[derive(Debug, Clone)]
 pub struct ServerOptions {
-    /// A handshake that takes longer is cut off.
+    /// Timeout for the TLS handshake.
     pub handshake_timeout: Duration,
     /// Maximum number of concurrent handshakes; further connections wait in the operating system's queue.
     pub max_handshakes: usize,
@@ -72,12 +72,12 @@ pub struct ServerTls {
 #[derive(Debug)]
 pub(crate) struct TlsSnapshot {
     pub(crate) config: Arc<rustls::ServerConfig>,
-    pub(crate) members: Arc<MemberVerifier>,
+    pub(crate) member_verifier: Arc<MemberVerifier>,
 }
 
 impl ServerTls {
-    /// Settings from the aggregator's credentials and the authorities whose members may connect (PEM
-    /// of the federation's own, or [`ClientAuthorities`]).
+    /// Builds the settings from the aggregator's credentials and the CAs that may issue client certificates. `clients`
+    /// is either the PEM text of the federation's CAs or a [`ClientAuthorities`].
     ///
     /// # Errors
     /// [`CredentialsError`] if they cannot be used.
@@ -92,7 +92,7 @@ impl ServerTls {
         Ok(Self { current: watch::Sender::new(Arc::new(current)), trust_domain, revocations })
     }
 
-    /// Replaces credentials and authorities. On an error the old ones stay.
+    /// Replaces the credentials and the trusted CAs. On an error, the previous settings remain in effect.
     ///
     /// # Errors
     /// [`CredentialsError`] if the new ones cannot be used.
@@ -102,9 +102,9 @@ impl ServerTls {
         clients: impl Into<ClientAuthorities>,
     ) -> Result<(), CredentialsError> {
         let revocations = self.revocations.clone();
-        let fresh =
+        let snapshot =
             TlsSnapshot::new(credentials, &clients.into(), &self.trust_domain, revocations)?;
-        self.current.send_replace(Arc::new(fresh));
+        self.current.send_replace(Arc::new(snapshot));
         Ok(())
     }
 
@@ -124,9 +124,9 @@ impl TlsSnapshot {
         trust_domain: &TrustDomain,
         revocations: RevocationList,
     ) -> Result<Self, CredentialsError> {
-        let members = MemberVerifier::new(clients, trust_domain.clone(), revocations)?;
-        let members = Arc::new(members);
-        let config = Arc::new(tls::aggregator_config(credentials, members.clone())?);
-        Ok(Self { config, members })
+        let member_verifier = MemberVerifier::new(clients, trust_domain.clone(), revocations)?;
+        let member_verifier = Arc::new(member_verifier);
+        let config = Arc::new(tls::aggregator_config(credentials, member_verifier.clone())?);
+        Ok(Self { config, member_verifier })
     }
 }

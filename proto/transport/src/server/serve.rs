@@ -53,7 +53,7 @@ pub async fn serve(
     };
     let serving = server.add_routes(routes).serve_with_incoming_shutdown(incoming, signal);
     tokio::pin!(serving);
-    let cut_off = async move {
+    let grace_elapsed = async move {
         if drain.await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -61,7 +61,7 @@ pub async fn serve(
     };
     let outcome = tokio::select! {
         outcome = &mut serving => outcome,
-        () = cut_off => {
+        () = grace_elapsed => {
             stop.send_replace(true);
             serving.await
         }

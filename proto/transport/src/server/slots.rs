@@ -30,23 +30,23 @@ impl<K: Ord + Clone> ConnectionSlots<K> {
     /// Acquires a slot for `key`, if the key holds fewer than `limit`.
     pub fn try_acquire(&self, key: &K, limit: usize) -> Option<ConnectionSlot<K>> {
         // The counts remain valid even if the lock is poisoned.
-        let mut taken = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = taken.get(key).copied().unwrap_or(0);
+        let mut slots_in_use = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = slots_in_use.get(key).copied().unwrap_or(0);
         if count >= limit {
             return None;
         }
-        taken.insert(key.clone(), count + 1);
+        slots_in_use.insert(key.clone(), count + 1);
         Some(ConnectionSlot { key: key.clone(), slots: self.clone() })
     }
 }
 
 impl<K: Ord> Drop for ConnectionSlot<K> {
     fn drop(&mut self) {
-        let mut taken = self.slots.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(count) = taken.get_mut(&self.key) {
+        let mut slots_in_use = self.slots.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(count) = slots_in_use.get_mut(&self.key) {
             *count -= 1;
             if *count == 0 {
-                taken.remove(&self.key);
+                slots_in_use.remove(&self.key);
             }
         }
     }
@@ -62,10 +62,10 @@ mod tests {
         let first = slots.try_acquire(&"a", 2).unwrap();
         let second = slots.try_acquire(&"a", 2).unwrap();
         assert!(slots.try_acquire(&"a", 2).is_none());
-        assert!(slots.try_acquire(&"b", 2).is_some(), "another key has its own");
+        assert!(slots.try_acquire(&"b", 2).is_some(), "each key has its own limit");
         drop(first);
         let third = slots.try_acquire(&"a", 2).unwrap();
         drop((second, third));
-        assert!(slots.0.lock().unwrap().is_empty(), "nothing is remembered of who has left");
+        assert!(slots.0.lock().unwrap().is_empty(), "keys without slots are removed from the map");
     }
 }

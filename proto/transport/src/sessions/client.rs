@@ -20,7 +20,7 @@ impl ServerFrames {
     /// Opens a session over a channel that was made with these options.
     ///
     /// # Errors
-    /// The aggregator's refusal, or what ended the connection.
+    /// The aggregator's refusal, or the connection error.
     pub async fn open(
         channel: Channel,
         frames: impl Stream<Item = NodeFrame> + Send + 'static,

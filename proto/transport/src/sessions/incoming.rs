@@ -34,7 +34,7 @@ impl NodeFrames {
     ///
     /// # Errors
     /// [`Code::OutOfRange`] for a message above [`MAX_MESSAGE_BYTES`], before any of it is kept; others if the
-    /// connection breaks or the bytes are no frame. Nothing follows an error.
+    /// connection breaks or the bytes are not a valid frame. After an error, the stream is at its end.
     pub async fn message(&mut self) -> Result<Option<NodeFrame>, Status> {
         let next = self.next().await;
         if !matches!(next, Ok(Some(_))) {
@@ -82,7 +82,9 @@ impl NodeFrames {
 
 fn parse_length_prefix(prefix: &[u8]) -> Result<usize, Status> {
     let &[0, a, b, c, d] = prefix else {
-        return Err(Status::internal("a compressed message, where no compression is agreed"));
+        return Err(Status::internal(
+            "received a compressed message, but compression was not negotiated",
+        ));
     };
     let length = u32::from_be_bytes([a, b, c, d]) as usize;
     if length > MAX_MESSAGE_BYTES {

@@ -1,8 +1,8 @@
 //! The call `Federation.Session` at the aggregator, in gRPC's framing (PROTOCOL-HTTP2.md, "Length-Prefixed-Message").
 //!
-//! The generated service would copy a sum once for every node that fetches it, and keep buffers as long as the longest
-//! message for as long as a session lasts: about a megabyte per node. This implementation avoids both, and treats
-//! frames as opaque.
+//! The generated service would copy an aggregated vector once for every node that fetches it, and keep buffers as long
+//! as the longest message for as long as a session lasts: about a megabyte per node. This implementation avoids both,
+//! and treats frames as opaque.
 
 mod client;
 mod incoming;
@@ -41,7 +41,7 @@ pub trait Federation: Send + Sync + 'static {
     /// The stream of frames to the node. An error ends it.
     type Frames: Stream<Item = Result<ServerFrame, Status>> + Send + Unpin + 'static;
 
-    /// A node opens a session.
+    /// Handles a session that a node opens, and returns the stream of frames to that node.
     async fn session(&self, request: Request<NodeFrames>) -> Result<Self::Frames, Status>;
 }
 

@@ -26,7 +26,7 @@ pub(super) struct Outgoing<S> {
     /// The frame stream, or `None` once it has ended.
     frames: Option<S>,
     /// The payload of the long message whose header was sent last.
-    rest: Option<Bytes>,
+    pending_payload: Option<Bytes>,
     /// The call's final status, until it is sent in the trailers.
     status: Option<Status>,
     /// The heartbeat timer, if the node requested heartbeats.
@@ -35,7 +35,7 @@ pub(super) struct Outgoing<S> {
 
 impl<S: Stream<Item = Result<ServerFrame, Status>> + Unpin> Outgoing<S> {
     pub(super) fn new(frames: S) -> Self {
-        Self { frames: Some(frames), rest: None, status: None, pulse: None }
+        Self { frames: Some(frames), pending_payload: None, status: None, pulse: None }
     }
 
     /// Sends a heartbeat every `period` while there is nothing else to send.
@@ -48,34 +48,35 @@ impl<S: Stream<Item = Result<ServerFrame, Status>> + Unpin> Outgoing<S> {
         self
     }
 
-    /// The bytes of the frames that are ready, up to a long one.
-    fn gather(&mut self, context: &mut Context<'_>) -> Vec<u8> {
-        let mut piece = Vec::new();
+    /// Encodes the frames that are ready into one batch. Stops when the batch is full, or after the header of a long
+    /// frame, whose payload is sent separately.
+    fn encode_batch(&mut self, context: &mut Context<'_>) -> Vec<u8> {
+        let mut batch = Vec::new();
         while let Some(frames) = &mut self.frames
-            && piece.len() < BATCH_THRESHOLD_BYTES
-            && self.rest.is_none()
+            && batch.len() < BATCH_THRESHOLD_BYTES
+            && self.pending_payload.is_none()
             && let Poll::Ready(next) = Pin::new(frames).poll_next(context)
         {
             let frame = next.unwrap_or_else(|| Err(Status::ok("")));
-            if let Err(status) = frame.and_then(|frame| self.append(frame, &mut piece)) {
+            if let Err(status) = frame.and_then(|frame| self.append(frame, &mut batch)) {
                 (self.frames, self.status) = (None, Some(status));
             }
         }
-        piece
+        batch
     }
 
-    fn append(&mut self, frame: ServerFrame, piece: &mut Vec<u8>) -> Result<(), Status> {
-        let (head, rest) = frame.into_bytes();
-        let length = head.len() + rest.len();
-        let allowed = u32::try_from(length).ok().filter(|_| length <= MAX_MESSAGE_BYTES);
-        let length = allowed.ok_or_else(|| too_long(length))?;
-        piece.push(0);
-        piece.extend_from_slice(&length.to_be_bytes());
-        piece.extend_from_slice(&head);
-        if rest.len() < BATCH_THRESHOLD_BYTES {
-            piece.extend_from_slice(&rest);
+    fn append(&mut self, frame: ServerFrame, batch: &mut Vec<u8>) -> Result<(), Status> {
+        let (head, payload) = frame.into_bytes();
+        let length = head.len() + payload.len();
+        let valid_length = u32::try_from(length).ok().filter(|_| length <= MAX_MESSAGE_BYTES);
+        let length = valid_length.ok_or_else(|| too_long(length))?;
+        batch.push(0);
+        batch.extend_from_slice(&length.to_be_bytes());
+        batch.extend_from_slice(&head);
+        if payload.len() < BATCH_THRESHOLD_BYTES {
+            batch.extend_from_slice(&payload);
         } else {
-            self.rest = Some(rest);
+            self.pending_payload = Some(payload);
         }
         Ok(())
     }
@@ -89,9 +90,10 @@ impl<S: Stream<Item = Result<ServerFrame, Status>> + Unpin> Body for Outgoing<S>
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let piece = self.rest.take().unwrap_or_else(|| self.gather(context).into());
-        if !piece.is_empty() {
-            return Poll::Ready(Some(Ok(Frame::data(piece))));
+        let batch =
+            self.pending_payload.take().unwrap_or_else(|| self.encode_batch(context).into());
+        if !batch.is_empty() {
+            return Poll::Ready(Some(Ok(Frame::data(batch))));
         }
         if self.frames.is_some() {
             let Some(pulse) = &mut self.pulse else { return Poll::Pending };

@@ -14,10 +14,10 @@ use tributary_wire::v1::{NodeFrame, Secagg, node_frame, server_frame};
 
 use super::*;
 
-/// A body that arrives in these pieces.
-struct Pieces(VecDeque<Bytes>);
+/// An HTTP body that yields the given chunks.
+struct ChunkedBody(VecDeque<Bytes>);
 
-impl http_body::Body for Pieces {
+impl http_body::Body for ChunkedBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -29,11 +29,13 @@ impl http_body::Body for Pieces {
     }
 }
 
-fn arriving(bytes: &[u8], piece: usize) -> NodeFrames {
-    NodeFrames::new(Body::new(Pieces(bytes.chunks(piece).map(Bytes::copy_from_slice).collect())))
+fn frames_from_chunks(bytes: &[u8], piece: usize) -> NodeFrames {
+    NodeFrames::new(Body::new(ChunkedBody(
+        bytes.chunks(piece).map(Bytes::copy_from_slice).collect(),
+    )))
 }
 
-async fn pieces_of(mut body: Body) -> Vec<Bytes> {
+async fn collect_chunks(mut body: Body) -> Vec<Bytes> {
     let mut pieces = Vec::new();
     while let Some(frame) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
         pieces.extend(frame.unwrap().into_data());
@@ -56,9 +58,9 @@ async fn node_frames_decode_for_any_split_of_the_stream() {
     let encoder = ProstCodec::<NodeFrame, ServerFrame>::default().encoder();
     let body =
         EncodeBody::new_client(encoder, tokio_stream::iter(sent.clone().map(Ok)), None, None);
-    let bytes = pieces_of(Body::new(body)).await.concat();
+    let bytes = collect_chunks(Body::new(body)).await.concat();
     for piece in [1, 2, 5, 6, 47, bytes.len()] {
-        let mut frames = arriving(&bytes, piece);
+        let mut frames = frames_from_chunks(&bytes, piece);
         for frame in &sent {
             assert_eq!(frames.message().await.unwrap().as_ref(), Some(frame));
         }
@@ -72,13 +74,14 @@ async fn malformed_or_oversized_frame_ends_the_session() {
     for (bytes, code) in [
         (&too_long[..], Code::OutOfRange),
         (&[0, 255, 255, 255, 255], Code::OutOfRange),
-        // An empty message follows these two, and is not looked at.
+        // In the next two cases (a compressed and an undecodable message), a valid empty message follows and must be
+        // ignored.
         (&[1, 0, 0, 0, 0, 0, 0, 0, 0, 0], Code::Internal),
         (&[0, 0, 0, 0, 1, 255, 0, 0, 0, 0, 0], Code::Internal),
         (&[0, 0, 0], Code::Internal),
         (&[0, 0, 0, 0, 1], Code::Internal),
     ] {
-        let mut frames = arriving(bytes, 4);
+        let mut frames = frames_from_chunks(bytes, 4);
         assert_eq!(frames.message().await.unwrap_err().code(), code, "{bytes:?}");
         assert_eq!(frames.message().await.unwrap(), None);
     }
@@ -94,12 +97,12 @@ async fn node_receives_all_frames_and_then_the_final_status() {
     ] {
         let body = Outgoing::new(tokio_stream::iter(sent.clone().map(Ok).into_iter().chain(last)));
         let decoder = ProstCodec::<NodeFrame, ServerFrame>::default().decoder();
-        let mut read = Streaming::new_response(decoder, body, http::StatusCode::OK, None, None);
+        let mut received = Streaming::new_response(decoder, body, http::StatusCode::OK, None, None);
         for frame in &sent {
-            assert!(read.message().await.unwrap().as_ref() == Some(frame));
+            assert!(received.message().await.unwrap().as_ref() == Some(frame));
         }
         assert_eq!(
-            read.message().await.map_err(|status| status.code()),
+            received.message().await.map_err(|status| status.code()),
             code.map_or(Ok(None), Err)
         );
     }
@@ -110,7 +113,7 @@ async fn short_frames_are_batched_and_long_ones_are_not_copied() {
     let long = secagg(70_000);
     let sent = [secagg(1), secagg(2), long.clone(), secagg(3), secagg(4)];
     let body = Outgoing::new(tokio_stream::iter(sent.map(to_node).map(Ok)));
-    let pieces = pieces_of(Body::new(body)).await;
+    let pieces = collect_chunks(Body::new(body)).await;
     assert_eq!((pieces.len(), pieces[1].as_ptr()), (3, long.frame.as_ptr()));
     assert_eq!(SERVICE, crate::v1::federation_server::SERVICE_NAME);
 }

@@ -1,5 +1,4 @@
-//! A small federation on the loopback interface: an authority, a server with both services, and
-//! nodes that connect to it.
+//! Test fixtures on the loopback interface: a CA, a gRPC server with stub services, and clients that connect to it.
 
 #![allow(clippy::unwrap_used, clippy::panic, dead_code)]
 
@@ -43,7 +42,7 @@ pub fn agency(name: &str) -> AgencyName {
 }
 
 /// A fresh authority that has existed for a day.
-pub fn authority() -> CertificateAuthority {
+pub fn new_test_ca() -> CertificateAuthority {
     let yesterday = SystemTime::now() - 24 * HOUR;
     CertificateAuthority::create("test", TrustDomain::default(), yesterday, 240 * HOUR).unwrap().0
 }
@@ -60,7 +59,7 @@ pub fn node_credentials(
 }
 
 /// A running server.
-pub struct World {
+pub struct TestServer {
     pub ca: Arc<CertificateAuthority>,
     pub endpoint: String,
     pub port: u16,
@@ -74,20 +73,25 @@ pub struct World {
     pub server: JoinHandle<Result<(), TransportError>>,
 }
 
-/// Gets the authority, the PKCS#10 request and the honest reply.
+/// A hook that tampers with an enrolment reply. It receives the CA, the PKCS#10 request and the honest reply.
 pub type Tamper = Box<dyn Fn(&CertificateAuthority, &[u8], &mut EnrolReply) + Send>;
 
-/// The same for renewals.
+/// A hook that tampers with a renewal reply. It receives the CA, the PKCS#10 request and the honest reply.
 pub type RenewTamper = Box<dyn Fn(&CertificateAuthority, &[u8], &mut RenewReply) + Send>;
 
-impl World {
+impl TestServer {
     pub async fn start() -> Self {
-        Self::with(authority(), SystemTime::now(), &["localhost", "127.0.0.1"], short_timeouts())
-            .await
+        Self::start_with(
+            new_test_ca(),
+            SystemTime::now(),
+            &["localhost", "127.0.0.1"],
+            short_timeouts(),
+        )
+        .await
     }
 
     /// A server whose certificate was issued at `issued` for an hour.
-    pub async fn with(
+    pub async fn start_with(
         ca: CertificateAuthority,
         issued: SystemTime,
         names: &[&str],
@@ -112,13 +116,13 @@ impl World {
         let port = listener.local_addr().unwrap().port();
         let tamper = Arc::new(Mutex::new(None));
         let enrolment = TestEnrolmentService { ca: ca.clone(), tamper: tamper.clone() };
-        let renewing = Arc::new(Mutex::new(None));
-        let renewal = TestMembershipService { ca: ca.clone(), tamper: renewing.clone() };
+        let renewal_hook = Arc::new(Mutex::new(None));
+        let renewal = TestMembershipService { ca: ca.clone(), tamper: renewal_hook.clone() };
         let (stop, stopped) = oneshot::channel();
         let server = tokio::spawn(serve(
             listener,
             tls.clone(),
-            with_control(routes(enrolment, Echo), renewal, NoControl),
+            with_control(routes(enrolment, Echo), renewal, StubControl),
             options,
             async move { drop(stopped.await) },
         ));
@@ -130,24 +134,26 @@ impl World {
             revocations,
             tls,
             tamper,
-            renewal_tamper: renewing,
+            renewal_tamper: renewal_hook,
             stop: Some(stop),
             server,
         }
     }
 
     /// Credentials of an agency, issued now.
-    pub fn node(&self, name: &str) -> NodeCredentials {
+    pub fn agency_credentials(&self, name: &str) -> NodeCredentials {
         node_credentials(&self.ca, name, SystemTime::now())
     }
 
     /// Connects an agency with valid credentials.
     pub async fn connect(&self, name: &str) -> tonic::transport::Channel {
-        connect(&self.endpoint, &self.node(name), &ClientOptions::default()).await.unwrap()
+        connect(&self.endpoint, &self.agency_credentials(name), &ClientOptions::default())
+            .await
+            .unwrap()
     }
 
     /// Returns the error with which these credentials are rejected.
-    pub async fn refusal(&self, credentials: &NodeCredentials) -> TransportError {
+    pub async fn connection_error(&self, credentials: &NodeCredentials) -> TransportError {
         connect(&self.endpoint, credentials, &ClientOptions::default()).await.unwrap_err()
     }
 
@@ -203,7 +209,9 @@ impl Federation for Echo {
     async fn session(&self, request: Request<NodeFrames>) -> Result<Self::Frames, Status> {
         // The access control middleware has inserted the identity; the handler checks nothing.
         let Some(PeerIdentity::Member(agency)) = request.extensions().get().cloned() else {
-            return Err(Status::internal("the gate let a stranger in"));
+            return Err(Status::internal(
+                "access control admitted a client without a member identity",
+            ));
         };
         let key_exchange = request.extensions().get::<PeerInfo>().unwrap().key_exchange;
         let mut frames = request.into_inner();
@@ -281,8 +289,8 @@ impl Membership for TestMembershipService {
     async fn show_roster(
         &self,
         _: Request<tributary_wire::v1::RosterRequest>,
-    ) -> Reached<tributary_wire::v1::RosterReply> {
-        reached()
+    ) -> StubResult<tributary_wire::v1::RosterReply> {
+        stub_reply()
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewReply>, Status> {
@@ -304,17 +312,17 @@ impl Membership for TestMembershipService {
     }
 }
 
-/// A control service that only reports that a call reached it.
-struct NoControl;
+/// A stub control service. Every call returns `DATA_LOSS`, which shows that it passed access control.
+struct StubControl;
 
-type Reached<T> = Result<Response<T>, Status>;
+type StubResult<T> = Result<Response<T>, Status>;
 
-fn reached<T>() -> Reached<T> {
+fn stub_reply<T>() -> StubResult<T> {
     Err(Status::data_loss("reached"))
 }
 
 #[tonic::async_trait]
-impl Control for NoControl {
+impl Control for StubControl {
     type ListJobsStream = ReceiverStream<Result<JobReport, Status>>;
     type ListAgenciesStream = ReceiverStream<Result<AgencyReport, Status>>;
     type FetchModelStream = ReceiverStream<Result<FileChunk, Status>>;
@@ -324,91 +332,94 @@ impl Control for NoControl {
     type ListProjectsStream = ReceiverStream<Result<ProjectReport, Status>>;
     type FetchReleaseStream = ReceiverStream<Result<FileChunk, Status>>;
 
-    async fn request_access(&self, _: Request<AccessRequest>) -> Reached<AccessReply> {
-        reached()
+    async fn request_access(&self, _: Request<AccessRequest>) -> StubResult<AccessReply> {
+        stub_reply()
     }
     async fn list_projects(
         &self,
         _: Request<ListProjectsRequest>,
-    ) -> Reached<Self::ListProjectsStream> {
-        reached()
+    ) -> StubResult<Self::ListProjectsStream> {
+        stub_reply()
     }
     async fn change_project(
         &self,
         _: Request<ChangeProjectRequest>,
-    ) -> Reached<ChangeProjectReply> {
-        reached()
+    ) -> StubResult<ChangeProjectReply> {
+        stub_reply()
     }
     async fn notifications(
         &self,
         _: Request<tributary_wire::v1::NotificationsRequest>,
-    ) -> Reached<tributary_wire::v1::NotificationsReply> {
-        reached()
+    ) -> StubResult<tributary_wire::v1::NotificationsReply> {
+        stub_reply()
     }
-    async fn close_study(&self, _: Request<CloseStudyRequest>) -> Reached<AccessReply> {
-        reached()
+    async fn close_study(&self, _: Request<CloseStudyRequest>) -> StubResult<AccessReply> {
+        stub_reply()
     }
     async fn list_studies(
         &self,
         _: Request<ListStudiesRequest>,
-    ) -> Reached<Self::ListStudiesStream> {
-        reached()
+    ) -> StubResult<Self::ListStudiesStream> {
+        stub_reply()
     }
-    async fn show_lineage(&self, _: Request<LineageRequest>) -> Reached<LineageReport> {
-        reached()
+    async fn show_lineage(&self, _: Request<LineageRequest>) -> StubResult<LineageReport> {
+        stub_reply()
     }
-    async fn fetch_release(&self, _: Request<JobRequest>) -> Reached<Self::FetchReleaseStream> {
-        reached()
+    async fn fetch_release(&self, _: Request<JobRequest>) -> StubResult<Self::FetchReleaseStream> {
+        stub_reply()
     }
-    async fn open_portal(&self, _: Request<OpenPortalRequest>) -> Reached<OpenPortalReply> {
-        reached()
+    async fn open_portal(&self, _: Request<OpenPortalRequest>) -> StubResult<OpenPortalReply> {
+        stub_reply()
     }
-    async fn waive_model(&self, _: Request<WaiveModelRequest>) -> Reached<WaiveModelReply> {
-        reached()
+    async fn waive_model(&self, _: Request<WaiveModelRequest>) -> StubResult<WaiveModelReply> {
+        stub_reply()
     }
 
-    async fn submit_job(&self, _: Request<SubmitJobRequest>) -> Reached<SubmitJobReply> {
-        reached()
+    async fn submit_job(&self, _: Request<SubmitJobRequest>) -> StubResult<SubmitJobReply> {
+        stub_reply()
     }
-    async fn list_jobs(&self, _: Request<ListJobsRequest>) -> Reached<Self::ListJobsStream> {
-        reached()
+    async fn list_jobs(&self, _: Request<ListJobsRequest>) -> StubResult<Self::ListJobsStream> {
+        stub_reply()
     }
-    async fn job_status(&self, _: Request<JobRequest>) -> Reached<JobReport> {
-        reached()
+    async fn job_status(&self, _: Request<JobRequest>) -> StubResult<JobReport> {
+        stub_reply()
     }
-    async fn cancel_job(&self, _: Request<JobRequest>) -> Reached<CancelJobReply> {
-        reached()
+    async fn cancel_job(&self, _: Request<JobRequest>) -> StubResult<CancelJobReply> {
+        stub_reply()
     }
     async fn list_agencies(
         &self,
         _: Request<ListAgenciesRequest>,
-    ) -> Reached<Self::ListAgenciesStream> {
-        reached()
+    ) -> StubResult<Self::ListAgenciesStream> {
+        stub_reply()
     }
-    async fn issue_token(&self, _: Request<IssueTokenRequest>) -> Reached<IssueTokenReply> {
-        reached()
+    async fn issue_token(&self, _: Request<IssueTokenRequest>) -> StubResult<IssueTokenReply> {
+        stub_reply()
     }
-    async fn revoke(&self, _: Request<RevokeRequest>) -> Reached<RevokeReply> {
-        reached()
+    async fn revoke(&self, _: Request<RevokeRequest>) -> StubResult<RevokeReply> {
+        stub_reply()
     }
-    async fn fetch_model(&self, _: Request<JobRequest>) -> Reached<Self::FetchModelStream> {
-        reached()
+    async fn fetch_model(&self, _: Request<JobRequest>) -> StubResult<Self::FetchModelStream> {
+        stub_reply()
     }
-    async fn fetch_evidence(&self, _: Request<JobRequest>) -> Reached<Self::FetchEvidenceStream> {
-        reached()
+    async fn fetch_evidence(
+        &self,
+        _: Request<JobRequest>,
+    ) -> StubResult<Self::FetchEvidenceStream> {
+        stub_reply()
     }
-    async fn arrange_job(&self, _: Request<ArrangeJobRequest>) -> Reached<ArrangeJobReply> {
-        reached()
+    async fn arrange_job(&self, _: Request<ArrangeJobRequest>) -> StubResult<ArrangeJobReply> {
+        stub_reply()
     }
     async fn search_catalogue(
         &self,
         _: Request<CatalogueRequest>,
-    ) -> Reached<Self::SearchCatalogueStream> {
-        reached()
+    ) -> StubResult<Self::SearchCatalogueStream> {
+        stub_reply()
     }
 }
 
-/// A frame that the server returns.
+/// Returns a secure-aggregation frame, which the test server echoes.
 pub fn ping(byte: u8) -> FromNode {
     FromNode::Secagg(Secagg { job: [byte; 32], frame: vec![byte; 100_000].into() })
 }

@@ -1,8 +1,8 @@
-//! Writes the Rust code of `proto/wire/proto/tributary.proto`: its messages into `proto/wire/src/gen`, the clients and
-//! servers of its services into `proto/transport/src/gen`. Needs no protoc.
+//! Generates the Rust code for `proto/wire/proto/tributary.proto`: the messages in `proto/wire/src/gen`, and the gRPC
+//! clients and servers in `proto/transport/src/gen`. It does not need protoc.
 //!
-//! With `--check` it writes nothing and fails if a file would change. Each begins with a hash of the schema and of its own
-//! code, by which the tests of `tributary-wire` see that one of them was changed alone.
+//! With `--check`, it writes nothing and fails if a file would change. Each generated file begins with a hash of the
+//! schema and the generated code, so that the tests of `tributary-wire` detect a change to only one of the two.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ fn main() -> Result<()> {
     let is_check = match std::env::args().nth(1).as_deref() {
         None => false,
         Some("--check") => true,
-        Some(other) => bail!("unknown argument {other}; there is `--check`"),
+        Some(other) => bail!("unknown argument {other}; the only option is `--check`"),
     };
     let proto = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let schema = proto.join("wire/proto/tributary.proto");
@@ -29,11 +29,11 @@ fn main() -> Result<()> {
         let fresh = format!("// schema and code: {hash}\n{code}");
         let path = proto.join(user).join("src/gen").join(FILE);
         if !is_check {
-            fs::write(&path, fresh).with_context(|| path.display().to_string())?;
+            fs::write_table(&path, fresh).with_context(|| path.display().to_string())?;
         } else if !fs::read_to_string(&path).is_ok_and(|text| text == fresh) {
             bail!(
-                "proto/{user}/src/gen/{FILE} is not what the schema says: \
-                 `cargo run --manifest-path proto/wire/generate/Cargo.toml`"
+                "proto/{user}/src/gen/{FILE} does not match the schema; regenerate it with `cargo run \
+                 --manifest-path proto/wire/generate/Cargo.toml`"
             );
         }
     }
@@ -60,15 +60,15 @@ fn messages() -> Builder {
 fn services() -> Builder {
     tonic_prost_build::configure()
         .extern_path(".tributary.v1", "::tributary_wire::v1")
-        // The library offers no connect(): channels come from the transport crate alone.
+        // Do not generate `connect()`, because only the transport crate may create channels.
         .build_transport(false)
 }
 
-/// The Rust text of a schema.
+/// Compiles the schema and returns the generated Rust source.
 fn generate(schema: &Path, builder: Builder) -> Result<String> {
     let out = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("target/generated");
     fs::create_dir_all(&out).with_context(|| out.display().to_string())?;
-    let folder = schema.parent().context("a schema in a folder")?;
+    let folder = schema.parent().context("the schema's path has no parent directory")?;
     let mut compiler = protox::Compiler::new([folder])?;
     compiler.include_source_info(true).include_imports(true);
     compiler.open_file(schema)?;

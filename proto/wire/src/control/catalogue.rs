@@ -1,4 +1,4 @@
-//! Control messages for the dataset catalogue and for studies.
+//! Control messages for the dataset catalogue and for studies (data access requests).
 
 use super::{read_notes, write_notes};
 use crate::convert::{array, bounded, optional};
@@ -11,7 +11,7 @@ use crate::v1;
 /// A search of the catalogue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CatalogueSearch {
-    /// Datasets that have all of these words; every one if there are none.
+    /// Datasets that match all of these search words. An empty text matches every dataset.
     Words(Text),
     /// One dataset of one agency. Written as `nih/flights`.
     Dataset(AgencyName, DatasetName),
@@ -21,7 +21,7 @@ impl CatalogueSearch {
     /// Parses `agency/dataset`.
     ///
     /// # Errors
-    /// [`NameError`] if a part is not a name, or there are not two.
+    /// [`NameError`] unless the text is two valid names separated by a slash.
     pub fn parse_dataset(text: &str) -> Result<Self, NameError> {
         let (agency, dataset) = text.split_once('/').ok_or(NameError)?;
         Ok(Self::Dataset(agency.parse()?, dataset.parse()?))
@@ -35,13 +35,14 @@ impl TryFrom<v1::CatalogueRequest> for CatalogueSearch {
         if m.dataset.is_empty() {
             return Ok(Self::Words(Text::parse("catalogue.words", m.words)?));
         }
-        let problem = "names no agency and dataset, as in nih/flights";
+        let problem = "must have the form agency/dataset, as in nih/flights";
         let field = "catalogue.dataset";
         match (Self::parse_dataset(&m.dataset), m.words.is_empty()) {
             (Ok(search), true) => Ok(search),
-            (Ok(_), false) => {
-                Err(WireError::Invalid { field, problem: "and words: one of them is needed" })
-            }
+            (Ok(_), false) => Err(WireError::Invalid {
+                field,
+                problem: "cannot be combined with catalogue.words",
+            }),
             (Err(_), _) => Err(WireError::Invalid { field, problem }),
         }
     }

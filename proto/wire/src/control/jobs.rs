@@ -92,7 +92,8 @@ pub struct SubmissionReply {
     pub job: JobName,
     /// Notes for the submitter.
     pub notes: Vec<Text>,
-    /// Notes on the defaults that the aggregator chose for [`SubmitJob::open_job_toml`]; `None` if it did not read that.
+    /// Notes on the defaults that the aggregator chose for [`SubmitJob::open_job_toml`]; `None` if an older aggregator
+    /// ignored that field.
     pub default_notes: Option<Vec<Text>>,
 }
 

@@ -20,9 +20,9 @@ pub struct AgencyReport {
     pub agency: AgencyName,
     /// Whether the agency is revoked.
     pub revoked: bool,
-    /// Ed25519 key of its protocol messages.
+    /// The Ed25519 public key that verifies the agency's protocol messages.
     pub signing_key: [u8; 32],
-    /// Serial number of its newest valid certificate (hexadecimal) and the Unix second at which it ends.
+    /// The serial number of the agency's newest valid certificate, and that certificate's expiry in Unix seconds.
     pub certificate: Option<(Serial, u64)>,
 }
 
@@ -60,7 +60,8 @@ impl From<AgencyReport> for v1::AgencyReport {
 pub struct Serial(pub(crate) String);
 
 impl Serial {
-    /// Checks alphabet and length; colons and capitals, as other tools print them, are accepted.
+    /// Parses a serial number, or returns `None` if it is invalid. Colons and upper-case digits, which other tools
+    /// print, are accepted.
     pub fn new(text: &str) -> Option<Self> {
         let text: String = text.trim().chars().filter(|c| *c != ':').collect();
         let text = text.to_ascii_lowercase();
@@ -99,7 +100,7 @@ impl TryFrom<v1::IssueTokenRequest> for IssueToken {
 
     fn try_from(m: v1::IssueTokenRequest) -> Result<Self, WireError> {
         let problem = match m.valid_hours {
-            0 => Some("is 0: nobody could use the token"),
+            0 => Some("is 0, so the token would expire immediately"),
             hours if hours > MAX_TOKEN_HOURS => Some("is more than a year"),
             _ => None,
         };
@@ -120,7 +121,7 @@ impl From<IssueToken> for v1::IssueTokenRequest {
 pub struct IssuedToken {
     /// The token.
     pub token: Zeroizing<String>,
-    /// Notes for the operator, such as an earlier holder of the name.
+    /// Notes for the operator, for example that another member used this name before.
     pub notes: Vec<Text>,
 }
 

@@ -1,4 +1,4 @@
-//! A person's own notifications, and where they are mailed.
+//! The control message with which a user changes the mail settings for their notifications.
 
 use crate::error::WireError;
 use crate::text::Text;

@@ -47,7 +47,7 @@ impl TryFrom<v1::ChangeProjectRequest> for ProjectChange {
             (false, true, false, true) => Ok(Self::Close(project)),
             _ => Err(WireError::Invalid {
                 field: "project",
-                problem: "needs a file, or a name with members, or a name to close",
+                problem: "must contain a project file, a project name with members, or the name of a project to close",
             }),
         }
     }

@@ -1,4 +1,4 @@
-//! Control messages for job results: file transfer, lineage and waivers.
+//! Control messages for job results: file transfer, lineage (provenance) and waivers of the fairness gate.
 
 use super::catalogue::CatalogueSearch;
 use super::jobs::JobName;
@@ -12,10 +12,10 @@ use crate::v1;
 /// A piece of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileChunk {
-    /// Relative path, `/` between its parts, each of 1 to 64 of `a-z`, `0-9`, `.`, `-`, `_` and not
-    /// beginning with a dot. A new path begins a new file.
+    /// The relative path, with `/` as separator. Each component has 1 to 64 characters from `a-z`, `0-9`, `.`, `-` and
+    /// `_`, and does not begin with a dot. A chunk with a new path starts a new file.
     pub path: String,
-    /// The bytes that follow.
+    /// The next bytes of the file.
     pub data: Vec<u8>,
     /// Total size of all files in the response. Only the first chunk carries it, if the aggregator reports it.
     pub total_bytes: Option<u64>,
@@ -57,11 +57,11 @@ fn is_file_name(part: &str) -> bool {
 /// The subject of a lineage request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LineageSubject {
-    /// A job's model or answer, by the job's identifier.
+    /// A job's model or query result, by the job's identifier.
     Job(JobName),
-    /// A job's model or answer, by the job hash that released models contain.
+    /// A job's model or query result, by the job hash that released models contain.
     JobHash([u8; 32]),
-    /// All models and answers that used this agency's dataset. Written as `nih/flights`.
+    /// All models and query results that used this agency's dataset. Written as `nih/flights`.
     Dataset(AgencyName, DatasetName),
 }
 
@@ -75,7 +75,7 @@ impl TryFrom<v1::LineageRequest> for LineageSubject {
             (true, true, false) => match CatalogueSearch::parse_dataset(&m.dataset) {
                 Ok(CatalogueSearch::Dataset(agency, dataset)) => Ok(Self::Dataset(agency, dataset)),
                 _ => {
-                    let problem = "names no agency and dataset, as in nih/flights";
+                    let problem = "must have the form agency/dataset, as in nih/flights";
                     Err(WireError::Invalid { field: "lineage.dataset", problem })
                 }
             },

@@ -7,8 +7,8 @@ use crate::session::{
 };
 use crate::v1;
 
-/// Pairs a domain enum with its generated twin, variant by variant: the compiler refuses a code
-/// that exists on one side only.
+/// Defines the conversions between a domain enum and the generated protobuf enum. A variant that exists in only one of
+/// them is a compile error.
 macro_rules! code {
     ($domain:ident, $wire:ident, [$($variant:ident),+ $(,)?]) => {
         impl $domain {

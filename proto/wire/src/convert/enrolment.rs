@@ -1,4 +1,4 @@
-//! The messages of enrolment.
+//! Protobuf conversions of the enrolment messages.
 
 use zeroize::Zeroizing;
 
@@ -14,7 +14,7 @@ impl TryFrom<v1::EnrolRequest> for Enrol {
     type Error = WireError;
 
     fn try_from(m: v1::EnrolRequest) -> Result<Self, WireError> {
-        // First, so that the secret is wiped also when another field is refused.
+        // Wrap the token first, so that it is zeroised even if another field is invalid.
         let token = Zeroizing::new(m.token);
         let found = token.len();
         let token = bounded("enrol.token", token, found, 1, MAX_TOKEN_CHARS)?;

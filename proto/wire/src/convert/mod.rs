@@ -67,13 +67,14 @@ pub(crate) fn bounded<T>(
     Err(WireError::Length { field, found, min, max })
 }
 
-/// PEM text, not empty.
+/// Validates that a PEM field is non-empty and within the size limit.
 fn pem(field: &'static str, text: String) -> Result<String, WireError> {
     let found = text.len();
     bounded(field, text, found, 1, MAX_PEM_BYTES)
 }
 
-/// Parses the position of an agency's budget ledger. `field` names the mark in errors.
+/// Parses the position of an agency's budget ledger, which the protobuf schema calls a book mark. `field` is the field
+/// name for errors.
 fn parse_ledger_mark(field: &'static str, ledger: &v1::BookMark) -> Result<LedgerMark, WireError> {
     Ok(LedgerMark { entries: ledger.entries, mark: array(field, &ledger.mark)? })
 }
@@ -84,7 +85,7 @@ impl From<LedgerMark> for v1::BookMark {
     }
 }
 
-/// Non-empty bytes of at most `max`.
+/// Validates that a field has between 1 and `max` bytes.
 fn bytes(field: &'static str, value: Vec<u8>, max: usize) -> Result<Vec<u8>, WireError> {
     let found = value.len();
     bounded(field, value, found, 1, max)

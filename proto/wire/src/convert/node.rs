@@ -1,4 +1,4 @@
-//! Protobuf conversions of a node's frames.
+//! Protobuf conversions of a node's frames. The protobuf schema calls the privacy budget ledger `book`.
 
 use std::collections::BTreeSet;
 
@@ -37,8 +37,8 @@ impl TryFrom<v1::NodeFrame> for FromNode {
             Frame::Heartbeat(v1::Heartbeat { book: None, computing, .. }) => {
                 array("heartbeat.computing", &computing).map(Self::Computing)
             }
-            Frame::Heartbeat(v1::Heartbeat { book: Some(book), .. }) => {
-                parse_ledger_mark("heartbeat.book.mark", &book).map(Self::Ledger)
+            Frame::Heartbeat(v1::Heartbeat { book: Some(ledger), .. }) => {
+                parse_ledger_mark("heartbeat.book.mark", &ledger).map(Self::Ledger)
             }
             Frame::Card(m) => parse_card(m).map(Self::Card),
             Frame::StudyReply(m) => parse_study_reply(&m).map(Self::StudyReply),
@@ -75,8 +75,8 @@ impl From<FromNode> for v1::NodeFrame {
                 text: m.text.into_string(),
             }),
             FromNode::Heartbeat => Frame::Heartbeat(v1::Heartbeat::default()),
-            FromNode::Ledger(book) => {
-                Frame::Heartbeat(v1::Heartbeat { book: Some(book.into()), ..Default::default() })
+            FromNode::Ledger(ledger) => {
+                Frame::Heartbeat(v1::Heartbeat { book: Some(ledger.into()), ..Default::default() })
             }
             FromNode::Computing(job) => {
                 Frame::Heartbeat(v1::Heartbeat { computing: job.to_vec(), ..Default::default() })
@@ -168,13 +168,13 @@ fn parse_hello(m: v1::Hello) -> Result<Hello, WireError> {
     }
     let (field, found) = ("hello.waiting_jobs", m.waiting_jobs.len());
     let waiting = bounded(field, m.waiting_jobs, found, 0, MAX_WAITING_JOBS)?;
-    let first = m.resume.map(parse_resume).transpose()?;
-    let other_jobs = parse_other_jobs(m.other_jobs, first.as_ref())?;
+    let primary_job = m.resume.map(parse_resume).transpose()?;
+    let other_jobs = parse_other_jobs(m.other_jobs, primary_job.as_ref())?;
     Ok(Hello {
         protocol_version: m.protocol_version,
         software_version: Text::parse("hello.software_version", m.software_version)?,
         datasets,
-        resume: first,
+        resume: primary_job,
         manifest_version: m.manifest_version,
         process: if m.process.is_empty() {
             None
@@ -187,19 +187,22 @@ fn parse_hello(m: v1::Hello) -> Result<Hello, WireError> {
             let all = bounded("hello.withdrawals", m.withdrawals, found, 0, MAX_WITHDRAWALS)?;
             all.into_iter().map(parse_withdrawal).collect::<Result<_, _>>()?
         },
-        ledger: m.book.map(|book| parse_ledger_mark("hello.book.mark", &book)).transpose()?,
+        ledger: m.book.map(|ledger| parse_ledger_mark("hello.book.mark", &ledger)).transpose()?,
         // Newer software may support more jobs.
         training_jobs: m.training_jobs.clamp(1, MAX_TRAINING_JOBS),
         other_jobs,
     })
 }
 
-fn parse_other_jobs(m: Vec<v1::Resume>, first: Option<&Resume>) -> Result<Vec<Resume>, WireError> {
+fn parse_other_jobs(
+    m: Vec<v1::Resume>,
+    primary_job: Option<&Resume>,
+) -> Result<Vec<Resume>, WireError> {
     let (field, found) = ("hello.other_jobs", m.len());
     let others = bounded(field, m, found, 0, MAX_TRAINING_JOBS as usize - 1)?;
     let others: Vec<Resume> = others.into_iter().map(parse_resume).collect::<Result<_, _>>()?;
-    let mut named = BTreeSet::new();
-    if !first.into_iter().chain(&others).all(|job| named.insert(job.job)) {
+    let mut seen_jobs = BTreeSet::new();
+    if !primary_job.into_iter().chain(&others).all(|job| seen_jobs.insert(job.job)) {
         return Err(WireError::Invalid { field, problem: "has a job twice" });
     }
     Ok(others)
@@ -216,11 +219,11 @@ fn parse_withdrawal(m: v1::Withdrawal) -> Result<Withdrawal, WireError> {
 fn parse_study_reply(m: &v1::StudyReply) -> Result<StudyReply, WireError> {
     let answer = StudyAnswer::parse("study_reply.answer", m.answer)?;
     if (m.until > 0) != (answer == StudyAnswer::Approved) {
-        let problem = "belongs to an approval and only there";
+        let problem = "must be set if and only if the study is approved";
         return Err(WireError::Invalid { field: "study_reply.until", problem });
     }
     if !m.message.is_empty() && answer != StudyAnswer::Refused {
-        let problem = "belongs to a refusal and only there";
+        let problem = "may be set only if the study is refused";
         return Err(WireError::Invalid { field: "study_reply.message", problem });
     }
     let message = Text::parse("study_reply.message", m.message.clone())?;
@@ -280,10 +283,11 @@ fn parse_job_reply(m: v1::JobReply) -> Result<JobReply, WireError> {
     Ok(JobReply { job: array("job_reply.job_hash", &m.job_hash)?, answer, source })
 }
 
-/// A value that only newer software knows counts as absent: the code alone is enough to act on.
+/// Returns a refusal's detail from its field or, for older nodes, from its text. An unknown detail from newer software
+/// counts as absent, because the refusal code is enough to act on.
 fn refusal_detail(m: &v1::JobRefused) -> Option<RefusalDetail> {
-    let known = |value| RefusalDetail::parse("job_reply.refused.detail", value).ok();
-    m.detail.and_then(known).or_else(|| released::parse_detail(&m.text))
+    let parse_known = |value| RefusalDetail::parse("job_reply.refused.detail", value).ok();
+    m.detail.and_then(parse_known).or_else(|| released::parse_detail(&m.text))
 }
 
 fn parse_report(m: v1::Report) -> Result<Report, WireError> {

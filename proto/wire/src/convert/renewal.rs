@@ -1,4 +1,4 @@
-//! The messages of renewal.
+//! Protobuf conversions of the certificate renewal messages.
 
 use super::{array, bounded, bytes, pem};
 use crate::error::WireError;

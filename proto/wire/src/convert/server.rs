@@ -1,4 +1,4 @@
-//! Protobuf conversions of the aggregator's frames.
+//! Protobuf conversions of the aggregator's frames. The protobuf schema calls the privacy budget ledger `book`.
 
 use super::{array, bounded, bytes, optional, parse_ledger_mark};
 use crate::error::WireError;
@@ -179,7 +179,7 @@ fn parse_state_chunk(m: v1::StateChunk) -> Result<StateChunk, WireError> {
     }
     let certificate = optional("state_chunk.certificate", m.certificate, MAX_CERTIFICATE_BYTES)?;
     if certificate.is_some() != (m.index == 0) {
-        let problem = "belongs to piece 0 and only there";
+        let problem = "must be set in chunk 0 and in no other chunk";
         return Err(WireError::Invalid { field: "state_chunk.certificate", problem });
     }
     let found = m.data.len();

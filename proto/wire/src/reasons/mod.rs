@@ -1,7 +1,8 @@
 //! Typed reasons: why a job waits, why it ended and why an agency refused it.
 //!
-//! Each travels beside a sentence for people, in the aggregator's store and in the JSON of a job's status. Programs branch
-//! on the reason and only display the sentence. [`released`] derives reasons where there is only a sentence.
+//! Each reason accompanies a human-readable message, in the aggregator's store and in the JSON of a job's status.
+//! Programs branch on the reason and only display the message. [`released`] parses reasons from the messages of older
+//! versions, which had no typed reasons.
 
 pub mod released;
 #[cfg(test)]
@@ -20,7 +21,7 @@ use crate::session::{RefusalCode, RefusalDetail};
 pub enum WaitReason {
     /// A user has put the job on hold.
     Held,
-    /// Agencies are not connected with the job's dataset.
+    /// Agencies are disconnected or do not offer the job's dataset.
     AgenciesMissing {
         /// The agencies' names.
         agencies: Vec<String>,
@@ -45,14 +46,14 @@ pub enum WaitReason {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "code", rename_all = "kebab-case")]
 pub enum PauseReason {
-    /// The job is ready, but another job has the turn at its agencies.
+    /// The job is ready, but is waiting for its turn because its agencies are running another job.
     Turn,
-    /// Agencies have not accepted it yet.
+    /// Agencies have not accepted the job yet.
     NotAccepted {
         /// The agencies' names.
         agencies: Vec<String>,
     },
-    /// All other agencies have accepted the job, and these have no free slot.
+    /// The listed agencies have no free job slot. All others have accepted the job.
     AgenciesBusy {
         /// The agencies' names.
         agencies: Vec<String>,
@@ -64,18 +65,18 @@ pub enum PauseReason {
     },
     /// Enough agencies take part, and the next attempt begins after a short delay.
     NextAttempt,
-    /// The process that runs it is stopping, or handing it over to another one.
+    /// The aggregator process that runs the job is stopping, or handing the job over to another process.
     Handover,
     /// The job must not continue until an operator has acted, such as after the restore of an older backup.
     Halted,
     /// The aggregator's disk, database or object store is unavailable.
     StoreUnavailable,
-    /// Its stored state cannot be read.
+    /// The job's stored state cannot be read.
     Damaged,
 }
 
 impl PauseReason {
-    /// The value of `code` in its JSON, for labels of metrics.
+    /// Returns the `code` tag of this reason's JSON form, for use as a metric label.
     pub const fn code(&self) -> &'static str {
         match self {
             Self::Turn => "turn",
@@ -99,32 +100,33 @@ pub enum EndReason {
     Completed,
     /// A user cancelled the job, closed its project or removed its submitter from the project.
     Cancelled,
-    /// An agency refused it before the first round.
+    /// An agency refused the job before the first round.
     Refused(AgencyRefusal),
-    /// Agencies did not accept it before the deadline.
+    /// Agencies did not accept the job before the deadline.
     NotAccepted {
         /// The agencies' names.
         agencies: Vec<String>,
     },
-    /// Too few agencies came back before the deadline.
+    /// Too few agencies reconnected before the deadline.
     AgenciesLost {
         /// The agencies that were not connected.
         agencies: Vec<String>,
     },
-    /// Any other failure, which only the sentence describes.
+    /// Any other failure, which only the accompanying message describes.
     Other,
 }
 
 /// A node's reason for not accepting a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RefusalReason {
-    /// The node's code; `None` if this software does not know it or an old sentence does not name it.
+    /// The node's refusal code, or `None` if it is unknown to this version or cannot be parsed from an older version's
+    /// message.
     #[serde(rename = "refusal", default, deserialize_with = "ignore_unknown")]
     pub code: Option<RefusalCode>,
     /// The special case of that code, if any.
     #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
     pub detail: Option<RefusalDetail>,
-    /// The message for display, with the node's public numbers.
+    /// The message for display. Any numbers in it, such as policy limits, are public.
     pub text: String,
 }
 

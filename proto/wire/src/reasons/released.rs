@@ -1,8 +1,16 @@
-//! The sentences that released software wrote and matches, in both directions.
+//! Parses and writes the legacy status messages that older released versions depend on.
 //!
-//! The parsers derive a typed reason from an old row, an old peer or a signed record, which have only a sentence. The
-//! writers produce a sentence that those readers understand, however today's message is worded. This is the only module that
-//! may match the wording of a job's status, and **no literal in it may ever be reworded**.
+//! The parsers derive a typed reason from an old database row, an older peer or a signed log entry, which contain only
+//! a message. The writers produce a message that older versions can parse, however the current message is worded. This
+//! is the only module that may match the wording of a job's status, and **no literal in it may ever be reworded**.
+//!
+//! A job's *step* is its progress message. The less obvious literals mean:
+//!
+//! - "every agency is there": all agencies are connected, but no job slot is free.
+//! - "not yet": the agencies that follow have deferred the job.
+//! - "stands still": the job is stalled because the aggregator cannot write its state.
+//! - "technical problem there": the agency has a technical problem. This replaces the refusal code.
+//! - "this job has ended here before": the job has already ended at this node.
 
 use super::{AgencyRefusal, EndReason, RefusalReason, WaitReason};
 use crate::session::{JobOutcome, RefusalCode, RefusalDetail};
@@ -18,10 +26,11 @@ const REFUSES: &str = " refuses the job: ";
 const NOT_ACCEPTED: &str = "not every agency accepted in time; missing: ";
 const LOST: &str = "too few agencies came back in time; missing: ";
 
-const NOT_YET: &str = "not yet: ";
-const STANDS_STILL: &str = "stands still";
+const DEFERRALS_PREFIX: &str = "not yet: ";
+const STALLED: &str = "stands still";
 
-/// The text that a node sends with a detail. Released aggregators recognise the case by this text alone.
+/// Returns the fixed text that a node sends with a refusal detail. Older aggregators recognise the detail by this text
+/// alone.
 pub const fn detail_text(detail: RefusalDetail) -> &'static str {
     match detail {
         RefusalDetail::DatasetUnreadable => "the dataset cannot be read now",
@@ -31,19 +40,19 @@ pub const fn detail_text(detail: RefusalDetail) -> &'static str {
     }
 }
 
-/// The detail of a refusal from a node that sends only the text.
+/// Parses the refusal detail from the text of an older node, which sends no detail field.
 pub fn parse_detail(text: &str) -> Option<RefusalDetail> {
     RefusalDetail::ALL.iter().copied().find(|detail| detail_text(*detail) == text)
 }
 
-/// A refusal as a status quotes it: `code`, or `code: text`.
+/// Parses a refusal in the form that a job's status quotes: `code` or `code: text`.
 pub fn parse_refusal(text: &str) -> RefusalReason {
     let (code, rest) = text.split_once(':').unwrap_or((text, ""));
     let (code, detail) = (RefusalCode::from_name(code.trim()), parse_detail(rest.trim()));
     RefusalReason { code, detail, text: text.to_owned() }
 }
 
-/// Why a job in the queue waits; `None` if the sentence is empty or unknown.
+/// Parses the reason why a queued job waits. Returns `None` if the message is empty or unknown.
 pub fn parse_wait(text: &str) -> Option<WaitReason> {
     if let Some(rest) = text.strip_prefix(MISSING) {
         let (_dataset, rest) = rest.split_once(": ")?;
@@ -61,7 +70,7 @@ pub fn parse_wait(text: &str) -> Option<WaitReason> {
     text.starts_with(NO_CAPACITY).then_some(WaitReason::NoCapacity)
 }
 
-/// Why a job failed.
+/// Parses the reason why a job failed.
 pub fn parse_failure(text: &str) -> EndReason {
     if text.starts_with(CANCELLED) {
         EndReason::Cancelled
@@ -77,9 +86,9 @@ pub fn parse_failure(text: &str) -> EndReason {
     }
 }
 
-/// The agencies that a job's step lists as not taking part yet.
+/// Parses the agencies that have deferred a job, with their reasons, from the job's progress message.
 pub fn parse_deferrals(step: &str) -> Vec<AgencyRefusal> {
-    let Some((_, list)) = step.split_once(NOT_YET) else { return Vec::new() };
+    let Some((_, list)) = step.split_once(DEFERRALS_PREFIX) else { return Vec::new() };
     let entries = list.strip_suffix(')').unwrap_or(list).split("), ");
     let deferral = |(agency, text): (&str, &str)| AgencyRefusal {
         agency: agency.to_owned(),
@@ -88,12 +97,13 @@ pub fn parse_deferrals(step: &str) -> Vec<AgencyRefusal> {
     entries.filter_map(|entry| entry.split_once(" (")).map(deferral).collect()
 }
 
-/// Whether a job's step says that the aggregator cannot write its state.
+/// Returns whether a job's progress message reports that the aggregator cannot write its state.
 pub fn parse_stalled(step: &str) -> bool {
-    step.starts_with(STANDS_STILL)
+    step.starts_with(STALLED)
 }
 
-/// The outcome that a node's audit log states for an ended job, `outcome: text`; `None` if the node ended it.
+/// Parses a job's outcome from an entry `outcome: text` of a node's audit log. Returns `None` if the node itself ended
+/// the job.
 pub fn parse_outcome(text: &str) -> Option<JobOutcome> {
     JobOutcome::from_name(text.split(':').next()?)
 }
@@ -103,7 +113,8 @@ pub fn outcome_text(outcome: JobOutcome, text: &str) -> String {
     format!("{outcome}: {text}")
 }
 
-/// The sentence about a waiting job for released clients: `text`, with a prefix if they would not understand it.
+/// Formats a waiting job's message for older clients. Returns `text`, with the legacy prefix added if they could not
+/// otherwise parse the reason.
 pub fn wait_text(reason: &WaitReason, dataset: &str, text: &str) -> String {
     match reason {
         _ if parse_wait(text).as_ref() == Some(reason) => text.to_owned(),
@@ -113,7 +124,7 @@ pub fn wait_text(reason: &WaitReason, dataset: &str, text: &str) -> String {
         WaitReason::AgenciesOutdated { agencies } => {
             format!("{OUTDATED}{}: {text}", agencies.join(", "))
         }
-        // Released clients only display these.
+        // Older clients display these reasons without parsing them.
         WaitReason::Held
         | WaitReason::ProjectNotJoined { .. }
         | WaitReason::NoCapacity
@@ -121,8 +132,8 @@ pub fn wait_text(reason: &WaitReason, dataset: &str, text: &str) -> String {
     }
 }
 
-/// The sentence about an ended job for released clients and for the aggregator's signed log, which has no field for a
-/// code: `text` if they understand it.
+/// Formats an ended job's message for older clients and for the aggregator's signed log, which has no field for a
+/// reason code. Returns `text` unchanged if the reason can already be parsed from it.
 pub fn end_text(reason: &EndReason, text: &str) -> String {
     match (reason, parse_failure(text)) {
         (EndReason::Refused(refusal), parsed) => match parsed {
@@ -140,7 +151,8 @@ pub fn end_text(reason: &EndReason, text: &str) -> String {
     }
 }
 
-/// A job's step for released clients: `step`, with the agencies that take no part yet if they would not find them in it.
+/// Formats a job's progress message for older clients. Returns `step`, with the deferring agencies appended in the
+/// legacy format if they cannot already be parsed from it.
 pub fn step_text(deferrals: &[AgencyRefusal], step: &str) -> String {
     let parsed = parse_deferrals(step);
     let is_understood = parsed.len() == deferrals.len()
@@ -151,16 +163,18 @@ pub fn step_text(deferrals: &[AgencyRefusal], step: &str) -> String {
     if is_understood {
         return step.to_owned();
     }
-    let entry = |one: &AgencyRefusal| format!("{} ({})", one.agency, refusal_text(&one.reason));
+    let entry = |deferral: &AgencyRefusal| {
+        format!("{} ({})", deferral.agency, refusal_text(&deferral.reason))
+    };
     let entries: Vec<String> = deferrals.iter().map(entry).collect();
-    let before = step.split(NOT_YET).next().unwrap_or_default();
+    let progress_text = step.split(DEFERRALS_PREFIX).next().unwrap_or_default();
     match entries.as_slice() {
-        [] => before.to_owned(),
-        _ => format!("{before}; {NOT_YET}{}", entries.join(", ")),
+        [] => progress_text.to_owned(),
+        _ => format!("{progress_text}; {DEFERRALS_PREFIX}{}", entries.join(", ")),
     }
 }
 
-/// Whether released clients treat both refusals the same.
+/// Returns whether older clients treat the two refusals as equal.
 fn is_same_refusal(left: &AgencyRefusal, right: &AgencyRefusal) -> bool {
     left.agency == right.agency
         && left.reason.cause() == right.reason.cause()

@@ -1,4 +1,5 @@
-//! The released sentences are literals here, copied from what the releases write: never reword them.
+//! Tests of typed reasons and of the legacy status messages. The literals are copied from the output of older versions:
+//! never reword them.
 
 use serde_json::json;
 
@@ -15,7 +16,7 @@ fn refusal(code: Option<RefusalCode>, detail: Option<RefusalDetail>, text: &str)
 }
 
 #[test]
-fn released_wait_sentences_are_parsed_and_passed_on_unchanged() {
+fn legacy_wait_messages_are_parsed_and_passed_on_unchanged() {
     for (text, reason) in [
         ("held back: `aggregator job resume` lets it take its turn", WaitReason::Held),
         (
@@ -39,7 +40,7 @@ fn released_wait_sentences_are_parsed_and_passed_on_unchanged() {
 }
 
 #[test]
-fn released_failure_sentences_are_parsed_and_passed_on_unchanged() {
+fn legacy_failure_messages_are_parsed_and_passed_on_unchanged() {
     let refused = |code, detail, text: &str| {
         (format!("ua refuses the job: {text}"), EndReason::Refused(refusal(code, detail, text)))
     };
@@ -78,10 +79,11 @@ fn released_failure_sentences_are_parsed_and_passed_on_unchanged() {
 }
 
 #[test]
-fn released_steps_and_outcomes_are_parsed() {
+fn legacy_progress_messages_and_outcomes_are_parsed() {
     let step = "agencies look at the offer; not yet: ua (not-approved), dl (outside-hours: until 2026-01-01T08:00:00Z)";
     let deferrals = parse_deferrals(step);
-    let found: Vec<_> = deferrals.iter().map(|one| (&*one.agency, one.reason.cause())).collect();
+    let found: Vec<_> =
+        deferrals.iter().map(|deferral| (&*deferral.agency, deferral.reason.cause())).collect();
     assert_eq!(
         found,
         [("ua", Some(RefusalCode::NotApproved)), ("dl", Some(RefusalCode::OutsideHours))]
@@ -96,7 +98,7 @@ fn released_steps_and_outcomes_are_parsed() {
 }
 
 #[test]
-fn released_readers_understand_reworded_sentences() {
+fn older_clients_can_parse_reworded_messages() {
     let (text, agencies) = ("Reworded: see (the manual); or ask.", names(&["ua", "dl"]));
     for reason in [
         WaitReason::AgenciesMissing { agencies: agencies.clone() },

@@ -1,5 +1,8 @@
-//! The fixed lists of reasons. A reason that leaves an agency is one of these, with public numbers
-//! beside it: never data-dependent text.
+//! The reason codes of the session protocol. A node reports a problem only by one of these codes and public numbers,
+//! never by text that depends on its data.
+//!
+//! A *study* is a data access request that is approved once for all jobs that name it. *Book* in a name means the
+//! privacy budget ledger.
 
 use std::fmt;
 
@@ -53,7 +56,7 @@ codes! {
         PolicyMode = "policy-mode",
         /// The policy does not allow this operation or model family.
         PolicyOperation = "policy-operation",
-        /// The dataset's budget is spent.
+        /// The dataset's privacy budget is exhausted.
         BudgetSpent = "budget-spent",
         /// No dataset of this name is registered.
         UnknownDataset = "unknown-dataset",
@@ -71,7 +74,7 @@ codes! {
         ApprovalRefused = "approval-refused",
         /// This software cannot run the job.
         Unsupported = "unsupported",
-        /// The node is in another job.
+        /// The node is busy with another job.
         Busy = "busy",
         /// The budget ledger is locked until the agency has inspected it.
         BookLocked = "book-locked",
@@ -81,28 +84,30 @@ codes! {
         PolicyRoster = "policy-roster",
         /// The agency's policy allows no rounds at this hour.
         OutsideHours = "outside-hours",
-        /// The dataset's terms exclude what the job's study is for. Only for jobs that name one.
+        /// The dataset's terms of use exclude the purpose of the job's study. Only for jobs that name a study.
         PolicyTerms = "policy-terms",
-        /// The job names a study that the agency does not know, or that does not cover it.
+        /// The job names a study that the agency does not know, or that does not cover the job.
         UnknownStudy = "unknown-study",
         /// The dataset has changed since the job started, and the job cannot continue with different data. Only for
         /// jobs of manifest version 12 or later.
         DatasetChanged = "dataset-changed",
-        /// The agency is not in the job's project, or the project does not cover the job. Only for jobs that name one.
+        /// The agency is not in the job's project, or the project does not cover the job. Only for jobs that name a
+        /// project.
         OutsideProject = "outside-project",
     }
 }
 
 codes! {
-    /// A special case of a [`RefusalCode`]. Released aggregators refuse codes that they do not know, so these cases share the
-    /// codes of others. Each is sent with a [fixed text](crate::reasons::released::detail_text) and says no more than it.
+    /// A special case of a [`RefusalCode`]. Older aggregators reject unknown codes, so these cases reuse existing
+    /// codes. Each is sent with a [fixed text](crate::reasons::released::detail_text) and reveals no more than that
+    /// text.
     RefusalDetail {
         /// The dataset cannot be read at the moment, whatever the job. With [`RefusalCode::SchemaMismatch`] the job goes on
         /// without the agency; with [`RefusalCode::NotApproved`] it waits.
         DatasetUnreadable = "dataset-unreadable",
         /// With [`RefusalCode::PolicyOperation`]: the policy demands a project, and the job names none.
         ProjectRequired = "project-required",
-        /// With [`RefusalCode::Unsupported`]: the job has ended at this node before, for example by a restart.
+        /// With [`RefusalCode::Unsupported`]: the job has already ended at this node, for example because of a restart.
         AlreadyEnded = "already-ended",
         /// With [`RefusalCode::NotApproved`]: the job waits until the operator has fetched its pretrained model or tokenizer.
         ModelMissing = "model-missing",
@@ -118,7 +123,7 @@ codes! {
         Approved = "approved",
         /// A data steward has refused the study or withdrawn the approval.
         Refused = "refused",
-        /// The dataset's terms exclude its purpose.
+        /// The dataset's terms of use exclude the study's purpose.
         Terms = "terms",
         /// The agency has no such dataset any more.
         UnknownDataset = "unknown-dataset",
@@ -138,8 +143,8 @@ impl RefusalDetail {
         }
     }
 
-    /// Whether the code beside this detail only tells if the job waits, and would wrongly blame the schema or a data
-    /// steward.
+    /// Returns whether this detail replaces its code as the cause. The code then only determines whether the job waits,
+    /// and displaying it would wrongly blame the schema or a data steward.
     pub const fn replaces_code(self) -> bool {
         matches!(self, Self::DatasetUnreadable | Self::ModelMissing)
     }
@@ -153,21 +158,21 @@ impl RefusalCode {
 }
 
 codes! {
-    /// Why an attempt, or the job, is over for a node.
+    /// Why a node has left a round attempt or a job.
     ReportCode {
         /// The dataset's budget does not cover another attempt.
         BudgetSpent = "budget-spent",
-        /// The node does not hold this epoch's keys.
+        /// The node does not hold the pairwise keys of the current key epoch.
         NoEpochState = "no-epoch-state",
         /// Training failed.
         TrainingFailed = "training-failed",
-        /// The model has become infinite or not a number.
+        /// The model has infinite or NaN parameters.
         NonFinite = "non-finite",
         /// A message broke the secure-aggregation protocol.
         ProtocolFault = "protocol-fault",
-        /// The node arrived at another state than the one announced.
+        /// The training state that the node computed differs from the one that the aggregator announced.
         StateMismatch = "state-mismatch",
-        /// The node lacks rounds and needs a certified state.
+        /// The node has missed rounds and needs the latest certified training state.
         StateMissing = "state-missing",
         /// The node cannot write its state.
         DiskError = "disk-error",
@@ -177,7 +182,7 @@ codes! {
         AttemptSpent = "attempt-spent",
         /// The dataset is not the one that was approved.
         DatasetChanged = "dataset-changed",
-        /// An operator at the agency stopped it.
+        /// An operator at the agency stopped the job.
         OperatorStopped = "operator-stopped",
         /// The budget ledger is locked until the agency has inspected it.
         BookLocked = "book-locked",
@@ -213,9 +218,9 @@ codes! {
         Completed = "completed",
         /// The job stopped for lack of survivors, quorum, attempts or budget.
         Stopped = "stopped",
-        /// Agencies refused it before it started.
+        /// Agencies refused the job before it started.
         Refused = "refused",
-        /// The central team cancelled it.
+        /// The central team cancelled the job.
         Cancelled = "cancelled",
     }
 }

@@ -1,8 +1,8 @@
-//! One node's session as the rest of the system sees it: frames that are already parsed and
-//! bounded.
+//! The parsed and validated frames of a session between a node and the aggregator.
 //!
-//! No prost type appears here, so that crates without IO can use these types. Hashes are 32 raw
-//! bytes; what other crates define (manifest, certificate, secure-aggregation frame) is bytes.
+//! These types are independent of the generated protobuf types, so that crates without IO can use them. Hashes are 32
+//! raw bytes. Objects that other crates define (manifests, round certificates and secure-aggregation frames) are opaque
+//! bytes.
 
 mod codes;
 mod node;

@@ -7,16 +7,16 @@ use super::{LedgerMark, Secagg, short_hash};
 use crate::names::DatasetName;
 use crate::text::Text;
 
-/// A frame of a node.
+/// A frame that a node sends to the aggregator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FromNode {
     /// Always the first frame.
     Hello(Hello),
     /// The answer to a job offer.
     JobReply(JobReply),
-    /// A frame for a job's state machines.
+    /// A secure-aggregation frame of a job.
     Secagg(Secagg),
-    /// An attempt, or the job, is over for the node.
+    /// The node has left a round attempt or a job.
     Report(Report),
     /// The node is alive.
     Heartbeat,
@@ -24,18 +24,20 @@ pub enum FromNode {
     Ledger(LedgerMark),
     /// The node is still computing for a round of this job. Earlier software takes it for a [`FromNode::Heartbeat`].
     Computing([u8; 32]),
-    /// The limits that its agency publishes, as JSON by dataset. Earlier software takes it for a [`FromNode::Heartbeat`].
+    /// The policy limits that the agency publishes, as JSON keyed by dataset. Older software reads this as a
+    /// [`FromNode::Heartbeat`].
     Limits(Vec<u8>),
-    /// A card that the aggregator has asked for.
+    /// A dataset card (a dataset's public description) that the aggregator has requested.
     Card(Card),
-    /// The answer to a study that the aggregator has offered in this session, and each later one.
+    /// The agency's decision on a study (a data access request) that was offered in this session. It is sent again
+    /// whenever the decision changes.
     StudyReply(StudyReply),
 }
 
 /// A node's first frame, with its versions, datasets and job progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hello {
-    /// The protocol version it speaks; compare with [`crate::PROTOCOL_VERSION`].
+    /// The node's protocol version; compare with [`crate::PROTOCOL_VERSION`].
     pub protocol_version: u32,
     /// The node's software version, for display.
     pub software_version: Text,
@@ -58,8 +60,8 @@ pub struct Hello {
     /// Number of concurrent training jobs that the node accepts, from 1 to [`crate::limits::MAX_TRAINING_JOBS`]. It is
     /// 1 for older software.
     pub training_jobs: u32,
-    /// The node's training jobs other than the one in `resume`. They are distinct, and with that job number at most
-    /// [`crate::limits::MAX_TRAINING_JOBS`]. The total may exceed the current `training_jobs`.
+    /// The node's training jobs other than the one in `resume`, without duplicates. Including that job, there are at
+    /// most [`crate::limits::MAX_TRAINING_JOBS`]. The total may exceed the current `training_jobs`.
     pub other_jobs: Vec<Resume>,
 }
 
@@ -103,7 +105,7 @@ pub struct Dataset {
     pub name: DatasetName,
     /// The declared, public, constant number of records, at least 1.
     pub declared_records: u64,
-    /// Hash of its card; absent where there is none, and from earlier software.
+    /// The hash of the dataset card, or `None` if there is no card or the node's software is older.
     pub card: Option<[u8; 32]>,
 }
 
@@ -125,9 +127,9 @@ pub struct Resume {
     pub job: [u8; 32],
     /// First round whose result the node does not have.
     pub next_round: u32,
-    /// Epoch whose keys it holds.
+    /// The key epoch whose pairwise keys the node holds, if any.
     pub epoch: Option<u32>,
-    /// Context of an attempt whose masked vector it still has.
+    /// The context hash that identifies a round attempt whose masked vector the node still holds, if any.
     pub upload: Option<[u8; 32]>,
 }
 
@@ -138,8 +140,8 @@ pub struct JobReply {
     pub job: [u8; 32],
     /// Whether the node accepts the job.
     pub answer: JobDecision,
-    /// On acceptance, the agency's source statement, of at most [`crate::limits::MAX_SOURCE_BYTES`]. Older software
-    /// omits it.
+    /// On acceptance, the agency's source statement (its signed part of the model's provenance), of at most
+    /// [`crate::limits::MAX_SOURCE_BYTES`]. Older software omits it.
     pub source: Option<SignedJson>,
 }
 
@@ -160,7 +162,7 @@ pub enum JobDecision {
     },
 }
 
-/// An attempt, or the job, is over for the node.
+/// A node's report that it has left a round attempt or a job.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Report {
     /// The job's hash.

@@ -7,7 +7,7 @@ use super::{LedgerMark, Secagg, short_hash};
 use crate::names::DatasetName;
 use crate::text::Text;
 
-/// A frame of the aggregator.
+/// A frame that the aggregator sends to a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ToNode {
     /// The first frame of an accepted session.
@@ -16,9 +16,9 @@ pub enum ToNode {
     Refused(Refused),
     /// A job for the node to check and answer.
     JobOffer(JobOffer),
-    /// A frame for a job's state machines.
+    /// A secure-aggregation frame of a job.
     Secagg(Secagg),
-    /// A chunk of a certified state.
+    /// A chunk of a job's certified training state.
     StateChunk(StateChunk),
     /// The node is not participating at the moment.
     Idle {
@@ -41,7 +41,7 @@ pub enum ToNode {
     KnownLedger(Option<LedgerMark>),
 }
 
-/// An access request for an agency's stewards.
+/// A study (a data access request) for an agency's data stewards to decide on.
 #[derive(Clone, PartialEq, Eq)]
 pub struct StudyOffer {
     /// Canonical JSON, at most [`crate::limits::MAX_STUDY_BYTES`].
@@ -60,11 +60,12 @@ pub struct StudyOffer {
 pub struct Requester {
     /// Role and name, or `local` for the aggregator's own machine.
     pub member: Text,
-    /// One entry for each party that has described this person, at most [`crate::limits::MAX_PERSON_DETAILS`].
+    /// Contact details, with one entry per source (an identity provider or an operator), at most
+    /// [`crate::limits::MAX_PERSON_DETAILS`].
     pub details: Vec<PersonDetails>,
 }
 
-/// One party's description of a user. Unknown fields are empty.
+/// A user's contact details from one source. Unknown fields are empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PersonDetails {
     /// The issuer of the OpenID Connect provider that supplied the details, or empty if an operator entered them.
@@ -86,7 +87,7 @@ impl fmt::Debug for StudyOffer {
 /// The aggregator's first frame, with its versions and clock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Welcome {
-    /// The protocol version it speaks.
+    /// The aggregator's protocol version.
     pub protocol_version: u32,
     /// The aggregator's software version, for display.
     pub software_version: Text,
@@ -112,8 +113,9 @@ pub struct JobOffer {
     pub signature: [u8; 64],
     /// The job whose model this job continues to train, if the manifest names one.
     pub start: Option<JobStart>,
-    /// The job's place in the order in which all nodes reserve: a lower rank goes first, and the lower hash among equal
-    /// ranks. `None` from earlier software, and for queries.
+    /// The job's place in the order in which nodes reserve privacy budget and training slots. All nodes use the same
+    /// order, which prevents deadlock: the lower rank goes first, and the lower job hash breaks ties. It is `None` for
+    /// queries and from older software.
     pub rank: Option<u64>,
     /// The submitter, or `None` from older software.
     pub requester: Option<Requester>,
@@ -124,16 +126,18 @@ pub struct JobOffer {
 pub struct JobStart {
     /// Canonical JSON of its manifest, at most [`crate::limits::MAX_MANIFEST_BYTES`].
     pub manifest: Vec<u8>,
-    /// The certificate of its state's hash, at most [`crate::limits::MAX_CERTIFICATE_BYTES`].
+    /// The round certificate (a quorum's signatures) for the hash of that job's state, at most
+    /// [`crate::limits::MAX_CERTIFICATE_BYTES`].
     pub certificate: Vec<u8>,
 }
 
-/// A chunk of a certified state.
+/// A chunk of a job's training state (the model and all else that the next round needs), which a quorum of agencies has
+/// certified.
 #[derive(Clone, PartialEq, Eq)]
 pub struct StateChunk {
     /// The job's hash.
     pub job: [u8; 32],
-    /// Round whose result the state is.
+    /// The round that produced this state.
     pub round: u32,
     /// Position of this chunk, less than `count`.
     pub index: u32,
@@ -142,8 +146,8 @@ pub struct StateChunk {
     /// The bytes, at most [`crate::limits::MAX_STATE_CHUNK_BYTES`], never empty. They are shared by
     /// the frames of all nodes that get the same state.
     pub data: bytes::Bytes,
-    /// The certificate of the state's hash: present in chunk 0 and only there, so that a node knows
-    /// what it is loading before it stores a byte.
+    /// The round certificate for the state's hash. Only chunk 0 carries it, so that a node can identify the state
+    /// before storing any of it.
     pub certificate: Option<Vec<u8>>,
 }
 
@@ -156,7 +160,7 @@ pub struct JobEnd {
     pub outcome: JobOutcome,
     /// The reason in words.
     pub text: Text,
-    /// The certificate of the last result; always present when the job is completed.
+    /// The round certificate of the last result. It is always present if the job completed.
     pub certificate: Option<Vec<u8>>,
 }
 

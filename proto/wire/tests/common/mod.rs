@@ -1,4 +1,4 @@
-//! One of each frame, with every field set.
+//! Sample frames of each type, shared by the integration tests.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

@@ -105,7 +105,7 @@ pub(in crate::regression) fn check_rank(
 pub(super) fn separation(design: &Design, step: &[f64]) -> AnalysisError {
     let consequence = match design.family {
         Family::Logistic => "the outcome is predicted perfectly in some or all rows",
-        Family::Cox => "some rows have no event, or have theirs before all others",
+        Family::Cox => "some rows have no event, or have their events before all other rows",
         Family::Linear | Family::Poisson => "some rows have only counts of 0",
     };
     AnalysisError(format!(

@@ -57,7 +57,8 @@ struct Iteration {
     steps: usize,
     /// Consecutive steps that have not become shorter although the likelihood has stopped growing.
     stalled_steps: usize,
-    /// The mean variance function at the start, and the mean squared residual over it. Both keep the sums near 1 per row.
+    /// The initial mean of the variance function, and the mean squared residual divided by it. Both scale the sums to
+    /// about 1 per row.
     variance: f64,
     dispersion: f64,
     has_converged: bool,
@@ -246,7 +247,8 @@ impl Iteration {
         self.steps += 1;
         let information = &evaluation.information;
         if self.steps == 2 {
-            // The second whitening has magnified the weakest direction, so rounding cannot hide that it is empty.
+            // The second whitening has magnified the weakest direction, so rounding error cannot hide a rank
+            // deficiency.
             check_rank(design, &self.point.whitening.invert_lower().sandwich(information), None)?;
         }
         let ridge = Matrix::diagonal(information.size(), 1e-7 * records + 1e-4);
@@ -333,7 +335,8 @@ impl Iteration {
         }
     }
 
-    /// Combines the round that has measured the meat with the last Newton round, which had the same point.
+    /// Computes the sandwich covariance from the summed outer products of the scores (the meat) and from the last
+    /// Newton round, which used the same parameters.
     fn finish(&self, design: &Design, values: &[f64]) -> Result<Fit, AnalysisError> {
         let best = self.accepted.as_ref().ok_or_else(|| self.failure(design))?;
         let inverse = best.evaluation.information.inverse().ok_or_else(|| self.failure(design))?;

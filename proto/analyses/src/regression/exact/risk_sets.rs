@@ -15,7 +15,8 @@ use crate::{Contribution, RoundProgram, Unit};
 /// Efron's sum over more tied events than this is replaced by the midpoint rule.
 const MAX_TIE_STEPS: f64 = 64.0;
 
-/// A bin's values: the risk and weighted terms of its censored records, the same of its events, and the events' weight.
+/// Returns the number of values per time bin: the summed risk and risk-weighted terms, separately for censored records
+/// and events, and the events' total weight.
 pub(super) fn values_per_bin(size: usize) -> usize {
     2 * (size + 1) + 1
 }
@@ -63,12 +64,17 @@ impl RiskSet {
         Self { risk: self.risk * growth, event_risk: self.event_risk * growth, ..self.clone() }
     }
 
-    /// Iterates over Efron's steps: the share of the events' risk that has left, the step's weight, and the remaining risk.
+    /// Iterates over the steps of Efron's tie correction. Each has the fraction of the tied events' risk that has been
+    /// removed, the step's weight, and the remaining risk.
     fn steps(&self) -> impl Iterator<Item = (f64, f64, f64)> {
         let count = self.event_count.clamp(0.0, MAX_TIE_STEPS);
         (0..count as usize).map(move |step| {
-            let left = (step as f64 + 0.5) / count - 0.5 / self.event_count;
-            (left, self.event_weight / count, (self.risk - left * self.event_risk).max(1e-9))
+            let removed_fraction = (step as f64 + 0.5) / count - 0.5 / self.event_count;
+            (
+                removed_fraction,
+                self.event_weight / count,
+                (self.risk - removed_fraction * self.event_risk).max(1e-9),
+            )
         })
     }
 }
@@ -104,24 +110,30 @@ pub(super) fn evaluate(
     let mut information = triangle::unpack(second_moments, size, 1.0);
     let (mut events, mut expected_events) = (0.0, 0.0);
     for (set, predicted) in sets.iter().zip(predicted).filter(|(set, _)| set.event_count > 0.0) {
-        let (mut first, mut second) = ([0.0; 2], [0.0; 3]);
-        for ((left, weight, risk), (_, predicted_weight, predicted_risk)) in
+        let (mut score_coefficients, mut information_coefficients) = ([0.0; 2], [0.0; 3]);
+        for ((removed_fraction, weight, risk), (_, predicted_weight, predicted_risk)) in
             set.steps().zip(predicted.steps())
         {
             let hazard = predicted_weight / predicted_risk;
             loss += weight * libm::log(risk);
-            add_scaled(&mut first, weight / risk, &[1.0, -left]);
-            add_scaled(&mut second, hazard / risk, &[1.0, -left, left * left]);
+            add_scaled(&mut score_coefficients, weight / risk, &[1.0, -removed_fraction]);
+            add_scaled(
+                &mut information_coefficients,
+                hazard / risk,
+                &[1.0, -removed_fraction, removed_fraction * removed_fraction],
+            );
             events += weight;
             expected_events += hazard * risk;
         }
-        let (all, own) = (&set.terms, &set.event_terms);
-        add_scaled(&mut score, -first[0], all);
-        add_scaled(&mut score, -first[1], own);
+        let (risk_set_terms, tied_event_terms) = (&set.terms, &set.event_terms);
+        add_scaled(&mut score, -score_coefficients[0], risk_set_terms);
+        add_scaled(&mut score, -score_coefficients[1], tied_event_terms);
         let means = Matrix::from_fn(size, |a, b| {
-            second[0] * (all[a] * all[b])
-                + second[1] * (all[a] * own[b] + own[a] * all[b])
-                + second[2] * (own[a] * own[b])
+            information_coefficients[0] * (risk_set_terms[a] * risk_set_terms[b])
+                + information_coefficients[1]
+                    * (risk_set_terms[a] * tied_event_terms[b]
+                        + tied_event_terms[a] * risk_set_terms[b])
+                + information_coefficients[2] * (tied_event_terms[a] * tied_event_terms[b])
         });
         information = information.plus(-1.0, &means);
     }
@@ -161,29 +173,36 @@ impl RiskRound {
         max_trace: f64,
     ) -> Self {
         let size = point.parameters.len();
-        let mut before = Exposure { hazard: 0.0, mean_terms: vec![0.0; size] };
+        let mut cumulative = Exposure { hazard: 0.0, mean_terms: vec![0.0; size] };
         let (mut exposures, mut event_means) = (Vec::new(), Vec::new());
         for set in sets {
             // The coefficients of the hazard, of the risk set's terms and of the events' terms.
-            let (mut whole, mut partial, mut mean) = ([0.0; 3], [0.0; 3], [0.0; 3]);
-            for (left, weight, risk) in set.steps() {
-                let step = [1.0, 1.0 / risk, -left / risk];
-                add_scaled(&mut whole, weight / risk, &step);
-                add_scaled(&mut partial, (1.0 - left) * weight / risk, &step);
+            let (mut censored_coefficients, mut event_coefficients, mut mean) =
+                ([0.0; 3], [0.0; 3], [0.0; 3]);
+            for (removed_fraction, weight, risk) in set.steps() {
+                let step = [1.0, 1.0 / risk, -removed_fraction / risk];
+                add_scaled(&mut censored_coefficients, weight / risk, &step);
+                add_scaled(
+                    &mut event_coefficients,
+                    (1.0 - removed_fraction) * weight / risk,
+                    &step,
+                );
                 add_scaled(&mut mean, 1.0 / set.event_count.min(MAX_TIE_STEPS), &step);
             }
-            let extend = |mut exposure: Exposure, [hazard, all, own]: [f64; 3]| {
-                exposure.hazard += hazard;
-                add_scaled(&mut exposure.mean_terms, all, &set.terms);
-                add_scaled(&mut exposure.mean_terms, own, &set.event_terms);
-                exposure
-            };
+            let extend =
+                |mut exposure: Exposure,
+                 [hazard, risk_set_coefficient, event_coefficient]: [f64; 3]| {
+                    exposure.hazard += hazard;
+                    add_scaled(&mut exposure.mean_terms, risk_set_coefficient, &set.terms);
+                    add_scaled(&mut exposure.mean_terms, event_coefficient, &set.event_terms);
+                    exposure
+                };
             event_means.push(
                 extend(Exposure { hazard: 0.0, mean_terms: vec![0.0; size] }, mean).mean_terms,
             );
-            let event_exposure = extend(before.clone(), partial);
-            before = extend(before, whole);
-            exposures.push([before.clone(), event_exposure]);
+            let event_exposure = extend(cumulative.clone(), event_coefficients);
+            cumulative = extend(cumulative, censored_coefficients);
+            exposures.push([cumulative.clone(), event_exposure]);
         }
         Self {
             design: design.clone(),

@@ -1,7 +1,7 @@
 //! The first rounds without noise: the mean and standard deviation of every term, and a grid of times for Cox models.
 //!
-//! Sums have a fixed resolution, and public bounds may be far wider than the data. Each round therefore measures in the
-//! units that the one before has found, until every spread is resolved.
+//! Sums have a fixed resolution, and public bounds may be far wider than the data. Each round therefore standardises
+//! with the previous round's estimates, until every variance clearly exceeds the rounding error.
 
 use crate::regression::design::{Design, Standardisation};
 use crate::regression::fit::Counts;
@@ -16,7 +16,8 @@ pub(super) const MAX_SCALING_ROUNDS: usize = 5;
 /// An upper bound on the rounding error of a published sum.
 const RESOLUTION: f64 = 1e-5;
 
-/// The numbers of units, of usable rows and of other rows. Two moments follow for each column.
+/// Length of the vector's header: the counts of privacy units, usable rows and excluded rows. Two moments follow for
+/// each column.
 const HEADER: usize = 3;
 
 /// The number of columns after the terms: outcome, duration and weight.
@@ -88,8 +89,10 @@ impl Scaling {
         }
         let count = self.design.terms.len();
         let is_needed = [true, self.design.duration.is_some(), self.design.weight.is_some()];
-        let others_are_resolved =
-            self.is_resolved[count..].iter().zip(is_needed).all(|(is, needed)| *is || !needed);
+        let others_are_resolved = self.is_resolved[count..]
+            .iter()
+            .zip(is_needed)
+            .all(|(resolved, needed)| *resolved || !needed);
         let is_final = self.rounds == MAX_SCALING_ROUNDS
             || (others_are_resolved
                 && !self.is_resolved[..count].contains(&false)

@@ -20,10 +20,11 @@ use super::time_grid::VALUES_PER_BIN;
 use crate::linear_algebra::Matrix;
 use crate::{PublishedSum, RoundProgram, Shape};
 
-/// The rounds that approach the estimate and renew the whitening.
+/// The number of initial rounds, which take full Newton steps and update the whitening matrix.
 const APPROACH_ROUNDS: usize = 3;
 
-/// The pooled rounds that send the information beside the score, and those that send the meat.
+/// The numbers of pooled rounds, whose results are averaged. Besides the score, they send either the Fisher information
+/// or the meat of the sandwich covariance (the scores' outer products).
 const INFORMATION_ROUNDS: usize = 7;
 const MEAT_ROUNDS: usize = 2;
 
@@ -184,18 +185,20 @@ pub(super) fn forecast(design: &Design, units: f64, noise: f64) -> Vec<Precision
         .to_own_units(&newton.point.standardisation, whitening.size())
         .times(&whitening.transpose());
     let bread = unwhiten.times(&information.map_eigenvalues(|value| 1.0 / value.max(1e-9)));
-    let sampling = bread.sandwich(&information.scaled(newton.dispersion / moments.units));
+    let sampling_covariance =
+        bread.sandwich(&information.scaled(newton.dispersion / moments.units));
     // The histogram of norms typically raises the first clip norm by half.
     let score_noise = if noise > 0.0 {
         1.5 * newton.clip_norm * newton.pooled_score_noise() / moments.units
     } else {
         0.0
     };
-    let added = bread.sandwich(&Matrix::diagonal(whitening.size(), score_noise * score_noise));
+    let noise_covariance =
+        bread.sandwich(&Matrix::diagonal(whitening.size(), score_noise * score_noise));
     let precision = |(index, name)| Precision {
         name,
-        sampling_error: sampling[(index, index)].sqrt(),
-        noise_error: added[(index, index)].sqrt(),
+        sampling_error: sampling_covariance[(index, index)].sqrt(),
+        noise_error: noise_covariance[(index, index)].sqrt(),
     };
     design.result_names().into_iter().enumerate().map(precision).collect()
 }

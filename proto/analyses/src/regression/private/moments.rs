@@ -7,7 +7,7 @@ use crate::regression::spec::{Factor, Family};
 use crate::regression::time_grid::TimeGrid;
 use crate::{Contribution, RoundProgram, Unit};
 
-/// The indices of the number of usable units and of the others. The blocks of [`Layout`] follow.
+/// The vector indices of the counts of usable and unusable privacy units. The blocks of [`Layout`] follow.
 const USABLE: usize = 0;
 const UNUSABLE: usize = 1;
 
@@ -17,7 +17,8 @@ const FINE_RANGE: f64 = 1.0 / 32.0;
 /// Cap on a person's row count when estimating the mean number of rows.
 const MAX_COUNTED_ROWS: u32 = 256;
 
-/// Where each block begins. A number has two values in [-1, 1], and a category has one indicator for each level.
+/// The offset of each block in the round's vector. A numeric input has two values in [-1, 1], and a categorical input
+/// has one indicator per level.
 pub(super) struct Layout {
     inputs: Vec<usize>,
     outcome: usize,
@@ -149,7 +150,7 @@ impl RoundProgram for MomentRound {
     }
 }
 
-/// The round in which the usable rows of a unit share one count in the histogram of times.
+/// The round that measures the histogram of follow-up times. A unit's usable rows have a total weight of 1.
 pub(super) struct TimeRound {
     pub design: Design,
     pub grid: TimeGrid,
@@ -177,18 +178,18 @@ impl Moments {
         let floor = (noise * layout.norm / units).clamp(1e-9, 0.25);
         let mean = |index: usize| (values[index] * layout.norm / units).clamp(-1.0, 1.0);
         let share = |index: usize| (mean(index) + 1.0) / 2.0;
-        let number = |reader: &Reader, start: usize| {
+        let numeric_moments = |reader: &Reader, start: usize| {
             let (middle, radius) = reader.middle_and_radius();
             let variance = (share(start + 1) - mean(start) * mean(start)).max(floor);
             (middle + radius * mean(start), radius * radius * variance)
         };
-        let positive = |start: usize, bound: f64| {
+        let positive_mean = |start: usize, bound: f64| {
             let (coarse, fine) = (share(start), FINE_RANGE * share(start + 1).max(floor));
             bound * if coarse - fine > 2.0 * floor { coarse } else { fine }
         };
         let inputs = design.inputs.iter().zip(&layout.inputs).map(|(reader, &start)| {
             if reader.codes.is_empty() {
-                let (mean, variance) = number(reader, start);
+                let (mean, variance) = numeric_moments(reader, start);
                 return InputMoments::Number { mean, variance };
             }
             let shares: Vec<f64> =
@@ -197,14 +198,15 @@ impl Moments {
             InputMoments::Category { shares: shares.iter().map(|share| share / total).collect() }
         });
         let (outcome_mean, outcome_variance) = match design.family {
-            Family::Linear => number(&design.outcome, layout.outcome),
-            Family::Poisson => (positive(layout.outcome, design.outcome.range.1), 1.0),
+            Family::Linear => numeric_moments(&design.outcome, layout.outcome),
+            Family::Poisson => (positive_mean(layout.outcome, design.outcome.range.1), 1.0),
             Family::Logistic | Family::Cox => {
                 (share(layout.outcome).max(floor).min(1.0 - floor), 1.0)
             }
         };
-        let optional =
-            |start: Option<usize>, bound: f64| start.map_or(1.0, |start| positive(start, bound));
+        let optional = |start: Option<usize>, bound: f64| {
+            start.map_or(1.0, |start| positive_mean(start, bound))
+        };
         Self {
             units,
             unusable_units: values[UNUSABLE],
@@ -220,17 +222,18 @@ impl Moments {
     /// Returns the moments that forecasts assume: every number has a standard deviation of a sixth of its range, levels
     /// are equally frequent, a fifth of the records have the event, and counts have a mean of 1.
     pub fn assume(design: &Design, units: f64) -> Self {
-        let number = |reader: &Reader| {
+        let numeric_moments = |reader: &Reader| {
             let (middle, radius) = reader.middle_and_radius();
             (middle, radius * radius / 9.0)
         };
-        let inputs =
-            design.inputs.iter().map(|reader| match (reader.codes.len(), number(reader)) {
+        let inputs = design.inputs.iter().map(|reader| {
+            match (reader.codes.len(), numeric_moments(reader)) {
                 (0, (mean, variance)) => InputMoments::Number { mean, variance },
                 (levels, _) => InputMoments::Category { shares: vec![1.0 / levels as f64; levels] },
-            });
+            }
+        });
         let (outcome_mean, outcome_variance) = match design.family {
-            Family::Linear => number(&design.outcome),
+            Family::Linear => numeric_moments(&design.outcome),
             Family::Poisson => (1.0, 1.0),
             Family::Logistic | Family::Cox => (0.2, 1.0),
         };
@@ -256,13 +259,15 @@ impl Moments {
         let pairs = left
             .iter()
             .map(|factor| (factor, right.iter().find(|other| other.input == factor.input)));
-        for (factor, twin) in pairs.chain(only_right.map(|factor| (factor, None))) {
+        for (factor, matching_factor) in pairs.chain(only_right.map(|factor| (factor, None))) {
             match &self.inputs[factor.input] {
-                InputMoments::Number { mean, variance } if twin.is_some() => {
+                InputMoments::Number { mean, variance } if matching_factor.is_some() => {
                     numeric *= mean * mean + variance
                 }
                 InputMoments::Number { mean, .. } => numeric *= mean,
-                InputMoments::Category { .. } if twin.is_some_and(|twin| twin != factor) => {
+                InputMoments::Category { .. }
+                    if matching_factor.is_some_and(|matching_factor| matching_factor != factor) =>
+                {
                     categorical = 0.0
                 }
                 InputMoments::Category { shares } => {
@@ -329,10 +334,10 @@ impl Moments {
 pub(super) struct TermMoments {
     pub standardisation: Standardisation,
     pub means: Vec<f64>,
-    /// The means of their products.
+    /// The second moments: the means of the terms' pairwise products.
     pub second: Matrix,
     /// For terms with the same indicators, the mean of their product among the rows that have these levels; 0 elsewhere.
     pub ridge: Matrix,
-    /// The same, where numbers with two codes count as indicators too.
+    /// Like `ridge`, but binary numeric inputs count as indicators too.
     pub cell_products: Matrix,
 }

@@ -1,4 +1,8 @@
-//! The state of the noisy Newton iteration: the current point, the information so far, and the clip norms.
+//! The state of the noisy Newton iteration: the current parameters, the running estimate of the Fisher information, and
+//! the clip norms.
+//!
+//! A unit is a privacy unit. The meat is the mean outer product of the scores, as in the sandwich covariance. Pooled
+//! rounds are the final rounds, whose results are averaged.
 
 use super::moments::Moments;
 use super::tail::{Tail, VISIBLE_COUNT};
@@ -21,7 +25,8 @@ const MAX_CLIPPING_BIAS: f64 = 1.2;
 /// The result reports a long tail if the tail raises the clip norm by more than this factor.
 const LONG_TAIL_FACTOR: f64 = 1.5;
 
-/// The tail ends at a unit whose outcome is at its bound, and whose terms are this many times as long as is typical.
+/// The largest plausible score is that of a unit whose outcome is at its bound, and whose term vector has this multiple
+/// of the typical norm.
 const TAIL_LEVERAGE: f64 = 1.25;
 
 /// The shares of one round's squared sensitivity. The score gets the rest.
@@ -158,14 +163,14 @@ impl Newton {
         let spread = if is_unbounded { 2.0 * self.dispersion.sqrt() } else { 0.0 };
         let single_event =
             if self.family == Family::Linear { 0.0 } else { 1.0 / self.variance.sqrt() };
-        let typical = size.sqrt() * (spread + single_event).max(self.dispersion.sqrt());
+        let typical_norm = size.sqrt() * (spread + single_event).max(self.dispersion.sqrt());
         // A clip norm up to this one is almost free: it widens the intervals by 4 % and adds 3 % of noise to the meat.
         let meat_noise = self.noise / (MEAT_ROUNDS as f64 * POOLED_MATRIX_SHARE).sqrt();
-        let free = (0.3 / self.pooled_score_noise()).min((0.03 / meat_noise).sqrt())
+        let low_cost_norm = (0.3 / self.pooled_score_noise()).min((0.03 / meat_noise).sqrt())
             * (self.units * self.dispersion).sqrt();
-        self.clip_norm = typical.max(free);
-        // The ridge keeps the records of a rare level below both clips.
-        let ratio = typical / self.clip_norm;
+        self.clip_norm = typical_norm.max(low_cost_norm);
+        // The ridge keeps the records of a rare level below the clipping bounds of both the score and the trace.
+        let ratio = typical_norm / self.clip_norm;
         let strength = self.variance * (2.0 / self.trace_clip).max(ratio * ratio / size);
         let mut target = self.information.plus(strength, &self.ridge);
         for index in 0..target.size() {
@@ -177,7 +182,8 @@ impl Newton {
         }
     }
 
-    /// Raises the clip norm beyond the last bin of norms that stands out of the noise, so that few units are clipped.
+    /// Raises the clip norm beyond the last significant bin in the histogram of score norms, so that few units are
+    /// clipped.
     pub fn raise_clip_norm(&mut self, histogram: &[f64], noise: f64) {
         let bins = &histogram[..scores::NORM_BINS];
         let largest_norm = TAIL_LEVERAGE
@@ -203,8 +209,8 @@ impl Newton {
             // Where the bounds admit scores of over three times the clip norm, ten such records can bias a term by a
             // standard error. The histogram cannot rule them out, so coverage takes precedence over width.
             let norm_at_bound = self.size().sqrt() * self.outcome_reach;
-            let cautious = (1.8 * break_even).min(2.3 * end).min(norm_at_bound / 3.0);
-            self.clip_norm = self.clip_norm.max(cautious);
+            let conservative_norm = (1.8 * break_even).min(2.3 * end).min(norm_at_bound / 3.0);
+            self.clip_norm = self.clip_norm.max(conservative_norm);
         }
         if let Some(tail) = tail.filter(|_| self.is_dispersed) {
             self.cover_tail(&tail, break_even);
@@ -214,7 +220,7 @@ impl Newton {
     /// Raises the clip norm until the bias that the tail predicts is no larger than [`MAX_CLIPPING_BIAS`].
     fn cover_tail(&mut self, tail: &Tail, break_even: f64) {
         let initial = self.clip_norm;
-        // The limit, a factor of 17,000, only matters for sums that make no sense.
+        // The iteration limit allows a factor of 17,000, which only corrupt sums reach.
         for _ in 0..200 {
             self.clipped_excess = tail.excess(self.clip_norm);
             let error = self.pooled_score_noise() * libm::hypot(self.clip_norm, break_even);
@@ -275,8 +281,8 @@ impl Newton {
         let mut information_noise = noise * self.trace_clip / (shares.matrix.sqrt() * self.units);
         if shares.kind == MatrixKind::Information {
             information_noise = measurement.matrix_noise;
-            let seen = shrink(&measurement.matrix, &information, information_noise);
-            information = information.scaled(1.0 - 1.0 / divisor).plus(1.0 / divisor, &seen);
+            let observed = shrink(&measurement.matrix, &information, information_noise);
+            information = information.scaled(1.0 - 1.0 / divisor).plus(1.0 / divisor, &observed);
         }
         let floor = self.eigenvalue_floor(information_noise);
         let step =
@@ -318,8 +324,8 @@ impl Newton {
         (0..map.size()).map(|index| 1.0 / inverse[(index, index)].sqrt()).collect()
     }
 
-    /// Whether the step from this measurement of the information shows that a nonlinear model had not converged: for
-    /// some term, it was five times its noise, or long and three times its noise.
+    /// Whether the Newton step from this measurement shows that a nonlinear model had not converged: for some term, the
+    /// step exceeded five noise standard deviations, or three if it also exceeded `MAX_POOLED_STEP`.
     pub fn has_moved_far(&self, from: &Measurement) -> bool {
         if self.family == Family::Linear {
             return false;
@@ -337,10 +343,11 @@ impl Newton {
     }
 }
 
-/// Moves from `guess` towards `seen` by the share of their distance that noise does not explain (James and Stein).
-pub(super) fn shrink(seen: &Matrix, guess: &Matrix, noise: f64) -> Matrix {
-    let difference = seen.plus(-1.0, guess);
+/// James-Stein shrinkage: moves from `prior` towards `observed` by the share of their distance that noise does not
+/// explain.
+pub(super) fn shrink(observed: &Matrix, prior: &Matrix, noise: f64) -> Matrix {
+    let difference = observed.plus(-1.0, prior);
     let explained =
-        noise * noise * triangle::length(seen.size()) as f64 / difference.squared_norm();
-    guess.plus((1.0 - explained).max(0.0), &difference)
+        noise * noise * triangle::length(observed.size()) as f64 / difference.squared_norm();
+    prior.plus((1.0 - explained).max(0.0), &difference)
 }

@@ -1,7 +1,7 @@
 //! Pools the last rounds into estimates and a covariance that covers both sampling error and noise.
 //!
-//! With the pooled parameters θ, score g, information J and meat M, and the whitening matrix W:
-//! the estimate is `θ + W' J⁻¹ g`, and its covariance is
+//! With the pooled parameters θ, score g, information J and meat M (the mean outer product of the scores), and the
+//! whitening matrix W: the estimate is `θ + W' J⁻¹ g`, and its covariance is
 //! `W' J⁻¹ (M / n + noise of g + noise of J in that step + squared clipping bias) J⁻¹ W`.
 
 use super::newton::{Measurement, Newton, shrink};

@@ -1,11 +1,11 @@
 //! The tail of the scores' norms, extrapolated from their noisy histogram.
 //!
 //! A few units that the histogram's noise hides can carry much of a coefficient. A Pareto distribution, fitted to the
-//! last bins that do show, predicts how much of their scores a clip norm removes.
+//! last significant bins, predicts how much of their scores a clip norm removes.
 
 use crate::regression::scores::{NORM_BINS, norm_bin_end};
 
-/// A bin shows if its count exceeds this multiple of the noise.
+/// A bin is significant if its count exceeds this multiple of the noise's standard deviation.
 pub(super) const VISIBLE_COUNT: f64 = 3.5;
 
 /// The fitted bins should hold this many units, plus this multiple of the noise.
@@ -25,17 +25,17 @@ pub(super) struct Tail {
 }
 
 impl Tail {
-    /// Fits the last bins that show and all bins beyond them. The bins' ends are multiples of `scale`,
-    /// and `end` is the largest plausible norm. Returns `None` if only the first bin shows, which has no lower end.
+    /// Fits a tail to the last significant bins and all later bins. The bins' ends are multiples of `scale`, and `end`
+    /// is the largest plausible norm. Returns `None` if only the first bin, which has no lower end, is significant.
     pub fn fit(bins: &[f64], noise: f64, scale: f64, end: f64) -> Option<Self> {
         let last = (1..NORM_BINS).rfind(|bin| {
             // Noise alone occasionally lifts a single bin, so the bin before it must not look empty.
             bins[*bin] > VISIBLE_COUNT * noise && bins[bin - 1] > 2.0 * noise
         })?;
-        let enough = FITTED_UNITS + FITTED_UNITS_PER_NOISE * noise;
+        let min_units = FITTED_UNITS + FITTED_UNITS_PER_NOISE * noise;
         // The fit stops at a peak, such as that of the units with a rare event, because a tail only falls.
         let is_first = |bin: &usize| {
-            bins[*bin..=last].iter().sum::<f64>() >= enough
+            bins[*bin..=last].iter().sum::<f64>() >= min_units
                 || bins[bin - 1] < bins[*bin] - VISIBLE_COUNT * noise
         };
         let fit_from = |first: usize| {
@@ -45,17 +45,21 @@ impl Tail {
                 let (units, misfit) = fit_units(&bins[first..], noise, index);
                 (Self { start: scale * norm_bin_end(first - 1), end, units, index }, misfit)
             });
-            let least = candidates.clone().map(|(_, misfit)| misfit).fold(f64::INFINITY, f64::min);
-            // Too short a tail costs coverage, so the longest within a standard error of the best fit is taken.
-            candidates.find(|(_, misfit)| *misfit <= least + 1.0).map(|(tail, _)| (tail, least))
+            let min_misfit =
+                candidates.clone().map(|(_, misfit)| misfit).fold(f64::INFINITY, f64::min);
+            // Underestimating the tail reduces the intervals' coverage, so choose the heaviest tail within a standard
+            // error of the best fit.
+            candidates
+                .find(|(_, misfit)| *misfit <= min_misfit + 1.0)
+                .map(|(tail, _)| (tail, min_misfit))
         };
         let first = (1..=last).rfind(is_first).unwrap_or(1);
         let (mut tail, mut misfit) = fit_from(first)?;
-        for (later, later_misfit) in (first + 1..=last).filter_map(fit_from) {
+        for (later_tail, later_misfit) in (first + 1..=last).filter_map(fit_from) {
             if misfit - later_misfit < MAX_BIN_MISFIT {
                 break;
             }
-            (tail, misfit) = (later, later_misfit);
+            (tail, misfit) = (later_tail, later_misfit);
         }
         Some(tail)
     }

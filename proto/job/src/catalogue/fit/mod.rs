@@ -69,10 +69,10 @@ fn check_permission(full_code: &str, study: &Study) -> CodeOutcome {
 
 /// Checks a modifier code.
 fn check_modifier(full_code: &str, study: &Study) -> CodeOutcome {
-    let no_if = |excluded: bool| if excluded { No } else { Yes };
+    let exclude_if = |excluded: bool| if excluded { No } else { Yes };
     let research = study.kind();
     match split_code(full_code) {
-        ("NCU", _) => no_if(study.commercial),
+        ("NCU", _) => exclude_if(study.commercial),
         // Non-profit status needs human review.
         ("NPUNCU" | "NPU", _) => {
             if study.commercial {
@@ -81,8 +81,8 @@ fn check_modifier(full_code: &str, study: &Study) -> CodeOutcome {
                 Ask
             }
         }
-        ("NMDS", _) => no_if(research == Some(Research::Methods)),
-        ("NPOA", _) => no_if(research == Some(Research::Ancestry)),
+        ("NMDS", _) => exclude_if(research == Some(Research::Methods)),
+        ("NPOA", _) => exclude_if(research == Some(Research::Ancestry)),
         // An ethics approval must exist, and a steward must review it.
         ("IRB", _) => {
             if study.ethics.trim().is_empty() {
@@ -93,7 +93,7 @@ fn check_modifier(full_code: &str, study: &Study) -> CodeOutcome {
         }
         ("TS", Some(months)) => {
             match months.parse().ok().and_then(|n| add_months(&study.asked.on, n)) {
-                Some(last) => no_if(study.until > last),
+                Some(last_allowed_date) => exclude_if(study.until > last_allowed_date),
                 None => Ask,
             }
         }
@@ -136,7 +136,7 @@ impl InheritedTerms {
                 match split_code(full_code) {
                     ("TS", Some(limit)) => {
                         let limit = limit.parse().unwrap_or(0);
-                        months = Some(months.map_or(limit, |least| least.min(limit)));
+                        months = Some(months.map_or(limit, |shortest| shortest.min(limit)));
                     }
                     _ => drop(modifiers.insert(full_code.clone())),
                 }
@@ -144,9 +144,11 @@ impl InheritedTerms {
         }
         modifiers.extend(months.map(|months| format!("TS:{months}")));
         // Drop permissions that a narrower one implies.
-        let has = |code: &str| permissions.iter().any(|full_code| split_code(full_code).0 == code);
-        let (disease, health, ancestry) = (has("DS"), has("HMB"), has("POA"));
-        let general = has("GRU");
+        let has_permission =
+            |code: &str| permissions.iter().any(|full_code| split_code(full_code).0 == code);
+        let (disease, health, ancestry) =
+            (has_permission("DS"), has_permission("HMB"), has_permission("POA"));
+        let general = has_permission("GRU");
         permissions.retain(|full_code| match full_code.as_str() {
             "NRES" => !(general || health || disease || ancestry),
             "GRU" => !(health || disease || ancestry),
@@ -176,7 +178,7 @@ impl InheritedTerms {
     /// Describes all terms in one line.
     #[must_use]
     pub fn describe(&self) -> String {
-        self.uses().into_iter().map(|one| one.words).collect::<Vec<_>>().join("; ")
+        self.uses().into_iter().map(|term| term.words).collect::<Vec<_>>().join("; ")
     }
 }
 

@@ -1,4 +1,5 @@
-//! Tests every code against every relevant study purpose.
+//! Tests every Data Use Ontology code against every relevant study purpose. The outcome `person` means that human
+//! review is needed.
 
 use super::super::StudyRequester;
 use super::*;

@@ -1,4 +1,5 @@
-//! The direction round, which estimates how the gap between two groups depends on the training records.
+//! The direction round, which estimates how the fairness gap (the difference in mean predicted probability) between two
+//! groups depends on the training records.
 //!
 //! It computes an influence function for the last layer (Koh and Liang 2017, "Understanding black-box predictions via
 //! influence functions", section 2.1). Let x be that layer's input with a trailing 1, and p the predicted probability.
@@ -43,7 +44,7 @@ pub(super) struct Inputs {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Influence {
     pub(super) direction: Vec<f64>,
-    /// Bound on the absolute value of a score.
+    /// Bound on the absolute value of a record's influence score.
     pub(super) max_score: f64,
 }
 
@@ -85,33 +86,33 @@ impl Direction {
         }
         let (x, weight) = (inputs.scaled, PRIMARY_WEIGHT * curvature);
         let mut rest = out;
-        for (i, one) in x.iter().enumerate() {
-            let Some((row, further)) = rest.split_at_mut_checked(x.len() - i) else { return };
+        for (i, x_i) in x.iter().enumerate() {
+            let Some((row, later_rows)) = rest.split_at_mut_checked(x.len() - i) else { return };
             let mut values = row.iter_mut().zip(x.iter().skip(i));
-            if let Some((to, same)) = values.next() {
-                *to += weight * one * same;
+            if let Some((target, diagonal_input)) = values.next() {
+                *target += weight * x_i * diagonal_input;
             }
             // Each off-diagonal value represents two matrix entries.
-            let off_diagonal_weight = SQRT_2 * weight * one;
-            values.for_each(|(to, other)| *to += off_diagonal_weight * other);
-            rest = further;
+            let off_diagonal_weight = SQRT_2 * weight * x_i;
+            values.for_each(|(target, x_j)| *target += off_diagonal_weight * x_j);
+            rest = later_rows;
         }
     }
 
     /// Adds a record to the gap's gradient if its group and label are relevant: see [`Self::add_training`]. `groups`
     /// has a byte for each column of groups, as in [`Cells::add`](super::Cells::add).
     pub fn add_held_out(&self, groups: &[u8], label: bool, x: &[f32], p: f64, out: &mut [f64]) {
-        let is_relevant = self.gap.label.is_none_or(|wanted| wanted == label);
+        let is_relevant = self.gap.label.is_none_or(|required_label| required_label == label);
         let Some(side) = self.gap.side(groups).filter(|_| is_relevant) else { return };
         let Some((inputs, curvature)) = self.inputs(x).zip(curvature(p)) else { return };
         let share = self.gap.smaller_group_size() / self.gap.records[side];
         let sign = if side == 0 { 1.0 } else { -1.0 };
         let weight = sign * SECONDARY_WEIGHT * share * curvature;
         let gradient = out.iter_mut().skip(triangle_len(self.width));
-        gradient.zip(inputs.scaled).for_each(|(to, value)| *to += weight * value);
+        gradient.zip(inputs.scaled).for_each(|(target, value)| *target += weight * value);
     }
 
-    /// The part of a record's gradient that training keeps: see [`Clipping::clip_factor`].
+    /// Returns the factor by which training clips a record's gradient; see [`Clipping::clip_factor`].
     pub(super) fn clip_factor(&self, inputs: &Inputs, p: f64, label: bool) -> f64 {
         let error = p - f64::from(u8::from(label));
         self.clipping.map_or(1.0, |clipping| clipping.clip_factor(error, inputs.length))
@@ -134,27 +135,28 @@ impl Direction {
         let (mut rest, gradient) = sum.split_at_checked(triangle_len(self.width))?;
         let (mut matrix, mut trace) = (Vec::with_capacity(self.width), 0.0);
         for i in 0..self.width {
-            let (row, further) = rest.split_at_checked(self.width - i)?;
+            let (row, later_rows) = rest.split_at_checked(self.width - i)?;
             let (diagonal, others) = row.split_first()?;
             let others = others.iter().map(|value| value / (PRIMARY_WEIGHT * SQRT_2));
             let row: Vec<f64> = [diagonal / PRIMARY_WEIGHT].into_iter().chain(others).collect();
             trace += diagonal / PRIMARY_WEIGHT;
             matrix.push(row);
-            rest = further;
+            rest = later_rows;
         }
         let trace = trace.max(1.0);
-        // The matrix is that of all records, and the model was trained on those that are not held out.
+        // Rescale the gradient, because the Hessian sums over all records while the model was trained only on those
+        // that are not held out.
         let gradient_scale = self.holdout
             / ((1.0 - self.holdout) * self.gap.smaller_group_size())
             / SECONDARY_WEIGHT;
         let gradient: Vec<f64> = gradient.iter().map(|value| value * gradient_scale).collect();
         let noise = sigma / PRIMARY_WEIGHT * ((2.0 * self.width as f64).sqrt() + RIDGE_MARGIN);
         let mut ridge = noise.max(MIN_RIDGE * trace);
-        let largest = self.clipping.map_or(MAX_SCORE, |clipping| clipping.max_score());
+        let bound_factor = self.clipping.map_or(MAX_SCORE, |clipping| clipping.max_score());
         for _ in 0..=MAX_RIDGE_DOUBLINGS {
             if let Some(direction) = solve_refined(&matrix, ridge, &gradient) {
                 let square: f64 = direction.iter().zip(&gradient).map(|(d, g)| d * g).sum();
-                let max_score = largest * (square / trace).sqrt();
+                let max_score = bound_factor * (square / trace).sqrt();
                 return (max_score.is_finite() && max_score > 0.0)
                     .then_some(Influence { direction, max_score });
             }
@@ -165,11 +167,10 @@ impl Direction {
 }
 
 /// Solves the ridge system with one step of iterative refinement, which removes most of the shrinkage.
-fn solve_refined(matrix: &[Vec<f64>], ridge: f64, right: &[f64]) -> Option<Vec<f64>> {
+fn solve_refined(matrix: &[Vec<f64>], ridge: f64, rhs: &[f64]) -> Option<Vec<f64>> {
     let factor = Cholesky::factorise(matrix, ridge)?;
-    let first = factor.solve(right)?;
-    let residual =
-        right.iter().zip(product(matrix, &first)).map(|(right, product)| right - product);
+    let first = factor.solve(rhs)?;
+    let residual = rhs.iter().zip(product(matrix, &first)).map(|(rhs, product)| rhs - product);
     let second = factor.solve(&residual.collect::<Vec<f64>>())?;
     Some(first.iter().zip(second).map(|(first, second)| first + second).collect())
 }

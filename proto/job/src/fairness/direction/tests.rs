@@ -39,8 +39,8 @@ fn largest_norm(direction: &Direction) -> f64 {
     let extremes = [0.0, f32::MAX, -f32::MAX, 1e-30, f32::NAN, f32::INFINITY];
     let mut largest = 0.0_f64;
     for i in 0..2000 {
-        let mut input = |at: usize| match i % 3 {
-            0 => extremes[(i / 3 + at * (i / 18)) % extremes.len()],
+        let mut input = |index: usize| match i % 3 {
+            0 => extremes[(i / 3 + index * (i / 18)) % extremes.len()],
             _ => (uniform() * 20.0 - 10.0) as f32,
         };
         let x = [0, 1, 2].map(&mut input);
@@ -55,7 +55,7 @@ fn largest_norm(direction: &Direction) -> f64 {
     largest
 }
 
-/// With a gradient of length 1.6 for one label, and of 0.4 for the other.
+/// The record's gradient has norm 1.6 with one label and 0.4 with the other, so only the first is clipped.
 #[test]
 fn clipped_record_adds_to_the_gap_gradient_but_not_the_hessian() {
     let clipped = Direction { clipping: CLIPPING, ..direction([40.0, 60.0]) };
@@ -73,23 +73,29 @@ fn clipped_record_adds_to_the_gap_gradient_but_not_the_hessian() {
     let any_label = Direction { gap: Gap { label: None, ..clipped.gap }, ..clipped };
     any_label.add_held_out(&[1], false, &x, p, &mut sum);
     // 0.6 * 4 p (1 - p) / 2 in each input, for a group that is the smaller one.
-    let wanted = [0.192, -0.192, 0.192, 0.192];
+    let expected = [0.192, -0.192, 0.192, 0.192];
     let gradient = sum.iter().skip(triangle_len(4));
-    assert!(gradient.zip(wanted).all(|(found, wanted)| (found - wanted).abs() < 1e-12), "{sum:?}");
+    assert!(
+        gradient.zip(expected).all(|(found, expected)| (found - expected).abs() < 1e-12),
+        "{sum:?}"
+    );
 }
 
 /// Gaussian elimination of the whole matrix.
-fn plain_solve(mut matrix: Vec<Vec<f64>>, mut right: Vec<f64>) -> Vec<f64> {
-    let n = right.len();
+fn plain_solve(mut matrix: Vec<Vec<f64>>, mut rhs: Vec<f64>) -> Vec<f64> {
+    let n = rhs.len();
     for i in 0..n {
         let row = matrix[i].clone();
         for j in (0..n).filter(|j| *j != i) {
             let factor = matrix[j][i] / row[i];
-            matrix[j].iter_mut().zip(&row).for_each(|(to, of)| *to -= factor * of);
-            right[j] -= factor * right[i];
+            matrix[j]
+                .iter_mut()
+                .zip(&row)
+                .for_each(|(target, pivot_entry)| *target -= factor * pivot_entry);
+            rhs[j] -= factor * rhs[i];
         }
     }
-    right.iter().enumerate().map(|(i, value)| value / matrix[i][i]).collect()
+    rhs.iter().enumerate().map(|(i, value)| value / matrix[i][i]).collect()
 }
 
 #[test]
@@ -112,14 +118,14 @@ fn direction_matches_gaussian_elimination() {
             _ => 0.0,
         };
         for (a, row) in x.iter().zip(&mut matrix) {
-            x.iter().zip(row).for_each(|(b, to)| *to += p * (1.0 - p) * a * b);
+            x.iter().zip(row).for_each(|(b, target)| *target += p * (1.0 - p) * a * b);
         }
-        x.iter().zip(&mut gradient).for_each(|(a, to)| *to += weight * p * (1.0 - p) * a);
+        x.iter().zip(&mut gradient).for_each(|(a, target)| *target += weight * p * (1.0 - p) * a);
     }
     let found = direction.solve(&sum, 0.0).unwrap();
-    let wanted = plain_solve(matrix, gradient);
-    for (found, wanted) in found.direction.iter().zip(&wanted) {
-        assert!((found / wanted - 1.0).abs() < 1e-6, "{found} {wanted}");
+    let expected = plain_solve(matrix, gradient);
+    for (found, expected) in found.direction.iter().zip(&expected) {
+        assert!((found / expected - 1.0).abs() < 1e-6, "{found} {expected}");
     }
     // With noise, the same sum gives a weaker but still valid direction.
     let noisy = direction.solve(&sum, 50.0).unwrap();

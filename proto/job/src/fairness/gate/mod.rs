@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cells::{Cells, Counts};
 use super::explanation;
-use super::figures::{GroupFigures, figures};
+use super::group_metrics::{GroupFigures, figures};
 use super::pair::{Pair, Verdict};
 use super::rates::{Rate, RateParameters, TooFewRecords};
 use super::spec::{FairnessSpec, GateSpec};
@@ -21,8 +21,8 @@ pub struct Gate {
     pub(crate) groups: Vec<GroupSpec>,
     /// Integer units of the sum per record.
     pub(crate) scale: f64,
-    /// Standard deviation of the noise in each value of the sum, in records, if every agency's vector is in it. Fewer
-    /// agencies make less noise: intervals are then rather too wide.
+    /// Standard deviation of the noise in each value of a sum over all agencies, in records. With dropouts there is
+    /// less noise, so the intervals are then conservative.
     pub(crate) sigma: f64,
     /// Maximum weight of one privacy unit in a group, in records.
     pub(crate) weight: f64,
@@ -114,8 +114,9 @@ impl Gate {
     /// Returns, for each criterion, the minimum number of relevant held-out records per group. No model passes if any
     /// group has fewer.
     pub fn min_records(&self) -> impl Iterator<Item = (&GateSpec, f64)> {
-        let source = self.rate_parameters(z_score(1));
-        let shortfall = move |metric| Rate::from_counts(metric, &Counts::default(), &source).err();
+        let parameters = self.rate_parameters(z_score(1));
+        let shortfall =
+            move |metric| Rate::from_counts(metric, &Counts::default(), &parameters).err();
         self.spec
             .gate
             .iter()
@@ -175,9 +176,9 @@ impl Gate {
             .collect();
         let pairs =
             columns.iter().map(|(_, (_, groups))| groups.count() * (groups.count() - 1) / 2);
-        let source = self.rate_parameters(z_score_with(pairs.sum::<usize>() as u32, exp));
+        let parameters = self.rate_parameters(z_score_with(pairs.sum::<usize>() as u32, exp));
         let cells = self.cells();
-        let criterion = |(spec, column)| Criterion::new(spec, column, &cells, records, &source);
+        let criterion = |(spec, column)| Criterion::new(spec, column, &cells, records, &parameters);
         columns.into_iter().map(criterion).collect()
     }
 }
@@ -188,25 +189,26 @@ impl<'a> Criterion<'a> {
         (column, groups): (usize, &'a GroupSpec),
         cells: &Cells,
         records: &[f64],
-        source: &RateParameters,
+        parameters: &RateParameters,
     ) -> Self {
-        let (mut rates, mut few) = (Vec::new(), Vec::new());
+        let (mut rates, mut small_groups) = (Vec::new(), Vec::new());
         for group in 0..groups.count() {
-            match Rate::from_counts(spec.metric, &cells.counts(records, column, group), source) {
+            match Rate::from_counts(spec.metric, &cells.counts(records, column, group), parameters)
+            {
                 Ok(rate) => rates.push((group, rate)),
-                Err(problem) => few.push((group, problem)),
+                Err(problem) => small_groups.push((group, problem)),
             }
         }
         let mut worst: Option<Pair> = None;
         for (i, one) in rates.iter().enumerate() {
             for other in rates.iter().skip(i + 1) {
-                let pair = Pair::compare(spec, [*one, *other], source.deviations);
+                let pair = Pair::compare(spec, [*one, *other], parameters.deviations);
                 if worst.is_none_or(|worst| pair.is_worse_than(&worst)) {
                     worst = Some(pair);
                 }
             }
         }
-        Self { spec, column, groups, worst, small_groups: few }
+        Self { spec, column, groups, worst, small_groups: small_groups }
     }
 
     /// Returns the verdict. A group with too few records prevents a pass, because it could differ from any other.
@@ -227,7 +229,8 @@ impl Gap {
         high.min(low)
     }
 
-    /// Whether a record is of the group with the higher probability (0), or of that with the lower one (1).
+    /// Returns 0 if a record is in the group with the higher mean probability, 1 if it is in the lower one, and `None`
+    /// otherwise.
     pub(super) fn side(&self, groups: &[u8]) -> Option<usize> {
         let group = usize::from(*groups.get(self.column)?);
         self.groups.iter().position(|side| *side == group)
@@ -236,8 +239,8 @@ impl Gap {
 
 /// The exponential for `x` in `[-800, 0]`, by a Taylor series of `x / 2048` and repeated squaring.
 fn exp(x: f64) -> f64 {
-    let part = x / 2048.0;
-    let series = (1..=16).rev().fold(1.0, |sum, n| 1.0 + part / f64::from(n) * sum);
+    let reduced = x / 2048.0;
+    let series = (1..=16).rev().fold(1.0, |sum, n| 1.0 + reduced / f64::from(n) * sum);
     (0..11).fold(series, |power, _| power * power)
 }
 

@@ -8,11 +8,11 @@ fn criterion(metric: Metric, difference: Option<f64>, ratio: Option<f64>) -> Gat
     GateSpec { metric, by: "sex".into(), difference, ratio }
 }
 
-fn gate(lines: Vec<GateSpec>, sigma: f64) -> Gate {
+fn gate(criteria: Vec<GateSpec>, sigma: f64) -> Gate {
     let values = ["female", "male", "x"].map(str::to_owned).to_vec();
     let groups = GroupSpec { column: "sex".into(), values, edges: Vec::new() };
     let spec =
-        FairnessSpec { noise_multiplier: 10.0, threshold: 0.5, attribution: true, gate: lines };
+        FairnessSpec { noise_multiplier: 10.0, threshold: 0.5, attribution: true, gate: criteria };
     Gate { spec, groups: vec![groups], scale: 100.0, sigma, weight: 1.0 }
 }
 
@@ -32,11 +32,11 @@ fn counts(records: [[f64; 2]; 2], predicted: f64) -> Counts {
 
 #[test]
 fn worst_criterion_sets_the_verdict_and_each_is_explained() {
-    let lines = vec![
+    let criteria = vec![
         criterion(Metric::SelectionRate, Some(0.1), None),
         criterion(Metric::TruePositiveRate, None, Some(0.8)),
     ];
-    let gate = gate(lines, 10.0);
+    let gate = gate(criteria, 10.0);
     let women = counts([[3500.0, 1500.0], [1500.0, 1500.0]], 3000.0);
     let men = counts([[4100.0, 900.0], [900.0, 2100.0]], 3000.0);
     let result = gate.evaluate(&sum(&gate, &[women, men, men]));
@@ -57,36 +57,36 @@ fn worst_criterion_sets_the_verdict_and_each_is_explained() {
     let json = serde_json::to_string(&result).unwrap();
     assert_eq!(serde_json::from_str::<GateResult>(&json).unwrap(), result);
     // A small group does not hide a failure, but prevents the model from passing.
-    let few = counts([[20.0, 5.0], [5.0, 10.0]], 15.0);
-    assert_eq!(gate.evaluate(&sum(&gate, &[women, men, few])).verdict, Verdict::Fail);
-    let result = gate.evaluate(&sum(&gate, &[men, men, few]));
+    let small_group = counts([[20.0, 5.0], [5.0, 10.0]], 15.0);
+    assert_eq!(gate.evaluate(&sum(&gate, &[women, men, small_group])).verdict, Verdict::Fail);
+    let result = gate.evaluate(&sum(&gate, &[men, men, small_group]));
     assert_eq!(result.verdict, Verdict::Inconclusive);
     assert!(result.lines[0].why.contains("too few records of x (about 40, 100 are needed)"));
     let positive = "too few positive records of x (about 15, 71 are needed)";
     assert!(result.lines[1].why.contains(positive), "{}", result.lines[1].why);
-    assert!(gate.gap(&sum(&gate, &[men, men, few])).is_none());
+    assert!(gate.gap(&sum(&gate, &[men, men, small_group])).is_none());
     // The required group sizes can be computed in advance.
     let needed: Vec<f64> = gate.min_records().map(|(_, records)| records.ceil()).collect();
     assert_eq!(needed, [100.0, 71.0]);
     // Just below the bound.
-    let near = counts([[4100.0, 900.0], [1250.0, 1750.0]], 3000.0);
-    let result = gate.evaluate(&sum(&gate, &[near, men, men]));
+    let borderline = counts([[4100.0, 900.0], [1250.0, 1750.0]], 3000.0);
+    let result = gate.evaluate(&sum(&gate, &[borderline, men, men]));
     assert_eq!(result.lines[1].verdict, Verdict::Inconclusive);
     assert!(result.lines[1].why.contains("times as many held-out records"), "{result:?}");
 }
 
 #[test]
 fn gap_comes_from_the_first_criterion_that_does_not_pass() {
-    let lines = vec![
+    let criteria = vec![
         criterion(Metric::FalsePositiveRate, Some(0.3), None),
         criterion(Metric::Accuracy, Some(0.05), None),
         criterion(Metric::TruePositiveRate, Some(0.05), None),
     ];
-    let gate = gate(lines, 1.0);
+    let gate = gate(criteria, 1.0);
     let women = counts([[4000.0, 1000.0], [600.0, 2400.0]], 3500.0);
     let men = counts([[3000.0, 2000.0], [1200.0, 1800.0]], 4000.0);
     let gap = gate.gap(&sum(&gate, &[women, men, women])).unwrap();
-    // Women are more often right, and men have the higher probability.
+    // Accuracy is higher for women, but the mean predicted probability is higher for men.
     assert_eq!((gap.groups, gap.label, gap.records), ([1, 0], None, [8000.0, 8000.0]));
     let sides = [&[0_u8][..], &[1], &[2], &[3], &[]].map(|groups| gap.side(groups));
     assert_eq!(sides, [Some(1), Some(0), None, None, None]);
@@ -98,8 +98,8 @@ fn portable_exp_gives_the_same_z_scores() {
         assert!((exp(x) / x.exp() - 1.0).abs() < 1e-11, "{x}");
     }
     for readings in [1, 2, 10, 1920] {
-        let (own, usual) = (z_score_with(readings, exp), z_score(readings));
-        assert!((own / usual - 1.0).abs() < 1e-9, "{readings}: {own} {usual}");
+        let (portable, standard) = (z_score_with(readings, exp), z_score(readings));
+        assert!((portable / standard - 1.0).abs() < 1e-9, "{readings}: {portable} {standard}");
     }
 }
 
@@ -114,18 +114,18 @@ fn intervals_reach_their_nominal_coverage() {
     // Per group: the share of positives, the false positive rate and the true positive rate.
     let groups = [(0.4, [0.2, 0.6]), (0.5, [0.2, 0.8])];
     let truth = [0.2, 0.0, 0.08, 0.03, 0.72];
-    let lines = vec![
+    let criteria = vec![
         criterion(Metric::TruePositiveRate, Some(0.1), None),
         criterion(Metric::FalsePositiveRate, Some(0.1), None),
         criterion(Metric::Accuracy, Some(0.1), None),
         criterion(Metric::Calibration, Some(0.1), None),
         criterion(Metric::SelectionRate, None, Some(0.8)),
     ];
-    let mut gate = gate(lines, 6.0);
+    let mut gate = gate(criteria, 6.0);
     gate.groups[0].values.pop();
     let (trials, mut missed) = (1000, 0);
     for _ in 0..trials {
-        let drawn = groups.map(|(positive, positive_rates)| {
+        let sampled_counts = groups.map(|(positive, positive_rates)| {
             let mut group = Counts::default();
             for _ in 0..1000 {
                 let label = usize::from(uniform() < positive);
@@ -135,17 +135,17 @@ fn intervals_reach_their_nominal_coverage() {
             }
             group
         });
-        let mut noisy = sum(&gate, &drawn);
+        let mut noisy = sum(&gate, &sampled_counts);
         for value in &mut noisy {
             let normal = (-2.0 * uniform().ln()).sqrt() * (std::f64::consts::TAU * uniform()).cos();
             *value += (gate.sigma * gate.scale * normal).round() as i64;
         }
         let result = gate.evaluate(&noisy);
-        let holds = |(line, truth): (&GateLine, f64)| {
+        let covers_truth = |(line, truth): (&GateLine, f64)| {
             let Interval { low, high, .. } = line.value.unwrap();
             low <= truth && truth <= high
         };
-        missed += i32::from(!result.lines.iter().zip(truth).all(holds));
+        missed += i32::from(!result.lines.iter().zip(truth).all(covers_truth));
     }
     // The limit is 5 % plus three binomial standard deviations.
     assert!((5..=71).contains(&missed), "{missed} of {trials}");

@@ -1,5 +1,5 @@
-//! The attribution round, which estimates how the gap would change without each agency's records and counts them by
-//! group and label.
+//! The attribution round, which estimates how the fairness gap between two groups would change without each agency's
+//! records and counts them by group and label.
 //!
 //! Each agency writes into its own coordinates and zeros into the others. As in every round, a record is hidden by the
 //! honest agencies' noise in the same coordinate.
@@ -87,7 +87,7 @@ impl Scores {
     pub fn score(&self, x: &[f32], p: f64, label: bool) -> f64 {
         let inputs = self.direction.inputs(x).filter(|_| (0.0..=1.0).contains(&p));
         let Some((inputs, influence)) = inputs.zip(self.influence.as_ref()) else { return 0.0 };
-        let moved: f64 = inputs
+        let projection: f64 = inputs
             .scaled
             .iter()
             .zip(&influence.direction)
@@ -95,9 +95,10 @@ impl Scores {
             .sum();
         // A malicious aggregator may have forged the direction's sum. Infinity times 0 is NaN, which would corrupt the
         // sum of all scores.
-        let moved = moved.clamp(f64::MIN, f64::MAX);
-        let pull = (p - f64::from(u8::from(label))) * self.direction.clip_factor(&inputs, p, label);
-        (moved * pull).clamp(-influence.max_score, influence.max_score)
+        let projection = projection.clamp(f64::MIN, f64::MAX);
+        let clipped_residual =
+            (p - f64::from(u8::from(label))) * self.direction.clip_factor(&inputs, p, label);
+        (projection * clipped_residual).clamp(-influence.max_score, influence.max_score)
     }
 
     /// Adds a record that the model was trained on, for the agency at this index in the roster: at most 1 in L2 norm.
@@ -115,7 +116,7 @@ impl Scores {
         // The score is in `[-1, 1]` for any clip norm. With one count, `PRIMARY_WEIGHT` and `SECONDARY_WEIGHT` bound
         // the norm by 1.
         let score = (self.score(x, p, label) / max_score).clamp(-1.0, 1.0);
-        let place = match self.direction.gap.side(groups) {
+        let count_index = match self.direction.gap.side(groups) {
             Some(side) => 2 * side + usize::from(label),
             None => COORDINATES_PER_AGENCY - 2,
         };
@@ -123,7 +124,7 @@ impl Scores {
             out.get_mut(agency * COORDINATES_PER_AGENCY..(agency + 1) * COORDINATES_PER_AGENCY)
         {
             *sum += PRIMARY_WEIGHT * score;
-            counts[place] += SECONDARY_WEIGHT;
+            counts[count_index] += SECONDARY_WEIGHT;
         }
     }
 }
@@ -144,7 +145,7 @@ impl Attribution {
         let names = groups.names();
         let layer = spec.model.family().last_layer(spec.data.input_width())?;
         let version = plan.main().version;
-        let has_error_estimate = layer.is_whole && version.explains_clipped_gradients();
+        let has_error_estimate = layer.is_whole && version.attribution_accounts_for_clipping();
         let relative_error = if has_error_estimate { FIRST_ORDER_ERROR } else { 0.0 };
         Some(Self {
             by: groups.column.clone(),
@@ -165,9 +166,9 @@ pub(crate) fn mean_score(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Opt
         .iter()
         .zip(sum.chunks_exact(COORDINATES_PER_AGENCY))
         .filter_map(AgencySums::new);
-    let (records, pull) =
+    let (records, total_score) =
         total(&agency_sums.collect::<Vec<AgencySums<'_>>>(), sigma / SECONDARY_WEIGHT);
-    (records > 0.0).then_some((max_score * pull / records, records))
+    (records > 0.0).then_some((max_score * total_score / records, records))
 }
 
 impl<'a> AgencySums<'a> {
@@ -187,8 +188,8 @@ impl<'a> AgencySums<'a> {
 
 /// Sums records and scores over agencies, skipping those whose count is within the noise and which may not have taken
 /// part.
-fn total(all: &[AgencySums<'_>], noise: f64) -> (f64, f64) {
-    let present = all.iter().filter(|agency_sums| {
+fn total(agencies: &[AgencySums<'_>], noise: f64) -> (f64, f64) {
+    let present = agencies.iter().filter(|agency_sums| {
         exceeds_noise(agency_sums.records(), noise, agency_sums.counts.len())
     });
     present.fold((0.0, 0.0), |(records, scores), agency_sums| {
@@ -199,31 +200,33 @@ fn total(all: &[AgencySums<'_>], noise: f64) -> (f64, f64) {
 /// Computes each agency's result relative to the [`total`]. `relative_error` is the relative standard deviation of the
 /// approximation error.
 fn agency_parts(
-    all: &[AgencySums<'_>],
+    agencies: &[AgencySums<'_>],
     max_score: f64,
     sigma: f64,
     relative_error: f64,
 ) -> Vec<AgencyPart> {
-    let (deviations, noise) = (z_score(all.len() as u32), sigma / SECONDARY_WEIGHT);
+    let (deviations, noise) = (z_score(agencies.len() as u32), sigma / SECONDARY_WEIGHT);
     let is_present = |agency_sums: &&AgencySums<'_>| {
         exceeds_noise(agency_sums.records(), noise, agency_sums.counts.len())
     };
-    let present = || all.iter().filter(is_present);
+    let present = || agencies.iter().filter(is_present);
     // A model away from its optimum, through noise or too few rounds, shifts all scores equally; subtract that shift.
-    let (records, pull) = total(all, noise);
-    let others = present().count() as f64 - 1.0;
+    let (records, total_score) = total(agencies, noise);
+    let other_agencies = present().count() as f64 - 1.0;
     let part = |agency_sums: &AgencySums<'_>| {
         let share = agency_sums.records() / records;
         // Removing the agency gives the remaining records more weight.
         let remaining_share = 1.0 - share;
-        let value = max_score * (agency_sums.score - share * pull) / remaining_share;
-        let moved =
-            (remaining_share * remaining_share + share * share * others).sqrt() / remaining_share;
-        let (by_noise, by_model) = (
-            deviations * max_score * moved * sigma / PRIMARY_WEIGHT,
+        let value = max_score * (agency_sums.score - share * total_score) / remaining_share;
+        let noise_factor = (remaining_share * remaining_share + share * share * other_agencies)
+            .sqrt()
+            / remaining_share;
+        let (noise_margin, approximation_margin) = (
+            deviations * max_score * noise_factor * sigma / PRIMARY_WEIGHT,
             deviations * relative_error * value,
         );
-        let margin = (by_noise * by_noise + by_model * by_model).sqrt();
+        let margin =
+            (noise_margin * noise_margin + approximation_margin * approximation_margin).sqrt();
         let change = Interval { value, low: value - margin, high: value + margin };
         let [high_negative, high_positive, low_negative, low_positive, _] = agency_sums.counts;
         let pairs = [(high_negative, high_positive), (low_negative, low_positive)];
@@ -233,20 +236,24 @@ fn agency_parts(
             positives: pairs.map(|pair| positives(pair, noise, deviations)),
         }
     };
-    let mut parts: Vec<AgencyPart> = all.iter().map(part).collect();
+    let mut parts: Vec<AgencyPart> = agencies.iter().map(part).collect();
     let key = |part: &AgencyPart| part.change.map_or(f64::INFINITY, |change| change.value);
     parts.sort_by(|one, other| key(one).total_cmp(&key(other)));
     parts
 }
 
 /// Returns the share of positive records, if the total count is significantly above the noise.
-fn positives((no, yes): (f64, f64), noise: f64, deviations: f64) -> Option<Interval> {
-    let all = no + yes;
-    let value = yes / all;
-    let moved = ((1.0 - value) * (1.0 - value) + value * value).sqrt();
-    let margin = deviations * noise * moved / all;
-    let [value, low, high] = [0.0, -margin, margin].map(|by| (value + by).clamp(0.0, 1.0));
-    exceeds_noise(all, noise, 2).then_some(Interval { value, low, high })
+fn positives(
+    (negative_count, positive_count): (f64, f64),
+    noise: f64,
+    deviations: f64,
+) -> Option<Interval> {
+    let records = negative_count + positive_count;
+    let value = positive_count / records;
+    let noise_factor = ((1.0 - value) * (1.0 - value) + value * value).sqrt();
+    let margin = deviations * noise * noise_factor / records;
+    let [value, low, high] = [0.0, -margin, margin].map(|offset| (value + offset).clamp(0.0, 1.0));
+    exceeds_noise(records, noise, 2).then_some(Interval { value, low, high })
 }
 
 /// Whether a sum of `counts` noisy counts exceeds its noise.

@@ -7,7 +7,7 @@ use crate::fairness::tests::text;
 use crate::fairness::{Cells, Verdict};
 use crate::plan::tests::job;
 
-/// Records of each agency; the first of five is held out.
+/// Number of records per agency. Every fifth record is held out.
 const RECORDS: usize = 1000;
 
 struct Record {
@@ -21,19 +21,19 @@ struct Record {
 /// Logistic regression weights, with the bias last.
 type Model = [f64; 4];
 
-fn predicted(model: &Model, x: &[f32; 3]) -> f64 {
+fn predict(model: &Model, x: &[f32; 3]) -> f64 {
     let [a, b, c, bias] = model;
-    let odds = a * f64::from(x[0]) + b * f64::from(x[1]) + c * f64::from(x[2]) + bias;
-    1.0 / (1.0 + (-odds).exp())
+    let logit = a * f64::from(x[0]) + b * f64::from(x[1]) + c * f64::from(x[2]) + bias;
+    1.0 / (1.0 + (-logit).exp())
 }
 
 /// Fits by Newton's method with the curvature of unclipped gradients, so that clipping only makes the steps smaller.
-fn trained<'a>(records: impl Iterator<Item = &'a Record> + Clone, clip_norm: f64) -> Model {
+fn train_model<'a>(records: impl Iterator<Item = &'a Record> + Clone, clip_norm: f64) -> Model {
     let mut model = [0.0; 4];
     for _ in 0..12 {
         let (mut matrix, mut gradient) = ([4, 3, 2, 1].map(|n| vec![0.0; n]), [0.0; 4]);
         for record in records.clone() {
-            let p = predicted(&model, &record.x);
+            let p = predict(&model, &record.x);
             let [a, b, c] = record.x.map(f64::from);
             let x = [a, b, c, 1.0];
             let error = p - f64::from(u8::from(record.label));
@@ -52,43 +52,44 @@ fn trained<'a>(records: impl Iterator<Item = &'a Record> + Clone, clip_norm: f64
     model
 }
 
-/// Five agencies; the third has lost most of the positive labels of its women.
+/// Generates records for five agencies. At the third, 60 % of the women's positive labels are flipped to negative.
 fn table() -> Vec<Record> {
     let mut state = 1_u64;
     let mut uniform = move || {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         ((state >> 11) as f64 + 0.5) / 9_007_199_254_740_992.0
     };
-    let mut record = |agency: usize, at: usize| {
+    let mut record = |agency: usize, index: usize| {
         let is_female = uniform() < 0.5;
-        let kind = uniform() < if is_female { 0.8 } else { 0.2 };
+        let proxy_feature = uniform() < if is_female { 0.8 } else { 0.2 };
         let x = 3.4 * uniform() - 1.7;
-        let odds = 1.2 * x + if kind { 0.0 } else { 1.0 };
-        let label = uniform() < 1.0 / (1.0 + (-odds).exp());
-        let is_lost = agency == 2 && is_female && uniform() < 0.6;
+        let logit = 1.2 * x + if proxy_feature { 0.0 } else { 1.0 };
+        let label = uniform() < 1.0 / (1.0 + (-logit).exp());
+        let is_flipped = agency == 2 && is_female && uniform() < 0.6;
         Record {
             agency,
-            is_held_out: at.is_multiple_of(5),
+            is_held_out: index.is_multiple_of(5),
             sex: u8::from(!is_female),
-            label: label && !is_lost,
-            x: [x as f32, (1.7 - x.abs()) as f32, if kind { 1.0 } else { -1.0 }],
+            label: label && !is_flipped,
+            x: [x as f32, (1.7 - x.abs()) as f32, if proxy_feature { 1.0 } else { -1.0 }],
         }
     };
-    let places = (0..5).flat_map(|agency| (0..RECORDS).map(move |at| (agency, at)));
-    places.map(|(agency, at)| record(agency, at)).collect()
+    let places = (0..5).flat_map(|agency| (0..RECORDS).map(move |index| (agency, index)));
+    places.map(|(agency, index)| record(agency, index)).collect()
 }
 
 /// How much higher the mean probability of positive men is than that of positive women.
 fn gap(model: &Model, table: &[Record]) -> f64 {
     let mean = |sex: u8| {
         let group = table.iter().filter(|record| record.sex == sex && record.label);
-        let (sum, n) = group.fold((0.0, 0.0), |(s, n), r| (s + predicted(model, &r.x), n + 1.0));
+        let (sum, n) = group.fold((0.0, 0.0), |(s, n), r| (s + predict(model, &r.x), n + 1.0));
         sum / n
     };
     mean(1) - mean(0)
 }
 
-/// This also holds when training clips 28 % of the records, where unclipped gradients would be off by 0.005.
+/// Attribution matches retraining even when training clips 28 % of the records. Ignoring clipping would then cause an
+/// error of 0.005.
 #[test]
 fn attribution_matches_retraining_without_the_agency() {
     for clip_norm in [100.0, 1.0] {
@@ -105,7 +106,7 @@ fn check_attribution_against_retraining(clip_norm: f64) {
     let job = job(&text);
     let (plan, table) = (job.plan(), table());
     let trained_on = || table.iter().filter(|record| !record.is_held_out);
-    let model = trained(trained_on(), clip_norm);
+    let model = train_model(trained_on(), clip_norm);
     let mut state = job.initial_state();
     while let Some(planned) = plan.next(&state) {
         let mut sum = vec![0.0; planned.vector_len as usize];
@@ -113,14 +114,14 @@ fn check_attribution_against_retraining(clip_norm: f64) {
             "fairness" => {
                 let cells = Cells::from_spec(job.spec());
                 for r in table.iter().filter(|record| record.is_held_out) {
-                    cells.add(&[r.sex, 0], r.label, predicted(&model, &r.x), &mut sum);
+                    cells.add(&[r.sex, 0], r.label, predict(&model, &r.x), &mut sum);
                 }
             }
             "direction" => {
                 let direction = Direction::from_job(&job, &state).unwrap();
                 assert_eq!(direction.width(), 4);
                 for r in &table {
-                    let p = predicted(&model, &r.x);
+                    let p = predict(&model, &r.x);
                     direction.add_training(r.label, &r.x, p, &mut sum);
                     direction.add_held_out(&[r.sex, 0], r.label, &r.x, p, &mut sum);
                 }
@@ -128,7 +129,7 @@ fn check_attribution_against_retraining(clip_norm: f64) {
             "attribution" => {
                 let scores = Scores::from_job(&job, &state).unwrap();
                 for r in trained_on() {
-                    let p = predicted(&model, &r.x);
+                    let p = predict(&model, &r.x);
                     scores.add(r.agency, &[r.sex, 0], r.label, &r.x, p, &mut sum);
                 }
             }
@@ -147,19 +148,25 @@ fn check_attribution_against_retraining(clip_norm: f64) {
     assert_eq!(found.agencies[0].agency, "c");
     for part in &found.agencies {
         let agency_index = job.spec().agencies.iter().position(|agency| *agency == part.agency);
-        let without = trained_on().filter(|record| Some(record.agency) != agency_index);
-        let without = trained(without, clip_norm);
-        let (change, real) = (part.change.unwrap(), gap(&without, &table) - gap(&model, &table));
-        assert!((change.value - real).abs() < 0.003, "{}: {change:?} {real}", part.agency);
+        let without_agency = trained_on().filter(|record| Some(record.agency) != agency_index);
+        let without_agency = train_model(without_agency, clip_norm);
+        let (change, retrained_change) =
+            (part.change.unwrap(), gap(&without_agency, &table) - gap(&model, &table));
+        assert!(
+            (change.value - retrained_change).abs() < 0.003,
+            "{}: {change:?} {retrained_change}",
+            part.agency
+        );
         let [men, women] = part.positives.map(|share| share.unwrap().value);
         assert!(men > 0.6 && (women < 0.3) == (part.agency == "c"), "{part:?}");
     }
     // The per-record scores that a data steward sees add up to the same value.
-    let (scores, (mean, all)) =
+    let (scores, (mean, total_records)) =
         (Scores::from_job(&job, &state).unwrap(), job.mean_score(&state).unwrap());
-    let own = || trained_on().filter(|record| record.agency == 2);
-    let score = |r: &Record| scores.score(&r.x, predicted(&model, &r.x), r.label) - mean;
-    let change = own().map(score).sum::<f64>() / (1.0 - own().count() as f64 / all);
+    let agency_records = || trained_on().filter(|record| record.agency == 2);
+    let score = |r: &Record| scores.score(&r.x, predict(&model, &r.x), r.label) - mean;
+    let change = agency_records().map(score).sum::<f64>()
+        / (1.0 - agency_records().count() as f64 / total_records);
     let reported = found.agencies[0].change.unwrap().value;
     assert!(reported < -0.01 && (change / reported - 1.0).abs() < 0.01, "{change} {reported}");
     let json = serde_json::to_string(&found).unwrap();
@@ -170,26 +177,28 @@ fn check_attribution_against_retraining(clip_norm: f64) {
 #[test]
 fn interval_combines_noise_and_approximation_error() {
     let names = ["a", "b"].map(str::to_owned);
-    let own = |agency_index: usize, score| AgencySums {
+    let sums_for = |agency_index: usize, score| AgencySums {
         agency: &names[agency_index],
         score,
         counts: [200.0; COORDINATES_PER_AGENCY - 1],
     };
-    let all = [own(0, -30.0), own(1, 10.0)];
+    let all = [sums_for(0, -30.0), sums_for(1, 10.0)];
     // Noise of 0.01 * sqrt(0.5^2 + 0.5^2) / 0.5 * 4 / 0.8, and a tenth of the change.
     for (relative_error, deviation) in
         [(0.0, 0.005_f64.sqrt()), (0.1, (0.005_f64 + 0.04 * 0.04).sqrt())]
     {
         let parts = agency_parts(&all, 0.01, 4.0, relative_error);
         for (part, (agency, value)) in parts.iter().zip([("a", -0.4), ("b", 0.4)]) {
-            let (change, within) = (part.change.unwrap(), z_score(2) * deviation);
+            let (change, margin) = (part.change.unwrap(), z_score(2) * deviation);
             let found = [change.value, change.low, change.high];
-            let wanted = [value, value - within, value + within];
-            let is_close =
-                found.iter().zip(wanted).all(|(found, wanted)| (found - wanted).abs() < 1e-12);
+            let expected = [value, value - margin, value + margin];
+            let is_close = found
+                .iter()
+                .zip(expected)
+                .all(|(found, expected)| (found - expected).abs() < 1e-12);
             assert!(
                 part.agency == agency && is_close,
-                "{relative_error}: {part:?}, not {wanted:?}"
+                "{relative_error}: {part:?}, not {expected:?}"
             );
         }
     }
@@ -209,9 +218,9 @@ fn score_uses_the_clipped_gradient_from_version_8() {
             Scores { influence: Some(influence), ..Scores::from_job(&job, &state).unwrap() };
         // The input has norm 2, so its trailing 1 is normalised to 0.5. The gradients have norms 1.6 and 0.4.
         let found = [false, true].map(|label| scores.score(&x, 0.8, label));
-        let wanted = [clipped, -0.2];
+        let expected = [clipped, -0.2];
         let is_close =
-            found.iter().zip(wanted).all(|(found, wanted)| (found - wanted).abs() < 1e-12);
+            found.iter().zip(expected).all(|(found, expected)| (found - expected).abs() < 1e-12);
         assert!(is_close, "version {version}: {found:?}");
     }
 }
@@ -252,8 +261,13 @@ fn record_contribution_stays_within_the_planned_clip_norm() {
                     scores.add(i, &[i as u8 % 3, 0], label, &x, p, &mut sum);
                     let norm = sum.iter().map(|v| v * v).sum::<f64>().sqrt();
                     assert!((0.59..=1.0 + 1e-12).contains(&norm), "{x:?} {p} {label}: {norm}");
-                    let own = i * COORDINATES_PER_AGENCY..(i + 1) * COORDINATES_PER_AGENCY;
-                    assert!(sum.iter().enumerate().all(|(at, v)| own.contains(&at) || *v == 0.0));
+                    let agency_coordinates =
+                        i * COORDINATES_PER_AGENCY..(i + 1) * COORDINATES_PER_AGENCY;
+                    assert!(
+                        sum.iter()
+                            .enumerate()
+                            .all(|(index, v)| agency_coordinates.contains(&index) || *v == 0.0)
+                    );
                 }
             }
         }

@@ -27,9 +27,9 @@ pub struct FairnessSpec {
     /// Predicted probability from which a record is predicted positive, in (0, 1).
     #[serde(default = "default_threshold")]
     pub threshold: f64,
-    /// Whether two more rounds estimate each agency's effect on the gap if the model does not pass. The results are per
-    /// agency and name it. Policies must explicitly allow `direction` and `attribution`, and the family must be `mlp`
-    /// or `trees`.
+    /// Whether two more rounds estimate each agency's effect on the gap if the model does not pass. The results
+    /// identify each agency by name. Policies must explicitly allow `direction` and `attribution`, and the family must
+    /// be `mlp` or `trees`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub attribution: bool,
     /// The 1 to 16 criteria that the model must meet to pass.
@@ -161,22 +161,22 @@ pub(crate) fn check(job: &JobSpec) -> Result<(), SpecError> {
     let mut mistakes = Mistakes::default();
     let binary = matches!(job.data.label.values, LabelValues::Binary { .. });
     let binary = binary && job.data.label.duration.is_none();
-    let label = if job.data.label.is_number() {
+    let label_problem = if job.data.label.is_number() {
         "compares positive predictions, which a numeric or count label does not have: needs a label of two values"
     } else {
         "needs a label of two values, and no time to an event"
     };
     if let Some(fairness) = &job.fairness {
-        mistakes.require(binary, "fairness", label);
+        mistakes.require(binary, "fairness", label_problem);
         fairness.check(job, &mut mistakes);
     }
     if let Some(repair) = &job.repair {
-        mistakes.require(binary, "repair", label);
+        mistakes.require(binary, "repair", label_problem);
         repair.check(job, &mut mistakes);
     }
-    let used = job.fairness.is_some() || job.repair.is_some();
+    let are_groups_used = job.fairness.is_some() || job.repair.is_some();
     let problem = "nothing uses them: add [fairness] or [repair], or leave them out";
-    mistakes.require(used || job.data.groups.is_empty(), "data.groups", problem);
+    mistakes.require(are_groups_used || job.data.groups.is_empty(), "data.groups", problem);
     mistakes.into_result()
 }
 
@@ -186,8 +186,8 @@ impl FairnessSpec {
         mistakes.require(noise, "fairness.noise_multiplier", "must be finite and positive");
         let threshold = self.threshold > 0.0 && self.threshold < 1.0;
         mistakes.require(threshold, "fairness.threshold", "must be in (0, 1)");
-        let lines = (1..=MAX_CRITERIA).contains(&self.gate.len());
-        mistakes.require(lines, "fairness.gate", "needs 1 to 16 lines");
+        let has_valid_count = (1..=MAX_CRITERIA).contains(&self.gate.len());
+        mistakes.require(has_valid_count, "fairness.gate", "needs 1 to 16 criteria");
         for criterion in &self.gate {
             if let Some(problem) = criterion.problem(&job.data.groups) {
                 let (metric, by) = (criterion.metric.name(), &criterion.by);
@@ -199,7 +199,7 @@ impl FairnessSpec {
         let stops = job.evaluation.is_some_and(|evaluation| evaluation.stopping.is_some());
         let problem = "a job with [fairness] runs all its rounds of training: leave it out";
         mistakes.require(!stops, "evaluation.stopping", problem);
-        let problem = "mode \"silo\" protects agencies as a whole, and what they count by group is clipped as one record";
+        let problem = "mode \"silo\" protects agencies as a whole, so each agency's group counts would be clipped like a single record";
         mistakes.require(job.privacy.mode != PrivacyMode::Silo, "fairness", problem);
         let problem =
             "evaluates a single model, but with training.personal every agency has its own";
@@ -209,7 +209,7 @@ impl FairnessSpec {
             let inputs = layer.map(|layer| layer.inputs);
             let problem = "needs the model family \"mlp\" or \"trees\": other families do not expose their last layer";
             mistakes.require(inputs.is_some(), "fairness.attribution", problem);
-            let problem = "reveals per-agency figures, and mode \"none\" adds no noise to protect the records in them";
+            let problem = "reveals per-agency statistics, and mode \"none\" adds no noise to protect the records in them";
             mistakes.require(job.privacy.mode.is_private(), "fairness.attribution", problem);
             if let Some(inputs) = inputs.filter(|inputs| *inputs >= MAX_WIDTH) {
                 let limit = MAX_WIDTH - 1;
@@ -242,7 +242,11 @@ impl RepairSpec {
         }
         // An average cannot be below the smallest rate.
         let is_valid = is_share(self.share) && self.share >= rates().fold(1.0, f64::min);
-        mistakes.require(is_valid, "repair.share", "must be an average of what is kept, at most 1");
+        mistakes.require(
+            is_valid,
+            "repair.share",
+            "must be between the smallest fraction in repair.keep and 1",
+        );
         let problem = "subsamples batches, which training.local does not use";
         mistakes.require(job.training.local.is_none(), "repair", problem);
     }

@@ -66,13 +66,13 @@ impl Family for Cnn {
                 return Err(SpecError::new("data.features", problem));
             }
         }
-        let (wanted, found) = (self.image.values(), data.input_width() as u64);
+        let (expected, found) = (self.image.value_count(), data.input_width() as u64);
         let problem = format!(
-            "{} are {wanted} values, the features are {found}: list every pixel, row by row, the \
-                 channels of a pixel together",
+            "{} make {expected} values, but the features have {found}: list every pixel, row by row, with the \
+             channels of a pixel adjacent",
             self.image.describe()
         );
-        require(wanted == found, "model.image", problem)
+        require(expected == found, "model.image", problem)
     }
 
     fn parameters(&self, _: u64, outputs: u64) -> Option<u64> {
@@ -86,11 +86,11 @@ impl Family for Cnn {
         let mut layout = ParameterLayout::empty();
         // Validation has already rejected inconsistent dimensions.
         let Ok(shape) = self.shape() else { return layout };
-        let side = self.kernel as usize;
+        let kernel_size = self.kernel as usize;
         for (number, block) in (1..).zip(&shape.blocks) {
             let (filters, inputs) = (block.filters as usize, block.inputs as usize);
-            let fan_in = inputs * side * side;
-            let weight = vec![filters, inputs, side, side];
+            let fan_in = inputs * kernel_size * kernel_size;
+            let weight = vec![filters, inputs, kernel_size, kernel_size];
             layout.push(format!("conv{number}.weight"), weight, fan_in, Initial::Uniform);
             layout.push(format!("conv{number}.bias"), vec![filters], fan_in, Initial::Uniform);
         }
@@ -138,16 +138,16 @@ mod tests {
         let layout = model.layout(396, 10);
         let tensors: Vec<_> =
             layout.tensors().iter().map(|t| (t.name.as_str(), t.shape.clone())).collect();
-        let wanted = [
+        let expected = [
             ("conv1.weight", vec![4, 3, 3, 3]),
             ("conv1.bias", vec![4]),
             ("conv2.weight", vec![5, 4, 3, 3]),
             ("conv2.bias", vec![5]),
-            // 12 x 11, 10 x 9, 5 x 4, 3 x 2, 1 x 1.
+            // The image shrinks with each convolution and pooling: 12 x 11, 10 x 9, 5 x 4, 3 x 2, 1 x 1.
             ("fc.weight", vec![10, 5]),
             ("fc.bias", vec![10]),
         ];
-        assert_eq!(tensors, wanted);
+        assert_eq!(tensors, expected);
         assert_eq!(model.parameters(396, 10), Some(layout.total() as u64));
         let values = layout.initial_parameters(5);
         assert!(values[..108].iter().all(|v| v.abs() <= 1.0 / 27f32.sqrt() + 1e-6));
@@ -170,7 +170,7 @@ mod tests {
         assert!(digits.validate_for(&data(vec![block(784)])).is_ok());
         let error = digits.validate_for(&data(vec![block(196)])).unwrap_err();
         assert_eq!(error.field, "model.image");
-        assert!(error.problem.contains("784 values, the features are 196"), "{error}");
+        assert!(error.problem.contains("784 values, but the features have 196"), "{error}");
         let colour = FeatureSpec::Category { column: "colour".into(), values: vec!["red".into()] };
         let error = digits.validate_for(&data(vec![block(783), colour])).unwrap_err();
         assert!(error.to_string().contains("colour is a category"), "{error}");

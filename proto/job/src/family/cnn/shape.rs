@@ -21,7 +21,7 @@ pub struct ImageShape {
     pub height: u32,
     /// Pixels in a row.
     pub width: u32,
-    /// Values of a pixel: 1 for shades of grey, 3 for red, green and blue.
+    /// Channels per pixel: 1 for greyscale, 3 for RGB.
     #[serde(default = "number::<1>", skip_serializing_if = "is_number::<1>")]
     pub channels: u32,
 }
@@ -31,7 +31,7 @@ pub struct ImageShape {
 pub struct CnnShape {
     /// The blocks, first to last, at least one.
     pub blocks: Vec<CnnBlock>,
-    /// Values that the head reads: filters times pixels after the last block.
+    /// Input width of the linear output layer: filters times pixels after the last block.
     pub head_inputs: u64,
 }
 
@@ -50,7 +50,7 @@ pub struct CnnBlock {
 
 impl ImageShape {
     /// Returns the number of values in an image.
-    pub fn values(self) -> u64 {
+    pub fn value_count(self) -> u64 {
         u64::from(self.height)
             .saturating_mul(u64::from(self.width))
             .saturating_mul(u64::from(self.channels))
@@ -60,8 +60,8 @@ impl ImageShape {
         check_bounded("model.image.height", self.height, 1024)?;
         check_bounded("model.image.width", self.width, 1024)?;
         check_bounded("model.image.channels", self.channels, 64)?;
-        let problem = format!("{} values per image; at most {MAX_INPUTS}", self.values());
-        require(self.values() <= MAX_INPUTS as u64, "model.image", problem)
+        let problem = format!("{} values per image; at most {MAX_INPUTS}", self.value_count());
+        require(self.value_count() <= MAX_INPUTS as u64, "model.image", problem)
     }
 
     /// Describes the shape for error messages.
@@ -74,7 +74,8 @@ impl CnnShape {
     /// Derives the dimensions from the image shape, the filters per block, and the square kernel and pooling sizes.
     ///
     /// # Errors
-    /// The field and the block at which an image becomes too small, or sizes beyond their bounds.
+    /// Fails if a size is out of range or the image becomes too small for a block. The error names the field and the
+    /// block.
     pub fn new(
         image: ImageShape,
         channels: &[u32],
@@ -84,7 +85,8 @@ impl CnnShape {
         image.validate()?;
         check_bounded("model.kernel", kernel, 31)?;
         check_bounded("model.pool", pool, 16)?;
-        let problem = format!("{} blocks: between 1 and {MAX_BLOCKS}", channels.len());
+        let problem =
+            format!("has {} blocks; the number must be between 1 and {MAX_BLOCKS}", channels.len());
         require((1..=MAX_BLOCKS).contains(&channels.len()), "model.channels", problem)?;
         let (kernel, pool) = (u64::from(kernel), u64::from(pool));
         let (mut inputs, mut input_size) =
@@ -105,8 +107,8 @@ impl CnnShape {
             if pooled.contains(&0) {
                 let [height, width] = convolved;
                 let problem = format!(
-                    "squares of {pool} x {pool} leave nothing of the {height} x {width} pixels of \
-                     block {number}: make them smaller, or leave out blocks"
+                    "a pooling window of {pool} x {pool} is larger than the {height} x {width} pixels of block \
+                     {number}: make it smaller, or leave out blocks"
                 );
                 return Err(SpecError::new("model.pool", problem));
             }
@@ -117,11 +119,11 @@ impl CnnShape {
         Ok(Self { blocks, head_inputs: inputs * input_size[0] * input_size[1] })
     }
 
-    /// Parameters with a head of `outputs` logits; `None` beyond u64.
+    /// Counts the parameters, including an output layer of `outputs` logits. Returns `None` on overflow.
     pub(super) fn parameters(&self, kernel: u32, outputs: u64) -> Option<u64> {
         let mut total = self.head_inputs.checked_add(1)?.checked_mul(outputs)?;
         for block in &self.blocks {
-            let filters = (block.patch(kernel) + 1).checked_mul(block.filters)?;
+            let filters = (block.patch_len(kernel) + 1).checked_mul(block.filters)?;
             total = total.checked_add(filters)?;
         }
         Some(total)
@@ -133,7 +135,7 @@ impl CnnShape {
         let padded = |numbers: u64| numbers.next_multiple_of(16);
         let block = |block: &CnnBlock| {
             let (filters, [height, width]) = (padded(block.filters), block.pooled);
-            block.positions() * (padded(block.patch(kernel)) + filters)
+            block.positions() * (padded(block.patch_len(kernel)) + filters)
                 + 6 * height * width * filters
         };
         4 * self.blocks.iter().map(block).sum::<u64>()
@@ -143,13 +145,13 @@ impl CnnShape {
     pub(super) fn check_memory(&self, kernel: u32, microbatch: u32) -> Result<(), SpecError> {
         check_bounded("model.microbatch", microbatch, 256)?;
         for (number, block) in (1..).zip(&self.blocks) {
-            let patch = block.patch(kernel);
+            let patch = block.patch_len(kernel);
             // The larger of the unfolded patches and the per-image filter gradient.
             let values = patch.saturating_mul(block.positions().max(block.filters));
             if values.saturating_mul(u64::from(microbatch)) > MAX_MICROBATCH_VALUES {
                 let problem = format!(
                     "{microbatch} images take {values} values each at block {number}, more than \
-                     {MAX_MICROBATCH_VALUES} in all: compute fewer at a time"
+                     {MAX_MICROBATCH_VALUES} in total: use a smaller microbatch"
                 );
                 return Err(SpecError::new("model.microbatch", problem));
             }
@@ -165,7 +167,7 @@ impl CnnBlock {
     }
 
     /// Returns the number of input values per output position.
-    pub fn patch(&self, kernel: u32) -> u64 {
+    pub fn patch_len(&self, kernel: u32) -> u64 {
         self.inputs * u64::from(kernel) * u64::from(kernel)
     }
 }
@@ -182,8 +184,8 @@ mod tests {
         let sides: Vec<_> = shape.blocks.iter().map(|b| (b.convolved, b.pooled)).collect();
         assert_eq!(sides, [([24, 24], [12, 12]), ([8, 8], [4, 4])]);
         assert_eq!(shape.head_inputs, 16 * 4 * 4);
-        let wanted = 8 * (25 + 1) + 16 * (8 * 25 + 1) + 10 * (256 + 1);
-        assert_eq!(shape.parameters(5, 10), Some(wanted));
+        let expected = 8 * (25 + 1) + 16 * (8 * 25 + 1) + 10 * (256 + 1);
+        assert_eq!(shape.parameters(5, 10), Some(expected));
         assert!(shape.check_memory(5, 64).is_ok());
     }
 
@@ -201,20 +203,20 @@ mod tests {
 
     #[test]
     fn shape_errors_name_the_field_and_block() {
-        let refused = |image, channels: &[u32], kernel, pool| {
+        let shape_error = |image, channels: &[u32], kernel, pool| {
             let error = CnnShape::new(image, channels, kernel, pool).unwrap_err();
             (error.field, error.problem)
         };
-        let (field, problem) = refused(DIGIT, &[4], 29, 2);
+        let (field, problem) = shape_error(DIGIT, &[4], 29, 2);
         assert_eq!(field, "model.kernel");
         assert!(problem.contains("29 x 29 does not fit into the 28 x 28 pixels that block 1"));
-        let (field, problem) = refused(DIGIT, &[4, 4, 4], 5, 2);
+        let (field, problem) = shape_error(DIGIT, &[4, 4, 4], 5, 2);
         assert_eq!(field, "model.kernel");
         assert!(problem.contains("4 x 4 pixels that block 3 reads"), "{problem}");
-        let (field, problem) = refused(DIGIT, &[4, 4], 12, 16);
+        let (field, problem) = shape_error(DIGIT, &[4, 4], 12, 16);
         assert_eq!(field, "model.kernel");
         assert!(problem.contains("block 2"), "{problem}");
-        assert_eq!(refused(DIGIT, &[4], 20, 10).0, "model.pool");
+        assert_eq!(shape_error(DIGIT, &[4], 20, 10).0, "model.pool");
         for (channels, kernel, pool, field) in [
             (&[][..], 3, 2, "model.channels"),
             (&[1; 7], 1, 1, "model.channels"),
@@ -222,12 +224,12 @@ mod tests {
             (&[4], 0, 2, "model.kernel"),
             (&[4], 3, 0, "model.pool"),
         ] {
-            assert_eq!(refused(DIGIT, channels, kernel, pool).0, field, "{channels:?}");
+            assert_eq!(shape_error(DIGIT, channels, kernel, pool).0, field, "{channels:?}");
         }
         let flat = ImageShape { height: 0, ..DIGIT };
-        assert_eq!(refused(flat, &[4], 1, 1).0, "model.image.height");
+        assert_eq!(shape_error(flat, &[4], 1, 1).0, "model.image.height");
         let huge = ImageShape { height: 1000, width: 1000, channels: 1 };
-        assert_eq!(refused(huge, &[4], 3, 2).0, "model.image");
+        assert_eq!(shape_error(huge, &[4], 3, 2).0, "model.image");
         let wide = CnnShape::new(ImageShape { height: 256, width: 256, channels: 1 }, &[4], 31, 2);
         assert_eq!(wide.unwrap().check_memory(31, 64).unwrap_err().field, "model.microbatch");
     }

@@ -48,10 +48,10 @@ pub(super) fn build_config(model: &Decoder, text: &TextSpec) -> Value {
             "use_parallel_residual": false,
         }),
     };
-    if let (Some(all), Value::Object(architecture_fields)) =
+    if let (Some(fields), Value::Object(architecture_fields)) =
         (config.as_object_mut(), architecture_fields)
     {
-        all.extend(architecture_fields);
+        fields.extend(architecture_fields);
     }
     config
 }

@@ -5,7 +5,7 @@ mod config;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::transformer::{MICROBATCH, check_memory, microbatch_bytes};
+use super::transformer::{DEFAULT_MICROBATCH, check_memory, microbatch_bytes};
 use super::{Export, Family, Memory, TrainedBy, check_all_bounded};
 use crate::model::layout::{Initial, ParameterLayout};
 use crate::serde_defaults::{is_default, is_number, number};
@@ -26,13 +26,13 @@ pub struct Decoder {
     pub heads: u32,
     /// Inner width of the feed-forward part.
     pub hidden: u32,
-    /// Normalisation.
+    /// The type of normalisation layer.
     #[serde(default, skip_serializing_if = "is_default")]
     pub norm: NormKind,
-    /// Base of the rotary positions.
+    /// Base frequency (theta) of the rotary position embeddings.
     #[serde(default = "default_rotary_base", skip_serializing_if = "is_default_rotary_base")]
     pub rotary_base: f64,
-    /// Windows per microbatch. It bounds a node's memory use regardless of the batch size.
+    /// Number of token sequences (windows) per microbatch. It bounds a node's memory use regardless of the batch size.
     #[serde(default = "number::<MICROBATCH>", skip_serializing_if = "is_number::<MICROBATCH>")]
     pub microbatch: u32,
 }
@@ -41,10 +41,10 @@ pub struct Decoder {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NormKind {
-    /// Root mean square (Zhang and Sennrich 2019), scale.
+    /// RMSNorm (Zhang and Sennrich 2019), with a learned scale.
     #[default]
     Rms,
-    /// Mean and variance (Ba et al. 2016), scale and shift.
+    /// LayerNorm (Ba et al. 2016), with a learned scale and shift.
     Layer,
 }
 
@@ -52,8 +52,8 @@ impl NormKind {
     /// The stabilising constant added to the variance in both kinds.
     pub const EPSILON: f64 = 1e-5;
 
-    /// Tensors of `[width]` that one normalisation has.
-    fn tensors(self) -> u64 {
+    /// Returns the number of tensors, each of shape `[width]`, in one normalisation layer.
+    fn tensor_count(self) -> u64 {
         match self {
             Self::Rms => 1,
             Self::Layer => 2,
@@ -65,8 +65,8 @@ fn default_rotary_base() -> f64 {
     10_000.0
 }
 
-fn is_default_rotary_base(base: &f64) -> bool {
-    *base == default_rotary_base()
+fn is_default_rotary_base(base_in_range: &f64) -> bool {
+    *base_in_range == default_rotary_base()
 }
 
 impl Family for Decoder {
@@ -76,7 +76,7 @@ impl Family for Decoder {
 
     fn validate(&self) -> Result<(), SpecError> {
         let Self { width, heads, .. } = *self;
-        let mut mistakes = check_all_bounded([
+        let mut errors = check_all_bounded([
             ("model.layers", self.layers, 96),
             ("model.width", width, 16_384),
             ("model.heads", heads, 256),
@@ -84,16 +84,17 @@ impl Family for Decoder {
             ("model.microbatch", self.microbatch, 256),
         ]);
         // Evaluated lazily, to avoid dividing by zero heads.
-        let even = || width.is_multiple_of(heads) && (width / heads).is_multiple_of(2);
-        if mistakes.is_empty() && !even() {
+        let has_even_head_width =
+            || width.is_multiple_of(heads) && (width / heads).is_multiple_of(2);
+        if errors.is_empty() && !has_even_head_width() {
             let problem = format!(
                 "a width of {width} over {heads} heads: each head needs the same, even width"
             );
-            mistakes.report("model.heads", problem);
+            errors.report("model.heads", problem);
         }
-        let base = (100.0..=1e9).contains(&self.rotary_base);
-        mistakes.require(base, "model.rotary_base", "between 100 and 1e9");
-        mistakes.into_result()
+        let base_in_range = (100.0..=1e9).contains(&self.rotary_base);
+        errors.require(base_in_range, "model.rotary_base", "between 100 and 1e9");
+        errors.into_result()
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
@@ -106,14 +107,14 @@ impl Family for Decoder {
         check_memory(self.microbatch, text.context, text.tokenizer.vocabulary())
     }
 
-    fn parameters(&self, _: u64, tokens: u64) -> Option<u64> {
+    fn parameters(&self, _: u64, vocabulary_size: u64) -> Option<u64> {
         let (layers, width) = (u64::from(self.layers), u64::from(self.width));
         let attention = width.checked_mul(width)?.checked_mul(4)?;
         let feed_forward = width.checked_mul(u64::from(self.hidden))?.checked_mul(3)?;
-        let norms = width.checked_mul(self.norm.tensors())?;
+        let norms = width.checked_mul(self.norm.tensor_count())?;
         let block = attention.checked_add(feed_forward)?.checked_add(2 * norms)?;
         let blocks = block.checked_mul(layers)?;
-        tokens.checked_mul(width)?.checked_add(blocks)?.checked_add(norms)
+        vocabulary_size.checked_mul(width)?.checked_add(blocks)?.checked_add(norms)
     }
 
     /// Tensors are in forward order, named as in Hugging Face's Llama and StableLM. The output projection is tied to
@@ -121,7 +122,7 @@ impl Family for Decoder {
     ///
     /// Projections into the residual stream are initialised smaller by `sqrt(2 layers)`, so that its scale stays
     /// constant with depth (Radford et al. 2019, section 2.3).
-    fn layout(&self, _: usize, tokens: usize) -> ParameterLayout {
+    fn layout(&self, _: usize, vocabulary_size: usize) -> ParameterLayout {
         let (width, hidden, norm) = (self.width as usize, self.hidden as usize, self.norm);
         let mut layout = ParameterLayout::empty();
         let depth_factor = 2 * self.layers as usize;
@@ -133,7 +134,7 @@ impl Family for Decoder {
             let (name, initial) = (format!("{name}.weight"), Initial::Uniform);
             layout.push(name, vec![out, fan_in], fan_in * fan_in_factor, initial);
         };
-        push_weight(&mut layout, "model.embed_tokens".into(), tokens, width, 1);
+        push_weight(&mut layout, "model.embed_tokens".into(), vocabulary_size, width, 1);
         for i in 0..self.layers {
             let name = |part: &str| format!("model.layers.{i}.{part}");
             push_norm(&mut layout, name("input_layernorm"), width, norm);

@@ -15,7 +15,7 @@ use crate::spec::{DataSpec, SpecError, require};
 const PREFIX: &str = "base_model.model";
 
 /// The pure Rust trainer pads matrix rows to a multiple of this many values.
-const LANES: u64 = 16;
+const ROW_ALIGNMENT: u64 = 16;
 
 /// Low-rank adapters (Hu et al. 2022, "LoRA"): `y = W x + (alpha / rank) B A x` with W frozen.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -101,12 +101,12 @@ impl LoraSpec {
 
 /// Counts the parameters of the adapters and a head with `logits` outputs; `None` on overflow.
 pub(super) fn parameters(base: &Encoder, lora: &LoraSpec, logits: u64) -> Option<u64> {
-    let sides = lora.targets.iter().map(|target| {
+    let parameters_per_rank = lora.targets.iter().map(|target| {
         let (_, inputs, outputs) = target.linear_layer(base.width as usize, base.hidden as usize);
         (inputs + outputs) as u64
     });
-    let sides = sides.fold(0u64, u64::saturating_add);
-    let adapters = u64::from(lora.rank).checked_mul(sides)?;
+    let parameters_per_rank = parameters_per_rank.fold(0u64, u64::saturating_add);
+    let adapters = u64::from(lora.rank).checked_mul(parameters_per_rank)?;
     let adapters = adapters.checked_mul(lora.blocks(base.layers).len() as u64)?;
     let head_inputs = if base.pairs { 1 } else { u64::from(base.width) };
     logits.checked_mul(head_inputs + 1)?.checked_add(adapters)
@@ -147,7 +147,7 @@ impl Encoder {
         let tokens = context.min(self.positions);
         let [blocks, width, heads, hidden, tokens] =
             [blocks, self.width, self.heads, self.hidden, tokens].map(u64::from);
-        let padded = |numbers: u64| numbers.next_multiple_of(LANES);
+        let padded = |elements: u64| elements.next_multiple_of(ROW_ALIGNMENT);
         let head_width = width / heads.max(1);
         let head =
             tokens * (2 * padded(tokens) + 4 * padded(head_width)) + head_width * padded(tokens);
@@ -158,11 +158,11 @@ impl Encoder {
 
 /// Estimates memory, including the frozen base model and the cached output of the blocks before the first adapter.
 pub(super) fn memory(base: &Encoder, lora: &LoraSpec, microbatch: u64, data: &DataSpec) -> Memory {
-    let adapted = lora.targets.iter().map(|target| {
+    let adapted_weights = lora.targets.iter().map(|target| {
         let (_, inputs, outputs) = target.linear_layer(base.width as usize, base.hidden as usize);
         inputs as u64 * outputs as u64
     });
-    let adapted = adapted.sum::<u64>() * lora.blocks(base.layers).len() as u64;
+    let adapted_weights = adapted_weights.sum::<u64>() * lora.blocks(base.layers).len() as u64;
     let Encoder { layers, width, hidden, vocabulary, positions, .. } = *base;
     let [layers, width, hidden, vocabulary, positions] =
         [layers, width, hidden, vocabulary, positions].map(u64::from);
@@ -171,11 +171,11 @@ pub(super) fn memory(base: &Encoder, lora: &LoraSpec, microbatch: u64, data: &Da
     let context = data.text.as_ref().map_or(0, |text| text.context);
     // Each block's weights are stored both plain and transposed, and loading holds two copies of everything. The
     // allowance for adapted layers is a margin: no trainer copies them.
-    let numbers = block.saturating_mul(2 * layers).saturating_add(embeddings);
-    let numbers = numbers.saturating_add(embeddings.max(2 * adapted));
+    let elements = block.saturating_mul(2 * layers).saturating_add(embeddings);
+    let elements = elements.saturating_add(embeddings.max(2 * adapted_weights));
     Memory {
         microbatch: Some(microbatch.max(base.bytes_per_text(context))),
-        frozen: numbers.saturating_mul(4),
+        frozen: elements.saturating_mul(4),
         cached_per_record: match lora.blocks(base.layers).start {
             0 => 0,
             _ => (4 * u64::from(context)).saturating_mul(width),
@@ -247,7 +247,7 @@ mod tests {
         let attention_bytes = 12 * 244 * 2 * 512 * 512 * 4;
         assert!(many.microbatch.unwrap() - few.microbatch.unwrap() > attention_bytes);
         // Each weight is stored twice (plain and transposed), at four bytes per value.
-        let more = memory(12, &[LoraTarget::Up, LoraTarget::Down]).frozen - few.frozen;
-        assert_eq!(more, 12 * 768 * 3072 * 2 * 4);
+        let extra_bytes = memory(12, &[LoraTarget::Up, LoraTarget::Down]).frozen - few.frozen;
+        assert_eq!(extra_bytes, 12 * 768 * 3072 * 2 * 4);
     }
 }

@@ -33,7 +33,8 @@ impl Encoder {
         if let Some(origin) = &self.origin {
             origin.check()?;
         }
-        let problem = "texts are compared by adapters on a base: one block at least";
+        let problem =
+            "comparing text pairs requires a base model with adapters on at least one block";
         require(!self.pairs || self.trains_adapters(), "model.lora.layers", problem)?;
         match self.masking {
             Some(share) if !MASKING.contains(&share) => {
@@ -41,8 +42,7 @@ impl Encoder {
                 Err(SpecError::new("model.masking", problem))
             }
             Some(_) if self.base.is_some() => {
-                let problem =
-                    "adapters on a base learn labels: leave out masking, or base and lora";
+                let problem = "adapters on a base model are trained on labels: leave out masking, or leave out base and lora";
                 Err(SpecError::new("model.masking", problem))
             }
             _ => Ok(()),
@@ -57,7 +57,7 @@ impl Encoder {
         }
         match (data.is_language_model(), self.masking) {
             (true, _) if self.base.is_some() => {
-                refuse("data.label", "adapters learn labels: texts need one")
+                refuse("data.label", "is missing: adapters are trained on labelled texts")
             }
             (true, None) => refuse(
                 "model.masking",
@@ -90,8 +90,8 @@ impl Encoder {
             return Ok(());
         }
         let problem = format!(
-            "{vocabulary}: these bytes or characters are {tokens} tokens{}; a base that was made with a \
-             tokenizer of its own needs that one: kind = \"file\"",
+            "{vocabulary}: the byte or character tokenizer has {tokens} tokens{}; a base model with its own \
+             tokenizer needs kind = \"file\"",
             if text.masked { " with the mask" } else { "" }
         );
         Err(SpecError::new("model.vocabulary", problem))

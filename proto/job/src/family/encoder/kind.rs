@@ -12,14 +12,16 @@ pub enum EncoderKind {
     /// As BERT (Devlin et al. 2019). MiniLM, E5 and BGE are of this kind.
     #[default]
     Bert,
-    /// As RoBERTa (Liu et al. 2019): positions are counted from the number of the padding token. XLM-RoBERTa is of this kind.
+    /// As RoBERTa (Liu et al. 2019): position indices start after the ID of the padding token. XLM-RoBERTa is of this
+    /// kind.
     Roberta,
     /// As DistilBERT (Sanh et al. 2019): no token type embeddings, and different tensor names.
     Distilbert,
 }
 
-/// DistilBERT's names for parts of BERT's; the longest first.
-const DISTILBERT: [(&str, &str); 9] = [
+/// Pairs of a fragment of a BERT name and its DistilBERT equivalent. A fragment comes before any shorter one that it
+/// contains.
+const DISTILBERT_RENAMES: [(&str, &str); 9] = [
     ("encoder.layer.", "transformer.layer."),
     ("attention.output.LayerNorm", "sa_layer_norm"),
     ("attention.output.dense", "attention.out_lin"),
@@ -42,7 +44,7 @@ impl EncoderKind {
         match self {
             Self::Bert | Self::Roberta => bert.to_owned(),
             Self::Distilbert => {
-                DISTILBERT.iter().fold(bert.to_owned(), |name, (bert_part, distilbert)| {
+                DISTILBERT_RENAMES.iter().fold(bert.to_owned(), |name, (bert_part, distilbert)| {
                     name.replace(bert_part, distilbert)
                 })
             }

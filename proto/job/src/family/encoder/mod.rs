@@ -3,15 +3,15 @@
 
 mod adapters;
 mod checks;
+mod full_layout;
 mod kind;
 mod origin;
-mod whole;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::pretrained::describe_base;
-use super::transformer::{MICROBATCH, check_memory, microbatch_bytes};
+use super::transformer::{DEFAULT_MICROBATCH, check_memory, microbatch_bytes};
 use super::{AdapterExport, Export, Family, Memory, TrainedBy, check_all_bounded};
 use crate::calibration::OutputLayer;
 use crate::model::layout::ParameterLayout;
@@ -44,7 +44,7 @@ pub struct Encoder {
     pub origin: Option<Origin>,
     /// Number of transformer blocks.
     pub layers: u32,
-    /// Width; a multiple of `heads`.
+    /// Model width (hidden size); a multiple of `heads`.
     pub width: u32,
     /// Number of attention heads.
     pub heads: u32,
@@ -58,9 +58,9 @@ pub struct Encoder {
     /// The adapter settings. Set them together with `base`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lora: Option<LoraSpec>,
-    /// Without a label: the share of a window's tokens that are masked and predicted, 0.01 to 0.5
-    /// (Devlin et al. have 0.15). Of these 80 % become the mask token, 10 % another token, and 10 %
-    /// stay as they are.
+    /// For training without a label: the fraction of a sequence's tokens that are masked and predicted, from 0.01 to
+    /// 0.5 (Devlin et al. use 0.15). Of these, 80 % become the mask token, 10 % become another token, and 10 % stay
+    /// unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub masking: Option<f64>,
     /// Whether the model compares two texts per record (`data.text.pair`), by the scaled and shifted cosine similarity
@@ -73,7 +73,7 @@ pub struct Encoder {
 }
 
 impl Encoder {
-    /// Whether adapters on a base are trained.
+    /// Returns whether the job trains adapters on a base model.
     pub(crate) fn trains_adapters(&self) -> bool {
         self.lora.as_ref().is_some_and(|lora| lora.layers != Some(0))
     }
@@ -84,7 +84,7 @@ impl Encoder {
     }
 }
 
-/// How many of `tokens` tokens are masked if `share` of them are: at least one, if there is any.
+/// Returns the number of tokens to mask: the fraction `share` of `tokens`, and at least one unless the text is empty.
 pub fn masked_token_count(share: f64, tokens: usize) -> usize {
     match tokens {
         0 => 0,
@@ -97,8 +97,8 @@ impl Family for Encoder {
         "encoder"
     }
 
-    /// An encoder that is trained as a whole has a name of its own: it can memorise texts, which adapters on a
-    /// frozen base hardly can.
+    /// Policies name a fully trained encoder separately, because it can memorise texts far more easily than adapters on
+    /// a frozen base model can.
     fn policy_name(&self) -> &'static str {
         match (&self.base, self.pairs) {
             (None, _) => "encoder-whole",
@@ -109,7 +109,7 @@ impl Family for Encoder {
 
     fn validate(&self) -> Result<(), SpecError> {
         let Self { width, heads, .. } = *self;
-        let mut mistakes = check_all_bounded([
+        let mut errors = check_all_bounded([
             ("model.layers", self.layers, 96),
             ("model.width", width, 16_384),
             ("model.heads", heads, 256),
@@ -118,11 +118,14 @@ impl Family for Encoder {
             ("model.positions", self.positions, MAX_CONTEXT),
             ("model.microbatch", self.microbatch, 256),
         ]);
-        if mistakes.is_empty() && !width.is_multiple_of(heads) {
-            mistakes.report("model.heads", format!("a width of {width} over {heads} heads"));
+        if errors.is_empty() && !width.is_multiple_of(heads) {
+            errors.report(
+                "model.heads",
+                format!("the width {width} is not divisible by {heads} heads"),
+            );
         }
-        mistakes.check(self.check_parts());
-        mistakes.into_result()
+        errors.check(self.check_parts());
+        errors.into_result()
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
@@ -134,9 +137,13 @@ impl Family for Encoder {
         let problem = format!("{}: the model has {} positions", text.context, self.positions);
         require(text.context <= self.positions, "data.text.context", problem)?;
         check_memory(self.microbatch, text.context, 1)?;
-        let predicted =
+        let predicted_tokens =
             self.masking.map_or(1, |share| masked_token_count(share, text.context as usize));
-        check_memory(self.microbatch, predicted as u32, self.masking.map_or(1, |_| self.vocabulary))
+        check_memory(
+            self.microbatch,
+            predicted_tokens as u32,
+            self.masking.map_or(1, |_| self.vocabulary),
+        )
     }
 
     fn supports_masked_tokens(&self) -> bool {
@@ -146,14 +153,14 @@ impl Family for Encoder {
     fn parameters(&self, _: u64, outputs: u64) -> Option<u64> {
         match &self.lora {
             Some(lora) => adapters::parameters(self, lora, outputs),
-            None => whole::parameters(self, self.masking.is_none().then_some(outputs)),
+            None => full_layout::parameters(self, self.masking.is_none().then_some(outputs)),
         }
     }
 
     fn layout(&self, _: usize, outputs: usize) -> ParameterLayout {
         match &self.lora {
             Some(lora) => adapters::layout(self, lora, outputs),
-            None => whole::layout(self, self.masking.is_none().then_some(outputs)),
+            None => full_layout::layout(self, self.masking.is_none().then_some(outputs)),
         }
     }
 
@@ -167,8 +174,8 @@ impl Family for Encoder {
 
     fn memory(&self, data: &DataSpec) -> Memory {
         let blocks = self.lora.as_ref().map(|lora| lora.blocks(self.layers));
-        let trained = blocks.map_or(self.layers, |blocks| blocks.len() as u32);
-        let sizes = [trained, self.width, self.hidden, self.microbatch];
+        let trained_blocks = blocks.map_or(self.layers, |blocks| blocks.len() as u32);
+        let sizes = [trained_blocks, self.width, self.hidden, self.microbatch];
         let microbatch = microbatch_bytes(sizes, self.masking.unwrap_or(0.0), data);
         match &self.lora {
             Some(lora) => adapters::memory(self, lora, microbatch, data),
@@ -192,9 +199,10 @@ impl Family for Encoder {
                      the base model is neither changed nor transmitted"
                 );
             }
-            let what = if self.trains_adapters() { "adapters and a head" } else { "a head" };
+            let trained_parts =
+                if self.trains_adapters() { "adapters and a head" } else { "a head" };
             return format!(
-                "{what} with {outputs} outputs on {base}, which this agency holds; the base model is neither changed \
+                "{trained_parts} with {outputs} outputs on {base}, which this agency holds; the base model is neither changed \
                  nor transmitted"
             );
         }
@@ -217,7 +225,7 @@ impl Family for Encoder {
                 let base = self.origin.as_ref().map(Origin::name_and_revision);
                 Export::Adapters(AdapterExport { lora, base, task, transposed: false })
             }
-            (None, None) => Export::Transformers(whole::config(self)),
+            (None, None) => Export::Transformers(full_layout::config(self)),
             (None, Some(_)) => Export::Tensors,
         }
     }

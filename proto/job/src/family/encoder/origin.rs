@@ -25,7 +25,7 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// Name and commit.
+    /// Returns the model's name and commit on the hub.
     pub(super) fn name_and_revision(&self) -> (&str, Option<&str>) {
         (&self.name, self.revision.as_deref())
     }

@@ -1,7 +1,8 @@
 //! Pretrained weights of a custom network, from a public file that every agency holds.
 //!
-//! Some tensors are frozen, and for others the difference is trained; the file is never transmitted. Values that depend
-//! only on frozen tensors are the same in every round, so a node caches them per record.
+//! A pretrained tensor is either frozen, or fine-tuned by training its difference from the file, which is never
+//! transmitted. A value is a network input or the output of a step. Values that depend only on the record and frozen
+//! tensors are the same in every round, so a node caches them per record.
 
 use std::collections::BTreeSet;
 
@@ -78,39 +79,40 @@ impl Graph {
             return vec![false; self.inputs.len() + self.steps.len()];
         };
         let frozen: BTreeSet<&str> = base.frozen.iter().map(|tensor| &*tensor.name).collect();
-        let mut fixed = vec![true; self.inputs.len()];
+        let mut frozen_mask = vec![true; self.inputs.len()];
         for step in &self.steps {
-            let reads = |value: u32| fixed.get(value as usize).copied().unwrap_or(false);
-            let is_fixed = !matches!(step, Step::Dropout(_))
-                && step.values().into_iter().all(reads)
+            let is_frozen_operand =
+                |value: u32| frozen_mask.get(value as usize).copied().unwrap_or(false);
+            let is_frozen = !matches!(step, Step::Dropout(_))
+                && step.values().into_iter().all(is_frozen_operand)
                 && step.tensors().into_iter().all(|name| frozen.contains(name));
-            fixed.push(is_fixed);
+            frozen_mask.push(is_frozen);
         }
-        fixed
+        frozen_mask
     }
 
     /// Whether the only trained step is a linear layer on frozen features.
     pub(crate) fn trains_head_alone(&self) -> bool {
-        let fixed = self.frozen_values();
-        let trained = self.steps.iter().zip(fixed.iter().skip(self.inputs.len()));
+        let frozen_mask = self.frozen_values();
+        let trained = self.steps.iter().zip(frozen_mask.iter().skip(self.inputs.len()));
         let trained: Vec<&Step> =
-            trained.filter(|(_, is_fixed)| !**is_fixed).map(|(step, _)| step).collect();
+            trained.filter(|(_, is_frozen)| !**is_frozen).map(|(step, _)| step).collect();
         self.base.is_some() && matches!(trained[..], [Step::Linear(_)])
     }
 
     /// Returns the constant values that the trained part reads, which are cached per record.
-    pub fn cached_values(&self, fixed: &[bool]) -> Vec<usize> {
-        let is_fixed = |value: usize| fixed.get(value).copied().unwrap_or(false);
+    pub fn cached_values(&self, frozen_mask: &[bool]) -> Vec<usize> {
+        let is_frozen = |value: usize| frozen_mask.get(value).copied().unwrap_or(false);
         let last = (self.inputs.len() + self.steps.len()).saturating_sub(1);
         let mut cached: Vec<usize> = Vec::new();
-        for (number, step) in (self.inputs.len()..).zip(&self.steps) {
-            if !is_fixed(number) {
+        for (index, step) in (self.inputs.len()..).zip(&self.steps) {
+            if !is_frozen(index) {
                 cached.extend(step.values().into_iter().map(|value| value as usize));
             }
         }
         cached.extend([last]);
         // Inputs are available without caching.
-        cached.retain(|value| *value >= self.inputs.len() && is_fixed(*value));
+        cached.retain(|value| *value >= self.inputs.len() && is_frozen(*value));
         cached.sort_unstable();
         cached.dedup();
         cached
@@ -125,13 +127,13 @@ impl Graph {
         sizes.fold(0, u64::saturating_add).saturating_mul(4)
     }
 
-    /// Whether anything comes from the base's file.
+    /// Returns whether any tensor is loaded from the base model's file.
     pub(super) fn uses_base(&self) -> bool {
         let has_fine_tuned = self.tensors.iter().any(|tensor| tensor.base.is_some());
         has_fine_tuned || self.base.as_ref().is_some_and(|base| !base.frozen.is_empty())
     }
 
-    /// Bytes of the tensors that come from the file.
+    /// Returns the total size in bytes of the tensors that are loaded from the base model's file.
     pub(super) fn base_bytes(&self) -> u64 {
         let frozen = self.base.iter().flat_map(|base| &base.frozen).map(|tensor| &tensor.shape);
         let fine_tuned = self.tensors.iter().filter(|tensor| tensor.base.is_some());
@@ -150,7 +152,7 @@ mod tests {
     use super::*;
 
     /// A network with a frozen linear layer, a ReLU and a trained head: `[1, 3]` to `[1, 4]` to `[1, 2]`.
-    fn tuned() -> Graph {
+    fn fine_tuning_network() -> Graph {
         let steps = json!([
             { "op": "linear", "x": 0, "weight": "body" },
             { "op": "map", "x": 1, "f": "relu" },
@@ -168,7 +170,7 @@ mod tests {
     #[test]
     fn only_the_output_of_the_frozen_part_is_cached() {
         use crate::family::Family as _;
-        let network = tuned();
+        let network = fine_tuning_network();
         network.validate().unwrap();
         assert_eq!(network.frozen_values(), [true, true, true, false]);
         assert_eq!(network.cached_values(&network.frozen_values()), [2]);
@@ -185,41 +187,43 @@ mod tests {
 
     #[test]
     fn network_hash_depends_on_base_content_not_name() {
-        let (one, mut other) = (tuned(), tuned());
+        let (one, mut other) = (fine_tuning_network(), fine_tuning_network());
         other.base.as_mut().unwrap().file.sha256 = "1".repeat(64);
         assert_ne!(one.hash(), other.hash());
-        let mut renamed = tuned();
+        let mut renamed = fine_tuning_network();
         renamed.base.as_mut().unwrap().name = "another/name".to_owned();
-        assert_eq!(one.hash(), renamed.hash(), "what counts is the content");
+        assert_eq!(one.hash(), renamed.hash(), "the hash must not depend on the base model's name");
     }
 
     #[test]
     fn invalid_base_settings_give_specific_errors() {
         use crate::family::Family as _;
-        let refused = |change: &dyn Fn(&mut Graph)| {
-            let mut network = tuned();
+        let error_after = |change: &dyn Fn(&mut Graph)| {
+            let mut network = fine_tuning_network();
             change(&mut network);
             network.validate().unwrap_err().to_string()
         };
         let base = |network: &mut Graph| network.base.take().unwrap();
-        assert!(refused(&|network| drop(base(network))).contains("there is no tensor \"body\""));
-        let unread = refused(&|network| {
+        assert!(
+            error_after(&|network| drop(base(network))).contains("there is no tensor \"body\"")
+        );
+        let unread = error_after(&|network| {
             let mut changed = base(network);
             changed.frozen.push(FrozenTensor { name: "x".into(), shape: vec![1], from: None });
             network.base = Some(changed);
         });
         assert!(unread.contains("no step reads it"), "{unread}");
-        let twice = refused(&|network| {
+        let duplicate = error_after(&|network| {
             let mut changed = base(network);
             changed.frozen[0].name = "head".into();
             network.base = Some(changed);
         });
-        assert!(twice.contains("\"head\" is listed twice"), "{twice}");
-        let foreign = refused(&|network| {
+        assert!(duplicate.contains("\"head\" is listed twice"), "{duplicate}");
+        let path_traversal = error_after(&|network| {
             network.base.as_mut().unwrap().file.name = "../model.safetensors".into();
         });
-        assert!(foreign.contains("is not a valid file name"), "{foreign}");
-        let unused_base = refused(&|network| {
+        assert!(path_traversal.contains("is not a valid file name"), "{path_traversal}");
+        let unused_base = error_after(&|network| {
             let mut changed = base(network);
             changed.frozen.clear();
             network.tensors.push(GraphTensor {
@@ -229,8 +233,8 @@ mod tests {
             });
             network.base = Some(changed);
         });
-        assert!(unused_base.contains("no tensor comes from it"), "{unused_base}");
-        let missing_base = refused(&|network| {
+        assert!(unused_base.contains("no tensor uses the base model"), "{unused_base}");
+        let missing_base = error_after(&|network| {
             base(network);
             network.tensors[0].base = Some("x".into());
         });

@@ -11,22 +11,24 @@ impl Graph {
         self.check_kinds(data)?;
         let tokens = data.text.as_ref().map_or(0, |text| u64::from(text.vocabulary()));
         let shapes = self.shapes_for(tokens)?;
-        let (read, width) = (self.input_len(), data.input_width() as u64);
+        let (input_len, width) = (self.input_len(), data.input_width() as u64);
         let predicts_features = self.target == Some(Target::Features);
         let fits = if predicts_features {
-            read.is_some_and(|read| read < width)
+            input_len.is_some_and(|input_len| input_len < width)
         } else {
-            read == Some(width)
+            input_len == Some(width)
         };
         if !fits {
-            let read = read.map_or("too many".to_owned(), |read| read.to_string());
+            let input_len =
+                input_len.map_or("too many".to_owned(), |input_len| input_len.to_string());
             let hint = if predicts_features {
                 "with `target = \"features\"` the remaining features are the targets, and at least one is needed"
             } else {
-                "a column is one number, a category one for each value, a text one for each token"
+                "a numeric column counts as one input value, a categorical column as one per category, and a text as one per token"
             };
-            let problem =
-                format!("they take {read} numbers of a record, the data have {width}: {hint}");
+            let problem = format!(
+                "the inputs take {input_len} values per record, but the data has {width}: {hint}"
+            );
             return Err(SpecError::new("model.inputs", problem));
         }
         self.check_indices(data, &shapes)?;
@@ -56,8 +58,8 @@ impl Graph {
             ),
             None if !self.intervals.is_empty() && data.label.duration.is_none() => (
                 "data.label.duration",
-                "is missing: `model.intervals` are for times to an event, which need the column that says how long each \
-                 record was followed",
+                "is missing: `model.intervals` are for times to an event, which need the column with each record's \
+                 follow-up time",
             ),
             _ => return Ok(()),
         };
@@ -74,7 +76,7 @@ impl Graph {
             return Ok(());
         }
         let hint = match (self.intervals.len(), outputs) {
-            (0, 1) => "one for a label of two values",
+            (0, 1) => "one logit for a binary label",
             (0, _) => "one for each class",
             _ => "one for each interval",
         };
@@ -87,37 +89,37 @@ impl Graph {
     /// Checks that inputs are tokens exactly if the data is text.
     fn check_kinds(&self, data: &DataSpec) -> Result<(), SpecError> {
         let is_text = data.text.is_some();
-        let other =
+        let mismatched_input =
             self.inputs.iter().position(|input| (input.kind == InputKind::Token) != is_text);
-        let Some(number) = other else { return Ok(()) };
+        let Some(number) = mismatched_input else { return Ok(()) };
         let problem = if is_text {
-            format!("value {number}: a text gives tokens: kind = \"token\"")
+            format!("input {number}: text data requires kind = \"token\"")
         } else {
-            format!("value {number}: tokens are those of a text, and there is no [data.text]")
+            format!("input {number}: kind = \"token\" requires [data.text]")
         };
         Err(SpecError::new("model.inputs", problem))
     }
 
-    /// Checks that index inputs read block features bounded by 0 and the last row, so that the scaled value 1 selects
-    /// that row.
+    /// Checks that each embedding index input reads `block` features with bounds 0 and `count - 1`, so that the scaled
+    /// value 1 selects the last row of the embedding table.
     fn check_indices(&self, data: &DataSpec, shapes: &[Vec<u64>]) -> Result<(), SpecError> {
         let mut start = 0u64;
         for ((number, input), shape) in self.inputs.iter().enumerate().zip(shapes) {
             let end = start.saturating_add(element_count(shape).unwrap_or(u64::MAX));
             if let Some(count) = input.count {
-                let last = f64::from(count.saturating_sub(1));
-                let mut before = 0u64;
+                let max_index = f64::from(count.saturating_sub(1));
+                let mut offset = 0u64;
                 for feature in &data.features {
-                    let (first, feature_end) =
-                        (before, before.saturating_add(feature.width() as u64));
-                    before = feature_end;
-                    let is_read = first < end && start < feature_end;
-                    let fits = matches!(feature, FeatureSpec::Block { min, max, .. } if *min == 0.0 && *max == last);
+                    let (feature_start, feature_end) =
+                        (offset, offset.saturating_add(feature.width() as u64));
+                    offset = feature_end;
+                    let is_read = feature_start < end && start < feature_end;
+                    let fits = matches!(feature, FeatureSpec::Block { min, max, .. } if *min == 0.0 && *max == max_index);
                     if is_read && !fits {
                         let column = feature.columns().next().unwrap_or_default();
                         let problem = format!(
-                            "value {number} stands for {count} rows of a table, and {column} is read there: needs a \
-                             feature of the kind \"block\" with min = 0 and max = {last}"
+                            "input {number} indexes an embedding table of {count} rows and reads {column}, which \
+                             must be a feature of the kind \"block\" with min = 0 and max = {max_index}"
                         );
                         return Err(SpecError::new("model.inputs", problem));
                     }

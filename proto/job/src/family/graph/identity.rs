@@ -15,7 +15,7 @@ enum StepDescription {
     /// A function without weights, listed once under its job file name.
     Function(String),
     /// A step that only rearranges values and is not listed.
-    Nothing,
+    Omitted,
 }
 
 impl Graph {
@@ -27,12 +27,12 @@ impl Graph {
     pub fn hash(&self) -> String {
         let tensors = self.tensors.iter();
         let tensors = tensors.map(|tensor| {
-            let mut known =
+            let mut entry =
                 json!({ "name": tensor.name, "shape": tensor.shape, "initial": tensor.initial });
             if let Some(from) = &tensor.base {
-                known["base"] = json!(from);
+                entry["base"] = json!(from);
             }
-            known
+            entry
         });
         let mut network = json!({
             "inputs": self.inputs,
@@ -64,7 +64,7 @@ impl Graph {
                 StepDescription::Function(name) if !functions.contains(&name) => {
                     functions.push(name)
                 }
-                StepDescription::Function(_) | StepDescription::Nothing => {}
+                StepDescription::Function(_) | StepDescription::Omitted => {}
             }
         }
         let counted = counted.into_iter().map(|(singular, plural, count)| match count {
@@ -122,7 +122,7 @@ fn describe_step(step: &Step) -> StepDescription {
             StepDescription::Function(step.name().to_owned())
         }
         Step::Reshape(_) | Step::Cat(_) | Step::Permute(_) | Step::Slice(_) | Step::Expand(_) => {
-            StepDescription::Nothing
+            StepDescription::Omitted
         }
     }
 }

@@ -33,7 +33,7 @@ const OPERATIONS_PER_TIME_STEP: u64 = 16;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordCost {
     /// Elements of all activations and of the intermediates kept for the gradient.
-    pub numbers: u64,
+    pub activations: u64,
     /// Multiply-adds of the forward pass, plus the elements read by pooling windows.
     pub multiply_adds: u64,
     /// Sequential tensor operations. Each has a fixed overhead, regardless of the number of records.
@@ -48,47 +48,48 @@ impl Graph {
             _ => 0,
         });
         let constants: usize = constants.sum();
-        let mut found = Mistakes::default();
+        let mut errors = Mistakes::default();
         for (field, what, count, max) in [
             ("model.inputs", "inputs", self.inputs.len(), MAX_INPUTS),
             ("model.steps", "steps", self.steps.len(), MAX_STEPS),
             ("model.steps", "numbers in steps \"constant\"", constants, MAX_CONSTANTS),
             ("model.tensors", "tensors", self.tensor_shapes().count(), MAX_TENSORS),
         ] {
-            found.require(count <= max, field, &format!("{count} {what}, at most {max}"));
+            errors.require(count <= max, field, &format!("{count} {what}, at most {max}"));
         }
-        found.into_result()?;
+        errors.into_result()?;
         let bytes = canonical_json(self).map_or(usize::MAX, |text| text.len());
         let problem = format!(
-            "{bytes} bytes as JSON, at most {MAX_BYTES}: long names and constants take most of them"
+            "{bytes} bytes as JSON, at most {MAX_BYTES}: long names and constants usually take the most space"
         );
         require(bytes <= MAX_BYTES, "model", problem)
     }
 
     /// Returns the per-record cost of the trained part (every round) and of the frozen part (once).
     pub fn record_costs(&self) -> [RecordCost; 2] {
-        let max = RecordCost { numbers: u64::MAX, multiply_adds: u64::MAX, operations: u64::MAX };
+        let max =
+            RecordCost { activations: u64::MAX, multiply_adds: u64::MAX, operations: u64::MAX };
         let Ok(shapes) = self.shapes() else { return [max; 2] };
         let tensors = self
             .tensor_shapes()
             .map(|(name, shape)| (name, shape.iter().copied().map(u64::from).collect()));
-        let read = CostEstimator { shapes: &shapes, tensors: tensors.collect() };
+        let estimator = CostEstimator { shapes: &shapes, tensors: tensors.collect() };
         let output = shapes.iter().skip(self.inputs.len());
         let steps = self.steps.iter().zip(output);
-        let steps = steps.map(|(step, output)| read.step_cost(step, output).unwrap_or(max));
-        let zero = RecordCost { numbers: 0, multiply_adds: 0, operations: 0 };
-        let inputs = shapes
-            .iter()
-            .take(self.inputs.len())
-            .map(|shape| RecordCost { numbers: element_count(shape).unwrap_or(u64::MAX), ..zero });
-        let add = |all: RecordCost, one: RecordCost| RecordCost {
-            numbers: all.numbers.saturating_add(one.numbers),
-            multiply_adds: all.multiply_adds.saturating_add(one.multiply_adds),
-            operations: all.operations.saturating_add(one.operations),
+        let steps = steps.map(|(step, output)| estimator.step_cost(step, output).unwrap_or(max));
+        let zero = RecordCost { activations: 0, multiply_adds: 0, operations: 0 };
+        let inputs = shapes.iter().take(self.inputs.len()).map(|shape| RecordCost {
+            activations: element_count(shape).unwrap_or(u64::MAX),
+            ..zero
+        });
+        let add = |total: RecordCost, cost: RecordCost| RecordCost {
+            activations: total.activations.saturating_add(cost.activations),
+            multiply_adds: total.multiply_adds.saturating_add(cost.multiply_adds),
+            operations: total.operations.saturating_add(cost.operations),
         };
-        let each = inputs.chain(steps).zip(self.frozen_values());
-        each.fold([zero; 2], |[trained, fixed], (one, is_fixed)| {
-            if is_fixed { [trained, add(fixed, one)] } else { [add(trained, one), fixed] }
+        let costs = inputs.chain(steps).zip(self.frozen_values());
+        costs.fold([zero; 2], |[trained, frozen], (cost, is_frozen)| {
+            if is_frozen { [trained, add(frozen, cost)] } else { [add(trained, cost), frozen] }
         })
     }
 }
@@ -103,7 +104,7 @@ impl CostEstimator<'_> {
     /// Returns the cost of a step with the given output shape; `None` on overflow.
     fn step_cost(&self, step: &Step, output: &[u64]) -> Option<RecordCost> {
         let (size, mut operations) = (element_count(output)?, 1);
-        let (saved, multiply_adds) = match step {
+        let (saved_for_gradient, multiply_adds) = match step {
             Step::Linear(Linear { x, .. }) | Step::Matmul(Matmul { x, .. }) => {
                 (0, size.checked_mul(*self.value(*x)?.last()?)?)
             }
@@ -112,8 +113,9 @@ impl CostEstimator<'_> {
                 // over one.
                 let weight = self.tensors.get(weight.as_str())?;
                 let filter = element_count(weight.get(1..)?)?;
-                let filtered = if *transposed { element_count(self.value(*x)?)? } else { size };
-                let multiply_adds = filtered.checked_mul(filter)?;
+                let filter_applications =
+                    if *transposed { element_count(self.value(*x)?)? } else { size };
+                let multiply_adds = filter_applications.checked_mul(filter)?;
                 // The gradient needs all unfolded windows and, with groups, a per-record weight gradient. Both take
                 // half the memory of an activation.
                 let windows = multiply_adds.checked_div(*weight.first()?)?;
@@ -123,14 +125,14 @@ impl CostEstimator<'_> {
             }
             Step::Pool(Pool { size: window, to, .. }) if to.is_empty() => {
                 let mut sides = window.iter().copied().map(u64::from);
-                (0, sides.try_fold(size, |all, side| all.checked_mul(side))?)
+                (0, sides.try_fold(size, |total, side| total.checked_mul(side))?)
             }
             Step::Pool(Pool { x, .. }) => {
                 // Adaptive windows cover the input and overlap by at most two elements per dimension.
                 let mut sides = self.value(*x)?.iter().zip(output).skip(2);
-                let images = element_count(output.get(..2)?)?;
-                let read = sides.try_fold(images, |all, (read, output)| {
-                    all.checked_mul(read.checked_add(output.checked_mul(2)?)?)
+                let planes = element_count(output.get(..2)?)?;
+                let read = sides.try_fold(planes, |total, (read, output)| {
+                    total.checked_mul(read.checked_add(output.checked_mul(2)?)?)
                 });
                 (0, read?)
             }
@@ -144,15 +146,20 @@ impl CostEstimator<'_> {
             }
             Step::Recurrent(Recurrent { x, kind, input_weight, state_weight, .. }) => {
                 let weight = |name: &String| element_count(self.tensors.get(name.as_str())?);
-                let each = weight(input_weight)?.checked_add(weight(state_weight)?)?;
+                let weights_per_time_step =
+                    weight(input_weight)?.checked_add(weight(state_weight)?)?;
                 let sequences = self.value(*x)?;
-                let times = element_count(sequences.get(..2)?)?;
+                let time_steps = element_count(sequences.get(..2)?)?;
                 operations = sequences.get(1)?.checked_mul(OPERATIONS_PER_TIME_STEP)?;
-                (size.checked_mul(kind.gates())?, times.checked_mul(each)?)
+                (size.checked_mul(kind.gates())?, time_steps.checked_mul(weights_per_time_step)?)
             }
             _ => (0, 0),
         };
-        Some(RecordCost { numbers: size.checked_add(saved)?, multiply_adds, operations })
+        Some(RecordCost {
+            activations: size.checked_add(saved_for_gradient)?,
+            multiply_adds,
+            operations,
+        })
     }
 
     fn value(&self, value: Value) -> Option<&[u64]> {

@@ -1,4 +1,4 @@
-//! Custom networks, expressed as a graph of typed steps over one record.
+//! Custom networks, expressed as a graph of typed steps (tensor operations) over one record.
 //!
 //! A job carries no code; it can only select built-in steps. Trainers implement the computation.
 
@@ -32,7 +32,7 @@ const MICROBATCH: u32 = 32;
 
 /// Estimated bytes per activation element until gradients are computed. Six measured networks used 1.3 to 3.3 times the
 /// element's own 4 bytes.
-const BYTES_PER_NUMBER: u64 = 16;
+const BYTES_PER_ACTIVATION: u64 = 16;
 
 /// A custom network, which `tributary.export` generates from a PyTorch module. Its steps define the computation for one
 /// record. Every node needs libtorch.
@@ -65,7 +65,7 @@ pub struct Graph {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GraphInput {
-    /// The input's shape for one record, including the leading 1.
+    /// The input's shape for one record, including the leading batch dimension of 1.
     pub shape: Vec<u32>,
     /// The type of the input's values; `number` by default.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -103,7 +103,7 @@ pub struct GraphTensor {
     /// and exchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<String>,
-    /// Other names of the same tensor.
+    /// Aliases of the tensor, as with tied weights.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub also: Vec<String>,
 }
@@ -130,7 +130,7 @@ impl Family for Graph {
         self.check_size()?;
         if let Some(base) = &self.base {
             base.check()?;
-            require(self.uses_base(), "model.base", "no tensor comes from it: leave it out")?;
+            require(self.uses_base(), "model.base", "no tensor uses the base model: leave it out")?;
         }
         self.check_parts()?;
         if !self.intervals.is_empty() {
@@ -159,7 +159,7 @@ impl Family for Graph {
 
     fn parameters(&self, _: u64, _: u64) -> Option<u64> {
         let mut tensors = self.tensors.iter();
-        tensors.try_fold(0u64, |all, tensor| all.checked_add(tensor.parameters()?))
+        tensors.try_fold(0u64, |total, tensor| total.checked_add(tensor.parameters()?))
     }
 
     /// The layout is the declared tensors, which validation has already checked against the data.
@@ -177,14 +177,14 @@ impl Family for Graph {
         layout
     }
 
-    /// The last step, if it is a linear map whose tensors are trained from scratch and used nowhere else.
+    /// Returns the last step, if it is a linear layer whose tensors are trained from scratch and used nowhere else.
     fn output_layer(&self, data: &DataSpec) -> Option<OutputLayer> {
         let (Step::Linear(last), earlier) = self.steps.split_last()? else { return None };
         let layout = self.layout(data.input_width(), data.output_width());
         let tensor = |name: &str| {
-            let at = self.tensors.iter().position(|t| t.name == name && t.base.is_none())?;
+            let index = self.tensors.iter().position(|t| t.name == name && t.base.is_none())?;
             let is_shared = earlier.iter().any(|step| step.tensors().contains(&name));
-            layout.tensors().get(at).filter(|_| !is_shared && self.intervals.is_empty())
+            layout.tensors().get(index).filter(|_| !is_shared && self.intervals.is_empty())
         };
         Some(OutputLayer::from_tensors(tensor(&last.weight)?, tensor(last.bias.as_ref()?)?))
     }
@@ -194,8 +194,8 @@ impl Family for Graph {
     }
 
     fn memory(&self, _: &DataSpec) -> Memory {
-        let [trained, fixed] = self.record_costs();
-        let numbers = trained.numbers.saturating_mul(self.microbatch.into());
+        let [trainable_cost, frozen_cost] = self.record_costs();
+        let activations = trainable_cost.activations.saturating_mul(self.microbatch.into());
         // The frozen part runs one record at a time without gradients. A microbatch holds each record's inputs and
         // cached values.
         let cached_bytes = self.cached_bytes();
@@ -205,9 +205,12 @@ impl Family for Graph {
         };
         let microbatch_input_bytes =
             cached_bytes.saturating_add(input_bytes).saturating_mul(self.microbatch.into());
-        let fixed_bytes = fixed.numbers.saturating_mul(4).saturating_add(microbatch_input_bytes);
+        let frozen_part_bytes =
+            frozen_cost.activations.saturating_mul(4).saturating_add(microbatch_input_bytes);
         Memory {
-            microbatch: Some(numbers.saturating_mul(BYTES_PER_NUMBER).saturating_add(fixed_bytes)),
+            microbatch: Some(
+                activations.saturating_mul(BYTES_PER_ACTIVATION).saturating_add(frozen_part_bytes),
+            ),
             // Loading the file holds two copies of each tensor.
             frozen: self.base_bytes().saturating_mul(2),
             cached_per_record: cached_bytes,
@@ -228,7 +231,7 @@ impl GraphTensor {
 
 /// Returns the number of elements of a shape; `None` on overflow.
 fn size(shape: &[u32]) -> Option<u64> {
-    shape.iter().try_fold(1u64, |all, size| all.checked_mul(u64::from(*size)))
+    shape.iter().try_fold(1u64, |total, size| total.checked_mul(u64::from(*size)))
 }
 
 #[cfg(test)]

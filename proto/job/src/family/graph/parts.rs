@@ -15,7 +15,7 @@ const RESERVED: &str = "__metadata__";
 
 /// Maximum number of normally initialised values. Each costs one hash, eight times as much as a uniform value, and the
 /// aggregator draws them before any agency has seen the job.
-const MAX_NORMAL: u64 = MAX_PARAMETERS / 8;
+const MAX_NORMALLY_INITIALISED: u64 = MAX_PARAMETERS / 8;
 
 /// Maximum initial value or scale. Six standard deviations of this size are still finite in f32.
 const MAX_INITIAL: f64 = 1e30;
@@ -23,40 +23,40 @@ const MAX_INITIAL: f64 = 1e30;
 impl Graph {
     /// Checks inputs and tensors.
     pub(super) fn check_parts(&self) -> Result<(), SpecError> {
-        let mut mistakes = Mistakes::default();
+        let mut errors = Mistakes::default();
         for (number, input) in self.inputs.iter().enumerate() {
             if let Some(problem) = input.problem() {
-                mistakes.report("model.inputs", format!("value {number}: {problem}"));
+                errors.report("model.inputs", format!("value {number}: {problem}"));
             }
         }
         let mut names = BTreeSet::new();
         for tensor in &self.tensors {
-            let named = [&tensor.name].into_iter().chain(&tensor.also);
-            if !named.clone().all(|name| mistakes.check(check_name(name))) {
+            let tensor_names = [&tensor.name].into_iter().chain(&tensor.also);
+            if !tensor_names.clone().all(|name| errors.check(check_name(name))) {
                 continue;
             }
-            for name in named.filter(|name| !names.insert(*name)) {
-                mistakes.report("model.tensors", format!("{name:?} is listed twice"));
+            for name in tensor_names.filter(|name| !names.insert(*name)) {
+                errors.report("model.tensors", format!("{name:?} is listed twice"));
             }
             if !tensor.has_valid_initial() {
                 let problem = format!(
-                    "{:?}: `initial` is between 0 and {MAX_INITIAL:e}, of `fill` also below 0",
+                    "{:?}: `initial` must be between 0 and {MAX_INITIAL:e}; only `fill` may be negative",
                     tensor.name
                 );
-                mistakes.report("model.tensors", problem);
+                errors.report("model.tensors", problem);
             }
             if let Some(from) = &tensor.base {
-                mistakes.check(check_name(from));
+                errors.check(check_name(from));
                 let problem = "is missing: a tensor takes its initial weights from this file";
-                mistakes.require(self.base.is_some(), "model.base", problem);
+                errors.require(self.base.is_some(), "model.base", problem);
             }
         }
         for tensor in self.base.iter().flat_map(|base| &base.frozen) {
-            let named = [Some(&tensor.name), tensor.from.as_ref()];
-            if named.into_iter().flatten().all(|name| mistakes.check(check_name(name)))
+            let tensor_names = [Some(&tensor.name), tensor.from.as_ref()];
+            if tensor_names.into_iter().flatten().all(|name| errors.check(check_name(name)))
                 && !names.insert(&tensor.name)
             {
-                mistakes.report("model.base.frozen", format!("{:?} is listed twice", tensor.name));
+                errors.report("model.base.frozen", format!("{:?} is listed twice", tensor.name));
             }
         }
         let normal = |tensor: &&GraphTensor| matches!(tensor.initial, GraphInitial::Normal(_));
@@ -64,11 +64,11 @@ impl Graph {
         let normal_values = normal_values.map(|tensor| tensor.parameters().unwrap_or(u64::MAX));
         let normal_values = normal_values.fold(0, u64::saturating_add);
         let problem = format!(
-            "{normal_values} values are initialised as `normal`, at most {MAX_NORMAL} are allowed: initialise the largest \
+            "{normal_values} values are initialised as `normal`, at most {MAX_NORMALLY_INITIALISED} are allowed: initialise the largest \
              tensors as `uniform`"
         );
-        mistakes.require(normal_values <= MAX_NORMAL, "model.tensors", &problem);
-        mistakes.into_result()
+        errors.require(normal_values <= MAX_NORMALLY_INITIALISED, "model.tensors", &problem);
+        errors.into_result()
     }
 }
 

@@ -51,7 +51,7 @@ fn every_step() -> Graph {
     network(inputs, tensors, steps)
 }
 
-/// All numbers of a text in JSON, in order.
+/// Returns mutable references to all numbers in a JSON value, in order.
 fn numbers_of(json: &mut Json) -> Vec<&mut Json> {
     match json {
         Json::Number(_) => vec![json],
@@ -68,10 +68,10 @@ fn network_with_every_step_kind_validates() {
     assert_eq!(network.shapes().unwrap().last().unwrap(), &[1, 9]);
     let kinds: BTreeSet<&str> = network.steps.iter().map(Step::name).collect();
     assert_eq!(kinds.len(), 23);
-    let named = "1 convolution, 1 norm, 1 pooling, 1 linear map, 1 recurrent layer, 1 embedding, 1 learned value, \
+    let expected = "1 convolution, 1 norm, 1 pooling, 1 linear map, 1 recurrent layer, 1 embedding, 1 learned value, \
                  1 constant, 1 attention, 1 product of values; functions: leaky_relu, resize, pad, add, fill, softmax, \
                  mean, dropout; graph ";
-    assert!(network.describe(9).contains(named), "{}", network.describe(9));
+    assert!(network.describe(9).contains(expected), "{}", network.describe(9));
     let json = serde_json::to_value(&network.steps).unwrap();
     for (step, json) in network.steps.iter().zip(json.as_array().unwrap()) {
         assert_eq!(json["op"], step.name());
@@ -80,7 +80,7 @@ fn network_with_every_step_kind_validates() {
 
 proptest! {
     #[test]
-    fn any_numbers_are_taken_or_refused(
+    fn arbitrary_numbers_are_accepted_or_rejected_without_panic(
         changes in prop::collection::vec(
             (any::<prop::sample::Index>(), prop_oneof![0u32..12, any::<u32>(), Just(u32::MAX)]),
             1..4,
@@ -95,7 +95,7 @@ proptest! {
         let network: Graph = serde_json::from_value(json).unwrap();
         let (valid, effort) = (network.validate().is_ok(), network.record_costs()[0]);
         let Ok(shapes) = network.shapes() else {
-            prop_assert!(!valid && effort.numbers == u64::MAX);
+            prop_assert!(!valid && effort.activations == u64::MAX);
             return Ok(());
         };
         for shape in &shapes {

@@ -21,7 +21,7 @@ impl Graph {
     /// Returns the number of feature values that the inputs consume; `None` on overflow.
     pub fn input_len(&self) -> Option<u64> {
         let mut inputs = self.inputs.iter();
-        inputs.try_fold(0u64, |all, input| all.checked_add(size(&input.shape)?))
+        inputs.try_fold(0u64, |total, input| total.checked_add(size(&input.shape)?))
     }
 
     /// Checks that the target is numeric and that the output has the same number of elements.
@@ -32,29 +32,29 @@ impl Graph {
         output_shape: &[u64],
     ) -> Result<(), SpecError> {
         let width = data.input_width() as u64;
-        let wanted = match target {
+        let target_len = match target {
             Target::Inputs => {
                 self.check_inputs_are_numeric()?;
                 width
             }
             Target::Features => {
-                let read = self.input_len().unwrap_or(u64::MAX);
-                check_no_category(data, read)?;
-                width.saturating_sub(read)
+                let input_len = self.input_len().unwrap_or(u64::MAX);
+                check_no_category(data, input_len)?;
+                width.saturating_sub(input_len)
             }
         };
-        if element_count(output_shape) == Some(wanted) {
+        if element_count(output_shape) == Some(target_len) {
             return Ok(());
         }
         let problem = format!(
-            "the last step gives {output_shape:?}, but the output must have one number per target, in any shape: {wanted}"
+            "the last step gives {output_shape:?}, but the output must have one number per target, in any shape: {target_len}"
         );
         Err(SpecError::new("model.steps", problem))
     }
 
     fn check_inputs_are_numeric(&self) -> Result<(), SpecError> {
-        let rows = self.inputs.iter().position(|input| input.kind == InputKind::Index);
-        let Some(number) = rows else { return Ok(()) };
+        let index_input = self.inputs.iter().position(|input| input.kind == InputKind::Index);
+        let Some(number) = index_input else { return Ok(()) };
         let problem = format!(
             "value {number} holds embedding indices, which cannot be a regression target: with `target = \"inputs\"` \
              let it read a feature of the kind \"category\""
@@ -63,13 +63,13 @@ impl Graph {
     }
 }
 
-/// Checks that the target features, which follow the first `read` values, include no category.
-fn check_no_category(data: &DataSpec, read: u64) -> Result<(), SpecError> {
+/// Checks that the target features, which follow the first `input_len` values, include no categorical column.
+fn check_no_category(data: &DataSpec, input_len: u64) -> Result<(), SpecError> {
     let mut end = 0u64;
     for feature in &data.features {
         end = end.saturating_add(feature.width() as u64);
         if let FeatureSpec::Category { column, .. } = feature
-            && end > read
+            && end > input_len
         {
             let problem = format!(
                 "{column} is a category, which cannot be a regression target: let the network read it, or learn it \

@@ -25,7 +25,9 @@ pub(super) fn network(inputs: Json, tensors: Tensors<'_>, steps: Json) -> Graph 
 
 fn sample(text: &str) -> (JobSpec, Graph) {
     let job = JobSpec::from_toml(text).unwrap();
-    let ModelSpec::Graph(network) = job.model.clone() else { panic!("another family") };
+    let ModelSpec::Graph(network) = job.model.clone() else {
+        panic!("the sample job's model is not a custom network")
+    };
     (job, network)
 }
 
@@ -70,7 +72,7 @@ pub(crate) fn forecast() -> (JobSpec, Graph) {
     sample(FORECAST)
 }
 
-fn refused(text: &str, from: &str, to: &str) -> String {
+fn error_after_replacing(text: &str, from: &str, to: &str) -> String {
     let changed = text.replacen(from, to, 1);
     assert_ne!(changed, text, "{from} is not in the job");
     JobSpec::from_toml(&changed).unwrap_err().to_string()
@@ -110,12 +112,12 @@ fn usual_networks_have_the_shapes_of_pytorch() {
 
 #[test]
 fn a_network_has_to_fit_the_data() {
-    let assert_message = |text: &str, from: &str, to: &str, wanted: &str| {
-        let error = refused(text, from, to);
-        assert!(error.contains(wanted), "{wanted}\n{error}");
+    let assert_message = |text: &str, from: &str, to: &str, expected: &str| {
+        let error = error_after_replacing(text, from, to);
+        assert!(error.contains(expected), "{expected}\n{error}");
     };
-    let taken = "they take 784 numbers of a record, the data have 783";
-    assert_message(DIGITS, "count = 784", "count = 783", taken);
+    let width_error = "the inputs take 784 values per record, but the data has 783";
+    assert_message(DIGITS, "count = 784", "count = 783", width_error);
     let output_error = "gives [1, 10], but the output must be [1, 9]: one for each class";
     assert_message(DIGITS, "\"8\", \"9\"]", "\"8\"]", output_error);
     let pixels = |count: u32| {
@@ -128,15 +130,16 @@ fn a_network_has_to_fit_the_data() {
             "text = {{ column = \"{name}\", context = {context}, tokenizer = {{ kind = \"bytes\" }} }}"
         )
     };
-    let tokens = "value 0: a text gives tokens: kind = \"token\"";
+    let tokens = "input 0: text data requires kind = \"token\"";
     assert_message(DIGITS, &pixels(784), &text("t", 784), tokens);
-    let no_text = "value 0: tokens are those of a text, and there is no [data.text]";
+    let no_text = "input 0: kind = \"token\" requires [data.text]";
     assert_message(TEXT, &text("message", 20), &pixels(20), no_text);
     let rows = "step 1 (embedding): its table has 255 rows, 256 are needed";
     assert_message(TEXT, "[256, 8]", "[255, 8]", rows);
     let label = "label = { column = \"complaint\", positive = \"yes\", negative = \"no\" }\n";
     assert_message(TEXT, label, "", "data.label: is missing: a custom network needs a label");
-    let block = "value 0 stands for 8 rows of a table, and code0 is read there: needs a feature";
+    let block =
+        "input 0 indexes an embedding table of 8 rows and reads code0, which must be a feature";
     assert_message(TABLE, "max = 7 }", "max = 8 }", block);
     assert_message(TABLE, "count = 8 }", "count = 9 }", "its table has 8 rows, 9 are needed");
     let count = "value 0: `count` must be the number of rows in its embedding table, 2 to 1048576";
@@ -164,9 +167,9 @@ fn numeric_targets_replace_the_label_and_are_validated() {
     let cost = "{ kind = \"numeric\", column = \"cost\", min = 0, max = 1000 }";
     sample(&autoencoder.replace(cost, category));
 
-    let assert_message = |text: &str, from: &str, to: &str, wanted: &str| {
-        let error = refused(text, from, to);
-        assert!(error.contains(wanted), "{wanted}\n{error}");
+    let assert_message = |text: &str, from: &str, to: &str, expected: &str| {
+        let error = error_after_replacing(text, from, to);
+        assert!(error.contains(expected), "{expected}\n{error}");
     };
     assert_message(
         FORECAST,
@@ -174,7 +177,7 @@ fn numeric_targets_replace_the_label_and_are_validated() {
         category,
         "data.features: cost is a category, which cannot be a regression target",
     );
-    let missing = "data.label: is missing: specify the column to predict; for numbers there is `model.target`";
+    let missing = "data.label: is missing: specify the column to predict; to predict numeric features, set `model.target`";
     assert_message(FORECAST, "target = \"features\"\n", "", missing);
     let label = "[data]\nlabel = { column = \"y\", positive = \"1\", negative = \"0\" }";
     assert_message(FORECAST, "[data]", label, "data.label: cannot be combined with `model.target`");
@@ -206,16 +209,16 @@ fn numeric_targets_replace_the_label_and_are_validated() {
         &FORECAST[FORECAST.find("features = [").unwrap()..FORECAST.find("\n[model]").unwrap()];
     assert_message(FORECAST, features, text, "model.target: is for numbers, and tokens cannot");
     let rows = "shape = [1, 10], kind = \"index\", count = 8";
-    let looked_up = autoencoder.replace(
+    let with_embedding = autoencoder.replace(
         "op = \"linear\", x = 0, weight = \"w\", bias = \"b\"",
         "op = \"embedding\", x = 0, weight = \"w\"",
     );
-    let looked_up =
-        looked_up.replace("  { name = \"b\", shape = [10], initial = { fill = 0.0 } },\n", "");
+    let with_embedding =
+        with_embedding.replace("  { name = \"b\", shape = [10], initial = { fill = 0.0 } },\n", "");
     let codes = "features = [{ kind = \"block\", prefix = \"c\", count = 10, min = 0, max = 7 }]\n";
-    let looked_up = looked_up.replace(features, codes);
+    let with_embedding = with_embedding.replace(features, codes);
     assert_message(
-        &looked_up,
+        &with_embedding,
         "shape = [1, 10]",
         rows,
         "embedding indices, which cannot be a regression target",
@@ -227,41 +230,46 @@ fn target_is_part_of_the_network_hash_and_description() {
     let (_, forecast) = forecast();
     let plain = Graph { target: None, ..forecast.clone() };
     assert_ne!(plain.hash(), forecast.hash());
-    let words = "1 linear map; it learns to predict numbers, and can repeat those of records that it was trained on; \
+    let description = "1 linear map; it learns to predict numbers, and can repeat those of records that it was trained on; \
                  graph ";
-    assert!(forecast.describe(0).contains(words), "{}", forecast.describe(0));
-    let copy = Graph { target: Some(Target::Inputs), ..forecast };
-    assert!(copy.describe(0).contains("; it learns to reconstruct its inputs, and can repeat"));
+    assert!(forecast.describe(0).contains(description), "{}", forecast.describe(0));
+    let autoencoder = Graph { target: Some(Target::Inputs), ..forecast };
+    assert!(
+        autoencoder.describe(0).contains("; it learns to reconstruct its inputs, and can repeat")
+    );
     assert!(plain.describe(1).contains("own: 1 linear map; graph "));
     assert!(!serde_json::to_string(&plain).unwrap().contains("target"));
 }
 
 #[test]
 fn times_to_an_event_need_their_intervals() {
-    let timed = TABLE.replace("negative = \"0\"", "negative = \"0\", duration = \"weeks\"");
-    let error = JobSpec::from_toml(&timed).unwrap_err().to_string();
+    let with_duration = TABLE.replace("negative = \"0\"", "negative = \"0\", duration = \"weeks\"");
+    let error = JobSpec::from_toml(&with_duration).unwrap_err().to_string();
     assert!(error.contains("\"cox\" do, and \"graph\" with `intervals`"), "{error}");
     let intervals = "family = \"graph\"\nintervals = [4, 8]";
-    let error = refused(&timed, "family = \"graph\"", intervals);
+    let error = error_after_replacing(&with_duration, "family = \"graph\"", intervals);
     assert!(error.contains("must be [1, 2]: one for each interval"), "{error}");
-    let two = timed
+    let two_intervals = with_duration
         .replace("family = \"graph\"", intervals)
         .replace("\"head.weight\", shape = [1, 16]", "\"head.weight\", shape = [2, 16]");
-    let two = two.replace("\"head.bias\", shape = [1]", "\"head.bias\", shape = [2]");
-    assert!(sample(&two).1.is_time_to_event());
-    let error = refused(&two, ", duration = \"weeks\"", "");
+    let two_intervals =
+        two_intervals.replace("\"head.bias\", shape = [1]", "\"head.bias\", shape = [2]");
+    assert!(sample(&two_intervals).1.is_time_to_event());
+    let error = error_after_replacing(&two_intervals, ", duration = \"weeks\"", "");
     assert!(
         error.contains("data.label.duration: is missing: `model.intervals` are for"),
         "{error}"
     );
-    assert!(refused(&two, "[4, 8]", "[8, 4]").contains("end 2 is 4 after 8"));
+    assert!(
+        error_after_replacing(&two_intervals, "[4, 8]", "[8, 4]").contains("end 2 is 4 after 8")
+    );
 }
 
 #[test]
 fn tensor_names_and_initialisation_are_validated() {
-    let assert_message = |from: &str, to: &str, wanted: &str| {
-        let error = refused(DIGITS, from, to);
-        assert!(error.contains(wanted), "{wanted}\n{error}");
+    let assert_message = |from: &str, to: &str, expected: &str| {
+        let error = error_after_replacing(DIGITS, from, to);
+        assert!(error.contains(expected), "{expected}\n{error}");
     };
     let first = "name = \"body.0.weight\"";
     assert_message(first, "name = \"\"", "\"\" is not a valid tensor name");
@@ -273,7 +281,8 @@ fn tensor_names_and_initialisation_are_validated() {
         &format!("{first}, also = [\"body.0.bias\"]"),
         "\"body.0.bias\" is listed twice",
     );
-    let initial = "\"body.0.weight\": `initial` is between 0 and 1e30, of `fill` also below 0";
+    let initial =
+        "\"body.0.weight\": `initial` must be between 0 and 1e30; only `fill` may be negative";
     assert_message("{ uniform = 0.3333 }", "{ uniform = -1.0 }", initial);
     assert_message("{ uniform = 0.3333 }", "{ normal = inf }", "normal: must be a finite number");
     assert_message("{ uniform = 0.3333 }", "{ fill = nan }", "fill: must be a finite number");
@@ -317,22 +326,25 @@ fn memory_and_time_follow_from_the_steps() {
     let (job, digits) = sample(DIGITS);
     let wide = 32 * 28 * 28;
     let narrow = 64 * 14 * 14;
-    // Half of the windows that the convolutions' gradients are made of.
+    // The unfolded windows that the convolutions keep for their gradients count half.
     let windows = (28 * 28 * 9 + 14 * 14 * 32 * 9) / 2;
     let numbers = 784 + 3 * wide + 32 * 14 * 14 + 3 * narrow + 64 + 2 * 64 + 10 + windows;
     let pools = 32 * 14 * 14 * 4 + 64 * 16 * 16;
     let multiply_adds = wide * 9 + narrow * 32 * 9 + 640 + pools;
-    assert_eq!(digits.record_costs()[0], RecordCost { numbers, multiply_adds, operations: 11 });
+    assert_eq!(
+        digits.record_costs()[0],
+        RecordCost { activations: numbers, multiply_adds, operations: 11 }
+    );
     let memory = job.model.family().memory(&job.data).microbatch;
     assert_eq!(memory, Some(4 * 4 * 32 * numbers));
 
     let (_, text) = sample(TEXT);
-    // Four gates beside each state.
+    // The LSTM keeps four gate activations in addition to each hidden state.
     let numbers = 20 + 20 * 8 + 5 * 20 * 16 + 16 + 16 + 1;
     let multiply_adds = 20 * 64 * (8 + 16) + 16;
     assert_eq!(
         text.record_costs()[0],
-        RecordCost { numbers, multiply_adds, operations: 20 * 16 + 4 }
+        RecordCost { activations: numbers, multiply_adds, operations: 20 * 16 + 4 }
     );
 
     let inputs = json!([{ "shape": [1, 2, 7, 4] }, { "shape": [1, 2, 9, 4] }]);
@@ -344,7 +356,10 @@ fn memory_and_time_follow_from_the_steps() {
     let scores = 2 * 7 * 9;
     let numbers = 2 * 7 * 4 + 2 * 9 * 4 + scores + 2 * 7 * 4 + 3 * 8 * 5 + 7 * 4 * 12 / 2;
     let multiply_adds = scores * 8 + 2 * 7 * 4 * 12;
-    assert_eq!(network.record_costs()[0], RecordCost { numbers, multiply_adds, operations: 2 });
+    assert_eq!(
+        network.record_costs()[0],
+        RecordCost { activations: numbers, multiply_adds, operations: 2 }
+    );
     let broken = Graph { steps: Vec::new(), ..network };
     assert_eq!(broken.record_costs()[0].multiply_adds, u64::MAX);
 }
@@ -352,16 +367,16 @@ fn memory_and_time_follow_from_the_steps() {
 /// Stewards rely on the cost estimate, so every step must count.
 #[test]
 fn pooling_counts_towards_the_compute_estimate() {
-    let pool = |how: Json| {
+    let pool = |settings: Json| {
         let mut pool = json!({ "op": "pool", "x": 0, "f": "mean" });
-        pool.as_object_mut().unwrap().extend(how.as_object().unwrap().clone());
+        pool.as_object_mut().unwrap().extend(settings.as_object().unwrap().clone());
         network(json!([{ "shape": [1, 3, 900, 900] }]), &[], json!([pool])).record_costs()[0]
     };
-    let moving = pool(json!({ "size": [401, 401], "stride": [1, 1] }));
-    assert_eq!(moving.multiply_adds, 3 * 500 * 500 * 401 * 401);
-    // Each row of the result is a sum over all of a side.
-    let across = pool(json!({ "to": [1, 900] }));
-    assert!(across.multiply_adds >= 3 * 900 * 900);
+    let sliding = pool(json!({ "size": [401, 401], "stride": [1, 1] }));
+    assert_eq!(sliding.multiply_adds, 3 * 500 * 500 * 401 * 401);
+    // Each output element averages a whole column of the input.
+    let adaptive = pool(json!({ "to": [1, 900] }));
+    assert!(adaptive.multiply_adds >= 3 * 900 * 900);
 }
 
 #[test]
@@ -384,13 +399,13 @@ fn network_hash_covers_steps_and_initialisation() {
     }
     let renamed = DIGITS.replace("body.10", "head");
     assert_ne!(sample(&renamed).1.hash(), hash);
-    let words = digits.describe(10);
+    let description = digits.describe(10);
     let kinds = "a network of the researcher's own: 2 convolutions, 2 norms, 2 poolings, 1 linear map; \
                  functions: relu, dropout; graph ";
-    assert_eq!(words, format!("{kinds}{hash}"));
-    let assert_message = |step: Json, wanted: &str| {
-        let words = network(json!([{ "shape": [1, 2] }]), &[], json!([step])).describe(1);
-        assert!(words.contains(&format!("own: {wanted}; graph")), "{words}");
+    assert_eq!(description, format!("{kinds}{hash}"));
+    let assert_message = |step: Json, expected: &str| {
+        let description = network(json!([{ "shape": [1, 2] }]), &[], json!([step])).describe(1);
+        assert!(description.contains(&format!("own: {expected}; graph")), "{description}");
     };
     assert_message(json!({ "op": "constant", "shape": [1], "values": [1] }), "1 constant");
     assert_message(json!({ "op": "combine", "x": 0, "f": "lt", "number": 0.5 }), "functions: lt");

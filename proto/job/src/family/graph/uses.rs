@@ -37,7 +37,7 @@ impl Step {
         }
     }
 
-    /// The values that it reads.
+    /// Returns the step's operands, as indices of network inputs or earlier step outputs.
     pub fn values(&self) -> Vec<Value> {
         match self {
             Self::Map(Map { x, .. })
@@ -67,7 +67,7 @@ impl Step {
         }
     }
 
-    /// Names of the tensors that it reads.
+    /// Returns the names of the weight tensors that the step reads.
     pub fn tensors(&self) -> Vec<&str> {
         let names = match self {
             Self::Linear(Linear { weight, bias, .. }) | Self::Conv(Conv { weight, bias, .. }) => {
@@ -96,9 +96,9 @@ impl Step {
 impl Graph {
     /// Whether the network uses bicubic resizing, which needs a newer manifest version.
     pub(crate) fn uses_bicubic_resize(&self) -> bool {
-        let is_new =
+        let is_bicubic =
             |step: &Step| matches!(step, Step::Resize(step) if step.f == Interpolation::Cubic);
-        self.steps.iter().any(is_new)
+        self.steps.iter().any(is_bicubic)
     }
 }
 

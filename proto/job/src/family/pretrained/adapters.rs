@@ -12,7 +12,7 @@ pub const PREFIX: &str = "base_model.model";
 
 /// A linear layer of the base model that has an adapter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AdaptedMap {
+pub struct AdaptedLinearLayer {
     /// The layer's name in the base model.
     pub name: String,
     /// Input width.
@@ -23,12 +23,12 @@ pub struct AdaptedMap {
 
 impl DecoderNetwork {
     /// Returns the layers of a block that the targets select, without duplicates and in forward order.
-    pub fn adapted_layers(&self, block: u32, targets: &[LoraTarget]) -> Vec<AdaptedMap> {
+    pub fn adapted_layers(&self, block: u32, targets: &[LoraTarget]) -> Vec<AdaptedLinearLayer> {
         let [width, hidden, heads, key_value_heads, head_width] =
             [self.width, self.hidden, self.heads, self.key_value_heads, self.head_width]
                 .map(|size| size as usize);
         let (queries, keys) = (heads * head_width, key_value_heads * head_width);
-        let maps = match self.kind {
+        let layers = match self.kind {
             // Query, key and value are one fused layer.
             DecoderKind::Gpt2 => vec![
                 (LoraTarget::Query, "attn.c_attn", width, 3 * width),
@@ -47,13 +47,13 @@ impl DecoderNetwork {
             ],
         };
         let block = self.block_name(block);
-        let chosen = maps.into_iter().filter(|(target, ..)| targets.contains(target));
-        let map = |(_, name, inputs, outputs)| AdaptedMap {
+        let chosen = layers.into_iter().filter(|(target, ..)| targets.contains(target));
+        let to_layer = |(_, name, inputs, outputs)| AdaptedLinearLayer {
             name: format!("{block}.{name}"),
             inputs,
             outputs,
         };
-        chosen.map(map).collect()
+        chosen.map(to_layer).collect()
     }
 
     /// The name of a block.
@@ -67,8 +67,8 @@ impl DecoderNetwork {
     /// Checks that the architecture supports the targets.
     pub(super) fn check_targets(&self, targets: &[LoraTarget]) -> Result<(), String> {
         let fused = [LoraTarget::Query, LoraTarget::Key, LoraTarget::Value];
-        let named = fused.iter().filter(|target| targets.contains(target)).count();
-        if self.kind == DecoderKind::Gpt2 && (1..3).contains(&named) {
+        let fused_target_count = fused.iter().filter(|target| targets.contains(target)).count();
+        if self.kind == DecoderKind::Gpt2 && (1..3).contains(&fused_target_count) {
             Err("query, key and value are one fused layer in this base model: name all or none"
                 .to_owned())
         } else {
@@ -82,7 +82,7 @@ pub(super) fn parameters(network: &DecoderNetwork, lora: &LoraSpec) -> Option<u6
     let widths = network
         .adapted_layers(0, &lora.targets)
         .into_iter()
-        .map(|map| (map.inputs + map.outputs) as u64);
+        .map(|layer| (layer.inputs + layer.outputs) as u64);
     let per_block = u64::from(lora.rank).checked_mul(widths.sum())?;
     per_block.checked_mul(lora.blocks(network.layers).len() as u64)
 }
@@ -92,7 +92,9 @@ pub(super) fn parameters(network: &DecoderNetwork, lora: &LoraSpec) -> Option<u6
 pub(super) fn layout(network: &DecoderNetwork, lora: &LoraSpec) -> ParameterLayout {
     let (mut layout, rank) = (ParameterLayout::empty(), lora.rank as usize);
     for block in lora.blocks(network.layers) {
-        for AdaptedMap { name, inputs, outputs } in network.adapted_layers(block, &lora.targets) {
+        for AdaptedLinearLayer { name, inputs, outputs } in
+            network.adapted_layers(block, &lora.targets)
+        {
             layout.push_adapter(&format!("{PREFIX}.{name}"), inputs, outputs, rank);
         }
     }

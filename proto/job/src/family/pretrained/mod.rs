@@ -12,7 +12,7 @@ use super::{AdapterExport, Export, Family, LoraSpec, Memory, TrainedBy};
 use crate::model::layout::ParameterLayout;
 use crate::spec::{DataSpec, Mistakes, SpecError, check_line, check_sha256, require};
 
-pub use adapters::{AdaptedMap, PREFIX};
+pub use adapters::{AdaptedLinearLayer, PREFIX};
 pub use network::{DecoderKind, DecoderNetwork, RotaryScaling};
 
 /// Maximum size of one base model file, enough for a hundred billion parameters.
@@ -67,10 +67,10 @@ pub struct PublicFile {
     pub sha256: String,
 }
 
-/// A base whose whole folder a job pins.
+/// A base model whose files are all pinned by hash in a job.
 #[derive(Debug, Clone, Copy)]
 pub struct BaseFiles<'a> {
-    /// Its name on the model hub, or its folder.
+    /// The model's name on the model hub, or its folder.
     pub name: &'a String,
     /// The commit on the model hub.
     pub revision: &'a Option<String>,
@@ -81,20 +81,20 @@ pub struct BaseFiles<'a> {
 }
 
 impl PublicFile {
-    /// Whether it holds weights.
+    /// Returns whether the file holds weights.
     pub fn is_weights(&self) -> bool {
         self.name.ends_with(".safetensors")
     }
 
-    /// Whether it is the model's configuration.
+    /// Returns whether the file is the model's configuration.
     pub fn is_config(&self) -> bool {
         self.name == "config.json"
     }
 
     /// Checks that the name cannot escape its directory and that size and hash are valid.
     pub(super) fn check(&self, field: &str) -> Result<(), SpecError> {
-        let is_name = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-        let is_plain = !self.name.starts_with('.') && self.name.chars().all(is_name);
+        let is_allowed_char = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        let is_plain = !self.name.starts_with('.') && self.name.chars().all(is_allowed_char);
         if !(is_plain && (1..=200).contains(&self.name.len())) {
             return Err(SpecError::new(field, format!("{:?} is not a valid file name", self.name)));
         }
@@ -184,19 +184,18 @@ impl Family for Pretrained {
     }
 
     fn validate(&self) -> Result<(), SpecError> {
-        let mut mistakes = Mistakes::default();
-        mistakes.check(check_line("model.base", &self.base, 256));
-        if mistakes.check(self.resolved.check()) {
-            mistakes.check(self.lora.validate(self.resolved.network.layers));
+        let mut errors = Mistakes::default();
+        errors.check(check_line("model.base", &self.base, 256));
+        if errors.check(self.resolved.check()) {
+            errors.check(self.lora.validate(self.resolved.network.layers));
             let problem = "0 leaves nothing to train";
-            mistakes.require(self.lora.layers != Some(0), "model.lora.layers", problem);
+            errors.require(self.lora.layers != Some(0), "model.lora.layers", problem);
             let targets = self.resolved.network.check_targets(&self.lora.targets);
-            mistakes
-                .check(targets.map_err(|problem| SpecError::new("model.lora.targets", problem)));
+            errors.check(targets.map_err(|problem| SpecError::new("model.lora.targets", problem)));
         }
         let is_in_range = self.microbatch.is_none_or(|rows| (1..=256).contains(&rows));
-        mistakes.require(is_in_range, "model.microbatch", "between 1 and 256");
-        mistakes.into_result()
+        errors.require(is_in_range, "model.microbatch", "between 1 and 256");
+        errors.into_result()
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
@@ -217,7 +216,7 @@ impl Family for Pretrained {
         let problem =
             format!("{tokens} tokens, the base has embeddings for {}", network.vocabulary);
         require(tokens <= network.vocabulary, "data.text.tokenizer.vocabulary", problem)?;
-        // Whether one text fits depends on device and precision, so each node decides that for itself.
+        // Whether one text fits in memory depends on the device and precision, so each node checks that itself.
         if self.microbatch_size() == 1 {
             return Ok(());
         }

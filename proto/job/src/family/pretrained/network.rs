@@ -13,7 +13,8 @@ use crate::serde_defaults::is_default;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DecoderKind {
-    /// As GPT-2 (Radford et al. 2019): learned positions, layer normalisation, one map for query, key and value.
+    /// As GPT-2 (Radford et al. 2019): learned positions, layer normalisation, one fused linear layer for query, key
+    /// and value.
     Gpt2,
     /// As Llama (Touvron et al. 2023): rotary positions, root-mean-square normalisation, a gated feed-forward part. Mistral,
     /// Qwen2, Qwen3 and SmolLM2 are of this kind.
@@ -32,13 +33,13 @@ pub enum RotaryScaling {
     },
     /// Wavelength-dependent scaling, as in Llama 3.
     Llama3 {
-        /// Frequencies of long waves are divided by this.
+        /// The divisor of the low frequencies (long wavelengths).
         factor: f64,
         /// Wavelengths above `original_positions` divided by this are fully scaled.
         low_frequency_factor: f64,
         /// Wavelengths below `original_positions` divided by this are not scaled.
         high_frequency_factor: f64,
-        /// Positions that the model was first trained with.
+        /// The context length with which the model was originally trained.
         original_positions: u32,
     },
 }
@@ -99,8 +100,8 @@ impl DecoderNetwork {
         let config = Config(config);
         let kind = config.0.get("model_type").and_then(Value::as_str).unwrap_or_default();
         let network = match kind {
-            "gpt2" => gpt2(&config)?,
-            "llama" | "mistral" | "qwen2" | "qwen3" => llama(&config, kind)?,
+            "gpt2" => parse_gpt2(&config)?,
+            "llama" | "mistral" | "qwen2" | "qwen3" => parse_llama(&config, kind)?,
             other => {
                 return Err(format!(
                     "model_type is {other:?}; adapters for text generation support gpt2, llama, mistral, qwen2 and qwen3"
@@ -128,12 +129,16 @@ impl DecoderNetwork {
             }
         }
         if !heads.is_multiple_of(key_value_heads) {
-            return Err(format!("{heads} heads share {key_value_heads} of keys and values"));
+            return Err(format!(
+                "{heads} attention heads are not divisible by {key_value_heads} key-value heads"
+            ));
         }
         if self.kind == DecoderKind::Gpt2
             && (heads * head_width != width || heads != key_value_heads)
         {
-            return Err(format!("{heads} heads of {head_width} over a width of {width}"));
+            return Err(format!(
+                "GPT-2 needs its {heads} heads of width {head_width} to add up to the width {width}, each with its own keys and values"
+            ));
         }
         if self.rotary_base.is_some() && !head_width.is_multiple_of(2) {
             return Err(format!("rotary positions need an even head width, not {head_width}"));
@@ -141,11 +146,11 @@ impl DecoderNetwork {
         if self.epsilon > 0.0 && self.epsilon < 1.0 {
             Ok(())
         } else {
-            Err(format!("epsilon is {}", self.epsilon))
+            Err(format!("the normalisation epsilon is {}: must be between 0 and 1", self.epsilon))
         }
     }
 
-    /// The values of `model_type` that these sizes and choices can stem from.
+    /// Returns the values of `model_type` that are consistent with this architecture.
     pub fn model_types(&self) -> &'static [&'static str] {
         match self.kind {
             DecoderKind::Gpt2 => &["gpt2"],
@@ -223,7 +228,7 @@ impl Config<'_> {
     }
 }
 
-fn gpt2(config: &Config<'_>) -> Result<DecoderNetwork, String> {
+fn parse_gpt2(config: &Config<'_>) -> Result<DecoderNetwork, String> {
     config.require_one_of("activation_function", &["gelu_new", "gelu_pytorch_tanh"])?;
     for (field, default) in [
         ("scale_attn_weights", true),
@@ -254,13 +259,14 @@ fn gpt2(config: &Config<'_>) -> Result<DecoderNetwork, String> {
     })
 }
 
-fn llama(config: &Config<'_>, kind: &str) -> Result<DecoderNetwork, String> {
+fn parse_llama(config: &Config<'_>, kind: &str) -> Result<DecoderNetwork, String> {
     config.require_one_of("hidden_act", &["silu"])?;
     let (width, heads) = (config.size("hidden_size")?, config.size("num_attention_heads")?);
     let positions = config.size("max_position_embeddings")?;
-    // Qwen's files name a window that they do not use.
-    let slides = !kind.starts_with("qwen") || config.flag("use_sliding_window", false);
-    let window = if slides { config.size_or("sliding_window", positions)? } else { positions };
+    // Qwen configurations set `sliding_window` even when sliding-window attention is disabled.
+    let has_sliding_window = !kind.starts_with("qwen") || config.flag("use_sliding_window", false);
+    let window =
+        if has_sliding_window { config.size_or("sliding_window", positions)? } else { positions };
     // Newer files keep all rotary position settings in a separate section.
     let section = config.value("rope_parameters").or_else(|| config.value("rope_scaling"));
     let base = section.and_then(|section| section.get("rope_theta")).and_then(Value::as_f64);
@@ -282,11 +288,11 @@ fn llama(config: &Config<'_>, kind: &str) -> Result<DecoderNetwork, String> {
         hidden_bias: config.flag("mlp_bias", false),
         head_norm: kind == "qwen3",
         rotary_base: Some(base.unwrap_or_else(|| config.number("rope_theta", 10_000.0))),
-        rotary_scaling: section.map(scaling).transpose()?.flatten(),
+        rotary_scaling: section.map(parse_rotary_scaling).transpose()?.flatten(),
     })
 }
 
-fn scaling(section: &Value) -> Result<Option<RotaryScaling>, String> {
+fn parse_rotary_scaling(section: &Value) -> Result<Option<RotaryScaling>, String> {
     let section = Config(section);
     let number = |field: &str| {
         let value = section.value(field).and_then(Value::as_f64);
@@ -321,7 +327,7 @@ mod tests {
             "vocab_size": 50257, "layer_norm_epsilon": 1e-5, "activation_function": "gelu_new", "n_inner": null});
         let found = DecoderNetwork::from_config(&gpt2).unwrap();
         assert_eq!((found.heads, found.head_width, found.hidden, found.tied), (12, 64, 3072, true));
-        // 82 million, as its card says.
+        // DistilGPT-2 has just under 82 million parameters, according to its model card.
         assert_eq!(found.parameter_count() / 1_000_000, 81);
         let llama = json!({"model_type": "llama", "hidden_size": 576, "num_attention_heads": 9, "num_key_value_heads": 3,
             "num_hidden_layers": 30, "intermediate_size": 1536, "vocab_size": 49152, "max_position_embeddings": 8192,
@@ -331,25 +337,26 @@ mod tests {
             (found.head_width, found.rotary_base, found.parameter_count() / 1_000_000),
             (64, Some(1e5), 134)
         );
-        let with = |field: &str, value: Value| {
+        let parse_with = |field: &str, value: Value| {
             let mut other = llama.clone();
             other[field] = value;
             DecoderNetwork::from_config(&other)
         };
         let newer =
-            with("rope_parameters", json!({"rope_theta": 5e5, "rope_type": "default"})).unwrap();
+            parse_with("rope_parameters", json!({"rope_theta": 5e5, "rope_type": "default"}))
+                .unwrap();
         assert_eq!((newer.rotary_base, newer.rotary_scaling), (Some(5e5), None));
-        assert_eq!(with("sliding_window", json!(4096)).unwrap().positions, 4096);
+        assert_eq!(parse_with("sliding_window", json!(4096)).unwrap().positions, 4096);
         for (field, value, expected) in [
             ("model_type", json!("mamba"), "mamba"),
             ("hidden_act", json!("relu"), "hidden_act is \"relu\""),
-            ("num_attention_heads", json!(10), "10 heads share 3"),
+            ("num_attention_heads", json!(10), "10 attention heads are not divisible by 3"),
             ("vocab_size", json!("many"), "vocab_size"),
             ("rope_scaling", json!({"rope_type": "yarn", "factor": 4.0}), "yarn"),
             ("hidden_size", Value::Null, "hidden_size is missing"),
         ] {
-            let refused = with(field, value).unwrap_err();
-            assert!(refused.contains(expected), "{refused}");
+            let error = parse_with(field, value).unwrap_err();
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

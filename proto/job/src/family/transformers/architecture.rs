@@ -1,25 +1,26 @@
-//! The type, sizes and linear maps of a base, as the transformers trainer reports them when a job is pinned.
+//! The type, dimensions and linear layers of a base model, as the transformers trainer reports them when `simulate pin`
+//! records the model in a job.
 //!
-//! Every node's trainer compares them with the base's own `config.json` before it loads the weights.
+//! Every node's trainer compares them with the base model's own `config.json` before it loads the weights.
 
 use std::collections::BTreeSet;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::family::pretrained::AdaptedMap;
+use crate::family::pretrained::AdaptedLinearLayer;
 use crate::family::{LoraSpec, LoraTarget, check_bounded};
 use crate::serde_defaults::is_default;
 use crate::spec::{MAX_VOCABULARY, SpecError, require};
 
 /// Maximum number of linear layers in a base model. Their names must fit into one header of the trainer protocol.
-const MAX_MAPS: usize = 4096;
+const MAX_LINEAR_LAYERS: usize = 4096;
 
-/// Largest side of a linear map, and largest inner width of a block.
-const MAX_SIDE: u32 = 1 << 20;
+/// Maximum input or output width of a linear layer, and maximum feed-forward width of a block.
+const MAX_LAYER_WIDTH: u32 = 1 << 20;
 
-/// Stands for the block's number in the name of a map.
-const BLOCK: &str = "{}";
+/// Placeholder for the block index in a layer's name.
+const BLOCK_PLACEHOLDER: &str = "{}";
 
 const FIELD: &str = "model.resolved.architecture";
 
@@ -37,7 +38,7 @@ pub enum Task {
     ImageClassification,
 }
 
-/// The type, sizes and linear maps of a base.
+/// The type, dimensions and linear layers of a base model.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Architecture {
@@ -47,7 +48,7 @@ pub struct Architecture {
     pub task: Task,
     /// Total number of parameters.
     pub parameters: u64,
-    /// The parameters of the linear maps in its blocks, which a 4-bit base stores in half a byte each.
+    /// Number of parameters in the blocks' linear layers, which 4-bit quantisation stores in half a byte each.
     pub linear_parameters: u64,
     /// Number of blocks; for an encoder-decoder, those of the deeper part.
     pub layers: u32,
@@ -64,29 +65,30 @@ pub struct Architecture {
     pub vocabulary: u32,
     /// Maximum context length in tokens; for an image model, the patches of one image.
     pub positions: u32,
-    /// The linear maps that can have adapters.
+    /// The linear layers that can have adapters.
     pub maps: Vec<MapGroup>,
 }
 
-/// A linear map that several blocks have.
+/// A linear layer that occurs in several blocks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MapGroup {
-    /// Its name in the base, with `{}` for the block's number.
+    /// The layer's name in the base model, with `{}` for the block index.
     pub name: String,
-    /// The `model.lora.targets` that select it. A map without any is selected only if all targets are named.
+    /// The `model.lora.targets` that select the layer. A layer without any is selected only if the job lists all
+    /// targets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub targets: Vec<LoraTarget>,
     /// Input width.
     pub inputs: u32,
     /// Output width.
     pub outputs: u32,
-    /// The numbers of the blocks that have it.
+    /// The indices of the blocks that contain the layer.
     pub blocks: Vec<u32>,
 }
 
 impl Task {
-    /// Whether a label is learned with a head, and not the tokens of a text.
+    /// Returns whether the task trains a classification head rather than generating text.
     pub fn has_head(self) -> bool {
         matches!(self, Self::TextClassification | Self::ImageClassification)
     }
@@ -94,59 +96,64 @@ impl Task {
 
 impl MapGroup {
     fn name_in(&self, block: u32) -> String {
-        self.name.replacen(BLOCK, &block.to_string(), 1)
+        self.name.replacen(BLOCK_PLACEHOLDER, &block.to_string(), 1)
     }
 }
 
 /// Whether a name contains only the characters of Python module names and model types.
-fn is_plain(name: &str) -> bool {
+fn is_valid_name(name: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
     (1..=160).contains(&name.len()) && name.chars().all(is_allowed)
 }
 
 impl Architecture {
     /// Returns the linear layers that the LoRA settings select.
-    pub(super) fn select_maps(&self, lora: &LoraSpec) -> Vec<AdaptedMap> {
+    pub(super) fn select_layers(&self, lora: &LoraSpec) -> Vec<AdaptedLinearLayer> {
         let (blocks, wants_all) =
             (lora.blocks(self.layers), lora.targets.len() == LoraTarget::ALL.len());
         let is_wanted = |group: &&MapGroup| {
             wants_all || group.targets.iter().any(|target| lora.targets.contains(target))
         };
-        let mut maps = Vec::new();
+        let mut selected = Vec::new();
         for group in self.maps.iter().filter(is_wanted) {
             let (inputs, outputs) = (group.inputs as usize, group.outputs as usize);
             for block in group.blocks.iter().filter(|block| blocks.contains(block)) {
-                maps.push(AdaptedMap { name: group.name_in(*block), inputs, outputs });
+                selected.push(AdaptedLinearLayer { name: group.name_in(*block), inputs, outputs });
             }
         }
-        maps
+        selected
     }
 
     pub(super) fn check(&self) -> Result<(), SpecError> {
         let problem = format!("{:?} is not a model type", self.model_type);
-        require(is_plain(&self.model_type), FIELD, problem)?;
+        require(is_valid_name(&self.model_type), FIELD, problem)?;
         for (name, value, max) in [
             ("layers", self.layers, 1024),
             ("width", self.width, 1 << 16),
-            ("hidden", self.hidden, MAX_SIDE),
+            ("hidden", self.hidden, MAX_LAYER_WIDTH),
             ("heads", self.heads, 1024),
             ("vocabulary", self.vocabulary.max(1), MAX_VOCABULARY),
             ("positions", self.positions, 1 << 24),
         ] {
             check_bounded(&format!("{FIELD}.{name}"), value, max)?;
         }
-        let is_sized = self.parameters < 1 << 42 && self.linear_parameters <= self.parameters;
-        require(is_sized, FIELD, "the numbers of parameters are impossible")?;
+        let has_valid_counts =
+            self.parameters < 1 << 42 && self.linear_parameters <= self.parameters;
+        require(has_valid_counts, FIELD, "the numbers of parameters are impossible")?;
         let count: usize = self.maps.iter().map(|group| group.blocks.len().max(1)).sum();
-        require(count <= MAX_MAPS, FIELD, format!("{count} linear maps, at most {MAX_MAPS}"))?;
+        require(
+            count <= MAX_LINEAR_LAYERS,
+            FIELD,
+            format!("{count} linear layers, at most {MAX_LINEAR_LAYERS}"),
+        )?;
         let mut names = BTreeSet::new();
         for group in &self.maps {
-            check_bounded(&format!("{FIELD}.maps.inputs"), group.inputs, MAX_SIDE)?;
-            check_bounded(&format!("{FIELD}.maps.outputs"), group.outputs, MAX_SIDE)?;
+            check_bounded(&format!("{FIELD}.maps.inputs"), group.inputs, MAX_LAYER_WIDTH)?;
+            check_bounded(&format!("{FIELD}.maps.outputs"), group.outputs, MAX_LAYER_WIDTH)?;
             for block in &group.blocks {
                 let name = group.name_in(*block);
-                let problem = format!("{name:?} is not the name of a map, or is listed twice");
-                require(is_plain(&name) && names.insert(name), FIELD, problem)?;
+                let problem = format!("{name:?} is not a valid layer name, or is listed twice");
+                require(is_valid_name(&name) && names.insert(name), FIELD, problem)?;
             }
         }
         Ok(())

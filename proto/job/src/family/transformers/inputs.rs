@@ -10,12 +10,12 @@ use crate::spec::{DataSpec, FeatureSpec, SpecError, TextSpec, TokenizerSpec, req
 /// Largest side of an image that a base may expect, in pixels.
 const MAX_IMAGE_SIDE: u32 = 2048;
 
-/// The base's token numbers for a job whose tokens are characters.
+/// The base model's token IDs for a job whose tokens are characters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Alphabet {
-    /// The base's token for each character of `data.text.tokenizer.characters`, and last for every other character. A
-    /// character with -1 is left out, as white space in a sequence is.
+    /// The token ID for each character of `data.text.tokenizer.characters`, followed by the ID for all unlisted
+    /// characters. An ID of -1 drops the character, such as white space in a protein sequence.
     pub tokens: Vec<i32>,
     /// The token before each text.
     pub first: u32,
@@ -23,7 +23,7 @@ pub struct Alphabet {
     pub last: u32,
 }
 
-/// How a base expects its images.
+/// The image size and normalisation that a base model expects.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Pixels {
@@ -37,7 +37,7 @@ pub struct Pixels {
     pub std: Vec<f64>,
 }
 
-/// Checks that the data are what the model's task reads.
+/// Checks that the data suits the model's task.
 pub(super) fn check(model: &Transformers, data: &DataSpec) -> Result<(), SpecError> {
     let problem = "this base was pinned to learn a label: name one in data.label, or pin the original job again";
     require(!model.task().has_head() || data.has_label(), "data.label", problem)?;
@@ -68,12 +68,12 @@ fn check_tokens(model: &Transformers, text: &TextSpec) -> Result<(), SpecError> 
         let problem = format!("{tokens} tokens, the base has embeddings for {base_vocabulary}");
         return require(tokens <= base_vocabulary, "data.text.tokenizer.vocabulary", problem);
     };
-    let mut numbers = alphabet.tokens.iter().map(|token| i64::from(*token));
+    let mut token_ids = alphabet.tokens.iter().map(|token| i64::from(*token));
     let fits = matches!(text.tokenizer, TokenizerSpec::Characters { .. })
         && model.task() == Task::TextClassification
         && alphabet.tokens.len() == tokens as usize
         && alphabet.first.max(alphabet.last) < base_vocabulary
-        && numbers.all(|token| (-1..i64::from(base_vocabulary)).contains(&token));
+        && token_ids.all(|token| (-1..i64::from(base_vocabulary)).contains(&token));
     let problem = "does not fit the job's characters or the base: pin the original job again";
     require(fits, "model.resolved.alphabet", problem)
 }
@@ -85,8 +85,8 @@ fn check_images(model: &Transformers, data: &DataSpec) -> Result<(), SpecError> 
     let problem = "pixels are features of kind \"block\", whose bounds scale them to [0, 1]";
     let is_block = |feature: &FeatureSpec| matches!(feature, FeatureSpec::Block { .. });
     require(data.features.iter().all(is_block), "data.features", problem)?;
-    let sides = [image.height, image.width, image.channels].map(u128::from);
-    let (values, found) = (sides.iter().product::<u128>(), data.input_width() as u128);
+    let dimensions = [image.height, image.width, image.channels].map(u128::from);
+    let (values, found) = (dimensions.iter().product::<u128>(), data.input_width() as u128);
     let problem = format!(
         "{values} values, but the features are {found}: list every pixel, row by row, with its channels together"
     );
@@ -102,6 +102,7 @@ fn check_images(model: &Transformers, data: &DataSpec) -> Result<(), SpecError> 
         && pixels.mean.iter().all(|mean| mean.is_finite())
         && pixels.std.iter().all(|std| std.is_finite() && *std > 0.0);
     require(is_usable, field, "needs a mean and a positive deviation for each channel")?;
-    let problem = format!("the base reads {channels} channels; images have that many, or one");
+    let problem =
+        format!("the base model expects {channels} channels; images must have that many, or one");
     require([1, channels].contains(&(image.channels as usize)), "model.image", problem)
 }

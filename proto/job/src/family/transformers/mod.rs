@@ -1,7 +1,7 @@
 //! Adapters, and optionally a classification head, on any model that Hugging Face's transformers library implements.
 //!
-//! The job lists the base's files by hash and its linear maps by name, so this crate needs no knowledge of any architecture.
-//! A job carries no code.
+//! The job lists the base's files by hash and its linear layers by name, so this crate needs no knowledge of any
+//! architecture. A job carries no code.
 
 mod architecture;
 mod inputs;
@@ -11,7 +11,7 @@ mod tests;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::pretrained::{AdaptedMap, PREFIX, PublicFile, check_files, describe_base};
+use super::pretrained::{AdaptedLinearLayer, PREFIX, PublicFile, check_files, describe_base};
 use super::transformer::microbatch_bytes;
 use super::{AdapterExport, Export, Family, ImageShape, LoraSpec, Memory, TrainedBy};
 use crate::calibration::OutputLayer;
@@ -21,7 +21,7 @@ use crate::spec::{DataSpec, Mistakes, SpecError, check_line};
 pub use architecture::{Architecture, MapGroup, Task};
 pub use inputs::{Alphabet, Pixels};
 
-/// The family's name, which is also the word by which a policy allows the transformers trainer.
+/// The family's name, which an agency's policy must list to allow the transformers trainer.
 pub const NAME: &str = "transformers";
 
 /// Low-rank adapters (Hu et al. 2022, "LoRA") on a pretrained model of any type that the transformers library knows: a
@@ -32,7 +32,7 @@ pub const NAME: &str = "transformers";
 pub struct Transformers {
     /// The base's name on the model hub, or its folder.
     pub base: String,
-    /// The adapters. `simulate pin` completes what is left out.
+    /// The adapter settings. `simulate pin` fills in the defaults.
     pub lora: LoraSpec,
     /// For a model of images: height, width and channels of the images in the table, whose pixels are the features, row by row.
     /// The trainer resizes them to what the base expects.
@@ -54,9 +54,9 @@ pub struct PinnedBase {
     pub licence: Option<String>,
     /// `config.json` and the weights, in safetensors format.
     pub files: Vec<PublicFile>,
-    /// The model's type, sizes and linear maps.
+    /// The model's type, dimensions and linear layers.
     pub architecture: Architecture,
-    /// For a base whose tokens are single characters, such as amino acids: their token numbers.
+    /// The token IDs of a base model whose tokens are single characters, such as amino acids.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alphabet: Option<Alphabet>,
     /// For a model of images: the size and normalisation that it expects.
@@ -70,9 +70,9 @@ impl Transformers {
         self.resolved.architecture.task
     }
 
-    /// The linear maps that have adapters, in the order of the parameter vector.
-    pub fn adapted_maps(&self) -> Vec<AdaptedMap> {
-        self.resolved.architecture.select_maps(&self.lora)
+    /// Returns the linear layers that have adapters, in the order of the parameter vector.
+    pub fn adapted_layers(&self) -> Vec<AdaptedLinearLayer> {
+        self.resolved.architecture.select_layers(&self.lora)
     }
 
     /// Whether only a classification head is trained.
@@ -88,16 +88,18 @@ impl Family for Transformers {
 
     fn validate(&self) -> Result<(), SpecError> {
         let PinnedBase { revision, licence, files, architecture, .. } = &self.resolved;
-        let mut found = Mistakes::default();
-        found.check(check_line("model.base", &self.base, 256));
-        found.check(check_files(files, revision.as_deref(), licence.as_deref()));
-        if found.check(architecture.check()) && found.check(self.lora.validate(architecture.layers))
+        let mut errors = Mistakes::default();
+        errors.check(check_line("model.base", &self.base, 256));
+        errors.check(check_files(files, revision.as_deref(), licence.as_deref()));
+        if errors.check(architecture.check())
+            && errors.check(self.lora.validate(architecture.layers))
         {
-            let trains = self.trains_head_alone() || !self.adapted_maps().is_empty();
-            let problem = "no linear map of this base matches its `targets` and `layers`, which leaves nothing to train";
-            found.require(trains, "model.lora", problem);
+            let has_trainable_parameters =
+                self.trains_head_alone() || !self.adapted_layers().is_empty();
+            let problem = "no linear layer of this base model matches its `targets` and `layers`, which leaves nothing to train";
+            errors.require(has_trainable_parameters, "model.lora", problem);
         }
-        found.into_result()
+        errors.into_result()
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
@@ -107,17 +109,22 @@ impl Family for Transformers {
     fn parameters(&self, _: u64, outputs: u64) -> Option<u64> {
         let width = u64::from(self.resolved.architecture.width);
         let head = if self.task().has_head() { outputs.checked_mul(width + 1)? } else { 0 };
-        self.adapted_maps().iter().try_fold(head, |sum, map| {
-            let sides = map.inputs as u64 + map.outputs as u64;
-            sum.checked_add(u64::from(self.lora.rank).checked_mul(sides)?)
+        self.adapted_layers().iter().try_fold(head, |sum, layer| {
+            let parameters_per_rank = layer.inputs as u64 + layer.outputs as u64;
+            sum.checked_add(u64::from(self.lora.rank).checked_mul(parameters_per_rank)?)
         })
     }
 
     /// Tensors have PEFT's names. Adapters and head start at zero, so the first step is taken from the unchanged base.
     fn layout(&self, _: usize, outputs: usize) -> ParameterLayout {
         let (mut layout, rank) = (ParameterLayout::empty(), self.lora.rank as usize);
-        for map in self.adapted_maps() {
-            layout.push_adapter(&format!("{PREFIX}.{}", map.name), map.inputs, map.outputs, rank);
+        for layer in self.adapted_layers() {
+            layout.push_adapter(
+                &format!("{PREFIX}.{}", layer.name),
+                layer.inputs,
+                layer.outputs,
+                rank,
+            );
         }
         if self.task().has_head() {
             let (width, zero) = (self.resolved.architecture.width as usize, Initial::Constant(0.0));
@@ -136,12 +143,17 @@ impl Family for Transformers {
         TrainedBy::Transformers
     }
 
-    /// In 32-bit floats, without gradient checkpointing. A node refines this for its device and precision.
+    /// Estimates memory for 32-bit floats without gradient checkpointing. A node refines the estimate for its device
+    /// and precision.
     fn memory(&self, data: &DataSpec) -> Memory {
         let Architecture { layers, width, hidden, parameters, .. } = self.resolved.architecture;
-        let share_with_logits = if self.task().has_head() { 0.0 } else { 1.0 };
+        let predicted_fraction = if self.task().has_head() { 0.0 } else { 1.0 };
         Memory {
-            microbatch: Some(microbatch_bytes([layers, width, hidden, 1], share_with_logits, data)),
+            microbatch: Some(microbatch_bytes(
+                [layers, width, hidden, 1],
+                predicted_fraction,
+                data,
+            )),
             frozen: parameters.saturating_mul(4),
             cached_per_record: if self.trains_head_alone() {
                 4 * u64::from(width) + 200

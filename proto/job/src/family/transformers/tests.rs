@@ -1,4 +1,4 @@
-//! Layouts and refusals of jobs for the transformers trainer.
+//! Tests of the parameter layout and validation of jobs for the transformers trainer.
 
 use super::*;
 use crate::spec::{JobSpec, ModelSpec};
@@ -6,7 +6,7 @@ use crate::version::Version;
 
 const JOB: &str = include_str!("llama-8b.toml");
 
-fn changed(from: &str, to: &str) -> Result<JobSpec, String> {
+fn parse_with_replacement(from: &str, to: &str) -> Result<JobSpec, String> {
     assert!(JOB.contains(from), "{from} is not in the job");
     JobSpec::from_toml(&JOB.replacen(from, to, 1)).map_err(|error| error.to_string())
 }
@@ -19,7 +19,7 @@ fn tensor_names(job: &JobSpec) -> Vec<String> {
 }
 
 #[test]
-fn a_base_of_eight_billion_has_the_adapters_that_peft_counts() {
+fn llama_8b_adapter_count_matches_peft() {
     let job = JobSpec::from_toml(JOB).unwrap();
     assert_eq!(job.model.parameters(0, 0), Some(20_971_520));
     let names = tensor_names(&job);
@@ -31,14 +31,14 @@ fn a_base_of_eight_billion_has_the_adapters_that_peft_counts() {
 }
 
 #[test]
-fn targets_and_layers_select_maps() {
+fn lora_settings_select_the_adapted_layers() {
     let all = r#"["query", "key", "value", "output", "up", "down"]"#;
-    let job = changed(all, "[\"up\"], layers = 1").unwrap();
+    let job = parse_with_replacement(all, "[\"up\"], layers = 1").unwrap();
     let names = tensor_names(&job);
-    let maps: Vec<_> =
+    let layers: Vec<_> =
         names.iter().filter_map(|name| name.strip_suffix(".lora_A.weight")).collect();
     let block = "base_model.model.model.layers.31.mlp";
-    assert_eq!(maps, [format!("{block}.gate_proj"), format!("{block}.up_proj")]);
+    assert_eq!(layers, [format!("{block}.gate_proj"), format!("{block}.up_proj")]);
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn jobs_that_do_not_fit_their_base_are_refused() {
     for (from, to, expected) in [
         ("\"down\"] }", "\"down\"], layers = 0 }", "nothing to train"),
         ("self_attn.k_proj", "self_attn.q_proj", "listed twice"),
-        ("self_attn.k_proj", ".*", "not the name of a map"),
+        ("self_attn.k_proj", ".*", "not a valid layer name"),
         ("model_type = \"llama\"", "model_type = \"../x\"", "not a model type"),
         ("model.safetensors", "pytorch_model.bin", "needs config.json and weights"),
         ("task = \"causal\"", "task = \"seq2seq\"", "answer to a prompt"),
@@ -55,7 +55,7 @@ fn jobs_that_do_not_fit_their_base_are_refused() {
         ("\nvocabulary = 128256", "\nvocabulary = 1000", "embeddings for 1000"),
         ("linear_parameters = 6979321856", "linear_parameters = 9979321856", "impossible"),
     ] {
-        let error = changed(from, to).unwrap_err();
+        let error = parse_with_replacement(from, to).unwrap_err();
         assert!(error.contains(expected), "{to}: {error}");
     }
 }

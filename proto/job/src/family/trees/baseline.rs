@@ -22,14 +22,14 @@ pub(super) fn estimate(sums: &[f64], noise: f64, baseline: &mut [f32]) -> f32 {
             sums
         });
     at_risk.reverse();
-    let [records, total_events, time] =
+    let [records, total_events, total_exposure] =
         [last_observed, events, &at_risk[..]].map(|sums| sums.iter().sum::<f64>());
     let min_events = MIN_SHARE * records.max(1.0);
-    let rate = total_events.max(min_events) / time.max(records.max(1.0));
+    let rate = total_events.max(min_events) / total_exposure.max(records.max(1.0));
     // Shrink towards the overall rate if records are few or the noise is large.
     let prior_weight = PRIOR.0 + PRIOR.1 * noise;
-    for (expected, (events, at_risk)) in baseline.iter_mut().zip(events.iter().zip(&at_risk)) {
-        *expected =
+    for (hazard, (events, at_risk)) in baseline.iter_mut().zip(events.iter().zip(&at_risk)) {
+        *hazard =
             ((events.max(0.0) + rate * prior_weight) / (at_risk.max(0.0) + prior_weight)) as f32;
     }
     (total_events.max(min_events) / records.max(1.0)).min(1.0) as f32
@@ -45,8 +45,8 @@ mod tests {
         // Of 100,000 records 10,000 had the event at the end of the first interval, and 20,000 in the middle of the second.
         let last_observed = [0.0, 10_000.0 + 10_000.0, 80_000.0];
         let events = [10_000.0, 20_000.0];
-        let share = estimate(&[&last_observed[..], &events].concat(), 0.0, &mut baseline);
-        assert!((share - 0.3).abs() < 1e-6);
+        let event_fraction = estimate(&[&last_observed[..], &events].concat(), 0.0, &mut baseline);
+        assert!((event_fraction - 0.3).abs() < 1e-6);
         for (found, wanted) in baseline.iter().zip([0.1, 0.25]) {
             assert!((found - wanted).abs() < 1e-4, "{baseline:?}");
         }
@@ -56,8 +56,8 @@ mod tests {
     fn baseline_hazard_is_positive_under_any_noise() {
         for sums in [[-5.0; 5], [0.0; 5], [1e9, -1e9, 3.0, -4.0, 1e12]] {
             let mut baseline = [f32::NAN; 2];
-            let share = estimate(&sums, 100.0, &mut baseline);
-            assert!(share > 0.0 && share <= 1.0);
+            let event_fraction = estimate(&sums, 100.0, &mut baseline);
+            assert!(event_fraction > 0.0 && event_fraction <= 1.0);
             assert!(baseline.iter().all(|h| h.is_finite() && *h > 0.0), "{baseline:?}");
         }
     }

@@ -19,10 +19,12 @@ pub fn edges() -> &'static [f64] {
         for (halvings, bound, inwards) in
             [(EDGE_HALVINGS.0, -1.0, 1.0), (EDGE_HALVINGS.1, 1.0, -1.0)]
         {
-            let mut part = width;
+            let mut offset = width;
             for _ in 0..halvings {
-                part /= 2.0;
-                edges.extend([part, part * 0.5f64.sqrt()].map(|part| bound + inwards * part));
+                offset /= 2.0;
+                edges.extend(
+                    [offset, offset * 0.5f64.sqrt()].map(|offset| bound + inwards * offset),
+                );
             }
         }
         edges.sort_unstable_by(f64::total_cmp);
@@ -30,21 +32,21 @@ pub fn edges() -> &'static [f64] {
     })
 }
 
-/// Returns the number of bins for a column with `values` categories (0 if numeric). The last bin holds missing and
+/// Returns the number of bins for a column with `categories` categories (0 if numeric). The last bin holds missing and
 /// unlisted values.
 #[must_use]
-pub fn bins(values: u32) -> usize {
-    if values == 0 { edges().len() + 2 } else { values as usize + 1 }
+pub fn bins(categories: u32) -> usize {
+    if categories == 0 { edges().len() + 2 } else { categories as usize + 1 }
 }
 
-/// Returns the bin of a cell, which is a scaled number, a category index or NaN.
+/// Returns the bin of a feature value, which is a scaled number, a category index or NaN (missing).
 #[inline]
 #[must_use]
-pub fn bin(values: u32, cell: f32) -> usize {
-    match values {
-        _ if cell.is_nan() => bins(values) - 1,
+pub fn bin(categories: u32, cell: f32) -> usize {
+    match categories {
+        _ if cell.is_nan() => bins(categories) - 1,
         0 => edges().partition_point(|edge| *edge <= f64::from(cell)),
-        _ => (cell as usize).min(values as usize),
+        _ => (cell as usize).min(categories as usize),
     }
 }
 
@@ -53,10 +55,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_cell_has_a_bin_and_skewed_numbers_are_told_apart() {
+    fn every_value_has_a_bin_and_values_near_a_bound_get_distinct_bins() {
         assert!(edges().windows(2).all(|pair| pair[0] < pair[1]));
         assert_eq!([bin(0, -1.0), bin(0, 1.0), bin(0, f32::NAN)], [0, bins(0) - 2, bins(0) - 1]);
-        let skewed = [1e-4, 3e-4, 1e-3, 3e-3, 1e-2].map(|far| bin(0, far - 1.0));
+        let skewed = [1e-4, 3e-4, 1e-3, 3e-3, 1e-2]
+            .map(|distance_from_bound| bin(0, distance_from_bound - 1.0));
         assert!(skewed.windows(2).all(|pair| pair[0] < pair[1]), "{skewed:?}");
         // An edge belongs to the bin above it.
         assert_eq!(bin(0, 0.0), edges().partition_point(|edge| *edge < 0.0) + 1);

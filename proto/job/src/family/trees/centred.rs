@@ -1,12 +1,14 @@
-//! The training vector of centred trees: each record's gradient times the features of the leaves that it falls in.
+//! The training vector of tree method `centred`: each record's gradient times the centred split indicators (features)
+//! of its leaves.
 //!
-//! A level's feature is `2 (right - share)`, where `right` is 1 or 0 and `share` is the estimated share of records on
-//! the right. Pairs of levels have the product. Without centring, most of a lopsided split's sum would repeat the mean
-//! gradient and use up the clip norm; here one intercept per output carries the mean. Features are scaled so that their
-//! expected squared norm over all trees is 1.
+//! Each tree level has one split, whose feature is `2 (right - share)`. `right` is 1 if the record takes the right
+//! branch and 0 otherwise, and `share` is the estimated fraction of records that do. Each pair of levels has the
+//! product of their features. Without centring, the sum of an unbalanced split would mostly repeat the mean gradient
+//! and use up the clip norm; here one intercept per output carries the mean. Features are scaled so that their expected
+//! squared norm over all trees is 1.
 //!
-//! The sum is `[tree][feature][output]`, followed by the intercepts `[output]`. Only `+ - * / sqrt` on f64 in a fixed
-//! order.
+//! The sum is indexed as `[tree][feature][output]`, followed by the intercepts `[output]`. Only `+ - * / sqrt` on f64
+//! are used, in a fixed order, so all parties compute bit-identical results.
 
 use super::contrasts::LeafContrast;
 use super::forest::{Forest, Split};
@@ -14,15 +16,16 @@ use super::forest::{Forest, Split};
 /// Share of the squared norm that the intercept takes.
 const INTERCEPT_SHARE: f64 = 0.03;
 
-/// Estimated shares are noisy, so they are pulled towards one half. This also bounds a feature by 1.9.
-const CENTRING: f64 = 0.9;
+/// Factor that shrinks the noisy estimate of each split's right-branch fraction towards one half. It also bounds a
+/// feature by 1.9.
+const SHARE_SHRINKAGE: f64 = 0.9;
 
 /// The features of the next round's candidate trees.
 #[derive(Debug, Clone)]
 pub struct CentredContrasts {
     /// The splits of each tree.
     pub splits: Vec<Vec<Split>>,
-    /// `[tree][leaf][feature]`.
+    /// Feature values, indexed as `[tree][leaf][feature]`.
     features: Vec<f64>,
     leaves: usize,
     per_leaf: usize,
@@ -37,15 +40,16 @@ impl CentredContrasts {
         let splits: Vec<_> =
             (0..shape.candidate_count()).map(|tree| forest.candidate(tree)).collect();
         let mut features = Vec::with_capacity(splits.len() * leaves * contrasts.len());
-        let mut expected_square = 0.0;
+        let mut expected_squared_norm = 0.0;
         let weight =
             |c: &LeafContrast| if c.level().is_some() { 1.0 } else { forest.pair_weight() };
         for tree in &splits {
-            // Indexed by the bits of a leaf's number: the root is the highest.
+            // The fractions are indexed by bit position in the leaf index, where the root has the highest bit.
             let shares: Vec<f64> = tree.iter().rev().map(|s| right_share(forest, s)).collect();
             for contrast in &contrasts {
                 let variances = contrast.bits().map(|bit| 4.0 * shares[bit] * (1.0 - shares[bit]));
-                expected_square += weight(contrast) * weight(contrast) * variances.product::<f64>();
+                expected_squared_norm +=
+                    weight(contrast) * weight(contrast) * variances.product::<f64>();
             }
             for leaf in 0..leaves {
                 let level = |bit: usize| 2.0 * ((leaf >> bit & 1) as f64 - shares[bit]);
@@ -53,12 +57,12 @@ impl CentredContrasts {
                 features.extend(contrasts.iter().map(feature));
             }
         }
-        let scale = ((1.0 - INTERCEPT_SHARE) / expected_square).sqrt();
+        let scale = ((1.0 - INTERCEPT_SHARE) / expected_squared_norm).sqrt();
         features.iter_mut().for_each(|feature| *feature *= scale);
         Self { splits, features, leaves, per_leaf: contrasts.len() }
     }
 
-    /// The feature that every record has.
+    /// Returns the constant intercept feature, which is the same for every record.
     #[must_use]
     pub fn intercept() -> f64 {
         INTERCEPT_SHARE.sqrt()
@@ -76,8 +80,8 @@ impl CentredContrasts {
         let per_tree = self.per_leaf * outputs;
         let mut sums = vec![0.0; self.splits.len() * per_tree + outputs];
         let (trees, intercepts) = sums.split_at_mut(self.splits.len() * per_tree);
-        for (at, gradients) in by_leaf.chunks_exact(outputs).enumerate() {
-            let (tree, leaf) = (at / self.leaves, at % self.leaves);
+        for (index, gradients) in by_leaf.chunks_exact(outputs).enumerate() {
+            let (tree, leaf) = (index / self.leaves, index % self.leaves);
             let add = |sums: &mut [f64], feature: f64| {
                 sums.iter_mut().zip(gradients).for_each(|(sum, g)| *sum += feature * g);
             };
@@ -93,12 +97,13 @@ impl CentredContrasts {
         sums
     }
 
-    /// The transpose of [`Self::project`] for one tree: a step on the round's sum as leaf values, `[leaf][output]`.
+    /// Applies the transpose of [`Self::project`] for one tree, mapping the round's sum to leaf values
+    /// `[leaf][output]`.
     pub(super) fn leaf_values(&self, tree: usize, sums: &[f64], outputs: usize) -> Vec<f64> {
         let (tree_sums, intercepts) =
             (&sums[tree * self.per_leaf * outputs..], sums.len() - outputs);
-        let value = |at: usize| {
-            let (leaf, output) = (at / outputs, at % outputs);
+        let value = |index: usize| {
+            let (leaf, output) = (index / outputs, index % outputs);
             let parts = self
                 .features(tree, leaf)
                 .iter()
@@ -111,9 +116,10 @@ impl CentredContrasts {
     }
 }
 
-/// The estimated share of records that a split sends right, in `[0.05, 0.95]` whatever the parameters hold.
+/// Returns the estimated fraction of records that take a split's right branch. The result is in `[0.05, 0.95]` for any
+/// parameter values.
 fn right_share(forest: &Forest<'_>, split: &Split) -> f64 {
     let bins = forest.marginal(split.column).iter().zip(&split.right);
     let share: f64 = bins.filter(|(_, right)| **right).map(|(share, _)| f64::from(*share)).sum();
-    0.5 + CENTRING * (if share.is_nan() { 0.5 } else { share.clamp(0.0, 1.0) } - 0.5)
+    0.5 + SHARE_SHRINKAGE * (if share.is_nan() { 0.5 } else { share.clamp(0.0, 1.0) } - 0.5)
 }

@@ -1,8 +1,8 @@
-//! A step of centred trees: gradient descent with momentum, whose step size follows from the noise, and the evidence by
-//! which informative columns are drawn more often.
+//! The update step of tree method `centred`: gradient descent with momentum, with a step size derived from the noise.
 //!
-//! The constants were chosen on the tuning tables of `benchmarks/accuracy/default_tables.py`. Only `+ - * / sqrt` on f64 in a
-//! fixed order, so that every party has the same bits.
+//! The step also estimates each column's signal above the noise (its evidence), so that informative columns are drawn
+//! more often for splits. The constants were chosen on the tuning tables of `benchmarks/accuracy/default_tables.py`.
+//! Only `+ - * / sqrt` on f64 are used, in a fixed order, so all parties compute bit-identical results.
 
 use super::centred::CentredContrasts;
 use super::contrasts::LeafContrast;
@@ -14,20 +14,20 @@ use super::learn::Outcomes;
 /// Minimum mean number of splits per column before the evidence affects how often a column is drawn.
 const MIN_EVALUATIONS: f32 = 2.0;
 
-/// Signal-to-noise ratio below which a single output learns little from pairs of columns.
+/// Signal-to-noise ratio below which a single-output model gains little from pairwise interactions.
 const WEAK_SIGNAL: f64 = 300.0;
 
 /// Settings that depend on the kind of label.
 struct Tuning {
-    /// Standard deviation of the noise that a score may gather over all rounds, when the signal is strong.
+    /// Maximum standard deviation of the noise that a score accumulates over all rounds, when the signal is strong.
     max_noise: f64,
-    /// The signal-to-noise ratio below which that allowance shrinks in proportion.
+    /// The signal-to-noise ratio below which `max_noise` is scaled down proportionally.
     full_signal: f64,
-    /// Largest step times curvature. Descent with this momentum diverges from 18 on, times the inverse of the features'
+    /// Maximum product of step size and curvature. With this momentum, descent diverges at 18 divided by the features'
     /// largest eigenvalue, which centring keeps well below 1.
     max_step: f64,
-    /// The gradient that fills the clip norm when calibration rounds remove the bias of clipping afterwards. Otherwise it
-    /// is 1, and only records with unusual features are clipped.
+    /// The gradient magnitude at which a contribution reaches the clip norm. It is below 1 only if calibration rounds
+    /// later remove the clipping bias. At 1, only records with unusual features are clipped.
     gradient_scale: f32,
 }
 
@@ -44,11 +44,12 @@ impl ForestGrower {
         Tuning { max_noise, full_signal, max_step, gradient_scale }
     }
 
-    /// Writes the settings that the nodes read from the parameters: the gradient scale and the weight of pairs.
-    pub(super) fn write_tuning(&self, parameters: &mut [f32], signal: f64) {
+    /// Writes the settings that the nodes read from the parameters: the gradient scale and the weight of pairwise
+    /// interactions.
+    pub(super) fn write_tuning(&self, parameters: &mut [f32], signal_to_noise: f64) {
         let pair_weight = match self.outcomes {
             Outcomes::Classes(3..) => 1.0,
-            _ if signal < WEAK_SIGNAL => 0.45,
+            _ if signal_to_noise < WEAK_SIGNAL => 0.45,
             _ => std::f32::consts::FRAC_1_SQRT_2,
         };
         parameters[self.shape.tuning()]
@@ -67,11 +68,13 @@ impl ForestGrower {
         let (contrasts, tuning) = (CentredContrasts::new(&forest), self.tuning());
         let curvature = (step.records * f64::from(parameters[self.shape.curvature()])).max(1.0);
         let information = if outputs > 1 { step.records } else { curvature };
-        // The noise of all rounds together, and the information in the records in units of the noise of their mean.
+        // `total_noise` is the standard deviation of the noise summed over all rounds. The signal-to-noise ratio also
+        // refers to the whole job.
         let rounds = f64::from(self.rounds.max(1));
         let total_noise = (rounds.sqrt() * step.noise).max(1e-9);
-        let signal = rounds * information / total_noise;
-        let noise_limit = tuning.max_noise * (signal / tuning.full_signal).min(1.0) / total_noise;
+        let signal_to_noise = rounds * information / total_noise;
+        let noise_limit =
+            tuning.max_noise * (signal_to_noise / tuning.full_signal).min(1.0) / total_noise;
         let stability_limit = tuning.max_step * forest.gradient_scale() / curvature;
         let rate =
             f64::from(step.learning_rate * (1.0 - MOMENTUM)) * noise_limit.min(stability_limit);
@@ -82,12 +85,13 @@ impl ForestGrower {
         let trees = (0..self.shape.candidate_count()).map(tree).collect();
         self.record_gains(parameters, sums, step.noise);
         self.record_trends(parameters, sums, step.noise);
-        self.write_tuning(parameters, signal);
+        self.write_tuning(parameters, signal_to_noise);
         trees
     }
 
-    /// Adds up, for each column, the sums of its threshold splits in standard deviations of the noise. A monotone effect
-    /// gives them one sign, so it shows in their total much sooner than in their squares.
+    /// Accumulates each column's trend: the signed total of its threshold splits' gradient sums, in noise standard
+    /// deviations. A monotone effect gives all these sums the same sign, so the total reveals it much sooner than the
+    /// squares do.
     fn record_trends(&self, parameters: &mut [f32], sums: &[f64], noise: f64) {
         let (depth, outputs) = (self.shape.depth(), self.shape.outputs());
         let contrasts = LeafContrast::for_depth(depth);
@@ -98,9 +102,10 @@ impl ForestGrower {
                 let split = self.shape.candidate(number).start + SPLIT_LEN * (depth - 1 - level);
                 // A negative cut stands for a random subset of a category's values, whose sign means nothing.
                 if parameters[split + 1] >= 0.0 {
-                    let at = self.shape.trends().start + (outputs + 1) * parameters[split] as usize;
-                    parameters[at] += 1.0;
-                    let totals = parameters[at + 1..].iter_mut().zip(sums);
+                    let offset =
+                        self.shape.trends().start + (outputs + 1) * parameters[split] as usize;
+                    parameters[offset] += 1.0;
+                    let totals = parameters[offset + 1..].iter_mut().zip(sums);
                     totals.for_each(|(total, sum)| *total += (sum / noise) as f32);
                 }
             }
@@ -112,7 +117,8 @@ impl ForestGrower {
         let outputs = self.shape.outputs();
         let statistics = parameters[self.shape.feature_stats()].chunks_exact(FEATURE_STATS_LEN);
         let trends = parameters[self.shape.trends()].chunks_exact(outputs + 1);
-        // Both estimate the squared signal of one split, less a margin for the noise.
+        // The gain statistics and the trend each estimate the squared signal of one split, minus a margin for the
+        // noise. The larger estimate is used.
         let evidence = |(statistics, trend): (&[f32], &[f32])| {
             let evaluations = f64::from(trend[0]).max(1.0);
             let square = trend[1..].iter().map(|t| f64::from(*t) * f64::from(*t)).sum::<f64>();

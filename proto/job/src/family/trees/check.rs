@@ -6,73 +6,72 @@ use crate::spec::{JobSpec, Mistakes, OptimiserKind, PrivacyMode, SpecError};
 /// Maximum leaves times outputs per round. A node holds this many values for each person whose records it sums.
 const MAX_LEAVES: u64 = 1 << 18;
 
-/// Checks that the rest of a job is compatible with its trees.
+/// Checks that the rest of a job is compatible with its tree settings.
 ///
 /// # Errors
-/// All mistakes.
+/// Reports every incompatible setting.
 pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
     let (training, privacy) = (&spec.training, &spec.privacy);
-    let mut mistakes = Mistakes::default();
-    let summed =
+    let mut errors = Mistakes::default();
+    let trees_in_sum =
         if trees.method == Method::Greedy { 1 } else { Shape::new(trees, 1).candidate_count() };
-    let leaves = (summed as u64) << trees.depth.min(MAX_DEPTH);
+    let leaves = (trees_in_sum as u64) << trees.depth.min(MAX_DEPTH);
     let is_valid = leaves.saturating_mul(spec.data.output_width().max(1) as u64) <= MAX_LEAVES;
     let too_many =
         "too many leaves a round for so many classes: fewer trees or levels, or family \"mlp\"";
-    mistakes.require(is_valid, "model.candidates", too_many);
-    let grown = u64::from(training.rounds) * u64::from(trees.trees_per_round);
-    if grown > trees.trees.into() {
+    errors.require(is_valid, "model.candidates", too_many);
+    let trees_added = u64::from(training.rounds) * u64::from(trees.trees_per_round);
+    if trees_added > trees.trees.into() {
         let (rounds, trees) = (training.rounds, trees.trees);
-        mistakes.report("model.trees", format!("{trees}: {rounds} rounds add {grown}"));
+        errors.report(
+            "model.trees",
+            format!("{trees} is too few: {rounds} rounds add {trees_added} trees"),
+        );
     }
     let is_private = privacy.mode.is_private();
-    let (field, drawn_are_added) = ("model.method", trees.candidates == trees.trees_per_round);
+    let (field, adds_all_candidates) = ("model.method", trees.candidates == trees.trees_per_round);
     match trees.method {
         Method::Random => {}
         Method::Centred => {
-            mistakes.require(
+            errors.require(
                 is_private,
                 field,
                 "\"centred\" is for private modes: use \"greedy\" in mode \"none\"",
             );
         }
         Method::Greedy => {
-            mistakes.require(
+            errors.require(
                 !is_private,
                 field,
                 "\"greedy\" needs exact sums: use \"centred\" in private modes",
             );
-            mistakes.require(
+            errors.require(
                 trees.trees_per_round == 1,
                 "model.trees_per_round",
                 "must be 1 with method \"greedy\"",
             );
             let fits = trees.candidates as usize <= trees.columns.len();
-            mistakes.require(
-                fits,
-                "model.candidates",
-                "is more than the columns that the job reads",
-            );
+            errors.require(fits, "model.candidates", "is more than the columns that the job reads");
         }
     }
-    let is_valid = !is_private || trees.sum_kind() == SumKind::Histograms || drawn_are_added;
+    let is_valid = !is_private || trees.sum_kind() == SumKind::Histograms || adds_all_candidates;
     let candidates_problem = "private modes add every drawn tree, because all share the noise: leave it out, or use mode \"none\"";
-    mistakes.require(is_valid, "model.candidates", candidates_problem);
-    let plain = training.optimiser == OptimiserKind::Sgd && training.momentum == 0.0;
+    errors.require(is_valid, "model.candidates", candidates_problem);
+    let is_plain_sgd = training.optimiser == OptimiserKind::Sgd && training.momentum == 0.0;
     let unsupported_problem =
         "has no meaning with trees, whose leaves follow from the sums: leave it out";
     for (field, is_unset) in [
-        ("training.optimiser", plain),
+        ("training.optimiser", is_plain_sgd),
         ("training.server", training.server.is_none()),
         ("training.local", training.local.is_none()),
         ("training.personal", training.personal.is_empty()),
         ("privacy.adaptive_clip", privacy.adaptive_clip.is_none()),
         ("privacy.compact", privacy.compact.is_none()),
     ] {
-        mistakes.require(is_unset, field, unsupported_problem);
+        errors.require(is_unset, field, unsupported_problem);
     }
     let silo_problem = "\"silo\" protects updates from local training, which trees do not use: use \"record\" or \"person\", or another \
      family";
-    mistakes.require(privacy.mode != PrivacyMode::Silo, "privacy.mode", silo_problem);
-    mistakes.into_result()
+    errors.require(privacy.mode != PrivacyMode::Silo, "privacy.mode", silo_problem);
+    errors.into_result()
 }

@@ -1,6 +1,6 @@
 //! The noiseless step of method `random`: keeps the candidate trees with the highest gain, with Newton leaf values.
 //!
-//! Only `+ - * /` on f64 in a fixed order, so that every party has the same bits.
+//! Only `+ - * /` on f64 are used, in a fixed order, so all parties compute bit-identical results.
 
 use super::grow::{ForestGrower, Step};
 
@@ -18,21 +18,22 @@ impl ForestGrower {
     pub(super) fn select_best_trees(
         &self,
         sums: &[f64],
-        information: f64,
+        total_curvature: f64,
         step: &Step,
     ) -> Vec<(usize, Vec<f32>)> {
-        let settings = SETTINGS_BY_SIZE.iter().find(|(below, ..)| information < *below);
+        let settings = SETTINGS_BY_SIZE.iter().find(|(limit, ..)| total_curvature < *limit);
         let (_, levels, rate, l2_penalty) =
             settings.copied().unwrap_or(SETTINGS_BY_SIZE[SETTINGS_BY_SIZE.len() - 1]);
         let rate =
             rate * f64::from(step.learning_rate) / self.shape.trees_per_round().max(1) as f64;
         let (outputs, leaves) = (self.shape.outputs(), self.shape.leaves());
-        let merged_leaves = 1 << self.shape.depth().saturating_sub(levels);
-        let tree = |sums: &[f64]| {
+        let leaves_per_group = 1 << self.shape.depth().saturating_sub(levels);
+        let fit_tree = |sums: &[f64]| {
             let (mut gain, mut values) = (0.0, Vec::with_capacity(leaves * outputs));
-            for group in sums.chunks(merged_leaves * 2 * outputs) {
-                let total =
-                    |at: usize| group.chunks_exact(2 * outputs).map(|leaf| leaf[at]).sum::<f64>();
+            for group in sums.chunks(leaves_per_group * 2 * outputs) {
+                let total = |index: usize| {
+                    group.chunks_exact(2 * outputs).map(|leaf| leaf[index]).sum::<f64>()
+                };
                 let mut leaf_values = Vec::with_capacity(outputs);
                 for output in 0..outputs {
                     let (gradient, curvature) = (total(output), total(outputs + output));
@@ -43,12 +44,12 @@ impl ForestGrower {
                             as f32,
                     );
                 }
-                (0..merged_leaves).for_each(|_| values.extend_from_slice(&leaf_values));
+                (0..leaves_per_group).for_each(|_| values.extend_from_slice(&leaf_values));
             }
             (gain, values)
         };
         let length = leaves * 2 * outputs;
-        let mut trees: Vec<_> = sums.chunks_exact(length).map(tree).enumerate().collect();
+        let mut trees: Vec<_> = sums.chunks_exact(length).map(fit_tree).enumerate().collect();
         trees.sort_by(|(_, (a, _)), (_, (b, _))| b.total_cmp(a));
         trees.truncate(self.shape.trees_per_round());
         trees.into_iter().map(|(number, (_, values))| (number, values)).collect()

@@ -14,7 +14,7 @@ const PAIR_WEIGHT: f64 = std::f64::consts::FRAC_1_SQRT_2;
 /// sums.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct LeafContrast {
-    /// The levels, as bits of a leaf's number.
+    /// The contrast's tree levels, as a bit mask over the leaf index.
     levels: usize,
     /// The factor applied to every gradient.
     pub weight: f64,
@@ -40,7 +40,7 @@ impl LeafContrast {
         if (self.levels & leaf).count_ones() % 2 == 1 { -1.0 } else { 1.0 }
     }
 
-    /// The bits of a leaf's number that stand for its levels.
+    /// Returns the bit positions in the leaf index that correspond to the contrast's levels.
     pub(super) fn bits(self) -> impl Iterator<Item = usize> {
         (0..MAX_DEPTH as usize).filter(move |bit| self.levels >> bit & 1 == 1)
     }

@@ -1,7 +1,7 @@
-//! The noisy step of method `random`: gradient descent on the contrasts of all candidate trees, and the per-feature
-//! statistics.
+//! The noisy step of tree method `random`: gradient descent on the contrasts (signed sums of gradients over the leaves)
+//! of all candidate trees. It also updates the per-feature statistics.
 //!
-//! Only `+ - * / sqrt` on f64 in a fixed order, so that every party has the same bits.
+//! Only `+ - * / sqrt` on f64 are used, in a fixed order, so all parties compute bit-identical results.
 
 use super::contrasts::LeafContrast;
 use super::forest::{FEATURE_STATS_LEN, MOMENTUM};
@@ -20,23 +20,27 @@ impl ForestGrower {
     pub(super) fn step_contrasts(
         &self,
         sums: &[f64],
-        information: f64,
+        total_curvature: f64,
         step: &Step,
     ) -> Vec<(usize, Vec<f32>)> {
         let contrasts = LeafContrast::for_depth(self.shape.depth());
         let (outputs, leaves) = (self.shape.outputs(), self.shape.leaves());
-        let norm = self.trees.squared_norm_factor();
+        let squared_norm_factor = self.trees.squared_norm_factor();
         let rounds = f64::from(self.rounds.max(1));
-        // The square of the largest gradient.
-        let largest = if outputs > 1 { 2.0 } else { 1.0 };
-        let mut total_step = MAX_STEP * rounds / largest;
+        // The upper bound on the squared norm of a record's gradient.
+        let max_squared_gradient = if outputs > 1 { 2.0 } else { 1.0 };
+        let mut total_step = MAX_STEP * rounds / max_squared_gradient;
         if step.noise > 0.0 {
-            let signal = (norm * largest * rounds).sqrt() / step.noise * information;
-            total_step = total_step.min(TOTAL_STEP.0 * signal).min(signal * signal / TOTAL_STEP.1);
+            let signal_to_noise = (squared_norm_factor * max_squared_gradient * rounds).sqrt()
+                / step.noise
+                * total_curvature;
+            total_step = total_step
+                .min(TOTAL_STEP.0 * signal_to_noise)
+                .min(signal_to_noise * signal_to_noise / TOTAL_STEP.1);
         }
         let momentum = f64::from(MOMENTUM);
         let rate = f64::from(step.learning_rate) * (1.0 - momentum) * total_step
-            / (rounds * information * norm);
+            / (rounds * total_curvature * squared_norm_factor);
         let tree = |sums: &[f64]| {
             let mut values = Vec::with_capacity(leaves * outputs);
             for leaf in 0..leaves {
@@ -65,11 +69,11 @@ impl ForestGrower {
             for (contrast, sums) in contrasts.iter().zip(tree.chunks_exact(outputs)) {
                 let Some(level) = contrast.level() else { continue };
                 let split = self.shape.candidate(number).start + 3 * (depth - 1 - level);
-                let at = self.shape.feature_stats().start
+                let offset = self.shape.feature_stats().start
                     + FEATURE_STATS_LEN * parameters[split] as usize;
                 let excess: f64 = sums.iter().map(|sum| sum * sum / (noise * noise) - 1.0).sum();
-                parameters[at] += 1.0;
-                parameters[at + 1] += (excess / outputs as f64) as f32;
+                parameters[offset] += 1.0;
+                parameters[offset + 1] += (excess / outputs as f64) as f32;
             }
         }
     }

@@ -8,7 +8,8 @@ use super::forest::{CUTS, FEATURE_STATS_LEN};
 /// Mean evaluations per column before the statistics influence sampling.
 const MIN_EVALUATIONS: f32 = 5.0;
 
-/// Fraction of splits allocated by evidence; the rest are uniform over columns.
+/// Fraction of splits allocated by each column's evidence (its observed signal above the noise). The rest are uniform
+/// over columns.
 const EVIDENCE_SHARE: f64 = 0.6;
 
 /// Numbers below this are exact in f32.
@@ -18,53 +19,61 @@ const MAX_EXACT_INTEGER: u32 = 1 << 24;
 pub(super) struct SplitRng {
     key: [[u8; 8]; 2],
     block: [u8; 32],
-    taken: usize,
+    words_drawn: usize,
 }
 
 impl SplitRng {
     /// Creates the generator for the trees after the first `grown`.
     pub(super) fn new(seed: u64, grown: usize) -> Self {
         let key = [seed.to_le_bytes(), (grown as u64).to_le_bytes()];
-        Self { key, block: [0; 32], taken: 0 }
+        Self { key, block: [0; 32], words_drawn: 0 }
     }
 
-    fn word(&mut self) -> u32 {
-        let (number, within) = (self.taken / 8, self.taken % 8);
+    fn next_u32(&mut self) -> u32 {
+        let (block_index, within) = (self.words_drawn / 8, self.words_drawn % 8);
         if within == 0 {
-            let parts: [&[u8]; 3] = [&self.key[0], &self.key[1], &(number as u64).to_le_bytes()];
+            let parts: [&[u8]; 3] =
+                [&self.key[0], &self.key[1], &(block_index as u64).to_le_bytes()];
             self.block = tributary_secagg::hash("tributary/trees/v1", &parts).0;
         }
-        self.taken += 1;
+        self.words_drawn += 1;
         let mut word = [0; 4];
         word.copy_from_slice(&self.block[within * 4..within * 4 + 4]);
         u32::from_le_bytes(word)
     }
 
-    /// A number below a limit.
-    pub(super) fn below(&mut self, limit: usize) -> usize {
-        ((u64::from(self.word()) * limit as u64) >> 32) as usize
+    /// Returns a uniform integer in `0..limit`.
+    pub(super) fn uniform_index(&mut self, limit: usize) -> usize {
+        ((u64::from(self.next_u32()) * limit as u64) >> 32) as usize
     }
 
-    /// A number in `[0, 1)`.
-    pub(super) fn unit(&mut self) -> f64 {
-        f64::from(self.word()) / 4_294_967_296.0
+    /// Returns a uniform number in `[0, 1)`.
+    pub(super) fn uniform_fraction(&mut self) -> f64 {
+        f64::from(self.next_u32()) / 4_294_967_296.0
     }
 
-    /// Draws a split in its stored form, choosing the column with the probabilities in `chances`.
-    pub(super) fn split(&mut self, chances: &[f64], trees: &Trees, cuts: &[f32]) -> [f32; 3] {
+    /// Draws a split in its stored form (column, cut, branch for missing values), choosing the column with the given
+    /// probabilities.
+    pub(super) fn draw_split(
+        &mut self,
+        probabilities: &[f64],
+        trees: &Trees,
+        cuts: &[f32],
+    ) -> [f32; 3] {
         let columns = &trees.columns;
-        let mut left = self.unit();
-        let chosen = chances.iter().position(|chance| {
-            left -= chance;
-            left < 0.0
+        let mut remaining = self.uniform_fraction();
+        let chosen = probabilities.iter().position(|probability| {
+            remaining -= probability;
+            remaining < 0.0
         });
-        let column = chosen.unwrap_or_else(|| self.below(columns.len()));
-        let (kind, at) = (self.below(10), self.below(CUTS));
-        let ordered = kind < trees.sum_kind().ranked_splits_in_ten();
-        let subset_seed = -((self.word() % (MAX_EXACT_INTEGER - 1) + 1) as f32);
-        let is_number = columns.get(column).is_none_or(|values| *values == 0);
-        let cut = if is_number || ordered { cuts[column * CUTS + at] } else { subset_seed };
-        [column as f32, cut, (self.word() % 2) as f32]
+        let column = chosen.unwrap_or_else(|| self.uniform_index(columns.len()));
+        let (decile, index) = (self.uniform_index(10), self.uniform_index(CUTS));
+        let splits_by_rank = decile < trees.sum_kind().ranked_splits_in_ten();
+        let subset_seed = -((self.next_u32() % (MAX_EXACT_INTEGER - 1) + 1) as f32);
+        let is_numeric = columns.get(column).is_none_or(|values| *values == 0);
+        let cut =
+            if is_numeric || splits_by_rank { cuts[column * CUTS + index] } else { subset_seed };
+        [column as f32, cut, (self.next_u32() % 2) as f32]
     }
 }
 
@@ -75,8 +84,8 @@ pub(super) fn column_probabilities(statistics: &[f32]) -> Vec<f64> {
         statistics.chunks_exact(FEATURE_STATS_LEN),
         statistics.iter().step_by(FEATURE_STATS_LEN).sum::<f32>(),
     );
-    let is_known = evaluations >= MIN_EVALUATIONS * columns.len() as f32;
-    probabilities_from_evidence(columns.map(|column| mean_excess(column, 1)), is_known)
+    let has_enough_evidence = evaluations >= MIN_EVALUATIONS * columns.len() as f32;
+    probabilities_from_evidence(columns.map(|column| mean_excess(column, 1)), has_enough_evidence)
 }
 
 /// Returns a column's mean excess signal per evaluation, less two standard errors under pure noise. Each evaluation
@@ -90,39 +99,40 @@ pub(super) fn mean_excess(column: &[f32], squares: usize) -> f64 {
     }
 }
 
-/// Returns probabilities that grow with the square root of each column's evidence, or uniform ones unless `is_known`.
+/// Returns probabilities that grow with the square root of each column's evidence, or uniform ones unless
+/// `has_enough_evidence`.
 pub(super) fn probabilities_from_evidence(
     evidence: impl Iterator<Item = f64>,
-    is_known: bool,
+    has_enough_evidence: bool,
 ) -> Vec<f64> {
     let roots: Vec<f64> = evidence.map(|excess| excess.max(0.0).sqrt()).collect();
-    let (all, uniform) = (roots.iter().sum::<f64>(), 1.0 / roots.len().max(1) as f64);
-    if all > 0.0 && is_known {
+    let (total, uniform) = (roots.iter().sum::<f64>(), 1.0 / roots.len().max(1) as f64);
+    if total > 0.0 && has_enough_evidence {
         roots
             .iter()
-            .map(|root| EVIDENCE_SHARE * root / all + (1.0 - EVIDENCE_SHARE) * uniform)
+            .map(|root| EVIDENCE_SHARE * root / total + (1.0 - EVIDENCE_SHARE) * uniform)
             .collect()
     } else {
         vec![uniform; roots.len()]
     }
 }
 
-/// Derives a random subset of a category's values from `number`. Each goes right with probability one half, but never
-/// all or none.
-pub(super) fn random_subset(number: f32, values: u32) -> Vec<bool> {
-    let number = number as u32;
-    let mut sides = Vec::with_capacity(values as usize);
+/// Derives from `subset_seed` the categories that take the right branch. Each does so with probability one half, but
+/// never all or none.
+pub(super) fn random_subset(subset_seed: f32, values: u32) -> Vec<bool> {
+    let subset_seed = subset_seed as u32;
+    let mut goes_right = Vec::with_capacity(values as usize);
     for block in 0..values.div_ceil(256) {
-        let parts: [&[u8]; 2] = [&number.to_le_bytes(), &block.to_le_bytes()];
+        let parts: [&[u8]; 2] = [&subset_seed.to_le_bytes(), &block.to_le_bytes()];
         let bits = tributary_secagg::hash("tributary/trees/sides/v1", &parts).0;
-        let left = (values - block * 256).min(256) as usize;
-        sides.extend((0..left).map(|at| bits[at / 8] >> (at % 8) & 1 == 1));
+        let remaining = (values - block * 256).min(256) as usize;
+        goes_right.extend((0..remaining).map(|index| bits[index / 8] >> (index % 8) & 1 == 1));
     }
-    if let Some(first) = sides.first().copied().filter(|first| !sides.contains(&!first)) {
-        let other = number as usize % sides.len();
-        sides[other] = !first;
+    if let Some(first) = goes_right.first().copied().filter(|first| !goes_right.contains(&!first)) {
+        let other = subset_seed as usize % goes_right.len();
+        goes_right[other] = !first;
     }
-    sides
+    goes_right
 }
 
 #[cfg(test)]
@@ -131,14 +141,21 @@ mod tests {
 
     #[test]
     fn informative_columns_are_drawn_more_often_and_none_is_excluded() {
-        assert_eq!(column_probabilities(&[1.0, 50.0, 1.0, 0.0]), [0.5, 0.5], "too early to say");
-        let chances = column_probabilities(&[40.0, 400.0, 40.0, 0.0, 40.0, -30.0]);
-        assert!((chances.iter().sum::<f64>() - 1.0).abs() < 1e-12);
-        assert!(chances[0] > 0.7 && (chances[1] - 0.4 / 3.0).abs() < 1e-12, "{chances:?}");
+        assert_eq!(
+            column_probabilities(&[1.0, 50.0, 1.0, 0.0]),
+            [0.5, 0.5],
+            "probabilities must stay uniform until there are enough evaluations"
+        );
+        let probabilities = column_probabilities(&[40.0, 400.0, 40.0, 0.0, 40.0, -30.0]);
+        assert!((probabilities.iter().sum::<f64>() - 1.0).abs() < 1e-12);
+        assert!(
+            probabilities[0] > 0.7 && (probabilities[1] - 0.4 / 3.0).abs() < 1e-12,
+            "{probabilities:?}"
+        );
         let mut draws = SplitRng::new(1, 0);
         let cuts = vec![4.0; 3 * CUTS];
         let trees = Trees { columns: vec![0; 3], ..Trees::default() };
-        let drawn = (0..1000).map(|_| draws.split(&chances, &trees, &cuts)[0]);
+        let drawn = (0..1000).map(|_| draws.draw_split(&probabilities, &trees, &cuts)[0]);
         let first = drawn.filter(|column| *column == 0.0).count();
         assert!((680..780).contains(&first), "{first}");
     }
@@ -147,9 +164,9 @@ mod tests {
     fn random_subset_is_never_empty_or_full() {
         for values in [1, 2, 3, 300] {
             for number in 1..50u8 {
-                let sides = random_subset(number.into(), values);
-                assert_eq!(sides.len(), values as usize);
-                assert!(values == 1 || (sides.contains(&true) && sides.contains(&false)));
+                let goes_right = random_subset(number.into(), values);
+                assert_eq!(goes_right.len(), values as usize);
+                assert!(values == 1 || (goes_right.contains(&true) && goes_right.contains(&false)));
             }
         }
     }

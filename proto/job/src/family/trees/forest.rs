@@ -12,7 +12,7 @@
 //! - `ranks`: each category value's rank by outcome.
 //! - `marginals` (centred and greedy): the fraction of records in each bin of each column.
 //! - `trends` (centred): each column's threshold splits so far, and their total by output.
-//! - `tuning` (centred): the gradient scale and the weight of pairs.
+//! - `tuning` (centred): the gradient scale and the weight of two-level interactions.
 //! - `queries` (greedy): the columns and quantile offsets that each stage examines next.
 //! - `candidates`: the splits of the trees that the next round sums over.
 //! - `trees`: one row per tree, with its splits and then its leaf values.
@@ -35,9 +35,9 @@ pub(super) const SPLIT_LEN: usize = 3;
 
 /// Marks a one-versus-rest split of greedy trees, in which only the value whose rank equals the cut goes right. It is
 /// stored instead of the side of missing values.
-pub(super) const ONE_VALUE: f32 = 2.0;
+pub(super) const ONE_VERSUS_REST: f32 = 2.0;
 
-/// Values per query of greedy trees: the column, and the offset of its quantiles.
+/// Values per histogram query of greedy trees: the column, and the offset of its quantiles.
 pub(super) const QUERY_LEN: usize = 2;
 
 /// Length of the `tuning` tensor.
@@ -53,7 +53,7 @@ pub(super) const MOMENTUM: f32 = 0.8;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Shape {
     columns: usize,
-    values: usize,
+    total_categories: usize,
     depth: usize,
     trees_per_round: usize,
     candidate_count: usize,
@@ -63,8 +63,9 @@ pub struct Shape {
     method: Method,
     /// Bins of all columns together.
     bins: usize,
-    /// Columns that each stage of greedy trees examines.
-    queried: usize,
+    /// Number of columns examined per stage. Greedy trees grow in a pipeline, where stage `k` chooses level `k` of one
+    /// tree.
+    columns_per_stage: usize,
 }
 
 /// The split condition of one tree level.
@@ -72,7 +73,7 @@ pub struct Shape {
 pub struct Split {
     /// Index of the column.
     pub column: usize,
-    /// Whether a cell in a [bin](super::bin) of the column goes right, by bin.
+    /// For each [bin](super::bin) of the column, whether its records take the right branch.
     pub right: Vec<bool>,
 }
 
@@ -91,10 +92,10 @@ impl Shape {
         let is_greedy = trees.method == Method::Greedy;
         Self {
             method: trees.method,
-            bins: trees.columns.iter().map(|values| bins(*values)).sum(),
-            queried: if is_greedy { trees.candidates as usize } else { 0 },
+            bins: trees.columns.iter().map(|categories| bins(*categories)).sum(),
+            columns_per_stage: if is_greedy { trees.candidates as usize } else { 0 },
             columns: trees.columns.len(),
-            values: trees.columns.iter().map(|values| *values as usize).sum(),
+            total_categories: trees.columns.iter().map(|categories| *categories as usize).sum(),
             depth: trees.depth as usize,
             trees_per_round: trees.trees_per_round as usize,
             candidate_count: if is_greedy {
@@ -138,7 +139,7 @@ impl Shape {
         self.candidate_count
     }
 
-    /// Names and shapes of the parts, in order.
+    /// Returns the names and shapes of the tensors, in order.
     pub(super) fn tensors(&self) -> Vec<(&'static str, Vec<usize>)> {
         let mut tensors = vec![
             ("grown", vec![1]),
@@ -147,7 +148,7 @@ impl Shape {
             ("found", vec![self.columns, FEATURE_STATS_LEN]),
             ("baseline", vec![self.intervals]),
             ("cuts", vec![self.columns, CUTS]),
-            ("ranks", vec![self.values]),
+            ("ranks", vec![self.total_categories]),
         ];
         match self.method {
             Method::Random => {}
@@ -158,7 +159,7 @@ impl Shape {
             ]),
             Method::Greedy => tensors.extend([
                 ("marginals", vec![self.bins]),
-                ("queries", vec![self.depth, self.queried, QUERY_LEN]),
+                ("queries", vec![self.depth, self.columns_per_stage, QUERY_LEN]),
             ]),
         }
         tensors.push(("candidates", vec![self.candidate_count, self.depth, SPLIT_LEN]));
@@ -168,11 +169,11 @@ impl Shape {
 
     /// Number of parameters, computed without laying anything out.
     pub(super) fn parameters(trees: &Trees, outputs: u64) -> Option<u64> {
-        // Within these limits no position overflows.
+        // Within these limits, no parameter offset overflows.
         let is_small = trees.depth <= 16 && outputs <= 1 << 24 && trees.candidates <= 1 << 24;
         let shape = is_small.then(|| Self::new(trees, outputs as usize))?;
-        let grown = (shape.tree_len() as u64).checked_mul(trees.trees.into())?;
-        grown.checked_add(shape.tree(0).0.start as u64)
+        let tree_parameters = (shape.tree_len() as u64).checked_mul(trees.trees.into())?;
+        tree_parameters.checked_add(shape.tree(0).0.start as u64)
     }
 
     /// Number of parameters.
@@ -212,7 +213,7 @@ impl Shape {
 
     pub(super) fn ranks(&self) -> Range<usize> {
         let start = self.cuts().end;
-        start..start + self.values
+        start..start + self.total_categories
     }
 
     pub(super) fn marginals(&self) -> Range<usize> {
@@ -228,18 +229,18 @@ impl Shape {
         self.centred_part(self.trends().end, TUNING_LEN)
     }
 
-    /// A part that is empty unless the trees are centred.
+    /// Returns the range of a tensor that is empty unless the method is `centred`.
     fn centred_part(&self, start: usize, length: usize) -> Range<usize> {
         start..start + if self.method == Method::Centred { length } else { 0 }
     }
 
     /// The queries of one stage of greedy trees; empty for other methods.
     pub(super) fn queries(&self, stage: usize) -> Range<usize> {
-        let (start, length) = (self.tuning().end, self.queried * QUERY_LEN);
+        let (start, length) = (self.tuning().end, self.columns_per_stage * QUERY_LEN);
         start + stage * length..start + (stage + 1) * length
     }
 
-    /// The leaves of every tree that there is room for.
+    /// Returns the range of leaf values of every tree slot, including unused slots.
     pub(crate) fn all_leaves(&self) -> impl Iterator<Item = Range<usize>> {
         (0..self.trees).map(|number| self.tree(number).1)
     }
@@ -250,7 +251,7 @@ impl Shape {
         start + number * length..start + (number + 1) * length
     }
 
-    /// The splits of a tree, then its leaves.
+    /// Returns the parameter ranges of a tree's splits and of its leaf values.
     pub(super) fn tree(&self, number: usize) -> (Range<usize>, Range<usize>) {
         let start = self.candidate(self.candidate_count).start + number * self.tree_len();
         let leaves = start + self.depth * SPLIT_LEN;
@@ -265,7 +266,7 @@ impl<'a> Forest<'a> {
         let shape = Shape::new(trees, outputs);
         let forest = Self { trees, shape, parameters };
         let fits = shape.total() == parameters.len();
-        (fits && forest.grown() <= shape.trees).then_some(forest)
+        (fits && forest.tree_count() <= shape.trees).then_some(forest)
     }
 
     /// Returns the forest's dimensions.
@@ -276,14 +277,14 @@ impl<'a> Forest<'a> {
 
     /// Number of trees so far.
     #[must_use]
-    pub fn grown(&self) -> usize {
+    pub fn tree_count(&self) -> usize {
         self.parameters.first().map_or(0, |grown| *grown as usize)
     }
 
     /// Returns the number of boosting rounds so far.
     #[must_use]
     pub fn rounds(&self) -> usize {
-        self.grown().div_ceil(self.shape.trees_per_round.max(1))
+        self.tree_count().div_ceil(self.shape.trees_per_round.max(1))
     }
 
     /// Returns the intercept of each output.
@@ -298,7 +299,7 @@ impl<'a> Forest<'a> {
         &self.parameters[self.shape.baseline()]
     }
 
-    /// The ends of these intervals.
+    /// Returns the end points of the baseline hazard's time intervals.
     #[must_use]
     pub fn intervals(&self) -> &'a [f64] {
         &self.trees.intervals
@@ -307,7 +308,7 @@ impl<'a> Forest<'a> {
     /// The parameters of all trees so far, one after the other.
     #[must_use]
     pub fn grown_parameters(&self) -> &'a [f32] {
-        &self.parameters[self.shape.tree(0).0.start..self.shape.tree(self.grown()).0.start]
+        &self.parameters[self.shape.tree(0).0.start..self.shape.tree(self.tree_count()).0.start]
     }
 
     /// Returns the momentum.
@@ -326,11 +327,12 @@ impl<'a> Forest<'a> {
         ((1.0 - decay) / (1.0 - momentum)) as f32
     }
 
-    /// Bytes that the splits of a tree take at most, as [`Forest::tree`] gives them.
+    /// Returns the maximum size in bytes of the splits that [`Forest::tree`] returns.
     #[must_use]
     pub fn max_split_bytes(&self) -> usize {
-        let widest = self.trees.columns.iter().map(|values| bins(*values)).max().unwrap_or(0);
-        self.shape.depth * widest
+        let max_bins =
+            self.trees.columns.iter().map(|categories| bins(*categories)).max().unwrap_or(0);
+        self.shape.depth * max_bins
     }
 
     /// Returns a tree's splits from the root down, and its leaf values as `[leaf][output]`. Each level contributes one
@@ -351,20 +353,20 @@ impl<'a> Forest<'a> {
         self.parameters[at].chunks_exact(SPLIT_LEN).map(|split| self.split(split)).collect()
     }
 
-    fn split(&self, numbers: &[f32]) -> Split {
-        let (column, cut) = (self.column(numbers[0]), numbers[1]);
-        let values = self.category_count(column);
-        if values > 1 && self.trees.method == Method::Greedy && numbers[2] == ONE_VALUE {
+    fn split(&self, stored: &[f32]) -> Split {
+        let (column, cut) = (self.column(stored[0]), stored[1]);
+        let categories = self.category_count(column);
+        if categories > 1 && self.trees.method == Method::Greedy && stored[2] == ONE_VERSUS_REST {
             let right = self.ranks(column).iter().map(|rank| *rank == cut).chain([false]);
             return Split { column, right: right.collect() };
         }
-        let mut right: Vec<bool> = match values {
+        let mut right: Vec<bool> = match categories {
             0 => (0..=edges().len()).map(|bin| bin > cut as usize).collect(),
-            _ if cut < 0.0 => random_subset(-cut, values),
+            _ if cut < 0.0 => random_subset(-cut, categories),
             _ => self.ranks(column).iter().map(|rank| *rank >= cut).collect(),
         };
         // For a category with one value, missing values take the other side.
-        let missing = if values == 1 { !right[0] } else { numbers[2] > 0.0 };
+        let missing = if categories == 1 { !right[0] } else { stored[2] > 0.0 };
         right.push(missing);
         Split { column, right }
     }
@@ -388,21 +390,23 @@ impl<'a> Forest<'a> {
 
     /// The estimated share of records in each bin of a column; empty with method `random`.
     pub(super) fn marginal(&self, column: usize) -> &'a [f32] {
-        let before: usize = self.trees.columns[..column].iter().map(|values| bins(*values)).sum();
+        let offset: usize =
+            self.trees.columns[..column].iter().map(|categories| bins(*categories)).sum();
         let all = &self.parameters[self.shape.marginals()];
-        all.get(before..before + bins(self.category_count(column))).unwrap_or_default()
+        all.get(offset..offset + bins(self.category_count(column))).unwrap_or_default()
     }
 
     pub(super) fn parameters(&self) -> &'a [f32] {
         self.parameters
     }
 
-    /// The column that a stored number stands for. Parameters may come from another job's state, so it may be any number.
+    /// Converts a stored number to a valid column index. Parameters may come from another job's state, so the number is
+    /// clamped.
     pub(super) fn column(&self, stored: f32) -> usize {
         (stored as usize).min(self.trees.columns.len().saturating_sub(1))
     }
 
-    /// The number of values of a category; 0 for a numeric column.
+    /// Returns a column's number of categories, or 0 for a numeric column.
     pub(super) fn category_count(&self, column: usize) -> u32 {
         self.trees.columns.get(column).copied().unwrap_or(0)
     }
@@ -413,8 +417,8 @@ impl<'a> Forest<'a> {
 
     /// The ranks of a category's values.
     pub(super) fn ranks(&self, column: usize) -> &'a [f32] {
-        let before: usize = self.trees.columns[..column].iter().map(|v| *v as usize).sum();
-        let start = self.shape.ranks().start + before;
+        let offset: usize = self.trees.columns[..column].iter().map(|v| *v as usize).sum();
+        let start = self.shape.ranks().start + offset;
         &self.parameters[start..start + self.trees.columns[column] as usize]
     }
 }

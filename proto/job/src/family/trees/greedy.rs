@@ -1,11 +1,14 @@
-//! A step of greedy trees: the best split for each growing tree, and the leaves of the complete one, by Newton's method
-//! (Chen and Guestrin 2016, "XGBoost", equations 5 and 7). Trees are oblivious: one split serves a whole level.
+//! The update step of tree method `greedy`, by Newton's method (Chen and Guestrin 2016, "XGBoost", equations 5 and 7).
 //!
-//! Only `+ - * /` on f64 in a fixed order, so that every party has the same bits.
+//! Trees are oblivious: one split serves a whole level. They grow in a pipeline, where the tree at stage `k` has `k`
+//! levels. Each round chooses the next split of every incomplete tree and fits the leaves of the complete one. A query
+//! names a column whose gradient histogram a stage needs.
+//!
+//! Only `+ - * /` on f64 are used, in a fixed order, so all parties compute bit-identical results.
 
 use super::bins::bins;
 use super::draw::SplitRng;
-use super::forest::{CUTS, FEATURE_STATS_LEN, Forest, ONE_VALUE, QUERY_LEN, SPLIT_LEN};
+use super::forest::{CUTS, FEATURE_STATS_LEN, Forest, ONE_VERSUS_REST, QUERY_LEN, SPLIT_LEN};
 use super::grow::{ForestGrower, Step};
 use super::histograms::{BUCKETS, Histograms, Query};
 
@@ -13,19 +16,19 @@ use super::histograms::{BUCKETS, Histograms, Query};
 const SHRINKAGE: f64 = 0.2;
 
 /// L2 penalty on leaf values, in units of curvature: ten records of a balanced binary label.
-const PENALTY: f64 = 2.5;
+const L2_PENALTY: f64 = 2.5;
 
 /// Largest leaf value before shrinkage.
 const MAX_LEAF: f64 = 4.0;
 
-/// A column's gain is lowered by a random share up to this. The trees in the pipeline see nearly the same gradients, and
-/// would otherwise repeat each other.
+/// Maximum fraction by which a column's gain is randomly lowered. The trees in the pipeline see nearly the same
+/// gradients, and would otherwise repeat each other.
 const GAIN_JITTER: f64 = 0.3;
 
 /// Weight of the newest gain in a column's running mean.
 const GAIN_UPDATE: f32 = 0.3;
 
-/// A split as the parameters store it, with the loss that it saves.
+/// A split in its stored form, with its gain (loss reduction).
 #[derive(Debug, Clone, Copy)]
 struct SplitChoice {
     split: [f32; SPLIT_LEN],
@@ -38,13 +41,16 @@ impl ForestGrower {
         let Some(forest) = Forest::new(&self.trees, self.shape.outputs(), parameters) else {
             return;
         };
-        let (layout, grown) = (Histograms::new(&self.trees, self.shape.outputs()), forest.grown());
-        // Rounding to integers must not decide a leaf that has few records.
-        let (penalty, depth) = (PENALTY + 4.0 * step.rounding, self.shape.depth());
+        let (layout, grown) =
+            (Histograms::new(&self.trees, self.shape.outputs()), forest.tree_count());
+        // Raise the penalty so that quantisation error cannot dominate a leaf with few records.
+        let (penalty, depth) = (L2_PENALTY + 4.0 * step.rounding, self.shape.depth());
         let choose = |stage: usize| -> Vec<SplitChoice> {
             let queries = forest.queries(stage).into_iter().enumerate();
-            let histogram = |at: usize| (&sums[layout.histogram(stage, at)], layout.width());
-            queries.map(|(at, query)| best_split(&forest, &query, histogram(at), penalty)).collect()
+            let histogram = |index: usize| (&sums[layout.histogram(stage, index)], layout.width());
+            queries
+                .map(|(index, query)| best_split(&forest, &query, histogram(index), penalty))
+                .collect()
         };
         let choices: Vec<Vec<SplitChoice>> = (0..depth).map(choose).collect();
         if grown < self.trees.trees as usize {
@@ -63,7 +69,7 @@ impl ForestGrower {
             let mut best = (f64::NEG_INFINITY, [0.0; SPLIT_LEN]);
             for choice in choices {
                 self.record_gain(parameters, choice, stage);
-                let gain = choice.gain * (1.0 - GAIN_JITTER * rng.unit());
+                let gain = choice.gain * (1.0 - GAIN_JITTER * rng.uniform_fraction());
                 if gain > best.0 {
                     best = (gain, choice.split);
                 }
@@ -89,29 +95,29 @@ impl ForestGrower {
         let mut ranked: Vec<usize> = (0..self.trees.columns.len()).collect();
         ranked.sort_by(|a, b| priority(*b).total_cmp(&priority(*a)));
         let unseen = ranked.iter().take_while(|column| priority(**column) == f32::INFINITY).count();
-        let wanted = (self.trees.candidates as usize).min(ranked.len());
+        let query_count = (self.trees.candidates as usize).min(ranked.len());
         for stage in 0..self.shape.depth() {
-            let (mut order, by_gain) = (ranked.clone(), wanted / 2);
-            // Each stage begins with other unseen columns.
-            order[..unseen].rotate_left(stage * by_gain % unseen.max(1));
-            for at in by_gain..wanted {
-                let other = at + rng.below(order.len() - at);
-                order.swap(at, other);
+            let (mut order, chosen_by_gain) = (ranked.clone(), query_count / 2);
+            // Each stage starts with different unexamined columns.
+            order[..unseen].rotate_left(stage * chosen_by_gain % unseen.max(1));
+            for index in chosen_by_gain..query_count {
+                let other = index + rng.uniform_index(order.len() - index);
+                order.swap(index, other);
             }
             let queries = parameters[self.shape.queries(stage)].chunks_exact_mut(QUERY_LEN);
             for (query, column) in queries.zip(order) {
-                query.copy_from_slice(&[column as f32, rng.below(CUTS) as f32]);
+                query.copy_from_slice(&[column as f32, rng.uniform_index(CUTS) as f32]);
             }
         }
     }
 
     /// Updates a column's number of examinations and its running mean of the gain per leaf.
     fn record_gain(&self, parameters: &mut [f32], choice: &SplitChoice, stage: usize) {
-        let at = self.shape.feature_stats().start + FEATURE_STATS_LEN * choice.split[0] as usize;
-        let weight = if parameters[at] > 0.0 { GAIN_UPDATE } else { 1.0 };
+        let index = self.shape.feature_stats().start + FEATURE_STATS_LEN * choice.split[0] as usize;
+        let weight = if parameters[index] > 0.0 { GAIN_UPDATE } else { 1.0 };
         let gain = (choice.gain / f64::from(1 << stage)) as f32;
-        parameters[at] += 1.0;
-        parameters[at + 1] += weight * (gain - parameters[at + 1]);
+        parameters[index] += 1.0;
+        parameters[index + 1] += weight * (gain - parameters[index + 1]);
     }
 }
 
@@ -124,8 +130,8 @@ fn leaf_values(sums: &[f64], outputs: usize, penalty: f64) -> impl Iterator<Item
     })
 }
 
-/// The best split of one column. Each threshold is tried with missing cells on either side, and each value of a small
-/// category against all others.
+/// Returns the best split of one column. Each threshold is tried with missing values in either branch. If the column
+/// has few categories, each is also tried against all others.
 fn best_split(
     forest: &Forest<'_>,
     query: &Query,
@@ -136,18 +142,24 @@ fn best_split(
         let (gradients, curvature) = sums.split_at(width - 1);
         gradients.iter().map(|g| g * g).sum::<f64>() / (curvature[0].max(0.0) + penalty)
     };
-    let (values, used) = (forest.category_count(query.column), query.thresholds.len() + 1);
-    let tries_single_values = values > 2 && forest.is_small_category(query.column);
-    // For each bucket the gains with missing cells left, with missing cells right, and of that bucket alone.
-    let mut gains = vec![[0.0; 3]; used];
+    let (categories, bucket_count) =
+        (forest.category_count(query.column), query.thresholds.len() + 1);
+    let tries_single_values = categories > 2 && forest.is_small_category(query.column);
+    // Three gains per bucket: with missing values on the left, with missing values on the right, and for the bucket
+    // versus the rest.
+    let mut gains = vec![[0.0; 3]; bucket_count];
     let [mut total, mut left, mut side, mut other] = [(); 4].map(|()| vec![0.0; width]);
     for leaf in histogram.chunks_exact(BUCKETS * width) {
         total.fill(0.0);
         leaf.chunks_exact(width).for_each(|bucket| add(&mut total, bucket));
-        let (unsplit, missing) = (score(&total), &leaf[(BUCKETS - 1) * width..]);
+        let (parent_score, missing) = (score(&total), &leaf[(BUCKETS - 1) * width..]);
         let mut gain = |side: &[f64]| {
-            other.iter_mut().zip(&total).zip(side).for_each(|((rest, all), own)| *rest = all - own);
-            score(side) + score(&other) - unsplit
+            other
+                .iter_mut()
+                .zip(&total)
+                .zip(side)
+                .for_each(|((rest, all), branch_sum)| *rest = all - branch_sum);
+            score(side) + score(&other) - parent_score
         };
         left.fill(0.0);
         for (gains, bucket) in gains.iter_mut().zip(leaf.chunks_exact(width)) {
@@ -161,15 +173,16 @@ fn best_split(
             }
         }
     }
-    // After the last bucket only missing cells can go right.
-    let end = bins(values) as u32 - 1;
+    // A threshold above the last bucket sends only missing values right.
+    let end = bins(categories) as u32 - 1;
     let mut best = SplitChoice { split: [query.column as f32, 0.0, 0.0], gain: f64::NEG_INFINITY };
     for (bucket, gains) in gains.iter().enumerate() {
         let threshold = query.thresholds.get(bucket).copied().unwrap_or(end);
-        let cut = threshold.saturating_sub(u32::from(values == 0)) as f32;
-        let splits = [(cut, 0.0), (cut, 1.0), (bucket as f32, ONE_VALUE)];
-        let tried = usize::from(bucket + 1 == used)..2 + usize::from(tries_single_values);
-        for kind in tried {
+        let cut = threshold.saturating_sub(u32::from(categories == 0)) as f32;
+        let splits = [(cut, 0.0), (cut, 1.0), (bucket as f32, ONE_VERSUS_REST)];
+        let split_kinds =
+            usize::from(bucket + 1 == bucket_count)..2 + usize::from(tries_single_values);
+        for kind in split_kinds {
             if gains[kind] > best.gain {
                 let split = [query.column as f32, splits[kind].0, splits[kind].1];
                 best = SplitChoice { split, gain: gains[kind] };
@@ -179,6 +192,6 @@ fn best_split(
     best
 }
 
-fn add(sums: &mut [f64], more: &[f64]) {
-    sums.iter_mut().zip(more).for_each(|(sum, value)| *sum += value);
+fn add(sums: &mut [f64], addends: &[f64]) {
+    sums.iter_mut().zip(addends).for_each(|(sum, value)| *sum += value);
 }

@@ -1,6 +1,6 @@
 //! The deterministic update that every party applies to a forest from a published sum.
 //!
-//! Only `+ - * / sqrt` on f64 in a fixed order, so that every party has the same bits.
+//! Only `+ - * / sqrt` on f64 are used, in a fixed order, so all parties compute bit-identical results.
 
 use super::Trees;
 use super::baseline;
@@ -21,7 +21,7 @@ pub(crate) struct ForestGrower {
     pub(super) seed: u64,
     /// Rounds of the job that add trees.
     pub(super) rounds: u32,
-    /// Whether calibration rounds follow them.
+    /// Whether calibration rounds follow the rounds that add trees.
     pub(super) is_recalibrated: bool,
 }
 
@@ -52,16 +52,16 @@ impl ForestGrower {
 
     /// Initialises the parameters from the public bounds alone.
     pub(crate) fn initialise(&self, parameters: &mut [f32]) {
-        let known = parameters[self.shape.cuts()].chunks_exact_mut(CUTS);
-        for (cuts, values) in known.zip(&self.trees.columns) {
+        let all_cuts = parameters[self.shape.cuts()].chunks_exact_mut(CUTS);
+        for (cuts, values) in all_cuts.zip(&self.trees.columns) {
             cuts.copy_from_slice(&uniform_cuts(bins(*values) - 1));
         }
         parameters[self.shape.curvature()] = 0.25;
         parameters[self.shape.baseline()].fill(baseline::INITIAL_HAZARD);
         if self.trees.sum_kind() == SumKind::Centred {
-            let even = |values: &u32| vec![1.0 / bins(*values) as f32; bins(*values)];
-            let even: Vec<f32> = self.trees.columns.iter().flat_map(even).collect();
-            parameters[self.shape.marginals()].copy_from_slice(&even);
+            let uniform = |values: &u32| vec![1.0 / bins(*values) as f32; bins(*values)];
+            let uniform: Vec<f32> = self.trees.columns.iter().flat_map(uniform).collect();
+            parameters[self.shape.marginals()].copy_from_slice(&uniform);
             self.write_tuning(parameters, 0.0);
         }
         self.draw_candidates(parameters);
@@ -73,20 +73,22 @@ impl ForestGrower {
     /// If there is no room for the trees of both.
     pub(crate) fn continue_from(&self, from: &[f32], parameters: &mut [f32]) -> Result<(), String> {
         let added = self.rounds.saturating_mul(self.trees.trees_per_round);
-        let (grown, capacity) = (from.first().map_or(0, |grown| *grown as u32), self.trees.trees);
-        let needed = grown.saturating_add(added);
+        let (tree_count, capacity) =
+            (from.first().map_or(0, |tree_count| *tree_count as u32), self.trees.trees);
+        let needed = tree_count.saturating_add(added);
         if capacity < needed {
             return Err(format!(
-                "its model has {grown} trees and this job adds {added}: set model.trees to {needed}"
+                "its model has {tree_count} trees and this job adds {added}: set model.trees to {needed}"
             ));
         }
-        if !grown.is_multiple_of(self.trees.trees_per_round) {
+        if !tree_count.is_multiple_of(self.trees.trees_per_round) {
             return Err("its last round has added only a part of its trees".to_owned());
         }
         // The remaining tree slots are empty in both models.
-        let used = self.shape.tree(grown as usize).0.start;
-        let trees = from.get(..used).ok_or_else(|| "its model has a different shape".to_owned())?;
-        parameters[..used].copy_from_slice(trees);
+        let used_len = self.shape.tree(tree_count as usize).0.start;
+        let trees =
+            from.get(..used_len).ok_or_else(|| "its model has a different shape".to_owned())?;
+        parameters[..used_len].copy_from_slice(trees);
         if self.trees.sum_kind() == SumKind::Centred {
             self.write_tuning(parameters, 0.0);
         }
@@ -100,8 +102,8 @@ impl ForestGrower {
         // A record is in one bin of each column, and has one outcome.
         let weight = self.trees.column_weight(self.outcomes);
         let columns = self.trees.columns.len() as f64 * weight * weight;
-        let norm = columns + (1 + self.outcomes.moments_squared_norm()) as f64;
-        (self.trees.statistics_counts(self.outcomes) + moments, norm)
+        let squared_norm = columns + (1 + self.outcomes.moments_squared_norm()) as f64;
+        (self.trees.statistics_counts(self.outcomes) + moments, squared_norm)
     }
 
     /// Applies the statistics round's sum. Returns the moments of a numeric label.
@@ -113,12 +115,25 @@ impl ForestGrower {
     ) -> &'a [f64] {
         let (counts, moments) = sums.split_at(sums.len() - self.outcomes.moments());
         if self.trees.sum_kind() == SumKind::Centred {
-            marginals::learn((&self.trees, self.shape), self.outcomes, parameters, counts, noise);
+            marginals::store_estimates(
+                (&self.trees, self.shape),
+                self.outcomes,
+                parameters,
+                counts,
+                noise,
+            );
             if let Outcomes::Count(_) = self.outcomes {
                 parameters[self.shape.curvature()] = marginals::curvature_of_count(moments, noise);
             }
         } else {
-            learn::learn(&self.trees, self.shape, self.outcomes, parameters, counts, noise);
+            learn::store_estimates(
+                &self.trees,
+                self.shape,
+                self.outcomes,
+                parameters,
+                counts,
+                noise,
+            );
         }
         self.draw_candidates(parameters);
         let Outcomes::Times(_) = self.outcomes else { return moments };
@@ -135,30 +150,30 @@ impl ForestGrower {
     /// Adds the trees fitted to a training round's sum.
     pub(crate) fn add_trees(&self, parameters: &mut [f32], sums: &[f64], step: &Step) {
         let curvature = f64::from(parameters[self.shape.curvature()]);
-        let information = (step.records * curvature).max(1.0);
-        let grown = parameters[0] as usize;
+        let total_curvature = (step.records * curvature).max(1.0);
+        let tree_count = parameters[0] as usize;
         let trees = match self.trees.sum_kind() {
             SumKind::Histograms => return self.add_greedy(parameters, sums, step),
             SumKind::Centred => self.step_centred(parameters, sums, step),
-            SumKind::Leaves => self.select_best_trees(sums, information, step),
+            SumKind::Leaves => self.select_best_trees(sums, total_curvature, step),
             SumKind::Contrasts => {
                 self.record_gains(parameters, sums, step.noise);
-                self.step_contrasts(sums, information, step)
+                self.step_contrasts(sums, total_curvature, step)
             }
         };
-        for (number, (candidate, values)) in (grown..).zip(&trees) {
+        for (number, (candidate, values)) in (tree_count..).zip(&trees) {
             let (splits, leaves) = self.shape.tree(number);
             // The parameter vector has space for every tree that the job's rounds add.
             let Some(leaves) = parameters.get_mut(leaves) else { return };
             leaves.copy_from_slice(values);
             parameters.copy_within(self.shape.candidate(*candidate), splits.start);
         }
-        parameters[0] = (grown + trees.len()) as f32;
+        parameters[0] = (tree_count + trees.len()) as f32;
         self.draw_candidates(parameters);
     }
 
-    /// Draws the trees of the next round. Greedy trees begin with these in their pipeline, so that the first rounds add
-    /// trees, too.
+    /// Draws the candidate trees of the next round. Method `greedy` uses them to fill its pipeline of partly grown
+    /// trees, so that the first rounds also add trees.
     fn draw_candidates(&self, parameters: &mut [f32]) {
         let mut rng = SplitRng::new(self.seed, parameters[0] as usize);
         let probabilities = match self.trees.sum_kind() {
@@ -168,12 +183,14 @@ impl ForestGrower {
         if self.trees.sum_kind() == SumKind::Histograms {
             self.draw_queries(parameters, &mut rng);
         }
-        let (known, next) = parameters.split_at_mut(self.shape.ranks().end);
-        let cuts = &known[self.shape.cuts()];
+        let (statistics, next) = parameters.split_at_mut(self.shape.ranks().end);
+        let cuts = &statistics[self.shape.cuts()];
         for number in 0..self.shape.candidate_count() {
-            let at = self.shape.candidate(number);
-            for split in next[at.start - known.len()..at.end - known.len()].chunks_exact_mut(3) {
-                split.copy_from_slice(&rng.split(&probabilities, &self.trees, cuts));
+            let range = self.shape.candidate(number);
+            for split in next[range.start - statistics.len()..range.end - statistics.len()]
+                .chunks_exact_mut(3)
+            {
+                split.copy_from_slice(&rng.draw_split(&probabilities, &self.trees, cuts));
             }
         }
     }

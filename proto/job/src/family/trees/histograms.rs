@@ -14,8 +14,8 @@ use super::bins::bins;
 use super::draw::SplitRng;
 use super::forest::{CUTS, Forest, QUERY_LEN};
 
-/// Buckets of a histogram. The last one holds missing cells. Thresholds change from tree to tree, so the forest still uses
-/// every cut of a column.
+/// Number of buckets per histogram. The last bucket holds missing values. Bucket thresholds vary between trees, so the
+/// forest as a whole still uses every quantile cut of a column.
 pub const BUCKETS: usize = 16;
 
 /// With more classes than this, splits are chosen by this many random projections of the gradient (Iosipoi and
@@ -31,12 +31,13 @@ pub struct Histograms {
     outputs: usize,
 }
 
-/// One column of one stage, with the thresholds between its buckets.
+/// A request for one column's histogram at one pipeline stage, with the thresholds between its buckets.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Query {
     /// Position of the column.
     pub column: usize,
-    /// The first bin of a number, or the first rank of a category, in each bucket after the first; ascending.
+    /// The ascending lower limit of every bucket but the first: a bin for a numeric column, or a rank for a categorical
+    /// one.
     pub(super) thresholds: Vec<u32>,
 }
 
@@ -48,13 +49,14 @@ impl Histograms {
         Self { depth, columns: trees.candidates as usize, outputs: outputs.max(1) }
     }
 
-    /// Numbers in one bucket: the gradients or their sketch, then the mean curvature.
+    /// Returns the number of values per bucket: the gradients or their sketch (random projection), then the mean
+    /// curvature.
     #[must_use]
     pub fn width(self) -> usize {
         self.outputs.min(MAX_SKETCH) + 1
     }
 
-    /// Histograms that one record is counted in.
+    /// Returns the number of histograms to which one record contributes.
     #[must_use]
     pub fn per_record(self) -> usize {
         self.depth * self.columns
@@ -75,15 +77,19 @@ impl Histograms {
         start..start + ((2 * self.outputs) << self.depth)
     }
 
-    /// The projection of the round after `grown` trees, `[width - 1][outputs]`. It keeps a gradient's expected length.
+    /// Returns the random projection matrix, `[width - 1][outputs]`, for the round after `tree_count` trees. It
+    /// preserves a gradient's expected squared norm.
     #[must_use]
-    pub fn sketch(self, grown: usize) -> Vec<f32> {
+    pub fn sketch(self, tree_count: usize) -> Vec<f32> {
         let (rows, outputs) = (self.width() - 1, self.outputs);
         if rows == outputs {
-            return (0..rows * rows).map(|at| f32::from(at / rows == at % rows)).collect();
+            return (0..rows * rows).map(|index| f32::from(index / rows == index % rows)).collect();
         }
-        let (mut draws, size) = (SplitRng::new(u64::MAX, grown), 1.0 / (rows as f32).sqrt());
-        (0..rows * outputs).map(|_| if draws.below(2) == 0 { size } else { -size }).collect()
+        let (mut rng, magnitude) =
+            (SplitRng::new(u64::MAX, tree_count), 1.0 / (rows as f32).sqrt());
+        (0..rows * outputs)
+            .map(|_| if rng.uniform_index(2) == 0 { magnitude } else { -magnitude })
+            .collect()
     }
 }
 
@@ -107,25 +113,29 @@ impl Forest<'_> {
         buckets
     }
 
-    /// Whether each value of a column has a bucket of its own.
+    /// Returns whether a column is categorical with few enough categories for each to have its own bucket.
     pub(super) fn is_small_category(&self, column: usize) -> bool {
         (1..BUCKETS as u32).contains(&self.category_count(column))
     }
 
-    /// All distinct cuts if they fit, otherwise evenly spaced quantiles that begin at `offset`, in `0..CUTS`.
+    /// Builds a column's query from all distinct cuts if they fit into the buckets, and otherwise from evenly spaced
+    /// quantiles that start at `offset`, in `0..CUTS`.
     fn query(&self, column: usize, offset: f32) -> Query {
-        let values = self.category_count(column);
+        let categories = self.category_count(column);
         if self.is_small_category(column) {
-            return Query { column, thresholds: (1..values).collect() };
+            return Query { column, thresholds: (1..categories).collect() };
         }
-        // A number's cut is the last bin on the left, and a category's is the first rank on the right.
-        let threshold = |cut: &f32| (*cut as u32).saturating_add(u32::from(values == 0));
-        let all: Vec<u32> = self.column_cuts(column).iter().map(threshold).collect();
-        let (mut thresholds, room) = (all.clone(), BUCKETS - 2);
+        // A numeric cut is the last bin of the left branch, whereas a categorical cut is the first rank of the right
+        // branch.
+        let threshold = |cut: &f32| (*cut as u32).saturating_add(u32::from(categories == 0));
+        let all_thresholds: Vec<u32> = self.column_cuts(column).iter().map(threshold).collect();
+        let (mut thresholds, max_thresholds) = (all_thresholds.clone(), BUCKETS - 2);
         thresholds.dedup();
-        if thresholds.len() > room {
+        if thresholds.len() > max_thresholds {
             let offset = (offset as usize).min(CUTS - 1);
-            thresholds = (0..room).map(|at| all[(at * CUTS + offset) / room]).collect();
+            thresholds = (0..max_thresholds)
+                .map(|index| all_thresholds[(index * CUTS + offset) / max_thresholds])
+                .collect();
             thresholds.dedup();
         }
         Query { column, thresholds }

@@ -1,6 +1,7 @@
-//! Derives quantiles, category ranks and outcome frequencies from the statistics round.
+//! Derives the quantiles, category ranks and outcome frequencies of a tree model from the counts of the statistics
+//! round.
 //!
-//! Only `+ - * /` on f64 in a fixed order.
+//! Only `+ - * /` on f64 are used, in a fixed order, so all parties compute bit-identical results.
 
 use super::Trees;
 use super::bins::bins;
@@ -21,9 +22,9 @@ pub(super) const PRIOR: (f64, f64) = (20.0, 2.0);
 pub enum Outcomes {
     /// The number of classes.
     Classes(usize),
-    /// A number.
+    /// A continuous label.
     Number,
-    /// A count, with or without an exposure.
+    /// A count label, with its number of label columns: 1, or 2 with an exposure.
     Count(usize),
     /// A time to event, with the number of intervals. An earlier event counts more towards the second outcome; a
     /// censored record counts towards the first by its follow-up time.
@@ -74,16 +75,16 @@ impl Trees {
     /// and outcome of each category.
     #[must_use]
     pub fn statistics_counts(&self, outcomes: Outcomes) -> usize {
-        let column_counts = |values: &u32| match values {
+        let column_counts = |categories: &u32| match categories {
             0 => self.numeric_column_counts(),
-            _ => bins(*values) * outcomes.count(),
+            _ => bins(*categories) * outcomes.count(),
         };
         outcomes.count() + self.columns.iter().map(column_counts).sum::<usize>()
     }
 }
 
 /// Writes the estimates from noisy counts into a forest's parameters. `noise` is each count's standard deviation.
-pub(super) fn learn(
+pub(super) fn store_estimates(
     trees: &Trees,
     shape: Shape,
     kind: Outcomes,
@@ -93,13 +94,15 @@ pub(super) fn learn(
 ) {
     let outcomes = kind.count();
     let (totals, mut counts) = counts.split_at(outcomes);
-    let shares = shares(totals);
-    let starts = &mut parameters[shape.intercepts()];
-    match starts {
+    let shares = outcome_frequencies(totals);
+    let intercepts = &mut parameters[shape.intercepts()];
+    match intercepts {
         // Numeric labels are centred, so their intercept stays 0.
         _ if kind.moments() > 0 => {}
-        [start] => *start = ln(shares[1] / shares[0]) as f32,
-        starts => starts.iter_mut().zip(&shares).for_each(|(start, p)| *start = ln(*p) as f32),
+        [intercept] => *intercept = ln(shares[1] / shares[0]) as f32,
+        intercepts => {
+            intercepts.iter_mut().zip(&shares).for_each(|(intercept, p)| *intercept = ln(*p) as f32)
+        }
     }
     let curvature = match kind {
         Outcomes::Classes(_) => shares.iter().map(|p| p * (1.0 - p)).sum::<f64>() / outcomes as f64,
@@ -107,41 +110,45 @@ pub(super) fn learn(
         Outcomes::Count(_) | Outcomes::Times(_) => 1.0,
     };
     parameters[shape.curvature()] = curvature as f32;
-    let (mut rank, mut marginal) = (shape.ranks().start, shape.marginals().start);
-    for (column, values) in trees.columns.iter().enumerate() {
-        let counts_per_bin = if *values == 0 { 1 } else { outcomes };
-        let (column_counts, rest) = counts.split_at(bins(*values) * counts_per_bin);
+    let (mut rank_offset, mut marginal_offset) = (shape.ranks().start, shape.marginals().start);
+    for (column, categories) in trees.columns.iter().enumerate() {
+        let counts_per_bin = if *categories == 0 { 1 } else { outcomes };
+        let (column_counts, rest) = counts.split_at(bins(*categories) * counts_per_bin);
         counts = rest;
-        let listed = &column_counts[..column_counts.len() - counts_per_bin];
-        let at = shape.cuts().start + column * CUTS;
-        let cuts = if *values == 0 {
-            quantile_cuts(listed.iter().map(|count| (count - noise).max(0.0)))
+        let non_missing_counts = &column_counts[..column_counts.len() - counts_per_bin];
+        let index = shape.cuts().start + column * CUTS;
+        let cuts = if *categories == 0 {
+            quantile_cuts(non_missing_counts.iter().map(|count| (count - noise).max(0.0)))
         } else {
             let order = match trees.method {
-                Method::Random => order_by_outcome(listed, outcomes, shares[outcomes - 1], noise),
-                _ => order_by_main_direction(listed, &shares, noise),
+                Method::Random => {
+                    order_by_outcome(non_missing_counts, outcomes, shares[outcomes - 1], noise)
+                }
+                _ => order_by_principal_component(non_missing_counts, &shares, noise),
             };
-            let ranks = &mut parameters[rank..rank + order.len()];
+            let ranks = &mut parameters[rank_offset..rank_offset + order.len()];
             order.iter().enumerate().for_each(|(place, value)| ranks[*value] = place as f32);
             let count = |value: &usize| {
-                listed[value * counts_per_bin..(value + 1) * counts_per_bin].iter().sum()
+                non_missing_counts[value * counts_per_bin..(value + 1) * counts_per_bin]
+                    .iter()
+                    .sum()
             };
-            let all: f64 = totals.iter().sum();
-            let floor = 0.001 * all.max(0.0) / order.len() as f64;
+            let record_count: f64 = totals.iter().sum();
+            let floor = 0.001 * record_count.max(0.0) / order.len() as f64;
             // Values from the next rank onwards go right.
             quantile_cuts(
                 order.iter().map(count).map(|count: f64| (count - noise).max(0.0) + floor),
             )
             .map(|cut| cut + 1.0)
         };
-        parameters[at..at + CUTS].copy_from_slice(&cuts);
-        rank += *values as usize;
+        parameters[index..index + CUTS].copy_from_slice(&cuts);
+        rank_offset += *categories as usize;
         if trees.method != Method::Random {
             let sizes = column_counts
                 .chunks_exact(counts_per_bin)
                 .map(|bin| bin.iter().sum::<f64>().max(0.0));
-            write_rounded_shares(sizes, &mut parameters[marginal..]);
-            marginal += bins(*values);
+            write_rounded_shares(sizes, &mut parameters[marginal_offset..]);
+            marginal_offset += bins(*categories);
         }
     }
 }
@@ -150,20 +157,21 @@ pub(super) fn learn(
 /// records, such as the oldest patient, in a released model.
 fn write_rounded_shares(sizes: impl Iterator<Item = f64> + Clone, shares: &mut [f32]) {
     let (total, steps) = (sizes.clone().sum::<f64>().max(1.0), (CUTS + 1) as f64);
-    let (mut sum, mut below) = (0.0, 0.0);
+    let (mut sum, mut cumulative) = (0.0, 0.0);
     for (share, size) in shares.iter_mut().zip(sizes) {
         sum += size;
         let up_to = (sum / total * steps).round() / steps;
-        (*share, below) = ((up_to - below) as f32, up_to);
+        (*share, cumulative) = ((up_to - cumulative) as f32, up_to);
     }
 }
 
 /// Returns the clamped frequency of each outcome.
-fn shares(totals: &[f64]) -> Vec<f64> {
-    let all: f64 = totals.iter().map(|total| total.max(0.0)).sum();
-    let even = 1.0 / totals.len() as f64;
-    let floor = MIN_SHARE.min(even / 2.0);
-    let share = |total: &f64| if all > 0.0 { total.max(0.0) / all } else { even };
+fn outcome_frequencies(totals: &[f64]) -> Vec<f64> {
+    let record_count: f64 = totals.iter().map(|total| total.max(0.0)).sum();
+    let uniform = 1.0 / totals.len() as f64;
+    let floor = MIN_SHARE.min(uniform / 2.0);
+    let share =
+        |total: &f64| if record_count > 0.0 { total.max(0.0) / record_count } else { uniform };
     totals.iter().map(|total| share(total).clamp(floor, 1.0 - floor)).collect()
 }
 
@@ -171,9 +179,9 @@ fn shares(totals: &[f64]) -> Vec<f64> {
 fn order_by_outcome(counts: &[f64], outcomes: usize, share: f64, noise: f64) -> Vec<usize> {
     let (records, deviations) = PRIOR;
     let excess = |bin: &[f64]| {
-        let all: f64 = bin.iter().sum();
+        let record_count: f64 = bin.iter().sum();
         let last = bin.last().copied().unwrap_or(0.0);
-        (last - share * all) / (all.max(0.0) + records + deviations * noise)
+        (last - share * record_count) / (record_count.max(0.0) + records + deviations * noise)
     };
     let excesses: Vec<f64> = counts.chunks_exact(outcomes).map(excess).collect();
     let mut order: Vec<usize> = (0..excesses.len()).collect();
@@ -181,23 +189,34 @@ fn order_by_outcome(counts: &[f64], outcomes: usize, share: f64, noise: f64) -> 
     order
 }
 
-/// The values of a category along the direction in which their outcomes differ most: the first principal component of their
-/// class shares (Coppersmith, Hong and Hosking 1999, "Partitioning nominal attributes in decision trees"). `counts` is
-/// `[value][outcome]`, and `shares` are those of the outcomes among all records.
-pub(super) fn order_by_main_direction(counts: &[f64], shares: &[f64], noise: f64) -> Vec<usize> {
+/// Sorts a column's categories by the first principal component of their class frequencies (Coppersmith, Hong and
+/// Hosking 1999, "Partitioning nominal attributes in decision trees"). `counts` is indexed as `[category][outcome]`,
+/// and `shares` holds the overall frequency of each outcome.
+pub(super) fn order_by_principal_component(
+    counts: &[f64],
+    shares: &[f64],
+    noise: f64,
+) -> Vec<usize> {
     let outcomes = shares.len();
     if let [_, last] = shares {
         return order_by_outcome(counts, outcomes, *last, noise);
     }
     let excess = |bin: &[f64]| {
-        let all: f64 = bin.iter().sum();
-        let size = all.max(0.0) + PRIOR.0 + PRIOR.1 * noise;
-        (size, bin.iter().zip(shares).map(|(count, share)| (count - share * all) / size).collect())
+        let record_count: f64 = bin.iter().sum();
+        let size = record_count.max(0.0) + PRIOR.0 + PRIOR.1 * noise;
+        (
+            size,
+            bin.iter()
+                .zip(shares)
+                .map(|(count, share)| (count - share * record_count) / size)
+                .collect(),
+        )
     };
     let values: Vec<(f64, Vec<f64>)> = counts.chunks_exact(outcomes).map(excess).collect();
     let dot = |a: &[f64], b: &[f64]| a.iter().zip(b).map(|(a, b)| a * b).sum::<f64>();
-    // Power iteration, from a direction that is not constant: excesses add up to 0.
-    let mut direction: Vec<f64> = (1..=outcomes).map(|at| 1.0 / at as f64).collect();
+    // Power iteration. The initial direction must not be constant, because each category's deviations from the overall
+    // frequencies sum to 0.
+    let mut direction: Vec<f64> = (1..=outcomes).map(|index| 1.0 / index as f64).collect();
     for _ in 0..20 {
         let mut next = vec![0.0; outcomes];
         for (size, excess) in &values {
@@ -215,32 +234,35 @@ pub(super) fn order_by_main_direction(counts: &[f64], shares: &[f64], noise: f64
 
 /// Returns the bin after which each evenly spaced quantile lies; never the last bin.
 pub(super) fn quantile_cuts(counts: impl Iterator<Item = f64>) -> [f32; CUTS] {
-    let mut below: Vec<f64> = counts
+    let mut cumulative: Vec<f64> = counts
         .scan(0.0, |sum, count| {
             *sum += count;
             Some(*sum)
         })
         .collect();
-    let total = below.pop().unwrap_or(0.0);
+    let total = cumulative.pop().unwrap_or(0.0);
     if total <= 0.0 {
-        return uniform_cuts(below.len() + 1);
+        return uniform_cuts(cumulative.len() + 1);
     }
-    std::array::from_fn(|at| {
-        let wanted = total * (at + 1) as f64 / (CUTS + 1) as f64;
-        let next = below.partition_point(|sum| *sum < wanted);
+    std::array::from_fn(|index| {
+        let target_count = total * (index + 1) as f64 / (CUTS + 1) as f64;
+        let next = cumulative.partition_point(|sum| *sum < target_count);
         let nearer = |a: usize, b: usize| {
-            let distance =
-                |at: usize| below.get(at).map_or(f64::INFINITY, |sum| (sum - wanted).abs());
+            let distance = |index: usize| {
+                cumulative.get(index).map_or(f64::INFINITY, |sum| (sum - target_count).abs())
+            };
             if distance(a) <= distance(b) { a } else { b }
         };
         let nearest = next.checked_sub(1).map_or(next, |before| nearer(before, next));
-        nearest.min(below.len().saturating_sub(1)) as f32
+        nearest.min(cumulative.len().saturating_sub(1)) as f32
     })
 }
 
 /// Returns evenly spaced cuts, for use without counts.
 pub(super) fn uniform_cuts(bins: usize) -> [f32; CUTS] {
-    std::array::from_fn(|at| ((at + 1) * bins / (CUTS + 1)).min(bins.saturating_sub(2)) as f32)
+    std::array::from_fn(|index| {
+        ((index + 1) * bins / (CUTS + 1)).min(bins.saturating_sub(2)) as f32
+    })
 }
 
 #[cfg(test)]
@@ -249,7 +271,7 @@ mod tests {
 
     #[test]
     fn categories_are_ordered_by_outcome_rate() {
-        // Negative and positive records of four values.
+        // The numbers of negative and positive records in each of four categories.
         let counts = [500.0, 500.0, 900.0, 100.0, 10.0, 990.0, 700.0, 300.0];
         assert_eq!(order_by_outcome(&counts, 2, 0.47, 0.0), [1, 3, 0, 2]);
     }
@@ -258,7 +280,7 @@ mod tests {
     fn multiclass_ordering_keeps_similar_values_adjacent() {
         // The last class is equally common everywhere; values 0 and 2 favour the first class.
         let counts = [80.0, 10.0, 10.0, 10.0, 80.0, 10.0, 70.0, 20.0, 10.0, 20.0, 70.0, 10.0];
-        assert_eq!(order_by_main_direction(&counts, &[0.45, 0.45, 0.1], 0.0), [1, 3, 2, 0]);
+        assert_eq!(order_by_principal_component(&counts, &[0.45, 0.45, 0.1], 0.0), [1, 3, 2, 0]);
     }
 
     #[test]

@@ -1,14 +1,14 @@
-//! The estimates that centred trees take from the statistics round: the share of records in every bin, and from it cuts
-//! and category ranks.
+//! The estimates that tree method `centred` takes from the statistics round: the fraction of records in every bin (the
+//! marginals), and from these the quantile cuts and category ranks.
 //!
-//! On a small table the noise of one count exceeds the records of a fine bin. So numbers are counted in fewer, wider
-//! bins (`model.histogram_bins`), and category counts are shrunk towards their mean. Only `+ - * /` on f64 in a fixed
-//! order.
+//! On a small table, the noise of a count exceeds the number of records in a fine bin. Numeric columns are therefore
+//! counted in fewer, wider bins (`model.histogram_bins`), and category counts are shrunk towards their mean. Only
+//! `+ - * /` on f64 are used, in a fixed order, so all parties compute bit-identical results.
 
 use super::Trees;
 use super::bins::bins;
 use super::forest::{CUTS, Shape};
-use super::learn::{Outcomes, order_by_main_direction, quantile_cuts};
+use super::learn::{Outcomes, order_by_principal_component, quantile_cuts};
 use super::method::Method;
 use crate::arithmetic::ln_ratio;
 
@@ -17,7 +17,7 @@ use crate::arithmetic::ln_ratio;
 const LABEL_SHARE: f64 = 0.3;
 
 impl Trees {
-    /// Fine bins of a numeric column that the first round counts together.
+    /// Returns the number of fine bins of a numeric column that the statistics round merges into one count.
     #[must_use]
     pub fn bins_per_count(&self) -> usize {
         match self.histogram_bins as usize {
@@ -26,7 +26,7 @@ impl Trees {
         }
     }
 
-    /// Counts of one numeric column in the first round. The last one is of missing cells.
+    /// Returns the number of counts per numeric column in the statistics round. The last one counts missing values.
     #[must_use]
     pub fn numeric_column_counts(&self) -> usize {
         (bins(0) - 1).div_ceil(self.bins_per_count()) + 1
@@ -45,7 +45,7 @@ impl Trees {
 }
 
 /// Writes the estimates from the statistics round into the parameters. `noise` is the standard deviation in each count.
-pub(super) fn learn(
+pub(super) fn store_estimates(
     (trees, shape): (&Trees, Shape),
     kind: Outcomes,
     parameters: &mut [f32],
@@ -60,39 +60,47 @@ pub(super) fn learn(
     let mut curvature = 1.0;
     if let Outcomes::Classes(_) = kind {
         let reference = if shape.outputs() == 1 { totals[0] } else { records };
-        let starts = parameters[shape.intercepts()].iter_mut().rev().zip(totals.iter().rev());
-        starts.for_each(|(start, total)| *start = ln_ratio(*total, reference) as f32);
+        let intercepts = parameters[shape.intercepts()].iter_mut().rev().zip(totals.iter().rev());
+        intercepts.for_each(|(intercept, total)| *intercept = ln_ratio(*total, reference) as f32);
         // The curvature of the normalised loss, for the class where it is largest.
         curvature = shares.iter().map(|share| share.min(1.0 - share)).fold(0.0, f64::max);
     }
     parameters[shape.curvature()] = curvature as f32;
     let noise = noise / weight;
-    let (mut rank, mut marginal) = (shape.ranks().start, shape.marginals().start);
-    for (column, values) in trees.columns.iter().enumerate() {
-        let length =
-            if *values == 0 { trees.numeric_column_counts() } else { bins(*values) * outcomes };
+    let (mut rank_offset, mut marginal_offset) = (shape.ranks().start, shape.marginals().start);
+    for (column, categories) in trees.columns.iter().enumerate() {
+        let length = if *categories == 0 {
+            trees.numeric_column_counts()
+        } else {
+            bins(*categories) * outcomes
+        };
         let column_counts: Vec<f64> = counts[..length].iter().map(|count| count / weight).collect();
         counts = &counts[length..];
-        let (sizes, cuts) = if *values == 0 {
+        let (sizes, cuts) = if *categories == 0 {
             let sizes = fine_bins(&column_counts, trees.bins_per_count(), noise);
             let cuts = quantile_cuts(sizes[..sizes.len() - 1].iter().copied());
             (sizes, cuts)
         } else {
             let order =
-                order_by_main_direction(&column_counts[..length - outcomes], &shares, noise);
-            order.iter().enumerate().for_each(|(at, value)| parameters[rank + value] = at as f32);
+                order_by_principal_component(&column_counts[..length - outcomes], &shares, noise);
+            order
+                .iter()
+                .enumerate()
+                .for_each(|(at, value)| parameters[rank_offset + value] = at as f32);
             let sizes = category_sizes(&column_counts, outcomes, records, noise);
             let cuts = quantile_cuts(order.iter().map(|value| sizes[*value])).map(|cut| cut + 1.0);
             (sizes, cuts)
         };
         parameters[shape.cuts().start + column * CUTS..][..CUTS].copy_from_slice(&cuts);
-        let (total, slots) = (sizes.iter().sum::<f64>(), &mut parameters[marginal..]);
+        let (total, slots) = (sizes.iter().sum::<f64>(), &mut parameters[marginal_offset..]);
         slots.iter_mut().zip(&sizes).for_each(|(share, size)| *share = (size / total) as f32);
-        (rank, marginal) = (rank + *values as usize, marginal + sizes.len());
+        (rank_offset, marginal_offset) =
+            (rank_offset + *categories as usize, marginal_offset + sizes.len());
     }
 }
 
-/// The mean curvature of a count's loss: its mean in the unit of [`crate::LabelScale`], from `[count, sum, squares, ..]`.
+/// Returns the mean curvature of the Poisson loss, which is the mean count in the unit of [`crate::LabelScale`].
+/// `moments` is `[count, sum, squares, ..]`.
 pub(super) fn curvature_of_count(moments: &[f64], noise: f64) -> f32 {
     let [count, sum, squares, ..] = moments else { return 1.0 };
     let (count, mean) = (count.max(1.0), sum.max(noise).max(1e-9) / count.max(1.0));
@@ -100,31 +108,36 @@ pub(super) fn curvature_of_count(moments: &[f64], noise: f64) -> f32 {
     (mean / (4.0 * mean.max(deviation))).max(0.05) as f32
 }
 
-/// Records in each fine bin of a number, then the missing ones; all but the last are positive.
+/// Estimates the record count of each fine bin of a numeric column, followed by the count of missing values. All but
+/// the last are positive.
 fn fine_bins(counts: &[f64], bins_per_count: usize, noise: f64) -> Vec<f64> {
-    let fine = bins(0) - 1;
+    let fine_bin_count = bins(0) - 1;
     let size = |bin: usize| {
         let group = bin / bins_per_count;
-        let width = bins_per_count.min(fine - group * bins_per_count);
+        let width = bins_per_count.min(fine_bin_count - group * bins_per_count);
         ((counts[group] - 0.5 * noise).max(0.0) + 0.1 * noise + 1e-6) / width as f64
     };
     let missing = counts.last().map_or(0.0, |count| (count - 2.0 * noise).max(0.0));
-    (0..fine).map(size).chain([missing]).collect()
+    (0..fine_bin_count).map(size).chain([missing]).collect()
 }
 
-/// Records of each value of a category, then the missing ones. Counts `[value][outcome]` are shrunk towards an even share
-/// by the part of their variance that is noise (James-Stein).
+/// Estimates the record count of each category, followed by the count of missing values. The counts, indexed as
+/// `[category][outcome]`, are shrunk towards a uniform distribution by the fraction of their variance that is noise
+/// (James-Stein).
 fn category_sizes(counts: &[f64], outcomes: usize, records: f64, noise: f64) -> Vec<f64> {
     let noise = noise * (outcomes as f64).sqrt();
     let mut sizes: Vec<f64> = counts.chunks_exact(outcomes).map(|bin| bin.iter().sum()).collect();
     let missing = sizes.pop().map_or(0.0, |count| (count - 2.0 * noise).max(0.0));
-    let values = sizes.len().max(1) as f64;
-    let (mean, even) = (sizes.iter().sum::<f64>() / values, (records - missing).max(1.0) / values);
-    let variance = sizes.iter().map(|size| (size - mean) * (size - mean)).sum::<f64>() / values;
+    let categories = sizes.len().max(1) as f64;
+    let (mean, uniform_count) =
+        (sizes.iter().sum::<f64>() / categories, (records - missing).max(1.0) / categories);
+    let variance = sizes.iter().map(|size| (size - mean) * (size - mean)).sum::<f64>() / categories;
     let shrinkage_factor =
         if variance > noise * noise { 1.0 - noise * noise / variance } else { 0.0 };
     let shrunk = |size: f64| {
-        (even + shrinkage_factor * (size - mean)).max(0.0) + 0.001 * even + 0.05 * noise
+        (uniform_count + shrinkage_factor * (size - mean)).max(0.0)
+            + 0.001 * uniform_count
+            + 0.05 * noise
     };
     sizes.into_iter().map(shrunk).chain([missing]).collect()
 }

@@ -13,8 +13,8 @@ pub enum Method {
     /// Random splits. With noise all drawn trees are added; in mode `none` the best of them are. Needs manifest version 12.
     #[default]
     Random,
-    /// For private modes: random splits that favour informative columns, with centred sums and normalised gradients, which
-    /// use the noise better. Needs manifest version 13.
+    /// For private modes: random splits that favour informative columns, with centred sums and normalised gradients,
+    /// which improve the signal-to-noise ratio. Needs manifest version 13.
     Centred,
     /// For mode `none`: every split is the best one in histograms of gradients, as in XGBoost. Needs manifest version 13.
     Greedy,
@@ -23,11 +23,12 @@ pub enum Method {
 /// The kind of sum that a training round computes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SumKind {
-    /// Contrasts of gradients, which have low sensitivity and so need little noise. All candidate trees are added.
+    /// Contrasts: signed sums of gradients over a tree's leaves. They have low sensitivity and so need little noise.
+    /// All candidate trees are added.
     Contrasts,
-    /// Gradients and second derivatives of each leaf. More trees are drawn than added, and sums choose among them.
+    /// Gradients and second derivatives of each leaf. Only the candidate trees with the highest gain are added.
     Leaves,
-    /// Contrasts that are centred on the share of records on each side: see [`super::CentredContrasts`].
+    /// Contrasts that are centred on the fraction of records in each branch: see [`super::CentredContrasts`].
     Centred,
     /// Histograms of gradients for the trees that are still growing: see [`super::Histograms`].
     Histograms,
@@ -47,7 +48,8 @@ impl Trees {
 }
 
 impl SumKind {
-    /// Whether leaves follow from second derivatives, which only sums without noise can afford.
+    /// Returns whether leaf values are Newton steps. These need second derivatives, which are summed only in jobs
+    /// without noise.
     #[must_use]
     pub fn is_newton(self) -> bool {
         matches!(self, Self::Leaves | Self::Histograms)

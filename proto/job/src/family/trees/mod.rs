@@ -1,7 +1,8 @@
-//! Boosted trees for tables.
+//! Gradient-boosted oblivious trees (one split per level) for tabular data.
 //!
-//! Splits are drawn from the job's seed or chosen from published sums, so a round of training needs nothing but sums
-//! over records. This module does not access records.
+//! Splits are drawn from the job's seed or chosen from published sums, so a training round needs only sums over
+//! records. A candidate is a tree whose splits are fixed and whose leaves the next round fits. A contrast is a signed
+//! sum of gradients over a tree's leaves. This module does not access records.
 
 mod baseline;
 mod bins;
@@ -78,8 +79,9 @@ pub struct Trees {
     /// is 1.
     #[serde(default)]
     pub trees_per_round: u32,
-    /// With method `greedy`, the columns that are examined for each split. Otherwise the trees that are drawn in each round:
-    /// in mode `none` those that explain most are added, and in private modes all are, since they share the noise.
+    /// With method `greedy`, the number of columns examined for each split. Otherwise, the number of random trees drawn
+    /// per round. Mode `none` adds those with the highest gain; private modes add all, because every drawn tree
+    /// increases the noise.
     #[serde(default)]
     pub candidates: u32,
     /// With method `centred`, the maximum number of histogram bins per numeric column in the first round, 2 to 156. The
@@ -110,10 +112,10 @@ impl Trees {
     /// Returns the length of a training round's vector.
     #[must_use]
     pub fn sum_len(&self, outputs: usize) -> usize {
-        let (drawn, outputs) = (self.candidates as usize, outputs.max(1));
-        let contrasts = || drawn * LeafContrast::for_depth(self.depth as usize).len();
+        let (candidates, outputs) = (self.candidates as usize, outputs.max(1));
+        let contrasts = || candidates * LeafContrast::for_depth(self.depth as usize).len();
         match self.sum_kind() {
-            SumKind::Leaves => drawn * (2 << self.depth.min(MAX_DEPTH)) * outputs,
+            SumKind::Leaves => candidates * (2 << self.depth.min(MAX_DEPTH)) * outputs,
             SumKind::Contrasts => contrasts() * outputs,
             SumKind::Centred => (contrasts() + 1) * outputs,
             SumKind::Histograms => Histograms::new(self, outputs).leaves().end,
@@ -168,7 +170,7 @@ impl Trees {
         data.features.iter().flat_map(width).collect()
     }
 
-    /// Model inputs, one for each number and for each value of a category.
+    /// Returns the number of model inputs: one per numeric column and one per category of each categorical column.
     #[must_use]
     pub fn inputs(&self) -> usize {
         self.columns.iter().map(|values| (*values).max(1) as usize).sum()
@@ -181,7 +183,7 @@ impl Family for Trees {
     }
 
     fn validate(&self) -> Result<(), SpecError> {
-        let mut found = super::check_all_bounded([
+        let mut errors = super::check_all_bounded([
             ("model.depth", self.depth, MAX_DEPTH),
             ("model.candidates", self.candidates, MAX_CANDIDATES),
             ("model.trees_per_round", self.trees_per_round, self.candidates),
@@ -192,11 +194,11 @@ impl Family for Trees {
             Method::Random | Method::Greedy => 0..=0,
         };
         let problem = "must be 2 to 156 with method \"centred\", and left out with the others";
-        found.require(bins.contains(&self.histogram_bins), "model.histogram_bins", problem);
+        errors.require(bins.contains(&self.histogram_bins), "model.histogram_bins", problem);
         if !self.intervals.is_empty() {
-            found.check(check_intervals(&self.intervals));
+            errors.check(check_intervals(&self.intervals));
         }
-        found.into_result()
+        errors.into_result()
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
@@ -206,12 +208,12 @@ impl Family for Trees {
         match (&data.label.duration, self.intervals.is_empty()) {
             (Some(_), true) => {
                 let problem = "is missing: the ends of the intervals into which time is divided, in the unit of the durations, \
-                 such as [7, 14, 30, 90]. They are public: choose them without records";
+                 such as [7, 14, 30, 90]. They are public: choose them without looking at the data";
                 Err(SpecError::new("model.intervals", problem))
             }
             (None, false) => {
-                let problem = "is missing: `model.intervals` are for times to an event, which need the column that says how \
-                               long each record was followed";
+                let problem = "is missing: `model.intervals` are for times to an event, which need the column with each record's \
+                 follow-up time";
                 Err(SpecError::new("data.label.duration", problem))
             }
             _ => Ok(()),
@@ -259,17 +261,17 @@ impl Family for Trees {
         TrainedBy::Trees(self)
     }
 
-    /// Each record's outputs so far, and the bins of its cells, are kept from round to round.
+    /// Each record's current scores and binned feature values are cached between rounds.
     fn memory(&self, data: &DataSpec) -> Memory {
-        let kept_per_record = 8 * data.output_width().max(1) as u64 + self.columns.len() as u64;
+        let cached_bytes = 8 * data.output_width().max(1) as u64 + self.columns.len() as u64;
         let leaves = (u64::from(self.candidates) << self.depth.min(MAX_DEPTH)) * 2;
-        // Sums by leaf: of a thread's units, of one unit, and of all.
+        // Per-leaf sums are held for a thread's privacy units, for the current unit, and for the total.
         let sums = match self.sum_kind() {
             SumKind::Histograms => self.sum_len(data.output_width()) as u64,
             _ => leaves.saturating_mul(data.output_width().max(1) as u64),
         };
         let microbatch = sums.saturating_mul(4 * 8);
-        Memory { microbatch: Some(microbatch), frozen: 0, cached_per_record: kept_per_record }
+        Memory { microbatch: Some(microbatch), frozen: 0, cached_per_record: cached_bytes }
     }
 
     fn describe(&self, _: usize) -> String {

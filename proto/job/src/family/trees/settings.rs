@@ -7,14 +7,14 @@ use crate::spec::{JobSpec, ModelSpec, PrivacySpec};
 /// Minimum default number of histogram bins for a numeric column.
 const MIN_HISTOGRAM_BINS: f64 = 6.0;
 
-/// The first round's noise multiplier. With all three attempts the round takes about a tenth of the job's privacy
-/// budget, and a thirtieth with method `random`. A Gaussian mechanism reveals about `epsilon / sqrt(2 ln(1 / delta))`
-/// standard deviations.
+/// Returns the default noise multiplier of the statistics round. With all three attempts, the round uses about a tenth
+/// of the job's privacy budget, or a thirtieth with method `random`. The whole budget corresponds to a Gaussian DP
+/// parameter of about `mu = epsilon / sqrt(2 ln(1 / delta))`.
 pub(crate) fn default_statistics_noise(privacy: &PrivacySpec, method: Method) -> f64 {
     let epsilon = privacy.epsilon.unwrap_or(1.0);
     let mu = epsilon / (2.0 * (1.0 / privacy.delta).ln()).sqrt();
-    let squared: f64 = if method == Method::Centred { 22.0 } else { 60.0 };
-    if mu.is_finite() && mu > 0.0 { (squared.sqrt() / mu).clamp(1.0, 1000.0) } else { 20.0 }
+    let variance_factor: f64 = if method == Method::Centred { 22.0 } else { 60.0 };
+    if mu.is_finite() && mu > 0.0 { (variance_factor.sqrt() / mu).clamp(1.0, 1000.0) } else { 20.0 }
 }
 
 /// Fills in the model settings that are 0 with defaults for the given number of records.
@@ -32,7 +32,7 @@ pub(crate) fn fill_defaults(spec: &mut JobSpec, records: u64) {
         Method::Centred => {
             let inputs = u32::try_from(trees.inputs()).unwrap_or(u32::MAX);
             let limit = (1 << 14) / spec.data.output_width().max(1) as u32;
-            // A file that sets `trees` may count on the 20 trees a round of the method `random`.
+            // A job file that sets `trees` may have assumed the 20 trees per round of method `random`.
             let capacity_per_round =
                 trees.trees.checked_div(spec.training.rounds).filter(|_| trees.trees > 0);
             let limit = limit.min(
@@ -49,7 +49,7 @@ pub(crate) fn fill_defaults(spec: &mut JobSpec, records: u64) {
     set_if_zero(&mut trees.trees_per_round, trees_per_round);
     let candidates = match trees.method {
         Method::Greedy => (columns / 32).clamp(16, 64).min(columns),
-        // All trees that are drawn share the noise, so none is drawn in vain.
+        // Every drawn tree increases the noise, so private modes draw only the trees that they add.
         _ if is_private => trees.trees_per_round,
         _ => trees.trees_per_round.max(40),
     };
@@ -58,7 +58,7 @@ pub(crate) fn fill_defaults(spec: &mut JobSpec, records: u64) {
     if trees.method == Method::Centred {
         // Choose the number of bins so that an average bin's count equals its noise.
         let noise = 1.5 * spec.privacy.statistics_noise_multiplier * f64::from(columns).sqrt();
-        let wanted = (records as f64 / noise).clamp(MIN_HISTOGRAM_BINS, (bins(0) - 1) as f64);
-        set_if_zero(&mut trees.histogram_bins, wanted as u32);
+        let bin_count = (records as f64 / noise).clamp(MIN_HISTOGRAM_BINS, (bins(0) - 1) as f64);
+        set_if_zero(&mut trees.histogram_bins, bin_count as u32);
     }
 }

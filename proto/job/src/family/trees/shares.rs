@@ -22,41 +22,46 @@ pub fn bin_shares(trees: &Trees, outputs: usize, parameters: &[f32]) -> Option<V
     let mut ranks = parameters.get(shape.ranks())?;
     let mut marginals = parameters.get(shape.marginals())?.iter();
     let mut columns = Vec::with_capacity(trees.columns.len());
-    for (cuts, values) in cuts.zip(&trees.columns) {
-        let (own_ranks, rest) = ranks.split_at_checked(*values as usize)?;
+    for (cuts, categories) in cuts.zip(&trees.columns) {
+        let (column_ranks, rest) = ranks.split_at_checked(*categories as usize)?;
         ranks = rest;
         // The parameters come from a file, so a stored share may be any number.
-        let checked =
+        let sanitise =
             |share: &f32| if (0.0..=1.0).contains(share) { f64::from(*share) } else { 0.0 };
-        let mut shares: Vec<f64> = marginals.by_ref().take(bins(*values)).map(checked).collect();
+        let mut shares: Vec<f64> =
+            marginals.by_ref().take(bins(*categories)).map(sanitise).collect();
         if shares.is_empty() {
-            shares = match values {
+            shares = match categories {
                 0 => number_shares(cuts, bins(0) - 1),
-                _ => category_shares(cuts, own_ranks),
+                _ => category_shares(cuts, column_ranks),
             };
             shares.push(0.0);
         }
-        let even = SMOOTHING / shares.len() as f64;
+        let smoothing_per_bin = SMOOTHING / shares.len() as f64;
         let total = shares.iter().sum::<f64>() + SMOOTHING;
-        columns.push(shares.into_iter().map(|share| (share + even) / total).collect());
+        columns.push(shares.into_iter().map(|share| (share + smoothing_per_bin) / total).collect());
     }
     Some(columns)
 }
 
-/// A number's cut is the last bin on the left of a quantile.
+/// Estimates a numeric column's bin shares from its cuts. Each cut is the last bin to the left of a quantile.
 fn number_shares(cuts: &[f32], bins: usize) -> Vec<f64> {
     let counts = cuts_per_boundary(cuts.iter().copied(), bins - 1);
-    let is_used = |at: Option<usize>| at.and_then(|at| counts.get(at)).is_none_or(|n| *n > 0);
+    let is_used = |boundary: Option<usize>| {
+        boundary.and_then(|boundary| counts.get(boundary)).is_none_or(|n| *n > 0)
+    };
     // Each quantile was moved to the nearest boundary. Empty bins make several boundaries equivalent; then the first of
     // them has the quantiles from below and the last those from above.
-    shares_between(&counts, |at| match (is_used(at.checked_sub(1)), is_used(Some(at + 1))) {
-        (true, false) => 1.0,
-        (false, true) => 0.0,
-        _ => 0.5,
+    shares_between(&counts, |boundary| {
+        match (is_used(boundary.checked_sub(1)), is_used(Some(boundary + 1))) {
+            (true, false) => 1.0,
+            (false, true) => 0.0,
+            _ => 0.5,
+        }
     })
 }
 
-/// A category's cut is the first rank on the right of a quantile.
+/// Estimates each category's share from the column's cuts. Each cut is the first rank to the right of a quantile.
 fn category_shares(cuts: &[f32], ranks: &[f32]) -> Vec<f64> {
     let counts = cuts_per_boundary(cuts.iter().map(|cut| cut - 1.0), ranks.len() - 1);
     let by_rank = shares_between(&counts, |_| 0.5);
@@ -73,16 +78,18 @@ fn cuts_per_boundary(cuts: impl Iterator<Item = f32>, boundaries: usize) -> Vec<
     counts
 }
 
-/// The share of each bin, where `left_part` says which part of a boundary's own quantiles lies on its left.
-fn shares_between(counts: &[usize], left_part: impl Fn(usize) -> f64) -> Vec<f64> {
-    let (mut earlier_cuts, mut below) = (0, 0.0);
+/// Converts the number of quantiles at each bin boundary into bin shares. `left_fraction` returns the fraction of a
+/// boundary's quantiles that belongs to the bin on its left.
+fn shares_between(counts: &[usize], left_fraction: impl Fn(usize) -> f64) -> Vec<f64> {
+    let (mut earlier_cuts, mut previous_cumulative) = (0, 0.0);
     let mut shares = Vec::with_capacity(counts.len() + 1);
-    for (at, count) in counts.iter().enumerate() {
-        let cumulative = (earlier_cuts as f64 + left_part(at) * *count as f64) / CUTS as f64;
-        shares.push(cumulative - below);
-        (earlier_cuts, below) = (earlier_cuts + count, cumulative);
+    for (boundary, count) in counts.iter().enumerate() {
+        let cumulative =
+            (earlier_cuts as f64 + left_fraction(boundary) * *count as f64) / CUTS as f64;
+        shares.push(cumulative - previous_cumulative);
+        (earlier_cuts, previous_cumulative) = (earlier_cuts + count, cumulative);
     }
-    shares.push(1.0 - below);
+    shares.push(1.0 - previous_cumulative);
     shares
 }
 
@@ -103,7 +110,10 @@ mod tests {
             let mut gap = 0.0;
             for (found, truth) in found.iter().zip(&truth) {
                 gap += found - truth;
-                assert!(*found >= 0.0 && gap.abs() < 0.02, "{found} for {truth}, in all {gap}");
+                assert!(
+                    *found >= 0.0 && gap.abs() < 0.02,
+                    "estimated {found}, expected {truth}, cumulative error {gap}"
+                );
             }
         }
     }

@@ -5,7 +5,7 @@ use crate::plan::Plan;
 use crate::plan::tests::JOB;
 use crate::{JobSpec, Operation};
 
-pub(crate) fn text() -> String {
+pub(crate) fn tree_job_toml() -> String {
     let (before, rest) = JOB.split_once("[model]").unwrap();
     let (_, thresholds) = rest.split_once("[secure_aggregation]").unwrap();
     let privacy = "mode = \"record\"\nepsilon = 2.0\ndelta = 1e-6\n";
@@ -17,7 +17,7 @@ pub(crate) fn text() -> String {
 #[test]
 fn excessive_depth_is_rejected_during_parsing() {
     for depth in [9, 40, 64, u32::MAX] {
-        let deep = text().replace("\"trees\"", &format!("\"trees\"\ndepth = {depth}"));
+        let deep = tree_job_toml().replace("\"trees\"", &format!("\"trees\"\ndepth = {depth}"));
         let error = JobSpec::from_toml(&deep).unwrap_err().to_string();
         assert!(error.contains("model.depth"), "{error}");
     }
@@ -31,7 +31,7 @@ fn held_out_records_are_in_no_sum_that_the_model_learns_from() {
         [Operation::Statistics, Operation::Training]
             .map(|kind| plan.for_operation(kind).unwrap().holdout)
     };
-    assert_eq!(holdouts(&text()), [0.25, 0.25]);
+    assert_eq!(holdouts(&tree_job_toml()), [0.25, 0.25]);
     // A network's statistics round estimates only feature means and variances, so it may use held-out records.
     assert_eq!(holdouts(JOB), [0.0, 0.25]);
 }
@@ -39,14 +39,14 @@ fn held_out_records_are_in_no_sum_that_the_model_learns_from() {
 /// Parameters may come from another job's state, which only that job's agencies have signed.
 #[test]
 fn no_parameter_makes_reading_a_forest_panic() {
-    let spec = JobSpec::from_toml(&text()).unwrap().with_resolved_defaults(&[1000; 5]);
+    let spec = JobSpec::from_toml(&tree_job_toml()).unwrap().with_resolved_defaults(&[1000; 5]);
     let trees = spec.model.family().forest().unwrap();
     let total = trees.parameter_count(1);
     for value in [0.0, -1.0, 1e9, f32::MAX, f32::MIN, f32::INFINITY, f32::NAN, 0.5] {
         let mut parameters = vec![value; total];
         parameters[0] = trees.trees as f32;
         let forest = Forest::new(trees, 1, &parameters).unwrap();
-        for number in [0, forest.grown() - 1] {
+        for number in [0, forest.tree_count() - 1] {
             let (splits, leaves) = forest.tree(number);
             assert_eq!((splits.len(), leaves.len()), (trees.depth as usize, 1 << trees.depth));
             assert!(splits.iter().all(|split| split.column < trees.columns.len()));

@@ -6,7 +6,7 @@ use crate::query::{Accuracy, Answer};
 use crate::spec::SpecError;
 
 impl Job {
-    /// Computes the query's answer from the published sum (packed lanes).
+    /// Computes the query's answer from the published sum (a packed integer vector).
     ///
     /// # Errors
     /// If the job is not a query, or the sum has the wrong size.

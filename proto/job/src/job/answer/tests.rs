@@ -38,7 +38,7 @@ fn query_has_no_parameters_and_its_sum_decodes_to_the_answer() {
     let (first, operation) = (job.initial_state(), job.plan().main());
     assert!(first.parameters.is_empty());
     let scale = operation.scale() as i64;
-    // 4,000 rows, 100 of them without x, whose sum is 10 above the middle in units of half its bounds.
+    // There are 4,000 rows, and 100 of them lack x. The sum of x, centred and scaled to `[-1, 1]`, is 10.
     let sum = [4000 * scale, 100 * scale, 10 * scale];
     let last = job.apply(&first, &sum, 5).unwrap();
     assert_eq!(last.completed, 1);

@@ -1,6 +1,7 @@
-//! A state whose model-sized vectors are kept in scratch storage, with a chunked server step. The aggregator uses it
-//! because it trains nothing and needs no model in memory. Bytes and hashes equal those of [`ModelState`] and
-//! [`Job::apply`].
+//! A model state whose model-sized vectors are spooled to scratch storage, with a server step that works in chunks.
+//!
+//! The aggregator uses this form because it trains nothing and needs no model in memory. Only the outline, which is the
+//! state without those vectors, stays in memory. Bytes and hashes equal those of [`ModelState`] and [`Job::apply`].
 
 use std::io;
 use std::ops::Range;
@@ -50,13 +51,13 @@ impl SpooledState {
         &self.outline
     }
 
-    /// [`ModelState::hash`] in its job.
+    /// Returns the state's hash, which equals [`ModelState::hash`] for its job.
     #[must_use]
     pub fn hash(&self) -> Digest {
         self.hash
     }
 
-    /// [`ModelState::encode`], without a copy of the vectors.
+    /// Returns the same bytes as [`ModelState::encode`], without copying the vectors.
     #[must_use]
     pub fn bytes(&self) -> Blob {
         let mut blob = Blob::default();
@@ -70,20 +71,20 @@ impl SpooledState {
     /// Loads the complete state into memory.
     ///
     /// # Errors
-    /// From the scratch space.
+    /// If scratch storage cannot be read.
     pub fn load(&self) -> io::Result<ModelState> {
         let mut state = self.outline.clone();
         self.read(0..self.parameters, &mut state)?;
         if let Some(best) = state.evaluations.as_mut().and_then(|e| e.best.as_mut()) {
-            best.parameters = floats(&self.best, 0..self.best.size() / 4)?;
+            best.parameters = read_floats(&self.best, 0..self.best.size() / 4)?;
         }
         Ok(state)
     }
 
-    /// Puts these coordinates of every vector into `piece`.
-    fn read(&self, range: Range<usize>, piece: &mut ModelState) -> io::Result<()> {
-        for (values, vector) in piece.vectors_mut().zip(&self.vectors) {
-            *values = floats(vector, range.clone())?;
+    /// Reads the given range of every vector into `chunk`.
+    fn read(&self, range: Range<usize>, chunk: &mut ModelState) -> io::Result<()> {
+        for (values, vector) in chunk.vectors_mut().zip(&self.vectors) {
+            *values = read_floats(vector, range.clone())?;
         }
         Ok(())
     }
@@ -109,11 +110,11 @@ impl Job {
         SpooledState { completed: state.completed, outline: state, parameters, vectors, best, hash }
     }
 
-    /// [`Job::apply`] with a few chunks in memory at a time, where a model may be large. The state stays as it is: the
-    /// next one counts only once it is certified.
+    /// Computes the same state as [`Job::apply`], holding only a few chunks of a large model in memory. `state` is
+    /// unchanged, because the next state takes effect only once it is certified.
     ///
     /// # Errors
-    /// As [`Job::apply`], or from the scratch space.
+    /// As [`Job::apply`], or if scratch storage cannot be read.
     pub fn apply_spooled(
         &self,
         state: &SpooledState,
@@ -138,7 +139,7 @@ impl Job {
             }
             StateAccess::Coordinates => {
                 let operation = &operation.for_attempt(summands.kind, summands.survivors);
-                self.train(state, (operation, sum), summands.survivors, scratch)?
+                self.apply_training_in_chunks(state, (operation, sum), summands.survivors, scratch)?
             }
         };
         if next.best_evaluation() != state.best_evaluation() {
@@ -149,8 +150,8 @@ impl Job {
         Ok(next)
     }
 
-    /// Outline and vectors after a round of training.
-    fn train(
+    /// Applies a training round's sum chunk by chunk. The caller updates the hash and the round count.
+    fn apply_training_in_chunks(
         &self,
         state: &SpooledState,
         (operation, sum): (&OperationPlan, &PackedSum),
@@ -159,18 +160,18 @@ impl Job {
     ) -> io::Result<SpooledState> {
         let (plan, spec) = (&self.plan, self.spec());
         let round = Round { plan, spec, operation, state: &state.outline, sum: &[], survivors };
-        let integers = || sum.pieces().map(|piece| operation.from_lanes(&piece));
+        let integers = || sum.pieces().map(|chunk| operation.from_lanes(&chunk));
         let unrotated = training::unrotate(&round, integers().flatten());
         let spool = |_| scratch.spool(4 * state.parameters);
         let mut spools: Vec<Spool> = state.vectors.iter().map(spool).collect();
-        let (mut piece, mut sums) = (state.outline.clone(), integers());
+        let (mut chunk, mut sums) = (state.outline.clone(), integers());
         for first in (0..state.parameters).step_by(CHUNK_LANES) {
-            state.read(first..state.parameters.min(first + CHUNK_LANES), &mut piece)?;
+            state.read(first..state.parameters.min(first + CHUNK_LANES), &mut chunk)?;
             let sum = &sums.next().unwrap_or_default();
             let unrotated =
                 unrotated.as_ref().map(|unrotated| unrotated.get(first..).unwrap_or_default());
-            training::step(&Round { sum, ..round }, unrotated, &mut piece);
-            for (values, spool) in piece.vectors_mut().zip(&mut spools) {
+            training::step(&Round { sum, ..round }, unrotated, &mut chunk);
+            for (values, spool) in chunk.vectors_mut().zip(&mut spools) {
                 write_floats(values, &mut |bytes| spool.push(bytes));
             }
         }
@@ -184,12 +185,12 @@ impl Job {
 
     fn hash_state(&self, state: &Blob) -> io::Result<Digest> {
         let (size, mut hasher) = (state.size(), hasher(&self.hash));
-        hasher.long_part(size, |take| {
-            let mut piece = vec![0; size.min(HASH_CHUNK_BYTES)];
+        hasher.streamed_part(size, |update_hash| {
+            let mut chunk = vec![0; size.min(HASH_CHUNK_BYTES)];
             for first in (0..size).step_by(HASH_CHUNK_BYTES) {
-                piece.truncate(size - first);
-                state.read(first, &mut piece)?;
-                take(&piece);
+                chunk.truncate(size - first);
+                state.read(first, &mut chunk)?;
+                update_hash(&chunk);
             }
             io::Result::Ok(())
         })?;
@@ -197,7 +198,7 @@ impl Job {
     }
 }
 
-fn floats(vector: &Blob, range: Range<usize>) -> io::Result<Vec<f32>> {
+fn read_floats(vector: &Blob, range: Range<usize>) -> io::Result<Vec<f32>> {
     let mut bytes = vec![[0; 4]; range.len()];
     vector.read(4 * range.start, bytes.as_flattened_mut())?;
     Ok(bytes.into_iter().map(f32::from_le_bytes).collect())

@@ -9,42 +9,43 @@ use crate::plan::tests::{JOB, job};
 /// Runs a job both ways with synthetic sums; returns its final state and operations.
 fn compare_spooled_with_in_memory(text: &str) -> (ModelState, Vec<Operation>) {
     let (job, scratch) = (job(text), Scratch::new(0, || Ok(Cursor::new(Vec::new()))));
-    let (mut in_memory, mut kinds) = (job.initial_state(), Vec::new());
+    let (mut in_memory, mut operations) = (job.initial_state(), Vec::new());
     let mut spooled = job.spool(in_memory.clone(), &scratch);
     while let Some(operation) = job.plan().next(&in_memory) {
         let value =
             |i: u32| i64::from((i + in_memory.completed + 1).wrapping_mul(2_654_435_761) >> 22);
-        let unit =
+        let scale =
             if operation.operation == Operation::Training { 1 } else { operation.scale() as i64 };
         let shift = if operation.operation == Operation::Training { 500 } else { 0 };
-        let values: Vec<i64> = (0..operation.vector_len).map(|i| value(i) * unit - shift).collect();
+        let values: Vec<i64> =
+            (0..operation.vector_len).map(|i| value(i) * scale - shift).collect();
         let sum = PackedSum::from_lanes(operation.lanes(), &operation.to_lanes(&values));
         let is_empty = in_memory.completed == 2 && job.plan().pays_once(operation);
         let kind = if is_empty { AttemptKind::Empty } else { AttemptKind::Tolerant };
         let summands = Summands { kind, survivors: 4 };
         let next = job.apply_spooled(&spooled, &sum, summands, &scratch).unwrap();
-        assert!(spooled.load().unwrap() == in_memory, "the state before it stays as it is");
+        assert!(spooled.load().unwrap() == in_memory, "the previous state must be unchanged");
         in_memory = job.apply(&in_memory, &operation.from_lanes(&sum.unpack()), summands).unwrap();
         spooled = next;
         let bytes = in_memory.encode();
-        assert!(spooled.bytes().to_vec().unwrap() == bytes, "round {}", kinds.len());
+        assert!(spooled.bytes().to_vec().unwrap() == bytes, "round {}", operations.len());
         let hash = tributary_secagg::hash("tributary/state/v1", &[&job.hash().0, &bytes]);
         assert_eq!((spooled.hash(), in_memory.hash(&job.hash())), (hash, hash));
         assert_eq!(spooled.completed, in_memory.completed);
-        // As after a restart.
+        // Spooling the in-memory state, as the aggregator does after a restart, gives the same bytes.
         assert_eq!(job.spool(in_memory.clone(), &scratch).bytes(), spooled.bytes());
-        kinds.push(operation.operation);
+        operations.push(operation.operation);
     }
     let sum = PackedSum::from_lanes(job.plan().main().lanes(), &job.plan().main().to_lanes(&[1]));
     assert!(matches!(
         job.apply_spooled(&spooled, &sum, 4.into(), &scratch),
         Err(StepError::Plan(_))
     ));
-    (in_memory, kinds)
+    (in_memory, operations)
 }
 
-/// A model of more than one chunk, with these lines in `[training]` and `[privacy]`.
-fn large(training: &str, privacy: &str) -> String {
+/// Returns a job file whose model spans several chunks, with extra lines in `[training]` and `[privacy]`.
+fn large_job_toml(training: &str, privacy: &str) -> String {
     JOB.replace("hidden = [4]", "hidden = [256, 300]")
         .replace("rounds = 10", &format!("rounds = 2\n{training}"))
         .replace("clip_norm = 1.0", &format!("clip_norm = 1.0\n{privacy}"))
@@ -53,18 +54,21 @@ fn large(training: &str, privacy: &str) -> String {
 #[test]
 fn spooled_step_is_bit_identical_for_every_optimiser() {
     for training in ["momentum = 0.9", "optimiser = \"adam\"", "server = { rule = \"yogi\" }"] {
-        let (state, kinds) = compare_spooled_with_in_memory(&large(training, ""));
+        let (state, operations) = compare_spooled_with_in_memory(&large_job_toml(training, ""));
         assert!(state.parameters.len() > CHUNK_LANES);
-        assert_eq!(kinds, [Operation::Statistics, Operation::Training, Operation::Training]);
+        assert_eq!(operations, [Operation::Statistics, Operation::Training, Operation::Training]);
     }
 }
 
 #[test]
 fn spooled_step_matches_with_adaptive_clip_rotation_and_scaffold() {
     assert!(
-        compare_spooled_with_in_memory(&large("", "adaptive_clip = {}")).0.clip_factor.is_some()
+        compare_spooled_with_in_memory(&large_job_toml("", "adaptive_clip = {}"))
+            .0
+            .clip_factor
+            .is_some()
     );
-    let compact = large("", "compact = { resolution = 4.0 }");
+    let compact = large_job_toml("", "compact = { resolution = 4.0 }");
     assert!(job(&compact).plan().main().rotation(1).is_some());
     compare_spooled_with_in_memory(&compact);
     let scaffold =
@@ -84,8 +88,8 @@ fn spooled_state_keeps_the_best_parameters() {
 
 #[test]
 fn spooled_step_matches_for_trees_and_fairness() {
-    compare_spooled_with_in_memory(&crate::family::trees::tests::text());
-    let (_, kinds) =
+    compare_spooled_with_in_memory(&crate::family::trees::tests::tree_job_toml());
+    let (_, operations) =
         compare_spooled_with_in_memory(&crate::fairness::tests::text("attribution = true\n"));
-    assert!(kinds.contains(&Operation::Fairness));
+    assert!(operations.contains(&Operation::Fairness));
 }

@@ -50,8 +50,8 @@ impl Predecessor {
     /// Verifies the canonical manifest and state certificate of the predecessor of job `new`.
     ///
     /// # Errors
-    /// If it is another job than the named one, no quorum of its roster has signed the named state, or parameters
-    /// would mean something else in the new job.
+    /// If the manifest is not that of the named job, no quorum of its roster has signed the named state, or its model
+    /// is incompatible with the new job.
     pub fn verify(new: &Manifest, manifest: &[u8], certificate: &[u8]) -> Result<Self, StartError> {
         let to_error = |e: &dyn std::fmt::Display| StartError(e.to_string());
         let start = new.start.as_ref().ok_or_else(|| to_error(&"the manifest names none"))?;
@@ -83,11 +83,11 @@ impl Predecessor {
         if state.hash(&self.job.hash()) != self.state {
             return Err(StartError("this is not its certified state".to_owned()));
         }
-        let parameters = state.released().to_vec();
+        let parameters = state.released_parameters().to_vec();
         if !parameters.iter().all(|value| value.is_finite()) {
             return Err(StartError("its model has values that are not finite".to_owned()));
         }
-        if !state.normalisation.is_possible() {
+        if !state.normalisation.is_in_range() {
             let text = "its feature standardisation is out of range";
             return Err(StartError(text.to_owned()));
         }
@@ -112,7 +112,7 @@ pub fn check_continuation(manifest: &Manifest, new: &JobSpec) -> Result<(), Star
         ("data.label", previous.label == current.label),
         ("data.features", previous.features == current.features),
         ("data.text", previous.text == current.text),
-        // The bounds are the same, so the mark of their origin cannot be dropped.
+        // The new job uses the same feature bounds, so it must keep any warning about their origin.
         (
             "data.bounds_from",
             previous.bounds_from.warning().is_none() || previous.bounds_from == current.bounds_from,
@@ -165,15 +165,16 @@ fn check_tree_capacity(old: &JobSpec, new: &JobSpec) -> Result<(), StartError> {
 /// one if both are selected the same way: by person or, from version 2, by record content, which includes the record's
 /// groups.
 fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError> {
-    let share = |spec: &JobSpec| spec.evaluation.map_or(0.0, |evaluation| evaluation.holdout);
+    let holdout_fraction =
+        |spec: &JobSpec| spec.evaluation.map_or(0.0, |evaluation| evaluation.holdout);
     let (previous, current) = (&old.spec.data, &new.data);
     let by_content = Version::new(old.version).is_some_and(Version::numbers_equal_records);
     let same_selection = previous.person_column == current.person_column
         && (current.person_column.is_some() || by_content);
     let same_groups = current.person_column.is_some() || previous.groups == current.groups;
-    let old_holdout = if same_selection { share(&old.spec) } else { 0.0 };
+    let old_holdout = if same_selection { holdout_fraction(&old.spec) } else { 0.0 };
     let max_holdout = if same_groups { old_holdout } else { 0.0 };
-    if share(new) <= max_holdout {
+    if holdout_fraction(new) <= max_holdout {
         return Ok(());
     }
     let remedy = match (old_holdout > 0.0, same_groups) {
@@ -208,7 +209,7 @@ impl Job {
     /// state.
     ///
     /// # Errors
-    /// If the manifest names such a job and no model is given, or the other way round.
+    /// If the manifest names a predecessor but no model is given, or vice versa, or if the model has the wrong shape.
     pub fn first_state(&self, start: Option<StartModel>) -> Result<ModelState, StartError> {
         let fresh = self.initial_state();
         let StartModel { parameters, normalisation } = match (start, &self.manifest().start) {
@@ -227,8 +228,8 @@ impl Job {
         }
         let mut state = ModelState { normalisation, ..fresh };
         match &self.plan().forest_grower {
-            Some(growth) => {
-                growth.continue_from(&parameters, &mut state.parameters).map_err(StartError)?;
+            Some(grower) => {
+                grower.continue_from(&parameters, &mut state.parameters).map_err(StartError)?;
             }
             None => state.parameters = parameters,
         }

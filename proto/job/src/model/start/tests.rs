@@ -13,14 +13,14 @@ fn identities(first: u8) -> Vec<Identity> {
     (first..first + 5).map(|seed| Identity::from_seed(&[seed; 32]).unwrap()).collect()
 }
 
-/// The old job of these agencies, after some rounds, and the certificate of its state.
+/// A predecessor job after three rounds, with the certificate of its state.
 struct PredecessorFixture {
     job: Job,
     state: ModelState,
     certificate: Vec<u8>,
 }
 
-fn old(job: &str) -> PredecessorFixture {
+fn predecessor_fixture(job: &str) -> PredecessorFixture {
     let members = identities(1);
     let mut manifest = Manifest { version: FRESH_VERSION, ..manifest(job) };
     manifest.spec.assume_sequential_composition();
@@ -33,13 +33,13 @@ fn old(job: &str) -> PredecessorFixture {
     state.parameters[0] = 7.5;
     state.momentum[0] = 2.5;
     state.normalisation = Normalisation { mean: vec![0.25], inverse_sd: vec![4.0] };
-    let certificate = certified(&job, &state, &members);
+    let certificate = sign_state(&job, &state, &members);
     PredecessorFixture { job, state, certificate }
 }
 
 /// Returns a certificate signed by a quorum.
-fn certified(job: &Job, state: &ModelState, members: &[Identity]) -> Vec<u8> {
-    let said = ResultAck {
+fn sign_state(job: &Job, state: &ModelState, members: &[Identity]) -> Vec<u8> {
+    let ack = ResultAck {
         context: Digest::ZERO,
         manifest: Digest::ZERO,
         sum_root: Digest::ZERO,
@@ -48,13 +48,13 @@ fn certified(job: &Job, state: &ModelState, members: &[Identity]) -> Vec<u8> {
         signature: [0; 64],
     };
     let quorum = usize::from(job.plan().thresholds.quorum);
-    let signed = |(i, member)| (NodeIndex(i), said.clone().signed_by(member).signature);
+    let signed = |(i, member)| (NodeIndex(i), ack.clone().signed_by(member).signature);
     let certificate = ResultQc {
-        context: said.context,
-        manifest_hash: said.manifest,
-        sum_root: said.sum_root,
-        state_hash: said.state_hash,
-        survivors: said.survivors.clone(),
+        context: ack.context,
+        manifest_hash: ack.manifest,
+        sum_root: ack.sum_root,
+        state_hash: ack.state_hash,
+        survivors: ack.survivors.clone(),
         signatures: (0..).zip(members).take(quorum).map(signed).collect(),
     };
     certificate.encode()
@@ -62,30 +62,31 @@ fn certified(job: &Job, state: &ModelState, members: &[Identity]) -> Vec<u8> {
 
 impl PredecessorFixture {
     /// Builds the manifest of a job that continues this one.
-    fn next(&self, job: &str) -> Manifest {
+    fn continuation_manifest(&self, job: &str) -> Manifest {
         let start = Some(Start::from_certificate(&self.job, &self.certificate).unwrap());
         Manifest { start, nonce: "01".into(), ..manifest(job) }
     }
 
-    fn bytes(&self) -> &[u8] {
+    fn manifest_bytes(&self) -> &[u8] {
         self.job.text().as_bytes()
     }
 
-    fn refused(&self, next: &Manifest) -> String {
-        Predecessor::verify(next, self.bytes(), &self.certificate).unwrap_err().to_string()
+    fn verification_error(&self, next: &Manifest) -> String {
+        Predecessor::verify(next, self.manifest_bytes(), &self.certificate).unwrap_err().to_string()
     }
 }
 
 #[test]
 fn continuation_keeps_the_model_and_resets_the_optimiser() {
-    let old = old(JOB);
-    // Other agencies, rounds, noise, rates and rules at the server.
+    let old = predecessor_fixture(JOB);
+    // The new job differs in its agencies, rounds, epsilon and optimiser.
     let job = JOB
         .replace("\"a\", \"b\", \"c\", \"d\", \"e\"", "\"c\", \"d\", \"e\", \"f\", \"g\", \"h\"")
         .replace("rounds = 10", "rounds = 4\noptimiser = \"adam\"")
         .replace("epsilon = 2.0", "epsilon = 1.5");
-    let next = Job::new(old.next(&job)).unwrap();
-    let predecessor = Predecessor::verify(next.manifest(), old.bytes(), &old.certificate).unwrap();
+    let next = Job::new(old.continuation_manifest(&job)).unwrap();
+    let predecessor =
+        Predecessor::verify(next.manifest(), old.manifest_bytes(), &old.certificate).unwrap();
     assert_eq!(predecessor.job().hash(), old.job.hash());
     let state = old.state.encode();
     assert_eq!(predecessor.job().state_bytes(), (state.len(), state.len()));
@@ -95,7 +96,10 @@ fn continuation_keeps_the_model_and_resets_the_optimiser() {
     assert_eq!((first.completed, first.clip_factor), (0, None));
     let zeros = vec![0.0; first.parameters.len()];
     assert_eq!((&first.momentum, first.second_moment.as_ref()), (&zeros, Some(&zeros)));
-    assert!(next.first_state(None).is_err(), "it never begins from the seed");
+    assert!(
+        next.first_state(None).is_err(),
+        "a continuation must never be initialised from the seed"
+    );
     let start = predecessor.model(&state).unwrap();
     assert!(tests::job(JOB).first_state(Some(start)).is_err());
 }
@@ -103,25 +107,30 @@ fn continuation_keeps_the_model_and_resets_the_optimiser() {
 #[test]
 fn continuation_starts_from_the_predecessors_best_model() {
     let evaluated = format!("{JOB}\n[evaluation]\nevery = 4\nkeep = \"best\"\n");
-    let mut old = old(&evaluated);
+    let mut old = predecessor_fixture(&evaluated);
     let length = old.job.plan().evaluation().unwrap().vector_len as usize;
     let best = vec![1.5; old.state.parameters.len()];
     old.state.evaluations = Some(Evaluations {
         sums: vec![vec![1; length]],
         best: Some(Best { evaluation: 0, parameters: best.clone() }),
     });
-    old.certificate = certified(&old.job, &old.state, &identities(1));
-    let next = Job::new(old.next(&evaluated)).unwrap();
-    let predecessor = Predecessor::verify(next.manifest(), old.bytes(), &old.certificate).unwrap();
+    old.certificate = sign_state(&old.job, &old.state, &identities(1));
+    let next = Job::new(old.continuation_manifest(&evaluated)).unwrap();
+    let predecessor =
+        Predecessor::verify(next.manifest(), old.manifest_bytes(), &old.certificate).unwrap();
     let first = next.first_state(Some(predecessor.model(&old.state.encode()).unwrap())).unwrap();
     assert_eq!(first.parameters, best);
-    assert_eq!(first.evaluations, Some(Evaluations::default()), "its own evaluations are to come");
+    assert_eq!(
+        first.evaluations,
+        Some(Evaluations::default()),
+        "the evaluation history must start empty"
+    );
 }
 
 #[test]
 fn continuation_has_no_statistics_round_or_charge() {
     let job = JOB.replace("epsilon = 2.0", "noise_multiplier = 2.0");
-    let (fresh, next) = (manifest(&job), old(JOB).next(&job));
+    let (fresh, next) = (manifest(&job), predecessor_fixture(JOB).continuation_manifest(&job));
     let [fresh, next] = [fresh, next].map(|manifest| Job::new(manifest).unwrap().plan().clone());
     assert_eq!((fresh.rounds, next.rounds), (11, 10));
     assert!(next.for_operation(Operation::Statistics).is_none() && next.numeric_features == 1);
@@ -133,7 +142,7 @@ fn continuation_has_no_statistics_round_or_charge() {
 
 #[test]
 fn incompatible_model_or_data_section_is_named() {
-    let old = old(JOB);
+    let old = predecessor_fixture(JOB);
     for (from, to, section) in [
         ("hidden = [4]", "hidden = [5]", "model"),
         ("positive = \"1\", negative = \"0\"", "positive = \"0\", negative = \"1\"", "data.label"),
@@ -141,10 +150,10 @@ fn incompatible_model_or_data_section_is_named() {
         ("values = [\"p\", \"q\"]", "values = [\"q\", \"p\"]", "data.features"),
     ] {
         assert!(JOB.contains(from), "{from}");
-        let error = old.refused(&old.next(&JOB.replace(from, to)));
+        let error = old.verification_error(&old.continuation_manifest(&JOB.replace(from, to)));
         assert!(error.contains(&format!("{section} must be as in job toy")), "{to}: {error}");
     }
-    let mut personal = old.next(JOB);
+    let mut personal = old.continuation_manifest(JOB);
     personal.spec.training.personal = vec!["layers.1".into()];
     let error = check_continuation(old.job.manifest(), &personal.spec).unwrap_err();
     assert!(error.0.contains("training.personal"));
@@ -160,12 +169,15 @@ fn incompatible_model_or_data_section_is_named() {
 #[test]
 fn holdout_must_exclude_the_predecessors_training_records() {
     let job_with_holdout = |share: &str| format!("{JOB}\n[evaluation]\nholdout = {share}\n");
-    let (without_holdout, with_holdout) = (old(JOB), old(&job_with_holdout("0.2")));
-    let error = without_holdout.refused(&without_holdout.next(&job_with_holdout("0.1")));
+    let (without_holdout, with_holdout) =
+        (predecessor_fixture(JOB), predecessor_fixture(&job_with_holdout("0.2")));
+    let error = without_holdout
+        .verification_error(&without_holdout.continuation_manifest(&job_with_holdout("0.1")));
     assert!(error.contains("leave out [evaluation]"), "{error}");
-    let error = with_holdout.refused(&with_holdout.next(&job_with_holdout("0.5")));
+    let error = with_holdout
+        .verification_error(&with_holdout.continuation_manifest(&job_with_holdout("0.5")));
     assert!(error.contains("evaluation.holdout to 0.2 at most"), "{error}");
-    let next = with_holdout.next(&job_with_holdout("0.2")).spec;
+    let next = with_holdout.continuation_manifest(&job_with_holdout("0.2")).spec;
     assert_eq!(check_continuation(with_holdout.job.manifest(), &next), Ok(()));
     // The held-out set differs when identical records, or a person's records, are kept together.
     let first = Manifest { version: 1, ..with_holdout.job.manifest().clone() };
@@ -177,17 +189,19 @@ fn holdout_must_exclude_the_predecessors_training_records() {
     assert_eq!(
         check_continuation(&first, &persons),
         Ok(()),
-        "persons are chosen alike in every version"
+        "every manifest version holds out the same persons"
     );
     // A record's group is part of its content, but not of its person identifier.
     let values = vec!["f".into(), "m".into()];
     let groups = vec![GroupSpec { column: "sex".into(), values, edges: Vec::new() }];
-    let mut fair = next.clone();
-    fair.data.groups.clone_from(&groups);
-    let error = check_continuation(with_holdout.job.manifest(), &fair).unwrap_err().to_string();
+    let mut with_groups = next.clone();
+    with_groups.data.groups.clone_from(&groups);
+    let error =
+        check_continuation(with_holdout.job.manifest(), &with_groups).unwrap_err().to_string();
     assert!(error.contains("copy its data.groups"), "{error}");
-    let compares = Manifest { spec: fair.clone(), ..with_holdout.job.manifest().clone() };
-    assert_eq!(check_continuation(&compares, &fair), Ok(()));
+    let manifest_with_groups =
+        Manifest { spec: with_groups.clone(), ..with_holdout.job.manifest().clone() };
+    assert_eq!(check_continuation(&manifest_with_groups, &with_groups), Ok(()));
     persons.data.groups = groups;
     assert_eq!(check_continuation(&first, &persons), Ok(()));
 }
@@ -195,7 +209,7 @@ fn holdout_must_exclude_the_predecessors_training_records() {
 /// A record's groups are part of the content that determines whether it is held out.
 #[test]
 fn changed_groups_invalidate_the_predecessors_holdout() {
-    let with_holdout = old(&format!("{JOB}\n[evaluation]\nholdout = 0.2\n"));
+    let with_holdout = predecessor_fixture(&format!("{JOB}\n[evaluation]\nholdout = 0.2\n"));
     let groups = |values: [&str; 2]| {
         let mut spec = with_holdout.job.spec().clone();
         let values = values.map(str::to_owned).to_vec();
@@ -203,80 +217,87 @@ fn changed_groups_invalidate_the_predecessors_holdout() {
         spec
     };
     let (one, other) = (groups(["f", "m"]), groups(["m", "f"]));
-    let said = |previous: &JobSpec, current: &JobSpec| {
+    let check = |previous: &JobSpec, current: &JobSpec| {
         let manifest = Manifest { spec: previous.clone(), ..with_holdout.job.manifest().clone() };
         check_continuation(&manifest, current).map_err(|error| error.0)
     };
     for (previous, current) in
         [(with_holdout.job.spec(), &one), (&one, &other), (&one, with_holdout.job.spec())]
     {
-        let error = said(previous, current).unwrap_err();
+        let error = check(previous, current).unwrap_err();
         assert!(error.contains("copy its data.groups, or leave out [evaluation]"), "{error}");
     }
-    assert_eq!(said(&one, &one), Ok(()));
-    assert_eq!(said(&one, &JobSpec { evaluation: None, ..other.clone() }), Ok(()));
+    assert_eq!(check(&one, &one), Ok(()));
+    assert_eq!(check(&one, &JobSpec { evaluation: None, ..other.clone() }), Ok(()));
     let persons = |mut spec: JobSpec| {
         spec.data.person_column = Some("who".into());
         spec
     };
-    assert_eq!(said(&persons(one), &persons(other)), Ok(()), "a person is held out whole");
+    assert_eq!(
+        check(&persons(one), &persons(other)),
+        Ok(()),
+        "the holdout by person does not depend on groups"
+    );
 }
 
 #[test]
 fn another_job_state_or_quorum_is_refused() {
-    let old = old(JOB);
-    let next = old.next(JOB);
+    let old = predecessor_fixture(JOB);
+    let next = old.continuation_manifest(JOB);
     let fresh = manifest(JOB);
-    assert!(old.refused(&fresh).contains("names none"));
-    let other = self::old(&JOB.replace("rounds = 10", "rounds = 11"));
-    let error =
-        Predecessor::verify(&next, other.bytes(), &other.certificate).unwrap_err().to_string();
+    assert!(old.verification_error(&fresh).contains("names none"));
+    let other = self::predecessor_fixture(&JOB.replace("rounds = 10", "rounds = 11"));
+    let error = Predecessor::verify(&next, other.manifest_bytes(), &other.certificate)
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("not the manifest of job"), "{error}");
     // A different state of the same job, also validly signed.
     let mut later = old.state.clone();
     later.completed += 1;
-    let certificate = certified(&old.job, &later, &identities(1));
-    let error = Predecessor::verify(&next, old.bytes(), &certificate).unwrap_err().to_string();
+    let certificate = sign_state(&old.job, &later, &identities(1));
+    let error =
+        Predecessor::verify(&next, old.manifest_bytes(), &certificate).unwrap_err().to_string();
     assert!(error.contains("a state other than"), "{error}");
     // The correct state, signed with the wrong keys.
-    let certificate = certified(&old.job, &old.state, &identities(21));
-    let error = Predecessor::verify(&next, old.bytes(), &certificate).unwrap_err().to_string();
+    let certificate = sign_state(&old.job, &old.state, &identities(21));
+    let error =
+        Predecessor::verify(&next, old.manifest_bytes(), &certificate).unwrap_err().to_string();
     assert!(error.contains("forged"), "{error}");
-    assert!(Predecessor::verify(&next, old.bytes(), &[]).is_err());
+    assert!(Predecessor::verify(&next, old.manifest_bytes(), &[]).is_err());
 
-    let predecessor = Predecessor::verify(&next, old.bytes(), &old.certificate).unwrap();
+    let predecessor = Predecessor::verify(&next, old.manifest_bytes(), &old.certificate).unwrap();
     let error = predecessor.model(&later.encode()).unwrap_err().to_string();
     assert!(error.contains("not its certified state"), "{error}");
     assert!(predecessor.model(&old.state.encode()[1..]).is_err());
 }
 
 #[test]
-fn a_state_is_read_with_its_own_certificate_alone() {
-    let old = old(JOB);
+fn state_must_match_its_certificate_and_job() {
+    let old = predecessor_fixture(JOB);
     let read = |state: &ModelState| old.job.read_certified_state(&state.encode(), &old.certificate);
     assert_eq!(read(&old.state).unwrap().0, old.state);
-    let refused = |change: fn(&mut ModelState)| {
+    let error_after = |change: fn(&mut ModelState)| {
         let mut state = old.state.clone();
         change(&mut state);
         read(&state).unwrap_err().0
     };
-    assert!(refused(|state| state.completed += 1).contains("for another one"));
-    assert!(refused(|state| state.clip_factor = Some(0.5)).contains("norm is fixed"));
-    assert!(refused(|s| s.second_moment = Some(s.momentum.clone())).contains("optimiser"));
+    assert!(error_after(|state| state.completed += 1).contains("for a different state"));
+    assert!(error_after(|state| state.clip_factor = Some(0.5)).contains("norm is fixed"));
+    assert!(error_after(|s| s.second_moment = Some(s.momentum.clone())).contains("optimiser"));
 }
 
 #[test]
 fn certified_model_with_impossible_values_is_rejected() {
-    let refused = |change: fn(&mut ModelState)| {
-        let mut tampered = old(JOB);
+    let error_after = |change: fn(&mut ModelState)| {
+        let mut tampered = predecessor_fixture(JOB);
         change(&mut tampered.state);
-        tampered.certificate = certified(&tampered.job, &tampered.state, &identities(1));
-        let next = tampered.next(JOB);
+        tampered.certificate = sign_state(&tampered.job, &tampered.state, &identities(1));
+        let next = tampered.continuation_manifest(JOB);
         let predecessor =
-            Predecessor::verify(&next, tampered.bytes(), &tampered.certificate).unwrap();
+            Predecessor::verify(&next, tampered.manifest_bytes(), &tampered.certificate).unwrap();
         predecessor.model(&tampered.state.encode()).unwrap_err().to_string()
     };
-    assert!(refused(|state| state.parameters[1] = f32::INFINITY).contains("not finite"));
+    assert!(error_after(|state| state.parameters[1] = f32::INFINITY).contains("not finite"));
     let changes: [fn(&mut ModelState); 4] = [
         |state| state.normalisation.mean[0] = 1.5,
         |state| state.normalisation.mean[0] = f32::NAN,
@@ -284,17 +305,20 @@ fn certified_model_with_impossible_values_is_rejected() {
         |state| state.normalisation.inverse_sd[0] = 1e7,
     ];
     for change in changes {
-        let error = refused(change);
+        let error = error_after(change);
         assert!(error.contains("standardisation is out of range"), "{error}");
     }
 }
 
 #[test]
 fn manifest_start_must_be_canonical_and_needs_version_4() {
-    let next = old(JOB).next(JOB);
+    let next = predecessor_fixture(JOB).continuation_manifest(JOB);
     let text = next.to_canonical().unwrap();
     assert_eq!(Manifest::from_canonical(&text).unwrap(), next);
-    assert!(!manifest(JOB).to_canonical().unwrap().contains("start"), "older hashes stay");
+    assert!(
+        !manifest(JOB).to_canonical().unwrap().contains("start"),
+        "a manifest without a predecessor must keep its hash"
+    );
     assert_ne!(next.hash().unwrap(), Manifest { start: None, ..next.clone() }.hash().unwrap());
     assert_eq!((next.version, FRESH_VERSION), (MANIFEST_VERSION, 3));
     let older = Manifest { version: FRESH_VERSION, ..next.clone() };

@@ -1,5 +1,5 @@
-//! The canonical bytes of a state, little endian, section by section: so that they can be hashed and stored without
-//! being in memory.
+//! The canonical little-endian bytes of a model state. They are written in sections, so that they can be hashed and
+//! stored without being in memory.
 //!
 //! ```text
 //! header | parameters | momentum | second moment or control variate | short values | parameters of the best evaluation
@@ -14,12 +14,12 @@ use crate::manifest::JobHash;
 const CHUNK_FLOATS: usize = 64 * 1024;
 
 impl ModelState {
-    /// Hash over everything a next round depends on. It covers the job: a certificate of one job is
-    /// no certificate of another, even between the same agencies with the same model.
+    /// Returns the hash of everything that the next round depends on. It includes the job's hash, so a certificate is
+    /// invalid for any other job, even one with the same agencies and model.
     pub fn hash(&self, job: &JobHash) -> Digest {
         let (header, short) = (self.header(self.parameters.len()), self.short_values());
         let mut hasher = hasher(job);
-        hasher.long_part(self.size(&header, &short), |sink| self.write(&header, &short, sink));
+        hasher.streamed_part(self.size(&header, &short), |sink| self.write(&header, &short, sink));
         hasher.finish()
     }
 
@@ -42,7 +42,8 @@ impl ModelState {
         magic.iter().copied().chain(numbers.into_iter().flat_map(u32::to_le_bytes)).collect()
     }
 
-    /// The two or three vectors that training moves, in the order of their bytes.
+    /// Returns the model-sized vectors in encoding order: parameters, momentum, and the second moment or control
+    /// variate if present.
     pub(crate) fn vectors_mut(&mut self) -> impl Iterator<Item = &mut Vec<f32>> {
         let third = self.second_moment.as_mut().or(self.control.as_mut());
         [&mut self.parameters, &mut self.momentum].into_iter().chain(third)

@@ -5,7 +5,8 @@
 /// The section tag. Read as a float it is far below any clip factor, which may occupy the same position.
 pub(crate) const TAG: &[u8; 8] = b"TRBFAIR1";
 
-/// Canonical bytes, little endian: tag, number of sums, the sums. How long each is follows from the plan.
+/// Appends the canonical little-endian encoding: the tag, the number of sums, and the sums. The plan determines their
+/// lengths.
 pub(crate) fn encode_into(sums: &[Vec<i64>], out: &mut Vec<u8>) {
     out.extend_from_slice(TAG);
     out.extend_from_slice(&(sums.len() as u32).to_le_bytes());
@@ -21,10 +22,10 @@ pub(crate) fn decode<'a>(bytes: &'a [u8], planned: &[usize]) -> Option<(Vec<Vec<
     let count = usize::try_from(u32::from_le_bytes(*count)).ok()?;
     let mut sums = Vec::new();
     for length in planned.get(..count).filter(|_| !planned.is_empty())? {
-        let (sum, further) = rest.split_at_checked(length.checked_mul(8)?)?;
+        let (sum, remaining) = rest.split_at_checked(length.checked_mul(8)?)?;
         let values = sum.chunks_exact(8).filter_map(|value| value.first_chunk().copied());
         sums.push(values.map(i64::from_le_bytes).collect());
-        rest = further;
+        rest = remaining;
     }
     Some((sums, rest))
 }

@@ -1,8 +1,8 @@
 //! The shared state of a job and the deterministic server step.
 //!
-//! Every node and the aggregator hold this state and compute the next one from the published sum.
-//! Only `+ - * / sqrt` on IEEE floats in a fixed order, no fused multiply-add, no libm: the state is
-//! bit-equal on every processor, and its hash is what the result quorum signs.
+//! Every node and the aggregator hold this state and compute the next one from the published sum. They use only
+//! `+ - * / sqrt` on IEEE floats, in a fixed order and without fused multiply-add or libm. The state is therefore
+//! bit-identical on every processor, and a quorum of agencies signs its hash.
 
 pub(crate) mod encoding;
 pub(crate) mod group_sums;
@@ -23,8 +23,7 @@ pub struct ModelState {
     pub momentum: Vec<f32>,
     /// Adam's second moment, same length; absent with SGD.
     pub second_moment: Option<Vec<f32>>,
-    /// SCAFFOLD's control variate c, the mean over all agencies of theirs, same length; absent
-    /// without.
+    /// SCAFFOLD's server control variate c, the mean of the agencies' control variates; absent without SCAFFOLD.
     pub control: Option<Vec<f32>>,
     /// Means and scales of the numeric features; identity before the statistics round.
     pub normalisation: Normalisation,
@@ -32,12 +31,12 @@ pub struct ModelState {
     pub clip_factor: Option<f64>,
     /// The evaluations so far; absent unless the job evaluates periodically.
     pub evaluations: Option<Evaluations>,
-    /// Certified sums that later rounds depend on, in order and in integer units: those that compare groups, or those of an
-    /// analysis. Absent unless the job has such rounds.
+    /// The certified fixed-point sums of fairness or analysis rounds, in order, on which later rounds depend. Absent
+    /// unless the job has such rounds.
     pub kept_sums: Option<Vec<Vec<i64>>>,
 }
 
-/// Standardisation of numeric features, in units of the scaled cell `u` in `[-1, 1]`.
+/// Standardisation of numeric features. `u` is a feature value scaled to `[-1, 1]` by its public bounds.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Normalisation {
     /// Mean of `u` per numeric feature.
@@ -59,7 +58,7 @@ const MAGIC_SCAFFOLD: &[u8; 8] = b"TRBSTAT3";
 
 /// Adam's beta2 and epsilon. They follow Reddi et al. 2021, section 5, except for a smaller epsilon that does not damp
 /// the small gradients of large models.
-const ADAM: (f32, f32) = (0.99, 1e-8);
+const ADAM_BETA2_AND_EPSILON: (f32, f32) = (0.99, 1e-8);
 
 /// The noise model for a statistics round's sums.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -78,12 +77,13 @@ struct Moments {
     min_variance: f64,
 }
 
-/// Minimum variance without noise: cells are f32, whose last bit next to 1 is 6e-8.
+/// Minimum variance without noise. Feature values are f32, whose resolution near 1 is 6e-8.
 const MIN_VARIANCE: f64 = 1e-13;
 
 impl Moments {
-    /// Estimates the moments. To first order, noise s per sum gives the variance `q / n - (t / n)^2` a standard error
-    /// of `s / n sqrt(1 + 4 m^2 + (v - m^2)^2)`. The variance floor is twice that.
+    /// Estimates the mean m and variance v from the count n, the sum t and the sum of squares q. By the delta method,
+    /// noise s per sum gives `v = q / n - (t / n)^2` a standard error of `s / n sqrt(1 + 4 m^2 + (v - m^2)^2)`. The
+    /// variance floor is twice that.
     fn from_sums(moments: &[f64], noise: Noise) -> Self {
         let count = moments[0].max(1.0);
         let mean = (moments[1] / count).clamp(-1.0, 1.0);
@@ -92,9 +92,10 @@ impl Moments {
         let min_variance = match noise {
             Noise::AsInVersion1 => 1e-4,
             Noise::InSums(noise) => {
-                let third = variance.clamp(0.0, 1.0) - square;
-                let within = noise / count * (1.0 + 4.0 * square + third * third).sqrt();
-                (2.0 * within).clamp(MIN_VARIANCE, 1.0)
+                let count_derivative = variance.clamp(0.0, 1.0) - square;
+                let standard_error = noise / count
+                    * (1.0 + 4.0 * square + count_derivative * count_derivative).sqrt();
+                (2.0 * standard_error).clamp(MIN_VARIANCE, 1.0)
             }
         };
         Self { mean, variance, min_variance }
@@ -102,7 +103,7 @@ impl Moments {
 }
 
 impl Normalisation {
-    /// Leaves `u` as it is.
+    /// Returns the normalisation that leaves every feature unchanged.
     pub fn identity(features: usize) -> Self {
         Self { mean: vec![0.0; features], inverse_sd: vec![1.0; features] }
     }
@@ -121,7 +122,7 @@ impl Normalisation {
 
     /// Whether the values are in the range that [`Normalisation::from_sums`] can produce in any version, which includes
     /// the identity.
-    pub(crate) fn is_possible(&self) -> bool {
+    pub(crate) fn is_in_range(&self) -> bool {
         let max_scale = (1.0 / MIN_VARIANCE.sqrt()) as f32;
         self.mean.iter().all(|mean| (-1.0..=1.0).contains(mean))
             && self.inverse_sd.iter().all(|scale| (1.0..=max_scale).contains(scale))
@@ -131,8 +132,8 @@ impl Normalisation {
     /// [`Normalisation::from_sums`] uses instead.
     pub(crate) fn features_below_noise(sums: &[f64], noise: Noise) -> Vec<(usize, f64)> {
         let moments = sums.chunks_exact(3).map(|moments| Moments::from_sums(moments, noise));
-        let hidden = moments.enumerate().filter(|(_, m)| m.variance <= m.min_variance);
-        hidden.map(|(feature, m)| (feature, m.min_variance)).collect()
+        let below_noise = moments.enumerate().filter(|(_, m)| m.variance <= m.min_variance);
+        below_noise.map(|(feature, m)| (feature, m.min_variance)).collect()
     }
 }
 
@@ -162,10 +163,9 @@ impl ModelState {
         Self { second_moment, ..self }
     }
 
-    /// The parameters that a release of this state holds: of the best evaluation where the job keeps
-    /// those and has one, otherwise the newest.
+    /// Returns the parameters to release: those of the best evaluation if the job keeps them, and otherwise the latest.
     #[must_use]
-    pub fn released(&self) -> &[f32] {
+    pub fn released_parameters(&self) -> &[f32] {
         let best = self.evaluations.as_ref().and_then(|e| e.best.as_ref());
         best.map_or(&self.parameters, |best| &best.parameters)
     }
@@ -189,13 +189,15 @@ impl ModelState {
         self.clip_factor.unwrap_or(1.0)
     }
 
-    /// Moves the clip norm: `count` is the noisy sum over the sampled units of plus or minus one half,
-    /// plus for those within the clip norm, `batch` the planned number of units. The rule is the first
-    /// order of Andrew et al.'s `exp(-rate (b - quantile))`, which needs no mathematical library; a
-    /// round moves the norm by at most a factor of two, all rounds by at most a thousand.
+    /// Updates the adaptive clip norm. `count` is a noisy sum to which each sampled privacy unit adds 1/2 if it is
+    /// within the clip norm and -1/2 otherwise. `batch` is the expected number of units.
+    ///
+    /// The rule is the first-order approximation of Andrew et al.'s `exp(-rate (b - quantile))`, where b is the
+    /// unclipped fraction, so it needs no libm. The norm changes by at most a factor of 2 per round and 1,000 in total.
     pub fn adapt_clip(&mut self, rule: &AdaptiveClip, count: f64, batch: f64) {
-        let within = count / batch + 0.5;
-        let step = (1.0 - rule.learning_rate * (within - rule.quantile)).clamp(0.5, 2.0);
+        let unclipped_fraction = count / batch + 0.5;
+        let step =
+            (1.0 - rule.learning_rate * (unclipped_fraction - rule.quantile)).clamp(0.5, 2.0);
         self.clip_factor = Some((self.clip_factor() * step).clamp(1e-3, 1e3));
     }
 
@@ -206,11 +208,12 @@ impl ModelState {
         self.completed += 1;
     }
 
-    /// Applies one training round: heavy-ball SGD on `sum / (scale * batch)`, Adam, or the adaptive rule
-    /// that the job names, the latter where the state has a second moment; `sums` one value per parameter,
-    /// integers unless a rotation was inverted.
+    /// Applies one training round with the gradient `sum / (scale * batch)`. A state without a second moment uses
+    /// heavy-ball SGD; otherwise the job's server rule or Adam is used. `sums` has one value per parameter, which is an
+    /// integer unless a rotation was inverted.
     ///
-    /// `batch` is the public constant B = sum of q N_i; `training_round` counts from 0.
+    /// `batch` is the public expected batch size: the sampling rate times the agencies' total records. `training_round`
+    /// counts from 0.
     pub fn apply_training(
         &mut self,
         training: &TrainingSpec,
@@ -222,28 +225,28 @@ impl ModelState {
         let rate = training.learning_rate_at(training_round);
         let divisor = scale * batch;
         let gradients = sums.map(|v| (v / divisor) as f32);
-        let moved = self.parameters.iter_mut().zip(&mut self.momentum);
+        let parameters_and_momentum = self.parameters.iter_mut().zip(&mut self.momentum);
         match (&mut self.second_moment, &training.server) {
-            (Some(second), Some(rule)) => {
-                for (((p, m), v), g) in moved.zip(second).zip(gradients) {
+            (Some(second_moments), Some(rule)) => {
+                for (((p, m), v), g) in parameters_and_momentum.zip(second_moments).zip(gradients) {
                     rule.step(rate, g, p, m, v);
                 }
             }
-            (Some(second), None) => {
-                let (first, (decay, epsilon)) = (training.momentum, ADAM);
+            (Some(second_moments), None) => {
+                let (beta1, (decay, epsilon)) = (training.momentum, ADAM_BETA2_AND_EPSILON);
                 let unbias =
                     |decay: f32| (1.0 - power(f64::from(decay), training_round + 1)) as f32;
                 let (first_bias_correction, second_bias_correction) =
-                    (unbias(first), unbias(decay));
-                for (((p, m), s), g) in moved.zip(second).zip(gradients) {
-                    *m = first * *m + (1.0 - first) * g;
+                    (unbias(beta1), unbias(decay));
+                for (((p, m), s), g) in parameters_and_momentum.zip(second_moments).zip(gradients) {
+                    *m = beta1 * *m + (1.0 - beta1) * g;
                     *s = decay * *s + (1.0 - decay) * (g * g);
                     *p -= rate * (*m / first_bias_correction)
                         / ((*s / second_bias_correction).sqrt() + epsilon);
                 }
             }
             (None, _) => {
-                for ((p, m), g) in moved.zip(gradients) {
+                for ((p, m), g) in parameters_and_momentum.zip(gradients) {
                     *m = training.momentum * *m + g;
                     *p -= rate * *m;
                 }
@@ -252,15 +255,15 @@ impl ModelState {
         self.completed += 1;
     }
 
-    /// Reads canonical bytes of a state with `parameters` parameters, `features` numeric features, evaluations of `sum`
-    /// values each and rounds that compare groups with as many values as `checks` says; anything else is refused. See
+    /// Decodes a state's canonical bytes, given the numbers of parameters and numeric features, the length of an
+    /// evaluation sum, and the lengths of the stored fairness or analysis sums. Any other shape is rejected. See
     /// [`Plan::read_state`](crate::Plan::read_state).
     pub(crate) fn decode(
         bytes: &[u8],
         parameters: usize,
         features: usize,
-        sum: usize,
-        checks: &[usize],
+        evaluation_len: usize,
+        stored_sum_lengths: &[usize],
     ) -> Result<Self, StateError> {
         let adam = bytes.starts_with(MAGIC_ADAM);
         let scaffold = bytes.starts_with(MAGIC_SCAFFOLD);
@@ -277,14 +280,16 @@ impl ModelState {
             return Err(StateError("a clip norm out of bounds".into()));
         }
         let (kept_sums, rest) = if rest.starts_with(group_sums::TAG) {
-            group_sums::decode(rest, checks).map(|(sums, rest)| (Some(sums), rest))
+            group_sums::decode(rest, stored_sum_lengths).map(|(sums, rest)| (Some(sums), rest))
         } else {
             Some((None, rest))
         }
         .ok_or_else(length_error)?;
         let evaluations = match rest {
             [] => None,
-            rest => Some(Evaluations::decode(rest, parameters, sum).ok_or_else(length_error)?),
+            rest => Some(
+                Evaluations::decode(rest, parameters, evaluation_len).ok_or_else(length_error)?,
+            ),
         };
         let (header, body) = bytes.split_at(20);
         let word = |i: usize| {
@@ -315,8 +320,8 @@ impl ModelState {
 }
 
 /// Bytes of the header, of two or three vectors of parameters, and of the normalisation.
-pub(crate) fn fixed_len(parameters: usize, third: bool, features: usize) -> usize {
-    20 + (parameters * (2 + usize::from(third)) + features * 2) * 4
+pub(crate) fn fixed_len(parameters: usize, has_third_vector: bool, features: usize) -> usize {
+    20 + (parameters * (2 + usize::from(has_third_vector)) + features * 2) * 4
 }
 
 #[cfg(test)]
@@ -361,7 +366,7 @@ mod tests {
         let (bytes, d) = (s.encode(), s.parameters.len());
         assert_eq!(bytes.len(), plain.len() + 8);
         assert_eq!(ModelState::decode(&bytes, d, 2, 0, &[]).unwrap(), s);
-        // Absurd noise moves it by at most two, and never out of bounds.
+        // Even extreme noise changes the norm by at most a factor of two per round, and never beyond its bounds.
         for _ in 0..100 {
             s.adapt_clip(&rule, -1e9, 1.0);
         }
@@ -385,7 +390,7 @@ mod tests {
         s.evaluations.as_mut().unwrap().best = Some(best);
         let hashes = [plain, none, two, s.hash(&job)];
         assert!((0..4).all(|i| (0..i).all(|j| hashes[i] != hashes[j])));
-        assert_eq!(s.released(), vec![0.5; d]);
+        assert_eq!(s.released_parameters(), vec![0.5; d]);
         for factor in [None, Some(0.5)] {
             s.clip_factor = factor;
             let bytes = s.encode();
@@ -482,7 +487,7 @@ mod tests {
         }
         let bytes = s.encode();
         assert_eq!(ModelState::decode(&bytes, d, 2, 0, &[]).unwrap(), s);
-        // Neither is read as the other, whatever the lengths.
+        // An Adam state with SGD's magic bytes is rejected, and vice versa.
         let mut other = bytes.clone();
         other[7] = b'1';
         assert!(ModelState::decode(&other, d, 2, 0, &[]).is_err());
@@ -511,7 +516,7 @@ mod tests {
         let n = Normalisation::from_sums(&sums, Noise::AsInVersion1);
         assert_eq!(n.mean, [1.0, 0.0]);
         assert_eq!(n.inverse_sd, [100.0, 2.0]);
-        assert!(n.is_possible() && Normalisation::identity(2).is_possible());
+        assert!(n.is_in_range() && Normalisation::identity(2).is_in_range());
         let n = Normalisation::from_sums(&sums, Noise::InSums(5.0));
         assert_eq!(n.inverse_sd, [1.0, 2.0]);
     }
@@ -530,7 +535,7 @@ mod tests {
             let add = |[n, t, q]: [f64; 3], u: f64| [n + 1.0, t + u, q + u * u];
             let (sums, noise) = (cells.fold([0.0; 3], add), Noise::InSums(noise));
             let found = Normalisation::from_sums(&sums, noise);
-            assert!(found.is_possible(), "{width}");
+            assert!(found.is_in_range(), "{width}");
             assert_eq!(
                 Normalisation::features_below_noise(&sums, noise).len(),
                 usize::from(is_below_noise),

@@ -1,7 +1,8 @@
-//! The kinds of attempts of a secure round, and the plan of each.
+//! The kinds of attempt (one execution of a secure round), and the plan of each.
 //!
-//! The aggregator chooses the kind. It is part of the attempt's parameter hash, on which every mask key depends, so nodes
-//! that are told different kinds cannot produce a sum. No kind costs more than the plan's release.
+//! The aggregator chooses the kind. It is part of the attempt's parameter hash, on which every mask key depends, so
+//! nodes that receive different kinds cannot produce a sum. No kind has a higher privacy cost than the plan accounts
+//! for.
 
 use serde::{Deserialize, Serialize};
 use tributary_dp::Mechanism;
@@ -11,14 +12,14 @@ use crate::plan::{OperationPlan, Plan, PlanError};
 use crate::spec::{JobSpec, SecureAggregationSpec};
 use crate::version::Version;
 
-/// Minimum training rounds of a job whose spare attempts come out of its rounds.
+/// Minimum number of training rounds for a job to skip failed rounds instead of reserving budget for spare attempts.
 const MIN_ROUNDS: u32 = 4;
 
 /// How an attempt is carried out. Up to manifest version 12 all attempts are tolerant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AttemptKind {
-    /// The noise is calibrated for `u_min` survivors, so agencies may drop out.
+    /// The noise is calibrated for the minimum number of survivors (`u_min`), so agencies may drop out.
     #[default]
     Tolerant,
     /// The noise is calibrated for the whole cohort, and the sum is unmasked only if no agency drops out.
@@ -31,7 +32,7 @@ pub enum AttemptKind {
 /// The attempt kind and survivor count behind a round's sum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Summands {
-    /// The kind of the attempt that opened the sum.
+    /// The kind of the attempt that unmasked the sum.
     pub kind: AttemptKind,
     /// Agencies whose vectors are in it. In a [`AttemptKind::WholeCohort`] attempt that is the cohort.
     pub survivors: usize,
@@ -119,8 +120,8 @@ impl Plan {
         Ok(AttemptPlan { kind, operation, params_hash })
     }
 
-    /// The allowed attempt with the parameter hash that the aggregator has announced. If there is none, the tolerant
-    /// one, whose hash the protocol then finds to differ.
+    /// Returns the allowed attempt whose parameter hash the aggregator announced. If none matches, returns the tolerant
+    /// attempt, and the protocol then detects the mismatch.
     ///
     /// # Errors
     /// If the plan cannot be written as JSON.
@@ -139,10 +140,11 @@ impl Plan {
     }
 }
 
-/// Training rounds of a job that may stay empty; 0 if its spare attempts are reserved on top of its rounds.
+/// Returns how many training rounds may be left empty after a failed attempt; 0 if the job instead reserves budget for
+/// spare attempts.
 ///
-/// A job that has very few rounds cannot spare one. A job that asks for more spare attempts than the default and than half
-/// of its rounds expects so many failures that little of its training would be left.
+/// A job with very few rounds cannot afford to lose one. A job whose `spare_attempts` exceeds both the default and half
+/// of its rounds would lose most of its training. Both therefore reserve budget.
 pub(crate) fn max_empty_rounds(spec: &JobSpec, version: Version) -> u32 {
     let (settings, rounds) = (&spec.secure_aggregation, spec.training.rounds);
     let default = SecureAggregationSpec::default().spare_attempts;

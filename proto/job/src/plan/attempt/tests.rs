@@ -58,7 +58,7 @@ fn each_kind_and_cohort_has_a_hash_of_its_own_and_nodes_recognise_it() {
         assert!(!hashes.contains(&attempt.params_hash), "{kind:?}");
         hashes.push(attempt.params_hash);
     }
-    // The noise for ten is not accepted for a cohort of nine.
+    // A hash with the noise for ten agencies is not accepted for a cohort of nine.
     let announced = plan.announced_attempt(plan.main(), hashes[0], 9).unwrap();
     assert_eq!(announced.params_hash, hashes[2]);
 }
@@ -89,9 +89,9 @@ fn apply_constant_sum(job: &Job, state: &ModelState, value: i64, summands: Summa
 #[test]
 fn an_empty_round_changes_nothing_whatever_its_sum() {
     let job = job(&JOB.replace("learning_rate = 0.5", "learning_rate = 0.5\nmomentum = 0.9"));
-    let counted = apply_constant_sum(&job, &job.initial_state(), 1000, 5.into());
-    let trained = apply_constant_sum(&job, &counted, 1000, 5.into());
-    assert_ne!(trained.parameters, counted.parameters);
+    let after_statistics = apply_constant_sum(&job, &job.initial_state(), 1000, 5.into());
+    let trained = apply_constant_sum(&job, &after_statistics, 1000, 5.into());
+    assert_ne!(trained.parameters, after_statistics.parameters);
     let expected = ModelState { completed: 3, ..trained.clone() };
     assert!(apply_constant_sum(&job, &trained, 1000, EMPTY) == expected);
 }
@@ -106,24 +106,25 @@ fn a_recalibration_survives_empty_rounds() {
         state = apply_constant_sum(&job, &state, -100_000, 5.into());
     }
     let trained = state.parameters.clone();
-    // The totals are lost, and are counted in the next round.
+    // The round for the totals is empty, so the next round computes them.
     state = apply_constant_sum(&job, &state, 0, EMPTY);
     assert_eq!(calibration.statistic(2, &state), Some(Statistic::Totals));
     state = apply_constant_sum(&job, &state, 200_000, 5.into());
     assert_eq!(calibration.statistic(3, &state), Some(Statistic::Slope));
     state = apply_constant_sum(&job, &state, 50_000, 5.into());
     assert_eq!(state.parameters, trained);
-    // The last round is lost, and the correction so far is folded in.
+    // The last round is empty, but the correction fitted so far is still applied to the model.
     state = apply_constant_sum(&job, &state, 0, EMPTY);
     assert!(job.plan().next(&state).is_none() && state.parameters != trained);
 }
 
 #[test]
 fn private_job_gets_version_13_only_if_useful_and_supported() {
-    let version = |text: &str, known| {
-        Version::known_for(&JobSpec::from_toml(text).unwrap(), &[1000; 5], false, known).number()
+    let version = |text: &str, max_supported| {
+        Version::known_for(&JobSpec::from_toml(text).unwrap(), &[1000; 5], false, max_supported)
+            .number()
     };
-    assert_eq!([13, 12].map(|known| version(JOB, known)), [13, 11]);
+    assert_eq!([13, 12].map(|max_supported| version(JOB, max_supported)), [13, 11]);
     assert_eq!(version(&job_text(10, "always_allow_dropouts = true"), 13), 13);
     let both = job_text(10, "always_allow_dropouts = true\nreserve_spare_attempts = true");
     assert_eq!(version(&both, 13), 11);

@@ -1,6 +1,6 @@
 //! Builds a query's answer from the total of the sums and its noise level.
 //!
-//! Small groups are merged because their figures would be mostly noise; privacy does not depend on this. Intervals
+//! Small groups are merged because their statistics would be mostly noise; privacy does not depend on this. Intervals
 //! cover noise and rounding, not sampling error, so they refer to the queried records and not to a population. They are
 //! computed by simulating the known noise distribution, in the same way for every formula.
 
@@ -24,7 +24,7 @@ const MIN_ROWS: f64 = 10.0;
 const MIN_DEVIATIONS: f64 = 3.0;
 
 /// Standard deviations by which a suppressed count may exceed the threshold, with 97.5 % confidence.
-const HIDDEN_DEVIATIONS: f64 = 2.0;
+const SUPPRESSION_MARGIN_DEVIATIONS: f64 = 2.0;
 
 /// The output of a query: columns, `HAVING`, `ORDER BY`, `LIMIT` and `OFFSET`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -96,7 +96,7 @@ pub struct Order {
 /// The scale and noise level of a query's sums.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Accuracy {
-    /// Integer units per counted row.
+    /// The fixed-point scale: the integer that represents one row.
     steps: f64,
     /// Standard deviation of the noise in a sum, in rows; 0 without noise.
     deviation: f64,
@@ -121,7 +121,7 @@ pub enum AnswerValue {
     Figure(Figure),
 }
 
-/// A number of an answer.
+/// A numeric estimate with its confidence interval.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize)]
 pub struct Figure {
     /// The estimate; missing if there are too few rows.
@@ -222,7 +222,7 @@ impl QuerySpec {
                         Measure::Product(_, [2, 0] | [0, 2]) => share / 3.0,
                         Measure::Product(..) | Measure::Missing(_) => 0.0,
                     };
-                    if let Some(sum) = sums.get_mut(place.at + band * place.measures + at) {
+                    if let Some(sum) = sums.get_mut(place.offset + band * place.measures + at) {
                         *sum = value;
                     }
                 }
@@ -248,9 +248,10 @@ impl<'a> AnswerRows<'a> {
             let Some(sums) = Sums::new(spec, &layout, table) else { continue };
             for measure in tally.measures() {
                 let Measure::Product(columns, powers) = measure else { continue };
-                let row_count_index = sums.at(Measure::Rows);
-                let count = row_count_index.or_else(|| sums.at(Measure::Product(columns, [0, 0])));
-                let place = sums.at(measure).and_then(|at| rounded.get_mut(at));
+                let row_count_index = sums.index_of(Measure::Rows);
+                let count =
+                    row_count_index.or_else(|| sums.index_of(Measure::Product(columns, [0, 0])));
+                let place = sums.index_of(measure).and_then(|at| rounded.get_mut(at));
                 if let Some(place) = place.filter(|_| powers != [0, 0]) {
                     *place = count;
                 }
@@ -295,17 +296,19 @@ impl<'a> AnswerRows<'a> {
             let sums = sums.iter().map(|sum| *sum as f64 / self.accuracy.steps).collect();
             let group = Group { labels: self.labels(number), sums, merged: 1 };
             let rows = size.evaluate(&group.sums);
-            let large = rows > 0.0 && rows >= threshold;
-            if self.spec.groups.is_empty() || (large && !group.labels.contains(&Label::Others)) {
+            let is_large_enough = rows > 0.0 && rows >= threshold;
+            if self.spec.groups.is_empty()
+                || (is_large_enough && !group.labels.contains(&Label::Others))
+            {
                 shown.push(group);
                 continue;
             }
             others.merged += 1;
             others.sums.iter_mut().zip(&group.sums).for_each(|(all, sum)| *all += sum);
         }
-        let any = others.merged > 0
+        let shows_merged_group = others.merged > 0
             && (self.accuracy.deviation > 0.0 || size.evaluate(&others.sums) > 0.0);
-        Ok((shown, any.then_some(others)))
+        Ok((shown, shows_merged_group.then_some(others)))
     }
 
     /// Returns the least noisy row count among the tables without a filter.
@@ -346,12 +349,12 @@ impl<'a> AnswerRows<'a> {
     /// the count.
     fn suppression_bound(&self, compiled: &CompiledFormula<'_>, group: &Group) -> Option<f64> {
         let counts = compiled.counts().into_iter();
-        let small = counts.filter_map(|count| {
+        let suppressed = counts.filter_map(|count| {
             let noise = self.accuracy.noise(&count, group.merged);
-            let below = suppression_threshold(noise) + HIDDEN_DEVIATIONS * noise;
-            (count.evaluate(&group.sums) < suppression_threshold(noise)).then_some(below)
+            let upper_bound = suppression_threshold(noise) + SUPPRESSION_MARGIN_DEVIATIONS * noise;
+            (count.evaluate(&group.sums) < suppression_threshold(noise)).then_some(upper_bound)
         });
-        small.reduce(f64::max)
+        suppressed.reduce(f64::max)
     }
 
     fn holds(&self, having: &Having, group: &Group) -> Truth {
@@ -383,7 +386,7 @@ impl<'a> AnswerRows<'a> {
 
     fn compare(&self, a: &[Label], b: &[Label]) -> Ordering {
         let orders = self.spec.answer.order.iter().zip(a.iter().zip(b));
-        let each = orders.map(|(order, (a, b))| {
+        let orderings = orders.map(|(order, (a, b))| {
             let missing = if order.missing_first { Ordering::Less } else { Ordering::Greater };
             match (a, b) {
                 (Label::Missing, Label::Missing) => Ordering::Equal,
@@ -393,7 +396,7 @@ impl<'a> AnswerRows<'a> {
                 _ => compare(a, b),
             }
         });
-        each.fold(Ordering::Equal, Ordering::then)
+        orderings.fold(Ordering::Equal, Ordering::then)
     }
 
     /// The values of a group, with their intervals.
@@ -416,13 +419,14 @@ impl<'a> AnswerRows<'a> {
         }
         let compiled = self.compile(formula)?;
         let is_count = matches!(compiled, CompiledFormula::Count(_));
-        if let Some(below) = self.suppression_bound(&compiled, group) {
-            let within = is_count.then_some((0.0, below.ceil()));
+        if let Some(upper_bound) = self.suppression_bound(&compiled, group) {
+            let within = is_count.then_some((0.0, upper_bound.ceil()));
             return Ok(AnswerValue::Figure(Figure { value: None, within }));
         }
         let value = compiled.value(&group.sums, &group.labels);
-        let others = replicates.iter().filter_map(|sums| compiled.value(sums, &group.labels));
-        let within = value.and_then(|_| percentile_interval(others.collect()));
+        let replicate_values =
+            replicates.iter().filter_map(|sums| compiled.value(sums, &group.labels));
+        let within = value.and_then(|_| percentile_interval(replicate_values.collect()));
         // A value dominated by noise has no interval and is suppressed.
         let value = value.filter(|_| within.is_some() || replicates.is_empty());
         if !is_count {
@@ -440,19 +444,19 @@ impl<'a> AnswerRows<'a> {
         let noise = deviation * deviation * group.merged as f64;
         let mut drawn = vec![group.sums.clone(); DRAWS];
         for (at, rounded) in self.rounded.iter().enumerate() {
-            // A value that is rounded to one of two neighbours has a variance of a quarter of a step's square at most.
+            // Stochastic rounding adds a variance of at most `1 / (4 steps^2)` per value.
             let values =
                 rounded.and_then(|count| group.sums.get(count)).map_or(0.0, |n| n.max(0.0));
             let deviation = (noise + values / (4.0 * steps * steps)).sqrt();
-            for (sums, score) in drawn.iter_mut().zip(draws.shuffled()) {
+            for (sums, deviate) in drawn.iter_mut().zip(draws.shuffled()) {
                 if let Some(sum) = sums.get_mut(at) {
-                    *sum += deviation * score;
+                    *sum += deviation * deviate;
                 }
             }
         }
         for _ in &self.layout.tables {
-            for (sums, score) in drawn.iter_mut().zip(draws.shuffled()) {
-                sums.push(1.0_f64.copysign(*score));
+            for (sums, deviate) in drawn.iter_mut().zip(draws.shuffled()) {
+                sums.push(1.0_f64.copysign(*deviate));
             }
         }
         drawn

@@ -65,14 +65,18 @@ fn suppressed_count_reports_only_an_upper_bound() {
     assert_eq!(names(&answer), ["EWR", OTHERS]);
     let few = Figure { value: None, within: Some((0.0, 5.0 * 20.0 * 2.0)) };
     assert_eq!(figure(&answer.rows[1][1]), few);
-    assert_eq!(figure(&answer.rows[1][2]), Figure::default(), "a mean of so few says nothing");
+    assert_eq!(
+        figure(&answer.rows[1][2]),
+        Figure::default(),
+        "the mean of a suppressed group must be suppressed"
+    );
     // A query without groups always returns one row.
-    let whole = spec();
+    let ungrouped = spec();
     let sums = [30.0, 0.0, 9.0].map(|sum| (sum * STEPS) as i64);
-    let answer = whole.answer(&sums, noisy(20.0)).unwrap();
+    let answer = ungrouped.answer(&sums, noisy(20.0)).unwrap();
     assert_eq!(figure(&answer.rows[0][0]).within, Some((0.0, 100.0)));
     assert_eq!(figure(&answer.rows[0][0]).value, None);
-    let answer = whole.answer(&[0; 3], noisy(0.0)).unwrap();
+    let answer = ungrouped.answer(&[0; 3], noisy(0.0)).unwrap();
     assert_eq!(figure(&answer.rows[0][0]).value, Some(0.0));
     assert_eq!(figure(&answer.rows[0][1]).value, None, "the mean of nothing is NULL");
 }
@@ -110,24 +114,28 @@ fn intervals_cover_counts_near_the_suppression_threshold() {
 #[test]
 fn noise_dominated_value_is_suppressed() {
     let mut spec = spec();
-    let above = |left: Formula, minimum: f64| {
+    let above_minimum = |left: Formula, minimum: f64| {
         let right = Box::new(Formula::Number(minimum));
         let rest = Formula::Combined { left: Box::new(left), by: Operator::Minus, right };
         Box::new(Formula::Root(Box::new(rest)))
     };
-    let of_rows = above(Formula::Rows { table: 0 }, 500.0);
-    let of_sum = above(Formula::Sum { table: 0, column: "x".into() }, 2500.0);
+    let of_rows = above_minimum(Formula::Rows { table: 0 }, 500.0);
+    let of_sum = above_minimum(Formula::Sum { table: 0, column: "x".into() }, 2500.0);
     let product = Formula::Combined { left: of_rows, by: Operator::Times, right: of_sum };
     spec.answer = selection(vec![output("root", product)]);
     let total = [500 * 1024 + 1, 0, 0];
     let shown = |deviation| figure(&spec.answer(&total, noisy(deviation)).unwrap().rows[0][0]);
     assert!(shown(0.0).value.is_some());
-    assert_eq!(shown(10.0), Figure::default(), "most draws have no such root");
+    assert_eq!(
+        shown(10.0),
+        Figure::default(),
+        "the square root is undefined in most noise replicates"
+    );
 }
 
 /// Most rows lie exactly at the start of a band, as zeros often do.
 #[test]
-fn the_interval_of_a_quantile_has_all_of_its_band() {
+fn quantile_interval_covers_its_whole_band() {
     let mut spec = spec();
     let column = "x".to_owned();
     let bands = Key::Bands { column, width: 1.0, first: 0, count: 10, times: 1.0 };
@@ -152,19 +160,20 @@ fn having_order_limit_and_offset_are_applied() {
     assert_eq!(
         group_names(&spec),
         ["LGA", "JFK", "EWR", MISSING],
-        "what is missing comes last either way"
+        "NULL sorts last in both directions"
     );
     spec.answer.order[0].missing_first = true;
     (spec.answer.limit, spec.answer.offset) = (Some(2), 1);
     assert_eq!(group_names(&spec), ["LGA", "JFK"]);
     (spec.answer.limit, spec.answer.offset) = (None, 0);
-    let above = |minimum| Having::Compare {
+    let above_minimum = |minimum| Having::Compare {
         left: rows(),
         is: Comparison::Greater,
         right: Formula::Number(minimum),
     };
     let missing = Having::Missing(Formula::Group(0));
-    spec.answer.having = Some(Having::All(vec![above(60.0), Having::Not(Box::new(missing))]));
+    spec.answer.having =
+        Some(Having::All(vec![above_minimum(60.0), Having::Not(Box::new(missing))]));
     assert_eq!(group_names(&spec), ["LGA", "JFK"]);
     let divided = Formula::Combined {
         left: Box::new(rows()),
@@ -173,7 +182,10 @@ fn having_order_limit_and_offset_are_applied() {
     };
     let nothing = Having::Compare { left: divided, is: Comparison::Less, right: rows() };
     spec.answer.having = Some(Having::Any(vec![nothing.clone(), Having::Not(Box::new(nothing))]));
-    assert!(group_names(&spec).is_empty(), "neither yes nor no");
+    assert!(
+        group_names(&spec).is_empty(),
+        "a comparison with NULL and its negation are both unknown"
+    );
 }
 
 #[test]
@@ -188,15 +200,15 @@ fn the_expected_width_is_that_of_the_noise() {
     let widths = spec().expected_margins(10_000.0, noisy(20.0)).unwrap();
     let (count, mean) = (widths[0].unwrap(), widths[1].unwrap());
     assert!((count - 1.96 * 20.0).abs() < 1.5, "{count}");
-    // Half of the bounds' width, over the rows.
+    // The mean's margin is the sum's margin times half the range of x, divided by the row count.
     assert!((mean / (5.0 * 1.96 * 20.0 / 10_000.0) - 1.0).abs() < 0.05, "{mean}");
     let few = spec().expected_margins(10.0, noisy(20.0)).unwrap();
     assert!(few.iter().all(Option::is_none), "{few:?}");
     // Coarse rounding also widens the interval.
     let coarse = Accuracy { steps: 1.0, deviation: 20.0 };
     let rounded = spec().expected_margins(1e6, coarse).unwrap()[1].unwrap();
-    let both = (400.0_f64 + 1e6 / 4.0).sqrt();
-    assert!((rounded / (5.0 * 1.96 * both / 1e6) - 1.0).abs() < 0.05, "{rounded}");
+    let combined_deviation = (400.0_f64 + 1e6 / 4.0).sqrt();
+    assert!((rounded / (5.0 * 1.96 * combined_deviation / 1e6) - 1.0).abs() < 0.05, "{rounded}");
 }
 
 /// Repeatedly adds the real noise of ten agencies to the same sums. Each interval has about 95 % coverage.
@@ -232,14 +244,14 @@ fn intervals_reach_their_nominal_coverage() {
     let mut sums = vec![5000.0, 100.0, u, uu, 100.0, u, v, uu, vv, uv];
     sums.extend((0..20).map(|band| if band < 11 { 200.0 } else { 300.0 }));
     sums.push(100.0);
-    let clean: Vec<i64> = sums.iter().map(|sum| (sum * release.scale) as i64).collect();
-    let exact = spec.answer(&clean, Accuracy { steps: release.scale, deviation: 0.0 }).unwrap();
+    let noiseless: Vec<i64> = sums.iter().map(|sum| (sum * release.scale) as i64).collect();
+    let exact = spec.answer(&noiseless, Accuracy { steps: release.scale, deviation: 0.0 }).unwrap();
     let truth: Vec<f64> = exact.rows[0].iter().map(|shown| figure(shown).value.unwrap()).collect();
     let (sampler, accuracy) = (release.sampler().unwrap(), Accuracy::from_release(&release, 10));
     let mut rng = SecretRng::danger_deterministic([42; 32]);
     let (trials, mut covered) = (1000, vec![0; truth.len()]);
     for _ in 0..trials {
-        let mut total = clean.clone();
+        let mut total = noiseless.clone();
         (0..10).for_each(|_| sampler.add_noise(&mut total, &mut rng));
         let answer = spec.answer(&total, accuracy).unwrap();
         for ((covered, shown), truth) in covered.iter_mut().zip(&answer.rows[0]).zip(&truth) {

@@ -84,11 +84,11 @@ pub enum Formula {
         /// The column of weights.
         weight: String,
     },
-    /// The value below which a share of the rows lies, from a table with bands.
+    /// A quantile, estimated from a table's histogram (`bands`).
     Quantile {
         /// Index of the table of sums.
         table: u32,
-        /// The share, 0 to 1.
+        /// The quantile level, from 0 to 1.
         at: f64,
     },
     /// Square root.
@@ -124,12 +124,12 @@ pub(super) enum CompiledFormula<'a> {
     Number(f64),
     Group(usize),
     Count(Count),
-    Sum(Count, Axis),
-    Mean(Count, Axis),
-    Variance { n: Count, x: Axis, sample: bool },
-    Correlation { n: Count, x: Axis, y: Axis, product: usize },
-    Slope { n: Count, x: Axis, y: Axis, product: usize },
-    Weighted { n: Count, x: Axis, weight: Axis, product: usize, is_mean: bool },
+    Sum(Count, ScaledColumn),
+    Mean(Count, ScaledColumn),
+    Variance { n: Count, x: ScaledColumn, sample: bool },
+    Correlation { n: Count, x: ScaledColumn, y: ScaledColumn, product: usize },
+    Slope { n: Count, x: ScaledColumn, y: ScaledColumn, product: usize },
+    Weighted { n: Count, x: ScaledColumn, weight: ScaledColumn, product: usize, is_mean: bool },
     Quantile { counts: Count, key: &'a Key, at: f64, shift: usize, bounds: (f64, f64) },
     Root(Box<CompiledFormula<'a>>),
     Combined(Box<CompiledFormula<'a>>, Operator, Box<CompiledFormula<'a>>),
@@ -148,7 +148,7 @@ pub(super) struct Count {
 
 /// The sums of a column scaled to `[-1, 1]`, with the midpoint and half-width of its bounds.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Axis {
+pub(super) struct ScaledColumn {
     sum: usize,
     /// Index of the sum of squares; equal to `sum` if not needed.
     squares: usize,
@@ -158,7 +158,7 @@ pub(super) struct Axis {
 
 impl Count {
     pub(super) fn evaluate(&self, sums: &[f64]) -> f64 {
-        let at = |place: Option<usize>| place.map_or(0.0, |at| get(sums, at));
+        let at = |place: Option<usize>| place.map_or(0.0, |at| sum_at(sums, at));
         let cells = sums.get(self.from..self.from + self.cells).unwrap_or_default();
         (cells.iter().sum::<f64>() + at(self.plus) - at(self.minus)) / self.weight
     }
@@ -170,19 +170,19 @@ impl Count {
     }
 }
 
-impl Axis {
+impl ScaledColumn {
     fn mean(&self, sums: &[f64], n: f64) -> f64 {
-        (get(sums, self.sum) / n).clamp(-1.0, 1.0)
+        (sum_at(sums, self.sum) / n).clamp(-1.0, 1.0)
     }
 
     /// Variance on the scale of [-1, 1].
     fn variance(&self, sums: &[f64], n: f64) -> f64 {
         let mean = self.mean(sums, n);
-        (get(sums, self.squares) / n - mean * mean).clamp(0.0, 1.0)
+        (sum_at(sums, self.squares) / n - mean * mean).clamp(0.0, 1.0)
     }
 }
 
-fn get(sums: &[f64], at: usize) -> f64 {
+fn sum_at(sums: &[f64], at: usize) -> f64 {
     sums.get(at).copied().unwrap_or_default()
 }
 
@@ -199,7 +199,7 @@ impl CompiledFormula<'_> {
             Self::Count(count) => Some(count.evaluate(sums).max(0.0)),
             Self::Sum(n, x) => {
                 let n = positive(n.evaluate(sums))?;
-                Some(x.middle * n + x.half * get(sums, x.sum))
+                Some(x.middle * n + x.half * sum_at(sums, x.sum))
             }
             Self::Mean(n, x) => {
                 let n = positive(n.evaluate(sums))?;
@@ -213,19 +213,20 @@ impl CompiledFormula<'_> {
             Self::Correlation { n, x, y, product } => {
                 let n = positive(n.evaluate(sums))?;
                 let spread = (x.variance(sums, n) * y.variance(sums, n)).sqrt();
-                let covariance = get(sums, *product) / n - x.mean(sums, n) * y.mean(sums, n);
+                let covariance = sum_at(sums, *product) / n - x.mean(sums, n) * y.mean(sums, n);
                 Some((covariance / nonzero_variance(spread)?).clamp(-1.0, 1.0))
             }
             Self::Slope { n, x, y, product } => {
                 let n = positive(n.evaluate(sums))?;
-                let covariance = get(sums, *product) / n - x.mean(sums, n) * y.mean(sums, n);
+                let covariance = sum_at(sums, *product) / n - x.mean(sums, n) * y.mean(sums, n);
                 Some(covariance / nonzero_variance(x.variance(sums, n))? * y.half / x.half)
             }
             Self::Weighted { n, x, weight, product, is_mean } => {
                 // Both columns were scaled to [-1, 1], so each is `middle + half * scaled`.
                 let n = positive(n.evaluate(sums))?;
-                let weights = weight.middle * n + weight.half * get(sums, weight.sum);
-                let scaled = weight.middle * get(sums, x.sum) + weight.half * get(sums, *product);
+                let weights = weight.middle * n + weight.half * sum_at(sums, weight.sum);
+                let scaled =
+                    weight.middle * sum_at(sums, x.sum) + weight.half * sum_at(sums, *product);
                 if !is_mean {
                     return Some(x.middle * weights + x.half * scaled);
                 }
@@ -235,7 +236,7 @@ impl CompiledFormula<'_> {
             }
             Self::Quantile { counts, key: operand, at, shift, bounds } => {
                 let cells = sums.get(counts.from..counts.from + counts.cells)?;
-                let value = quantile(cells, operand, *at, get(sums, *shift))?;
+                let value = quantile(cells, operand, *at, sum_at(sums, *shift))?;
                 Some(value.max(bounds.0).min(bounds.1))
             }
             Self::Root(operand) => operand.value(sums, labels).filter(|v| *v >= 0.0).map(f64::sqrt),
@@ -282,25 +283,25 @@ fn nonzero_variance(variance: f64) -> Option<f64> {
 /// Finds where the cumulative counts reach the fraction `at`, skipping cells that noise made negative.
 fn quantile(counts: &[f64], operand: &Key, at: f64, shift: f64) -> Option<f64> {
     let n = positive(counts.iter().sum())?;
-    // The cell that holds this rank, and how far into it that is.
-    let find = |rank: f64, whole: bool| {
+    // Returns the cell that contains a rank, and the rank's fractional position within the cell.
+    let find = |rank: f64, is_integer_rank: bool| {
         let mut below = 0.0;
         for (cell, count) in counts.iter().enumerate() {
-            let reached = below + count;
-            if *count > 0.0 && (reached > rank || (!whole && reached >= rank)) {
+            let cumulative = below + count;
+            if *count > 0.0 && (cumulative > rank || (!is_integer_rank && cumulative >= rank)) {
                 return Some((cell, ((rank - below) / count).clamp(0.0, 1.0)));
             }
-            below = reached;
+            below = cumulative;
         }
         counts.iter().rposition(|count| *count > 0.0).map(|cell| (cell, 1.0))
     };
     match operand {
         Key::Bands { width, first, .. } => {
-            let (band, within) = find(at * n, false)?;
-            let within = if shift == 0.0 { within } else { f64::from(u8::from(shift > 0.0)) };
-            Some((*first as f64 + band as f64 + within) * width)
+            let (band, fraction) = find(at * n, false)?;
+            let fraction = if shift == 0.0 { fraction } else { f64::from(u8::from(shift > 0.0)) };
+            Some((*first as f64 + band as f64 + fraction) * width)
         }
-        // As SQL's PERCENTILE_CONT: between the two values whose ranks are around it.
+        // Interpolate between the two adjacent ranks, as SQL's `PERCENTILE_CONT` does.
         Key::Numbers { values, .. } => {
             let rank = at * (n - 1.0).max(0.0);
             let value =
@@ -366,7 +367,7 @@ impl Formula {
         })
     }
 
-    /// Whether its constants are finite, and its shares within 0 to 1.
+    /// Returns whether all constants are finite and all quantile levels are between 0 and 1.
     pub(super) fn is_finite(&self) -> bool {
         match self {
             Self::Number(number) => number.is_finite(),
@@ -375,7 +376,7 @@ impl Formula {
         }
     }
 
-    /// Whether it, or a part of it, is a weighted sum or mean.
+    /// Returns whether the formula contains a weighted sum or mean.
     pub(super) fn is_weighted(&self) -> bool {
         matches!(self, Self::WeightedSum { .. } | Self::WeightedMean { .. })
             || self.parts().into_iter().any(Self::is_weighted)
@@ -417,26 +418,26 @@ impl<'a> Sums<'a> {
     }
 
     /// Returns a measure's index; `None` for a table with bands.
-    pub(super) fn at(&self, measure: Measure<'_>) -> Option<usize> {
+    pub(super) fn index_of(&self, measure: Measure<'_>) -> Option<usize> {
         if self.tally.bands.is_some() {
             return None;
         }
-        self.tally.measures().position(|other| other == measure).map(|at| self.place.at + at)
+        self.tally.measures().position(|other| other == measure).map(|at| self.place.offset + at)
     }
 
-    /// All rows, or persons.
+    /// Returns the count of all rows, or of persons in a table that counts persons.
     pub(super) fn rows(&self) -> Option<Count> {
         let weight = f64::from(self.tally.weight.max(1));
         let count = |from, cells, plus| Count { from, cells, plus, minus: None, weight };
         if self.tally.bands.is_some() {
-            return Some(count(self.place.at, self.place.bands, None));
+            return Some(count(self.place.offset, self.place.bands, None));
         }
-        if let Some(from) = self.at(Measure::Rows) {
+        if let Some(from) = self.index_of(Measure::Rows) {
             return Some(count(from, 1, None));
         }
         let present = |Moments { columns, .. }: &Moments| {
-            let from = self.at(Measure::Product(columns, [0, 0]))?;
-            Some(count(from, 1, self.at(Measure::Missing(columns))))
+            let from = self.index_of(Measure::Product(columns, [0, 0]))?;
+            Some(count(from, 1, self.index_of(Measure::Missing(columns))))
         };
         self.tally.moments.iter().find_map(present)
     }
@@ -444,31 +445,43 @@ impl<'a> Sums<'a> {
     /// Rows in which none of the columns is missing.
     pub(super) fn present(&self, columns: &[String]) -> Option<Count> {
         let (plus, cells) = (None, 1);
-        if let Some(from) = self.at(Measure::Product(columns, [0, 0])) {
+        if let Some(from) = self.index_of(Measure::Product(columns, [0, 0])) {
             return Some(Count { from, cells, plus, minus: None, weight: 1.0 });
         }
-        let minus = Some(self.at(Measure::Missing(columns))?);
-        Some(Count { from: self.at(Measure::Rows)?, cells, plus, minus, weight: 1.0 })
+        let minus = Some(self.index_of(Measure::Missing(columns))?);
+        Some(Count { from: self.index_of(Measure::Rows)?, cells, plus, minus, weight: 1.0 })
     }
 
-    fn axis(&self, columns: &[String], column: &str, squares: bool) -> Option<Axis> {
+    fn axis(&self, columns: &[String], column: &str, squares: bool) -> Option<ScaledColumn> {
         let (min, max) = self.spec.columns.get(column)?.bounds()?;
         let first = columns.first().is_some_and(|first| first == column);
         let power = |power: u8| if first { [power, 0] } else { [0, power] };
-        let sum = self.at(Measure::Product(columns, power(1)))?;
-        let squares = if squares { self.at(Measure::Product(columns, power(2)))? } else { sum };
-        Some(Axis { sum, squares, middle: f64::midpoint(min, max), half: (max - min) / 2.0 })
+        let sum = self.index_of(Measure::Product(columns, power(1)))?;
+        let squares =
+            if squares { self.index_of(Measure::Product(columns, power(2)))? } else { sum };
+        Some(ScaledColumn {
+            sum,
+            squares,
+            middle: f64::midpoint(min, max),
+            half: (max - min) / 2.0,
+        })
     }
 
-    fn univariate(&self, columns: &[String], squares: bool) -> Option<(Count, Axis)> {
+    fn univariate(&self, columns: &[String], squares: bool) -> Option<(Count, ScaledColumn)> {
         Some((self.present(columns)?, self.axis(columns, columns.first()?, squares)?))
     }
 
-    /// Two columns with x's squares, and y's too if they are needed.
-    fn bivariate(&self, x: &str, y: &str, squares: bool) -> Option<(Count, Axis, Axis, usize)> {
+    /// Returns the row count, the sums of both columns, and the index of their product. The sum of squares is required
+    /// for `x`, and also for `y` if `squares` is set.
+    fn bivariate(
+        &self,
+        x: &str,
+        y: &str,
+        squares: bool,
+    ) -> Option<(Count, ScaledColumn, ScaledColumn, usize)> {
         let mut columns = [x.to_owned(), y.to_owned()];
         columns.sort();
-        let product = self.at(Measure::Product(&columns, [1, 1]))?;
+        let product = self.index_of(Measure::Product(&columns, [1, 1]))?;
         let (of_x, of_y) = (self.axis(&columns, x, true)?, self.axis(&columns, y, squares)?);
         Some((self.present(&columns)?, of_x, of_y, product))
     }
@@ -476,7 +489,8 @@ impl<'a> Sums<'a> {
     fn weighted(&self, column: &str, weight: &str, is_mean: bool) -> Option<CompiledFormula<'a>> {
         let mut columns = [column.to_owned(), weight.to_owned()];
         columns.sort();
-        let (n, product) = (self.present(&columns)?, self.at(Measure::Product(&columns, [1, 1]))?);
+        let (n, product) =
+            (self.present(&columns)?, self.index_of(Measure::Product(&columns, [1, 1]))?);
         let (x, weight) =
             (self.axis(&columns, column, false)?, self.axis(&columns, weight, false)?);
         Some(CompiledFormula::Weighted { n, x, weight, product, is_mean })
@@ -485,10 +499,10 @@ impl<'a> Sums<'a> {
     fn quantile(&self, table: usize, at: f64) -> Option<CompiledFormula<'a>> {
         let bands = self.tally.bands.as_ref()?;
         let bounds = self.spec.columns.get(bands.column())?.bounds()?;
-        // Rows whose cell is missing have no rank; nor have those of no listed number.
+        // Missing and unlisted values have no rank, so their trailing cells are excluded.
         let unranked = if matches!(bands, Key::Bands { .. }) { 1 } else { 2 };
         let cells = self.place.bands.checked_sub(unranked)?;
-        let counts = Count { from: self.place.at, cells, plus: None, minus: None, weight: 1.0 };
+        let counts = Count { from: self.place.offset, cells, plus: None, minus: None, weight: 1.0 };
         Some(CompiledFormula::Quantile {
             counts,
             key: bands,

@@ -1,4 +1,4 @@
-//! Every formula against a value that was worked out by hand.
+//! Tests every formula against a worked example.
 
 use super::super::tests::{moments, output, selection, spec};
 use super::super::{Accuracy, AnswerValue, Figure, Grid};
@@ -27,7 +27,7 @@ fn evaluate_formulas(columns: &[Formula]) -> Vec<Option<f64>> {
     let grid = Grid::finest(1000);
     let total: Vec<i64> = sums.iter().map(|sum| (sum * grid.steps() as f64) as i64).collect();
     let answer = spec.answer(&total, Accuracy::exact(grid)).unwrap();
-    let [row] = &answer.rows[..] else { panic!("one row without groups") };
+    let [row] = &answer.rows[..] else { panic!("expected exactly one row") };
     let value = |shown: &AnswerValue| match shown {
         AnswerValue::Figure(Figure { value, within: None }) => *value,
         other => panic!("{other:?}"),

@@ -18,7 +18,7 @@ use crate::spec::JobSpec;
 pub struct EvaluationPoint {
     /// The secure round, from 0.
     pub round: u32,
-    /// Training rounds before it.
+    /// Number of training rounds before this evaluation.
     pub trained: u32,
     /// The metrics with pointwise 95 % intervals; absent if noise dominates the sum.
     pub measured: Option<EvaluationMetrics>,
@@ -34,7 +34,7 @@ pub struct ModelSelection {
     /// The evaluation (counted from 0) that measured them; `None` if none did.
     pub evaluation: Option<u32>,
     /// Number of planned evaluations, all of which could influence the selection.
-    pub readings: u32,
+    pub planned_evaluations: u32,
     /// Whether the evaluations ended the job before its last round.
     pub stopped: bool,
 }
@@ -49,13 +49,13 @@ pub(super) struct Evaluation;
 impl OperationKind for Evaluation {
     fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
         let settings = job.spec.evaluation?;
-        let (dimension, z) =
+        let (dimension, noise_multiplier) =
             (settings.vector_len(job.spec, job.version), settings.noise_multiplier);
         let spare = job.spec.secure_aggregation.spare_attempts;
         let attempts = job.schedule.evaluation_attempts(job.max_attempts, spare);
         let (holdout, personal) = (settings.holdout, job.personal.cloned());
-        let wide = job.wide_parameters(dimension, RECORD_NORM, z);
-        let plan = job.plan_measurement(Operation::Evaluation, wide, attempts, holdout);
+        let parameters = job.wide_parameters(dimension, RECORD_NORM, noise_multiplier);
+        let plan = job.plan_measurement(Operation::Evaluation, parameters, attempts, holdout);
         Some(plan.map(|plan| OperationPlan { holdout, personal, ..plan }))
     }
 
@@ -79,20 +79,28 @@ impl Plan {
     /// Which parameters a release of this state holds.
     #[must_use]
     pub fn model_selection(&self, state: &ModelState) -> ModelSelection {
-        let (done, readings) =
+        let (completed_evaluations, planned_evaluations) =
             (self.schedule.evaluations_in(state.completed), self.schedule.evaluations);
-        let trained = self.schedule.trained_in(state.completed);
+        let trained = self.schedule.training_rounds_in(state.completed);
         let best = state.evaluations.as_ref().and_then(|e| e.best.as_ref());
-        let last = done.checked_sub(1).filter(|e| self.schedule.trained_before(*e) == trained);
+        let last = completed_evaluations
+            .checked_sub(1)
+            .filter(|e| self.schedule.trained_before(*e) == trained);
         let evaluation = best.map(|best| best.evaluation).or(last);
         let trained = evaluation.map_or(trained, |e| self.schedule.trained_before(e));
-        ModelSelection { trained, evaluation, readings, stopped: self.stops_early(state) }
+        ModelSelection {
+            trained,
+            evaluation,
+            planned_evaluations,
+            stopped: self.stops_early(state),
+        }
     }
 
-    /// Returns the number of rounds behind the parameters that would be released after `completed` rounds: up to their
-    /// last training round, or all rounds for a query. `evaluations` are the certified sums so far, in integer units.
+    /// Returns the number of rounds that contributed to the parameters that would be released after `completed` rounds:
+    /// up to their last training round, or all rounds for a query. `evaluations` are the certified fixed-point sums so
+    /// far.
     #[must_use]
-    pub fn rounds_behind(&self, completed: u32, evaluations: &[Vec<i64>]) -> u32 {
+    pub fn contributing_rounds(&self, completed: u32, evaluations: &[Vec<i64>]) -> u32 {
         if self.schedule.queries > 0 {
             return completed;
         }
@@ -100,7 +108,7 @@ impl Plan {
         let best = rules.and_then(|rules| u32::try_from(rules.evaluate(evaluations).best?).ok());
         let trained = match best {
             Some(best) => self.schedule.trained_before(best),
-            None => self.schedule.trained_in(completed),
+            None => self.schedule.training_rounds_in(completed),
         };
         self.schedule.rounds_up_to(trained).min(completed)
     }
@@ -109,7 +117,7 @@ impl Plan {
     #[must_use]
     pub fn stops_early(&self, state: &ModelState) -> bool {
         let history = self.rules.as_ref().zip(state.evaluations.as_ref());
-        // Only an evaluation can end a job, and judging reads every sum so far.
+        // Only an evaluation round can stop a job. Check that first, because the stopping rule reads every sum so far.
         let last = state.completed.checked_sub(1).and_then(|round| self.operation(round));
         state.completed < self.rounds
             && last.is_some_and(|last| last.operation.is_evaluation())
@@ -139,10 +147,11 @@ impl Plan {
             return refuse("a number of evaluations that does not match its rounds");
         }
         let stopping = rules.evaluate(&evaluations.sums);
-        let before = evaluations.sums.split_last().map_or(&[][..], |(_, before)| before);
+        let earlier_sums =
+            evaluations.sums.split_last().map_or(&[][..], |(_, earlier_sums)| earlier_sums);
         let last = state.completed.checked_sub(1).and_then(|round| self.operation(round));
-        let measured = last.is_some_and(|last| last.operation.is_evaluation());
-        if rules.evaluate(before).stops || (stopping.stops && !measured) {
+        let last_was_evaluation = last.is_some_and(|last| last.operation.is_evaluation());
+        if rules.evaluate(earlier_sums).stops || (stopping.stops && !last_was_evaluation) {
             return refuse("rounds after its evaluations had ended the job");
         }
         let best = stopping.best.filter(|_| rules.keep == Keep::Best);
@@ -174,8 +183,8 @@ impl OperationPlan {
         Bins::from_spec(spec, self.version)
     }
 
-    /// Whether the windows of a text are one unit here. Without noise no unit is protected, and each window is
-    /// clipped alone.
+    /// Returns whether all token windows of a text are clipped together as one privacy unit. Without noise there is no
+    /// privacy unit, and each window is clipped separately.
     #[must_use]
     pub fn groups_texts(&self, spec: &JobSpec) -> bool {
         self.release().is_some() && self.version.protects_texts() && spec.data.is_language_model()

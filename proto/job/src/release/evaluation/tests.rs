@@ -8,7 +8,7 @@ use crate::model::state::ModelState;
 use crate::plan::{Operation, Plan};
 use crate::spec::JobSpec;
 
-const EVERY: &str = "\n[evaluation]\nholdout = 0.25\nbins = 4\nevery = 4\nkeep = \"best\"\n\
+const PERIODIC_EVALUATION: &str = "\n[evaluation]\nholdout = 0.25\nbins = 4\nevery = 4\nkeep = \"best\"\n\
     noise_multiplier = 10.0\n[evaluation.stopping]\nmetric = \"accuracy\"\npatience = 1\nmin_improvement = 0.01\n";
 
 /// Manifest version 1 uses exactly the number of bins that the job specifies.
@@ -20,10 +20,11 @@ fn job(extra_toml: &str) -> Job {
     version_1_job(&format!("{}{extra_toml}", crate::plan::tests::JOB))
 }
 
-/// An evaluation sum with 1000 records, of which `right` are correct.
-fn sum(job: &Job, right: i64) -> Vec<i64> {
+/// An evaluation sum with 1000 records, of which `correct` are classified correctly.
+fn sum(job: &Job, correct: i64) -> Vec<i64> {
     let scale = job.plan().evaluation().unwrap().scale();
-    let records = [right / 2, 0, 0, (1000 - right) / 2, (1000 - right) / 2, 0, 0, right / 2, 50];
+    let records =
+        [correct / 2, 0, 0, (1000 - correct) / 2, (1000 - correct) / 2, 0, 0, correct / 2, 50];
     records.iter().map(|v| (*v as f64 * scale) as i64).collect()
 }
 
@@ -34,8 +35,8 @@ fn run(job: &Job, correct_counts: &[i64]) -> ModelState {
     while let Some(operation) = plan.next(&state) {
         let values = match operation.operation {
             Operation::Evaluation => {
-                let Some(right) = correct_counts.next() else { break };
-                sum(job, *right)
+                let Some(correct) = correct_counts.next() else { break };
+                sum(job, *correct)
             }
             _ => vec![7_000; operation.vector_len as usize],
         };
@@ -48,8 +49,11 @@ fn run(job: &Job, correct_counts: &[i64]) -> ModelState {
 #[test]
 fn every_evaluation_is_charged_in_advance() {
     let plan = |extra_toml: &str| job(extra_toml).plan().clone();
-    let (without, once, periodic) =
-        (plan(""), plan("\n[evaluation]\nnoise_multiplier = 10.0\nbins = 4\n"), plan(EVERY));
+    let (without, once, periodic) = (
+        plan(""),
+        plan("\n[evaluation]\nnoise_multiplier = 10.0\nbins = 4\n"),
+        plan(PERIODIC_EVALUATION),
+    );
     assert_eq!((without.rounds, once.rounds, periodic.rounds), (11, 12, 14));
     let attempts = |plan: &Plan| plan.evaluation().unwrap().attempts;
     assert_eq!((attempts(&once), attempts(&periodic)), (3, 9));
@@ -60,45 +64,50 @@ fn every_evaluation_is_charged_in_advance() {
     assert!(noise(&periodic) > noise(&once) && noise(&once) > noise(&without));
     assert!(periodic.epsilon().unwrap().unwrap().epsilon <= 2.0);
     let hash = |plan: &Plan| plan.params_hash(plan.evaluation().unwrap()).unwrap();
-    let other = plan(&EVERY.replace("patience = 1", "patience = 2"));
-    assert_ne!(hash(&periodic), hash(&other), "the rules are bound like thresholds and noise");
+    let other = plan(&PERIODIC_EVALUATION.replace("patience = 1", "patience = 2"));
+    assert_ne!(hash(&periodic), hash(&other), "the parameter hash must cover the stopping rules");
 }
 
 #[test]
 fn plateau_stops_the_job_and_the_best_model_is_released() {
-    let job = job(EVERY);
+    let job = job(PERIODIC_EVALUATION);
     let plan = job.plan();
-    // Statistics, four of training, an evaluation, four of training, an evaluation that is worse.
+    // The rounds are: statistics, four training rounds, an evaluation, four training rounds, and a worse evaluation.
     let state = run(&job, &[700, 650, 900]);
     assert_eq!(state.completed, 11);
     assert!(plan.stops_early(&state) && plan.next(&state).is_none());
     assert!(job.apply(&state, &sum(&job, 900), 5).is_err());
     let before = run(&job, &[700]);
     assert_eq!(state.evaluations.as_ref().unwrap().best.as_ref().unwrap().evaluation, 0);
-    assert_ne!(state.released(), &state.parameters[..]);
-    assert_eq!(state.released(), before.released());
+    assert_ne!(state.released_parameters(), &state.parameters[..]);
+    assert_eq!(state.released_parameters(), before.released_parameters());
     let choice = plan.model_selection(&state);
-    assert_eq!((choice.trained, choice.evaluation, choice.readings), (4, Some(0), 3));
+    assert_eq!((choice.trained, choice.evaluation, choice.planned_evaluations), (4, Some(0), 3));
     assert!(choice.stopped);
-    // As long as it improves, the job goes on to its last round.
-    let whole = run(&job, &[700, 750, 800]);
-    assert_eq!((whole.completed, plan.stops_early(&whole)), (14, false));
-    assert_eq!(plan.model_selection(&whole).trained, 10);
-    assert_eq!(whole.released(), &whole.parameters[..]);
-    let behind = |state: &ModelState| {
-        plan.rounds_behind(state.completed, &state.evaluations.as_ref().unwrap().sums)
+    // While the metric improves, the job runs to its last round.
+    let full_run = run(&job, &[700, 750, 800]);
+    assert_eq!((full_run.completed, plan.stops_early(&full_run)), (14, false));
+    assert_eq!(plan.model_selection(&full_run).trained, 10);
+    assert_eq!(full_run.released_parameters(), &full_run.parameters[..]);
+    let contributing_rounds = |state: &ModelState| {
+        plan.contributing_rounds(state.completed, &state.evaluations.as_ref().unwrap().sums)
     };
-    assert_eq!((behind(&state), behind(&whole)), (5, 13), "up to the last training round");
+    assert_eq!(
+        (contributing_rounds(&state), contributing_rounds(&full_run)),
+        (5, 13),
+        "up to the last training round"
+    );
 }
 
 #[test]
 fn keep_last_releases_the_final_parameters() {
-    let (best, last) = (job(EVERY), job(&EVERY.replace("keep = \"best\"\n", "")));
+    let (best, last) =
+        (job(PERIODIC_EVALUATION), job(&PERIODIC_EVALUATION.replace("keep = \"best\"\n", "")));
     assert_eq!(last.plan().rules.unwrap().keep, Keep::Last);
     let [a, b] = [&best, &last].map(|job| run(job, &[700, 650]));
     assert!(b.evaluations.as_ref().unwrap().best.is_none());
-    assert_eq!(b.released(), &b.parameters[..]);
-    assert_ne!(a.released(), b.released());
+    assert_eq!(b.released_parameters(), &b.parameters[..]);
+    assert_ne!(a.released_parameters(), b.released_parameters());
     let choice = last.plan().model_selection(&b);
     assert_eq!((choice.trained, choice.evaluation), (8, Some(1)));
 }
@@ -120,22 +129,22 @@ fn evaluations_do_not_move_the_schedule_of_training() {
     assert!(one.evaluations.is_none() && periodic.evaluations.is_some());
 }
 
-/// A state that claims other evaluations than its rounds had, or another best one than its sums give.
+/// A state is rejected if its evaluations do not match its rounds, or its best evaluation does not match its sums.
 #[test]
 fn state_with_a_forged_evaluation_history_is_rejected() {
-    let job = job(EVERY);
+    let job = job(PERIODIC_EVALUATION);
     let (plan, good) = (job.plan(), run(&job, &[700, 750]));
-    let refused = |change: &dyn Fn(&mut ModelState)| {
+    let error_after = |change: &dyn Fn(&mut ModelState)| {
         let mut state = good.clone();
         change(&mut state);
         plan.check_evaluations(&state).unwrap_err().to_string()
     };
     let evaluations = |state: &mut ModelState| state.evaluations.take().unwrap();
-    assert!(refused(&|s| drop(evaluations(s))).contains("no evaluations"));
-    assert!(refused(&|s| s.evaluations.as_mut().unwrap().sums.truncate(1)).contains("number"));
-    assert!(refused(&|s| s.evaluations.as_mut().unwrap().best = None).contains("best"));
+    assert!(error_after(&|s| drop(evaluations(s))).contains("no evaluations"));
+    assert!(error_after(&|s| s.evaluations.as_mut().unwrap().sums.truncate(1)).contains("number"));
+    assert!(error_after(&|s| s.evaluations.as_mut().unwrap().best = None).contains("best"));
     assert!(
-        refused(&|s| {
+        error_after(&|s| {
             let parameters = s.parameters.clone();
             s.evaluations.as_mut().unwrap().best = Some(Best { evaluation: 0, parameters });
         })
@@ -155,7 +164,7 @@ fn state_with_a_forged_evaluation_history_is_rejected() {
 
 #[test]
 fn evaluation_points_report_round_and_metrics() {
-    let job = job(EVERY);
+    let job = job(PERIODIC_EVALUATION);
     let operation = job.plan().evaluation().unwrap();
     let packed = operation.pack(&operation.to_lanes(&sum(&job, 800)));
     let training = [0; 4];
@@ -163,21 +172,21 @@ fn evaluation_points_report_round_and_metrics() {
     let points = job.evaluation_points(sums);
     let trained: Vec<_> = points.iter().map(|p| (p.round, p.trained)).collect();
     assert_eq!(trained, [(5, 4), (10, 8), (13, 10)]);
-    let (alone, among) = (points[0].measured.unwrap(), points[0].among_all.unwrap());
-    let (alone, among) = (alone.accuracy.unwrap(), among.accuracy.unwrap());
-    assert!((alone.value - 0.8).abs() < 1e-6);
-    assert!(among.low < alone.low && among.high > alone.high);
+    let (pointwise, simultaneous) = (points[0].measured.unwrap(), points[0].among_all.unwrap());
+    let (pointwise, simultaneous) = (pointwise.accuracy.unwrap(), simultaneous.accuracy.unwrap());
+    assert!((pointwise.value - 0.8).abs() < 1e-6);
+    assert!(simultaneous.low < pointwise.low && simultaneous.high > pointwise.high);
     assert_eq!(points[2].measured, None);
 }
 
 #[test]
 fn card_section_rejects_long_text_and_unknown_fields() {
-    let with =
+    let parse_with =
         |line: &str| JobSpec::from_toml(&format!("{}\n[card]\n{line}\n", crate::plan::tests::JOB));
-    assert!(with("intended_use = \"Planning.\"\nname_agencies = true").is_ok());
-    let error = with(&format!("limits = \"{}\"", "x".repeat(2001))).unwrap_err();
+    assert!(parse_with("intended_use = \"Planning.\"\nname_agencies = true").is_ok());
+    let error = parse_with(&format!("limits = \"{}\"", "x".repeat(2001))).unwrap_err();
     assert_eq!(error.field, "card.limits");
-    assert!(with("author = \"me\"").is_err());
+    assert!(parse_with("author = \"me\"").is_err());
 }
 
 #[test]
@@ -196,7 +205,7 @@ fn evaluation_counts_persons_once_only_with_a_large_holdout() {
         plan.evaluation().unwrap().counts_once
     };
     assert_eq!([19_999, 20_000].map(|records| once(&persons, records, 11)), [false, true]);
-    assert!(!once(&persons, 1_000_000, 10), "older software counts otherwise");
+    assert!(!once(&persons, 1_000_000, 10), "manifest version 10 must not count persons once");
     let mut records = persons;
     records.privacy.mode = crate::spec::PrivacyMode::Record;
     assert!(!once(&records, 1_000_000, 11));

@@ -78,11 +78,12 @@ impl Schedule {
         if let Some(check) = round.checked_sub(self.rounds_before_fairness()) {
             return FAIRNESS_OPERATIONS.get(check as usize).copied();
         }
-        let Some(at) = round.checked_sub(u32::from(self.statistics)) else {
+        let Some(index) = round.checked_sub(u32::from(self.statistics)) else {
             return Some(Operation::Statistics);
         };
         let last = round + 1 == self.rounds_before_fairness();
-        let due = self.every.is_some_and(|every| (at + 1).is_multiple_of(every.saturating_add(1)));
+        let due =
+            self.every.is_some_and(|every| (index + 1).is_multiple_of(every.saturating_add(1)));
         let evaluates = self.evaluations > 0 && (last || due);
         Some(if evaluates { Operation::Evaluation } else { Operation::Training })
     }
@@ -93,16 +94,16 @@ impl Schedule {
         if rounds >= self.rounds_before_fairness() {
             return self.evaluations;
         }
-        let past = rounds.saturating_sub(u32::from(self.statistics));
-        self.every.map_or(0, |every| past / every.saturating_add(1))
+        let after_statistics = rounds.saturating_sub(u32::from(self.statistics));
+        self.every.map_or(0, |every| after_statistics / every.saturating_add(1))
     }
 
     /// Returns the number of training rounds among the first `rounds` rounds.
     #[must_use]
-    pub fn trained_in(&self, rounds: u32) -> u32 {
+    pub fn training_rounds_in(&self, rounds: u32) -> u32 {
         let rounds = rounds.min(self.rounds_before_fairness());
-        let past = rounds.saturating_sub(u32::from(self.statistics));
-        past.saturating_sub(self.evaluations_in(rounds)).min(self.training)
+        let after_statistics = rounds.saturating_sub(u32::from(self.statistics));
+        after_statistics.saturating_sub(self.evaluations_in(rounds)).min(self.training)
     }
 
     /// Returns the number of fairness rounds among the first `rounds` rounds.
@@ -123,13 +124,14 @@ impl Schedule {
     /// Returns the number of rounds needed to complete `trained` training rounds.
     #[must_use]
     pub fn rounds_up_to(&self, trained: u32) -> u32 {
-        let between = self.every.map_or(0, |every| trained.saturating_sub(1) / every.max(1));
-        u32::from(self.statistics).saturating_add(trained).saturating_add(between)
+        let interleaved_evaluations =
+            self.every.map_or(0, |every| trained.saturating_sub(1) / every.max(1));
+        u32::from(self.statistics).saturating_add(trained).saturating_add(interleaved_evaluations)
     }
 
-    /// Attempts of evaluation rounds that are charged in advance, where a round may take up to
-    /// `max_attempts` and the job as a whole `spare` beyond one a round. A single evaluation has all of
-    /// its attempts; several share the spare ones.
+    /// Returns the number of evaluation attempts for which privacy budget is reserved. A round may take up to
+    /// `max_attempts`, and the whole job has `spare` extra attempts. A single evaluation gets all of its attempts;
+    /// several evaluations share the spare ones.
     #[must_use]
     pub fn evaluation_attempts(&self, max_attempts: u16, spare: u32) -> u32 {
         let max_total = self.evaluations.saturating_mul(u32::from(max_attempts));

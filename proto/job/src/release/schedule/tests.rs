@@ -25,10 +25,10 @@ fn schedule_interleaves_training_and_evaluation() {
 
 #[test]
 fn query_has_one_round_and_no_training() {
-    let question = Schedule { evaluations: 0, queries: 1, ..schedule(false, 0, None) };
-    let rounds = [0, 1].map(|round| question.operation(round));
+    let query = Schedule { evaluations: 0, queries: 1, ..schedule(false, 0, None) };
+    let rounds = [0, 1].map(|round| query.operation(round));
     assert_eq!(rounds, [Some(Operation::Query), None]);
-    assert_eq!((question.rounds(), question.trained_in(1)), (1, 0));
+    assert_eq!((query.rounds(), query.training_rounds_in(1)), (1, 0));
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn one_evaluation_has_all_its_attempts_and_several_share_the_spare_ones() {
 proptest! {
     /// Counting round by round agrees with the formulas, and the last round is an evaluation.
     #[test]
-    fn counts_are_those_of_the_rounds(
+    fn round_count_formulas_match_enumeration(
         statistics in any::<bool>(),
         training in 1u32..60,
         every in proptest::option::of(1u32..70),
@@ -53,7 +53,7 @@ proptest! {
         let s = schedule(statistics, training, every);
         let (mut trained, mut evaluated) = (0, 0);
         for round in 0..s.rounds() {
-            prop_assert_eq!(s.trained_in(round), trained);
+            prop_assert_eq!(s.training_rounds_in(round), trained);
             prop_assert_eq!(s.evaluations_in(round), evaluated);
             match s.operation(round).unwrap() {
                 Operation::Training => {

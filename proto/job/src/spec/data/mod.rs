@@ -15,7 +15,7 @@ use super::{FeatureSpec, LabelSpec, LabelValues, Mistakes, SpecError};
 use crate::serde_defaults::is_default;
 
 /// Maximum length of a column name or listed value, in bytes.
-pub const MAX_TEXT: usize = 256;
+pub const MAX_NAME_BYTES: usize = 256;
 
 /// Maximum number of model inputs.
 pub const MAX_INPUTS: usize = 160_000;
@@ -99,8 +99,8 @@ impl DataSpec {
         Self { groups: Vec::new(), ..self.clone() }
     }
 
-    /// Number of model inputs: where rows are text the tokens of a window, and without a label one more:
-    /// the token that follows, or the mask token.
+    /// Returns the number of model inputs. For text, this is the context length, plus one without a label for the next
+    /// token or the mask token.
     pub fn input_width(&self) -> usize {
         if let Some(text) = &self.text {
             // A classifier needs no next token.
@@ -143,8 +143,8 @@ impl DataSpec {
         self.learns_numbers() || self.label.is_number()
     }
 
-    /// Number of standardised columns, each of which takes three coordinates of the statistics round: features, and behind
-    /// them a label that is a number or a count, and its exposure. Zero means that there is no statistics round.
+    /// Returns the number of standardised columns: the features, followed by a numeric or count label and its exposure.
+    /// Each takes three coordinates of the statistics round. Zero means that there is no statistics round.
     pub fn numeric_count(&self) -> usize {
         self.standardised().count()
     }
@@ -164,8 +164,10 @@ impl DataSpec {
     /// because table headers are trimmed.
     fn check_texts(&self) -> Result<(), SpecError> {
         let check_length = |field: &str, text: &str| match text.len() {
-            0..=MAX_TEXT => Ok(()),
-            n => Err(SpecError::new(field, format!("a text of {n} bytes, at most {MAX_TEXT}"))),
+            0..=MAX_NAME_BYTES => Ok(()),
+            n => {
+                Err(SpecError::new(field, format!("a text of {n} bytes, at most {MAX_NAME_BYTES}")))
+            }
         };
         let check_column_name = |field: &str, text: &str| {
             check_length(field, text)?;
@@ -218,32 +220,32 @@ impl DataSpec {
         })
     }
 
-    /// Checks every bound and that the parts go together.
+    /// Checks all limits, and that the settings are consistent.
     ///
     /// # Errors
-    /// All mistakes.
+    /// Reports every invalid setting.
     pub fn validate(&self) -> Result<(), SpecError> {
         self.check_texts()?;
-        let mut mistakes = Mistakes::default();
-        mistakes.check(self.label.validate());
-        mistakes.check(groups::check(self));
+        let mut errors = Mistakes::default();
+        errors.check(self.label.validate());
+        errors.check(groups::check(self));
         if let Some(text) = &self.text {
-            mistakes.check(text.validate(self));
+            errors.check(text.validate(self));
             let problem = "has no meaning with text: times to an event need columns";
-            mistakes.require(self.label.duration.is_none(), "data.label.duration", problem);
-            mistakes.check(self.validate_persons(&BTreeSet::new()));
-            return mistakes.into_result();
+            errors.require(self.label.duration.is_none(), "data.label.duration", problem);
+            errors.check(self.validate_persons(&BTreeSet::new()));
+            return errors.into_result();
         }
-        // Whether columns alone are enough depends on the model.
+        // Whether a table without a label is acceptable depends on the model, and is checked separately.
         let has_target = self.has_label() || self.learns_numbers();
-        mistakes.require(has_target, "data.label", NO_LABEL);
+        errors.require(has_target, "data.label", NO_LABEL);
         if self.features.is_empty() || self.input_width() > MAX_INPUTS {
-            mistakes.report("data.features", "between 1 and 160,000 inputs");
-            return mistakes.into_result();
+            errors.report("data.features", "between 1 and 160,000 inputs");
+            return errors.into_result();
         }
         let mut columns = BTreeSet::new();
         for feature in &self.features {
-            mistakes.check(feature.validate());
+            errors.check(feature.validate());
             for column in feature.columns() {
                 let problem = if column == self.label.column {
                     format!("{column} is the label")
@@ -252,19 +254,19 @@ impl DataSpec {
                     .auxiliary_column()
                     .is_some_and(|auxiliary| *auxiliary == column)
                 {
-                    let what = if self.label.duration.is_some() { "duration" } else { "exposure" };
-                    format!("{column} is the {what}, a part of the label")
+                    let role = if self.label.duration.is_some() { "duration" } else { "exposure" };
+                    format!("{column} is the {role}, a part of the label")
                 } else if columns.contains(&column) {
                     format!("{column} is listed twice")
                 } else {
                     columns.insert(column);
                     continue;
                 };
-                mistakes.report("data.features", problem);
+                errors.report("data.features", problem);
             }
         }
-        mistakes.check(self.validate_persons(&columns));
-        mistakes.into_result()
+        errors.check(self.validate_persons(&columns));
+        errors.into_result()
     }
 
     fn validate_persons(&self, columns: &BTreeSet<Cow<'_, str>>) -> Result<(), SpecError> {

@@ -116,7 +116,11 @@ fn only_standardised_features_need_statistics() {
     assert_eq!((spec.input_width(), spec.output_width(), spec.numeric_count()), (3, 1, 0));
     assert_eq!(parse(BASIC_DATA).unwrap().numeric_count(), 1);
     let standard = parse(&text.replace("unit", "standard")).unwrap();
-    assert_eq!(standard, parse(BASIC_DATA).unwrap(), "the default is not written");
+    assert_eq!(
+        standard,
+        parse(BASIC_DATA).unwrap(),
+        "an explicit default must equal an omitted one"
+    );
     assert_eq!(
         parse(&format!("person_column = \"who\"\n{BASIC_DATA}")).unwrap().records_per_person(),
         16
@@ -224,7 +228,7 @@ fn long_or_padded_names_are_rejected_before_blocks_are_expanded() {
 
 /// The model family decides whether a label is required; see the tests of `family/graph`.
 #[test]
-fn columns_may_do_without_a_label() {
+fn tabular_data_may_omit_the_label() {
     let label = "label = { column = \"y\", positive = \"1\", negative = \"0\" }\n";
     let spec = parse(&BASIC_DATA.replace(label, "")).unwrap();
     assert!(spec.learns_numbers() && !spec.is_language_model());

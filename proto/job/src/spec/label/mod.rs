@@ -1,15 +1,15 @@
 //! The label of a row: its column and its allowed values.
 
-pub(crate) mod need;
+pub(crate) mod requirement;
+mod syntax;
 mod weights;
-mod written;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use self::written::LabelFields;
+use self::syntax::LabelFields;
 use super::{SpecError, require};
 
 /// Maximum number of classes.
@@ -131,13 +131,13 @@ impl LabelSpec {
         self.duration.as_ref().or(self.exposure.as_ref())
     }
 
-    /// Its columns that are read as numbers.
+    /// Returns the label's numeric columns: a numeric or count label itself, the duration and the exposure.
     pub fn numeric_columns(&self) -> impl Iterator<Item = &String> {
         let label_column = self.is_number().then_some(&self.column);
         label_column.into_iter().chain(&self.duration).chain(&self.exposure)
     }
 
-    /// Its columns that are scaled by the statistics round, as standardised features are.
+    /// Returns the label's columns that the statistics round standardises.
     pub fn standardised(&self) -> impl Iterator<Item = &str> {
         let label_column = self.is_number().then_some(&self.column);
         label_column.into_iter().chain(&self.exposure).map(String::as_str)
@@ -181,7 +181,7 @@ impl LabelSpec {
             LabelValues::Binary { positive, negative } if negative.as_ref() == Some(positive) => {
                 Err(SpecError::new("data.label", "positive and negative must differ"))
             }
-            // Where every other text is negative, a missing cell must be neither.
+            // A one-versus-rest label treats an empty cell as missing, so it cannot be the positive value.
             LabelValues::Binary { positive, negative: None } if positive.trim().is_empty() => {
                 Err(SpecError::new("data.label.positive", "is empty: name negative, too"))
             }

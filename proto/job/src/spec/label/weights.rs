@@ -15,8 +15,10 @@ impl LabelSpec {
             return Vec::new();
         }
         let weight_for = |class: &str| {
-            let mut named = self.class_weights.iter();
-            named.find(|(value, _)| value.trim() == class.trim()).map_or(1.0, |(_, weight)| *weight)
+            let mut entries = self.class_weights.iter();
+            entries
+                .find(|(value, _)| value.trim() == class.trim())
+                .map_or(1.0, |(_, weight)| *weight)
         };
         let weights: Vec<f64> = match &self.values {
             LabelValues::Binary { positive, negative } => {
@@ -59,7 +61,7 @@ impl LabelSpec {
         for (value, weight) in &self.class_weights {
             let value = value.trim();
             if !classes.contains(&value) {
-                let every_other = "; every other value has weight 1";
+                let unlisted_hint = "; every other value has weight 1";
                 let one_versus_rest =
                     matches!(self.values, LabelValues::Binary { negative: None, .. });
                 let listed = if classes.len() > 8 {
@@ -67,7 +69,7 @@ impl LabelSpec {
                 } else {
                     format!("{classes:?}")
                 };
-                let hint = if one_versus_rest { every_other } else { "" };
+                let hint = if one_versus_rest { unlisted_hint } else { "" };
                 return refuse(format!(
                     "{value:?} is not among the label's values, {listed}{hint}"
                 ));

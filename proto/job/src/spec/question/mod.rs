@@ -8,8 +8,8 @@ use std::borrow::Cow;
 use tributary_analyses::{Analysis, Shape};
 use tributary_ledger::canonical_json;
 
+use super::derived_defaults::{CLIP_NORM, SAMPLING_RATE};
 use super::privacy::default_statistics_noise;
-use super::settle::{CLIP_NORM, SAMPLING_RATE};
 use super::{
     DataSpec, JobSpec, MAX_DESCRIPTION_CHARS, Mistakes, ModelSpec, OpenSettings, PrivacyMode,
     PrivacySpec, SecureAggregationSpec, SpecError, TrainingSpec, printable,
@@ -130,7 +130,7 @@ impl JobSpec {
         self.query.as_ref()?.analysis.as_ref()
     }
 
-    /// Returns the size of that analysis. The specification must be valid.
+    /// Returns the vector length and round count of the job's analysis, if any. The specification must be valid.
     #[must_use]
     pub fn analysis_shape(&self) -> Option<Shape> {
         self.query.as_ref()?.analysis_shape(&self.agencies).ok().flatten()
@@ -145,13 +145,13 @@ impl JobSpec {
     /// Returns the person identifier column, if any.
     #[must_use]
     pub fn person_column(&self) -> Option<&String> {
-        let asked = self.query.as_ref().and_then(|query| query.person.as_ref());
-        asked.map(|person| &person.column).or(self.data.person_column.as_ref())
+        let query_person = self.query.as_ref().and_then(|query| query.person.as_ref());
+        query_person.map(|person| &person.column).or(self.data.person_column.as_ref())
     }
 
     /// Validates the query and checks that the job has no training sections.
     pub(super) fn validate_query(&self, query: &QuerySpec) -> Result<(), SpecError> {
-        let mut found = Mistakes::default();
+        let mut errors = Mistakes::default();
         for (section, is_absent) in [
             ("data", is_default(&self.data)),
             ("model", is_default(&self.model)),
@@ -161,7 +161,7 @@ impl JobSpec {
             ("repair", self.repair.is_none()),
             ("card", self.card.is_none()),
         ] {
-            found.require(
+            errors.require(
                 is_absent,
                 section,
                 "is for jobs that train a model, and this one is a query",
@@ -169,16 +169,18 @@ impl JobSpec {
         }
         let checked =
             query.validate().and_then(|()| query.analysis_shape(&self.agencies).map(drop));
-        found.check(checked.map_err(|error| error.within("query")));
+        errors.check(checked.map_err(|error| error.within("query")));
         let privacy = PrivacySpec::for_query(query, self.privacy.delta);
         if !(self.privacy.delta > 0.0 && self.privacy.delta < 0.01) {
-            found.report("privacy.delta", "must be in (0, 0.01)");
+            errors.report("privacy.delta", "must be in (0, 0.01)");
         } else if self.privacy != privacy {
             let mode = privacy.mode.name();
-            let problem = format!("mode {mode:?} and delta: all else follows from the query");
-            found.report("privacy", problem);
+            let problem = format!(
+                "a query sets only mode {mode:?} and delta: all other settings are derived from it"
+            );
+            errors.report("privacy", problem);
         }
-        found.into_result()
+        errors.into_result()
     }
 }
 
@@ -213,13 +215,13 @@ fn name(
     agencies: &[String],
     study_and_project: (Option<&String>, Option<&String>),
 ) -> Result<String, SpecError> {
-    let asked = match study_and_project {
+    let canonical = match study_and_project {
         (study, Some(project)) => canonical_json(&(query, dataset, agencies, study, project)),
         (Some(study), None) => canonical_json(&(query, dataset, agencies, study)),
         (None, None) => canonical_json(&(query, dataset, agencies)),
     };
-    let asked = asked.map_err(|error| SpecError::new("query", error.to_string()))?;
-    let hash = tributary_secagg::hash("tributary/query/v1", &[asked.as_bytes()]).to_string();
+    let canonical = canonical.map_err(|error| SpecError::new("query", error.to_string()))?;
+    let hash = tributary_secagg::hash("tributary/query/v1", &[canonical.as_bytes()]).to_string();
     Ok(format!("{PREFIX}{}", hash.get(..NAME_HASH_DIGITS).unwrap_or(&hash)))
 }
 

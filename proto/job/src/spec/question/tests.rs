@@ -45,8 +45,8 @@ fn query_job_has_no_data_model_or_training_section() {
     assert!(!spec.has_name_of_another_query());
     let misnamed = JobSpec { name: spec.name, ..other };
     assert!(misnamed.has_name_of_another_query());
-    let trains = JobSpec { name: misnamed.name, ..manifest(JOB).spec };
-    assert!(trains.has_name_of_another_query());
+    let training_job = JobSpec { name: misnamed.name, ..manifest(JOB).spec };
+    assert!(training_job.has_name_of_another_query());
     assert!(!JobSpec::from_toml(QUERY_JOB).unwrap().has_name_of_another_query());
 }
 
@@ -81,16 +81,22 @@ fn query_job_file_rejects_training_sections() {
     assert_eq!(Manifest::from_canonical(&text).unwrap(), manifest);
     let section = |name: &str| {
         let (_, rest) = JOB.split_once(&format!("[{name}]")).unwrap();
-        let own = rest.split("\n[").next().unwrap();
-        format!("{QUERY_JOB}\n[{name}]{own}\n")
+        let body = rest.split("\n[").next().unwrap();
+        format!("{QUERY_JOB}\n[{name}]{body}\n")
     };
     for (text, message) in [
         (section("data"), "data: is for jobs that train a model"),
         (section("model"), "model: is for jobs that train a model"),
         (section("training"), "training: is for jobs that train a model"),
         (format!("{QUERY_JOB}\n[evaluation]\n"), "evaluation: is for jobs that train a model"),
-        (QUERY_JOB.replace("\"record\"", "\"none\""), "privacy: mode \"record\" and delta"),
-        (QUERY_JOB.replace("delta = 1e-6", "delta = 1e-6\nepsilon = 1.0"), "privacy: mode"),
+        (
+            QUERY_JOB.replace("\"record\"", "\"none\""),
+            "privacy: a query sets only mode \"record\" and delta",
+        ),
+        (
+            QUERY_JOB.replace("delta = 1e-6", "delta = 1e-6\nepsilon = 1.0"),
+            "privacy: a query sets only mode",
+        ),
         (QUERY_JOB.replace("delta = 1e-6", ""), "privacy.delta: must be in (0, 0.01)"),
         (QUERY_JOB.replace("= 20.0", "= 0.0"), "query.noise_multiplier: must be between"),
         (QUERY_JOB.replace("table = 0", "table = 3"), "query.answer: a formula"),

@@ -3,7 +3,7 @@
 use super::*;
 use crate::plan::tests::JOB;
 
-fn lines(text: &str) -> Vec<String> {
+fn error_lines(text: &str) -> Vec<String> {
     let error = JobSpec::from_toml(text).unwrap_err().to_string();
     let text = error.strip_prefix("job specification: ").unwrap();
     match text.split_once('\n') {
@@ -12,7 +12,7 @@ fn lines(text: &str) -> Vec<String> {
     }
 }
 
-fn changed(changes: &[(&str, &str)]) -> String {
+fn job_with_changes(changes: &[(&str, &str)]) -> String {
     changes.iter().fold(JOB.to_owned(), |text, (from, to)| {
         assert!(text.contains(from), "{from}");
         text.replacen(from, to, 1)
@@ -21,7 +21,7 @@ fn changed(changes: &[(&str, &str)]) -> String {
 
 #[test]
 fn range_errors_of_all_sections_are_reported_together() {
-    let text = changed(&[
+    let text = job_with_changes(&[
         ("name = \"toy\"", "name = \"Toy\""),
         ("\"b\"", "\"a\""),
         ("max = 10.0", "max = -1.0"),
@@ -30,7 +30,7 @@ fn range_errors_of_all_sections_are_reported_together() {
         ("delta = 1e-6", "delta = 0.5"),
         ("min_survivors = 4", "max_attempts = 0"),
     ]);
-    let found = lines(&text);
+    let found = error_lines(&text);
     let fields: Vec<&str> = found.iter().filter_map(|line| line.split(": ").next()).collect();
     let expected = [
         "name",
@@ -48,19 +48,21 @@ fn range_errors_of_all_sections_are_reported_together() {
 #[test]
 fn misspelled_key_does_not_hide_range_errors() {
     // The value of a misspelled field is validated too.
-    let text =
-        changed(&[("learning_rate = 0.5", "learning_rat = -1.0"), ("rounds = 10", "rounds = 0")]);
+    let text = job_with_changes(&[
+        ("learning_rate = 0.5", "learning_rat = -1.0"),
+        ("rounds = 10", "rounds = 0"),
+    ]);
     let expected = [
         "training.learning_rat: unknown field `learning_rat`, did you mean `learning_rate`?",
         "training.rounds: between 1 and 100,000",
         "training.learning_rate: must be finite and positive",
     ];
-    assert_eq!(lines(&text), expected);
+    assert_eq!(error_lines(&text), expected);
     // If one section cannot be parsed, the others are still checked.
-    let text = changed(&[("hidden = [4]\n", ""), ("rounds = 10", "rounds = 0")]);
+    let text = job_with_changes(&[("hidden = [4]\n", ""), ("rounds = 10", "rounds = 0")]);
     let expected =
         ["model.hidden: missing field `hidden`", "training.rounds: between 1 and 100,000"];
-    assert_eq!(lines(&text), expected);
+    assert_eq!(error_lines(&text), expected);
 }
 
 #[test]

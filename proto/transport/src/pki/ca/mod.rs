@@ -68,7 +68,7 @@ impl CertificateAuthority {
     ) -> Result<(Self, Zeroizing<String>), CaError> {
         let key = new_key()?;
         let mut params = parameters(name, now, now.checked_add(validity), validity)?;
-        // A path length of 0: this key signs leaves and nothing else signs in its name.
+        // A path length of 0 lets this CA sign leaf certificates but no intermediate CAs.
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let certificate = params.self_signed(&*key).map_err(generator_error)?;
@@ -140,7 +140,7 @@ impl CertificateAuthority {
     /// As [`CertificateAuthority::issue_member`], for an agency.
     ///
     /// # Errors
-    /// The same.
+    /// The same errors as `issue_member`.
     pub fn issue_agency(
         &self,
         request_der: &[u8],
@@ -191,7 +191,7 @@ impl CertificateAuthority {
         let parsed = certificate::parse(&certificate)
             .map_err(|_| CaError::Authority("the certificate cannot be read"))?;
         if !parsed.is_ca() {
-            return Err(CaError::Authority("the certificate is not an authority's"));
+            return Err(CaError::Authority("the certificate is not a CA certificate"));
         }
         if parsed.public_key().raw != key.subject_public_key_info() {
             return Err(CaError::Authority("the private key belongs to another certificate"));
@@ -252,14 +252,15 @@ fn parameters(
     Ok(params)
 }
 
-/// X.509 ends with the year 9999.
+/// Converts a timestamp for use in a certificate. X.509 cannot represent years after 9999.
 fn x509_time(time: SystemTime) -> Result<time::OffsetDateTime, CaError> {
     let unix = time.duration_since(SystemTime::UNIX_EPOCH).map_err(|_| CaError::Validity)?;
     let seconds = i64::try_from(unix.as_secs()).map_err(|_| CaError::Validity)?;
     time::OffsetDateTime::from_unix_timestamp(seconds).map_err(|_| CaError::Validity)
 }
 
-/// 126 random bits: positive, at most 20 octets (RFC 5280, 4.1.2.2), not guessable.
+/// Generates an unpredictable serial number with 126 random bits. It is positive and at most 20 octets long (RFC 5280,
+/// 4.1.2.2).
 fn random_serial() -> Result<SerialNumber, CaError> {
     let mut bytes = [0; 16];
     aws_lc_rs::rand::fill(&mut bytes).map_err(|e| CaError::Generator(e.to_string()))?;

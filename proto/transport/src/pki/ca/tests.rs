@@ -39,7 +39,7 @@ fn the_authority_signs_leaves_and_nothing_else() {
 }
 
 #[test]
-fn agencies_get_a_short_client_certificate_in_their_name() {
+fn agencies_get_a_short_lived_client_certificate_in_their_name() {
     let (ca, _) = authority();
     let request = CertificateRequest::generate().unwrap();
     let pem = ca.issue_agency(&request.request_der, &north(), DAY, now()).unwrap();
@@ -95,9 +95,9 @@ fn requests_must_prove_their_key() {
     forged[last] ^= 1;
     assert!(matches!(issue(&forged), Err(CaError::Request(_))));
     assert!(matches!(issue(b"junk"), Err(CaError::Request(_))));
-    let other = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
-    let other = CertificateParams::default().serialize_request(&other).unwrap();
-    assert!(matches!(issue(other.der()), Err(CaError::Request(_))));
+    let ed25519 = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
+    let ed25519 = CertificateParams::default().serialize_request(&ed25519).unwrap();
+    assert!(matches!(issue(ed25519.der()), Err(CaError::Request(_))));
 }
 
 #[test]
@@ -106,12 +106,12 @@ fn a_leaf_never_outlives_its_authority() {
     let server = ca.issue_server(&["localhost"], DAY * 100, now() + DAY).unwrap();
     assert_eq!(server.not_after().unwrap(), ca.not_after());
     assert_eq!(ca.not_after(), now() + DAY * 10);
-    let late = ca.issue_server(&["localhost"], DAY, now() + DAY * 10).unwrap_err();
-    assert!(matches!(late, CaError::AuthorityExpired(_)));
-    let empty = ca.issue_server(&["localhost"], Duration::ZERO, now()).unwrap_err();
-    assert_eq!(empty, CaError::Validity);
-    let endless = ca.issue_server(&["localhost"], Duration::MAX, now()).unwrap_err();
-    assert_eq!(endless, CaError::Validity);
+    let expired_ca_error = ca.issue_server(&["localhost"], DAY, now() + DAY * 10).unwrap_err();
+    assert!(matches!(expired_ca_error, CaError::AuthorityExpired(_)));
+    let zero_validity_error = ca.issue_server(&["localhost"], Duration::ZERO, now()).unwrap_err();
+    assert_eq!(zero_validity_error, CaError::Validity);
+    let overflow_error = ca.issue_server(&["localhost"], Duration::MAX, now()).unwrap_err();
+    assert_eq!(overflow_error, CaError::Validity);
 }
 
 #[test]
@@ -134,7 +134,11 @@ fn serial_numbers_do_not_repeat() {
             with_leaf(&pem, |c| c.raw_serial_as_string())
         })
         .collect();
-    assert_eq!(serials.len(), 20, "one key, one name, twenty serials");
+    assert_eq!(
+        serials.len(),
+        20,
+        "certificates for the same key and name must have distinct serial numbers"
+    );
     assert!(serials.iter().all(|s| s.len() == 16 * 3 - 1), "{serials:?}");
 }
 
@@ -142,11 +146,11 @@ fn serial_numbers_do_not_repeat() {
 fn ca_loads_from_pem_and_rejects_mismatched_files() {
     let (ca, key) = authority();
     let domain = TrustDomain::default;
-    let read = CertificateAuthority::from_pem(ca.certificate_pem(), &key, domain()).unwrap();
-    assert_eq!(read.fingerprint(), ca.fingerprint());
-    assert_eq!(read.not_after(), ca.not_after());
+    let loaded_ca = CertificateAuthority::from_pem(ca.certificate_pem(), &key, domain()).unwrap();
+    assert_eq!(loaded_ca.fingerprint(), ca.fingerprint());
+    assert_eq!(loaded_ca.not_after(), ca.not_after());
     let request = CertificateRequest::generate().unwrap().request_der;
-    let pem = read.issue_agency(&request, &north(), DAY, now()).unwrap();
+    let pem = loaded_ca.issue_agency(&request, &north(), DAY, now()).unwrap();
     with_leaf(&pem, |c| {
         let parent = certificate::leaf_from_pem(ca.certificate_pem()).unwrap();
         let parent = certificate::parse(&parent).unwrap();

@@ -36,7 +36,7 @@ pub enum ForeignFault {
     /// The CA file contains no readable certificate.
     #[error("the authority: {0}")]
     Authority(#[from] CertificateFault),
-    /// TLS cannot use the authority, or not with these lists.
+    /// TLS cannot use the CA certificate, or cannot combine it with the revocation lists.
     #[error("the authority and its revocation list cannot be used: {0}")]
     Unusable(String),
     /// The file contains no readable revocation list.
@@ -60,23 +60,23 @@ impl ForeignAuthority {
     /// # Errors
     /// [`ForeignFault`] if they cannot.
     pub fn check(&self, now: SystemTime) -> Result<Option<SystemTime>, ForeignFault> {
-        let (lists, end) = self.lists()?;
+        let (lists, expiry) = self.parse_revocation_lists()?;
         self.verifier(lists)?;
-        match end {
-            Some(end) if end <= now => Err(ForeignFault::Expired(certificate::utc(end))),
-            end => Ok(end),
+        match expiry {
+            Some(expiry) if expiry <= now => Err(ForeignFault::Expired(certificate::utc(expiry))),
+            expiry => Ok(expiry),
         }
     }
 
     /// Parses the revocation lists and returns them with their earliest expiry.
-    fn lists(&self) -> Result<(Lists, Option<SystemTime>), ForeignFault> {
+    fn parse_revocation_lists(&self) -> Result<(Lists, Option<SystemTime>), ForeignFault> {
         let Some(pem) = &self.crl_pem else { return Ok((Vec::new(), None)) };
         let lists: Lists = CertificateRevocationListDer::pem_slice_iter(pem.as_bytes())
             .collect::<Result<_, _>>()
             .map_err(|_| ForeignFault::List)?;
-        let ends = lists.iter().map(crl_expiry).collect::<Result<Vec<_>, _>>()?;
-        match ends.into_iter().min() {
-            Some(end) => Ok((lists, Some(end))),
+        let expiries = lists.iter().map(crl_expiry).collect::<Result<Vec<_>, _>>()?;
+        match expiries.into_iter().min() {
+            Some(expiry) => Ok((lists, Some(expiry))),
             None => Err(ForeignFault::List),
         }
     }
@@ -110,10 +110,10 @@ fn crl_expiry(list: &CertificateRevocationListDer<'_>) -> Result<SystemTime, For
     if list.version().is_none() {
         return Err(ForeignFault::Version);
     }
-    let end = list.next_update().ok_or_else(|| {
+    let expiry = list.next_update().ok_or_else(|| {
         ForeignFault::Unusable("the revocation list has no nextUpdate time".into())
     })?;
-    Ok(certificate::system_time(end.timestamp()))
+    Ok(certificate::system_time(expiry.timestamp()))
 }
 
 /// The verifier of one agency's certificates.
@@ -129,8 +129,9 @@ pub(crate) struct ForeignVerifier {
 impl ForeignVerifier {
     /// Builds the verifier. Returns `None` if the CA certificate itself is unusable.
     pub(crate) fn new(authority: &ForeignAuthority) -> Option<Self> {
-        let checked = authority.lists().and_then(|(lists, _)| authority.verifier(lists));
-        let (webpki, crl_fault) = match checked {
+        let verifier_with_crls =
+            authority.parse_revocation_lists().and_then(|(lists, _)| authority.verifier(lists));
+        let (webpki, crl_fault) = match verifier_with_crls {
             Ok(webpki) => (webpki, None),
             Err(fault) => (authority.verifier(Vec::new()).ok()?, Some(fault)),
         };
@@ -152,7 +153,7 @@ impl ForeignVerifier {
         }
     }
 
-    /// Why a chain of this agency is refused, in words for the operator.
+    /// Describes, for the operator, why this agency's certificate chain was rejected.
     pub(crate) fn reason(&self, error: &Error) -> String {
         self.crl_fault.as_ref().map_or_else(|| error.to_string(), ToString::to_string)
     }

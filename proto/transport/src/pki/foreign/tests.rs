@@ -1,4 +1,4 @@
-//! Agencies under outside authorities, two of them under the same, and what their revocation lists do.
+//! Tests of agencies that use external CAs, including two that share one CA, and of those CAs' revocation lists.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ impl ExternalCa {
         Self { pem, issuer: Issuer::new(params, key) }
     }
 
-    fn node(&self, names: &[&str], serial: u64) -> CertificateDer<'static> {
+    fn issue_node_certificate(&self, names: &[&str], serial: u64) -> CertificateDer<'static> {
         let mut params = CertificateParams::default();
         params.serial_number = Some(SerialNumber::from(serial));
         params.subject_alt_names =
@@ -66,7 +66,7 @@ impl ExternalCa {
         list.signed_by(&self.issuer).unwrap().pem().unwrap()
     }
 
-    fn entry(&self, agency: &str, crl_pem: Option<String>) -> ForeignAuthority {
+    fn authority_entry(&self, agency: &str, crl_pem: Option<String>) -> ForeignAuthority {
         let name = format!("DNS:{agency}.example").parse().unwrap();
         ForeignAuthority {
             agency: agency.parse().unwrap(),
@@ -91,60 +91,68 @@ fn identify(foreign: &[ForeignAuthority], leaf: &CertificateDer<'_>) -> Result<S
 
 #[test]
 fn agencies_under_one_authority_are_told_apart_by_their_names() {
-    let outside = ExternalCa::new();
-    let entries = [outside.entry("nih", None), outside.entry("cdc", None)];
+    let external_ca = ExternalCa::new();
+    let entries =
+        [external_ca.authority_entry("nih", None), external_ca.authority_entry("cdc", None)];
     for agency in ["nih", "cdc"] {
-        let leaf = outside.node(&[&format!("{agency}.example")], 1);
+        let leaf = external_ca.issue_node_certificate(&[&format!("{agency}.example")], 1);
         assert_eq!(identify(&entries, &leaf).as_deref(), Ok(agency));
     }
     let no_such_member = Error::from(CertificateError::ApplicationVerificationFailure);
-    assert_eq!(identify(&entries, &outside.node(&["fda.example"], 1)), Err(no_such_member));
-    let stranger = ExternalCa::new().node(&["nih.example"], 1);
-    let unknown = identify(&entries, &stranger).unwrap_err();
+    assert_eq!(
+        identify(&entries, &external_ca.issue_node_certificate(&["fda.example"], 1)),
+        Err(no_such_member)
+    );
+    let unknown_ca_leaf = ExternalCa::new().issue_node_certificate(&["nih.example"], 1);
+    let unknown = identify(&entries, &unknown_ca_leaf).unwrap_err();
     assert!(matches!(unknown, Error::InvalidCertificate(_)), "{unknown:?}");
 }
 
 #[test]
 fn unusable_crl_locks_out_only_its_agency() {
-    let outside = ExternalCa::new();
+    let external_ca = ExternalCa::new();
     let now = SystemTime::now();
-    let nih = outside.node(&["nih.example"], 1);
-    let cdc = outside.node(&["cdc.example"], 2);
+    let nih = external_ca.issue_node_certificate(&["nih.example"], 1);
+    let cdc = external_ca.issue_node_certificate(&["cdc.example"], 2);
     let cases = [
         (VERSION_1.to_owned(), "version 1"),
-        (outside.revocation_list(2021, &[]), "expired at 2021-01-01T00:00:00Z"),
+        (external_ca.revocation_list(2021, &[]), "expired at 2021-01-01T00:00:00Z"),
         ("no list".to_owned(), "must be PEM"),
         (String::new(), "must be PEM"),
     ];
     for (list, problem) in cases {
-        let entries = [outside.entry("nih", Some(list)), outside.entry("cdc", None)];
+        let entries = [
+            external_ca.authority_entry("nih", Some(list)),
+            external_ca.authority_entry("cdc", None),
+        ];
         let fault = entries[0].check(now).unwrap_err().to_string();
         assert!(fault.contains(problem), "{fault}");
         assert!(identify(&entries, &nih).is_err(), "{problem}");
         assert_eq!(identify(&entries, &cdc).as_deref(), Ok("cdc"), "{problem}");
     }
-    let broken = ForeignAuthority { ca_pem: "junk".into(), ..outside.entry("nih", None) };
+    let broken =
+        ForeignAuthority { ca_pem: "junk".into(), ..external_ca.authority_entry("nih", None) };
     assert!(matches!(broken.check(now), Err(ForeignFault::Authority(_))));
-    let entries = [broken, outside.entry("cdc", None)];
+    let entries = [broken, external_ca.authority_entry("cdc", None)];
     assert!(identify(&entries, &nih).is_err());
     assert_eq!(identify(&entries, &cdc).as_deref(), Ok("cdc"));
 }
 
 #[test]
 fn valid_crl_revokes_listed_serials_and_reports_its_expiry() {
-    let outside = ExternalCa::new();
-    let entry = outside.entry("nih", Some(outside.revocation_list(2090, &[7])));
+    let external_ca = ExternalCa::new();
+    let entry = external_ca.authority_entry("nih", Some(external_ca.revocation_list(2090, &[7])));
     assert!(entry.check(SystemTime::now()).unwrap().is_some());
-    assert_eq!(outside.entry("nih", None).check(SystemTime::now()), Ok(None));
-    let entries = [entry, outside.entry("cdc", None)];
+    assert_eq!(external_ca.authority_entry("nih", None).check(SystemTime::now()), Ok(None));
+    let entries = [entry, external_ca.authority_entry("cdc", None)];
     assert_eq!(
-        identify(&entries, &outside.node(&["nih.example"], 8)).as_deref(),
+        identify(&entries, &external_ca.issue_node_certificate(&["nih.example"], 8)).as_deref(),
         Ok("nih"),
-        "another certificate is good"
+        "a certificate whose serial number is not listed is accepted"
     );
-    // Also where the next entry has no list and would accept another name of it.
+    // The revoked certificate is rejected even if it also names cdc, whose entry has no revocation list.
     for names in [&["nih.example"][..], &["nih.example", "cdc.example"]] {
-        let revoked = identify(&entries, &outside.node(names, 7));
+        let revoked = identify(&entries, &external_ca.issue_node_certificate(names, 7));
         assert_eq!(revoked, Err(CertificateError::Revoked.into()));
     }
 }

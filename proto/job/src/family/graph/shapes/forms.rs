@@ -31,7 +31,7 @@ pub(super) fn dropout(step: &Dropout, scope: &Scope<'_>) -> ShapeResult {
 
 pub(super) fn softmax(step: &Softmax, scope: &Scope<'_>) -> ShapeResult {
     let shape = scope.shape(step.x)?;
-    length(shape, step.dim)?;
+    dimension_size(shape, step.dim)?;
     Ok(shape.to_vec())
 }
 
@@ -40,8 +40,7 @@ pub(super) fn combine(step: &Combine, scope: &Scope<'_>) -> ShapeResult {
     match (step.y, step.number) {
         (Some(y), None) => broadcast(x, scope.shape(y)?),
         (None, Some(number)) => check_finite("number", &[number]).map(|()| x.to_vec()),
-        _ => Err("has a value or a number on its right side: give exactly one of `y` and `number`"
-            .to_owned()),
+        _ => Err("needs one right operand: give exactly one of `y` and `number`".to_owned()),
     }
 }
 
@@ -79,18 +78,18 @@ pub(super) fn permute(step: &Permute, scope: &Scope<'_>) -> ShapeResult {
     if !sorted_dims.iter().copied().eq(0..shape.len() as u32) {
         return Err(format!("`to` must name each dimension of {shape:?} once, counted from 0"));
     }
-    step.to.iter().map(|dim| length(shape, *dim)).collect()
+    step.to.iter().map(|dim| dimension_size(shape, *dim)).collect()
 }
 
 pub(super) fn slice(step: &Slice, scope: &Scope<'_>) -> ShapeResult {
     let mut shape = scope.shape(step.x)?.to_vec();
-    let size = length(&shape, step.dim)?;
+    let size = dimension_size(&shape, step.dim)?;
     let (from, to) = (u64::from(step.from), u64::from(step.to));
     let length = to.checked_sub(from).filter(|length| *length > 0 && to <= size);
     let Some(length) = length.filter(|_| step.step > 0) else {
         return Err(format!(
-            "takes {from} to {to}, every {}, of a size of {size}: `from` is below `to`, `to` at most the size, `step` \
-             at least 1",
+            "invalid slice {from}..{to} with step {} of a dimension of size {size}: `from` must be below `to`, `to` \
+             at most the size, and `step` at least 1",
             step.step
         ));
     };
@@ -104,22 +103,24 @@ pub(super) fn cat(step: &Cat, scope: &Scope<'_>) -> ShapeResult {
     let Some((first, others)) = step.x.split_first() else {
         return Err("joins no values: name at least one".to_owned());
     };
-    let (mut whole, along) = (scope.shape(*first)?.to_vec(), step.dim as usize);
-    let mut sum = length(&whole, step.dim)?;
+    let (mut output_shape, cat_dim) = (scope.shape(*first)?.to_vec(), step.dim as usize);
+    let mut sum = dimension_size(&output_shape, step.dim)?;
     for other in others {
         let shape = scope.shape(*other)?;
-        let pairs = shape.iter().zip(&whole).enumerate();
-        let mut mismatches = pairs.filter(|(dim, (a, b))| a != b && *dim != along);
-        if shape.len() != whole.len() || mismatches.next().is_some() {
-            return Err(format!("{whole:?} and {shape:?} differ in more than dimension {along}"));
+        let pairs = shape.iter().zip(&output_shape).enumerate();
+        let mut mismatches = pairs.filter(|(dim, (a, b))| a != b && *dim != cat_dim);
+        if shape.len() != output_shape.len() || mismatches.next().is_some() {
+            return Err(format!(
+                "{output_shape:?} and {shape:?} differ in more than dimension {cat_dim}"
+            ));
         }
-        let more = sum.checked_add(length(shape, step.dim)?);
-        sum = more.ok_or("gives too many elements")?;
+        let new_sum = sum.checked_add(dimension_size(shape, step.dim)?);
+        sum = new_sum.ok_or("gives too many elements")?;
     }
-    if let Some(size) = whole.get_mut(along) {
+    if let Some(size) = output_shape.get_mut(cat_dim) {
         *size = sum;
     }
-    Ok(whole)
+    Ok(output_shape)
 }
 
 pub(super) fn reduce(step: &Reduce, scope: &Scope<'_>) -> ShapeResult {
@@ -131,7 +132,7 @@ pub(super) fn reduce(step: &Reduce, scope: &Scope<'_>) -> ShapeResult {
         return Err("`dims` must name at least one dimension, and each once".to_owned());
     }
     for dim in sorted_dims {
-        length(&shape, dim)?;
+        dimension_size(&shape, dim)?;
         if let Some(size) = shape.get_mut(dim as usize) {
             *size = 1;
         }
@@ -145,7 +146,9 @@ pub(super) fn constant(step: &Constant) -> ShapeResult {
     if given == 1 || element_count(&shape) == Some(given) {
         Ok(shape)
     } else {
-        Err(format!("{given} numbers for {shape:?}: one for each, or one for all"))
+        Err(format!(
+            "{given} numbers for {shape:?}: give one per element, or a single number for all elements"
+        ))
     }
 }
 
@@ -169,8 +172,8 @@ pub(super) fn broadcast(a: &[u64], b: &[u64]) -> ShapeResult {
     })
 }
 
-/// The size of a dimension that a step names.
-fn length(shape: &[u64], dim: u32) -> Result<u64, String> {
+/// Returns the size of dimension `dim`, or an error if the shape has no such dimension.
+fn dimension_size(shape: &[u64], dim: u32) -> Result<u64, String> {
     let size = shape.get(dim as usize).copied();
     size.ok_or_else(|| format!("{shape:?} has no dimension {dim}: they are counted from 0"))
 }

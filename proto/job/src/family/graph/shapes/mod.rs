@@ -1,7 +1,7 @@
 //! Shape inference and validation for custom networks, for one record and by PyTorch's rules.
 //!
-//! Jobs are untrusted, so sizes are u64 with checked arithmetic. Steps are identified by the index of their output
-//! value.
+//! A value is a network input or the output of a step, and a tensor is a named weight. Steps are identified by the
+//! index of their output value. Jobs are untrusted, so sizes are `u64` with checked arithmetic.
 
 mod forms;
 mod products;
@@ -26,7 +26,7 @@ type ShapeResult = Result<Shape, String>;
 struct ValueInfo {
     shape: Shape,
     /// For embedding indices, the minimum number of rows of the table.
-    rows: Option<u64>,
+    embedding_rows: Option<u64>,
 }
 
 /// The values and tensors that a step can read.
@@ -36,10 +36,10 @@ struct Scope<'a> {
 }
 
 impl Graph {
-    /// The shape of every value for one record: those of the inputs, then each step's output.
+    /// Returns the shape of every value for one record: first the inputs, then each step's output.
     ///
     /// # Errors
-    /// The first step that does not fit, with what it needs; a tensor or a step that nothing uses.
+    /// Fails at the first step with incompatible shapes, or if a tensor or a step is unused.
     pub fn shapes(&self) -> Result<Vec<Vec<u64>>, SpecError> {
         self.shapes_for(0)
     }
@@ -55,7 +55,7 @@ impl Graph {
             })?;
         }
         let output = scope.values.last().filter(|_| !self.steps.is_empty());
-        if output.is_none_or(|output| output.rows.is_some()) {
+        if output.is_none_or(|output| output.embedding_rows.is_some()) {
             let problem = "the last step must compute the output, but there is no such step";
             return Err(SpecError::new("model.steps", problem));
         }
@@ -101,14 +101,14 @@ impl ValueInfo {
         };
         let shape = checked_shape(&input.shape).map_err(refuse)?;
         if shape.first() != Some(&1) {
-            return Err(refuse(format!("{shape:?} has to begin with 1, for the one record")));
+            return Err(refuse(format!("{shape:?} must begin with a batch dimension of 1")));
         }
         let rows = match input.kind {
             InputKind::Number => None,
             InputKind::Token => Some(tokens),
             InputKind::Index => Some(input.count.unwrap_or_default().into()),
         };
-        Ok(Self { shape, rows })
+        Ok(Self { shape, embedding_rows: rows })
     }
 }
 
@@ -130,17 +130,17 @@ impl<'a> Scope<'a> {
 
     /// Infers a step's output and adds it to the scope.
     fn push_step(&mut self, step: &Step) -> Result<(), String> {
-        let (reads, defined) = (step.values(), self.values.len());
-        if let Some(later) = reads.iter().find(|value| **value as usize >= defined) {
+        let (operands, defined) = (step.values(), self.values.len());
+        if let Some(later) = operands.iter().find(|value| **value as usize >= defined) {
             return Err(format!("reads value {later}: steps can read only earlier values"));
         }
-        let rows = self.rows_after(step, &reads)?;
+        let rows = self.output_embedding_rows(step, &operands)?;
         let shape = self.infer_shape(step)?;
         if shape.len() > MAX_DIMENSIONS {
             return Err(format!("{shape:?} has more than {MAX_DIMENSIONS} dimensions"));
         }
         element_count(&shape).ok_or_else(|| format!("{shape:?}: too many elements"))?;
-        self.values.push(ValueInfo { shape, rows });
+        self.values.push(ValueInfo { shape, embedding_rows: rows });
         Ok(())
     }
 
@@ -174,8 +174,13 @@ impl<'a> Scope<'a> {
 
     /// Returns the table rows that a step's output needs, if it holds embedding indices. Arithmetic on indices is
     /// rejected: it is meaningless, and an out-of-range index would abort a whole microbatch.
-    fn rows_after(&self, step: &Step, reads: &[Value]) -> Result<Option<u64>, String> {
-        let Some(first) = reads.iter().find(|value| self.rows(**value).is_some()) else {
+    fn output_embedding_rows(
+        &self,
+        step: &Step,
+        operands: &[Value],
+    ) -> Result<Option<u64>, String> {
+        let Some(first) = operands.iter().find(|value| self.embedding_rows(**value).is_some())
+        else {
             return match step {
                 Step::Embedding(step) => Err(format!(
                     "value {} does not hold embedding indices: read an input of the kind \"token\" or \"index\"",
@@ -186,16 +191,20 @@ impl<'a> Scope<'a> {
         };
         match step {
             Step::Embedding(_) => Ok(None),
-            // For example, a padding mask.
+            // Indices may be compared with a constant, for example to build a padding mask.
             Step::Combine(Combine { f, number: Some(_), .. }) if f.compares() => Ok(None),
-            Step::Cat(_) if reads.iter().any(|value| self.rows(*value).is_none()) => Err(format!(
-                "value {first} holds embedding indices, and others do not: look it up by an \"embedding\" first"
-            )),
+            Step::Cat(_) if operands.iter().any(|value| self.embedding_rows(*value).is_none()) => {
+                Err(format!(
+                    "value {first} holds embedding indices, and others do not: look it up by an \"embedding\" first"
+                ))
+            }
             Step::Reshape(_)
             | Step::Slice(_)
             | Step::Cat(_)
             | Step::Permute(_)
-            | Step::Expand(_) => Ok(reads.iter().filter_map(|value| self.rows(*value)).max()),
+            | Step::Expand(_) => {
+                Ok(operands.iter().filter_map(|value| self.embedding_rows(*value)).max())
+            }
             _ => Err(format!(
                 "value {first} holds embedding indices, which can only be reshaped, sliced, joined, permuted and \
                  expanded, or compared with a number: look it up by an \"embedding\" first"
@@ -203,8 +212,8 @@ impl<'a> Scope<'a> {
         }
     }
 
-    fn rows(&self, value: Value) -> Option<u64> {
-        self.values.get(value as usize)?.rows
+    fn embedding_rows(&self, value: Value) -> Option<u64> {
+        self.values.get(value as usize)?.embedding_rows
     }
 
     fn shape(&self, value: Value) -> Result<&[u64], String> {
@@ -258,8 +267,8 @@ fn concat_shapes(before: &[u64], after: &[u64]) -> Shape {
 
 /// Returns the number of elements; `None` if it exceeds i64, which tensor libraries use.
 pub(super) fn element_count(shape: &[u64]) -> Option<u64> {
-    let all = shape.iter().try_fold(1u64, |all, size| all.checked_mul(*size));
-    all.filter(|all| i64::try_from(*all).is_ok())
+    let count = shape.iter().try_fold(1u64, |count, size| count.checked_mul(*size));
+    count.filter(|count| i64::try_from(*count).is_ok())
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ pub(super) fn linear(step: &Linear, scope: &Scope<'_>) -> ShapeResult {
     };
     if width != in_features {
         return Err(format!(
-            "a weight of {weight:?} reads {in_features} numbers, {x:?} ends with {width}"
+            "a weight of {weight:?} expects {in_features} input features, but the last dimension of {x:?} is {width}"
         ));
     }
     scope.check_tensors([&step.bias], &[*out])?;
@@ -25,7 +25,7 @@ pub(super) fn norm(step: &Norm, scope: &Scope<'_>) -> ShapeResult {
         return Err(format!("`eps` is {}: must be non-negative", step.eps));
     }
     let x = scope.shape(step.x)?;
-    let scaled = match (step.kind, step.groups) {
+    let affine_shape = match (step.kind, step.groups) {
         (NormOver::Group, Some(groups)) => {
             let [_, channels, ..] = x else {
                 return Err(format!("reads {x:?}: needs [n, channels, ..]"));
@@ -58,7 +58,7 @@ pub(super) fn norm(step: &Norm, scope: &Scope<'_>) -> ShapeResult {
     if step.kind == NormOver::Rms && step.bias.is_some() {
         return Err("an RMS norm has no `bias`: leave it out".to_owned());
     }
-    scope.check_tensors([&step.weight, &step.bias], scaled)?;
+    scope.check_tensors([&step.weight, &step.bias], affine_shape)?;
     Ok(x.to_vec())
 }
 
@@ -67,7 +67,7 @@ pub(super) fn embedding(step: &Embedding, scope: &Scope<'_>) -> ShapeResult {
     let [rows, width] = weight else {
         return Err(format!("its weight is {weight:?}: needs [rows, width]"));
     };
-    let needed = scope.rows(step.x).unwrap_or_default();
+    let needed = scope.embedding_rows(step.x).unwrap_or_default();
     if *rows < needed {
         return Err(format!("its table has {rows} rows, {needed} are needed"));
     }
@@ -80,7 +80,9 @@ pub(super) fn matmul(step: &Matmul, scope: &Scope<'_>) -> ShapeResult {
         return Err(format!("needs values [.., n, k] and [.., k, m], not {x:?} and {y:?}"));
     };
     if k != y_rows {
-        return Err(format!("{x:?} ends with {k}, and {y:?} has {y_rows} in its place"));
+        return Err(format!(
+            "inner dimensions differ: {x:?} has {k} columns, but {y:?} has {y_rows} rows"
+        ));
     }
     Ok(concat_shapes(&broadcast(batch_dims, y_batch_dims)?, &[*n, *m]))
 }
@@ -90,7 +92,7 @@ pub(super) fn attention(step: &Attention, scope: &Scope<'_>) -> ShapeResult {
     let (
         [query_batch @ .., queries, width],
         [key_batch @ .., keys, key_width],
-        [value_batch @ .., value_rows, values],
+        [value_batch @ .., value_rows, value_width],
     ) = (q, k, v)
     else {
         return Err(format!(
@@ -120,27 +122,24 @@ pub(super) fn attention(step: &Attention, scope: &Scope<'_>) -> ShapeResult {
         }
         None => {}
     }
-    Ok(concat_shapes(&batch_dims, &[*queries, *values]))
+    Ok(concat_shapes(&batch_dims, &[*queries, *value_width]))
 }
 
 pub(super) fn recurrent(step: &Recurrent, scope: &Scope<'_>) -> ShapeResult {
     let x = scope.shape(step.x)?;
     let [n, time_steps, in_features] = x else {
-        return Err(format!("reads {x:?}: needs [n, times, in]"));
+        return Err(format!("the input is {x:?}: needs [n, time_steps, in]"));
     };
     let (state, gates) = (scope.tensor(&step.state_weight)?, step.kind.gates());
     let (rows, width) = match state {
         [rows, width] if width.checked_mul(gates) == Some(*rows) => (rows, width),
         _ => {
-            return Err(format!("its state's weight is {state:?}: needs [{gates} * width, width]"));
+            return Err(format!("`state_weight` is {state:?}: needs [{gates} * width, width]"));
         }
     };
     let input = scope.tensor(&step.input_weight)?;
     if input != [*rows, *in_features] {
-        return Err(format!(
-            "its input's weight is {input:?}, {:?} is needed",
-            [rows, in_features]
-        ));
+        return Err(format!("`input_weight` is {input:?}, {:?} is needed", [rows, in_features]));
     }
     scope.check_tensors([&step.input_bias, &step.state_bias], &[*rows])?;
     Ok(vec![*n, *time_steps, *width])

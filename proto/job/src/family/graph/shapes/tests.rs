@@ -34,8 +34,13 @@ fn convolutions_have_the_sizes_of_pytorch() {
     let all = conv(json!({ "stride": [2, 1], "padding": [4, 2], "dilation": [3, 1], "bias": "b" }));
     let tensors: Tensors<'_> = &[("w", &[33, 16, 3, 5]), ("b", &[33])];
     assert_shape(&[&[1, 16, 50, 100]], tensors, all, &[1, 33, 26, 100]);
-    let deep = conv(json!({ "stride": [2, 1, 1], "padding": [4, 2, 0] }));
-    assert_shape(&[&[1, 16, 10, 50, 100]], &[("w", &[33, 16, 3, 5, 2])], deep, &[1, 33, 8, 50, 99]);
+    let conv_3d = conv(json!({ "stride": [2, 1, 1], "padding": [4, 2, 0] }));
+    assert_shape(
+        &[&[1, 16, 10, 50, 100]],
+        &[("w", &[33, 16, 3, 5, 2])],
+        conv_3d,
+        &[1, 33, 8, 50, 99],
+    );
     assert_shape(
         &[&[1, 8, 5, 5]],
         &[("w", &[8, 1, 3, 3])],
@@ -84,7 +89,7 @@ fn convolutions_have_the_sizes_of_pytorch() {
         image,
         &[("w", &[16, 8, 3, 3])],
         conv(wide),
-        "nothing is left of [1, 16, 6, 6]: less",
+        "the output for [1, 16, 6, 6] is empty or invalid: use less",
     );
     let bias: Tensors<'_> = &[("w", &[8, 16, 3, 3]), ("b", &[9])];
     assert_rejected(
@@ -93,7 +98,12 @@ fn convolutions_have_the_sizes_of_pytorch() {
         conv(json!({ "bias": "b" })),
         "tensor \"b\" is [9], [8] is needed",
     );
-    assert_rejected(&[&[1, 16]], weight, conv(json!({})), "reads [1, 16] over 2 dimensions");
+    assert_rejected(
+        &[&[1, 16]],
+        weight,
+        conv(json!({})),
+        "cannot process [1, 16] with 2 spatial dimensions",
+    );
     assert_rejected(
         image,
         &[("w", &[8])],
@@ -122,13 +132,16 @@ fn pooling_resizing_and_padding_have_the_sizes_of_pytorch() {
         assert_shape(image, &[], pool(extra_fields), &[1, 16, height, width]);
     }
     for (extra_fields, expected) in [
-        (json!({}), "reads [1, 16, 50, 32] over 0 dimensions: there must be one to three"),
+        (
+            json!({}),
+            "cannot process [1, 16, 50, 32] with 0 spatial dimensions: there must be one to three",
+        ),
         (json!({ "size": [60, 2] }), "windows of [60, 2] do not fit into [1, 16, 50, 32]"),
         (
             json!({ "size": [3, 3], "padding": [2, 1] }),
             "`padding` must be at most half of a window",
         ),
-        (json!({ "size": [3, 3], "without_padding": true }), "is for means: leave it out"),
+        (json!({ "size": [3, 3], "without_padding": true }), "is for mean pooling: leave it out"),
         (json!({ "to": [5, 7], "size": [2, 2] }), "leave one of them out"),
         (json!({ "to": [5, 0] }), "[5, 0] has a size of 0"),
     ] {
@@ -155,7 +168,12 @@ fn products_need_matrices_that_fit() {
     let linear = json!({ "op": "linear", "x": 0, "weight": "w", "bias": "b" });
     let tensors: Tensors<'_> = &[("w", &[7, 5]), ("b", &[7])];
     assert_shape(&[&[1, 3, 5]], tensors, linear.clone(), &[1, 3, 7]);
-    assert_rejected(&[&[1, 3, 4]], tensors, linear.clone(), "a weight of [7, 5] reads 5 numbers");
+    assert_rejected(
+        &[&[1, 3, 4]],
+        tensors,
+        linear.clone(),
+        "a weight of [7, 5] expects 5 input features",
+    );
     assert_rejected(
         &[&[1, 5]],
         &[("w", &[7]), ("b", &[7])],
@@ -169,7 +187,7 @@ fn products_need_matrices_that_fit() {
         &[&[1, 3, 5], &[1, 4, 2]],
         &[],
         matmul.clone(),
-        "[1, 3, 5] ends with 5, and [1, 4, 2]",
+        "[1, 3, 5] has 5 columns, but [1, 4, 2]",
     );
     assert_rejected(
         &[&[1, 3, 5], &[1]],
@@ -197,9 +215,14 @@ fn products_need_matrices_that_fit() {
         &[&[1, 9, 4]],
         tensors,
         lstm("lstm"),
-        "its input's weight is [12, 5], [12, 4] is needed",
+        "`input_weight` is [12, 5], [12, 4] is needed",
     );
-    assert_rejected(&[&[1, 9]], tensors, lstm("lstm"), "reads [1, 9]: needs [n, times, in]");
+    assert_rejected(
+        &[&[1, 9]],
+        tensors,
+        lstm("lstm"),
+        "the input is [1, 9]: needs [n, time_steps, in]",
+    );
 }
 
 #[test]
@@ -243,9 +266,14 @@ fn attention_needs_queries_keys_and_values_that_fit() {
         step.as_object_mut().unwrap().extend(extra_fields.as_object().unwrap().clone());
         step
     };
-    let three: [&[u32]; 4] = [&[1, 2, 7, 4], &[1, 2, 9, 4], &[1, 2, 9, 3], &[1, 7, 9]];
-    assert_shape(&three, &[], attention(json!({ "causal": true })), &[1, 2, 7, 3]);
-    assert_shape(&three, &[], attention(json!({ "mask": 3, "adds_mask": true })), &[1, 2, 7, 3]);
+    let qkv_and_mask: [&[u32]; 4] = [&[1, 2, 7, 4], &[1, 2, 9, 4], &[1, 2, 9, 3], &[1, 7, 9]];
+    assert_shape(&qkv_and_mask, &[], attention(json!({ "causal": true })), &[1, 2, 7, 3]);
+    assert_shape(
+        &qkv_and_mask,
+        &[],
+        attention(json!({ "mask": 3, "adds_mask": true })),
+        &[1, 2, 7, 3],
+    );
     for (extra_fields, expected) in [
         (
             json!({ "mask": 3, "causal": true }),
@@ -255,7 +283,7 @@ fn attention_needs_queries_keys_and_values_that_fit() {
         (json!({ "adds_mask": true }), "`adds_mask` without a mask: leave it out"),
         (json!({ "v": 0 }), "needs [.., queries, width], [.., keys, width] and [.., keys, values]"),
     ] {
-        assert_rejected(&three, &[], attention(extra_fields), expected);
+        assert_rejected(&qkv_and_mask, &[], attention(extra_fields), expected);
     }
     let flat: [&[u32]; 3] = [&[1], &[1, 9, 4], &[1, 9, 3]];
     assert_rejected(
@@ -306,10 +334,10 @@ fn reshaping_steps_infer_shapes_and_reject_mismatches() {
         (json!({ "op": "permute", "x": 0, "to": [1, 0] }), "must name each dimension"),
         (
             json!({ "op": "slice", "x": 0, "dim": 1, "from": 1, "to": 7 }),
-            "takes 1 to 7, every 1, of a size of 6",
+            "invalid slice 1..7 with step 1 of a dimension of size 6",
         ),
-        (json!({ "op": "slice", "x": 0, "dim": 1, "from": 3, "to": 3 }), "takes 3 to 3"),
-        (json!({ "op": "slice", "x": 0, "dim": 1, "from": 0, "to": 3, "step": 0 }), "every 0"),
+        (json!({ "op": "slice", "x": 0, "dim": 1, "from": 3, "to": 3 }), "invalid slice 3..3"),
+        (json!({ "op": "slice", "x": 0, "dim": 1, "from": 0, "to": 3, "step": 0 }), "with step 0"),
         (
             json!({ "op": "slice", "x": 0, "dim": 3, "from": 0, "to": 1 }),
             "[1, 6, 4] has no dimension 3",
@@ -403,21 +431,27 @@ fn embedding_indices_allow_lookup_but_no_arithmetic() {
     ]);
     let rows = infer_shapes(joined.clone(), &[("w", &[9, 5])]).unwrap();
     assert_eq!(rows.last().unwrap(), &[1, 3, 2, 5]);
-    let refused = |steps: Json, expected: &str| {
+    let check_rejection = |steps: Json, expected: &str| {
         let problem = infer_shapes(steps, &[("w", &[8, 5])]).unwrap_err();
         assert!(problem.contains(expected), "{expected}\n{problem}");
     };
-    refused(joined, "step 8 (embedding): its table has 8 rows, 9 are needed");
-    refused(json!([embedding(2)]), "value 2 does not hold embedding indices: read an input of the");
-    refused(
+    check_rejection(joined, "step 8 (embedding): its table has 8 rows, 9 are needed");
+    check_rejection(
+        json!([embedding(2)]),
+        "value 2 does not hold embedding indices: read an input of the",
+    );
+    check_rejection(
         json!([{ "op": "combine", "x": 2, "f": "mul", "y": 0 }]),
         "step 3 (combine): value 0 holds embedding indices, which can only be reshaped, sliced,",
     );
-    refused(
+    check_rejection(
         json!([{ "op": "cat", "x": [2, 1], "dim": 1 }]),
         "value 1 holds embedding indices, and",
     );
-    refused(json!([{ "op": "slice", "x": 0, "dim": 1, "from": 0, "to": 1 }]), "no such step");
+    check_rejection(
+        json!([{ "op": "slice", "x": 0, "dim": 1, "from": 0, "to": 1 }]),
+        "no such step",
+    );
     let weight = json!([{ "op": "embedding", "x": 0, "weight": "w" }]);
     let problem = infer_shapes(weight, &[("w", &[8])]).unwrap_err();
     assert!(problem.contains("its weight is [8]: needs [rows, width]"), "{problem}");
@@ -427,23 +461,23 @@ fn embedding_indices_allow_lookup_but_no_arithmetic() {
 fn forward_references_and_unused_parts_are_rejected() {
     let x = json!([{ "shape": [1, 4] }]);
     let relu = |x: u32| json!({ "op": "map", "x": x, "f": "relu" });
-    let refused = |steps: Json, tensors: Tensors<'_>| {
+    let check_rejection = |steps: Json, tensors: Tensors<'_>| {
         let error = network(x.clone(), tensors, steps).shapes().unwrap_err();
         (error.field, error.problem)
     };
-    let (field, problem) = refused(json!([relu(1)]), &[]);
+    let (field, problem) = check_rejection(json!([relu(1)]), &[]);
     assert_eq!(field, "model.steps");
     assert_eq!(problem, "step 1 (map): reads value 1: steps can read only earlier values");
-    let (_, problem) = refused(json!([relu(0), relu(0), relu(1)]), &[]);
+    let (_, problem) = check_rejection(json!([relu(0), relu(0), relu(1)]), &[]);
     assert_eq!(problem, "step 2 (map): the output does not depend on it: leave it out");
-    let (_, problem) = refused(json!([]), &[]);
+    let (_, problem) = check_rejection(json!([]), &[]);
     assert!(problem.contains("there is no such step"), "{problem}");
-    let (field, problem) = refused(json!([relu(0)]), &[("w", &[3])]);
+    let (field, problem) = check_rejection(json!([relu(0)]), &[("w", &[3])]);
     assert_eq!((&*field, &*problem), ("model.tensors", "\"w\": no step reads it: leave it out"));
-    let (field, problem) = refused(json!([relu(0)]), &[("w", &[3, 0])]);
+    let (field, problem) = check_rejection(json!([relu(0)]), &[("w", &[3, 0])]);
     assert_eq!((&*field, &*problem), ("model.tensors", "\"w\": [3, 0] has a size of 0"));
     for (shape, expected) in [
-        (json!([4]), "value 0: [4] has to begin with 1, for the one record"),
+        (json!([4]), "value 0: [4] must begin with a batch dimension of 1"),
         (json!([1, 0]), "has a size of 0"),
         (json!([1, u32::MAX, u32::MAX, 2]), "too many elements"),
         (json!([1, 1, 1, 1, 1, 1, 1, 1, 1]), "9 dimensions, at most 8"),
@@ -452,8 +486,8 @@ fn forward_references_and_unused_parts_are_rejected() {
         let error = network.shapes().unwrap_err();
         assert!(error.field == "model.inputs" && error.problem.contains(expected), "{error}");
     }
-    // Each step doubles the value.
+    // Each step doubles the number of elements.
     let double = |x: u32| json!({ "op": "cat", "x": [x, x], "dim": 1 });
-    let (_, problem) = refused((0..70).map(double).collect(), &[]);
+    let (_, problem) = check_rejection((0..70).map(double).collect(), &[]);
     assert!(problem.contains("too many elements"), "{problem}");
 }

@@ -57,7 +57,7 @@ pub(super) fn conv(step: &Conv, scope: &Scope<'_>) -> ShapeResult {
     });
     let output_sizes = output_sizes.collect::<Option<Shape>>().ok_or_else(|| if step.transposed {
         format!(
-            "nothing is left of {x:?}: less `padding`, or an `output_padding` below `stride` or `dilation`"
+            "the output for {x:?} is empty or invalid: use less `padding`, or an `output_padding` below `stride` or `dilation`"
         )
     } else {
         format!("windows of {kernel:?} do not fit into {x:?}: use smaller ones, or more `padding`")
@@ -77,9 +77,10 @@ impl ConvAxis {
     }
 
     fn transposed_output_size(&self) -> Option<u64> {
-        let starts = self.size.checked_sub(1)?.checked_mul(self.stride)?;
-        let padded =
-            starts.checked_add(self.dilated_kernel()?)?.checked_add(self.output_padding)?;
+        let last_window_start = self.size.checked_sub(1)?.checked_mul(self.stride)?;
+        let padded = last_window_start
+            .checked_add(self.dilated_kernel()?)?
+            .checked_add(self.output_padding)?;
         let size = padded.checked_sub(self.padding.checked_mul(2)?)?;
         let fits = size > 0 && self.output_padding < self.stride.max(self.dilation);
         fits.then_some(size)
@@ -88,19 +89,19 @@ impl ConvAxis {
 
 pub(super) fn pool(step: &Pool, scope: &Scope<'_>) -> ShapeResult {
     let x = scope.shape(step.x)?;
-    let (front, sizes) = split_spatial(x, step.size.len().max(step.to.len()))?;
+    let (batch_and_channels, sizes) = split_spatial(x, step.size.len().max(step.to.len()))?;
     if !step.to.is_empty() {
         let others = [&step.size, &step.stride, &step.padding];
         if others.iter().any(|list| !list.is_empty()) || step.ceil || step.without_padding {
             return Err(
-                "`to` sets the size of the result, and the other settings that of the windows: leave one of them out"
+                "`to` (adaptive pooling) cannot be combined with window settings: leave one of them out"
                     .to_owned(),
             );
         }
-        return Ok(concat_shapes(&front, &checked_shape(&step.to)?));
+        return Ok(concat_shapes(&batch_and_channels, &checked_shape(&step.to)?));
     }
     if step.without_padding && step.f == Pooling::Max {
-        return Err("`without_padding` is for means: leave it out".to_owned());
+        return Err("`without_padding` is for mean pooling: leave it out".to_owned());
     }
     let size = per_dimension("size", &step.size, sizes.len(), 1)?;
     let stride = if step.stride.is_empty() {
@@ -120,29 +121,29 @@ pub(super) fn pool(step: &Pool, scope: &Scope<'_>) -> ShapeResult {
     let output_sizes = output_sizes.collect::<Option<Shape>>().ok_or_else(|| {
         format!("windows of {size:?} do not fit into {x:?}: use smaller ones, or more `padding`")
     })?;
-    Ok(concat_shapes(&front, &output_sizes))
+    Ok(concat_shapes(&batch_and_channels, &output_sizes))
 }
 
 /// Returns the number of windows along a dimension. With `ceil` the last may overhang, unless it would start in or
 /// beyond the trailing padding.
 fn pooled_size(input_size: u64, [size, stride, padding]: [u64; 3], ceil: bool) -> Option<u64> {
     let padded = input_size.checked_add(padding.checked_mul(2)?)?;
-    let outside = if ceil { stride.checked_sub(1)? } else { 0 };
-    let later_windows = padded.checked_add(outside)?.checked_sub(size)?.checked_div(stride)?;
+    let max_overhang = if ceil { stride.checked_sub(1)? } else { 0 };
+    let later_windows = padded.checked_add(max_overhang)?.checked_sub(size)?.checked_div(stride)?;
     let begins_outside =
         ceil && later_windows.checked_mul(stride)? >= input_size.checked_add(padding)?;
     later_windows.checked_add(u64::from(!begins_outside))
 }
 
 pub(super) fn resize(step: &Resize, scope: &Scope<'_>) -> ShapeResult {
-    let (front, _) = split_spatial(scope.shape(step.x)?, step.to.len())?;
+    let (batch_and_channels, _) = split_spatial(scope.shape(step.x)?, step.to.len())?;
     if step.align_corners && step.f == Interpolation::Nearest {
         return Err("`align_corners` is not for `nearest`: leave it out".to_owned());
     }
     if step.f == Interpolation::Cubic && step.to.len() != 2 {
         return Err("`cubic` is for two dimensions: use `linear`".to_owned());
     }
-    Ok(concat_shapes(&front, &checked_shape(&step.to)?))
+    Ok(concat_shapes(&batch_and_channels, &checked_shape(&step.to)?))
 }
 
 pub(super) fn pad(step: &Pad, scope: &Scope<'_>) -> ShapeResult {
@@ -155,8 +156,9 @@ pub(super) fn pad(step: &Pad, scope: &Scope<'_>) -> ShapeResult {
             step.by.len()
         ));
     }
-    for (size, around) in shape.iter_mut().rev().zip(pairs) {
-        let sum = around.iter().try_fold(*size, |sum, more| sum.checked_add(u64::from(*more)));
+    for (size, padding_pair) in shape.iter_mut().rev().zip(pairs) {
+        let sum =
+            padding_pair.iter().try_fold(*size, |sum, amount| sum.checked_add(u64::from(*amount)));
         *size = sum.ok_or("gives too many elements")?;
     }
     Ok(shape)
@@ -169,7 +171,7 @@ fn split_spatial(x: &[u64], dimensions: usize) -> Result<([u64; 2], &[u64]), Str
             Ok(([*n, *channels], sizes))
         }
         _ => Err(format!(
-            "reads {x:?} over {dimensions} dimensions: there must be one to three, preceded by [n, channels]"
+            "cannot process {x:?} with {dimensions} spatial dimensions: there must be one to three, preceded by [n, channels]"
         )),
     }
 }

@@ -1,4 +1,5 @@
-//! Element-wise steps.
+//! Element-wise operations (steps) of a custom network. Each operand is the index of a network input or of an earlier
+//! step's output.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,13 +14,14 @@ pub struct Map {
     pub x: Value,
     /// The function.
     pub f: Function,
-    /// Its parameters, in PyTorch's order: the slope of `leaky_relu` (0.01), alpha of `elu` (1), the bounds of `clamp`,
-    /// the exponent of `pow`. Infinity is left out: `clamp` with one number is a lower bound.
+    /// The function's parameters, in PyTorch's order: the slope of `leaky_relu` (default 0.01), alpha of `elu` (default
+    /// 1), the bounds of `clamp`, or the exponent of `pow`. For `clamp`, a single number is a lower bound with no upper
+    /// bound.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub with: Vec<f64>,
 }
 
-/// Functions of one number.
+/// A unary function, named as in PyTorch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[allow(missing_docs, reason = "PyTorch's names")]
@@ -50,7 +52,7 @@ pub enum Function {
     Cos,
     Clamp,
     Pow,
-    /// 1 for 0, and 0 for all else.
+    /// Logical negation: 1 for an input of 0, and 0 otherwise.
     Not,
 }
 
@@ -87,7 +89,7 @@ pub enum Operator {
     Ge,
     Eq,
     Ne,
-    /// `x` where it is positive, `x y` elsewhere.
+    /// PReLU: `x` where `x` is positive, and `x * y` elsewhere.
     Prelu,
 }
 
@@ -130,7 +132,7 @@ pub struct Fill {
 pub enum Filling {
     /// A finite number.
     Number(f64),
-    /// Minus infinity, which JSON has no number for.
+    /// The string `"lowest"`, which means minus infinity, since JSON has no such number.
     Word(Lowest),
 }
 

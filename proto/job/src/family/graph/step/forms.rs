@@ -1,4 +1,4 @@
-//! Steps that reshape or reduce values, or introduce constants and parameters.
+//! Operations (steps) of a custom network that reshape or reduce values, or introduce constants and parameters.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -74,7 +74,7 @@ pub enum Reduction {
     Sum,
     Max,
     Min,
-    /// Without Bessel's correction.
+    /// The population variance, without Bessel's correction.
     Variance,
 }
 
@@ -86,7 +86,7 @@ pub struct Softmax {
     pub x: Value,
     /// The dimension.
     pub dim: u32,
-    /// Whether its logarithm is taken.
+    /// Whether to compute the log-softmax.
     #[serde(default, skip_serializing_if = "is_default")]
     pub log: bool,
 }
@@ -111,7 +111,7 @@ pub struct Expand {
     pub to: Vec<u32>,
 }
 
-/// A tensor of the model as a value, in its own shape.
+/// Outputs a weight tensor unchanged, so that later steps can use it as an operand.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Parameter {

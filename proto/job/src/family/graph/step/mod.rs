@@ -20,7 +20,7 @@ pub use windows::*;
 /// The index of a value, from 0: first the inputs, then each step's output. A step can read only earlier values.
 pub type Value = u32;
 
-/// One step.
+/// One operation of a custom network, selected by `op`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "op", rename_all = "snake_case")]
 #[allow(missing_docs, reason = "it would replace the struct's text in the reference")]

@@ -1,4 +1,5 @@
-//! Steps with weights over the last dimensions, and attention.
+//! Operations (steps) of a custom network: linear layers, normalisation, embeddings, attention, recurrent layers and
+//! matrix products.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,15 +7,15 @@ use serde::{Deserialize, Serialize};
 use super::Value;
 use crate::serde_defaults::{is_default, is_number, number};
 
-/// `x W^T + b` over the last dimension.
+/// A linear layer: `x W^T + b` over the last dimension.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Linear {
-    /// `[.., in]`.
+    /// The input value, of shape `[.., in]`.
     pub x: Value,
-    /// Name of a tensor `[out, in]`.
+    /// Name of the weight tensor, of shape `[out, in]`.
     pub weight: String,
-    /// Name of a tensor `[out]`.
+    /// Name of the bias tensor, of shape `[out]`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bias: Option<String>,
 }
@@ -35,10 +36,10 @@ pub struct Norm {
     pub dims: u32,
     /// Added to the variance.
     pub eps: f64,
-    /// Scale: `[channels]`, or the shape of the last dimensions.
+    /// Name of the scale tensor, whose shape is `[channels]` or that of the normalised dimensions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub weight: Option<String>,
-    /// Shift, of the same shape.
+    /// Name of the shift tensor, which has the same shape as the scale.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bias: Option<String>,
 }
@@ -61,7 +62,7 @@ pub enum NormOver {
 pub struct Embedding {
     /// The indices: an input of the kind `token` or `index`, reshaped, sliced or joined.
     pub x: Value,
-    /// `[rows, width]`.
+    /// Name of the embedding table, of shape `[rows, width]`.
     pub weight: String,
 }
 
@@ -69,11 +70,11 @@ pub struct Embedding {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Attention {
-    /// `[.., queries, width]`.
+    /// The queries, of shape `[.., queries, width]`.
     pub q: Value,
-    /// `[.., keys, width]`.
+    /// The keys, of shape `[.., keys, width]`.
     pub k: Value,
-    /// `[.., keys, values]`.
+    /// The values, of shape `[.., keys, value_width]`.
     pub v: Value,
     /// A mask, broadcast to `[.., queries, keys]`: 1 where a query may attend, 0 elsewhere.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -81,7 +82,7 @@ pub struct Attention {
     /// Whether the mask is added to the scores instead.
     #[serde(default, skip_serializing_if = "is_default")]
     pub adds_mask: bool,
-    /// Whether a query sees no later key.
+    /// Whether a causal mask prevents each query from attending to later keys.
     #[serde(default, skip_serializing_if = "is_default")]
     pub causal: bool,
     /// The scale of the scores; `1 / sqrt(width)` by default.
@@ -93,18 +94,18 @@ pub struct Attention {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Recurrent {
-    /// `[n, times, in]`; the result is `[n, times, width]`.
+    /// The input value, of shape `[n, time_steps, in]`. The output is `[n, time_steps, width]`.
     pub x: Value,
     /// The cell type.
     pub kind: Cell,
-    /// `[gates * width, in]`, gates in PyTorch's order.
+    /// Name of the input-to-hidden weight, of shape `[gates * width, in]`, with gates in PyTorch's order.
     pub input_weight: String,
-    /// `[gates * width, width]`.
+    /// Name of the hidden-to-hidden weight, of shape `[gates * width, width]`.
     pub state_weight: String,
-    /// `[gates * width]`.
+    /// Name of the input-to-hidden bias, of shape `[gates * width]`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub input_bias: Option<String>,
-    /// `[gates * width]`.
+    /// Name of the hidden-to-hidden bias, of shape `[gates * width]`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state_bias: Option<String>,
     /// Whether the sequence is processed in reverse.
@@ -128,8 +129,8 @@ pub enum Cell {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Matmul {
-    /// `[.., n, k]`.
+    /// The left operand, of shape `[.., n, k]`.
     pub x: Value,
-    /// `[.., k, m]`.
+    /// The right operand, of shape `[.., k, m]`.
     pub y: Value,
 }

@@ -1,4 +1,4 @@
-//! Steps over the positions of signals, images and volumes.
+//! Spatial operations (steps) of a custom network: convolution, pooling, resizing and padding.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,15 +6,16 @@ use serde::{Deserialize, Serialize};
 use super::Value;
 use crate::serde_defaults::{is_default, is_number, number};
 
-/// A convolution over one, two or three dimensions, as many as the weight has beyond two.
+/// A 1D, 2D or 3D convolution. The number of spatial dimensions is the weight's rank minus two.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Conv {
-    /// `[n, channels, ..]`.
+    /// The input value, of shape `[n, channels, ..]`.
     pub x: Value,
-    /// `[out, channels / groups, ..]`; transposed `[channels, out / groups, ..]`.
+    /// Name of the weight tensor, of shape `[out, channels / groups, ..]`, or `[channels, out / groups, ..]` if
+    /// transposed.
     pub weight: String,
-    /// `[out]`.
+    /// Name of the bias tensor, of shape `[out]`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bias: Option<String>,
     /// The stride per dimension; 1 by default.
@@ -37,11 +38,11 @@ pub struct Conv {
     pub output_padding: Vec<u32>,
 }
 
-/// The largest or mean value of each window over the last one, two or three dimensions.
+/// Max or mean pooling over the last one, two or three dimensions.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Pool {
-    /// `[n, channels, ..]`.
+    /// The input value, of shape `[n, channels, ..]`.
     pub x: Value,
     /// `max` or `mean`.
     pub f: Pooling,
@@ -78,7 +79,7 @@ pub enum Pooling {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Resize {
-    /// `[n, channels, ..]`.
+    /// The input value, of shape `[n, channels, ..]`.
     pub x: Value,
     /// The size of the result.
     pub to: Vec<u32>,

@@ -13,7 +13,7 @@ use super::filter::{Filter, Truth};
 #[derive(Default)]
 struct Constants<'a> {
     texts: BTreeSet<&'a str>,
-    /// Ascending.
+    /// The numeric constants, in ascending order.
     numbers: Vec<f64>,
 }
 
@@ -55,12 +55,12 @@ impl<'a> Columns<'a> {
     pub(super) fn value_classes(&self) -> Vec<Vec<usize>> {
         let classes_of_column = |column: &&str| {
             let truth_tables = self.truth_tables.get(column).map(Vec::as_slice).unwrap_or_default();
-            let truths_of_class = |kind: usize| -> Vec<Option<Truth>> {
-                truth_tables.iter().map(|truths| truths.get(kind).copied()).collect()
+            let truths_of_class = |class: usize| -> Vec<Option<Truth>> {
+                truth_tables.iter().map(|truths| truths.get(class).copied()).collect()
             };
             let mut seen = BTreeSet::new();
-            let kinds = 0..truth_tables.first().map_or(0, Vec::len);
-            kinds.filter(|kind| seen.insert(truths_of_class(*kind))).collect()
+            let classes = 0..truth_tables.first().map_or(0, Vec::len);
+            classes.filter(|class| seen.insert(truths_of_class(*class))).collect()
         };
         self.constants.keys().map(classes_of_column).collect()
     }
@@ -70,7 +70,7 @@ impl Constants<'_> {
     /// Returns a comparison's truth value for each class: missing, any other text, each mentioned text, and the numbers
     /// below, at and above each constant.
     fn truths(&self, filter: &Filter) -> Vec<Truth> {
-        let place = |to: &f64| 2 * self.numbers.partition_point(|number| number < to) + 1;
+        let position = |to: &f64| 2 * self.numbers.partition_point(|number| number < to) + 1;
         let numbers = 0..=2 * self.numbers.len();
         let texts = self.texts.iter();
         match filter {
@@ -81,7 +81,7 @@ impl Constants<'_> {
                 others.chain(texts).chain(numbers.map(|_| Truth::No)).collect()
             }
             Filter::Compare { is, to, .. } => {
-                let constant = place(to) as f64;
+                let constant = position(to) as f64;
                 let numbers =
                     numbers.map(|number| Truth::from_bool(is.holds(number as f64, constant)));
                 let others = [Truth::Unknown; 2].into_iter();
@@ -97,14 +97,14 @@ impl Constants<'_> {
 
 /// Truth values that a condition may have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Possible {
+pub(super) struct PossibleTruths {
     no: bool,
     unknown: bool,
-    /// Whether it may hold.
+    /// Whether the condition may be true.
     pub(super) yes: bool,
 }
 
-impl Possible {
+impl PossibleTruths {
     const NOTHING: Self = Self { no: false, unknown: false, yes: false };
     const YES: Self = Self { yes: true, ..Self::NOTHING };
 
@@ -131,13 +131,13 @@ impl Possible {
     }
 }
 
-/// A condition on kinds of cells.
+/// A condition compiled to operate on value classes.
 pub(super) enum Condition {
     All(Vec<Condition>),
     Any(Vec<Condition>),
     Not(Box<Condition>),
     /// A test of one column: its index, its truth value per class, and the union of those values.
-    Cell(usize, Vec<Truth>, Possible),
+    Cell(usize, Vec<Truth>, PossibleTruths),
 }
 
 impl Condition {
@@ -157,32 +157,34 @@ impl Condition {
                 | Filter::Missing { column }),
             ) => {
                 let constants = &columns.constants;
-                let place = constants.keys().take_while(|known| *known < &column.as_str()).count();
+                let position =
+                    constants.keys().take_while(|known| *known < &column.as_str()).count();
                 let truths = constants.get(column.as_str()).map(|known| known.truths(filter));
                 let truths = truths.unwrap_or_default();
                 columns.truth_tables.entry(column).or_default().push(truths.clone());
-                let any = truths.iter().copied().fold(Possible::NOTHING, Possible::with);
-                Self::Cell(place, truths, any)
+                let any =
+                    truths.iter().copied().fold(PossibleTruths::NOTHING, PossibleTruths::with);
+                Self::Cell(position, truths, any)
             }
         }
     }
 
     /// Returns the possible truth values for a partial row, given as an optional class per column.
-    pub(super) fn possible(&self, row: &[Option<usize>]) -> Possible {
+    pub(super) fn possible(&self, row: &[Option<usize>]) -> PossibleTruths {
         match self {
             Self::All(parts) => {
-                parts.iter().fold(Possible::YES, |all, part| all.and(part.possible(row)))
+                parts.iter().fold(PossibleTruths::YES, |all, part| all.and(part.possible(row)))
             }
             // By De Morgan's law.
             Self::Any(parts) => {
-                let none = |all: Possible, part: &Self| all.and(part.possible(row).not());
-                parts.iter().fold(Possible::YES, none).not()
+                let none = |all: PossibleTruths, part: &Self| all.and(part.possible(row).not());
+                parts.iter().fold(PossibleTruths::YES, none).not()
             }
             Self::Not(part) => part.possible(row).not(),
             Self::Cell(column, truths, any) => {
-                let kind = row.get(*column).copied().flatten();
-                let truth = kind.and_then(|kind| truths.get(kind));
-                truth.map_or(*any, |truth| Possible::NOTHING.with(*truth))
+                let class = row.get(*column).copied().flatten();
+                let truth = class.and_then(|class| truths.get(class));
+                truth.map_or(*any, |truth| PossibleTruths::NOTHING.with(*truth))
             }
         }
     }

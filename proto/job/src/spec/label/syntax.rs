@@ -72,8 +72,9 @@ impl LabelFields {
                 )),
             },
             (None, None, None, false) => Err(format!(
-                "data.label: what is in {column:?}? Two values: {}. One of several classes: {}. A number: {}. How often \
-                 something happened: {}. Bounds are public: write what can be expected, not what a table has",
+                "data.label: what is in {column:?}? Two values: {}. One of several classes: {}. A number: {}. How \
+                 often something happened: {}. Bounds are public: choose them from domain knowledge, not from the \
+                 data",
                 example("positive = \"yes\""),
                 example("classes = [\"a\", \"b\", \"c\"]"),
                 example("min = 0, max = 250"),

@@ -8,10 +8,10 @@ use crate::ids::{NodeIndex, NodeSet};
 /// Returns the nodes to remove from `present` so that no disputing pair remains, each with a comma-separated list of
 /// its opponents.
 ///
-/// An honest node contradicts only corrupt nodes, and therefore at most C. A node that contradicts more is corrupt and
-/// is removed alone. The remaining pairs are removed whole, one at a time. Each contains a corrupt node, so no more
-/// honest than corrupt nodes are lost.
-pub(super) fn separate(
+/// An honest node contradicts only corrupt nodes, and therefore at most C, the tolerated number of corrupt nodes. A
+/// node that contradicts more is corrupt and is removed alone. The remaining pairs are removed whole, one at a time.
+/// Each contains a corrupt node, so no more honest than corrupt nodes are lost.
+pub(super) fn resolve_disputes(
     pairs: Vec<(NodeIndex, NodeIndex)>,
     present: &NodeSet,
     corrupt: u16,
@@ -33,8 +33,9 @@ pub(super) fn separate(
         if excluded.contains(node) || !present.contains(*node) {
             continue;
         }
-        let open = |other: &&NodeIndex| present.contains(**other) && !excluded.contains(other);
-        if let Some(other) = others.iter().find(open).copied() {
+        let is_remaining =
+            |other: &&NodeIndex| present.contains(**other) && !excluded.contains(other);
+        if let Some(other) = others.iter().find(is_remaining).copied() {
             excluded.extend([*node, other]);
         }
     }
@@ -55,7 +56,7 @@ mod tests {
 
     fn excluded_nodes(pairs: &[(u16, u16)], corrupt: u16) -> Vec<u16> {
         let pairs = pairs.iter().map(|(one, other)| (NodeIndex(*one), NodeIndex(*other)));
-        let found = separate(pairs.collect(), &NodeSet::full(10), corrupt);
+        let found = resolve_disputes(pairs.collect(), &NodeSet::full(10), corrupt);
         found.into_iter().map(|(node, _)| node.0).collect()
     }
 
@@ -68,14 +69,14 @@ mod tests {
     #[test]
     fn both_nodes_of_a_single_dispute_are_excluded() {
         let pairs = vec![(NodeIndex(2), NodeIndex(5)), (NodeIndex(5), NodeIndex(2))];
-        let found = separate(pairs, &NodeSet::full(10), 2);
+        let found = resolve_disputes(pairs, &NodeSet::full(10), 2);
         assert_eq!(found, [(NodeIndex(2), "5".to_owned()), (NodeIndex(5), "2".to_owned())]);
         assert!(excluded_nodes(&[], 2).is_empty() && excluded_nodes(&[(3, 3)], 2).is_empty());
     }
 
     #[test]
     fn no_more_honest_than_corrupt_nodes_are_excluded() {
-        // 0 and 1 lie about 5; they do not outvote it.
+        // Nodes 0 and 1 both accuse node 5 falsely, but cannot get it excluded without losing one of themselves.
         assert_eq!(excluded_nodes(&[(0, 5), (1, 5)], 2), [0, 5]);
         // 0, 1, 2 lie about 5, 6 and 7: at most three honest nodes for three liars.
         let all: Vec<_> = (0..3).flat_map(|liar| (5..8).map(move |node| (liar, node))).collect();
@@ -86,7 +87,7 @@ mod tests {
     fn absent_nodes_count_as_opponents_but_are_not_excluded() {
         let present = NodeSet::from_nodes(10, [3, 4, 5].map(NodeIndex));
         let pairs = [(0, 4), (1, 4), (2, 4)].map(|(a, b)| (NodeIndex(a), NodeIndex(b)));
-        assert_eq!(separate(pairs.to_vec(), &present, 2).len(), 1);
-        assert!(separate(pairs[..2].to_vec(), &present, 2).is_empty());
+        assert_eq!(resolve_disputes(pairs.to_vec(), &present, 2).len(), 1);
+        assert!(resolve_disputes(pairs[..2].to_vec(), &present, 2).is_empty());
     }
 }

@@ -24,18 +24,19 @@ const MAX_RATE: (f64, f64) = (16.0, 4.0);
 /// multiclass labels, whose classes share a gradient.
 const MAX_RATE_WITH_MOMENTUM: (f64, f64) = (10.0, 15.0);
 
-/// Momentum for training without noise, where it speeds convergence and damps oscillation (0.03 more accuracy on 12
-/// rodent species). With noise it accumulates the noise, which costs small tables more than it gains.
+/// Momentum for training without noise, where it speeds convergence and damps oscillation (accuracy rose by 0.03 on a
+/// 12-class table of rodent species). With noise, momentum accumulates the noise, which outweighs that gain on small
+/// tables.
 const MOMENTUM: f32 = 0.9;
 
 /// Minimum and maximum default rounds. Each takes at least a fifth of a second.
-const ROUNDS: (f64, f64) = (100.0, 400.0);
+const DEFAULT_ROUNDS_RANGE: (f64, f64) = (100.0, 400.0);
 
 /// The final learning rate as a fraction of the first. The noise of the last steps remains in the model.
 const FINAL_RATE_FRACTION: f64 = 0.1;
 
 /// Batch size from which sampling error is small compared with the noise.
-const BATCH: f64 = 2000.0;
+const TARGET_BATCH_SIZE: f64 = 2000.0;
 
 /// Default hyperparameters for adapters. The base model needs little further training, and one text costs as much
 /// compute as thousands of table rows.
@@ -46,7 +47,7 @@ struct AdapterDefaults {
     passes: f64,
     /// Minimum number of rounds.
     rounds: f64,
-    /// Adam's first learning rate.
+    /// Adam's initial learning rate.
     rate: f32,
     /// Adam's momentum.
     momentum: f32,
@@ -56,7 +57,7 @@ struct AdapterDefaults {
 
 /// Defaults for text generation, without and with noise. The clip norm is below almost all gradient norms, so gradients
 /// are effectively normalised, and Adam scales the sum (Bu et al. 2022, "Automatic clipping"). With so few rounds the
-/// number of steps limits the result more than the noise does, so batches are moderate and momentum is short
+/// number of steps limits the result more than the noise does, so batches are moderate and momentum is low
 /// (`accuracy.md` compares the settings).
 const GENERATION: [AdapterDefaults; 2] = [
     AdapterDefaults {
@@ -120,8 +121,8 @@ const PAIRS: [AdapterDefaults; 2] = [
 /// Maximum default rounds for adapters.
 const MAX_ADAPTER_ROUNDS: f64 = 200.0;
 
-/// First learning rate of adapters where steps are not adaptive.
-const PLAIN_RATE: f32 = 0.5;
+/// Initial learning rate of adapters with plain SGD.
+const ADAPTER_SGD_RATE: f32 = 0.5;
 
 /// Learning rate for adaptive optimisers, which scale each gradient themselves.
 const ADAPTIVE_RATE: f32 = 0.02;
@@ -153,7 +154,7 @@ pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
         (defaults.clip_norm, defaults.sampling_rate) = (CLIP_NORM, SAMPLING_RATE);
     }
     if training.local.is_some() {
-        // The server takes the mean of the agencies' models as it is.
+        // A server learning rate of 1 gives plain federated averaging.
         let step =
             DefaultSettings { rounds: 30, learning_rate: 1.0, ..DefaultSettings::PLACEHOLDER };
         return DefaultSettings { clip_norm: defaults.clip_norm, ..step };
@@ -164,22 +165,24 @@ pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
     defaults
 }
 
-/// Gives a private classifier on a table a wider clip norm, and a learning rate that is as much smaller. A gradient of the
-/// rare class is several times as long as 1, so clipping there makes that class several times too improbable. Calibration
-/// rounds correct what is left, and allow a narrower norm, which takes less noise.
+/// Raises the default clip norm of a private tabular classifier, and lowers its learning rate by the same factor.
+///
+/// Gradients of a rare class have norms of several times 1, so clipping at 1 makes the model underestimate that class's
+/// probability severalfold. Calibration rounds correct the remaining bias, and so allow a smaller norm with less noise.
 pub(super) fn widen_clip_norm(job: &mut JobSpec) {
-    let is_open = job.open.clip_norm && job.open.learning_rate && job.training.local.is_none();
+    let uses_defaults =
+        job.open.clip_norm && job.open.learning_rate && job.training.local.is_none();
     let is_clipped = job.privacy.mode.is_private() && job.privacy.adaptive_clip.is_none();
     let is_classifier = matches!(job.model, ModelSpec::Mlp(_)) && !job.data.label.is_number();
-    if !(is_open && is_clipped && is_classifier) {
+    if !(uses_defaults && is_clipped && is_classifier) {
         return;
     }
     let factor = if job.training.calibration_rounds > 0 { 2.0 } else { 4.0 };
     job.privacy.clip_norm *= f64::from(factor);
     // Adaptive steps scale the gradient themselves.
     if !job.training.has_second_moment() {
-        let last = job.training.final_learning_rate.as_mut().filter(|_| job.open.step);
-        last.into_iter().for_each(|rate| *rate /= factor);
+        let final_rate = job.training.final_learning_rate.as_mut().filter(|_| job.open.optimiser);
+        final_rate.into_iter().for_each(|rate| *rate /= factor);
         job.training.learning_rate /= factor;
     }
 }
@@ -188,13 +191,13 @@ fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
     let training = &job.training;
     let total_step = MAX_WEIGHT_NOISE * records * mu(job) * classes(job).sqrt();
     let rounds = if job.open.rounds {
-        (total_step / PLANNED_RATE).clamp(ROUNDS.0, ROUNDS.1).round()
+        (total_step / PLANNED_RATE).clamp(DEFAULT_ROUNDS_RANGE.0, DEFAULT_ROUNDS_RANGE.1).round()
     } else {
         f64::from(training.rounds.max(1))
     };
-    // Momentum lengthens every step.
+    // This is the effective rate. It is scaled by `1 - momentum` below, because momentum lengthens every step.
     let mean_rate = total_step / rounds;
-    let (decays, is_private) = (job.open.step, job.privacy.mode.is_private());
+    let (decays, is_private) = (job.open.optimiser, job.privacy.mode.is_private());
     let initial_rate =
         if decays { 2.0 * mean_rate / (1.0 + FINAL_RATE_FRACTION) } else { mean_rate };
     let momentum = if decays && !is_private { MOMENTUM } else { training.momentum };
@@ -213,7 +216,7 @@ fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
         final_learning_rate: decays
             .then(|| round_to_two_digits(initial_rate * FINAL_RATE_FRACTION) as f32),
         momentum,
-        sampling_rate: round_to_two_digits((BATCH / records).clamp(0.1, 1.0)),
+        sampling_rate: round_to_two_digits((TARGET_BATCH_SIZE / records).clamp(0.1, 1.0)),
         ..DefaultSettings::PLACEHOLDER
     }
 }
@@ -221,13 +224,13 @@ fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
 fn adapter_defaults(
     job: &JobSpec,
     records: f64,
-    [plain, noisy]: &[AdapterDefaults; 2],
+    [noiseless, noisy]: &[AdapterDefaults; 2],
 ) -> DefaultSettings {
     let is_private = job.privacy.mode.is_private();
     let AdapterDefaults { batch, passes, rounds, rate, momentum, clip } =
-        if is_private { noisy } else { plain };
-    let is_adaptive = job.open.step || job.training.has_second_moment();
-    let rate = if is_adaptive { *rate } else { PLAIN_RATE };
+        if is_private { noisy } else { noiseless };
+    let is_adaptive = job.open.optimiser || job.training.has_second_moment();
+    let rate = if is_adaptive { *rate } else { ADAPTER_SGD_RATE };
     let rounds = (passes * records / batch).clamp(*rounds, MAX_ADAPTER_ROUNDS).round();
     // A larger corpus gets larger batches, so that every text is still read once on average.
     let batch = if job.open.rounds { batch.max(records / MAX_ADAPTER_ROUNDS) } else { *batch };
@@ -253,9 +256,9 @@ fn family_defaults(name: &str) -> DefaultSettings {
         sampling_rate: 0.1,
         ..DefaultSettings::PLACEHOLDER
     };
-    let sgd = |rate: f32, last: f32| DefaultSettings {
+    let sgd = |rate: f32, final_rate: f32| DefaultSettings {
         learning_rate: rate,
-        final_learning_rate: Some(last),
+        final_learning_rate: Some(final_rate),
         optimiser: OptimiserKind::Sgd,
         ..adam(150, rate)
     };
@@ -273,7 +276,7 @@ pub(super) fn mu(job: &JobSpec) -> f64 {
     let PrivacySpec { epsilon, delta, noise_multiplier, .. } = &job.privacy;
     let mu_from_epsilon = |epsilon: f64| concentrated_mu(epsilon, *delta);
     // Assume the minimum number of rounds at a sampling rate of 0.1.
-    let mu_from_noise = |noise: f64| 0.1 * ROUNDS.0.sqrt() / noise;
+    let mu_from_noise = |noise: f64| 0.1 * DEFAULT_ROUNDS_RANGE.0.sqrt() / noise;
     let mu = epsilon.map(mu_from_epsilon).or(noise_multiplier.map(mu_from_noise)).unwrap_or(1.0);
     let mu = if mu.is_finite() { mu.clamp(1e-3, 1.0) } else { 1.0 };
     match job.privacy.mode {

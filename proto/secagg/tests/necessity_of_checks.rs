@@ -1,8 +1,8 @@
-//! Why the checks are there: without one of them the aggregator holds a single node's
-//! vector, exactly. Each test first plays the attack against nodes that lack the check -
-//! a node written without checks, or real machines with thresholds that no roster check
-//! let through - and recovers the vector; then it shows the real machine refuse the very
-//! request that made the difference.
+//! Demonstrates why each protocol check is necessary: without it, the aggregator recovers an individual node's data
+//! exactly.
+//!
+//! Each test first attacks nodes that lack the check, using either a node implementation without checks or real state
+//! machines with invalid thresholds. It then shows that a correctly configured node rejects the decisive request.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -11,8 +11,10 @@ use crate::common;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use common::attack::{Tap, VICTIM, assert_blames, cluster, nodes, only_send, restrict, stopped_at};
-use common::gullible::{UncheckedNode, unmask_single_vector};
+use common::attack::{
+    Tap, VICTIM, assert_blames, cluster, nodes, only_send, restrict_survivors, run_until,
+};
+use common::unchecked_node::{UncheckedNode, unmask_single_vector};
 use common::{Cluster, Script, run, words};
 use tributary_secagg::messages::{
     Kind, RoundCommit, SignedMessage as _, SurvivorManifest, SurvivorQc, UnmaskShares,
@@ -23,7 +25,7 @@ use tributary_secagg::{
 };
 
 /// Returns the masked vector as it was sent. Small vectors have one chunk.
-fn masked(tap: &Tap, node: u16, cluster: &Cluster, lanes: usize) -> Vec<u32> {
+fn masked_vector(tap: &Tap, node: u16, cluster: &Cluster, lanes: usize) -> Vec<u32> {
     let NodeMessage::MaskedChunk(chunk) = tap.sent_by(node, Kind::MaskedChunk) else { panic!() };
     let bits = cluster.view(0, 0, 1).lane_bits;
     words(&Lanes::unpack(bits, lanes, &chunk.data).unwrap())
@@ -36,9 +38,9 @@ fn commit_of(tap: &Tap, node: u16) -> RoundCommit {
     }
 }
 
-/// A node reveals one kind of share per node and context. In an honest round all nodes reveal shares of the victim's
-/// self seed. If four nodes then also answered as if the victim had dropped out, they would reveal its escrow key and
-/// edges, and its upload could be unmasked.
+/// A node reveals one kind of share per peer and context. In an honest round, all nodes reveal shares of the victim's
+/// self seed. If four nodes then also answered as if the victim had dropped out, they would reveal its escrow seed and
+/// thus its pairwise masks, and its upload could be unmasked.
 #[test]
 fn without_the_one_kind_of_share_rule_a_vector_is_recovered() {
     let mut cluster = cluster();
@@ -54,7 +56,7 @@ fn without_the_one_kind_of_share_rule_a_vector_is_recovered() {
     let tap = Tap::default();
     let outcome = run(&mut cluster, &view, &vectors, tap.script());
     let ctx = outcome.nodes[&VICTIM].ctx();
-    let gullible: Vec<UncheckedNode> = (1..5u16)
+    let unchecked_nodes: Vec<UncheckedNode> = (1..5u16)
         .map(|node| {
             let ServerMessage::ShareRelay(relay) = tap.sent_to(node, Kind::ShareRelay) else {
                 panic!("expected a relay")
@@ -62,7 +64,8 @@ fn without_the_one_kind_of_share_rule_a_vector_is_recovered() {
             UncheckedNode::new(NodeIndex(node), &stored[usize::from(node)], (2, 1), &relay)
         })
         .collect();
-    let self_seed_shares: Vec<_> = gullible.iter().map(|node| node.self_share(VICTIM)).collect();
+    let self_seed_shares: Vec<_> =
+        unchecked_nodes.iter().map(|node| node.self_share(VICTIM)).collect();
     // The first answer is the honest one: the same shares that the real machines gave.
     for (holder, share) in &self_seed_shares {
         let NodeMessage::UnmaskShares(shares) = tap.sent_by(holder.0, Kind::UnmaskShares) else {
@@ -70,8 +73,9 @@ fn without_the_one_kind_of_share_rule_a_vector_is_recovered() {
         };
         assert_eq!(shares.self_shares[0].1.0, *share);
     }
-    let escrow_key_shares: Vec<_> = gullible.iter().map(|node| node.escrow_share(VICTIM)).collect();
-    let y = masked(&tap, 0, &cluster, 5);
+    let escrow_key_shares: Vec<_> =
+        unchecked_nodes.iter().map(|node| node.escrow_share(VICTIM)).collect();
+    let y = masked_vector(&tap, 0, &cluster, 5);
     assert_ne!(y, vectors[0]);
     let commit = commit_of(&tap, 0);
     let open = |self_seed_shares: &[_], escrow_key_shares: &[_]| {
@@ -88,7 +92,7 @@ fn without_the_one_kind_of_share_rule_a_vector_is_recovered() {
     assert_eq!(
         open(&self_seed_shares, &escrow_key_shares),
         vectors[0],
-        "the victim's vector, every lane"
+        "the victim's vector is recovered exactly"
     );
     // With one share too few, or shares of only one kind, the vector is not recovered.
     assert_ne!(open(&self_seed_shares, &escrow_key_shares[..3]), vectors[0]);
@@ -98,14 +102,14 @@ fn without_the_one_kind_of_share_rule_a_vector_is_recovered() {
     // The real state machine reveals its shares once and rejects every further request.
     for ask in [ask_with_another_quorum, ask_with_another_manifest] {
         let mut cluster = self::cluster();
-        let (mut outcome, quorum) = stopped_at(&mut cluster, Kind::SurvivorQc);
+        let (mut outcome, quorum) = run_until(&mut cluster, Kind::SurvivorQc);
         let ServerMessage::SurvivorQc(quorum) = quorum else { panic!("expected a quorum") };
         let holder = outcome.nodes.get_mut(&VICTIM).unwrap();
         let answer = holder.handle(quorum.clone().into()).unwrap();
         let NodeMessage::UnmaskShares(shares) = only_send(answer) else { panic!("no shares") };
         assert!(shares.escrow_shares.is_empty());
-        let (second, words) = ask(&cluster, quorum);
-        assert_blames(holder.handle(second), Party::Aggregator, words);
+        let (second, text) = ask(&cluster, quorum);
+        assert_blames(holder.handle(second), Party::Aggregator, text);
         assert_eq!(holder.phase(), NodePhase::Faulted);
     }
 }
@@ -130,27 +134,28 @@ fn ask_with_another_manifest(
 }
 
 /// Creates real state machines with a hand-built roster, bypassing `Roster::new`, which would reject these thresholds.
-fn unchecked(thresholds: Thresholds) -> Cluster {
-    assert!(thresholds.check().is_err(), "the check that is left out here");
+fn unchecked_cluster(thresholds: Thresholds) -> Cluster {
+    assert!(thresholds.check().is_err(), "the thresholds must be invalid");
     let safe = Thresholds::complete_graph(thresholds.n, 0.0, 0.25, 3).unwrap();
     let (sound, identities, aggregator) = common::parties(safe);
     let roster = Arc::new(Roster { thresholds, ..(*sound).clone() });
-    let seats: Vec<NodeConfig> = (0u16..)
+    let node_configs: Vec<NodeConfig> = (0u16..)
         .zip(&identities)
         .map(|(node, key)| NodeConfig::new(roster.clone(), NodeIndex(node), key.clone()).unwrap())
         .collect();
     let server = ServerConfig::new(roster.clone(), aggregator.clone()).unwrap();
-    let (machine, states, _) = common::key_agreement(&seats, &server, |_, message| Some(message));
+    let (machine, states, _) =
+        common::key_agreement(&node_configs, &server, |_, message| Some(message));
     let epochs = states
         .into_values()
         .map(|state| match state {
-            common::Keying::Done(epoch) => *epoch,
+            common::EpochSetupState::Done(epoch) => *epoch,
             _ => panic!("a node has no keys"),
         })
         .collect();
     let facts: EpochFacts = machine.facts().unwrap().clone();
     let rng = cluster().rng;
-    Cluster { roster, identities, aggregator, seats, server, epochs, facts, rng }
+    Cluster { roster, identities, aggregator, node_configs, server, epochs, facts, rng }
 }
 
 /// Shows two nodes one manifest and gives back the shares they reveal for it.
@@ -193,7 +198,7 @@ fn shares_for(
 #[test]
 fn without_the_quorum_threshold_two_manifests_recover_a_vector() {
     let weak = Thresholds { n: 4, corrupt: 0, quorum: 2, shamir_t: 2, u_min: 2, degree: 3 };
-    let mut cluster = unchecked(weak);
+    let mut cluster = unchecked_cluster(weak);
     let vectors = cluster.vectors(5);
     let view = cluster.view(0, 0, 5);
     let tap = Tap::default();
@@ -208,17 +213,17 @@ fn without_the_quorum_threshold_two_manifests_recover_a_vector() {
     };
     let script = tap.script_with_hooks(server, |_, message| vec![message]);
     let mut outcome = run(&mut cluster, &view, &vectors, script);
-    let with = held_back.unwrap();
-    let mut without = with.clone();
-    restrict(&mut without, NodeSet::from_nodes(4, [1, 2, 3].map(NodeIndex)));
-    let without = without.signed_by(&cluster.aggregator);
+    let with_victim = held_back.unwrap();
+    let mut without_victim = with_victim.clone();
+    restrict_survivors(&mut without_victim, NodeSet::from_nodes(4, [1, 2, 3].map(NodeIndex)));
+    let without_victim = without_victim.signed_by(&cluster.aggregator);
     // Nodes 0 and 1 see the victim in the sum, 2 and 3 see it dropped.
-    let self_seed_shares: Vec<_> = shares_for(&with, [0, 1], &mut outcome)
+    let self_seed_shares: Vec<_> = shares_for(&with_victim, [0, 1], &mut outcome)
         .iter()
         .zip(0u16..)
         .map(|(shares, holder)| (NodeIndex(holder), shares.self_shares[0].1.0))
         .collect();
-    let escrow_key_shares: Vec<_> = shares_for(&without, [2, 3], &mut outcome)
+    let escrow_key_shares: Vec<_> = shares_for(&without_victim, [2, 3], &mut outcome)
         .iter()
         .zip(2u16..)
         .map(|(shares, holder)| {
@@ -227,10 +232,10 @@ fn without_the_quorum_threshold_two_manifests_recover_a_vector() {
             (NodeIndex(holder), share.0)
         })
         .collect();
-    let y = masked(&tap, 0, &cluster, 5);
+    let y = masked_vector(&tap, 0, &cluster, 5);
     let all = NodeSet::full(4);
     let x = unmask_single_vector(
-        &with.context,
+        &with_victim.context,
         VICTIM,
         &commit_of(&tap, 0),
         &all,
@@ -238,15 +243,15 @@ fn without_the_quorum_threshold_two_manifests_recover_a_vector() {
         &escrow_key_shares,
         &y,
     );
-    assert_eq!(x, vectors[0], "no node broke a rule, and the victim's vector is out");
+    assert_eq!(x, vectors[0], "the victim's vector is recovered although every node is honest");
 
     // The roster type refuses these numbers, and with sound ones neither half is a quorum.
     let members = cluster.roster.members.clone();
     let refusal = Roster::new(cluster.roster.job, members, cluster.roster.aggregator, weak);
-    let words = refusal.unwrap_err().to_string();
-    assert!(words.contains("two quorums must share an honest node"), "{words}");
+    let text = refusal.unwrap_err().to_string();
+    assert!(text.contains("two quorums must share an honest node"), "{text}");
     let mut sound = Cluster::new(4, 0.0, 0.25, 3);
-    let (mut outcome, manifest) = stopped_at(&mut sound, Kind::SurvivorManifest);
+    let (mut outcome, manifest) = run_until(&mut sound, Kind::SurvivorManifest);
     let (mut signatures, mut tags) = (Vec::new(), Vec::new());
     for node in [0, 1].map(NodeIndex) {
         let machine = outcome.nodes.get_mut(&node).unwrap();
@@ -274,27 +279,27 @@ fn without_the_quorum_threshold_two_manifests_recover_a_vector() {
 #[test]
 fn without_the_survivor_floor_the_sum_is_one_vector() {
     let weak = Thresholds { n: 4, corrupt: 0, quorum: 1, shamir_t: 1, u_min: 1, degree: 3 };
-    let mut cluster = unchecked(weak);
+    let mut cluster = unchecked_cluster(weak);
     let vectors = cluster.vectors(5);
     let view = cluster.view(0, 0, 5);
     let dies_before: BTreeMap<_, _> =
         [1, 2, 3].map(|node| (NodeIndex(node), Kind::MaskedDone)).into();
-    let lost = Script { dies_before: dies_before.clone(), ..Script::default() };
-    let outcome = run(&mut cluster, &view, &vectors, lost);
-    let (sum, survivors) = outcome.opened.unwrap();
+    let dropout_script = Script { dies_before: dies_before.clone(), ..Script::default() };
+    let outcome = run(&mut cluster, &view, &vectors, dropout_script);
+    let (sum, survivors) = outcome.unmasked.unwrap();
     assert_eq!(survivors, NodeSet::from_nodes(4, [VICTIM]));
     assert_eq!(sum, vectors[0]);
 
     // Sound thresholds abort the attempt at the third dropout, and the last node rejects a manifest that lists it
     // alone.
     let mut sound = Cluster::new(4, 0.0, 0.25, 3);
-    let lost = Script { dies_before, ..Script::default() };
-    let outcome = run(&mut sound, &view, &vectors, lost);
-    assert!(outcome.opened.is_none() && outcome.aborted.is_some());
+    let dropout_script = Script { dies_before, ..Script::default() };
+    let outcome = run(&mut sound, &view, &vectors, dropout_script);
+    assert!(outcome.unmasked.is_none() && outcome.aborted.is_some());
     let mut sound = Cluster::new(4, 0.0, 0.25, 3);
-    let (mut outcome, manifest) = stopped_at(&mut sound, Kind::SurvivorManifest);
+    let (mut outcome, manifest) = run_until(&mut sound, Kind::SurvivorManifest);
     let ServerMessage::SurvivorManifest(mut alone) = manifest else { unreachable!() };
-    restrict(&mut alone, NodeSet::from_nodes(4, [VICTIM]));
+    restrict_survivors(&mut alone, NodeSet::from_nodes(4, [VICTIM]));
     let alone = alone.signed_by(&sound.aggregator);
     let machine = outcome.nodes.get_mut(&VICTIM).unwrap();
     assert_blames(
@@ -304,9 +309,8 @@ fn without_the_survivor_floor_the_sum_is_one_vector() {
     );
 }
 
-/// One vector per context: two vectors under the same masks give their difference away.
-/// Here the masks are those of one context; the second vector is what a node that forgot
-/// its first one would put under them.
+/// A node masks only one vector per context, because two vectors under the same masks reveal their difference. The test
+/// simulates a node that reuses its masks for a second vector.
 #[test]
 fn without_the_one_vector_rule_a_difference_is_recovered() {
     let mut cluster = cluster();
@@ -314,7 +318,7 @@ fn without_the_one_vector_rule_a_difference_is_recovered() {
     let view = cluster.view(0, 0, 3);
     let tap = Tap::default();
     run(&mut cluster, &view, &vectors, tap.script());
-    let y = masked(&tap, 0, &cluster, 3);
+    let y = masked_vector(&tap, 0, &cluster, 3);
     // A node without the check: it would put the very same masks on another vector.
     let mask: Vec<u32> = y.iter().zip(&vectors[0]).map(|(y, x)| y.wrapping_sub(*x)).collect();
     let other = [5u32, 6, 7];
@@ -325,9 +329,9 @@ fn without_the_one_vector_rule_a_difference_is_recovered() {
 
     // The machine puts masks on once, forgets the seeds, and resends the same bytes only.
     let mut again = self::cluster();
-    let (mut outcome, grant) = stopped_at(&mut again, Kind::UploadGrant);
+    let (mut outcome, grant) = run_until(&mut again, Kind::UploadGrant);
     let machine = outcome.nodes.get_mut(&VICTIM).unwrap();
     machine.handle(grant).unwrap();
     let fault = machine.provide_vector(other.to_vec()).unwrap_err();
-    assert!(fault.to_string().contains("a vector was handed in while"), "{fault}");
+    assert!(fault.to_string().contains("a vector was supplied while"), "{fault}");
 }

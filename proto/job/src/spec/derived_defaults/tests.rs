@@ -37,26 +37,27 @@ fn job_needs_only_mode_epsilon_and_delta() {
         assert_eq!(
             JobSpec::from_toml(&file).unwrap().with_resolved_defaults(&[7; 5]),
             spec,
-            "numbers stay"
+            "resolved settings must not change again"
         );
     }
 }
 
 #[test]
 fn explicit_settings_are_kept_and_defaults_adapt() {
-    let chosen = |training, privacy| job_with(training, privacy).with_resolved_defaults(&[2000; 5]);
-    let all = chosen("", "");
-    let rounds = chosen("rounds = 7", "");
+    let resolve =
+        |training, privacy| job_with(training, privacy).with_resolved_defaults(&[2000; 5]);
+    let all_defaults = resolve("", "");
+    let rounds = resolve("rounds = 7", "");
     assert_eq!(rounds.training.rounds, 7);
-    assert!(rounds.training.learning_rate > all.training.learning_rate);
-    let rate = chosen("learning_rate = 0.5", "clip_norm = 3.0\n");
+    assert!(rounds.training.learning_rate > all_defaults.training.learning_rate);
+    let rate = resolve("learning_rate = 0.5", "clip_norm = 3.0\n");
     assert_eq!((rate.training.learning_rate, rate.privacy.clip_norm), (0.5, 3.0));
     // Setting only the learning rate keeps its original meaning: a constant rate without momentum.
     assert_eq!((rate.training.final_learning_rate, rate.training.momentum), (None, 0.0));
-    let momentum = chosen("momentum = 0.9", "sampling_rate = 0.25\n");
+    let momentum = resolve("momentum = 0.9", "sampling_rate = 0.25\n");
     assert_eq!((momentum.training.momentum, momentum.privacy.sampling_rate), (0.9, 0.25));
-    assert!(momentum.training.learning_rate < all.training.learning_rate / 4.0);
-    let adam = chosen("optimizer = \"adam\"", "");
+    assert!(momentum.training.learning_rate < all_defaults.training.learning_rate / 4.0);
+    let adam = resolve("optimizer = \"adam\"", "");
     assert!(adam.training.learning_rate < 0.1, "{:?}", adam.training);
     let mut shorter = job_with("", "");
     shorter.choose_rounds(9);
@@ -71,7 +72,7 @@ fn momentum_is_the_default_only_without_noise() {
             JobSpec::from_toml(text).unwrap().with_resolved_defaults(&[20_000; 5]).training;
         (training.momentum, training.learning_rate)
     };
-    assert_eq!(step(&exact), (0.9, 1.0), "as a step of 10 without it");
+    assert_eq!(step(&exact), (0.9, 1.0), "equivalent to a learning rate of 10 without momentum");
     assert_eq!(step(&minimal_job()).0, 0.0);
     // With momentum disabled, the default steps are small enough not to oscillate.
     let plain = exact.replace("[privacy]", "[training]\nmomentum = 0.0\n[privacy]");
@@ -91,16 +92,16 @@ fn manifest_may_not_omit_derived_settings() {
 #[test]
 fn rewritten_job_file_keeps_omitted_settings_omitted() {
     let spec = job_with("seed = 4", "");
-    let again = JobSpec::from_toml(&spec.to_toml().unwrap()).unwrap();
+    let reparsed = JobSpec::from_toml(&spec.to_toml().unwrap()).unwrap();
     for records in [300, 20_000] {
         assert_eq!(
-            again.with_resolved_defaults(&[records; 5]),
+            reparsed.with_resolved_defaults(&[records; 5]),
             spec.with_resolved_defaults(&[records; 5])
         );
     }
-    let mut ran = again.clone();
-    ran.take_open_from(&spec.with_resolved_defaults(&[300; 5]));
-    assert_eq!(ran, spec.with_resolved_defaults(&[300; 5]));
+    let mut copied = reparsed.clone();
+    copied.take_open_from(&spec.with_resolved_defaults(&[300; 5]));
+    assert_eq!(copied, spec.with_resolved_defaults(&[300; 5]));
     let description = spec.clone().resolve_defaults(&[300; 5]).unwrap();
     assert!(
         description.contains("rounds = ") && description.contains("clip_norm = "),

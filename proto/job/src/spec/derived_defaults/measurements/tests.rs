@@ -1,20 +1,20 @@
-//! The default noise of measurements, judged by the plans that follow from it.
+//! Tests the default noise of statistics, evaluation and fairness rounds through the resulting plans.
 
 use super::*;
 use crate::plan::tests::JOB;
 use crate::{Operation, Plan, Version};
 
 const EVALUATION: &str = "[evaluation]\n";
-const FREQUENT: &str = "[evaluation]\nevery = 1\n";
+const EVALUATION_EVERY_ROUND: &str = "[evaluation]\nevery = 1\n";
 const GROUPS: &str = "[[data.groups]]\ncolumn = \"k\"\nvalues = [\"p\", \"q\"]\n";
 const GATE: &str = "gate = [{ metric = \"accuracy\", by = \"k\", difference = 0.1 }]\n";
 
-fn text(epsilon: f64, sections: &str) -> String {
+fn job_toml(epsilon: f64, sections: &str) -> String {
     format!("{}\n{sections}", JOB.replace("epsilon = 2.0", &format!("epsilon = {epsilon:?}")))
 }
 
 fn job(epsilon: f64, sections: &str) -> JobSpec {
-    JobSpec::from_toml(&text(epsilon, sections)).unwrap()
+    JobSpec::from_toml(&job_toml(epsilon, sections)).unwrap()
 }
 
 fn with_fairness(evaluation: &str, settings: &str) -> String {
@@ -30,7 +30,7 @@ fn noise(plan: &Plan, kind: Operation) -> f64 {
 }
 
 /// The share of the job's budget that all planned attempts of these kinds spend.
-fn share(job: &JobSpec, kinds: &[Operation]) -> f64 {
+fn budget_share(job: &JobSpec, kinds: &[Operation]) -> f64 {
     let plan = plan(job);
     let spent = kinds.iter().filter_map(|kind| {
         Some(f64::from(plan.for_operation(*kind)?.attempts) / noise(&plan, *kind).powi(2))
@@ -41,7 +41,7 @@ fn share(job: &JobSpec, kinds: &[Operation]) -> f64 {
 #[test]
 fn statistics_take_a_small_share_of_every_budget() {
     for epsilon in [0.1, 0.3, 0.5, 1.0] {
-        let share = share(&job(epsilon, ""), &[Operation::Statistics]);
+        let share = budget_share(&job(epsilon, ""), &[Operation::Statistics]);
         assert!((0.07..=0.08).contains(&share), "{epsilon}: {share}");
     }
     assert_eq!(job(2.0, "").privacy.statistics_noise_multiplier, 20.0);
@@ -52,13 +52,15 @@ fn statistics_take_a_small_share_of_every_budget() {
 fn held_out_records_spend_their_budget_at_no_cost_to_training() {
     use Operation::{Evaluation, Fairness, Statistics, Training};
     for epsilon in [0.1, 0.3, 2.0] {
-        let alone = noise(&plan(&job(epsilon, "")), Training);
-        for sections in [EVALUATION, FREQUENT, &with_fairness(FREQUENT, "")] {
+        let without_evaluation = noise(&plan(&job(epsilon, "")), Training);
+        for sections in
+            [EVALUATION, EVALUATION_EVERY_ROUND, &with_fairness(EVALUATION_EVERY_ROUND, "")]
+        {
             let job = job(epsilon, sections);
-            let share = share(&job, &[Statistics, Evaluation, Fairness]);
+            let share = budget_share(&job, &[Statistics, Evaluation, Fairness]);
             assert!((0.93..=0.95).contains(&share), "{epsilon}, {sections}: {share}");
             let plan = plan(&job);
-            assert_eq!(noise(&plan, Training), alone, "{epsilon}, {sections}");
+            assert_eq!(noise(&plan, Training), without_evaluation, "{epsilon}, {sections}");
             assert!(plan.epsilon().unwrap().unwrap().epsilon <= epsilon);
         }
     }
@@ -68,20 +70,20 @@ fn held_out_records_spend_their_budget_at_no_cost_to_training() {
 fn attribution_takes_a_small_share_from_training() {
     use Operation::{Attribution, Direction, Evaluation, Fairness, Statistics};
     let job = job(0.3, &with_fairness(EVALUATION, "attribution = true"));
-    let attribution_share = share(&job, &[Direction, Attribution]);
+    let attribution_share = budget_share(&job, &[Direction, Attribution]);
     assert!((0.078..=0.08).contains(&attribution_share), "{attribution_share}");
-    let held_out = share(&job, &[Statistics, Evaluation, Fairness, Direction]);
+    let held_out = budget_share(&job, &[Statistics, Evaluation, Fairness, Direction]);
     assert!((0.93..=0.95).contains(&held_out), "{held_out}");
 }
 
 #[test]
 fn defaults_fit_unusual_targets_models_and_tables() {
-    let evaluated = text(2.0, FREQUENT);
-    let trees = crate::family::trees::tests::text() + FREQUENT;
+    let evaluated = job_toml(2.0, EVALUATION_EVERY_ROUND);
+    let trees = crate::family::trees::tests::tree_job_toml() + EVALUATION_EVERY_ROUND;
     for (text, records) in [
-        (text(0.02, FREQUENT), 1000),
-        (text(20.0, FREQUENT), 1000),
-        (text(60.0, FREQUENT), 1000),
+        (job_toml(0.02, EVALUATION_EVERY_ROUND), 1000),
+        (job_toml(20.0, EVALUATION_EVERY_ROUND), 1000),
+        (job_toml(60.0, EVALUATION_EVERY_ROUND), 1000),
         (evaluated.replace("delta = 1e-6", "delta = 1e-9"), 1000),
         (evaluated.replace("delta = 1e-6", "delta = 1e-10"), 1000),
         (evaluated.replace("delta = 1e-6", "delta = 5e-3"), 1000),
@@ -89,8 +91,8 @@ fn defaults_fit_unusual_targets_models_and_tables() {
         (evaluated.replace("min_survivors = 4", "min_survivors = 4\nmax_attempts = 16"), 1000),
         (trees.replace("epsilon = 2.0", "epsilon = 0.1"), 1000),
         // Measurements take a sample of tables above 2^20 records.
-        (text(2.0, EVALUATION), 1_060_000),
-        (text(0.3, FREQUENT), 1_300_000),
+        (job_toml(2.0, EVALUATION), 1_060_000),
+        (job_toml(0.3, EVALUATION_EVERY_ROUND), 1_300_000),
         (evaluated.clone(), 20_000_000),
     ] {
         let job = JobSpec::from_toml(&text).unwrap().with_resolved_defaults(&[records; 5]);
@@ -99,29 +101,33 @@ fn defaults_fit_unusual_targets_models_and_tables() {
         assert!(epsilon <= job.privacy.epsilon.unwrap(), "{epsilon}: {text}");
         let mut unevaluated = job.clone();
         unevaluated.evaluation = None;
-        let alone = Plan::expected(&unevaluated, &[records; 5], false).unwrap();
-        assert_eq!(noise(&plan, Operation::Training), noise(&alone, Operation::Training), "{text}");
+        let without_evaluation = Plan::expected(&unevaluated, &[records; 5], false).unwrap();
+        assert_eq!(
+            noise(&plan, Operation::Training),
+            noise(&without_evaluation, Operation::Training),
+            "{text}"
+        );
     }
 }
 
 #[test]
 fn explicit_noise_is_kept_and_defaults_use_the_remaining_budget() {
     use Operation::{Evaluation, Fairness, Statistics};
-    let named = with_fairness("[evaluation]\nnoise_multiplier = 6.0\n", "");
-    let named =
-        text(2.0, &named).replace("[privacy]", "[privacy]\nstatistics_noise_multiplier = 9.0");
-    let job = JobSpec::from_toml(&named).unwrap().with_resolved_defaults(&[1000; 5]);
+    let explicit = with_fairness("[evaluation]\nnoise_multiplier = 6.0\n", "");
+    let explicit = job_toml(2.0, &explicit)
+        .replace("[privacy]", "[privacy]\nstatistics_noise_multiplier = 9.0");
+    let job = JobSpec::from_toml(&explicit).unwrap().with_resolved_defaults(&[1000; 5]);
     assert_eq!([Statistics, Evaluation].map(|kind| noise(&plan(&job), kind)), [9.0, 6.0]);
-    let share = share(&job, &[Statistics, Evaluation, Fairness]);
+    let share = budget_share(&job, &[Statistics, Evaluation, Fairness]);
     assert!((0.93..=0.95).contains(&share), "{share}");
-    // An explicit setting that exceeds the budget is refused by the plan, as before.
-    let excessive = JobSpec::from_toml(&named.replace("= 6.0", "= 1.0")).unwrap();
+    // Planning rejects an explicit setting that exceeds the budget.
+    let excessive = JobSpec::from_toml(&explicit.replace("= 6.0", "= 1.0")).unwrap();
     assert!(Plan::expected(&excessive, &[1000; 5], false).is_err());
 }
 
 #[test]
 fn a_job_without_a_target_and_a_manifest_keep_the_fixed_defaults() {
-    let given = text(2.0, EVALUATION).replace("epsilon = 2.0", "noise_multiplier = 2.0");
+    let given = job_toml(2.0, EVALUATION).replace("epsilon = 2.0", "noise_multiplier = 2.0");
     let mut manifest = serde_json::to_value(job(0.5, EVALUATION)).unwrap();
     manifest["privacy"].as_object_mut().unwrap().remove("statistics_noise_multiplier");
     manifest["evaluation"].as_object_mut().unwrap().remove("noise_multiplier");
@@ -134,10 +140,10 @@ fn a_job_without_a_target_and_a_manifest_keep_the_fixed_defaults() {
 
 #[test]
 fn evaluations_leave_most_to_training_under_older_versions() {
-    let mut job = job(0.5, FREQUENT);
+    let mut job = job(0.5, EVALUATION_EVERY_ROUND);
     job.assume_sequential_composition();
     let job = job.with_resolved_defaults(&[1000; 5]);
-    let share = share(&job, &[Operation::Evaluation]);
+    let share = budget_share(&job, &[Operation::Evaluation]);
     assert!((0.098..=0.1).contains(&share), "{share}");
     for version in [Version::FRESH, Version::WITH_LOSS_ACCOUNTANT] {
         let training = |job| {
@@ -153,13 +159,13 @@ fn evaluations_leave_most_to_training_under_older_versions() {
 
 #[test]
 fn defaults_follow_a_changed_epsilon_and_changed_rounds() {
-    let sections = with_fairness(FREQUENT, "");
+    let sections = with_fairness(EVALUATION_EVERY_ROUND, "");
     let file = job(2.0, &sections).to_toml().unwrap();
     let changed = JobSpec::from_toml(&file.replace("epsilon = 2.0", "epsilon = 0.3")).unwrap();
     assert_eq!(changed, job(0.3, &sections));
     let mut longer = job(2.0, &sections);
     longer.choose_rounds(200);
-    let written = text(2.0, &sections).replace("rounds = 10", "rounds = 200");
+    let written = job_toml(2.0, &sections).replace("rounds = 10", "rounds = 200");
     assert_eq!(longer, JobSpec::from_toml(&written).unwrap());
 }
 
@@ -184,7 +190,8 @@ fn errors_name_the_invalid_setting_not_derived_defaults() {
         ("min_survivors = 4", "max_attempts = 0", "max_attempts"),
         ("every = 1", "every = 0", "evaluation.every"),
     ] {
-        let error = JobSpec::from_toml(&text(2.0, FREQUENT).replace(from, to)).unwrap_err();
+        let error = JobSpec::from_toml(&job_toml(2.0, EVALUATION_EVERY_ROUND).replace(from, to))
+            .unwrap_err();
         let error = error.to_string();
         assert!(error.contains(field) && !error.contains("must be finite and positive"), "{error}");
     }

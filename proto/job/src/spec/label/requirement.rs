@@ -10,7 +10,7 @@ impl DataSpec {
             return Ok(());
         }
         let problem = match model.family().custom_network() {
-            Some(_) => format!("{NO_LABEL}; for numbers there is `model.target`"),
+            Some(_) => format!("{NO_LABEL}; to predict numeric features, set `model.target`"),
             None => NO_LABEL.to_owned(),
         };
         Err(SpecError::new("data.label", problem))

@@ -1,11 +1,12 @@
-//! The default settings of boosted trees.
+//! The default settings of boosted trees. A setting is "open" if the job file omits it and its default is not yet
+//! final.
 
 use super::networks::mu;
 use super::{DefaultSettings, JobSpec, ModelSpec};
 use crate::family::trees::{self, Method, Trees};
 
 /// Typical Fisher information per record: the loss curvature at a positive rate of one in four.
-const INFORMATION: f64 = 0.2;
+const FISHER_INFORMATION_PER_RECORD: f64 = 0.2;
 
 /// Maximum rounds of greedy trees with early stopping.
 const MAX_GREEDY_ROUNDS: u32 = 400;
@@ -28,7 +29,8 @@ impl OpenTreeSettings {
     /// file omits a (section, key).
     pub(super) fn new(model: &Trees, lacks: impl Fn(&str, &str) -> bool) -> Self {
         let (trees_per_round, candidates) = (model.trees_per_round == 0, model.candidates == 0);
-        // These settings mean something else to the newer methods, so a file that has them keeps method `random`.
+        // These settings have a different meaning in the newer methods, so a file that sets any of them keeps method
+        // `random`.
         let is_untuned = trees_per_round && candidates && lacks("privacy", "clip_norm");
         let method = lacks("model", "method") && is_untuned;
         Self {
@@ -46,7 +48,8 @@ impl OpenTreeSettings {
     /// Removes the unset and the derived settings from a job file.
     pub(super) fn leave_out(self, job: &JobSpec, file: &mut toml::Table) {
         let Some(trees) = job.model.family().forest() else { return };
-        // While the method is open, so is the number of trees in a round, and an equal product is a coincidence.
+        // If the method is open, `trees_per_round` may still change, so a capacity equal to `rounds * trees_per_round`
+        // is a coincidence.
         let is_capacity_derived = !self.method
             && job.training.rounds.checked_mul(trees.trees_per_round) == Some(trees.trees);
         for (is_open, section, key) in [
@@ -63,7 +66,7 @@ impl OpenTreeSettings {
                 section.remove(key);
             }
         }
-        // Method `random` is not serialised, and would be open again.
+        // Method `random` is not serialised, so it must be written explicitly or it would be read back as omitted.
         let was_explicit =
             !self.method && self.trees_per_round && self.candidates && job.open.clip_norm;
         if let Some(model) = super::section(file, "model").filter(|_| was_explicit) {
@@ -125,7 +128,7 @@ pub(super) fn fill_model(job: &mut JobSpec, records: u64) {
             trees::default_statistics_noise(&job.privacy, method);
     }
     if job.open.rounds {
-        job.training.rounds = rounds(job, method, records);
+        job.training.rounds = default_rounds(job, method, records);
     }
     trees::fill_defaults(job, records);
 }
@@ -155,8 +158,8 @@ fn greedy_learning_rate(job: &JobSpec, records: u64) -> f32 {
 }
 
 /// Returns the default number of rounds. Large tables have a higher signal-to-noise ratio and benefit from more.
-fn rounds(job: &JobSpec, method: Method, records: u64) -> u32 {
-    let information = INFORMATION * records as f64;
+fn default_rounds(job: &JobSpec, method: Method, records: u64) -> u32 {
+    let information = FISHER_INFORMATION_PER_RECORD * records as f64;
     match method {
         Method::Greedy if selects_model(job) => MAX_GREEDY_ROUNDS,
         Method::Greedy => (1.5 * (records as f64).sqrt()).clamp(50.0, 400.0) as u32,

@@ -46,16 +46,16 @@ pub(super) fn figures(
 ) -> Vec<GroupFigures> {
     let column_figures = |(column, groups): (usize, &GroupSpec)| {
         let names = groups.names().into_iter().chain([OTHER.to_owned()]);
-        let figure =
+        let compute_metrics =
             |(group, name)| group_figure(name, &cells.counts(records, column, group), parameters);
-        let per_group = names.enumerate().map(figure).collect();
+        let per_group = names.enumerate().map(compute_metrics).collect();
         GroupFigures { column: groups.column.clone(), groups: per_group }
     };
     columns.iter().enumerate().map(column_figures).collect()
 }
 
 fn group_figure(name: String, counts: &Counts, parameters: &RateParameters) -> GroupFigure {
-    let figure = |metric: Metric| {
+    let compute_metrics = |metric: Metric| {
         let rate = Rate::from_counts(metric, counts, parameters).ok()?;
         let margin = parameters.deviations * rate.variance().sqrt();
         let min = if metric == Metric::Calibration { -1.0 } else { 0.0 };
@@ -67,6 +67,6 @@ fn group_figure(name: String, counts: &Counts, parameters: &RateParameters) -> G
         name,
         records: counts.total().max(0.0),
         positives: counts.with_label(Some(true)).max(0.0),
-        figures: Metric::ALL.into_iter().filter_map(figure).collect(),
+        figures: Metric::ALL.into_iter().filter_map(compute_metrics).collect(),
     }
 }

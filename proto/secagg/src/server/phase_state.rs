@@ -11,8 +11,9 @@ use crate::sum::Accumulator;
 
 pub(super) type Commits = BTreeMap<NodeIndex, RoundCommit>;
 
-/// The inputs of the share relays: all commits, the set of committed nodes and a quorum's signatures on the context.
-/// Signatures are deterministic, so a relay can be rebuilt from these when it is needed as evidence.
+/// The inputs of the share relays (the messages that forward secret shares to each node): all commits, the set of
+/// committed nodes and a quorum's signatures on the context. Signatures are deterministic, so a relay can be rebuilt
+/// from these when it is needed as evidence.
 pub(super) struct Relays {
     pub(super) commits: Commits,
     pub(super) committed: NodeSet,
@@ -25,16 +26,16 @@ impl Relays {
         self.commits.get(&node)
     }
 
-    /// The relay to a node.
+    /// Builds and signs the share relay for a node.
     pub(super) fn relay(&self, core: &AttemptState, node: NodeIndex) -> ShareRelay {
-        let from = |dealer: NodeIndex| {
+        let parcel_from = |dealer: NodeIndex| {
             let entry = self.commits.get(&dealer)?.entry(node)?;
             Some(entry.parcel.clone())
         };
         ShareRelay {
             context: core.ctx,
             committed: self.committed.clone(),
-            parcels: core.graph.peers(node).iter().filter_map(from).collect(),
+            parcels: core.graph.peers(node).iter().filter_map(parcel_from).collect(),
             quorum: self.quorum.clone(),
             signature: [0; 64],
         }
@@ -42,7 +43,7 @@ impl Relays {
     }
 }
 
-/// The sum of the survivors' masked vectors and what is needed to open it.
+/// The sum of the survivors' masked vectors, with the data needed to unmask it.
 pub(super) struct MaskedSum {
     pub(super) relays: Arc<Relays>,
     pub(super) granted: NodeSet,

@@ -1,6 +1,6 @@
 //! A node without protocol checks, for tests that demonstrate why a check is needed. It is written from the
-//! specification, independently of the crate. It reads its stored chains, decrypts its shares and reveals any share on
-//! request. The module also contains the aggregator's side of the attack.
+//! specification, independently of the crate. It reads its stored ratchet keys, decrypts its shares and reveals any
+//! share on request. The module also contains the aggregator's side of the attack.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, KeyType, Prk};
@@ -14,13 +14,12 @@ use super::MAX_ATTEMPTS;
 /// A node that answers every request for a share.
 pub struct UncheckedNode {
     me: NodeIndex,
-    /// Both shares of every other node.
+    /// For each peer: its index, and this node's shares of its self seed and escrow seed.
     held: Vec<(NodeIndex, [u8; 32], [u8; 32])>,
 }
 
 impl UncheckedNode {
-    /// From the epoch as the node had stored it *before* the attempt, and the relay that
-    /// the aggregator sent to it.
+    /// Decrypts the shares in `relay` with the key epoch that the node had stored *before* the attempt.
     pub fn new(
         me: NodeIndex,
         stored: &NodeEpoch,
@@ -58,7 +57,7 @@ impl UncheckedNode {
         (self.me, self.pair(owner).1)
     }
 
-    /// Reveals a share of `owner`'s escrow key, regardless of earlier requests.
+    /// Reveals a share of `owner`'s escrow seed (which protects its pairwise masks), regardless of earlier requests.
     pub fn escrow_share(&self, owner: NodeIndex) -> (NodeIndex, [u8; 32]) {
         (self.me, self.pair(owner).2)
     }
@@ -74,17 +73,17 @@ pub fn unmask_single_vector(
     victim: NodeIndex,
     commit: &RoundCommit,
     granted: &NodeSet,
-    of_self: &[(NodeIndex, [u8; 32])],
-    of_escrow: &[(NodeIndex, [u8; 32])],
+    self_shares: &[(NodeIndex, [u8; 32])],
+    escrow_shares: &[(NodeIndex, [u8; 32])],
     masked: &[u32],
 ) -> Vec<u32> {
     let mut x = masked.to_vec();
-    let b = reconstruct_seed(of_self);
-    remove_mask(&expand(&b, "self mask", &[&ctx.0]), Sign::Minus, &mut x);
-    let z = reconstruct_seed(of_escrow);
+    let self_seed = reconstruct_seed(self_shares);
+    remove_mask(&expand(&self_seed, "self mask", &[&ctx.0]), Sign::Minus, &mut x);
+    let escrow_seed = reconstruct_seed(escrow_shares);
     for entry in commit.entries.iter().filter(|entry| granted.contains(entry.parcel.to)) {
         let peer = entry.parcel.to;
-        let pad = expand(&z, "seal", &[&ctx.0, &peer.0.to_le_bytes()]);
+        let pad = expand(&escrow_seed, "seal", &[&ctx.0, &peer.0.to_le_bytes()]);
         let mut edge = entry.sealed_edge;
         edge.iter_mut().zip(pad).for_each(|(byte, pad)| *byte ^= pad);
         // The lower index had added the mask.
@@ -98,7 +97,7 @@ fn remove_mask(key: &[u8; 32], sign: Sign, lanes: &mut [u32]) {
     mask::apply(&MaskKey::copied(key), sign, lanes);
 }
 
-/// Reconstructs a seed from shares; in the complete graph a holder's slot is its index plus one.
+/// Reconstructs a seed from shares; in the complete graph a holder's slot (x-coordinate) is its index plus one.
 fn reconstruct_seed(shares: &[(NodeIndex, [u8; 32])]) -> [u8; 32] {
     let slots: Vec<u8> = shares.iter().map(|(node, _)| node.0 as u8 + 1).collect();
     let shares: Vec<&[u8; 32]> = shares.iter().map(|(_, share)| share).collect();
@@ -107,8 +106,8 @@ fn reconstruct_seed(shares: &[(NodeIndex, [u8; 32])]) -> [u8; 32] {
 
 /// HKDF-Expand under a length-prefixed label.
 fn expand(key: &[u8; 32], label: &str, parts: &[&[u8]]) -> [u8; 32] {
-    struct ThirtyTwo;
-    impl KeyType for ThirtyTwo {
+    struct KeyLength32;
+    impl KeyType for KeyLength32 {
         fn len(&self) -> usize {
             32
         }
@@ -120,6 +119,6 @@ fn expand(key: &[u8; 32], label: &str, parts: &[&[u8]]) -> [u8; 32] {
     }
     let mut out = [0; 32];
     let prk = Prk::new_less_safe(HKDF_SHA256, key);
-    prk.expand(&[&info], ThirtyTwo).unwrap().fill(&mut out).unwrap();
+    prk.expand(&[&info], KeyLength32).unwrap().fill(&mut out).unwrap();
     out
 }

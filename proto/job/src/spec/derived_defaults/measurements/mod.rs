@@ -1,37 +1,43 @@
-//! The default noise of the rounds that measure records: statistics, evaluations and the rounds of fairness.
+//! The default noise multipliers of the statistics, evaluation and fairness rounds. A setting is "open" if the job file
+//! omits it.
 //!
 //! A job with a target epsilon has a budget of mu^2 in Gaussian differential privacy, and each attempt of a round with
-//! noise multiplier z spends 1 / z^2 of it (Dong, Roth and Su 2022, "Gaussian differential privacy", corollary 3.3). Each
-//! kind of round gets a share of that budget for all of its attempts, and the plan gives training the rest.
+//! noise multiplier z spends 1 / z^2 of it (Dong, Roth and Su 2022, "Gaussian differential privacy", corollary 3.3).
+//! Each kind of round gets a share of that budget for all of its attempts, and the plan gives training the rest.
 //!
-//! The results are ordinary settings in the manifest, so agencies do not repeat this computation and need no newer software.
+//! The results are ordinary settings in the manifest, so agencies do not repeat this computation and need no newer
+//! software.
 
 use tributary_dp::account::AccountTerms;
 
 use super::JobSpec;
 use crate::fairness::ATTRIBUTION_NOISE_FACTOR;
 use crate::release::schedule::Schedule;
-use crate::version::{has_holdout_split, has_target};
+use crate::version::{has_holdout_split, has_target_epsilon};
 
-/// Share of the budget for means and variances. It costs training 4 % more noise. On three tables of 4,000 to 9,000 records half
-/// of it gave networks up to 0.006 less AUC, because noise then hides the spread of more columns.
+/// Share of the privacy budget for feature means and variances, which raises the training noise by 4 %. On three tables
+/// of 4,000 to 9,000 records, half this share lowered the AUC of networks by up to 0.006, because more variances fell
+/// below the noise floor.
 const STATISTICS_SHARE: f64 = 0.08;
 
-/// Share of the budget for the rounds of direction and attribution together, which read the records that are trained on.
+/// Share of the budget for the two fairness attribution rounds (direction and attribution), which read training
+/// records.
 const ATTRIBUTION_SHARE: f64 = 0.08;
 
-/// Share of the budget for the evaluations, and again for the round of fairness, where they compete with training.
+/// Share of the budget for the evaluations, and separately for the fairness round, if their costs add to that of
+/// training.
 const COMPETING_SHARE: f64 = 0.1;
 
 /// Share of the budget that held-out records spend in all. The margin covers what the accountant adds for discrete noise
 /// and for samples of very large tables.
 const HELD_OUT_SHARE: f64 = 0.95;
 
-/// Budgets above this epsilon count as this one. Measurements are then as good as exact, and the accountant's deductions
-/// from delta, which grow with exp(epsilon), stay negligible.
+/// Cap on the epsilon from which the budget is computed. At this value, measurements are nearly exact, and the
+/// accountant's deductions from delta, which grow with exp(epsilon), are still negligible.
 const MAX_EPSILON: f64 = 10.0;
 
-/// Below this epsilon no model learns. The fixed defaults stay, and the plan refuses the target by name.
+/// Minimum epsilon for derived defaults. Below it no model can learn, so the fixed defaults are kept and planning
+/// rejects the target.
 const MIN_EPSILON: f64 = 0.001;
 
 /// Minimum noise multiplier of the statistics, reached at an epsilon of about 1.3. The rest of a larger budget goes to
@@ -45,7 +51,8 @@ pub(super) struct OpenNoise {
     statistics: bool,
     evaluation: bool,
     fairness: bool,
-    /// Whether the job may get a manifest version before 12, under which held-out records pay for training, too.
+    /// Whether the job may get a manifest version before 12, under which the privacy costs of evaluation and training
+    /// add up.
     pub(super) composes_sequentially: bool,
 }
 
@@ -53,7 +60,7 @@ impl OpenNoise {
     /// Finds the noise multipliers that a job file omits. `lacks` reports whether the file omits a (section, key).
     /// Without a target epsilon there is no budget to divide, and the sections keep their fixed defaults.
     pub(super) fn new(job: &JobSpec, lacks: impl Fn(&str, &str) -> bool) -> Self {
-        let is_open = |section, key| has_target(job) && lacks(section, key);
+        let is_open = |section, key| has_target_epsilon(job) && lacks(section, key);
         Self {
             statistics: job.model.family().forest().is_none()
                 && is_open("privacy", "statistics_noise_multiplier"),
@@ -102,7 +109,8 @@ impl OpenNoise {
         }
         let has_attribution = job.fairness.as_ref().is_some_and(|section| section.attribution);
         if has_attribution {
-            // One setting is the noise of all three rounds, and two of them compete with training.
+            // `fairness.noise_multiplier` sets the noise of the fairness, direction and attribution rounds. The last
+            // two share their budget with training.
             let releases = 2.0 * attempts / ATTRIBUTION_NOISE_FACTOR.powi(2);
             self.set_fairness(job, noise_for(releases, ATTRIBUTION_SHARE * budget, 3));
         }
@@ -131,13 +139,13 @@ impl OpenNoise {
         if let Some(fairness) = job.fairness.as_ref().filter(|_| !self.fairness) {
             spent += attempts / fairness.noise_multiplier.powi(2);
             if fairness.attribution {
-                // The round of direction reads all records.
+                // The direction round reads all records, including held-out ones.
                 spent += attempts / (ATTRIBUTION_NOISE_FACTOR * fairness.noise_multiplier).powi(2);
             }
         }
         // Explicit settings may have taken most of the margin, too.
-        let left = (HELD_OUT_SHARE * budget - spent).max((budget - spent) / 2.0);
-        if self.evaluation && self.fairness { left / 2.0 } else { left }
+        let remaining = (HELD_OUT_SHARE * budget - spent).max((budget - spent) / 2.0);
+        if self.evaluation && self.fairness { remaining / 2.0 } else { remaining }
     }
 
     fn set_evaluation(self, job: &mut JobSpec, noise: Option<f64>) {
@@ -158,7 +166,7 @@ fn budget(job: &JobSpec) -> Option<f64> {
     let epsilon = job.privacy.epsilon.filter(|epsilon| *epsilon >= MIN_EPSILON)?.min(MAX_EPSILON);
     let delta = Some(job.privacy.delta).filter(|delta| *delta > 0.0 && *delta < 1.0)?;
     let limit = AccountTerms::new(epsilon, delta).and_then(|terms| terms.gaussian);
-    // No account has a delta below 1e-9, and such a job is calibrated by Renyi divergence.
+    // Budget accounts do not support a delta below 1e-9, so such a job is calibrated with Renyi differential privacy.
     Some(limit.map_or_else(|| concentrated_mu(epsilon, delta).powi(2), |limit| limit.mu_squared))
 }
 

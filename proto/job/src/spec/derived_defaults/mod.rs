@@ -18,7 +18,8 @@ use trees::OpenTreeSettings;
 /// Assumed records per agency until the declared counts are known.
 pub const PLACEHOLDER_RECORDS: u64 = 10_000;
 
-/// L2 bound in mode `none`: records that reach it are rare, and vectors are still rounded finely.
+/// The default clip norm in mode `none`. It is large enough to clip few records, and small enough for fine
+/// quantisation.
 pub(super) const CLIP_NORM: f64 = 10.0;
 
 /// Without noise, sampling only makes gradients less accurate.
@@ -55,14 +56,15 @@ pub struct OpenSettings {
     rounds: bool,
     learning_rate: bool,
     /// Optimiser, momentum and final learning rate, if the file sets no optimiser setting at all.
-    step: bool,
+    optimiser: bool,
     clip_norm: bool,
     sampling_rate: bool,
-    /// A file that sets the clip norm has been tuned, and trains for all of its rounds unless it says otherwise.
+    /// Open only if the clip norm is omitted too. A job with an explicit clip norm is assumed to be tuned, and gets no
+    /// calibration rounds by default.
     calibration_rounds: bool,
     trees: OpenTreeSettings,
     noise: OpenNoise,
-    /// Whether the defaults must do without what manifest version 13 introduced.
+    /// Whether the defaults must avoid features that manifest version 13 introduced.
     before_thirteen: bool,
 }
 
@@ -78,11 +80,14 @@ impl OpenSettings {
     pub(super) fn from_model(model: &ModelSpec, lacks: impl Fn(&str, &str) -> bool) -> Self {
         let optimiser_keys = ["final_learning_rate", "momentum", "optimiser", "optimizer"];
         let forest = model.family().forest();
-        let rule = ["learning_rate", "server", "local"];
+        let update_rule_keys = ["learning_rate", "server", "local"];
         Self {
             rounds: lacks("training", "rounds"),
             learning_rate: lacks("training", "learning_rate"),
-            step: optimiser_keys.into_iter().chain(rule).all(|key| lacks("training", key)),
+            optimiser: optimiser_keys
+                .into_iter()
+                .chain(update_rule_keys)
+                .all(|key| lacks("training", key)),
             clip_norm: lacks("privacy", "clip_norm"),
             sampling_rate: lacks("privacy", "sampling_rate"),
             calibration_rounds: lacks("training", "calibration_rounds")
@@ -101,8 +106,8 @@ impl OpenSettings {
     /// Whether any default has yet to be derived.
     #[must_use]
     pub fn any(self) -> bool {
-        let Self { rounds, learning_rate, step, clip_norm, sampling_rate, trees, .. } = self;
-        let training = rounds || learning_rate || step || clip_norm || sampling_rate;
+        let Self { rounds, learning_rate, optimiser, clip_norm, sampling_rate, trees, .. } = self;
+        let training = rounds || learning_rate || optimiser || clip_norm || sampling_rate;
         training || trees.histogram_bins || self.noise.is_pending()
     }
 
@@ -119,9 +124,9 @@ impl OpenSettings {
             (self.rounds, "training", "rounds"),
             (self.calibration_rounds, "training", "calibration_rounds"),
             (self.learning_rate, "training", "learning_rate"),
-            (self.step, "training", "final_learning_rate"),
-            (self.step, "training", "momentum"),
-            (self.step, "training", "optimiser"),
+            (self.optimiser, "training", "final_learning_rate"),
+            (self.optimiser, "training", "momentum"),
+            (self.optimiser, "training", "optimiser"),
             (self.clip_norm, "privacy", "clip_norm"),
             (self.sampling_rate, "privacy", "sampling_rate"),
         ];
@@ -140,7 +145,7 @@ impl OpenSettings {
         if self.learning_rate {
             training.learning_rate = defaults.learning_rate;
         }
-        if self.step {
+        if self.optimiser {
             training.final_learning_rate = defaults.final_learning_rate;
             training.momentum = defaults.momentum;
             training.optimiser = defaults.optimiser;
@@ -188,16 +193,16 @@ impl JobSpec {
         toml::to_string(&file)
     }
 
-    /// Makes [`Self::resolve_defaults`] choose only settings that software with this manifest version knows. What the
-    /// job's file says itself stays, even if it needs a newer version.
+    /// Restricts [`Self::resolve_defaults`] to settings that this manifest version supports. Explicit settings are
+    /// kept, even if they need a newer version.
     pub fn limit_defaults_to(&mut self, version: u32) {
         self.open.before_thirteen = version < Version::THIRTEEN.number();
         self.fill_open(PLACEHOLDER_RECORDS.saturating_mul(self.agencies.len() as u64));
     }
 
-    /// Makes [`Self::resolve_defaults`] leave most of the budget to training, for a job that may run under a manifest
-    /// version before
-    /// 12. There the costs of evaluations and of training add up, where later versions charge the larger of both.
+    /// Makes [`Self::resolve_defaults`] leave most of the privacy budget to training, for a job that may run under a
+    /// manifest version before 12. Those versions add the costs of evaluation and training, whereas later ones charge
+    /// only the larger.
     pub fn assume_sequential_composition(&mut self) {
         self.open.noise.composes_sequentially = true;
         self.open.noise.fill(self);
@@ -212,7 +217,8 @@ impl JobSpec {
         }
     }
 
-    /// The job as a file with every setting, also those that are open. Not generic, so that other crates do not compile it again.
+    /// Serialises the job with every setting, including open ones. The function is not generic, so that other crates do
+    /// not compile the serialiser again.
     ///
     /// # Errors
     /// If it cannot be expressed in TOML.
@@ -284,8 +290,8 @@ impl JobSpec {
             |(section, _): &(&str, &str)| *section == "training" || privacy.mode.is_private();
         let values: Vec<String> =
             self.open.names().into_iter().filter(is_listed).filter_map(value).collect();
-        let why = "follow from the model, epsilon and the declared records";
-        (!values.is_empty()).then(|| format!("{} {why}", values.join(", ")))
+        let reason = "follow from the model, epsilon and the declared records";
+        (!values.is_empty()).then(|| format!("{} {reason}", values.join(", ")))
     }
 
     /// Fills in the open settings for this many records, but keeps them marked as open.

@@ -7,13 +7,13 @@ use crate::plan::OperationPlan;
 use crate::plan::tests::JOB;
 use crate::spec::PrivacyMode;
 
-/// A job that has every kind of release that measures records, with this unit.
+/// Returns a job with every measurement operation, in the given privacy mode.
 fn job(mode: PrivacyMode, agencies: usize) -> JobSpec {
     let mut spec =
         JobSpec::from_toml(&crate::fairness::tests::text("attribution = true\n")).unwrap();
     spec.agencies = (0..agencies).map(|i| format!("a{i}")).collect();
     let secure = &mut spec.secure_aggregation;
-    // Thresholds for which a graph exists at every roster size.
+    // Thresholds for which a secure aggregation graph exists at every roster size.
     (secure.corrupt_fraction, secure.dropout_fraction, secure.min_survivors) = (0.1, 0.1, 3);
     (spec.privacy.mode, spec.privacy.noise_multiplier) = (mode, Some(1.0));
     if mode == PrivacyMode::Person {
@@ -55,7 +55,7 @@ fn before_version_9_only_clamped_counts_cause_a_warning() {
             |plan: &Plan, is_full| warning(plan.for_operation(kind).unwrap(), 100, is_full);
         let found = warning_for(&large, true).unwrap();
         let wanted = format!(
-            "figures of the {} may be wrong, because counts were cut off: with 100 agencies",
+            "results of the {} may be wrong, because counts were clamped: with 100 agencies",
             kind.name()
         );
         assert!(found.starts_with(&wanted) && found.contains("upgraded"), "{found}");
@@ -71,12 +71,12 @@ fn before_version_9_only_clamped_counts_cause_a_warning() {
 #[test]
 fn modes_silo_and_none_always_have_headroom() {
     let records = MAX_RECORDS_PER_NODE;
-    for (mode, most) in [(PrivacyMode::Silo, 1.0), (PrivacyMode::None, records as f64)] {
+    for (mode, max_total) in [(PrivacyMode::Silo, 1.0), (PrivacyMode::None, records as f64)] {
         let spec = job(mode, 2000);
         let plan = plan(&spec, records, Version::NEWEST_WITH_GROUPS);
         for planned in SHARES.map(|(kind, _)| plan.for_operation(kind).unwrap()) {
             let kind = planned.operation;
-            assert!(planned.clamp() as f64 >= planned.scale() * most, "{mode:?}: {kind:?}");
+            assert!(planned.clamp() as f64 >= planned.scale() * max_total, "{mode:?}: {kind:?}");
             assert_eq!(warning(planned, 2000, true), None, "{mode:?}: {kind:?}");
         }
         let newest = Version::known_for(&spec, &[records; 2000], false, 12);
@@ -104,7 +104,7 @@ fn headroom_is_required_if_clamping_would_corrupt_model_or_verdict() {
 
 #[test]
 fn person_level_query_gets_no_clamping_warning() {
-    let question = r#"
+    let query_toml = r#"
         name = "query-toy"
         description = "How many rows there are."
         agencies = ["a", "b", "c", "d", "e"]
@@ -119,7 +119,7 @@ fn person_level_query_gets_no_clamping_warning() {
         noise_multiplier = 20.0
         answer = { columns = [{ name = "n", formula = { rows = { table = 0 } } }] }
     "#;
-    let spec = JobSpec::from_toml(question).unwrap();
+    let spec = JobSpec::from_toml(query_toml).unwrap();
     let plan = plan(&spec, 20_000, Version::WITH_QUERIES);
     assert_eq!(warning(plan.main(), 5, true), None);
 }
@@ -127,7 +127,7 @@ fn person_level_query_gets_no_clamping_warning() {
 proptest! {
     /// A sample six standard deviations above its mean size is not clamped, even if it all falls into one value.
     #[test]
-    fn from_version_9_on_everything_fits(
+    fn counts_are_never_clamped_from_version_9(
         agencies in 3_usize..=2000, log_records in 3.0..8.0_f64, persons in any::<bool>(),
     ) {
         let records = (10.0_f64.powf(log_records) as u64).min(MAX_RECORDS_PER_NODE);
@@ -137,11 +137,11 @@ proptest! {
         for (kind, share) in SHARES {
             let planned = plan.for_operation(kind).unwrap();
             let mean = share * planned.sampling_rate() * records as f64;
-            // A person's records come together, up to the norm.
+            // A person's records are sampled together, and contribute at most the clip norm.
             let each = if persons { planned.clip_norm() } else { 1.0 };
             let most = (mean + 6.0 * (each * mean).sqrt()).min(records as f64);
             let room = planned.clamp() as f64 / planned.scale();
-            prop_assert!(room >= most, "{kind:?}: {room} for {most}");
+            prop_assert!(room >= most, "{kind:?}: the clamp {room} is below the largest total {most}");
             prop_assert_eq!(warning(planned, agencies, true), None);
         }
     }
@@ -161,6 +161,6 @@ fn version_12_queries_are_limited_only_by_lane_capacity() {
     for too_many in [1 << 30, u64::MAX] {
         assert!(derive(too_many, 12).is_err(), "{too_many}");
     }
-    let trains = job(PrivacyMode::Record, 3);
-    assert!(Plan::expected(&trains, &[100_000_000; 3], false).is_err());
+    let training_job = job(PrivacyMode::Record, 3);
+    assert!(Plan::expected(&training_job, &[100_000_000; 3], false).is_err());
 }

@@ -118,13 +118,13 @@ mod tests {
             let values = layout.initial_parameters(1);
             for tensor in layout.tensors() {
                 let tensor_values = &values[tensor.offset..tensor.offset + tensor.len()];
-                let all = |value: f32| tensor_values.iter().all(|v| *v == value);
-                let right = match tensor.name.as_str() {
-                    name if name.ends_with("LayerNorm.weight") => all(1.0),
-                    name if name.ends_with("bias") => all(0.0),
-                    _ => !all(0.0) && tensor_values.iter().all(|v| v.abs() <= 0.36),
+                let all_equal = |value: f32| tensor_values.iter().all(|v| *v == value);
+                let is_initialised_correctly = match tensor.name.as_str() {
+                    name if name.ends_with("LayerNorm.weight") => all_equal(1.0),
+                    name if name.ends_with("bias") => all_equal(0.0),
+                    _ => !all_equal(0.0) && tensor_values.iter().all(|v| v.abs() <= 0.36),
                 };
-                assert!(right, "{}", tensor.name);
+                assert!(is_initialised_correctly, "{}", tensor.name);
             }
         }
     }

@@ -3,7 +3,7 @@
 use crate::operation::Operation;
 use crate::plan::{MAX_RECORDS_PER_NODE, Plan};
 use crate::spec::{JobSpec, ModelSpec, TextSpec};
-use crate::version::{Version, has_holdout_split, has_target, needs};
+use crate::version::{Version, has_holdout_split, has_target_epsilon, needs};
 
 impl Version {
     /// Returns the version for a job if all agencies run the newest software. Later versions would change nothing for
@@ -17,11 +17,13 @@ impl Version {
     #[must_use]
     pub fn known_for(spec: &JobSpec, declared: &[u64], is_continuation: bool, known: u32) -> Self {
         let is_known = |version: &Self| version.number() <= known;
-        let adapts = spec.privacy.mode.is_private() && spec.secure_aggregation.adapts_attempts();
-        // From version 13 on, a long answer leaves room for its prompt, and the card names the base.
+        let adapts_attempts =
+            spec.privacy.mode.is_private() && spec.secure_aggregation.adapts_attempts();
+        // From version 13, truncation keeps part of the prompt before a long answer, and the model card names the base
+        // model.
         let has_prompt = spec.data.text.as_ref().is_some_and(TextSpec::has_answers);
-        let tunes = has_prompt || matches!(spec.model, ModelSpec::Pretrained(_));
-        if (adapts || tunes) && is_known(&Self::THIRTEEN) {
+        let is_fine_tuning = has_prompt || matches!(spec.model, ModelSpec::Pretrained(_));
+        if (adapts_attempts || is_fine_tuning) && is_known(&Self::THIRTEEN) {
             return Self::THIRTEEN;
         }
         if let Some(version) = [Self::THIRTEEN, Self::TWELVE].into_iter().find(|v| needs(spec, *v))
@@ -39,12 +41,12 @@ impl Version {
         if is_known(&Self::TWELVE) && has_holdout_split(spec) {
             return Self::TWELVE;
         }
-        if is_known(&Self::WITH_LOSS_ACCOUNTANT) && has_target(spec) {
+        if is_known(&Self::WITH_LOSS_ACCOUNTANT) && has_target_epsilon(spec) {
             return Self::WITH_LOSS_ACCOUNTANT;
         }
         let default = Self::default_for(spec, is_continuation);
-        let needs_room = || lacks_headroom(spec, declared, default, is_continuation);
-        Some(Self::WITH_HEADROOM).filter(is_known).filter(|_| needs_room()).unwrap_or(default)
+        let needs_headroom = || lacks_headroom(spec, declared, default, is_continuation);
+        Some(Self::WITH_HEADROOM).filter(is_known).filter(|_| needs_headroom()).unwrap_or(default)
     }
 
     /// Whether a job must wait until all agencies support [`Self::WITH_HEADROOM`], because clamped counts would corrupt
@@ -92,7 +94,7 @@ fn operations_without_headroom(
     is_continuation: bool,
 ) -> Vec<Operation> {
     let mut spec = spec.clone();
-    // The noise of training makes no difference here, and takes long to solve for.
+    // Fix the training noise, which does not affect headroom and is slow to calibrate.
     spec.privacy.noise_multiplier = Some(0.1);
     let Ok(plan) = Plan::derive(&spec, declared, version, is_continuation, [0; 32]) else {
         return Vec::new();

@@ -11,8 +11,8 @@ use tributary_secagg::{
 use super::attack::six_node_cluster;
 use super::{Outcome, Script, plain_sum, run};
 
-pub const CHEAT: NodeIndex = NodeIndex(2);
-pub const LANES: usize = CHUNK_LANES + 4;
+pub const CHEATER: NodeIndex = NodeIndex(2);
+pub const VECTOR_LEN: usize = CHUNK_LANES + 4;
 
 pub type Round = (Outcome, Vec<Vec<u32>>);
 
@@ -21,18 +21,18 @@ pub fn set_of_six(list: &[u16]) -> NodeSet {
     NodeSet::from_nodes(6, list.iter().copied().map(NodeIndex))
 }
 
-/// Runs a round in which the cheat changes its messages of one kind.
+/// Runs a round in which the cheating node alters its messages of one kind.
 pub fn cheat_with(
     dies_before: BTreeMap<NodeIndex, Kind>,
     kind: Kind,
     mut change: impl FnMut(&Identity, NodeMessage) -> Vec<NodeMessage>,
 ) -> Round {
     let mut cluster = six_node_cluster();
-    let identity = cluster.identities[usize::from(CHEAT.0)].clone();
-    let vectors = cluster.vectors(LANES);
-    let view = cluster.view(0, 0, LANES as u32);
+    let identity = cluster.identities[usize::from(CHEATER.0)].clone();
+    let vectors = cluster.vectors(VECTOR_LEN);
+    let view = cluster.view(0, 0, VECTOR_LEN as u32);
     let node = Box::new(move |node, message: NodeMessage| {
-        if node == CHEAT && message.kind() == kind {
+        if node == CHEATER && message.kind() == kind {
             change(&identity, message)
         } else {
             vec![message]
@@ -46,7 +46,7 @@ pub fn cheat(kind: Kind, change: impl FnMut(&Identity, NodeMessage) -> Vec<NodeM
     cheat_with(BTreeMap::new(), kind, change)
 }
 
-/// The cheat changes its commit and signs it again.
+/// Runs a round in which the cheating node alters its commit and signs it again.
 pub fn with_altered_commit(change: impl Fn(&mut RoundCommit)) -> Round {
     with_altered_commit_and_dropouts(BTreeMap::new(), change)
 }
@@ -62,31 +62,39 @@ pub fn with_altered_commit_and_dropouts(
     })
 }
 
-/// Asserts that the cheating node is evicted with a reason containing `words`, and that the other nodes get their sum.
-/// The sum includes its vector if the upload was complete.
+/// Asserts that the cheating node is evicted with a reason containing `expected_text`, and that the other nodes get
+/// their sum. The sum includes its vector if the upload was complete.
 #[track_caller]
-pub fn assert_cheater_evicted((outcome, vectors): Round, words: &str, in_the_sum: bool) -> Outcome {
-    let why = outcome.evicted.get(&CHEAT).unwrap_or_else(|| panic!("not named: {outcome:?}"));
-    assert!(why.contains(words), "{why}");
+pub fn assert_cheater_evicted(
+    (outcome, vectors): Round,
+    expected_text: &str,
+    in_the_sum: bool,
+) -> Outcome {
+    let why = outcome
+        .evicted
+        .get(&CHEATER)
+        .unwrap_or_else(|| panic!("the cheating node was not evicted: {outcome:?}"));
+    assert!(why.contains(expected_text), "{why}");
     assert_eq!(outcome.evicted.len(), 1, "{outcome:?}");
     let mut expected = NodeSet::full(6);
     if !in_the_sum {
-        expected.remove(CHEAT);
+        expected.remove(CHEATER);
     }
-    let (sum, survivors) = outcome.opened.as_ref().unwrap_or_else(|| panic!("{outcome:?}"));
+    let (sum, survivors) = outcome.unmasked.as_ref().unwrap_or_else(|| panic!("{outcome:?}"));
     assert_eq!(*survivors, expected);
     assert_eq!(*sum, plain_sum(&vectors, &expected));
     assert_eq!(outcome.node_certified.len(), 5);
-    assert_eq!(outcome.node_aborted[&CHEAT].reason, AbortReason::Evicted);
+    assert_eq!(outcome.node_aborted[&CHEATER].reason, AbortReason::Evicted);
     outcome
 }
 
-/// Asserts that verifiable evidence against the cheating node exists, with a description containing `words`.
+/// Asserts that verifiable evidence against the cheating node exists, with a description containing `expected_text`.
 #[track_caller]
-pub fn assert_cheating_proven(outcome: &Outcome, words: &str) -> Evidence {
-    let evidence = outcome.evidence.get(&CHEAT).unwrap_or_else(|| panic!("none: {outcome:?}"));
+pub fn assert_cheating_proven(outcome: &Outcome, expected_text: &str) -> Evidence {
+    let evidence =
+        outcome.evidence.get(&CHEATER).unwrap_or_else(|| panic!("no evidence: {outcome:?}"));
     let (who, what) = evidence.verify(&six_node_cluster().roster).unwrap();
-    assert_eq!(who, Party::Node(CHEAT));
-    assert!(what.contains(words), "{what}");
+    assert_eq!(who, Party::Node(CHEATER));
+    assert!(what.contains(expected_text), "{what}");
     evidence.clone()
 }
