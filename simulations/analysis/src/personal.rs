@@ -1,14 +1,14 @@
 //! Loads each agency's complete model for a job with personalised tensors.
 //!
-//! A simulation stores these models beside its evidence. For a real run, they are available only if the agencies
-//! themselves have exported them (`agency-node model export`). Only the personalised tensors are read from these files;
-//! the shared tensors come from the evidence.
+//! A simulation stores these models beside its evidence (the manifest, job log and aggregated sums). For a real run,
+//! they are available only if the agencies themselves have exported them (`agency-node model export`). Only the
+//! personalised tensors are read from these files; the shared tensors come from the evidence.
 
 use std::collections::BTreeMap;
 
 use tributary_model_files::export::read_with_description;
 use tributary_training::Evaluation;
-use tributary_training::scoring::amounts::RegressionErrors;
+use tributary_training::scoring::numeric_targets::RegressionErrors;
 
 use tributary_evidence::replay::Replay;
 use tributary_federation::error::SimulationError;
@@ -25,55 +25,62 @@ pub fn load_models(
 ) -> Result<BTreeMap<String, Vec<f32>>, SimulationError> {
     let Replay { job, state, .. } = replayed;
     let Some(personal) = &job.plan().personal else { return Ok(BTreeMap::new()) };
-    let mut found = BTreeMap::new();
+    let mut models = BTreeMap::new();
     for agency in &job.spec().agencies {
         let path = run.model(agency);
         if !path.is_file() {
             continue;
         }
-        let refuse = |problem: String| SimulationError::Results { path: path.clone(), problem };
+        let invalid_file =
+            |problem: String| SimulationError::Results { path: path.clone(), problem };
         let (description, full_parameters) =
-            read_with_description(&path).map_err(|e| refuse(e.to_string()))?;
+            read_with_description(&path).map_err(|e| invalid_file(e.to_string()))?;
         if description.job != Some(job.hash().to_string())
             || description.agency.as_ref() != Some(agency)
         {
-            return Err(refuse(format!("is not the model of {agency} in this job")));
+            return Err(invalid_file(format!("is not the model of {agency} in this job")));
         }
         let personal_parameters =
             personal.split(&full_parameters).map(|(_, personal_parameters)| personal_parameters);
-        let full_parameters = personal_parameters
-            .and_then(|personal_parameters| personal.join(state.released(), &personal_parameters));
+        let full_parameters = personal_parameters.and_then(|personal_parameters| {
+            personal.join(state.released_parameters(), &personal_parameters)
+        });
         let full_parameters = full_parameters
-            .ok_or_else(|| refuse("has different tensors from the job's model".into()))?;
-        found.insert(agency.clone(), full_parameters);
+            .ok_or_else(|| invalid_file("has different tensors from the job's model".into()))?;
+        models.insert(agency.clone(), full_parameters);
     }
-    if found.is_empty() {
+    if models.is_empty() {
         return Err(SimulationError::Data(format!(
-            "every agency keeps {} for itself, and the shared tensors alone predict nothing: to measure, \
-             put what agencies have exported (`agency-node model export`) into {}",
+            "every agency keeps {} for itself, and the shared tensors alone cannot predict: to evaluate, put the \
+             agencies' exported models (`agency-node model export`) into {}",
             personal.names().join(", "),
             run.model("AGENCY").display()
         )));
     }
-    Ok(found)
+    Ok(models)
 }
 
 /// Averages the evaluations of several models, weighted by their record counts.
 pub fn average_evaluations(evaluations: &[Evaluation]) -> Evaluation {
-    let records: usize = evaluations.iter().map(|one| one.records).sum();
+    let records: usize = evaluations.iter().map(|evaluation| evaluation.records).sum();
     let mean = |value: fn(&Evaluation) -> Option<f64>| {
-        let weighted = evaluations.iter().map(|one| Some(value(one)? * one.records as f64));
+        let weighted = evaluations
+            .iter()
+            .map(|evaluation| Some(value(evaluation)? * evaluation.records as f64));
         weighted.sum::<Option<f64>>().map(|sum| sum / records as f64)
     };
     Evaluation {
         records,
-        auc: mean(|one| one.auc),
-        accuracy: mean(|one| one.accuracy),
-        log_loss: mean(|one| one.log_loss),
-        errors: mean(|one| Some(one.errors?.absolute)).map(|absolute| RegressionErrors {
-            absolute,
-            explained: mean(|one| one.errors?.explained),
-            constant_loss: mean(|one| Some(one.errors?.constant_loss)).unwrap_or(f64::NAN),
+        auc: mean(|evaluation| evaluation.auc),
+        accuracy: mean(|evaluation| evaluation.accuracy),
+        log_loss: mean(|evaluation| evaluation.log_loss),
+        errors: mean(|evaluation| Some(evaluation.errors?.absolute)).map(|absolute| {
+            RegressionErrors {
+                absolute,
+                explained: mean(|evaluation| evaluation.errors?.explained),
+                constant_loss: mean(|evaluation| Some(evaluation.errors?.constant_loss))
+                    .unwrap_or(f64::NAN),
+            }
         }),
     }
 }
@@ -84,16 +91,17 @@ mod tests {
 
     #[test]
     fn evaluations_are_averaged_by_record_count() {
-        let one = |records, accuracy, auc| Evaluation {
+        let evaluation = |records, accuracy, auc| Evaluation {
             records,
             auc,
             accuracy: Some(accuracy),
             log_loss: Some(1.0),
             errors: None,
         };
-        let both = average_evaluations(&[one(10, 0.5, Some(1.0)), one(30, 0.9, None)]);
-        assert_eq!((both.records, both.auc, both.log_loss), (40, None, Some(1.0)));
-        assert!((both.accuracy.unwrap() - 0.8).abs() < 1e-12);
+        let average =
+            average_evaluations(&[evaluation(10, 0.5, Some(1.0)), evaluation(30, 0.9, None)]);
+        assert_eq!((average.records, average.auc, average.log_loss), (40, None, Some(1.0)));
+        assert!((average.accuracy.unwrap() - 0.8).abs() < 1e-12);
         assert!(average_evaluations(&[]).accuracy.is_none_or(f64::is_nan));
     }
 }

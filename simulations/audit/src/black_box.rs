@@ -1,6 +1,7 @@
 //! Black-box lower bounds on epsilon from releases of two neighbouring datasets.
 //!
-//! The only input is one number per release: its projection onto the canary's direction.
+//! The only input is one number per release: its projection onto the gradient of the canary, the one record in which
+//! the datasets differ.
 
 use super::statistics::{probability_at_least, probability_at_most};
 
@@ -8,9 +9,9 @@ use super::statistics::{probability_at_least, probability_at_most};
 #[derive(Debug, Clone, Default)]
 pub struct Worlds {
     /// Without the canary.
-    pub without: Vec<f64>,
+    pub without_canary: Vec<f64>,
     /// With the canary.
-    pub with: Vec<f64>,
+    pub with_canary: Vec<f64>,
 }
 
 /// A set of outcomes: above or below a threshold.
@@ -33,10 +34,12 @@ struct Event {
 #[must_use]
 pub fn epsilon_lower_bound(worlds: &Worlds, delta: f64, confidence: f64) -> f64 {
     let alpha = (1.0 - confidence) / 2.0;
-    let (without, without_held) = worlds.without.split_at(worlds.without.len() / 2);
-    let (with, with_held) = worlds.with.split_at(worlds.with.len() / 2);
-    let selection_half = SortedWorlds::new(without, with);
-    let held_out_half = SortedWorlds::new(without_held, with_held);
+    let (without_canary, held_out_without_canary) =
+        worlds.without_canary.split_at(worlds.without_canary.len() / 2);
+    let (with_canary, held_out_with_canary) =
+        worlds.with_canary.split_at(worlds.with_canary.len() / 2);
+    let selection_half = SortedWorlds::new(without_canary, with_canary);
+    let held_out_half = SortedWorlds::new(held_out_without_canary, held_out_with_canary);
     let mut best: Option<(f64, Event)> = None;
     for event in selection_half.events() {
         let bound = selection_half.bound(event, delta, alpha);
@@ -49,30 +52,34 @@ pub fn epsilon_lower_bound(worlds: &Worlds, delta: f64, confidence: f64) -> f64 
 
 /// The scores with and without the canary, each in ascending order.
 struct SortedWorlds {
-    without: Vec<f64>,
-    with: Vec<f64>,
+    without_canary: Vec<f64>,
+    with_canary: Vec<f64>,
 }
 
 impl SortedWorlds {
-    fn new(without: &[f64], with: &[f64]) -> Self {
+    fn new(without_canary: &[f64], with_canary: &[f64]) -> Self {
         let sorted = |values: &[f64]| {
             let mut values = values.to_vec();
             values.sort_by(f64::total_cmp);
             values
         };
-        Self { without: sorted(without), with: sorted(with) }
+        Self { without_canary: sorted(without_canary), with_canary: sorted(with_canary) }
     }
 
     /// Returns candidate events, with thresholds at ranks 1, 2, 3, ... from either end of either world, at growing
     /// intervals.
     fn events(&self) -> Vec<Event> {
         let mut events = Vec::new();
-        for values in [&self.without, &self.with] {
+        for values in [&self.without_canary, &self.with_canary] {
             let mut rank = 1;
             while rank < values.len() {
                 for threshold in [values[rank], values[values.len() - 1 - rank]] {
                     for above in [true, false] {
-                        let event = |with| Event { threshold, above, likelier_with_canary: with };
+                        let event = |with_canary| Event {
+                            threshold,
+                            above,
+                            likelier_with_canary: with_canary,
+                        };
                         events.extend([event(true), event(false)]);
                     }
                 }
@@ -88,7 +95,7 @@ impl SortedWorlds {
             let hits = if event.above { values.len() - below } else { below };
             (hits as u64, values.len() as u64)
         };
-        let (mut likely, mut rare) = (count(&self.with), count(&self.without));
+        let (mut likely, mut rare) = (count(&self.with_canary), count(&self.without_canary));
         if !event.likelier_with_canary {
             std::mem::swap(&mut likely, &mut rare);
         }
@@ -104,12 +111,12 @@ mod tests {
     use super::*;
     use rand_core::RngCore as _;
 
-    /// Normal numbers, shifted by `mu` with the canary.
+    /// Draws standard normal scores, shifted by `mu` for the dataset with the canary.
     fn normal(mu: f64, count: usize, seed: u64) -> Worlds {
         let mut rng = super::super::setting::audit_rng(seed, 0);
         let mut draw = || normal_quantile((rng.next_u64() >> 11) as f64 / (1_u64 << 53) as f64);
-        let without = (0..count).map(|_| draw()).collect();
-        Worlds { without, with: (0..count).map(|_| mu + draw()).collect() }
+        let without_canary = (0..count).map(|_| draw()).collect();
+        Worlds { without_canary, with_canary: (0..count).map(|_| mu + draw()).collect() }
     }
 
     #[test]
@@ -120,7 +127,7 @@ mod tests {
                 .map(|seed| epsilon_lower_bound(&normal(mu, 20_000, seed), 1e-2, 0.95))
                 .collect();
             let above = bounds.iter().filter(|b| **b > exact).count();
-            assert!(above <= 3, "{mu}: {above} of 20 above {exact}");
+            assert!(above <= 3, "mu {mu}: {above} of 20 bounds exceed the exact epsilon {exact}");
             let mean = bounds.iter().sum::<f64>() / 20.0;
             assert!(mean > 0.6 * exact, "{mu}: {mean} of {exact}");
         }
@@ -128,8 +135,8 @@ mod tests {
 
     #[test]
     fn bound_is_symmetric_and_near_zero_for_equal_distributions() {
-        let Worlds { without, with } = normal(1.5, 10_000, 1);
-        let swapped = Worlds { without: with, with: without };
+        let Worlds { without_canary, with_canary } = normal(1.5, 10_000, 1);
+        let swapped = Worlds { without_canary: with_canary, with_canary: without_canary };
         assert!(epsilon_lower_bound(&swapped, 1e-2, 0.95) > 2.0);
         assert!(epsilon_lower_bound(&normal(0.0, 10_000, 2), 0.0, 0.95) < 0.2);
         assert_eq!(epsilon_lower_bound(&Worlds::default(), 1e-5, 0.95), 0.0);
@@ -137,9 +144,9 @@ mod tests {
 
     #[test]
     fn separable_releases_give_the_clopper_pearson_limit() {
-        let apart = Worlds { without: vec![0.0; 2000], with: vec![1.0; 2000] };
-        let bound = epsilon_lower_bound(&apart, 1e-5, 0.95);
-        // 1000 held out: at least 0.9963 against at most 0.0037.
+        let separable = Worlds { without_canary: vec![0.0; 2000], with_canary: vec![1.0; 2000] };
+        let bound = epsilon_lower_bound(&separable, 1e-5, 0.95);
+        // With 1000 held-out releases, the Clopper-Pearson bounds are 0.9963 and 0.0037, whose log ratio is 5.6.
         assert!((bound - 5.6).abs() < 0.05, "{bound}");
     }
 }

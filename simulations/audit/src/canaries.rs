@@ -1,7 +1,8 @@
-//! The one-run audit: includes each of many canaries in one release by a fair coin flip, then guesses which were
-//! included.
+//! The one-run audit: includes each of many canaries (planted records) in one release by a fair coin flip, then guesses
+//! which were included.
 //!
-//! The release uses a probe model in which every canary has its own coordinate. The guesses depend only on the release.
+//! The release uses a synthetic linear model, the probe model, in which every canary has its own gradient coordinate.
+//! The guesses depend only on the release.
 
 use rand_core::RngCore as _;
 use tributary_federation::error::SimulationError;
@@ -22,9 +23,9 @@ impl Runner<'_> {
     pub(super) fn one_run(&mut self, checks: &mut Vec<Check>) -> Result<(), SimulationError> {
         let canaries = self.effort.canaries;
         (self.progress)("one run", 0, 1);
-        let z = self.subject.release().parameters.noise_multiplier;
+        let noise_multiplier = self.subject.release().parameters.noise_multiplier;
         let delta = self.subject.job().privacy.delta;
-        let mut setting = self.subject.probe_setting(canaries, canaries, 1.0, z)?;
+        let mut setting = self.subject.probe_setting(canaries, canaries, 1.0, noise_multiplier)?;
         let mut rng = audit_rng(self.seed, Stream::OneRun as u32);
         let (mut records, mut included, mut signs) = (Vec::new(), Vec::new(), Vec::new());
         for canary in 0..canaries {
@@ -49,20 +50,21 @@ impl Runner<'_> {
             .collect();
         scores.sort_by(|a, b| a.0.total_cmp(&b.0));
         let significance = 1.0 - CONFIDENCE;
-        let per_side = guesses_on_each_side(canaries, 1.0 / z, delta, significance);
-        let out = scores.iter().take(per_side).filter(|(_, is_in)| !is_in).count();
-        let inside = scores.iter().rev().take(per_side).filter(|(_, is_in)| *is_in).count();
+        let per_side = guesses_on_each_side(canaries, 1.0 / noise_multiplier, delta, significance);
+        let correctly_excluded = scores.iter().take(per_side).filter(|(_, is_in)| !is_in).count();
+        let correctly_included =
+            scores.iter().rev().take(per_side).filter(|(_, is_in)| *is_in).count();
         let score = Score {
             canaries: canaries as u64,
             guesses: 2 * per_side as u64,
-            correct: (out + inside) as u64,
+            correct: (correctly_excluded + correctly_included) as u64,
         };
-        let allowed = setting.accounted_epsilon(delta)?;
+        let accounted_epsilon = setting.accounted_epsilon(delta)?;
         checks.push(Check::within(
             "one-run.epsilon",
             epsilon_lower_bound(score, delta, significance),
             None,
-            Some(allowed),
+            Some(accounted_epsilon),
             format!(
                 "lower bound on epsilon at delta {delta:e}: {} of {} guesses right, {} canaries",
                 score.correct, score.guesses, score.canaries
@@ -72,8 +74,8 @@ impl Runner<'_> {
             "one-run.gaussian",
             gaussian_epsilon_lower_bound(score, delta, significance),
             None,
-            Some(allowed),
-            "the same guesses, for a mechanism that is Gaussian",
+            Some(accounted_epsilon),
+            "lower bound from the same guesses, assuming a Gaussian mechanism",
         ));
         Ok(())
     }
@@ -99,8 +101,11 @@ fn guesses_on_each_side(canaries: usize, mu: f64, delta: f64, significance: f64)
 /// Returns the expected fraction of included canaries among the top `share` of scores.
 fn accuracy(share: f64, mu: f64) -> f64 {
     let above = |threshold: f64| {
-        let (out, is_in) = (normal_cdf(-threshold), normal_cdf(mu - threshold));
-        (f64::midpoint(out, is_in), is_in / (out + is_in))
+        let (excluded_tail, included_tail) = (normal_cdf(-threshold), normal_cdf(mu - threshold));
+        (
+            f64::midpoint(excluded_tail, included_tail),
+            included_tail / (excluded_tail + included_tail),
+        )
     };
     let (mut low, mut high) = (-10.0, 10.0 + mu);
     for _ in 0..60 {
@@ -118,10 +123,15 @@ mod tests {
     fn few_guesses_where_the_noise_is_small_and_many_where_it_is_large() {
         assert!((accuracy(0.5, 1.0) - normal_cdf(0.5)).abs() < 1e-9);
         assert!(accuracy(0.01, 1.0) > accuracy(0.1, 1.0));
-        let (near, far) = (
+        let (high_noise_guesses, low_noise_guesses) = (
             guesses_on_each_side(1000, 0.2, 1e-6, 0.05),
             guesses_on_each_side(1000, 2.0, 1e-6, 0.05),
         );
-        assert!(near > far && far >= 10 && near <= 500, "{near} {far}");
+        assert!(
+            high_noise_guesses > low_noise_guesses
+                && low_noise_guesses >= 10
+                && high_noise_guesses <= 500,
+            "{high_noise_guesses} {low_noise_guesses}"
+        );
     }
 }

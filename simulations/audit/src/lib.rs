@@ -3,7 +3,8 @@
 //!
 //! The audit runs the node's own pipeline on synthetic records within a job's bounds, and compares the output with the
 //! job's plan. It must not depend on the pipeline's internals: it requests vectors from a [`Mechanism`] and analyses
-//! them statistically. Each [`Mutant`] is a mechanism with one fault that the audit must detect.
+//! them statistically. Each [`Mutant`] is a mechanism with one fault that the audit must detect. A *release* is one
+//! noisy output of the mechanism, and a *canary* is a planted record that the audit tries to detect.
 //! `docs/trust/privacy.md` describes what it can and cannot detect.
 
 pub mod black_box;
@@ -35,8 +36,8 @@ use tributary_federation::error::SimulationError;
 /// Confidence of each lower bound on epsilon.
 pub const CONFIDENCE: f64 = 0.95;
 
-/// A delta at which the black-box bound is tight as well as valid, because the deciding events are frequent enough to
-/// count. A guarantee holds at every delta on its curve, so any delta may be audited.
+/// A delta at which the black-box bound is tight as well as valid, because the tail events that determine it are
+/// frequent enough to count. A guarantee holds at every delta on its curve, so any delta may be audited.
 pub const AUDIT_DELTA: f64 = 1e-2;
 
 /// Maximum probability that a correct pipeline fails any p-value or interval test.
@@ -48,13 +49,14 @@ pub const MAX_CHECKS: usize = 128;
 /// Significance level of each test (Bonferroni correction).
 pub const SIGNIFICANCE_PER_CHECK: f64 = SIGNIFICANCE / MAX_CHECKS as f64;
 
-/// Default resolution for auditing compact encoding, as in the guides' example.
+/// Default `resolution` for auditing compact encoding (random rotation followed by coarse rounding), as in the guides'
+/// example.
 pub const DEFAULT_COMPACT_RESOLUTION: f64 = 4.0;
 
 /// The sample sizes of an audit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Effort {
-    /// Draws from each sampler.
+    /// Number of draws from each noise sampler.
     pub samples: u64,
     /// Releases per neighbouring dataset in each black-box audit.
     pub repetitions: u64,
@@ -87,7 +89,7 @@ impl Effort {
         sampling: 4000,
         canaries: 1000,
     };
-    /// For a release of the software.
+    /// The largest sample sizes, for use before publishing a software version.
     pub const THOROUGH: Self = Self {
         samples: 20_000_000,
         repetitions: 200_000,
@@ -101,7 +103,7 @@ impl Effort {
 /// Returns the built-in job and its agencies' declared record counts.
 ///
 /// # Errors
-/// Never, as a test makes sure.
+/// Only if the embedded job file is invalid, which a test rules out.
 pub fn built_in_job() -> Result<(JobSpec, Vec<u64>), SimulationError> {
     let job = JobSpec::from_toml(include_str!("job.toml")).map_err(SimulationError::settings)?;
     let declared = vec![1000; job.agencies.len()];
@@ -111,7 +113,7 @@ pub fn built_in_job() -> Result<(JobSpec, Vec<u64>), SimulationError> {
 /// Runs every check. `progress` receives the current step with its completed and total counts.
 ///
 /// # Errors
-/// If an audit is not possible at all; a check that fails is in the report.
+/// If the audit cannot run. A failed check is recorded in the report and is not an error.
 pub fn run(
     subject: &Subject,
     mechanism: &mut dyn Mechanism,
@@ -183,16 +185,17 @@ pub fn annotate_statement(
     subject: &Subject,
     report: &Report,
 ) -> Result<PrivacyStatement, SimulationError> {
-    let refuse = |e: tributary_dp::DpError| SimulationError::evidence("privacy statement", e);
-    statement.verify().map_err(refuse)?;
-    if statement.job().map_err(refuse)?.main.release != *subject.release() {
-        let text = "it is about a training release other than the one audited; name its job, and what its agencies declare with \
-         --declared";
+    let statement_error =
+        |e: tributary_dp::DpError| SimulationError::evidence("privacy statement", e);
+    statement.verify().map_err(statement_error)?;
+    if statement.job().map_err(statement_error)?.main.release != *subject.release() {
+        let text = "it is about a training release other than the one audited; specify the statement's job, and give its \
+         agencies' record counts with --declared";
         return Err(SimulationError::evidence("privacy statement", text));
     }
     let mut annotated = statement.clone();
     annotated.about.audit_lower_bound = Some(report.audit_lower_bound);
-    annotated.verify().map_err(refuse)?;
+    annotated.verify().map_err(statement_error)?;
     Ok(annotated)
 }
 
@@ -203,14 +206,14 @@ fn check_mechanism(
     runner.check_rounding(checks)?;
     runner.check_sensitivity(checks)?;
     runner.check_sampling(checks)?;
-    let full = runner.check_full_batch(checks)?;
-    let sampled = if runner.subject.release().parameters.sampling_rate < 1.0 {
+    let full_batch_bound = runner.check_full_batch(checks)?;
+    let subsampled_bound = if runner.subject.release().parameters.sampling_rate < 1.0 {
         runner.check_subsampled(checks)?
     } else {
-        full
+        full_batch_bound
     };
     runner.one_run(checks)?;
-    Ok(sampled)
+    Ok(subsampled_bound)
 }
 
 fn report(

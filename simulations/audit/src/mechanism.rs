@@ -32,7 +32,7 @@ pub trait Mechanism {
     /// Returns the mechanism's name for the report.
     fn name(&self) -> String;
 
-    /// Returns the node's vector before masking, with `vector_len` lanes.
+    /// Returns the node's vector before masking, with `vector_len` lanes (integers modulo a power of two).
     ///
     /// # Errors
     /// [`SimulationError::Trainer`] if the mechanism refuses.

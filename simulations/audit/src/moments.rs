@@ -4,7 +4,7 @@
 
 use super::statistics::normal_p;
 
-/// Sums of products of pairs with mean 0.
+/// Running sums for the correlation of two zero-mean variables.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct CorrelationSums {
     xy: f64,
@@ -17,8 +17,8 @@ pub struct CorrelationSums {
 #[derive(Debug, Clone, Default)]
 pub struct Moments {
     /// Releases buffered until there are four.
-    waiting: Vec<Vec<i64>>,
-    squares: f64,
+    buffered: Vec<Vec<i64>>,
+    sum_of_squares: f64,
     differences: u64,
     rounds: CorrelationSums,
     coordinates: CorrelationSums,
@@ -33,14 +33,14 @@ impl CorrelationSums {
         self.pairs += 1;
     }
 
-    /// Returns the correlation, or NaN if one side is always 0.
+    /// Returns the correlation, or NaN if either variable is always 0.
     #[must_use]
     pub fn correlation(&self) -> f64 {
         self.xy / (self.xx * self.yy).sqrt()
     }
 
     /// Returns the two-sided p-value for zero correlation, under which `r sqrt(n)` is approximately standard normal.
-    /// Returns 0 if one side is always 0.
+    /// Returns 0 if either variable is always 0.
     #[must_use]
     pub fn p_value(&self) -> f64 {
         normal_p(self.correlation() * (self.pairs as f64).sqrt())
@@ -50,29 +50,29 @@ impl CorrelationSums {
 impl Moments {
     /// Accumulates a release.
     pub fn add(&mut self, release: &[i64]) {
-        self.waiting.push(release.to_vec());
-        let [a, b, c, d] = self.waiting.as_slice() else { return };
-        let mut before: Option<f64> = None;
+        self.buffered.push(release.to_vec());
+        let [a, b, c, d] = self.buffered.as_slice() else { return };
+        let mut previous_difference: Option<f64> = None;
         for (((a, b), c), d) in a.iter().zip(b).zip(c).zip(d) {
             let (first_difference, second_difference) = ((a - b) as f64, (c - d) as f64);
-            self.squares +=
+            self.sum_of_squares +=
                 first_difference * first_difference + second_difference * second_difference;
             self.differences += 2;
             // Neither difference has a release in common with the other.
             self.rounds.add((a - c) as f64, (b - d) as f64);
-            if let Some(before) = before {
-                self.coordinates.add(before, first_difference);
+            if let Some(previous_difference) = previous_difference {
+                self.coordinates.add(previous_difference, first_difference);
             }
-            before = Some(first_difference);
+            previous_difference = Some(first_difference);
         }
-        self.waiting.clear();
+        self.buffered.clear();
     }
 
     /// Variance of one coordinate's noise, and the degrees of freedom it is estimated with.
     #[must_use]
     pub fn variance(&self) -> (f64, f64) {
         let degrees_of_freedom = self.differences as f64;
-        (self.squares / (2.0 * degrees_of_freedom), degrees_of_freedom)
+        (self.sum_of_squares / (2.0 * degrees_of_freedom), degrees_of_freedom)
     }
 
     /// Returns the correlation sums for the noise of successive rounds.
@@ -98,27 +98,29 @@ mod tests {
     fn variance_and_correlations_of_known_noise() {
         let sampler = DiscreteGaussian::new(50.0).unwrap();
         let mut rng = SecretRng::danger_deterministic([1; 32]);
-        let (mut fresh, mut repeated, mut flat) =
+        let (mut independent, mut reused_across_rounds, mut same_across_coordinates) =
             (Moments::default(), Moments::default(), Moments::default());
         let mut last = Vec::new();
         for round in 0..800 {
             let noise: Vec<i64> = (0..40).map(|j| 7 * j + sampler.sample(&mut rng)).collect();
-            fresh.add(&noise);
+            independent.add(&noise);
             if round % 2 == 0 {
                 last = noise.clone();
             }
-            repeated.add(&last);
-            flat.add(&[noise[0]; 40]);
+            reused_across_rounds.add(&last);
+            same_across_coordinates.add(&[noise[0]; 40]);
         }
-        let (variance, degrees_of_freedom) = fresh.variance();
+        let (variance, degrees_of_freedom) = independent.variance();
         assert_eq!(degrees_of_freedom, 16_000.0);
         assert!(
             (variance / 2500.0 - 1.0).abs() < 5.0 * (2.0 / degrees_of_freedom).sqrt(),
             "{variance}"
         );
-        assert!(fresh.rounds().p_value() > 1e-6 && fresh.coordinates().p_value() > 1e-6);
-        assert!(repeated.rounds().p_value() < 1e-12);
-        assert!(flat.coordinates().p_value() < 1e-12);
+        assert!(
+            independent.rounds().p_value() > 1e-6 && independent.coordinates().p_value() > 1e-6
+        );
+        assert!(reused_across_rounds.rounds().p_value() < 1e-12);
+        assert!(same_across_coordinates.coordinates().p_value() < 1e-12);
         assert_eq!(CorrelationSums::default().p_value(), 0.0);
     }
 }

@@ -18,7 +18,7 @@ use super::runner::BACKGROUND_RECORDS;
 pub enum Mutant {
     /// One honest node adds no noise.
     ShareMissing,
-    /// Every share is divided by the square root of the number of honest nodes once too often.
+    /// Every node's noise share is divided by the square root of the number of honest nodes once too often.
     SharesTooSmall,
     /// The noise has half the planned standard deviation.
     HalfSigma,
@@ -81,14 +81,14 @@ impl Mutant {
 pub struct MutantPipeline {
     mutant: Mutant,
     pipeline: NodePipeline,
-    weak: Option<DiscreteGaussian>,
+    last_sampler: Option<DiscreteGaussian>,
 }
 
 impl MutantPipeline {
     /// Creates a pipeline with the given fault.
     #[must_use]
     pub fn new(mutant: Mutant) -> Self {
-        Self { mutant, pipeline: NodePipeline, weak: None }
+        Self { mutant, pipeline: NodePipeline, last_sampler: None }
     }
 
     /// Returns the injected fault.
@@ -104,38 +104,39 @@ impl MutantPipeline {
         factor: f64,
     ) -> Result<Lanes, SimulationError> {
         let Some(planned) = call.noise else { return self.pipeline.vector(call, trainer) };
-        let weak = self.sampler((planned.sigma() * factor).max(0.5))?;
-        self.pipeline.vector(&MechanismCall { noise: Some(&weak), ..*call }, trainer)
+        let scaled_sampler = self.sampler((planned.sigma() * factor).max(0.5))?;
+        self.pipeline.vector(&MechanismCall { noise: Some(&scaled_sampler), ..*call }, trainer)
     }
 
     /// Returns a sampler for one call. The most recent sampler is retained to keep its table alive.
     pub(super) fn sampler(&mut self, sigma: f64) -> Result<DiscreteGaussian, SimulationError> {
         let sampler = DiscreteGaussian::new(sigma).map_err(SimulationError::settings)?;
-        Ok(self.weak.insert(sampler).clone())
+        Ok(self.last_sampler.insert(sampler).clone())
     }
 
-    /// Computes the noise-free vector from one seed and adds noise from another.
+    /// Computes the noise-free vector from one seed and adds noise from another. With `repeat`, one noise draw is added
+    /// to every coordinate.
     fn with_noise_from(
         &mut self,
         call: &MechanismCall<'_>,
         trainer: &mut dyn Trainer,
-        vector: Seed,
-        noise: Seed,
+        vector_seed: Seed,
+        noise_seed: Seed,
         repeat: bool,
     ) -> Result<Lanes, SimulationError> {
         let operation = call.operation.without_noise();
         let noiseless_call =
-            MechanismCall { operation: &operation, noise: None, seed: vector, ..*call };
+            MechanismCall { operation: &operation, noise: None, seed: vector_seed, ..*call };
         let lanes = self.pipeline.vector(&noiseless_call, trainer)?;
         let Some(sampler) = call.noise else { return Ok(lanes) };
         let mut values = operation.from_lanes(&lanes);
-        // Use a separate key, because the vector's key was already used for sampling.
+        // Derive a separate key by an arbitrary offset, because the vector's key was already used for sampling.
         let mut rng = SecretRng::danger_deterministic(
-            Seed { neighbour: noise.neighbour + 77, ..noise }.key(),
+            Seed { neighbour: noise_seed.neighbour + 77, ..noise_seed }.key(),
         );
         if repeat {
-            let once = sampler.sample(&mut rng);
-            values.iter_mut().for_each(|v| *v += once);
+            let noise_draw = sampler.sample(&mut rng);
+            values.iter_mut().for_each(|v| *v += noise_draw);
         } else {
             sampler.add_noise(&mut values, &mut rng);
         }
@@ -143,7 +144,7 @@ impl MutantPipeline {
     }
 
     /// Rotates the sum and rounds all coordinates with one draw, so that the pipeline receives integers.
-    fn rounded_together(
+    fn with_shared_rounding(
         &mut self,
         call: &MechanismCall<'_>,
         trainer: &mut dyn Trainer,
@@ -154,9 +155,9 @@ impl MutantPipeline {
         let key = Seed { neighbour: call.seed.neighbour + 55, ..call.seed }.key();
         let draw = SecretRng::danger_deterministic(key).next_u64() >> 11;
         let draw = draw as f64 / (1_u64 << 53) as f64;
-        let plain = OperationPlan { rotation_key: None, ..call.operation.clone() };
+        let unrotated_plan = OperationPlan { rotation_key: None, ..call.operation.clone() };
         let fault = Fault::SharedRounding(call.operation.scale(), rotation, draw);
-        self.with_trainer(&MechanismCall { operation: &plain, ..*call }, trainer, fault)
+        self.with_trainer(&MechanismCall { operation: &unrotated_plan, ..*call }, trainer, fault)
     }
 
     /// Computes the vector with a trainer that corrupts the gradients.
@@ -203,8 +204,8 @@ impl Mechanism for MutantPipeline {
             Mutant::NoClip => self.with_trainer(call, trainer, Fault::NoClip),
             Mutant::MeanForSum => self.with_trainer(call, trainer, Fault::Mean),
             Mutant::NoiseReused => {
-                let even = Seed { round: seed.round & !1, ..seed };
-                self.with_noise_from(call, trainer, seed, even, false)
+                let even_round_seed = Seed { round: seed.round & !1, ..seed };
+                self.with_noise_from(call, trainer, seed, even_round_seed, false)
             }
             Mutant::NoiseFrozen => {
                 self.with_noise_from(call, trainer, seed, Seed { round: 0, ..seed }, false)
@@ -242,7 +243,7 @@ impl Mechanism for MutantPipeline {
                 let block = Rotation::block_size(trainer.dimension());
                 self.with_trainer(call, trainer, Fault::Stretch((block as f64).sqrt()))
             }
-            Mutant::RoundingShared => self.rounded_together(call, trainer),
+            Mutant::RoundingShared => self.with_shared_rounding(call, trainer),
             // These faults do not affect record-level training on records that are already parsed.
             Mutant::RowsSwallowed
             | Mutant::MissingFilled
@@ -264,11 +265,11 @@ enum Fault {
     NoClip,
     /// Divides by the actual batch size and multiplies by the nominal size.
     Mean,
-    /// Draws this many records with the given seed.
+    /// Samples a batch of this fixed size, using the given seed.
     Draw(usize, [u8; 32]),
     /// Rounds the scaled sum.
     Round(f64, fn(f64) -> f64),
-    /// Multiplies the sum.
+    /// Multiplies the gradient sum by this factor.
     Stretch(f64),
     /// Rotates the sum and rounds it at the given scale, with the same draw for every coordinate.
     SharedRounding(f64, Rotation, f64),

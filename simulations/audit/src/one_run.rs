@@ -25,23 +25,22 @@ pub struct Score {
     pub correct: u64,
 }
 
-/// Returns a lower bound on epsilon at `delta` that is wrong with probability at most `significance`:
-/// the largest that this score refutes, 0 if it refutes none.
+/// Returns a lower bound on epsilon at `delta` that is wrong with probability at most `significance`. It is the largest
+/// epsilon that this score refutes, or 0 if it refutes none.
 ///
-/// Steinke, Nasr, Jagielski, "Privacy auditing with one (1) training run" (2023), theorem 5.2: the
-/// number of right guesses is dominated by a binomial with success probability
-/// `e^eps / (1 + e^eps)`, plus `2 m delta` times the largest, over i, mean of the i probabilities just
-/// below the count.
+/// Steinke, Nasr, Jagielski, "Privacy auditing with one (1) training run" (2023), theorem 5.2: the probability of at
+/// least `v` correct guesses is at most `P(W >= v) + 2 m delta max_i P(v - i <= W < v) / i`, where `W` is binomial with
+/// success probability `e^eps / (1 + e^eps)`.
 #[must_use]
 pub fn epsilon_lower_bound(score: Score, delta: f64, significance: f64) -> f64 {
     largest_refuted(MAX_EPSILON, |epsilon| tail_probability(score, epsilon, delta) < significance)
 }
 
-/// As [`epsilon_lower_bound`], for mechanisms whose trade-off between false alarms and misses is a
-/// Gaussian's: the largest shift over standard deviation `mu` that this score refutes.
+/// Like [`epsilon_lower_bound`], but for mechanisms with a Gaussian trade-off function. Returns the largest `mu` (the
+/// mean shift divided by the standard deviation) that this score refutes.
 ///
-/// Mahloujifar, Melis, Chaudhuri, "Auditing f-differential privacy in one run" (2024), algorithm 3.
-/// It is larger than the bound for arbitrary mechanisms, and says nothing of one that is not Gaussian.
+/// Mahloujifar, Melis, Chaudhuri, "Auditing f-differential privacy in one run" (2024), algorithm 3. The bound is
+/// tighter than the one for arbitrary mechanisms, but holds only for Gaussian ones.
 #[must_use]
 pub fn gaussian_lower_bound(score: Score, significance: f64) -> f64 {
     largest_refuted(MAX_EPSILON, |mu| gaussian_refuted(score, mu, significance))
@@ -57,34 +56,34 @@ pub fn gaussian_epsilon_lower_bound(score: Score, delta: f64, significance: f64)
 fn tail_probability(score: Score, epsilon: f64, delta: f64) -> f64 {
     let Score { canaries, guesses, correct } = score;
     let Ok(binomial) = Binomial::new(1.0 / (1.0 + (-epsilon).exp()), guesses) else { return 1.0 };
-    let at_least = correct.checked_sub(1).map_or(1.0, |below| binomial.sf(below));
-    let (mut sum, mut steepest) = (0.0, 0.0_f64);
+    let binomial_tail = correct.checked_sub(1).map_or(1.0, |below| binomial.sf(below));
+    let (mut sum, mut max_mean_pmf) = (0.0, 0.0_f64);
     if delta > 0.0 {
         for i in 1..=correct {
             sum += binomial.pmf(correct - i);
-            steepest = steepest.max(sum / i as f64);
+            max_mean_pmf = max_mean_pmf.max(sum / i as f64);
         }
     }
-    (at_least + 2.0 * canaries as f64 * delta * steepest).min(1.0)
+    (binomial_tail + 2.0 * canaries as f64 * delta * max_mean_pmf).min(1.0)
 }
 
-/// Whether so many right guesses have a probability of at most `significance` under a Gaussian
-/// trade-off with `mu`. `right` and `wrong` are what the last canary of i right guesses adds to
-/// either side; they are carried down from the count that was seen.
+/// Returns whether the observed number of correct guesses has a probability of at most `significance` under a Gaussian
+/// trade-off function with `mu`. `correct_mass` and `wrong_mass` bound the probability that one canary is guessed
+/// correctly or wrongly while at least `i` guesses are correct. The recursion runs from the observed count down to 0.
 fn gaussian_refuted(score: Score, mu: f64, significance: f64) -> bool {
     let (m, guesses, correct) = (score.canaries as f64, score.guesses as f64, score.correct as f64);
     if score.correct > score.guesses || score.guesses > score.canaries || score.guesses == 0 {
         return false;
     }
-    let mut wrong = significance * (guesses - correct) / m;
-    let mut right = significance * correct / m;
+    let mut wrong_mass = significance * (guesses - correct) / m;
+    let mut correct_mass = significance * correct / m;
     for i in (0..score.correct).rev() {
         let i = i as f64;
-        let next = wrong.max(min_false_alarm_rate(right, mu));
-        right += i / (guesses - i) * (next - wrong);
-        wrong = next;
+        let next = wrong_mass.max(min_false_alarm_rate(correct_mass, mu));
+        correct_mass += i / (guesses - i) * (next - wrong_mass);
+        wrong_mass = next;
     }
-    right + wrong >= guesses / m
+    correct_mass + wrong_mass >= guesses / m
 }
 
 /// Returns the smallest false alarm rate at which a Gaussian test with shift `mu` reaches `power`.
@@ -145,8 +144,8 @@ mod tests {
         };
         let mut rows = 0;
         for line in text.lines().skip(1) {
-            let f: Vec<f64> = line.split(',').map(|v| v.parse().unwrap()).collect();
-            let [m, guesses, correct, delta, significance, expected, gaussian] = f[..] else {
+            let fields: Vec<f64> = line.split(',').map(|v| v.parse().unwrap()).collect();
+            let [m, guesses, correct, delta, significance, expected, gaussian] = fields[..] else {
                 panic!("{line}")
             };
             let s = score(m as u64, guesses as u64, correct as u64);

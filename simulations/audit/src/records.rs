@@ -37,10 +37,11 @@ impl Record {
         Self { cells, positive: rng.next_u32() & 1 == 1 }
     }
 
-    /// Creates a record for the probe model: input `set` is 1 or -1, and all others are 0.
+    /// Creates a record for the audit's synthetic linear (probe) model: input `active_input` is 1 or -1, and all others
+    /// are 0.
     #[must_use]
-    pub fn for_probe(inputs: usize, set: usize, sign: f64, positive: bool) -> Self {
-        let cell = |i| if i == set { sign.signum().to_string() } else { "0".to_owned() };
+    pub fn for_probe(inputs: usize, active_input: usize, sign: f64, positive: bool) -> Self {
+        let cell = |i| if i == active_input { sign.signum().to_string() } else { "0".to_owned() };
         Self { cells: (0..inputs).map(cell).collect(), positive }
     }
 
@@ -91,7 +92,7 @@ pub fn build_dataset(spec: &DataSpec, records: &[Record]) -> Result<Dataset, Sim
             [first, second, ..] => [first.clone(), second.clone()],
             _ => return Err(SimulationError::Data("the job has fewer than two classes".into())),
         },
-        // As far apart as the bounds allow.
+        // Use the two labels that are as far apart as the bounds allow.
         LabelValues::Number { min, max } => [max.to_string(), min.to_string()],
         LabelValues::Count { max } => [max.to_string(), "0".to_owned()],
         LabelValues::NextToken => {
@@ -129,8 +130,8 @@ mod tests {
         let records: Vec<_> = (0..50).map(|_| Record::extreme(&job.data, &mut rng)).collect();
         let data = build_dataset(&job.data, &records).unwrap();
         assert_eq!(data.len(), 50);
-        let both = [records[0].clone(), records[0].opposite()];
-        let labels = build_dataset(&job.data, &both).unwrap().labels(&[0, 1]);
+        let opposite_pair = [records[0].clone(), records[0].opposite()];
+        let labels = build_dataset(&job.data, &opposite_pair).unwrap().labels(&[0, 1]);
         assert_eq!(labels[0] + labels[1], 1.0);
     }
 

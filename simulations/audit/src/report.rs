@@ -22,7 +22,7 @@ pub enum Verdict {
 /// One check.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Check {
-    /// Short name, `group.what`.
+    /// Short name of the form `group.check`, such as `noise.deviation`.
     pub name: String,
     /// The measured value.
     pub measured: f64,
@@ -52,7 +52,7 @@ impl Check {
         Self { name: name.into(), measured, at_least, at_most, verdict, what: description.into() }
     }
 
-    /// A p-value, which must not be below the significance.
+    /// Creates a check that a p-value is not below the per-check significance level.
     pub(crate) fn p_value(name: impl Into<String>, p: f64, description: impl Into<String>) -> Self {
         Self::within(name, p, Some(super::SIGNIFICANCE_PER_CHECK), None, description)
     }
@@ -75,20 +75,20 @@ impl Check {
     }
 }
 
-/// The release that was audited, as its plan states it.
+/// The planned parameters of the audited release (one invocation of the privacy mechanism).
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Claim {
-    /// Coordinates of the vector.
+    /// Number of coordinates of the released vector.
     pub dimension: usize,
-    /// Noise multiplier z against the aggregator with the tolerated colluders.
+    /// The noise multiplier that remains if the aggregator colludes with the maximum tolerated number of agencies.
     pub noise_multiplier: f64,
     /// Poisson sampling rate.
     pub sampling_rate: f64,
     /// Assumed number of honest survivors, and thus of summed noise shares.
     pub honest_survivors: u16,
-    /// Standard deviation of one node's share, integer units.
+    /// Standard deviation of one node's noise share, in quantised integer units.
     pub sigma_local: f64,
-    /// L2 sensitivity, integer units.
+    /// L2 sensitivity, in quantised integer units.
     pub sensitivity: f64,
     /// The job's delta.
     pub delta: f64,
@@ -109,9 +109,9 @@ pub struct Report {
     pub trainer: String,
     /// Seed of the audit; the same seed gives the same report.
     pub seed: u64,
-    /// Repetitions of the black-box audit, in each of the two worlds.
+    /// Number of releases in the black-box audit for each of the two neighbouring datasets.
     pub repetitions: u64,
-    /// Samples of each sampler.
+    /// Number of draws from each noise sampler.
     pub samples: u64,
     /// The plan's claim.
     pub claim: Claim,
@@ -161,8 +161,8 @@ impl fmt::Display for Report {
         )?;
         writeln!(
             f,
-            "One release: {} coordinates, noise multiplier {:.3} made of {} shares, sampling rate {}; \
-             the accountant says epsilon {:.3} at delta {:e}",
+            "One release: {} coordinates, noise multiplier {:.3} from {} noise shares, sampling rate {}; the \
+             accountant says epsilon {:.3} at delta {:e}",
             c.dimension,
             c.noise_multiplier,
             c.honest_survivors,
@@ -214,7 +214,7 @@ fn format_allowed(check: &Check) -> String {
         (Some(low), Some(high)) => format!("{} to {}", format_number(low), format_number(high)),
         (Some(low), None) => format!("at least {}", format_number(low)),
         (None, Some(high)) if check.verdict == Verdict::Estimate => {
-            format!("beside {}", format_number(high))
+            format!("compare with {}", format_number(high))
         }
         (None, Some(high)) => format!("at most {}", format_number(high)),
         (None, None) => String::new(),

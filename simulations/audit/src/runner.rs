@@ -1,4 +1,7 @@
-//! The checks that make releases: noise, sensitivity, rounding, epsilon from the black box.
+//! The checks that invoke the mechanism repeatedly: noise, sensitivity, rounding and black-box lower bounds on epsilon.
+//!
+//! A *release* is one noisy sum. The *canary* is a planted record, and the two *worlds* are the neighbouring datasets
+//! with and without it.
 
 use tributary_data::Dataset;
 use tributary_federation::error::SimulationError;
@@ -42,8 +45,8 @@ pub(super) enum Stream {
 
 /// Two neighbouring tables of the first node, and the canary's direction, a unit vector.
 struct Neighbours {
-    without: Vec<Dataset>,
-    with: Vec<Dataset>,
+    without_canary: Vec<Dataset>,
+    with_canary: Vec<Dataset>,
     direction: Vec<f64>,
 }
 
@@ -58,8 +61,8 @@ impl Runner<'_> {
         &mut self,
         checks: &mut Vec<Check>,
     ) -> Result<f64, SimulationError> {
-        let z = self.subject.release().parameters.noise_multiplier;
-        let mut setting = self.subject.setting(1.0, z)?;
+        let noise_multiplier = self.subject.release().parameters.noise_multiplier;
+        let mut setting = self.subject.setting(1.0, noise_multiplier)?;
         let (canary, gradient) =
             setting.canary(&mut audit_rng(self.seed, Stream::Canary as u32))?;
         // The background gradients oppose the canary's, so a mechanism that divides by the record count moves twice as
@@ -67,7 +70,8 @@ impl Runner<'_> {
         let background = vec![canary.opposite(); BACKGROUND_RECORDS];
         let pair = neighbours(&setting, &canary, &background, &gradient)?;
         let mut moments = Moments::default();
-        let worlds = self.releases(&mut setting, &pair, Stream::Full, "noise", &mut moments)?;
+        let worlds =
+            self.project_releases(&mut setting, &pair, Stream::Full, "noise", &mut moments)?;
         checks.extend(noise_checks(&setting, &moments));
         let canary_norm_ratio = norm(&gradient) / setting.operation.clip_norm();
         self.check_epsilon(checks, "all-records", &setting, &worlds, canary_norm_ratio)
@@ -86,7 +90,8 @@ impl Runner<'_> {
         // Other records would only add the noise of their own sampling.
         let pair = neighbours(&setting, &canary, &[], &gradient)?;
         let mut unused = Moments::default();
-        let worlds = self.releases(&mut setting, &pair, Stream::Sampled, "sampled", &mut unused)?;
+        let worlds =
+            self.project_releases(&mut setting, &pair, Stream::Sampled, "sampled", &mut unused)?;
         let canary_norm_ratio = norm(&gradient) / setting.operation.clip_norm();
         self.check_epsilon(checks, "sampled", &setting, &worlds, canary_norm_ratio)
     }
@@ -104,7 +109,8 @@ impl Runner<'_> {
         }
         let mut rng = audit_rng(self.seed, Stream::Canary as u32);
         let (canary, gradient) = setting.canary(&mut rng)?;
-        let random_records = (0..BACKGROUND_RECORDS).map(|_| setting.extreme(&mut rng)).collect();
+        let random_records =
+            (0..BACKGROUND_RECORDS).map(|_| setting.extreme_record(&mut rng)).collect();
         let backgrounds = [
             ("alone", Vec::new()),
             ("against", vec![canary.opposite(); BACKGROUND_RECORDS]),
@@ -114,9 +120,9 @@ impl Runner<'_> {
         for (world, (name, background)) in backgrounds.into_iter().enumerate() {
             let pair = neighbours(&setting, &canary, &background, &gradient)?;
             let world = 2 * world as u32;
-            checks.push(self.distance(&mut setting, &pair, world, name)?);
+            checks.push(self.check_mean_shift(&mut setting, &pair, world, name)?);
             if self.subject.is_compact() && name == "against" {
-                checks.push(self.rounded_distance(&mut setting, &pair)?);
+                checks.push(self.check_rounded_shift(&mut setting, &pair)?);
             }
         }
         Ok(())
@@ -128,10 +134,11 @@ impl Runner<'_> {
         checks: &mut Vec<Check>,
     ) -> Result<(), SimulationError> {
         (self.progress)("rounding", 0, 1);
-        let z = self.subject.release().parameters.noise_multiplier;
-        let mut setting = self.subject.setting(1.0, z)?.without_noise();
+        let noise_multiplier = self.subject.release().parameters.noise_multiplier;
+        let mut setting = self.subject.setting(1.0, noise_multiplier)?.without_noise();
         let mut rng = audit_rng(self.seed, Stream::Rounding as u32);
-        let records: Vec<_> = (0..BACKGROUND_RECORDS).map(|_| setting.extreme(&mut rng)).collect();
+        let records: Vec<_> =
+            (0..BACKGROUND_RECORDS).map(|_| setting.extreme_record(&mut rng)).collect();
         let data = setting.dataset(&records)?;
         let scale = setting.operation.scale();
         let exact = setting.clipped_sum(&data)?;
@@ -145,16 +152,18 @@ impl Runner<'_> {
         for round in 0..rounds {
             let seed = self.seed(Stream::Rounding, 0, round);
             let release = setting.release_sum(self.mechanism, &nodes, seed)?;
-            let mut before: Option<f64> = None;
+            let mut previous_error: Option<f64> = None;
             for ((sum, exact), value) in errors.iter_mut().zip(&exact).zip(&release) {
                 let error = *value as f64 - exact;
                 *sum += error;
                 largest = largest.max(error.abs());
                 if is_fractional(*exact) {
-                    let part = exact - exact.floor();
-                    let error = error / (part * (1.0 - part)).sqrt();
-                    before.into_iter().for_each(|before| adjacent_errors.add(before, error));
-                    before = Some(error);
+                    let fraction = exact - exact.floor();
+                    let error = error / (fraction * (1.0 - fraction)).sqrt();
+                    previous_error
+                        .into_iter()
+                        .for_each(|previous_error| adjacent_errors.add(previous_error, error));
+                    previous_error = Some(error);
                 }
             }
         }
@@ -163,22 +172,27 @@ impl Runner<'_> {
             largest,
             None,
             Some(1.0),
-            "integer units that rounding moves a coordinate by",
+            "largest rounding error of a coordinate, in integer units",
         ));
         let (mut statistic, mut degrees_of_freedom) = (0.0, 0.0);
         for (sum, exact) in errors.iter().zip(&exact) {
             if is_fractional(*exact) {
-                let part = exact - exact.floor();
-                statistic += sum * sum / (rounds as f64 * part * (1.0 - part));
+                let fraction = exact - exact.floor();
+                statistic += sum * sum / (rounds as f64 * fraction * (1.0 - fraction));
                 degrees_of_freedom += 1.0;
             }
         }
         if degrees_of_freedom > 0.0 {
             let p = chi_square_p(statistic, degrees_of_freedom);
-            checks.push(Check::p_value("rounding.unbiased", p, "p-value of the mean errors"));
+            checks.push(Check::p_value(
+                "rounding.unbiased",
+                p,
+                "p-value: rounding errors have mean zero",
+            ));
             if self.subject.is_compact() {
                 // The bound on the total rounding error assumes that coordinates are independent.
-                let description = "p-value: errors of neighbouring coordinates";
+                let description =
+                    "p-value: rounding errors of adjacent coordinates are uncorrelated";
                 checks.push(Check::p_value(
                     "rounding.coordinates",
                     adjacent_errors.p_value(),
@@ -190,7 +204,7 @@ impl Runner<'_> {
     }
 
     /// Measures the largest change that one record causes when both sums are rounded with the same randomness.
-    fn rounded_distance(
+    fn check_rounded_shift(
         &mut self,
         setting: &mut Setting,
         pair: &Neighbours,
@@ -198,18 +212,18 @@ impl Runner<'_> {
         let mut largest = 0.0_f64;
         for round in 0..self.effort.sensitivity {
             let seed = self.seed(Stream::Rounding, 1, round);
-            let without = setting.release_sum(self.mechanism, &pair.without, seed)?;
-            let with = setting.release_sum(self.mechanism, &pair.with, seed)?;
-            let moved: Vec<f64> = with.iter().zip(&without).map(|(a, b)| (a - b) as f64).collect();
-            largest = largest.max(norm(&moved));
+            let without_canary = setting.release_sum(self.mechanism, &pair.without_canary, seed)?;
+            let with_canary = setting.release_sum(self.mechanism, &pair.with_canary, seed)?;
+            let shift: Vec<f64> =
+                with_canary.iter().zip(&without_canary).map(|(a, b)| (a - b) as f64).collect();
+            largest = largest.max(norm(&shift));
         }
         let measured = largest / setting.release().sensitivity;
-        let description =
-            "largest L2 distance between roundings with the same randomness, over the sensitivity";
+        let description = "largest L2 distance between roundings with the same randomness, divided by the sensitivity";
         Ok(Check::within("sensitivity.rounded", measured, None, Some(1.0), description))
     }
 
-    fn distance(
+    fn check_mean_shift(
         &mut self,
         setting: &mut Setting,
         pair: &Neighbours,
@@ -218,17 +232,21 @@ impl Runner<'_> {
     ) -> Result<Check, SimulationError> {
         let rounds = self.effort.sensitivity;
         let mut means = Vec::new();
-        for (part, nodes) in [&pair.without, &pair.with].into_iter().enumerate() {
+        for (world_offset, nodes) in
+            [&pair.without_canary, &pair.with_canary].into_iter().enumerate()
+        {
             let mut mean = vec![0.0; setting.operation.vector_len as usize];
             for round in 0..rounds {
-                let seed = self.seed(Stream::Sensitivity, world + part as u32, round);
+                let seed = self.seed(Stream::Sensitivity, world + world_offset as u32, round);
                 let release = setting.release_sum(self.mechanism, nodes, seed)?;
                 mean.iter_mut().zip(&release).for_each(|(m, v)| *m += *v as f64 / rounds as f64);
             }
             means.push(mean);
         }
         let difference: Vec<f64> = match means.as_slice() {
-            [without, with] => with.iter().zip(without).map(|(a, b)| a - b).collect(),
+            [without_canary, with_canary] => {
+                with_canary.iter().zip(without_canary).map(|(a, b)| a - b).collect()
+            }
             _ => Vec::new(),
         };
         // Subtract the residual noise variance from the squared mean difference. Without noise, the residual is the
@@ -238,22 +256,22 @@ impl Runner<'_> {
         let variance = if variance > 0.0 { variance } else { 0.25 };
         let residual_variance = 2.0 * variance / rounds as f64;
         let squared = norm(&difference).powi(2) - dimension * residual_variance;
-        let spread = (2.0 * dimension * residual_variance * residual_variance
+        let standard_error = (2.0 * dimension * residual_variance * residual_variance
             + 4.0 * bound * bound * residual_variance)
             .sqrt();
-        let slack = normal_limit(SIGNIFICANCE_PER_CHECK) * spread / (bound * bound);
+        let slack = normal_limit(SIGNIFICANCE_PER_CHECK) * standard_error / (bound * bound);
         let measured = squared.max(0.0).sqrt() / bound;
         let description = if self.subject.is_compact() {
-            "L2 distance that the canary makes, over the clip norm"
+            "L2 shift caused by the canary, divided by the clip norm"
         } else {
-            "L2 distance that the canary makes, over the sensitivity"
+            "L2 shift caused by the canary, divided by the sensitivity"
         };
         let at_most = Some((1.0 + slack).sqrt());
         Ok(Check::within(format!("sensitivity.{background}"), measured, None, at_most, description))
     }
 
     /// Makes the releases of both worlds and projects them onto the canary's direction.
-    fn releases(
+    fn project_releases(
         &mut self,
         setting: &mut Setting,
         pair: &Neighbours,
@@ -269,11 +287,11 @@ impl Runner<'_> {
             }
             let seed = |world| self.seed(stream, world, round);
             let (first, second) = (seed(0), seed(1));
-            let release = setting.release_sum(self.mechanism, &pair.without, first)?;
+            let release = setting.release_sum(self.mechanism, &pair.without_canary, first)?;
             moments.add(&release);
-            worlds.without.push(project(&release, &pair.direction));
-            let release = setting.release_sum(self.mechanism, &pair.with, second)?;
-            worlds.with.push(project(&release, &pair.direction));
+            worlds.without_canary.push(project(&release, &pair.direction));
+            let release = setting.release_sum(self.mechanism, &pair.with_canary, second)?;
+            worlds.with_canary.push(project(&release, &pair.direction));
         }
         Ok(worlds)
     }
@@ -288,14 +306,14 @@ impl Runner<'_> {
     ) -> Result<f64, SimulationError> {
         let delta = self.subject.job().privacy.delta;
         let mut bound_at_job_delta = 0.0;
-        for (which, delta) in [("at-0.01", AUDIT_DELTA), ("at-delta", delta)] {
+        for (delta_label, delta) in [("at-0.01", AUDIT_DELTA), ("at-delta", delta)] {
             let bound = epsilon_lower_bound(worlds, delta, CONFIDENCE);
-            let allowed = setting.accounted_epsilon(delta)?;
+            let accounted_epsilon = setting.accounted_epsilon(delta)?;
             checks.push(Check::within(
-                format!("black-box.{name}.{which}"),
+                format!("black-box.{name}.{delta_label}"),
                 bound,
                 None,
-                Some(allowed),
+                Some(accounted_epsilon),
                 format!(
                     "lower bound on epsilon of one release at delta {delta:e}; canary {canary_norm_ratio:.1} \
                      times the clip norm"
@@ -318,10 +336,10 @@ impl Runner<'_> {
 /// Returns the shift of the mean, divided by the standard deviation without the canary.
 fn fitted_shift(worlds: &Worlds) -> f64 {
     let mean = |values: &[f64]| values.iter().sum::<f64>() / values.len().max(1) as f64;
-    let without = mean(&worlds.without);
-    let squares: f64 = worlds.without.iter().map(|v| (v - without).powi(2)).sum();
-    let deviation = (squares / (worlds.without.len().max(2) - 1) as f64).sqrt();
-    (mean(&worlds.with) - without).abs() / deviation
+    let without_canary = mean(&worlds.without_canary);
+    let squares: f64 = worlds.without_canary.iter().map(|v| (v - without_canary).powi(2)).sum();
+    let deviation = (squares / (worlds.without_canary.len().max(2) - 1) as f64).sqrt();
+    (mean(&worlds.with_canary) - without_canary).abs() / deviation
 }
 
 fn noise_checks(setting: &Setting, moments: &Moments) -> [Check; 3] {
@@ -329,24 +347,24 @@ fn noise_checks(setting: &Setting, moments: &Moments) -> [Check; 3] {
     let planned = setting.noise_sd().powi(2);
     let tolerance = normal_limit(SIGNIFICANCE_PER_CHECK) * (2.0 / degrees_of_freedom).sqrt();
     // Rounding adds a variance of at most 1/4 per node.
-    let rounding = setting.honest as f64 * 0.25 / planned;
+    let rounding = setting.honest_nodes as f64 * 0.25 / planned;
     [
         Check::within(
             "noise.deviation",
             (variance / planned).sqrt(),
             Some((1.0 - tolerance).max(0.0).sqrt()),
             Some((1.0 + tolerance + rounding).sqrt()),
-            "standard deviation of the sum's noise over the plan's",
+            "ratio of measured to planned standard deviation of the sum's noise",
         ),
         Check::p_value(
             "noise.rounds",
             moments.rounds().p_value(),
-            "p-value: noise of successive rounds",
+            "p-value: noise of successive rounds is uncorrelated",
         ),
         Check::p_value(
             "noise.coordinates",
             moments.coordinates().p_value(),
-            "p-value: noise of neighbouring coordinates",
+            "p-value: noise of adjacent coordinates is uncorrelated",
         ),
     ]
 }
@@ -357,12 +375,12 @@ fn neighbours(
     background: &[Record],
     gradient: &[f64],
 ) -> Result<Neighbours, SimulationError> {
-    let mut with = background.to_vec();
-    with.push(canary.clone());
+    let mut with_canary = background.to_vec();
+    with_canary.push(canary.clone());
     let length = norm(gradient);
     Ok(Neighbours {
-        without: vec![setting.dataset(background)?],
-        with: vec![setting.dataset(&with)?],
+        without_canary: vec![setting.dataset(background)?],
+        with_canary: vec![setting.dataset(&with_canary)?],
         direction: setting.rotate(&gradient.iter().map(|g| g / length).collect::<Vec<_>>()),
     })
 }

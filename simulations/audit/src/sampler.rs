@@ -11,7 +11,8 @@ use super::moments::CorrelationSums;
 use super::report::Check;
 use super::statistics::{chi_square_upper_p, normal_p};
 
-/// The tested values of sigma. They cover a single table, the largest single table, and two-level sampling.
+/// The tested values of sigma. They cover the sampler's modes: one lookup table, the largest such table, and two-level
+/// sampling.
 pub const SIGMAS: [f64; 6] = [3.0, 10.0, 100.0, 1e3, 1e4, 1e5];
 
 /// Minimum expected draws per bin of the chi-square test.
@@ -41,8 +42,8 @@ pub(super) fn fit(sigma: f64, draws: u64, draw: &mut dyn FnMut() -> i64) -> Vec<
     let mut counts = vec![0_u64; bins.expected.len()];
     let mut remainders = vec![0_u64; MODULUS as usize];
     let (mut sum, mut squares, mut tail_count) = (0.0, 0.0, 0_u64);
-    let mut neighbours = CorrelationSums::default();
-    let mut before: Option<f64> = None;
+    let mut successive_draws = CorrelationSums::default();
+    let mut previous: Option<f64> = None;
     let limit = (3.0 * sigma).ceil() as i64;
     for _ in 0..draws {
         let value = draw();
@@ -54,10 +55,10 @@ pub(super) fn fit(sigma: f64, draws: u64, draw: &mut dyn FnMut() -> i64) -> Vec<
         let x = value as f64 / sigma;
         sum += x;
         squares += x * x;
-        if let Some(before) = before {
-            neighbours.add(before, x);
+        if let Some(previous) = previous {
+            successive_draws.add(previous, x);
         }
-        before = Some(x);
+        previous = Some(x);
     }
     let n = draws as f64;
     let chi = |counts: &[u64], expected: &[f64]| -> f64 {
@@ -82,9 +83,13 @@ pub(super) fn fit(sigma: f64, draws: u64, draw: &mut dyn FnMut() -> i64) -> Vec<
         Check::p_value(
             name("tail"),
             normal_p((tail_count as f64 - n * tail) / (n * tail * (1.0 - tail)).sqrt()),
-            "p-value of how often three sigma are passed",
+            "p-value of the number of draws beyond three sigma",
         ),
-        Check::p_value(name("independence"), neighbours.p_value(), "p-value: neighbouring draws"),
+        Check::p_value(
+            name("independence"),
+            successive_draws.p_value(),
+            "p-value: successive draws are uncorrelated",
+        ),
     ];
     if sigma >= 100.0 {
         let uniform = vec![n / MODULUS as f64; MODULUS as usize];
@@ -121,7 +126,7 @@ impl ExactDistribution {
     }
 }
 
-/// Bins of one width, with everything outside in the first and the last.
+/// Histogram bins of equal width. The first and last bins also hold the tails.
 struct Bins {
     first: i64,
     width: i64,
@@ -136,19 +141,20 @@ impl Bins {
         };
         // The bin in the middle is centred on 0 as closely as its width allows.
         let middle = -(width / 2);
-        let mut reach = 1;
-        while mass(middle + (reach + 1) * width) >= MIN_EXPECTED_PER_BIN {
-            reach += 1;
+        let mut bins_per_side = 1;
+        while mass(middle + (bins_per_side + 1) * width) >= MIN_EXPECTED_PER_BIN {
+            bins_per_side += 1;
         }
-        let first = middle - reach * width;
-        let mut expected: Vec<f64> = (0..=2 * reach).map(|i| mass(first + i * width)).collect();
-        let (left, right) = (first, middle + (reach + 1) * width);
-        let outside = |from: i64| {
+        let first = middle - bins_per_side * width;
+        let mut expected: Vec<f64> =
+            (0..=2 * bins_per_side).map(|i| mass(first + i * width)).collect();
+        let (left, right) = (first, middle + (bins_per_side + 1) * width);
+        let expected_in_tail = |from: i64| {
             draws * distribution.probabilities.iter().skip(from as usize).rev().sum::<f64>()
         };
-        expected[0] += outside(1 - left);
+        expected[0] += expected_in_tail(1 - left);
         if let Some(last) = expected.last_mut() {
-            *last += outside(right);
+            *last += expected_in_tail(right);
         }
         Self { first, width, expected }
     }
@@ -203,30 +209,30 @@ mod tests {
     fn wrong_distributions_fail_the_fit_tests() {
         let sampler = |sigma| DiscreteGaussian::new(sigma).unwrap();
         let mut rng = SecretRng::danger_deterministic([5; 32]);
-        // Two per cent too narrow.
+        // Sigma is 2 % too small.
         let narrow = sampler(98.0);
         let checks = fit(100.0, 200_000, &mut || narrow.sample(&mut rng));
         assert!(failed(&checks).contains(&"variance"));
-        // A twentieth of sigma off the middle.
-        let right = sampler(100.0);
-        let checks = fit(100.0, 200_000, &mut || right.sample(&mut rng) + 5);
+        // The mean is shifted by 0.05 sigma.
+        let correct_sampler = sampler(100.0);
+        let checks = fit(100.0, 200_000, &mut || correct_sampler.sample(&mut rng) + 5);
         assert!(failed(&checks).contains(&"mean"));
         // Cut off at three sigma.
-        let checks = fit(100.0, 200_000, &mut || right.sample(&mut rng).clamp(-299, 299));
+        let checks = fit(100.0, 200_000, &mut || correct_sampler.sample(&mut rng).clamp(-299, 299));
         assert!(failed(&checks).contains(&"tail"));
-        // Even numbers only: moments and histogram hide it.
-        let checks = fit(1000.0, 200_000, &mut || 2 * (sampler_half(&mut rng)));
+        // Only even values are drawn, which the moment and histogram tests cannot detect.
+        let checks = fit(1000.0, 200_000, &mut || 2 * (sample_with_half_sigma(&mut rng)));
         assert_eq!(failed(&checks), ["remainders"]);
-        // Every draw twice.
+        // Every draw is returned twice.
         let mut last = None;
         let checks = fit(100.0, 100_000, &mut || match last.take() {
             Some(value) => value,
-            None => *last.insert(right.sample(&mut rng)),
+            None => *last.insert(correct_sampler.sample(&mut rng)),
         });
         assert!(failed(&checks).contains(&"independence"));
     }
 
-    fn sampler_half(rng: &mut SecretRng) -> i64 {
+    fn sample_with_half_sigma(rng: &mut SecretRng) -> i64 {
         use std::sync::OnceLock;
         static HALF: OnceLock<DiscreteGaussian> = OnceLock::new();
         HALF.get_or_init(|| DiscreteGaussian::new(500.0).unwrap()).sample(rng)

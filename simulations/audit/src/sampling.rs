@@ -1,7 +1,8 @@
 //! Tests that records are sampled as the accountant assumes: independently, with equal probability, and afresh in every
 //! round.
 //!
-//! The releases use a probe model with so little noise that the sum reveals which records were sampled.
+//! Each node holds identical background records and one distinguishable record, the canary. The releases (noisy sums)
+//! use a synthetic linear model, the probe model, with so little noise that the sum reveals which records were sampled.
 
 use statrs::distribution::{Binomial, Discrete, DiscreteCDF};
 use tributary_data::Dataset;
@@ -60,15 +61,15 @@ impl Runner<'_> {
         )?;
         let tables = (0..nodes).map(|node| table(&setting, node, background));
         let tables = tables.collect::<Result<Vec<_>, _>>()?;
-        let steps = steps(&mut setting)?;
-        let wanted = (MIN_CANARY_INCLUSIONS / (q * nodes as f64)).ceil() as u64;
-        let rounds = wanted.max(self.effort.sampling).min(MAX_ROUNDS);
+        let record_shifts = shifts_per_record(&mut setting)?;
+        let rounds_needed = (MIN_CANARY_INCLUSIONS / (q * nodes as f64)).ceil() as u64;
+        let rounds = rounds_needed.max(self.effort.sampling).min(MAX_ROUNDS);
 
         let mut sizes = vec![0_u64; background + 1];
         let (mut unexplained, mut included) = (0_u64, 0_u64);
         let (mut across_records, mut across_nodes, mut across_rounds) =
             (CorrelationSums::default(), CorrelationSums::default(), CorrelationSums::default());
-        let mut before = [SampledUnits::default(); NODES];
+        let mut previous_round = [SampledUnits::default(); NODES];
         let mean = q * background as f64;
         for round in 0..rounds {
             if round.is_multiple_of(256) {
@@ -77,9 +78,9 @@ impl Runner<'_> {
             let seed = self.seed(Stream::Sampling, 0, round);
             let release = setting.release_sum(self.mechanism, &tables, seed)?;
             let release = setting.unrotate(&release);
-            let mut now = [SampledUnits::default(); NODES];
+            let mut current_round = [SampledUnits::default(); NODES];
             for node in 0..nodes {
-                let Some(sampled) = decode_sample(&release, &steps, node) else {
+                let Some(sampled) = decode_sample(&release, &record_shifts, node) else {
                     unexplained += 1;
                     continue;
                 };
@@ -91,15 +92,17 @@ impl Runner<'_> {
                 let (size, canary) = (sampled.background as f64 - mean, centred(sampled.canary, q));
                 across_records.add(canary, size);
                 if round > 0 {
-                    across_rounds.add(before[node].background as f64 - mean, size);
-                    across_rounds.add(centred(before[node].canary, q), canary);
+                    across_rounds.add(previous_round[node].background as f64 - mean, size);
+                    across_rounds.add(centred(previous_round[node].canary, q), canary);
                 }
-                if let Some(other) = node.checked_sub(1).map(|other| now[other].background as f64) {
+                if let Some(other) =
+                    node.checked_sub(1).map(|other| current_round[other].background as f64)
+                {
                     across_nodes.add(other - mean, size);
                 }
-                now[node] = sampled;
+                current_round[node] = sampled;
             }
-            before = now;
+            previous_round = current_round;
         }
         let draws = rounds * nodes as u64;
         checks.push(Check::within(
@@ -107,22 +110,34 @@ impl Runner<'_> {
             unexplained as f64,
             None,
             Some(0.0),
-            format!("sums of {draws} that no sample explains"),
+            format!("sums, out of {draws}, that match no possible sample of records"),
         ));
         let p = sizes_p(&sizes, background as u64, q);
-        let what = format!("p-value of batch sizes against Poisson sampling at rate {q}");
-        checks.push(Check::p_value("sampling.sizes", p, what));
+        let description = format!("p-value of batch sizes against Poisson sampling at rate {q}");
+        checks.push(Check::p_value("sampling.sizes", p, description));
         let p = included_p(included, draws, q);
-        checks.push(Check::p_value("sampling.inclusion", p, "p-value of how often a canary is in"));
+        checks.push(Check::p_value(
+            "sampling.inclusion",
+            p,
+            "p-value of how often a canary is sampled",
+        ));
         let p = across_records.p_value();
-        checks.push(Check::p_value("sampling.records", p, "p-value: a canary and the rest"));
+        checks.push(Check::p_value(
+            "sampling.records",
+            p,
+            "p-value: a canary is sampled independently of other records",
+        ));
         let p = across_rounds.p_value();
-        checks.push(Check::p_value("sampling.rounds", p, "p-value: successive rounds"));
+        checks.push(Check::p_value(
+            "sampling.rounds",
+            p,
+            "p-value: samples of successive rounds are independent",
+        ));
         if nodes > 1 {
             checks.push(Check::p_value(
                 "sampling.nodes",
                 across_nodes.p_value(),
-                "p-value: two nodes",
+                "p-value: samples of different nodes are independent",
             ));
         }
         Ok(())
@@ -138,26 +153,26 @@ fn table(setting: &Setting, node: usize, background: usize) -> Result<Dataset, S
 }
 
 /// Returns, for every input, the integer units by which one record moves that input's coordinate.
-fn steps(setting: &mut Setting) -> Result<Vec<f64>, SimulationError> {
+fn shifts_per_record(setting: &mut Setting) -> Result<Vec<f64>, SimulationError> {
     let (scale, clip) = (setting.operation.scale(), setting.operation.clip_norm());
-    let mut steps = Vec::new();
+    let mut record_shifts = Vec::new();
     for input in 0..2 * NODES {
         let record = Record::for_probe(2 * NODES, input, 1.0, false);
         let gradient = setting.gradient(&record)?;
         let factor = (clip / norm(&gradient)).min(1.0);
-        steps.push(gradient.get(input).map_or(0.0, |g| scale * factor * g));
+        record_shifts.push(gradient.get(input).map_or(0.0, |g| scale * factor * g));
     }
-    Ok(steps)
+    Ok(record_shifts)
 }
 
 /// Recovers a node's sample from a release. Returns `None` if no whole number of records explains the sum.
-fn decode_sample(release: &[f64], steps: &[f64], node: usize) -> Option<SampledUnits> {
+fn decode_sample(release: &[f64], record_shifts: &[f64], node: usize) -> Option<SampledUnits> {
     let count = |input: usize| -> Option<u64> {
-        let count = release.get(input)? / steps.get(input)?;
-        let whole = count.round();
-        // The error of a record's step and the noise are both far below this tolerance.
-        let near = (count - whole).abs() < 0.3 && whole >= 0.0;
-        near.then_some(whole as u64)
+        let count = release.get(input)? / record_shifts.get(input)?;
+        let rounded = count.round();
+        // The rounding error of the per-record shift and the noise are both far below this tolerance.
+        let is_whole_count = (count - rounded).abs() < 0.3 && rounded >= 0.0;
+        is_whole_count.then_some(rounded as u64)
     };
     let canary = count(NODES + node)?;
     (canary <= 1).then_some(SampledUnits { background: count(node)?, canary: canary == 1 })
@@ -173,19 +188,19 @@ fn sizes_p(counts: &[u64], background: u64, q: f64) -> f64 {
     let Ok(binomial) = Binomial::new(q, background) else { return 0.0 };
     let total = counts.iter().sum::<u64>() as f64;
     let mut bins: Vec<(f64, f64)> = Vec::new();
-    let (mut expected, mut seen) = (0.0, 0.0);
+    let (mut expected, mut observed) = (0.0, 0.0);
     for (size, count) in counts.iter().enumerate() {
         expected += total * binomial.pmf(size as u64);
-        seen += *count as f64;
+        observed += *count as f64;
         if expected >= MIN_EXPECTED_PER_BIN {
-            bins.push((expected, seen));
-            (expected, seen) = (0.0, 0.0);
+            bins.push((expected, observed));
+            (expected, observed) = (0.0, 0.0);
         }
     }
     match bins.last_mut() {
         Some(last) => {
             last.0 += expected;
-            last.1 += seen;
+            last.1 += observed;
         }
         None => return 0.0,
     }
@@ -193,7 +208,7 @@ fn sizes_p(counts: &[u64], background: u64, q: f64) -> f64 {
     chi_square_upper_p(statistic, (bins.len() as f64 - 1.0).max(1.0))
 }
 
-/// Exact two-sided p-value.
+/// Returns the exact two-sided binomial p-value of `included` inclusions in `draws` draws at sampling rate `q`.
 fn included_p(included: u64, draws: u64, q: f64) -> f64 {
     let Ok(binomial) = Binomial::new(q, draws) else { return 0.0 };
     let at_least = included.checked_sub(1).map_or(1.0, |below| binomial.sf(below));
@@ -207,9 +222,10 @@ mod tests {
     #[test]
     fn batch_sizes_are_tested_against_the_binomial_distribution() {
         let binomial = Binomial::new(0.25, 40).unwrap();
-        let right: Vec<u64> = (0..=40).map(|k| (4000.0 * binomial.pmf(k)).round() as u64).collect();
-        assert!(sizes_p(&right, 40, 0.25) > 0.9);
-        assert!(sizes_p(&right, 40, 0.3) < 1e-12);
+        let binomial_counts: Vec<u64> =
+            (0..=40).map(|k| (4000.0 * binomial.pmf(k)).round() as u64).collect();
+        assert!(sizes_p(&binomial_counts, 40, 0.25) > 0.9);
+        assert!(sizes_p(&binomial_counts, 40, 0.3) < 1e-12);
         let mut fixed = vec![0; 41];
         fixed[10] = 4000;
         assert!(sizes_p(&fixed, 40, 0.25) < 1e-12);
@@ -224,15 +240,15 @@ mod tests {
 
     #[test]
     fn decode_sample_accepts_only_whole_record_counts() {
-        let steps = [50.0; 2 * NODES];
+        let record_shifts = [50.0; 2 * NODES];
         let mut release = [0.0; 2 * NODES + 1];
         (release[1], release[NODES + 1]) = (349.0, 52.0);
-        let sampled = decode_sample(&release, &steps, 1).unwrap();
+        let sampled = decode_sample(&release, &record_shifts, 1).unwrap();
         assert!(sampled.background == 7 && sampled.canary);
         for (place, bad) in [(1, 325.0), (1, -50.0), (NODES + 1, 100.0), (NODES + 1, 25.0)] {
             let mut changed = release;
             changed[place] = bad;
-            assert!(decode_sample(&changed, &steps, 1).is_none(), "{place} {bad}");
+            assert!(decode_sample(&changed, &record_shifts, 1).is_none(), "{place} {bad}");
         }
     }
 }

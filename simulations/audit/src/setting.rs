@@ -1,7 +1,8 @@
 //! The setup of an audit: the plan derived from a job, and synthetic records within its bounds.
 //!
-//! Plans are always derived from job specifications, exactly as every party derives them. No table is read, because an
-//! audit needs no agency's records.
+//! A *release* is one noisy sum, a *canary* is a planted record, and `d` is the number of model parameters. Plans are
+//! always derived from job specifications, exactly as every party derives them. No table is read, because an audit
+//! needs no agency's records.
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
@@ -27,7 +28,7 @@ const CANDIDATES: usize = 64;
 const MAX_PROBE_CLIP_NORM: f64 = 1.0;
 
 /// Resolution (integer units per root-mean-square coordinate) for reading a sum through compact encoding. It equals
-/// that of the wide encoding.
+/// that of the default, non-compact encoding.
 const FINE_RESOLUTION: f64 = 100.0;
 
 /// A job to audit.
@@ -41,12 +42,12 @@ pub struct Subject {
 
 /// A plan with the state, trainer and sampler needed to make releases.
 pub struct Setting {
-    /// The training release.
+    /// The plan of a training round's release.
     pub operation: OperationPlan,
     /// The model that gradients are taken at.
     pub state: ModelState,
-    /// Noise shares that are summed: one node each.
-    pub honest: usize,
+    /// Number of honest nodes, each of which adds one noise share.
+    pub honest_nodes: usize,
     release: Release,
     noise: Option<DiscreteGaussian>,
     trainer: Box<dyn Trainer>,
@@ -122,8 +123,18 @@ impl Subject {
     ///
     /// # Errors
     /// If no valid plan can be derived.
-    pub fn setting(&self, rate: f64, noise_multiplier: f64) -> Result<Setting, SimulationError> {
-        Setting::derive(self.job.clone(), &self.declared, self.trainer, rate, noise_multiplier)
+    pub fn setting(
+        &self,
+        sampling_rate: f64,
+        noise_multiplier: f64,
+    ) -> Result<Setting, SimulationError> {
+        Setting::derive(
+            self.job.clone(),
+            &self.declared,
+            self.trainer,
+            sampling_rate,
+            noise_multiplier,
+        )
     }
 
     /// Returns a setting with the job's cohort and thresholds but a probe model: logistic regression on `inputs`
@@ -136,7 +147,7 @@ impl Subject {
         &self,
         inputs: usize,
         records: usize,
-        rate: f64,
+        sampling_rate: f64,
         noise_multiplier: f64,
     ) -> Result<Setting, SimulationError> {
         let mut job = self.job.clone();
@@ -149,7 +160,7 @@ impl Subject {
         job.model = ModelSpec::Mlp(family::Mlp { hidden: Vec::new() });
         job.privacy.clip_norm = job.privacy.clip_norm.min(MAX_PROBE_CLIP_NORM);
         let declared: Vec<u64> = self.declared.iter().map(|n| (*n).max(records as u64)).collect();
-        Setting::derive(job, &declared, self.trainer, rate, noise_multiplier)
+        Setting::derive(job, &declared, self.trainer, sampling_rate, noise_multiplier)
     }
 }
 
@@ -158,14 +169,14 @@ impl Setting {
         mut job: JobSpec,
         declared: &[u64],
         trainer: TrainerKind,
-        rate: f64,
+        sampling_rate: f64,
         noise_multiplier: f64,
     ) -> Result<Self, SimulationError> {
-        // The audit reads the gradient's coordinates alone.
+        // Disable adaptive clipping, because the audit expects the vector to contain only the gradient.
         job.privacy.adaptive_clip = None;
         job.privacy.epsilon = None;
         job.privacy.noise_multiplier = Some(noise_multiplier);
-        job.privacy.sampling_rate = rate;
+        job.privacy.sampling_rate = sampling_rate;
         let plan = Plan::expected(&job, declared, false).map_err(SimulationError::settings)?;
         let mut state = plan.initial_state(&job.training);
         state.normalisation.inverse_sd.fill(EXTREME_Z_SCORE);
@@ -173,7 +184,7 @@ impl Setting {
         let release = release
             .ok_or_else(|| SimulationError::settings("the training release has no noise"))?;
         Ok(Self {
-            honest: usize::from(release.honest_survivors),
+            honest_nodes: usize::from(release.honest_survivors),
             noise: Some(release.sampler().map_err(SimulationError::settings)?),
             operation: plan.main().clone(),
             state,
@@ -199,11 +210,13 @@ impl Setting {
         Ok(tributary_dp::epsilon(&curve, delta).map_err(SimulationError::settings)?.epsilon)
     }
 
-    /// Standard deviation of the honest nodes' noise in one coordinate, integer units; 0 where it is
-    /// left off.
+    /// Returns the standard deviation of the honest nodes' summed noise per coordinate, in integer units, or 0 if noise
+    /// is disabled.
     #[must_use]
     pub fn noise_sd(&self) -> f64 {
-        self.noise.as_ref().map_or(0.0, |_| self.release.sigma_local * (self.honest as f64).sqrt())
+        self.noise
+            .as_ref()
+            .map_or(0.0, |_| self.release.sigma_local * (self.honest_nodes as f64).sqrt())
     }
 
     /// Returns the maximum L2 distance, in integer units, by which one record may move the mean of many releases. This
@@ -211,10 +224,10 @@ impl Setting {
     #[must_use]
     pub fn max_mean_shift(&self) -> f64 {
         let Self { operation, release, .. } = self;
-        let unit = operation.scale() * operation.clip_norm();
+        let scaled_clip_norm = operation.scale() * operation.clip_norm();
         let error = release.parameters.effective_float_error().unwrap_or_default();
         match release.parameters.compact {
-            Some(_) => release.sensitivity.min(unit * (1.0 + error)),
+            Some(_) => release.sensitivity.min(scaled_clip_norm * (1.0 + error)),
             None => release.sensitivity,
         }
     }
@@ -247,8 +260,9 @@ impl Setting {
         self
     }
 
-    /// One release: the sum of the honest nodes' vectors as it would be opened, length d. `nodes` are
-    /// the records of the first nodes, the others have none; `seed.node` is set for each.
+    /// Makes one release: the sum of the honest nodes' vectors after unmasking, of length `d`. `nodes` holds the
+    /// datasets of the first nodes, and the remaining nodes have no records. `seed.node` is overwritten with each
+    /// node's index.
     ///
     /// # Errors
     /// If the mechanism refuses or gives a vector of another length.
@@ -260,13 +274,17 @@ impl Setting {
     ) -> Result<Vec<i64>, SimulationError> {
         let Self { operation, state, noise, trainer, empty_dataset, .. } = self;
         let mut sum = vec![0_i64; operation.vector_len as usize];
-        for node in 0..self.honest {
+        for node in 0..self.honest_nodes {
             let data = nodes.get(node).unwrap_or(empty_dataset);
             let seed = Seed { node: node as u32, ..seed };
             let call = MechanismCall { operation, data, state, noise: noise.as_ref(), seed };
             let lanes = mechanism.vector(&call, trainer.as_mut())?;
             if lanes.len() != sum.len() {
-                let text = format!("a vector of {} lanes, the plan has {}", lanes.len(), sum.len());
+                let text = format!(
+                    "the vector has {} elements, but the plan expects {}",
+                    lanes.len(),
+                    sum.len()
+                );
                 return Err(SimulationError::Trainer(text));
             }
             sum.iter_mut().zip(operation.from_lanes(&lanes)).for_each(|(s, v)| *s += v);
@@ -283,7 +301,7 @@ impl Setting {
     }
 
     /// A record with every cell at a bound of its column, drawn at random.
-    pub fn extreme(&self, rng: &mut ChaCha20Rng) -> Record {
+    pub fn extreme_record(&self, rng: &mut ChaCha20Rng) -> Record {
         Record::extreme(&self.data, rng)
     }
 
@@ -309,22 +327,27 @@ impl Setting {
         })
     }
 
-    /// The extreme record with the largest gradient among many, and the gradient.
+    /// Chooses the canary: the record with the largest gradient norm among `CANDIDATES` extreme records. Returns it
+    /// with its gradient.
     ///
     /// # Errors
     /// From the trainer.
     pub fn canary(&mut self, rng: &mut ChaCha20Rng) -> Result<(Record, Vec<f64>), SimulationError> {
         let mut best: Option<(f64, Record, Vec<f64>)> = None;
         for _ in 0..CANDIDATES {
-            let record = self.extreme(rng);
+            let record = self.extreme_record(rng);
             let gradient = self.gradient(&record)?;
-            let size = norm(&gradient);
-            if size.is_finite() && best.as_ref().is_none_or(|(largest, ..)| size > *largest) {
-                best = Some((size, record, gradient));
+            let gradient_norm = norm(&gradient);
+            if gradient_norm.is_finite()
+                && best.as_ref().is_none_or(|(largest, ..)| gradient_norm > *largest)
+            {
+                best = Some((gradient_norm, record, gradient));
             }
         }
         match best {
-            Some((size, record, gradient)) if size > 0.0 => Ok((record, gradient)),
+            Some((gradient_norm, record, gradient)) if gradient_norm > 0.0 => {
+                Ok((record, gradient))
+            }
             _ => Err(SimulationError::Settings(
                 "no record affects this model: nothing to audit".into(),
             )),

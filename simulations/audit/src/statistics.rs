@@ -39,41 +39,41 @@ pub fn normal_limit(significance: f64) -> f64 {
 /// `P(N(0,1) <= x)`.
 #[must_use]
 pub fn normal_cdf(x: f64) -> f64 {
-    standard().map_or(f64::NAN, |distribution| distribution.cdf(x))
+    standard_normal().map_or(f64::NAN, |distribution| distribution.cdf(x))
 }
 
 /// Returns `x` with `P(N(0,1) <= x) = p`, after clamping `p` to `[0, 1]`.
 #[must_use]
 pub fn normal_quantile(p: f64) -> f64 {
     let p = if p > 0.0 { p.min(1.0) } else { 0.0 };
-    standard().map_or(f64::NAN, |distribution| distribution.inverse_cdf(p))
+    standard_normal().map_or(f64::NAN, |distribution| distribution.inverse_cdf(p))
 }
 
-/// Lower confidence bound of a probability that held `hits` times out of `trials` (Clopper and
-/// Pearson, "The use of confidence or fiducial limits", 1934): too high with probability at most
-/// `miss`.
+/// Returns the lower confidence bound on the probability of an event that occurred in `hits` of `trials` trials
+/// (Clopper and Pearson, "The use of confidence or fiducial limits", 1934). The bound is too high with probability at
+/// most `alpha`.
 #[must_use]
-pub fn probability_at_least(hits: u64, trials: u64, miss: f64) -> f64 {
+pub fn probability_at_least(hits: u64, trials: u64, alpha: f64) -> f64 {
     if hits == 0 || hits > trials {
         return 0.0;
     }
     Beta::new(hits as f64, (trials - hits + 1) as f64)
-        .map_or(0.0, |distribution| distribution.inverse_cdf(miss))
+        .map_or(0.0, |distribution| distribution.inverse_cdf(alpha))
 }
 
 /// Upper confidence bound of a probability, as [`probability_at_least`].
 #[must_use]
-pub fn probability_at_most(hits: u64, trials: u64, miss: f64) -> f64 {
+pub fn probability_at_most(hits: u64, trials: u64, alpha: f64) -> f64 {
     if hits >= trials {
         return 1.0;
     }
-    1.0 - probability_at_least(trials - hits, trials, miss)
+    1.0 - probability_at_least(trials - hits, trials, alpha)
 }
 
-/// Epsilon at `delta` of one release of a Poisson-subsampled Gaussian mechanism, not as a bound but
-/// as it is: sampling rate `q`, `mu` the shift over the standard deviation. For q = 1 this is theorem
-/// 8 of Balle and Wang, "Improving the Gaussian mechanism for differential privacy" (2018); for
-/// q < 1 the hockey-stick divergences of `N(0,1)` and `(1-q) N(0,1) + q N(mu,1)` in both directions.
+/// Returns the exact epsilon at `delta` of one release of a Poisson-subsampled Gaussian mechanism. `q` is the sampling
+/// rate, and `mu` is the sensitivity divided by the noise's standard deviation. For q = 1 this is theorem 8 of Balle
+/// and Wang, "Improving the Gaussian mechanism for differential privacy" (2018). For q < 1 it uses the hockey-stick
+/// divergences of `N(0,1)` and `(1-q) N(0,1) + q N(mu,1)` in both directions.
 #[must_use]
 pub fn gaussian_epsilon(mu: f64, q: f64, delta: f64) -> f64 {
     if !(mu > 0.0 && q > 0.0) {
@@ -95,20 +95,21 @@ fn gaussian_delta(mu: f64, q: f64, epsilon: f64) -> f64 {
     // The likelihood ratio 1 - q + q exp(mu x - mu^2 / 2) equals `ratio` at x.
     let threshold_for = |ratio: f64| ((ratio - 1.0 + q) / q).ln() / mu + mu / 2.0;
     let x = threshold_for(exp_epsilon);
-    let added = (1.0 - q - exp_epsilon) * upper_normal(x) + q * upper_normal(x - mu);
+    let delta_for_addition = (1.0 - q - exp_epsilon) * upper_normal(x) + q * upper_normal(x - mu);
     if 1.0 / exp_epsilon <= 1.0 - q {
-        return added;
+        return delta_for_addition;
     }
     let x = threshold_for(1.0 / exp_epsilon);
-    let (without, with) = (normal_cdf(x), (1.0 - q) * normal_cdf(x) + q * normal_cdf(x - mu));
-    added.max(without - exp_epsilon * with)
+    let (cdf_without_record, cdf_with_record) =
+        (normal_cdf(x), (1.0 - q) * normal_cdf(x) + q * normal_cdf(x - mu));
+    delta_for_addition.max(cdf_without_record - exp_epsilon * cdf_with_record)
 }
 
 fn upper_normal(x: f64) -> f64 {
     normal_cdf(-x)
 }
 
-fn standard() -> Option<Normal> {
+fn standard_normal() -> Option<Normal> {
     Normal::new(0.0, 1.0).ok()
 }
 
@@ -123,9 +124,9 @@ mod tests {
         assert!((probability_at_most(5, 20, 0.025) - 0.49105).abs() < 1e-4);
         assert!((probability_at_most(0, 20, 0.025) - 0.16843).abs() < 1e-4);
         assert_eq!((probability_at_least(0, 9, 0.05), probability_at_most(9, 9, 0.05)), (0.0, 1.0));
-        // 1 - 0.05^(1/n) where nothing was seen, also for many trials.
-        let none = probability_at_most(0, 100_000, 0.05);
-        assert!((none / 2.99569e-5 - 1.0).abs() < 1e-3, "{none}");
+        // With no hits the upper bound is 1 - 0.05^(1/n), which must stay accurate for large n.
+        let zero_hits_bound = probability_at_most(0, 100_000, 0.05);
+        assert!((zero_hits_bound / 2.99569e-5 - 1.0).abs() < 1e-3, "{zero_hits_bound}");
     }
 
     #[test]
@@ -135,15 +136,22 @@ mod tests {
         assert!((normal_limit(0.05) - 1.959964).abs() < 1e-6);
         assert!((normal_p(6.0) / 1.9732e-9 - 1.0).abs() < 1e-3);
         assert_eq!((normal_p(f64::NAN), chi_square_p(f64::NAN, 3.0)), (0.0, 0.0));
-        assert!(chi_square_p(10.0, 100.0) < 1e-20, "too good a fit is as odd as too bad a one");
+        assert!(
+            chi_square_p(10.0, 100.0) < 1e-20,
+            "the two-sided test also rejects an implausibly good fit"
+        );
     }
 
     #[test]
     fn exact_gaussian_epsilon() {
-        // dp-accounting's D* column for one release at z = 1 and delta 1e-5 is 4.377.
+        // The reference epsilon from the dp-accounting library, for one release with noise multiplier 1 and delta
+        // 1e-5, is 4.377.
         assert!((gaussian_epsilon(1.0, 1.0, 1e-5) - 4.3767).abs() < 2e-3);
-        let halved = gaussian_epsilon(1.0, 0.5, 1e-5);
-        assert!(halved < gaussian_epsilon(1.0, 1.0, 1e-5) && halved > 3.0, "{halved}");
+        let half_rate_epsilon = gaussian_epsilon(1.0, 0.5, 1e-5);
+        assert!(
+            half_rate_epsilon < gaussian_epsilon(1.0, 1.0, 1e-5) && half_rate_epsilon > 3.0,
+            "{half_rate_epsilon}"
+        );
         assert!(gaussian_epsilon(1.0, 0.01, 1e-5) < 2.0);
         assert_eq!(gaussian_epsilon(0.0, 1.0, 1e-5), 0.0);
         // Never above the accountant's bound.

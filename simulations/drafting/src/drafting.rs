@@ -1,4 +1,4 @@
-//! Turns the profile of a table and the user's options into a draft of the job.
+//! Drafts a job from the user's options and the table's profile (its per-column statistics).
 
 use std::collections::HashSet;
 
@@ -21,8 +21,9 @@ use crate::decide::times;
 use crate::detect::leaks::Outcomes;
 use crate::profile::columns::Columns;
 
-/// With `--keep-all`, tables with fewer rows list every category value, because hardly any would reach a threshold.
-const TINY_TABLE: u64 = 100;
+/// With `--keep-all`, a table with fewer rows than this lists every category value, because hardly any value would
+/// reach the minimum frequency.
+const TINY_TABLE_ROWS: u64 = 100;
 
 /// The name of a column that is left out, and why.
 type ColumnAndReason = (String, String);
@@ -40,7 +41,7 @@ impl Drafting<'_> {
     /// Makes all decisions and records them in the plan.
     ///
     /// # Errors
-    /// If the table has nothing to learn, or the user does not answer a question.
+    /// If the table has nothing to learn, or the user does not answer a prompt.
     pub fn draft(
         &mut self,
         origin: String,
@@ -49,16 +50,16 @@ impl Drafting<'_> {
     ) -> Result<Draft, SimulationError> {
         let (options, roles, rows) = (self.options, self.roles, self.columns.rows);
         let (target, outcomes) = self.target(ask)?;
-        let site = roles.site.map(|at| &self.columns.all[at]);
+        let site = roles.site.map(|index| &self.columns.all[index]);
         let agencies = agencies(site, rows).map_err(|problem| self.table_error(&problem))?;
         self.plan.decisions.extend(site.and_then(|site| merged_sites(site, agencies.len())));
-        let person = roles.person.map(|at| &self.columns.all[at]);
+        let person = roles.person.map(|index| &self.columns.all[index]);
         person.into_iter().for_each(|person| self.plan.require_value(person));
         let person = person.map(|person| person.name.clone());
         let delta = default_delta(rows);
         let family = options.family.clone().unwrap_or_else(|| DEFAULT_FAMILY.to_owned());
         let mut threshold = self.threshold();
-        if options.keep_all && rows < TINY_TABLE && roles.person.is_none() {
+        if options.keep_all && rows < TINY_TABLE_ROWS && roles.person.is_none() {
             threshold.min_persons = 1;
         }
         let is_for_trees = family == FAMILIES[0];
@@ -106,7 +107,7 @@ impl Drafting<'_> {
 
     fn target(&mut self, ask: Ask<'_>) -> Result<(Target, Outcomes), SimulationError> {
         let (options, roles) = (self.options, self.roles);
-        let exposure = roles.exposure.map(|at| self.columns.all[at].name.clone());
+        let exposure = roles.exposure.map(|index| self.columns.all[index].name.clone());
         let is_kept = roles.kept.contains(&roles.target);
         let request = Request {
             kind: options.kind.or(match roles.readings[roles.target] {
@@ -122,30 +123,34 @@ impl Drafting<'_> {
             epsilon: options.epsilon.0,
             threshold: self.threshold(),
         };
-        let found =
+        let target_result =
             label::target(&mut self.columns.all[roles.target], request, &mut self.plan, ask);
-        let (mut target, outcomes) = found.map_err(|problem| self.table_error(&problem))?;
-        for (role, at) in
+        let (mut target, outcomes) = target_result.map_err(|problem| self.table_error(&problem))?;
+        for (role, index) in
             [(FollowUp::Duration, roles.duration), (FollowUp::Exposure, roles.exposure)]
         {
-            let Some(at) = at else { continue };
-            let prepared =
-                role.prepare(&mut self.columns.all[at], roles.kept.contains(&at), &mut self.plan);
-            let longest = prepared.map_err(|problem| self.table_error(&problem))?.max;
+            let Some(index) = index else { continue };
+            let prepared = role.prepare(
+                &mut self.columns.all[index],
+                roles.kept.contains(&index),
+                &mut self.plan,
+            );
+            let max_duration = prepared.map_err(|problem| self.table_error(&problem))?.max;
             if role == FollowUp::Duration {
                 let [label, duration] =
-                    [roles.target, at].map(|at| self.columns.all[at].name.as_str());
+                    [roles.target, index].map(|index| self.columns.all[index].name.as_str());
                 let mut times = times::read_event_times(self.file, (label, &target), duration)?;
-                times.retain(|time| *time <= longest);
-                let timed = target.with_duration(duration, intervals_from_events(times));
-                target =
-                    timed.map_err(|why| self.table_error(&format!("column {label:?} {why}")))?;
+                times.retain(|time| *time <= max_duration);
+                let survival_target = target.with_duration(duration, intervals_from_events(times));
+                target = survival_target
+                    .map_err(|cause| self.table_error(&format!("column {label:?} {cause}")))?;
             }
         }
         let column = &self.columns.all[roles.target];
-        let mut first = target.decisions(&column.name, label::other_kind(column, &target));
-        first.extend(label::details(&column.name, &target));
-        self.plan.decisions.splice(..0, first);
+        let mut target_decisions =
+            target.decisions(&column.name, label::other_kind(column, &target));
+        target_decisions.extend(label::details(&column.name, &target));
+        self.plan.decisions.splice(..0, target_decisions);
         if matches!(target, Target::Count { exposure: None, .. }) {
             let others = self.columns.all.iter().filter(|other| other.name != column.name);
             self.plan.decisions.extend(others.filter_map(exposure_hint));
@@ -160,25 +165,26 @@ impl Drafting<'_> {
     ) -> Result<(Vec<FeatureSpec>, Vec<ColumnAndReason>), SimulationError> {
         let roles = self.roles;
         let mut chosen: Vec<(usize, Result<FeatureSpec, LeftOut>)> = Vec::new();
-        for at in (0..self.columns.all.len()).filter(|at| *at != roles.target) {
-            chosen.push((at, self.feature(at, context)));
+        for index in (0..self.columns.all.len()).filter(|index| *index != roles.target) {
+            chosen.push((index, self.feature(index, context)));
         }
         if chosen.iter().all(|(_, feature)| feature.is_err()) {
-            // A warning serves the user better than no model.
-            for (at, feature) in &mut chosen {
+            // No feature remains, so admit the columns that leak the target. A model with a warning is more useful
+            // than no model.
+            for (index, feature) in &mut chosen {
                 if feature.as_ref().is_err_and(|left_out| left_out.is_leak) {
-                    *feature = self.feature(*at, Context { keeps_leaks: true, ..context });
+                    *feature = self.feature(*index, Context { keeps_leaks: true, ..context });
                 }
             }
         }
         let (mut features, mut left_out) = (Vec::new(), Vec::new());
-        for (at, feature) in chosen {
-            let column = &self.columns.all[at];
+        for (index, feature) in chosen {
+            let column = &self.columns.all[index];
             match feature {
                 Ok(feature) => features.push((column, feature)),
-                Err(why) => {
-                    self.plan.decisions.push(why.decision(&column.name));
-                    left_out.push((column.name.clone(), why.reason));
+                Err(cause) => {
+                    self.plan.decisions.push(cause.decision(&column.name));
+                    left_out.push((column.name.clone(), cause.reason));
                 }
             }
         }
@@ -202,18 +208,19 @@ impl Drafting<'_> {
         Ok((features.into_iter().map(|(_, feature)| feature).collect(), left_out))
     }
 
-    fn feature(&mut self, at: usize, context: Context<'_>) -> Result<FeatureSpec, LeftOut> {
-        if let Some(role) = self.roles.other_role(at) {
+    fn feature(&mut self, index: usize, context: Context<'_>) -> Result<FeatureSpec, LeftOut> {
+        if let Some(role) = self.roles.other_role(index) {
             return Err(LeftOut::on_request(role));
         }
-        let reading = match self.roles.readings[at] {
+        let reading = match self.roles.readings[index] {
             Reading::Automatic if self.options.keep_all => Reading::Keep,
             reading => reading,
         };
-        choice::feature(&mut self.columns.all[at], reading, context, &mut self.plan)
+        choice::feature(&mut self.columns.all[index], reading, context, &mut self.plan)
     }
 
-    /// Names in the header that the reader cannot select, each once.
+    /// Returns the distinct header names that the reader cannot select, because they are duplicated or have an
+    /// unsupported type.
     fn unreadable_columns(&self) -> Vec<String> {
         let mut names = self.file.open().ok().and_then(|table| table.names()).unwrap_or_default();
         let mut known: HashSet<String> =

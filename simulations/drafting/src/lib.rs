@@ -1,6 +1,8 @@
-//! `simulate new`: writes a job and its scenario for a table, and reports every decision that it made on the way.
+//! The `simulate new` command, which drafts a job and its simulation scenario from a table, and reports each automatic
+//! decision.
 //!
-//! Bounds and values are read from the table too. The job is marked accordingly, because epsilon does not cover them.
+//! Column bounds and category values are taken from the table. The job records this, because differential privacy does
+//! not cover them.
 
 mod decide;
 mod detect;
@@ -35,7 +37,7 @@ use tributary_scenario_loader::scenario::Scenario;
 /// The file beside the job that lists the decisions.
 const DECISIONS_FILE: &str = "decisions.json";
 
-/// Notes that are printed for one topic. Warnings and columns that are left out are always printed.
+/// Maximum number of notes printed per topic. Warnings and notes on excluded columns are always printed.
 const MAX_NOTES_PER_TOPIC: usize = 10;
 
 /// The result of `simulate new`.
@@ -49,10 +51,12 @@ pub struct DraftOutput {
     pub report_lines: Vec<String>,
 }
 
-/// Writes `job.toml`, `scenario.toml` and `decisions.json`. `ask` is called where a wrong guess would ruin the model.
+/// Writes `job.toml`, `scenario.toml` and `decisions.json`. `ask` prompts the user where a wrong guess would ruin the
+/// model.
 ///
 /// # Errors
-/// If the table cannot be read, has no such column or nothing to learn from, a question stays unanswered, or the files exist.
+/// If the table cannot be read, has no such column or nothing to learn from, a question stays unanswered, or the files
+/// exist.
 pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationError> {
     let dataset = sanitise_name(&table_name(&options.table));
     let out = options.out.clone().unwrap_or_else(|| PathBuf::from(format!("tributary-{dataset}")));
@@ -68,8 +72,10 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
         .tables
         .check()
         .map_err(|text| SimulationError::Settings(text.replacen("tables.", "--", 1)))?;
-    let file =
-        options.tables.file(&options.table, &NumberColumns::every()).map_err(with_options)?;
+    let file = options
+        .tables
+        .detect_file_format(&options.table, &NumberColumns::every())
+        .map_err(with_options)?;
     let table_name = printable(&options.table.file_name().unwrap_or_default().to_string_lossy());
     let names = (format!("Written by `simulate new` from {table_name}."), dataset);
     let drafted = match &options.base {
@@ -87,7 +93,7 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
         format!("{:#}\n", serde_json::json!(drafted.decisions)).as_bytes(),
     )?;
     if let Err(error) = Scenario::load(&scenario) {
-        // A corrected command must not need --replace.
+        // Remove the invalid files, so that the user can rerun a corrected command without `--replace`.
         let files = [&job, &scenario, &out.join(DECISIONS_FILE)];
         files.into_iter().for_each(|path| _ = std::fs::remove_file(path));
         return Err(match error {
@@ -125,7 +131,7 @@ fn draft_prediction(
     let roles = Roles::new(options, &reader)?;
     let names = reader.names().to_vec();
     let categories: Vec<usize> =
-        (0..names.len()).filter(|at| roles.readings[*at] == Reading::Category).collect();
+        (0..names.len()).filter(|index| roles.readings[*index] == Reading::Category).collect();
     let columns = Columns::read(reader, roles.person, &categories)?;
     let mut drafting = Drafting { options, file, roles: &roles, columns, plan: Plan::new(file) };
     let draft = drafting.draft(origin, dataset, ask)?;
@@ -136,15 +142,15 @@ fn draft_prediction(
             "too many rare classes or words to leave out; clean the table first ({problem})"
         ))
     })?;
-    let (read, left) = (draft.features.len(), draft.left_out.len());
+    let (feature_count, excluded_count) = (draft.features.len(), draft.left_out.len());
     Ok(DraftContents {
         job,
         summary: format!(
-            "predicts {}; columns read: {read}, left out: {left}",
+            "predicts {}; columns read: {feature_count}, left out: {excluded_count}",
             printable(&draft.column)
         ),
         agencies: draft.agencies.len(),
-        site: roles.site.and_then(|at| names.get(at).cloned()),
+        site: roles.site.and_then(|index| names.get(index).cloned()),
         tables,
         decisions: drafting.plan.decisions,
     })
@@ -158,8 +164,9 @@ fn draft_tuning(
 ) -> Result<DraftContents, SimulationError> {
     // Use an absolute path, because the job file is not in the current directory.
     let folder = Path::new(base).canonicalize().ok().filter(|path| path.is_dir());
-    let named = folder.map_or_else(|| base.to_owned(), |path| path.to_string_lossy().into_owned());
-    let (draft, site, decisions) = tuning::draft(options, file, named, names)?;
+    let base_model =
+        folder.map_or_else(|| base.to_owned(), |path| path.to_string_lossy().into_owned());
+    let (draft, site, decisions) = tuning::draft(options, file, base_model, names)?;
     Ok(DraftContents {
         job: draft.to_toml(),
         summary: format!("tunes {}", printable(base)),
@@ -182,8 +189,8 @@ fn report_lines(drafted: &DraftContents, job: &Path, scenario: &Path) -> Vec<Str
     let mut lines: Vec<String> =
         printed.map(|decision| decision.line(|value| quoted(value))).collect();
     if lines.len() < decisions.len() {
-        let (more, file) = (decisions.len() - lines.len(), job.with_file_name(DECISIONS_FILE));
-        lines.push(format!("{more} more notes like these are in {}.", file.display()));
+        let (unprinted, file) = (decisions.len() - lines.len(), job.with_file_name(DECISIONS_FILE));
+        lines.push(format!("{unprinted} more notes like these are in {}.", file.display()));
     }
     let results = scenario.with_file_name("results");
     lines.extend([

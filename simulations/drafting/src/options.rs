@@ -15,7 +15,8 @@ pub struct Options {
     /// The table: CSV, JSON lines or fixed-width text (also in gzip or zip), Excel, Parquet, or a folder of Parquet files.
     #[arg(value_name = "TABLE")]
     pub table: PathBuf,
-    /// The column to predict. With --base, the texts, answers or conversations, if their column has no usual name.
+    /// The column to predict. With --base, the column of texts, answers or conversations, unless it has a conventional
+    /// name such as `text` or `messages`.
     #[arg(long, value_name = "COLUMN", required_unless_present = "base")]
     pub target: Option<String>,
     /// Tune this pretrained language model: a name on the Hugging Face hub, or a folder. TABLE may be a folder of documents.
@@ -61,7 +62,7 @@ pub struct Options {
     /// Read a column as a category, whatever it holds. Repeatable.
     #[arg(long, value_name = "COLUMN")]
     pub category: Vec<String>,
-    /// Read a column as numbers; its other cells are missing. Repeatable.
+    /// Read a column as numbers, and treat non-numeric cells as missing. Repeatable.
     #[arg(long, value_name = "COLUMN")]
     pub number: Vec<String>,
     /// Use every column that --ignore does not name, and keep every class of the target, however rare.
@@ -104,7 +105,7 @@ pub(super) struct Roles {
     pub exposure: Option<usize>,
     /// Columns that `--keep` names.
     pub kept: Vec<usize>,
-    /// One for each column of the table.
+    /// How to read each column of the table, by index.
     pub readings: Vec<Reading>,
 }
 
@@ -141,9 +142,10 @@ impl Roles {
             ("--exposure", roles.exposure),
         ];
         let mut flags: Vec<Option<&str>> = vec![None; table.names().len()];
-        for (flag, at) in exclusive.into_iter().filter_map(|(flag, at)| Some((flag, at?))) {
-            if let Some(other) = flags[at].replace(flag) {
-                return Err(conflict(&table.names()[at], other, flag));
+        for (flag, index) in exclusive.into_iter().filter_map(|(flag, index)| Some((flag, index?)))
+        {
+            if let Some(other) = flags[index].replace(flag) {
+                return Err(conflict(&table.names()[index], other, flag));
             }
         }
         for (flag, names, reading) in [
@@ -153,8 +155,8 @@ impl Roles {
             ("--keep", &options.keep, Reading::Keep),
         ] {
             for name in names {
-                let at = table.column_index(name)?;
-                let is_allowed = match (flags[at], reading) {
+                let index = table.column_index(name)?;
+                let is_allowed = match (flags[index], reading) {
                     (None, _) => true,
                     (Some(other), Reading::Ignore) => other == flag,
                     (Some(other), Reading::Keep) => other != "--ignore",
@@ -162,24 +164,27 @@ impl Roles {
                         other == flag || !["--ignore", "--category"].contains(&other)
                     }
                 };
-                if let Some(other) = flags[at].filter(|_| !is_allowed) {
+                if let Some(other) = flags[index].filter(|_| !is_allowed) {
                     return Err(conflict(name, other, flag));
                 }
-                if roles.readings[at] == Reading::Automatic {
-                    (flags[at], roles.readings[at]) = (Some(flag), reading);
+                if roles.readings[index] == Reading::Automatic {
+                    (flags[index], roles.readings[index]) = (Some(flag), reading);
                 }
             }
         }
         Ok(roles)
     }
 
-    /// Why a column is not a feature, if it has another role. The site is one only if `--keep` names it.
-    pub fn other_role(&self, at: usize) -> Option<&'static str> {
-        match Some(at) {
-            at if at == self.person => Some("identifies the person"),
-            at if at == self.duration => Some("holds the follow-up time"),
-            at if at == self.exposure => Some("holds the exposure"),
-            site if site == self.site && !self.kept.contains(&at) => Some("identifies the agency"),
+    /// Returns why a column is not a feature, if it has another role. The site column is a feature only if `--keep`
+    /// names it.
+    pub fn other_role(&self, index: usize) -> Option<&'static str> {
+        match Some(index) {
+            index if index == self.person => Some("identifies the person"),
+            index if index == self.duration => Some("holds the follow-up time"),
+            index if index == self.exposure => Some("holds the exposure"),
+            site if site == self.site && !self.kept.contains(&index) => {
+                Some("identifies the agency")
+            }
             _ => None,
         }
     }

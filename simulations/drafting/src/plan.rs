@@ -1,4 +1,5 @@
-//! Collects the consequences of decisions for the scenario: row filters and mapping rules, and the report for the user.
+//! Collects the results of the drafting decisions: the scenario's row filters and mapping rules (per-column
+//! conversions), and the notes for the user.
 
 use toml::Table;
 use tributary_data::source::column_key;
@@ -27,8 +28,8 @@ impl<'a> Plan<'a> {
 
     /// Adds the mapping rule of a cleaned column.
     pub fn clean(&mut self, column: &str, cleaning: &Cleaning) {
-        let written = self.file.mapping().column_formats().get(column);
-        if let Some(rule) = cleaning.rule(written.and_then(|format| format.decimal)) {
+        let column_format = self.file.mapping().column_formats().get(column);
+        if let Some(rule) = cleaning.rule(column_format.and_then(|format| format.decimal)) {
             self.rules.insert(column.to_owned(), rule.into());
         }
     }
@@ -70,12 +71,12 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// A column name in an expression.
+/// Quotes a column name for use in a filter or mapping expression.
 pub(super) fn reference(column: &str) -> String {
     format!("`{}`", column.replace('`', "``"))
 }
 
-/// A text in an expression.
+/// Quotes a string literal for use in a filter or mapping expression.
 pub(super) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }

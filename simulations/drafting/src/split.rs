@@ -13,39 +13,40 @@ use crate::profile::columns::Column;
 /// distributed among them.
 const SITE_LIMITS: (usize, u64) = (200, 20);
 
-/// A column with more distinct values does not name sites.
+/// Maximum number of distinct values in a site column.
 const MAX_SITE_VALUES: usize = 1000;
 
-/// Agencies that share a table without a site column.
-const AGENCIES: u64 = 5;
+/// Default number of agencies among which the rows are split if there is no site column.
+const DEFAULT_AGENCY_COUNT: u64 = 5;
 
 /// Returns the agency names: the values of the site column, or generated names for a table of `rows` rows.
 pub(super) fn agencies(site: Option<&Column>, rows: u64) -> Result<Vec<String>, String> {
     // Every agency needs a training row, and a fifth of the rows is held out.
-    let numbers = 1..=(rows * 4 / 5).clamp(3, AGENCIES);
+    let numbers = 1..=(rows * 4 / 5).clamp(3, DEFAULT_AGENCY_COUNT);
     site.map_or_else(|| Ok(numbers.map(|number| format!("a{number:03}")).collect()), sites)
 }
 
 /// Names of agencies, one for each value of a column that has enough rows.
 fn sites(site: &Column) -> Result<Vec<String>, String> {
-    let all = site.by_frequency();
-    if all.len() > MAX_SITE_VALUES {
+    let site_values = site.by_frequency();
+    if site_values.len() > MAX_SITE_VALUES {
         let name = &site.name;
         return Err(format!(
             "column {name:?} has too many values for agencies: name one that has fewer"
         ));
     }
-    let large = all.iter().filter(|value| value.rows >= SITE_LIMITS.1).count();
-    let site_count = if large < 3 { all.len() } else { large.min(SITE_LIMITS.0) };
+    let large_sites = site_values.iter().filter(|value| value.rows >= SITE_LIMITS.1).count();
+    let site_count =
+        if large_sites < 3 { site_values.len() } else { large_sites.min(SITE_LIMITS.0) };
     let mut names: Vec<String> =
-        all.iter().take(site_count).map(|value| agency_name(&value.text)).collect();
+        site_values.iter().take(site_count).map(|value| agency_name(&value.text)).collect();
     names.sort();
     names.dedup();
     if names.len() < 3 {
         return Err(format!(
             "column {:?} has {} values, but a job needs three agencies: leave --site out to split the rows at random",
             site.name,
-            all.len()
+            site_values.len()
         ));
     }
     Ok(names)
@@ -82,7 +83,7 @@ pub(super) fn scenario_text(
     Ok(text)
 }
 
-/// A path as seen from a folder, if both have more in common than the root.
+/// Returns `path` relative to `folder`, or unchanged if they share only the root directory.
 fn relative(path: &Path, folder: &Path) -> String {
     let common = path.components().zip(folder.components()).take_while(|(a, b)| a == b).count();
     if common < 2 {

@@ -11,7 +11,7 @@ use crate::options::Options;
 use crate::profile::columns::Columns;
 use crate::split::{agencies, merged_sites};
 
-/// Usual names of a column of conversations, of answers, of the prompts that go with those, and of whole texts.
+/// Conventional column names for conversations. The next constants list those for answers, prompts and plain texts.
 const CONVERSATIONS: [&str; 3] = ["messages", "conversations", "conversation"];
 const ANSWERS: [&str; 4] = ["completion", "answer", "response", "output"];
 const PROMPTS: [&str; 4] = ["instruction", "prompt", "question", "input"];
@@ -24,26 +24,27 @@ pub(super) fn draft(
     base: String,
     (origin, dataset): (String, String),
 ) -> Result<(TuningDraft, Option<String>, Vec<Decision>), SimulationError> {
-    let refuse =
+    let table_error =
         |problem: String| SimulationError::Data(format!("{}: {problem}", options.table.display()));
     let mut table = TextTable::open(file)?;
-    let named = |table: &TextTable<'_>, name: &Option<String>| {
+    let resolve_column = |table: &TextTable<'_>, name: &Option<String>| {
         name.as_ref()
             .map(|name| table.column_index(name).map(|at| table.names()[at].clone()))
             .transpose()
     };
-    let (site, person) = (named(&table, &options.site)?, named(&table, &options.person)?);
-    let target = named(&table, &options.target)?;
+    let (site, person) =
+        (resolve_column(&table, &options.site)?, resolve_column(&table, &options.person)?);
+    let target = resolve_column(&table, &options.target)?;
     let conversations = conversation_columns(&mut table)?;
     let texts = choose_texts(table.names(), &conversations, target, options.prompt.as_deref())
-        .map_err(refuse)?;
+        .map_err(table_error)?;
 
     let only_site: Vec<&str> = site.as_deref().into_iter().collect();
     let categories: Vec<usize> = (0..only_site.len()).collect();
     let Columns { all, rows, .. } =
         Columns::read(TextTable::open_columns(file, &only_site)?, None, &categories)?;
     let site = all.into_iter().next();
-    let agencies = agencies(site.as_ref(), rows).map_err(refuse)?;
+    let agencies = agencies(site.as_ref(), rows).map_err(table_error)?;
     let mut decisions = vec![
         Decision::new(Topic::Kind, texts.column(), texts.describe())
             .with_option("--target", "COLUMN"),
@@ -83,12 +84,15 @@ fn choose_texts(
     prompt: Option<&str>,
 ) -> Result<Texts, String> {
     let find = |wanted: &&str| names.iter().find(|name| name.eq_ignore_ascii_case(wanted));
-    let first = |usual: &[&str]| usual.iter().find_map(find).cloned();
+    let first_present =
+        |conventional_names: &[&str]| conventional_names.iter().find_map(find).cloned();
     let only_conversation = || conversations.first().filter(|_| conversations.len() == 1).cloned();
     let as_conversation =
-        first(&CONVERSATIONS).or_else(only_conversation).filter(|_| prompt.is_none());
-    let Some(column) =
-        target.or(as_conversation).or_else(|| first(&ANSWERS)).or_else(|| first(&PLAIN))
+        first_present(&CONVERSATIONS).or_else(only_conversation).filter(|_| prompt.is_none());
+    let Some(column) = target
+        .or(as_conversation)
+        .or_else(|| first_present(&ANSWERS))
+        .or_else(|| first_present(&PLAIN))
     else {
         let names = join_truncated(names.iter().map(|name| format!("{name:?}")), ", ");
         return Err(format!(
@@ -99,7 +103,9 @@ fn choose_texts(
     if let Some(prompt) = prompt {
         return Ok(Texts::Answers { prompt: prompt.to_owned(), answer: column });
     }
-    let is_one_of = |usual: &[&str]| usual.iter().any(|name| name.eq_ignore_ascii_case(&column));
+    let is_one_of = |conventional_names: &[&str]| {
+        conventional_names.iter().any(|name| name.eq_ignore_ascii_case(&column))
+    };
     if conversations.contains(&column) || is_one_of(&CONVERSATIONS) {
         return Ok(Texts::Conversations(column));
     }
@@ -115,7 +121,7 @@ fn choose_texts(
 mod tests {
     use super::*;
 
-    fn chosen(
+    fn choose_from(
         names: &str,
         lists: &str,
         target: Option<&str>,
@@ -131,24 +137,27 @@ mod tests {
             Ok(Texts::Answers { prompt: prompt.into(), answer: answer.into() })
         };
         assert_eq!(
-            chosen("id Messages text", "", None, None),
+            choose_from("id Messages text", "", None, None),
             Ok(Texts::Conversations("Messages".into()))
         );
         assert_eq!(
-            chosen("id dialog", "dialog", None, None),
+            choose_from("id dialog", "dialog", None, None),
             Ok(Texts::Conversations("dialog".into()))
         );
-        assert_eq!(chosen("prompt completion", "", None, None), answers("{prompt}", "completion"));
         assert_eq!(
-            chosen("input instruction output", "", None, None),
+            choose_from("prompt completion", "", None, None),
+            answers("{prompt}", "completion")
+        );
+        assert_eq!(
+            choose_from("input instruction output", "", None, None),
             answers("{instruction}\n\n{input}", "output")
         );
-        assert_eq!(chosen("file label text", "", None, None), Ok(Texts::Plain("text".into())));
+        assert_eq!(choose_from("file label text", "", None, None), Ok(Texts::Plain("text".into())));
         assert_eq!(
-            chosen("kind note", "", Some("note"), Some("{kind}: ")),
+            choose_from("kind note", "", Some("note"), Some("{kind}: ")),
             answers("{kind}: ", "note")
         );
-        let error = chosen("kind note", "", None, None).unwrap_err();
+        let error = choose_from("kind note", "", None, None).unwrap_err();
         assert!(error.contains("--target") && error.contains("\"kind\", \"note\""), "{error}");
     }
 }

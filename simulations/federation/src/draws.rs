@@ -10,10 +10,10 @@ use rand_core::{RngCore, SeedableRng};
 /// another.
 const FEISTEL_ROUNDS: u64 = 8;
 
-/// A generator for one purpose.
-pub fn stream(seed: u64, purpose: &str, numbers: &[u64]) -> ChaCha20Rng {
-    let numbers: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();
-    let parts: [&[u8]; 3] = [&seed.to_le_bytes(), purpose.as_bytes(), &numbers];
+/// Returns the deterministic generator for a seed, a purpose label and indices such as the round number.
+pub fn stream(seed: u64, purpose: &str, indices: &[u64]) -> ChaCha20Rng {
+    let indices: Vec<u8> = indices.iter().flat_map(|number| number.to_le_bytes()).collect();
+    let parts: [&[u8]; 3] = [&seed.to_le_bytes(), purpose.as_bytes(), &indices];
     ChaCha20Rng::from_seed(tributary_secagg::hash("tributary/simulation/draws/v1", &parts).0)
 }
 
@@ -45,13 +45,14 @@ pub(crate) fn gaussian(rng: &mut ChaCha20Rng) -> f64 {
     radius * (std::f64::consts::TAU * uniform(rng)).cos()
 }
 
-/// Shares that add up to 1, from a Dirichlet distribution with these parameters, all above 0.
+/// Draws a probability vector from the Dirichlet distribution with these concentration parameters, which must be
+/// positive.
 pub(crate) fn dirichlet(parameters: &[f64], rng: &mut ChaCha20Rng) -> Vec<f64> {
     let logs: Vec<f64> = parameters.iter().map(|shape| log_gamma_variate(*shape, rng)).collect();
     let largest = logs.iter().copied().fold(f64::NEG_INFINITY, f64::max);
-    let sizes: Vec<f64> = logs.iter().map(|log| (log - largest).exp()).collect();
-    let sum: f64 = sizes.iter().sum();
-    sizes.iter().map(|size| size / sum).collect()
+    let weights: Vec<f64> = logs.iter().map(|log| (log - largest).exp()).collect();
+    let sum: f64 = weights.iter().sum();
+    weights.iter().map(|size| size / sum).collect()
 }
 
 /// Returns the position of `at` in the random permutation of `0..count` that `key` selects, without building the
@@ -59,15 +60,15 @@ pub(crate) fn dirichlet(parameters: &[f64], rng: &mut ChaCha20Rng) -> Vec<f64> {
 /// "Ciphers with arbitrary finite domains").
 pub fn permuted_index(at: usize, count: usize, key: u64) -> usize {
     let last = count.saturating_sub(1);
-    let half = (usize::BITS - last.max(1).leading_zeros()).div_ceil(2);
-    let (mut value, mask) = (at.min(last) as u64, (1u64 << half) - 1);
+    let half_bits = (usize::BITS - last.max(1).leading_zeros()).div_ceil(2);
+    let (mut value, mask) = (at.min(last) as u64, (1u64 << half_bits) - 1);
     loop {
-        let (mut left, mut right) = (value >> half, value & mask);
+        let (mut left, mut right) = (value >> half_bits, value & mask);
         for round in 1..=FEISTEL_ROUNDS {
             let key = key.wrapping_add(round.wrapping_mul(0x9e37_79b9_7f4a_7c15));
             (left, right) = (right, left ^ (mix_bits(key ^ mix_bits(right + 1)) & mask));
         }
-        value = left << half | right;
+        value = left << half_bits | right;
         if value < count.max(1) as u64 {
             return value as usize;
         }
@@ -109,7 +110,7 @@ mod tests {
 
     #[test]
     fn stream_depends_on_seed_purpose_and_indices() {
-        let first = |seed, purpose, numbers: &[u64]| stream(seed, purpose, numbers).next_u64();
+        let first = |seed, purpose, indices: &[u64]| stream(seed, purpose, indices).next_u64();
         assert_eq!(first(1, "a", &[2]), first(1, "a", &[2]));
         for other in [first(2, "a", &[2]), first(1, "b", &[2]), first(1, "a", &[3])] {
             assert_ne!(first(1, "a", &[2]), other);
@@ -157,12 +158,12 @@ mod tests {
             let concentration: f64 = parameters.iter().sum();
             for (at, parameter) in parameters.iter().enumerate() {
                 let expected = parameter / concentration;
-                let mean = |of: fn(f64, f64) -> f64| {
-                    draws.iter().map(|draw| of(draw[at], expected)).sum::<f64>() / 8000.0
+                let mean = |statistic: fn(f64, f64) -> f64| {
+                    draws.iter().map(|draw| statistic(draw[at], expected)).sum::<f64>() / 8000.0
                 };
-                let (found, variance) =
+                let (observed_mean, variance) =
                     (mean(|share, _| share), mean(|share, m| (share - m).powi(2)));
-                assert!((found - expected).abs() < 0.02, "{parameters:?}: {found}");
+                assert!((observed_mean - expected).abs() < 0.02, "{parameters:?}: {observed_mean}");
                 let expected = expected * (1.0 - expected) / (concentration + 1.0);
                 assert!((variance - expected).abs() < 0.01, "{parameters:?}: {variance}");
             }

@@ -1,11 +1,14 @@
-//! The evidence of a simulated run: collected in memory, and written as the files that `aggregator job export` writes.
+//! The evidence of a simulated run (its manifest, job log and sums): collected in memory, and written as the files that
+//! `aggregator job export` writes.
 //!
 //! For reading and verification, see [`tributary_evidence::replay`].
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-pub use tributary_evidence::{MANIFEST, MODELS, RECORD, RunDir, SOURCES, START, SUMS, StartFiles};
+pub use tributary_evidence::{
+    JOB_LOG_FILE, MANIFEST, MODELS, RunDir, SOURCES, START, SUMS, StartFiles,
+};
 
 use crate::error::{SimulationError, make_folder, write_file};
 
@@ -16,9 +19,9 @@ pub struct Evidence {
     pub manifest: String,
     /// Lines of the job log, without line feeds.
     pub record: Vec<String>,
-    /// The agencies' source statements, each a `SignedSource` as JSON.
+    /// The agencies' source statements (their signed parts of the model's provenance), each a `SignedSource` as JSON.
     pub sources: Vec<String>,
-    /// Little-endian lanes by round.
+    /// Each round's aggregated vector as little-endian integers, keyed by round.
     pub sums: BTreeMap<u32, Vec<u8>>,
     /// The agencies' model files, if the job has personalised tensors. These are not evidence, and a real run does not
     /// export them.
@@ -36,7 +39,7 @@ impl Evidence {
         let mut record = self.record.join("\n");
         record.push('\n');
         write_file(&dir.join(MANIFEST), self.manifest.as_bytes())?;
-        write_file(&run.record(), record.as_bytes())?;
+        write_file(&run.job_log_path(), record.as_bytes())?;
         if !self.sources.is_empty() {
             let mut sources = self.sources.join("\n");
             sources.push('\n');
@@ -75,7 +78,7 @@ mod tests {
         evidence.write(&dir.path().join("run")).unwrap();
         let run = RunDir::find(dir.path()).unwrap();
         assert_eq!(run.read_manifest().unwrap(), "{}");
-        assert_eq!(std::fs::read_to_string(run.record()).unwrap(), "a\nb\n");
+        assert_eq!(std::fs::read_to_string(run.job_log_path()).unwrap(), "a\nb\n");
         assert_eq!(std::fs::read_to_string(run.root().join(SOURCES)).unwrap(), "c\n");
         assert_eq!(std::fs::read(run.model("a")).unwrap(), [7]);
         assert_eq!(run.read_sum(3).unwrap(), [1, 0, 0, 0, 255, 255, 255, 255]);

@@ -28,12 +28,12 @@ pub(crate) fn map_with<W: Send, I: Send, T: Send>(
 ) -> Vec<T> {
     let items: Vec<(usize, I)> = items.into_iter().enumerate().collect();
     let (threads, mut results) = (workers.len().min(items.len()), Vec::new());
-    let mut keep = |result: (usize, T)| {
+    let mut record_result = |result: (usize, T)| {
         results.push(result);
         done(results.len());
     };
     if let [worker] = &mut workers[..threads] {
-        items.into_iter().for_each(|(at, item)| keep((at, work(worker, item))));
+        items.into_iter().for_each(|(index, item)| record_result((index, work(worker, item))));
     } else {
         let queue = Mutex::new(items.into_iter());
         let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
@@ -42,17 +42,17 @@ pub(crate) fn map_with<W: Send, I: Send, T: Send>(
             for worker in &mut workers[..threads] {
                 let (next, work, sender) = (&next, &work, sender.clone());
                 scope.spawn(move || {
-                    while let Some((at, item)) = next() {
+                    while let Some((index, item)) = next() {
                         // The receiver outlives all workers, so sending cannot fail.
-                        let _ = sender.send((at, work(worker, item)));
+                        let _ = sender.send((index, work(worker, item)));
                     }
                 });
             }
             drop(sender);
-            receiver.into_iter().for_each(keep);
+            receiver.into_iter().for_each(record_result);
         });
     }
-    results.sort_by_key(|(at, _)| *at);
+    results.sort_by_key(|(index, _)| *index);
     results.into_iter().map(|(_, result)| result).collect()
 }
 

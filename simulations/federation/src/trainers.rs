@@ -51,7 +51,7 @@ pub fn use_proxy(program: &Path, count: NonZeroUsize) {
 /// Returns the number of concurrent trainers for a model: the core count, or the capacity of the remote machines.
 pub fn concurrency(model: &ModelSpec) -> NonZeroUsize {
     match PROXY.get() {
-        Some((_, count)) if trainers::needs_program(model) => *count,
+        Some((_, count)) if trainers::needs_libtorch_trainer(model) => *count,
         _ => cores(),
     }
 }
@@ -86,7 +86,7 @@ pub fn uses_cuda() -> bool {
     programs.as_ref().is_some_and(|programs| trainers::has_cuda(programs.compute.device))
 }
 
-/// This machine's trainers, and what they were configured to use.
+/// Describes the trainers that are available on this machine, with their compute settings.
 pub fn machine(kind: TrainerKind) -> Machine {
     let programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
     let is_local = PROXY.get().is_none();
@@ -140,7 +140,7 @@ pub fn check(kind: TrainerKind, (model, data): (&ModelSpec, &DataSpec)) -> Resul
         return remote::transformers_program(None).map(drop);
     }
     let is_local = kind != TrainerKind::Reference && PROXY.get().is_none();
-    if is_local && trainers::needs_program(model) {
+    if is_local && trainers::needs_libtorch_trainer(model) {
         return remote::installed_program().map(drop);
     }
     Ok(())
@@ -212,7 +212,7 @@ pub fn with_all_cores<T>(work: impl FnOnce() -> T) -> T {
 /// picks each token from the logits.
 ///
 /// # Errors
-/// Another family of models, or a machine without libtorch.
+/// If the model is not a decoder, or libtorch is unavailable.
 pub fn generate_texts(
     model: &ModelDescription,
     parameters: &[f32],

@@ -23,21 +23,20 @@ impl Cache {
         folder(env::var_os("XDG_CACHE_HOME"), env::var_os("HOME")).map(Self)
     }
 
-    /// A cache at a given place.
+    /// Creates a cache in the given folder.
     pub fn at(folder: &Path) -> Self {
         Self(folder.to_owned())
     }
 
-    /// The folder.
+    /// Returns the path of the cache folder.
     pub fn path(&self) -> &Path {
         &self.0
     }
 
-    /// Holds the cache for this process: a second one waits until the first is done. The lock ends when the
-    /// returned file is dropped.
+    /// Locks the cache, waiting while another process holds the lock. Dropping the returned file releases the lock.
     ///
     /// # Errors
-    /// If the folder cannot be made or its lock not be opened.
+    /// If the folder cannot be created or locked.
     pub fn lock(&self) -> Result<File> {
         files::make_folder(&self.0)?;
         let path = self.0.join("lock");

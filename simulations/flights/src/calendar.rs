@@ -22,9 +22,9 @@ impl Date {
 
     /// Day of the week, 1 = Monday to 7 = Sunday (ISO 8601; Sakamoto's method).
     pub fn day_of_week(self) -> u8 {
-        const SHIFT: [u32; 12] = [0, 3, 2, 5, 0, 3, 5, 1, 4, 6, 2, 4];
+        const MONTH_OFFSETS: [u32; 12] = [0, 3, 2, 5, 0, 3, 5, 1, 4, 6, 2, 4];
         let month = usize::from(self.month.clamp(1, 12));
-        let shift = SHIFT.get(month - 1).copied().unwrap_or(0);
+        let shift = MONTH_OFFSETS.get(month - 1).copied().unwrap_or(0);
         let year = u32::from(self.year) - u32::from(self.month < 3);
         let sunday_is_0 =
             (year + year / 4 - year / 100 + year / 400 + shift + u32::from(self.day)) % 7;
@@ -50,7 +50,8 @@ impl Date {
         }
     }
 
-    /// This day if it is a Sunday, else the next one; the caller stays inside one month.
+    /// Returns this date if it is a Sunday, and otherwise the next Sunday. The caller must ensure that the result is in
+    /// the same month.
     fn next_sunday(self) -> Self {
         Self { day: self.day + (7 - self.day_of_week()), ..self }
     }

@@ -13,25 +13,25 @@ pub struct Cell<'a> {
     column: &'a str,
 }
 
-/// Calls `each` with the cells of these columns, for every row of a table with a header.
+/// Calls `visit_row` with the cells of these columns, for every row of a table with a header.
 pub fn for_each<const N: usize>(
     (name, text): (&str, &[u8]),
     columns: [&str; N],
-    mut each: impl FnMut([Cell<'_>; N]) -> Result<()>,
+    mut visit_row: impl FnMut([Cell<'_>; N]) -> Result<()>,
 ) -> Result<()> {
     let mut reader = Reader::from_reader(text);
     let header = reader.headers().with_context(|| format!("{name}: no header"))?;
-    let mut places = columns.map(|column| (column, 0));
-    for (column, at) in &mut places {
-        let found = header.iter().position(|own| own == *column);
+    let mut column_indices = columns.map(|column| (column, 0));
+    for (column, at) in &mut column_indices {
+        let found = header.iter().position(|header_name| header_name == *column);
         *at = found.with_context(|| format!("{name}: no column {column}"))?;
     }
     let (mut row, mut line) = (StringRecord::new(), 1);
     while reader.read_record(&mut row).with_context(|| name.to_owned())? {
         line += 1;
         let text = |at| row.get(at).filter(|text| *text != "NA").unwrap_or_default();
-        let cells = places.map(|(column, at)| Cell { text: text(at), column });
-        each(cells).with_context(|| format!("{name}, row {line}"))?;
+        let cells = column_indices.map(|(column, at)| Cell { text: text(at), column });
+        visit_row(cells).with_context(|| format!("{name}, row {line}"))?;
     }
     Ok(())
 }

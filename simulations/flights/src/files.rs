@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 /// Returns the error context for a failed action on a path.
-pub fn failure_context(what: &str, path: &Path) -> String {
-    format!("cannot {what} {}", path.display())
+pub fn failure_context(action: &str, path: &Path) -> String {
+    format!("cannot {action} {}", path.display())
 }
 
 /// Opens a file to read.
@@ -45,7 +45,7 @@ pub fn make_folder(path: &Path) -> Result<()> {
     fs::create_dir_all(path).with_context(|| failure_context("create", path))
 }
 
-/// Removes a folder with all in it, if it is there.
+/// Removes a folder and its contents, if it exists.
 pub fn remove_folder(path: &Path) -> Result<()> {
     if !path.exists() {
         return Ok(());
@@ -70,7 +70,7 @@ pub fn list_recursively(folder: &Path) -> Result<Vec<PathBuf>> {
 pub fn size_below(folder: &Path) -> Result<u64> {
     Ok(list_recursively(folder)?
         .iter()
-        .map(|file| file.metadata().map_or(0, |about| about.len()))
+        .map(|file| file.metadata().map_or(0, |metadata| metadata.len()))
         .sum())
 }
 

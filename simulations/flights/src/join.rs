@@ -23,13 +23,13 @@ impl Split {
     }
 }
 
-/// The carriers with most flights, most first; equal numbers in order of the code.
+/// Returns the `count` carriers with the most flights, in descending order. Ties are broken by carrier code.
 pub fn largest_carriers(flights: &[Flight], count: usize) -> Vec<String> {
-    let mut flown: HashMap<&str, u64> = HashMap::new();
+    let mut flight_counts: HashMap<&str, u64> = HashMap::new();
     for flight in flights {
-        *flown.entry(&flight.carrier).or_default() += 1;
+        *flight_counts.entry(&flight.carrier).or_default() += 1;
     }
-    let mut order: Vec<_> = flown.into_iter().collect();
+    let mut order: Vec<_> = flight_counts.into_iter().collect();
     order.sort_by(|(a, n), (b, m)| m.cmp(n).then_with(|| a.cmp(b)));
     order.into_iter().take(count).map(|(carrier, _)| carrier.to_owned()).collect()
 }
@@ -62,7 +62,7 @@ pub fn row(flight: &Flight, tables: &Tables, congestion: &Congestion<'_>) -> Opt
     let (day_before, hour_before) = previous_hour(flight.date, hour as u8);
     let weather = tables.weather.get(&(flight.origin.clone(), day_before, hour_before));
     let plane = tables.planes.get(&flight.tail).cloned().unwrap_or_default();
-    let age = plane.year.and_then(|made| flight.date.year.checked_sub(made));
+    let age = plane.year.and_then(|year_built| flight.date.year.checked_sub(year_built));
     let origin = flight.origin.as_str();
     let in_hour = congestion.hours.get(&(origin, flight.date, hour)).copied();
     let on_day = congestion.days.get(&(origin, flight.date)).copied();
@@ -86,17 +86,17 @@ pub fn row(flight: &Flight, tables: &Tables, congestion: &Congestion<'_>) -> Opt
     Some(cells)
 }
 
-/// Scheduled minutes from gate to gate: the difference of the local times, corrected for the
-/// difference of the two clocks on the day of departure, in `[0, 1440)`.
+/// Returns the scheduled minutes from gate to gate, in `[0, 1440)`: the difference of the local times, corrected for
+/// the time zone difference on the day of departure.
 fn block_minutes(flight: &Flight, airports: &HashMap<String, Airport>) -> Option<i32> {
     let summer = flight.date.us_daylight_saving();
     let offset = |code: &str| {
         let airport = airports.get(code)?;
         Some(airport.utc_offset + if summer && airport.daylight_saving { 60 } else { 0 })
     };
-    let clocks = offset(&flight.dest)? - offset(&flight.origin)?;
-    let local = i32::from(flight.arrival) - i32::from(flight.departure);
-    Some((local - clocks).rem_euclid(1440))
+    let zone_difference = offset(&flight.dest)? - offset(&flight.origin)?;
+    let local_time_difference = i32::from(flight.arrival) - i32::from(flight.departure);
+    Some((local_time_difference - zone_difference).rem_euclid(1440))
 }
 
 fn or_empty(value: Option<impl ToString>) -> String {
@@ -129,7 +129,8 @@ mod tests {
             ("SFO".to_owned(), airport(-8, true)),
             ("PHX".to_owned(), airport(-7, false)),
         ]);
-        // 18:00 to 21:30 three hours behind: 6 h 30 min; 22:00 to 01:25: past midnight.
+        // SFO is three hours behind, so 18:00 to 21:30 takes 6 h 30 min. The second flight, 22:00 to 01:25, passes
+        // midnight.
         assert_eq!(block_minutes(&flight("JFK", "SFO", 1, 1080, 1290), &airports), Some(390));
         assert_eq!(block_minutes(&flight("JFK", "SFO", 1, 1320, 85), &airports), Some(385));
         // Arizona is two hours behind in winter and three in summer.

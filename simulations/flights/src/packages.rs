@@ -11,11 +11,11 @@ pub struct Package {
     pub sha256: &'static str,
     /// Size of the file in bytes, for the progress bar.
     pub bytes: u64,
-    /// Which of the version's files is meant.
+    /// The distribution type to download.
     pub kind: Kind,
 }
 
-/// Which of a version's files is meant.
+/// The distribution type of a package file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// The source archive.

@@ -1,8 +1,8 @@
-//! One pinned file through `pip download`, with progress.
+//! Downloads one pinned file with `pip download`, and shows a progress bar.
 //!
-//! pip gets the digest as well (`--require-hashes`) and so refuses a wrong file before it runs
-//! anything out of it: for a source archive it must ask the archive's own `setup.py` for the
-//! name. The digest is checked again here.
+//! pip receives the digest too (`--require-hashes`), so it rejects a wrong file before it runs any code from it. This
+//! matters for a source archive, whose `setup.py` pip runs to read the metadata. This module then checks the digest
+//! again.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,24 +20,29 @@ use crate::{CancelCheck, files, python};
 const PROGRESS_TEMPLATE: &str =
     "  {prefix:24} [{bar:30}] {bytes}/{total_bytes} {bytes_per_sec} {eta}";
 
-/// Downloads a package into the dedicated folder `work`, and returns the verified file.
+/// Downloads a package into the dedicated folder `work_dir`, and returns the verified file.
 ///
-/// pip's temporary files also go below `work`, because they may be too large for `/tmp`.
+/// pip's temporary files also go below `work_dir`, because they may be too large for `/tmp`.
 ///
 /// # Errors
 /// If the download fails. The message has pip's last output and the relevant environment variables.
-pub fn download(package: &Package, work: &Path, check: CancelCheck) -> Result<PathBuf> {
-    let python = python::with_pip()
-        .map_err(|problem| anyhow!("{} comes through pip, but {problem}", package.requirement()))?;
-    let (dest, tmp) = (work.join("files"), work.join("tmp"));
+pub fn download(
+    package: &Package,
+    work_dir: &Path,
+    check_cancelled: CancelCheck,
+) -> Result<PathBuf> {
+    let python = python::find_with_pip().map_err(|problem| {
+        anyhow!("downloading {} needs pip, but {problem}", package.requirement())
+    })?;
+    let (dest, tmp) = (work_dir.join("files"), work_dir.join("tmp"));
     files::make_folder(&dest)?;
     files::make_folder(&tmp)?;
-    let requirements = work.join("requirements.txt");
+    let requirements = work_dir.join("requirements.txt");
     let pinned = format!("{} --hash=sha256:{}\n", package.requirement(), package.sha256);
     files::write(&requirements, pinned)?;
-    let log_path = work.join("pip.log");
+    let log_path = work_dir.join("pip.log");
     let log = files::create(&log_path)?;
-    let errors = log.try_clone().context("cannot share pip's log")?;
+    let errors = log.try_clone().context("cannot redirect pip's errors to its log")?;
 
     let mut child = Command::new(&python)
         .args(arguments(package, &requirements, &dest))
@@ -53,17 +58,17 @@ pub fn download(package: &Package, work: &Path, check: CancelCheck) -> Result<Pa
             break status;
         }
         // pip's temporary folders may disappear while they are measured.
-        bar.set_position(files::size_below(work).unwrap_or(bar.position()).min(package.bytes));
+        bar.set_position(files::size_below(work_dir).unwrap_or(bar.position()).min(package.bytes));
         std::thread::sleep(Duration::from_millis(100));
-        if let Err(stop) = check() {
+        if let Err(cancellation) = check_cancelled() {
             // Ignore errors: the process may already have exited.
             let _ = child.kill();
             let _ = child.wait();
-            return Err(stop);
+            return Err(cancellation);
         }
     };
     bar.finish_and_clear();
-    check()?;
+    check_cancelled()?;
     if !status.success() {
         let output = fs::read(&log_path).unwrap_or_default();
         bail!("{}", advice(package, &output_tail(&String::from_utf8_lossy(&output))));
@@ -72,10 +77,10 @@ pub fn download(package: &Package, work: &Path, check: CancelCheck) -> Result<Pa
 }
 
 fn arguments(package: &Package, requirements: &Path, dest: &Path) -> Vec<std::ffi::OsString> {
-    let always = "-m pip download --no-deps --no-cache-dir --disable-pip-version-check --no-input --require-hashes";
-    let mut args: Vec<std::ffi::OsString> = always.split(' ').map(Into::into).collect();
+    let common_arguments = "-m pip download --no-deps --no-cache-dir --disable-pip-version-check --no-input --require-hashes";
+    let mut args: Vec<std::ffi::OsString> = common_arguments.split(' ').map(Into::into).collect();
     match package.kind {
-        // Not `:all:`: pip would also build its own build tools from source.
+        // With `--no-binary=:all:`, pip would also build its build dependencies from source.
         Kind::Source => args.push(format!("--no-binary={}", package.name).into()),
         Kind::Wheel { platform } => {
             let pins = ["--python-version", "3.11", "--implementation", "cp", "--abi", "cp311"];
@@ -90,20 +95,19 @@ fn arguments(package: &Package, requirements: &Path, dest: &Path) -> Vec<std::ff
 
 /// The one file in `dest` that has the pinned digest.
 fn find_verified_file(package: &Package, dest: &Path) -> Result<PathBuf> {
-    let mut seen = Vec::new();
+    let mut mismatches = Vec::new();
     for path in files::list_recursively(dest)? {
         let digest = sha256_file(&path)?;
         if digest == package.sha256 {
             return Ok(path);
         }
-        seen.push(format!("{} has {digest}", path.display()));
+        mismatches.push(format!("{} has {digest}", path.display()));
     }
     bail!(
-        "{} does not have the pinned SHA-256 {} ({}): the package index serves another file; \
-         nothing of it was used",
+        "{} does not have the pinned SHA-256 {} ({}): the package index served a different file, which was not used",
         package.requirement(),
         package.sha256,
-        if seen.is_empty() { "pip left no file".to_owned() } else { seen.join(", ") }
+        if mismatches.is_empty() { "pip left no file".to_owned() } else { mismatches.join(", ") }
     )
 }
 
@@ -128,7 +132,7 @@ fn output_tail(text: &str) -> String {
 /// Returns a progress bar for bytes, with speed and remaining time. It is hidden without a terminal.
 pub fn bytes_bar(label: &str, total: u64) -> ProgressBar {
     let bar = ProgressBar::new(total).with_prefix(label.to_owned());
-    // A template that does not parse (a test forbids it) leaves the plain bar.
+    // Fall back to the default style if the template is invalid. A test checks that it is valid.
     match ProgressStyle::with_template(PROGRESS_TEMPLATE) {
         Ok(style) => bar.with_style(style.progress_chars("=> ")),
         Err(_) => bar,

@@ -6,26 +6,26 @@ use std::process::{Command, Stdio};
 /// Oldest Python version whose pip is known to work.
 const MIN_VERSION: (u32, u32) = (3, 8);
 
-const INSTALL: &str =
+const INSTALL_ADVICE: &str =
     "install Python 3.8 or newer with pip (Debian: python3 python3-pip; RHEL: python3 python3-pip)";
 
-/// The Python of the environment that this program is installed in, or else `python3`.
+/// Returns the Python interpreter that is installed beside this program if it is usable, and otherwise `python3`.
 ///
 /// # Errors
-/// What is wrong with it, and what to install.
-pub fn with_pip() -> Result<PathBuf, String> {
+/// If Python is missing, is too old or lacks pip. The message states what to install.
+pub fn find_with_pip() -> Result<PathBuf, String> {
     let bundled_python =
         std::env::current_exe().ok().map(|bundled_python| bundled_python.with_file_name("python3"));
-    if let Some(bundled_python) = bundled_python
-        .filter(|bundled_python| bundled_python.is_file() && problem(bundled_python).is_none())
-    {
+    if let Some(bundled_python) = bundled_python.filter(|bundled_python| {
+        bundled_python.is_file() && interpreter_problem(bundled_python).is_none()
+    }) {
         return Ok(bundled_python);
     }
     let system = PathBuf::from("python3");
-    problem(&system).map_or(Ok(system), Err)
+    interpreter_problem(&system).map_or(Ok(system), Err)
 }
 
-fn problem(python: &Path) -> Option<String> {
+fn interpreter_problem(python: &Path) -> Option<String> {
     let script = "import sys; print('%d.%d' % sys.version_info[:2])";
     let output = Command::new(python).args(["-c", script]).output().ok();
     let output = output.filter(|output| output.status.success());
@@ -37,21 +37,23 @@ fn problem(python: &Path) -> Option<String> {
     if pip.is_ok_and(|output| output.status.success()) {
         return None;
     }
-    Some(format!("`python3 -m pip` does not run; {INSTALL}, or `python3 -m ensurepip --user`"))
+    Some(format!(
+        "`python3 -m pip` does not run; {INSTALL_ADVICE}, or `python3 -m ensurepip --user`"
+    ))
 }
 
 /// Returns the problem with a Python version such as `3.11`, if any.
 fn version_problem(version: Option<&str>) -> Option<String> {
     let Some(version) = version else {
-        return Some(format!("`python3` does not run; {INSTALL}"));
+        return Some(format!("`python3` does not run; {INSTALL_ADVICE}"));
     };
-    match parse(version) {
+    match parse_version(version) {
         Some(found) if found >= MIN_VERSION => None,
-        _ => Some(format!("`python3` is version {}; {INSTALL}", version.trim())),
+        _ => Some(format!("`python3` is version {}; {INSTALL_ADVICE}", version.trim())),
     }
 }
 
-fn parse(text: &str) -> Option<(u32, u32)> {
+fn parse_version(text: &str) -> Option<(u32, u32)> {
     let (major, minor) = text.trim().split_once('.')?;
     Some((major.parse().ok()?, minor.parse().ok()?))
 }
@@ -73,8 +75,8 @@ mod tests {
 
     #[test]
     fn versions_compare_by_number() {
-        assert_eq!(parse("3.11\n"), Some((3, 11)));
-        assert_eq!(parse("three"), None);
+        assert_eq!(parse_version("3.11\n"), Some((3, 11)));
+        assert_eq!(parse_version("three"), None);
         assert!(version_problem(Some("3.7\n")).is_some_and(|p| p.contains("3.8 or newer")));
         assert!(version_problem(Some("2.7")).is_some());
         assert!(version_problem(None).is_some_and(|p| p.contains("does not run")));

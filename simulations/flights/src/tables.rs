@@ -1,5 +1,5 @@
-//! The source tables, parsed. Of a flight only the schedule and the arrival delay are read: the
-//! other after-the-fact columns cannot leak because they never enter memory as values.
+//! Parses the source tables. Only a flight's schedule and arrival delay are read, so the other columns that are known
+//! only after departure cannot leak into the features.
 
 use std::collections::HashMap;
 
@@ -14,7 +14,8 @@ use crate::fields::{Cell, for_each};
 pub struct Tables {
     /// Flights in the order of the source.
     pub flights: Vec<Flight>,
-    /// Weather by airport, date and hour; the first row wins where the clock was set back.
+    /// Weather by airport, date and hour. For the hour that repeats when daylight saving time ends, the first row is
+    /// used.
     pub weather: HashMap<(String, Date, u8), Weather>,
     /// Aircraft by tail number.
     pub planes: HashMap<String, Plane>,
@@ -37,15 +38,15 @@ pub struct Flight {
     pub carrier: String,
     /// Tail number, empty if unknown.
     pub tail: String,
-    /// Origin.
+    /// FAA code of the origin airport.
     pub origin: String,
-    /// Destination.
+    /// FAA code of the destination airport.
     pub dest: String,
-    /// Miles.
+    /// Distance in miles.
     pub distance: u32,
 }
 
-/// An hour's weather, as the prepared data has it from `temp` to `visib`: the source's text, empty where missing.
+/// One hour's weather: the output columns from `temp` to `visib`, as text. Missing values are empty.
 pub type Weather = [String; 9];
 
 /// An aircraft.
@@ -62,7 +63,7 @@ pub struct Plane {
 pub struct Airport {
     /// Minutes that standard time is ahead of UTC.
     pub utc_offset: i32,
-    /// Whether US daylight saving time is kept.
+    /// Whether the airport observes US daylight saving time.
     pub daylight_saving: bool,
 }
 
@@ -157,7 +158,7 @@ fn airports(text: &[u8]) -> Result<HashMap<String, Airport>> {
     let atlantic = Airport { utc_offset: -240, daylight_saving: false };
     let mut airports = HashMap::from(ATLANTIC.map(|code| (code.to_owned(), atlantic)));
     for_each(("airports.csv", text), ["faa", "tz", "dst"], |[faa, tz, dst]| {
-        // Whole hours for every US airport; some abroad have none or a half.
+        // The UTC offset is in whole hours for every US airport. For some others it is missing or fractional.
         if let Some(hours) = tz.optional::<f64>()? {
             let (utc_offset, daylight_saving) = ((hours * 60.0) as i32, dst.text() == "A");
             airports.insert(faa.text(), Airport { utc_offset, daylight_saving });

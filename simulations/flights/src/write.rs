@@ -26,10 +26,10 @@ pub fn write(
     tables: &Tables,
     carriers: &[String],
     out: &Path,
-    check: CancelCheck,
+    check_cancelled: CancelCheck,
 ) -> Result<Counts> {
     files::make_folder(out)?;
-    dictionary(&out.join("dictionary.csv"))?;
+    write_dictionary(&out.join("dictionary.csv"))?;
     let mut test = create(&out.join("test.csv"))?;
     let mut train = Vec::new();
     for carrier in carriers {
@@ -40,7 +40,7 @@ pub fn write(
     let congestion = Congestion::count(&tables.flights);
     let mut test_rows = 0;
     for flight in &tables.flights {
-        check()?;
+        check_cancelled()?;
         let Some((_, silo, rows)) = train.iter_mut().find(|(c, ..)| **c == flight.carrier) else {
             continue;
         };
@@ -71,7 +71,7 @@ fn create(path: &Path) -> Result<Writer<File>> {
     Ok(writer)
 }
 
-fn dictionary(path: &Path) -> Result<()> {
+fn write_dictionary(path: &Path) -> Result<()> {
     let mut writer = Writer::from_writer(files::create(path)?);
     writer.write_record(["column", "meaning", "known before departure because"])?;
     for column in COLUMNS {
@@ -92,7 +92,7 @@ mod tests {
     const FLIGHT_HEADER: &str = "year,month,day,dep_time,sched_dep_time,dep_delay,arr_time,\
         sched_arr_time,arr_delay,carrier,flight,tailnum,origin,dest,air_time,distance,hour,minute";
 
-    /// Two days: 3 January is day 3 (training), 4 January is day 4 (test). The after-the-fact
+    /// Two days: 3 January is day 3 (training), 4 January is day 4 (test). The post-departure
     /// cells are numbers that occur nowhere else.
     fn source() -> Source {
         let flights = [
@@ -120,7 +120,7 @@ mod tests {
         }
     }
 
-    fn prepared(dir: &Path) -> (Tables, Counts) {
+    fn write_test_data(dir: &Path) -> (Tables, Counts) {
         let tables = Tables::parse(&source()).unwrap();
         let carriers = join::largest_carriers(&tables.flights, 2);
         assert_eq!(carriers, ["UA", "B6"]);
@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn joins_labels_and_splits() {
         let dir = tempfile::tempdir().unwrap();
-        let (_, counts) = prepared(dir.path());
+        let (_, counts) = write_test_data(dir.path());
         // Of UA the cancelled flight is dropped and the one of 4 January is held out.
         assert_eq!(counts, Counts { train: vec![3, 1], test: 1 });
         let ua = dir.path().join("ua/train.csv");
@@ -157,8 +157,8 @@ mod tests {
     #[test]
     fn congestion_counts_the_whole_schedule() {
         let dir = tempfile::tempdir().unwrap();
-        prepared(dir.path());
-        // 8 o'clock at JFK on 3 January: UA 1, B6 2, the cancelled UA 3 and the foreign ZZ 6.
+        write_test_data(dir.path());
+        // 8 o'clock at JFK on 3 January: UA 1, B6 2, the cancelled UA 3 and ZZ 6, whose carrier is not an agency.
         let names = ["origin_hour_flights", "origin_day_flights"];
         assert_eq!(cells(&dir.path().join("ua/train.csv"), 0, &names), ["4", "5"]);
     }
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn missing_values_are_empty_cells() {
         let dir = tempfile::tempdir().unwrap();
-        prepared(dir.path());
+        write_test_data(dir.path());
         let ua = dir.path().join("ua/train.csv");
         // Unknown tail and destination; the weather of 8 o'clock belongs to 9 o'clock departures.
         let names = ["plane_age", "seats", "block_minutes", "temp"];
@@ -178,10 +178,10 @@ mod tests {
     #[test]
     fn no_post_departure_value_leaks_into_the_tables() {
         let dir = tempfile::tempdir().unwrap();
-        prepared(dir.path());
+        write_test_data(dir.path());
         for file in ["ua/train.csv", "b6/train.csv", "test.csv"] {
             let text = fs::read_to_string(dir.path().join(file)).unwrap();
-            assert!(!text.contains("7770"), "{file} carries an after-the-fact value");
+            assert!(!text.contains("7770"), "{file} contains a post-departure value");
             let header = text.lines().next().unwrap();
             let names: Vec<_> = header.split(',').collect();
             assert!(POST_DEPARTURE_COLUMNS.iter().all(|name| !names.contains(name)), "{header}");
@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn changed_outcomes_change_only_the_label() {
         let dir = tempfile::tempdir().unwrap();
-        prepared(&dir.path().join("a"));
+        write_test_data(&dir.path().join("a"));
         let mut source = source();
         let text = String::from_utf8(source.flights).unwrap();
         let outcomes = [("77701", "1"), ("77702", "2"), ("77703", "3"), ("77704", "4")];
@@ -200,8 +200,9 @@ mod tests {
         source.flights = changed.replace(",16,UA", ",-1,UA").into_bytes();
         let tables = Tables::parse(&source).unwrap();
         write(&tables, &["UA".into(), "B6".into()], &dir.path().join("b"), || Ok(())).unwrap();
-        let read =
-            |side: &str, file: &str| fs::read_to_string(dir.path().join(side).join(file)).unwrap();
+        let read = |folder: &str, file: &str| {
+            fs::read_to_string(dir.path().join(folder).join(file)).unwrap()
+        };
         assert_eq!(read("a", "b6/train.csv"), read("b", "b6/train.csv"));
         assert_eq!(read("a", "test.csv"), read("b", "test.csv"));
         let before = read("a", "ua/train.csv");
@@ -213,9 +214,9 @@ mod tests {
     #[test]
     fn the_output_is_deterministic() {
         let dir = tempfile::tempdir().unwrap();
-        let manifests = ["a", "b"].map(|side| {
-            prepared(&dir.path().join(side));
-            manifest::write(&dir.path().join(side)).unwrap()
+        let manifests = ["a", "b"].map(|folder| {
+            write_test_data(&dir.path().join(folder));
+            manifest::write(&dir.path().join(folder)).unwrap()
         });
         assert_eq!(manifests[0], manifests[1]);
     }

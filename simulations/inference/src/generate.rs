@@ -26,17 +26,17 @@ pub struct Options {
     /// The released model: model.safetensors, or the folder with it.
     #[arg(value_name = "MODEL")]
     pub model: PathBuf,
-    /// A text for each column of the model's prompt.
+    /// The value of a column in the model's prompt template. Repeat the option for each column.
     #[arg(long, value_name = "COLUMN=TEXT")]
     pub ask: Vec<String>,
     /// A text to continue, instead of a question.
     #[arg(long, value_name = "TEXT", conflicts_with = "ask")]
     pub text: Option<String>,
-    /// The user's message to a model of conversations, the text for a prompt with one column, or else a text to
-    /// continue.
+    /// The prompt: the user's message for a chat model, the value for a prompt template with one column, or otherwise a
+    /// text to continue.
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["ask", "text"])]
     pub question: Option<String>,
-    /// For a model of conversations, the messages so far: [{"role": "user", "content": "..."}, ...].
+    /// For a chat model, the messages so far: [{"role": "user", "content": "..."}, ...].
     #[arg(long, value_name = "JSON", conflicts_with_all = ["ask", "text", "question"])]
     pub messages: Option<String>,
     /// Omit the base model's answer.
@@ -68,7 +68,7 @@ pub struct GeneratedTexts {
 /// Generates the texts. The result is deterministic on one machine.
 ///
 /// # Errors
-/// A file that is no released language model, a question without its texts, or a missing trainer.
+/// If the file is not a released language model, a prompt column has no value, or the trainer is unavailable.
 pub fn run(options: &Options, trainer: TrainerKind) -> Result<GeneratedTexts, SimulationError> {
     let path =
         if options.model.is_dir() { options.model.join(MODEL) } else { options.model.clone() };
@@ -82,13 +82,13 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<GeneratedTexts, Si
         ));
     };
     if !(0.0..=100.0).contains(&options.temperature) {
-        return Err(SimulationError::Settings("--temperature: between 0 and 100".into()));
+        return Err(SimulationError::Settings("--temperature: must be between 0 and 100".into()));
     }
     let assets = assets(options, &path, &model)?;
-    let prompter = PromptEncoder::open(text, &assets).map_err(|e| refuse(e.to_string()))?;
-    let question = prompt_tokens(options, &prompter, text)?;
-    let sizes = (&model.model, &model.data);
-    let mut trainer = trainers::make(trainer, sizes, &assets)?;
+    let prompt_encoder = PromptEncoder::open(text, &assets).map_err(|e| refuse(e.to_string()))?;
+    let question = prompt_tokens(options, &prompt_encoder, text)?;
+    let specs = (&model.model, &model.data);
+    let mut trainer = trainers::make(trainer, specs, &assets)?;
     let detokenizer = Detokenizer::open(text, &assets).map_err(|e| refuse(e.to_string()))?;
     let has_encoder =
         matches!(&model.model, ModelSpec::Transformers(own) if own.task() == Task::Seq2seq);
@@ -96,18 +96,18 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<GeneratedTexts, Si
         let tokens = generate_tokens(
             trainer.as_mut(),
             parameters,
-            (&question, prompter.end_tokens()),
+            (&question, prompt_encoder.end_tokens()),
             (text, has_encoder),
             options,
         )?;
         let text = detokenizer.decode(&tokens).map_err(|e| refuse(e.to_string()))?;
         // The model is untrusted, so remove control characters before printing its output.
         let own = text.strip_prefix(' ').filter(|_| options.text.is_none()).unwrap_or(&text);
-        let seen = own.chars().filter(|c| *c == '\n' || is_printable(*c));
-        Ok::<String, SimulationError>(seen.collect())
+        let printable = own.chars().filter(|c| *c == '\n' || is_printable(*c));
+        Ok::<String, SimulationError>(printable.collect())
     };
     let tuned = generate_text(&parameters)?;
-    // Initial adapters are zero maps, so the initial parameters give the base model.
+    // Freshly initialised adapters output zero, so the initial parameters reproduce the base model.
     let has_base = model.model.tunes_language_model() && !options.no_base;
     let base =
         has_base.then(|| generate_text(&model.layout().initial_parameters(0))).transpose()?;
@@ -117,7 +117,7 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<GeneratedTexts, Si
 /// The tokens that the model continues.
 fn prompt_tokens(
     options: &Options,
-    prompter: &PromptEncoder,
+    prompt_encoder: &PromptEncoder,
     text: &TextSpec,
 ) -> Result<Vec<u32>, SimulationError> {
     let refuse = |problem: &str| SimulationError::Settings(problem.to_owned());
@@ -130,7 +130,7 @@ fn prompt_tokens(
     if text.conversation.is_some() && messages.is_empty() {
         return Err(refuse("this model learned conversations: give --question or --messages"));
     }
-    if let Some(tokens) = prompter.encode_conversation(&messages) {
+    if let Some(tokens) = prompt_encoder.encode_conversation(&messages) {
         return tokens.map_err(invalid);
     }
     if options.messages.is_some() {
@@ -138,14 +138,14 @@ fn prompt_tokens(
             "--messages: this model did not learn conversations; give --question or --ask",
         ));
     }
-    Ok(match (given, prompter.columns()) {
+    Ok(match (given, prompt_encoder.columns()) {
         (Some(text), [_]) if options.question.is_some() => {
-            prompter.encode_prompt(std::slice::from_ref(text))
+            prompt_encoder.encode_prompt(std::slice::from_ref(text))
         }
         (Some(text), columns) if options.text.is_some() || columns.is_empty() => {
-            prompter.encode_prefix(text)
+            prompt_encoder.encode_prefix(text)
         }
-        (_, columns) => prompter.encode_prompt(&prompt_values(columns, &options.ask)?),
+        (_, columns) => prompt_encoder.encode_prompt(&prompt_values(columns, &options.ask)?),
     })
 }
 
@@ -156,12 +156,15 @@ fn assets(
     model: &ModelDescription,
 ) -> Result<Assets, SimulationError> {
     let model_folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    let known = options.assets.clone().or_else(|| model_folder.and_then(results_folder::assets));
-    if let (None, Some(base)) = (&known, model.model.base_files()) {
+    let assets_folder =
+        options.assets.clone().or_else(|| model_folder.and_then(results_folder::assets));
+    if let (None, Some(base)) = (&assets_folder, model.model.base_files()) {
         let found = tributary_scenario_loader::pretrained::base_folder(base);
         return found.map(Assets::new).map_err(SimulationError::Settings);
     }
-    Ok(Assets::new(known.unwrap_or_else(|| model_folder.unwrap_or(Path::new(".")).to_owned())))
+    Ok(Assets::new(
+        assets_folder.unwrap_or_else(|| model_folder.unwrap_or(Path::new(".")).to_owned()),
+    ))
 }
 
 /// The texts of a prompt's columns, in their order.
@@ -169,7 +172,7 @@ fn prompt_values(columns: &[String], given: &[String]) -> Result<Vec<String>, Si
     let refuse = |problem: String| Err(SimulationError::Settings(format!("--ask: {problem}")));
     let pairs: Vec<(&str, &str)> = given.iter().filter_map(|text| text.split_once('=')).collect();
     if pairs.len() != given.len() {
-        return refuse("COLUMN=TEXT, once for each column".to_owned());
+        return refuse("expected COLUMN=TEXT, once for each column".to_owned());
     }
     if let Some((unknown, _)) =
         pairs.iter().find(|(name, _)| !columns.iter().any(|column| column == name))
@@ -193,29 +196,38 @@ fn prompt_values(columns: &[String], given: &[String]) -> Result<Vec<String>, Si
 fn generate_tokens(
     trainer: &mut dyn Trainer,
     parameters: &[f32],
-    (question, end): (&[u32], &[u32]),
+    (question, end_tokens): (&[u32], &[u32]),
     (text, has_encoder): (&TextSpec, bool),
     options: &Options,
 ) -> Result<Vec<u32>, SimulationError> {
     let (mut sequence, mut rng) = (question.to_vec(), ChaCha20Rng::seed_from_u64(options.seed));
     while sequence.len() < question.len() + options.tokens {
         // Drop the oldest tokens that exceed the context.
-        let seen = sequence.len().saturating_sub(text.context as usize);
+        let window_start = sequence.len().saturating_sub(text.context as usize);
         // An encoder receives the tokens marked as input-only, and needs at least one.
-        let seen = if has_encoder { seen.min(question.len().saturating_sub(1)) } else { seen };
-        let value = |(place, token): (usize, &u32)| {
-            if has_encoder && place < question.len() {
+        let window_start = if has_encoder {
+            window_start.min(question.len().saturating_sub(1))
+        } else {
+            window_start
+        };
+        let value = |(position, token): (usize, &u32)| {
+            if has_encoder && position < question.len() {
                 input_only_token(*token)
             } else {
                 *token as f32
             }
         };
-        let input_tokens: Vec<f32> = sequence.iter().enumerate().skip(seen).map(value).collect();
+        let input_tokens: Vec<f32> =
+            sequence.iter().enumerate().skip(window_start).map(value).collect();
         let rows = Rows::new(&input_tokens, input_tokens.len().max(1))?;
         let logits = trainer.next_logits(parameters, rows)?;
         sequence.push(sample_token(&logits, options.temperature, &mut rng));
-        if !end.is_empty() && sequence.get(question.len()..).is_some_and(|own| own.ends_with(end)) {
-            sequence.truncate(sequence.len() - end.len());
+        if !end_tokens.is_empty()
+            && sequence
+                .get(question.len()..)
+                .is_some_and(|generated| generated.ends_with(end_tokens))
+        {
+            sequence.truncate(sequence.len() - end_tokens.len());
             break;
         }
     }
@@ -231,10 +243,10 @@ pub(crate) fn sample_token(logits: &[f32], temperature: f64, rng: &mut impl RngC
     }
     let weight = |logit: &f32| (f64::from(logit - max_logit) / temperature).exp();
     let total: f64 = logits.iter().map(weight).sum();
-    let mut left = (rng.next_u64() >> 11) as f64 / (1u64 << 53) as f64 * total;
+    let mut remaining_weight = (rng.next_u64() >> 11) as f64 / (1u64 << 53) as f64 * total;
     for (token, logit) in logits.iter().enumerate() {
-        left -= weight(logit);
-        if left < 0.0 {
+        remaining_weight -= weight(logit);
+        if remaining_weight < 0.0 {
             return token as u32;
         }
     }

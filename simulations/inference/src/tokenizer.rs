@@ -11,7 +11,7 @@ use tributary_data::assets::file_sha256;
 use tributary_data::language::byte_pairs::{self, BytePairs, MIN_VOCABULARY};
 use tributary_data::{Assets, Detokenizer};
 use tributary_federation::error::{SimulationError, write_file};
-use tributary_federation::whole::whole_size;
+use tributary_federation::integer_arguments::whole_size;
 use tributary_federation::{parallel, trainers};
 use tributary_job::spec::{MAX_VOCABULARY, ModelSpec, TokenizerSpec, is_printable};
 use tributary_model_files::description::ModelDescription;
@@ -59,7 +59,7 @@ pub struct LearnedTokenizer {
 /// Generates text and learns the tokenizer. The result is deterministic on one machine.
 ///
 /// # Errors
-/// A file that is not a released decoder, or a build without libtorch.
+/// If the file is not a released decoder, or this build has no libtorch.
 pub fn run(
     options: &Options,
     progress: &dyn Fn(usize),

@@ -13,21 +13,22 @@ use tributary_model_files::card::{self, ModelCard, first_difference};
 
 use crate::lineage;
 
-/// The warning on the card of a simulated run.
+/// The warning on the model card of a simulated run: its noise is derived from a public seed, so its outputs are not
+/// private. The wording is frozen, because verification compares it.
 const SIMULATION_WARNING: &str =
     "A simulation: its noise follows from a public seed, and nothing it put out is protected.";
 
-/// The card of a run.
+/// Builds the model card of a run.
 ///
 /// # Errors
-/// From the accountant.
+/// If privacy accounting fails.
 pub fn build(replayed: &Replay) -> Result<ModelCard, SimulationError> {
     let card = ModelCard::from_state(&replayed.job, &replayed.state, replayed.sums());
     let mut card = card.map_err(|e| SimulationError::evidence("model card", e))?;
     card.warning = replayed.job.manifest().is_simulated().then(|| SIMULATION_WARNING.to_owned());
     // A simulation without noise may sum a cohort or groups of agencies, and the evidence does not record their
     // minimum size.
-    if replayed.record.unmasked && replayed.job.plan().privacy.is_none() {
+    if replayed.job_log.unmasked && replayed.job.plan().privacy.is_none() {
         card.silos.min_survivors = 0;
     }
     Ok(card)
@@ -51,8 +52,9 @@ pub fn check(path: &Path, run: &RunDir, replayed: &Replay) -> Result<ModelCard, 
     Err(SimulationError::evidence(page.display().to_string(), problem))
 }
 
-/// Returns whether a card's terms, markings and withdrawals match the agencies' statements. For a model that continues
-/// another job, this evidence does not cover all datasets, and the release's lineage is checked instead.
+/// Returns whether a card's terms of use, data markings and dataset withdrawals match the agencies' statements. For a
+/// model that continues another job, this evidence does not cover all datasets, and the release's lineage is checked
+/// instead.
 fn terms_match(
     stated: &ModelCard,
     run: &RunDir,
@@ -70,7 +72,7 @@ fn terms_match(
     }))
 }
 
-/// Checks the figures of a card on file against the run, and returns it.
+/// Verifies the metrics and other recomputable fields of a stored card against the run, and returns the card.
 ///
 /// # Errors
 /// As [`check`].
@@ -79,10 +81,11 @@ pub fn check_figures(path: &Path, replayed: &Replay) -> Result<ModelCard, Simula
     let stated = serde_json::from_str::<Value>(&read_text(path)?);
     let stated = stated.map_err(|e| refuse(format!("not a model card: {e}")))?;
     // Some fairness details are known only to the aggregator.
-    let groups =
+    let stated_fairness =
         stated.get("fairness").and_then(|value| serde_json::from_value(value.clone()).ok());
-    let mut derived = build(replayed)?.with_stated_fairness(groups);
-    // Software that knew no manifest version above 12 wrote cards without calibration. A later card cannot drop it.
+    let mut derived = build(replayed)?.with_stated_fairness(stated_fairness);
+    // Releases up to manifest version 12 wrote cards without calibration metrics. Cards of later jobs must include
+    // them.
     let may_be_older = replayed.job.manifest().version <= Version::TWELVE.number();
     if may_be_older && stated.get("calibration").is_none() {
         derived.calibration = None;
@@ -93,8 +96,8 @@ pub fn check_figures(path: &Path, replayed: &Replay) -> Result<ModelCard, Simula
     if let (Some(origin), Some(fields)) = (stated.get("origin"), derived.as_object_mut()) {
         fields.insert("origin".to_owned(), origin.clone());
     }
-    if let Some(place) = first_difference(&stated, &derived, "") {
-        return Err(refuse(format!("{place} does not match the evidence")));
+    if let Some(field_path) = first_difference(&stated, &derived, "") {
+        return Err(refuse(format!("{field_path} does not match the evidence")));
     }
     serde_json::from_value(stated).map_err(|e| refuse(e.to_string()))
 }

@@ -10,22 +10,22 @@ use tributary_evidence::replay::Replay;
 use tributary_federation::error::SimulationError;
 use tributary_federation::evidence::RunDir;
 
-/// Builds the lineage of a run. `from` is the lineage of the job whose model it continued, if any.
+/// Builds the lineage of a run. `parent` is the lineage of the job whose model it continued, if any.
 ///
 /// # Errors
-/// [`SimulationError::Evidence`] if a source does not hold or is missing, or `from` is of another job.
+/// [`SimulationError::Evidence`] if a source statement is invalid or missing, or `parent` belongs to another job.
 pub fn build(
     run: &RunDir,
     replayed: &Replay,
-    from: Option<Lineage>,
+    parent: Option<Lineage>,
 ) -> Result<Lineage, SimulationError> {
-    let seen = Lineage::rounds_seen(&replayed.job, &replayed.state);
-    let rounds = replayed.record.rounds.iter().map(|round| &round.entry);
+    let contributing_rounds = Lineage::rounds_seen(&replayed.job, &replayed.state);
+    let rounds = replayed.job_log.rounds.iter().map(|round| &round.entry);
     let rounds: Vec<_> = rounds.map(|entry| (entry.round, entry.survivors.clone())).collect();
     let sources = sources(run, replayed)?;
     let withdrawn = withdrawals(run, &replayed.job)?.into_iter();
     let withdrawn =
         withdrawn.map(|withdrawal| (withdrawal.agency, format_utc_date(withdrawal.at))).collect();
-    Lineage::from_rounds(&replayed.job, seen, &rounds, &sources, &withdrawn, from)
+    Lineage::from_rounds(&replayed.job, contributing_rounds, &rounds, &sources, &withdrawn, parent)
         .map_err(|problem| SimulationError::evidence("lineage", problem))
 }

@@ -24,8 +24,10 @@ const SIMULATED: &str =
 /// Builds the privacy statement of a run.
 ///
 /// # Errors
-/// From the accountant, or if the job log shows more attempts than the plan reserves.
-pub fn build(Replay { job, record, .. }: &Replay) -> Result<PrivacyStatement, SimulationError> {
+/// If privacy accounting fails, or the job log shows more attempts than the plan reserves.
+pub fn build(
+    Replay { job, job_log: record, .. }: &Replay,
+) -> Result<PrivacyStatement, SimulationError> {
     let plan = job.plan();
     let refuse = |e: tributary_dp::DpError| SimulationError::evidence("privacy statement", e);
     let about = Identification {
@@ -59,7 +61,7 @@ pub fn build(Replay { job, record, .. }: &Replay) -> Result<PrivacyStatement, Si
     })
 }
 
-/// Reads a statement; nothing in it is checked but its form.
+/// Parses a privacy statement without verifying its claims.
 ///
 /// # Errors
 /// If the file cannot be read, or is not a privacy statement.
@@ -74,7 +76,7 @@ pub fn read(path: &Path) -> Result<PrivacyStatement, SimulationError> {
 /// Verifies a stored statement: recomputes every claim, and checks that it covers this run and all its attempts.
 ///
 /// # Errors
-/// The first claim that does not hold.
+/// If a claim is incorrect. The message names the first one.
 pub fn check(path: &Path, replayed: &Replay) -> Result<PrivacyStatement, SimulationError> {
     let refuse = |problem: String| SimulationError::evidence(path.display().to_string(), problem);
     let stated = read(path)?;

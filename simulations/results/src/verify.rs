@@ -42,7 +42,7 @@ pub struct Verdict {
 /// Without `statement`, the one in `dir` is checked if there is one.
 ///
 /// # Errors
-/// [`SimulationError::Evidence`] at the first thing that does not hold.
+/// [`SimulationError::Evidence`] for the first check that fails.
 pub fn verify(dir: &Path, statement: Option<&Path>) -> Result<Verdict, SimulationError> {
     let run = RunDir::find(dir)?;
     let replay = Replay::verify(&run)?;
@@ -101,7 +101,7 @@ pub(crate) fn check_model(path: &Path, replay: &Replay) -> Result<(), Simulation
     if description.job != Some(replay.job.hash().to_string()) {
         return Err(refuse("is the model of another job"));
     }
-    if !have_same_bits(&parameters, replay.state.released()) {
+    if !have_same_bits(&parameters, replay.state.released_parameters()) {
         return Err(refuse("its parameters are not those that the sums lead to"));
     }
     let spec = replay.job.spec();
@@ -118,7 +118,7 @@ pub(crate) fn check_model(path: &Path, replay: &Replay) -> Result<(), Simulation
     }
 }
 
-/// The manifest version from which the model of a simulation must say that it is one.
+/// The first manifest version in which a simulated model's metadata must mark it as simulated.
 const FIRST_MARKED_VERSION: u32 = 13;
 
 /// Returns the first provenance key of a model's metadata that contradicts the evidence. Simulated models omit these
@@ -128,7 +128,7 @@ fn mismatched_metadata_key(
     replay: &Replay,
 ) -> Result<Option<&'static str>, SimulationError> {
     let training = card::build(replay)?.training;
-    let certificate = replay.record.rounds.last().map(|last| last.entry.certificate.clone());
+    let certificate = replay.job_log.rounds.last().map(|last| last.entry.certificate.clone());
     let provenance = [
         (KEY_FROM_JOB, training.from_job),
         ("tributary.rounds", Some(training.secure_rounds.to_string())),
@@ -150,19 +150,20 @@ fn mismatched_metadata_key(
         return Ok(Some(KEY_SIMULATION));
     }
     let key = "tributary.held_out";
-    let holds = metadata.get(key).is_none_or(|stated| card::quality_matches(stated, replay));
-    Ok((!holds).then_some(key))
+    let metrics_match =
+        metadata.get(key).is_none_or(|stated| card::quality_matches(stated, replay));
+    Ok((!metrics_match).then_some(key))
 }
 
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Replay { job, record, state, .. } = &self.replay;
+        let Replay { job, job_log: record, state, .. } = &self.replay;
         let plan = job.plan();
         writeln!(f, "job         {}", job.hash())?;
         if job.manifest().is_simulated() {
             writeln!(
                 f,
-                "            A SIMULATION: its noise follows from a seed, protects nobody"
+                "            A SIMULATION: its noise is derived from a seed and protects nobody"
             )?;
         }
         let start = job.manifest().start.as_ref();
@@ -178,7 +179,7 @@ impl fmt::Display for Verdict {
         if record.unmasked {
             writeln!(
                 f,
-                "rounds      {rounds} of {}; NOT CERTIFIED: vectors were added in the open, and no agency signed",
+                "rounds      {rounds} of {}; NOT CERTIFIED: vectors were added without masking, and no agency signed",
                 plan.rounds
             )
         } else {
@@ -192,10 +193,16 @@ impl fmt::Display for Verdict {
             writeln!(f, "            {remark}")?;
         }
         if plan.stops_early(state) {
-            writeln!(f, "            the evaluations in their sums ended the job early")?;
+            writeln!(
+                f,
+                "            the evaluation metrics stopped improving, which ended the job early"
+            )?;
         }
-        if plan.is_settled(state) {
-            writeln!(f, "            the fairness verdict left no gap to explain")?;
+        if plan.is_ended_by_fairness_verdict(state) {
+            writeln!(
+                f,
+                "            the fairness verdict left no gap to explain, so the remaining rounds were skipped"
+            )?;
         }
         if record.unmasked {
             writeln!(f, "sums        each leads to the state in the job log")?
@@ -208,8 +215,8 @@ impl fmt::Display for Verdict {
         if !self.without_source.is_empty() {
             writeln!(
                 f,
-                "            MISSING: {}. Their software is older, or the line was left out: then it is in the \
-                 agency's audit log",
+                "            MISSING: {}. Their software is older, or their source statement was omitted; in that \
+                 case it is in the agency's audit log",
                 self.without_source.join(", ")
             )?;
         }
@@ -234,7 +241,7 @@ impl fmt::Display for Verdict {
         )?;
         let trained = plan.model_selection(state).trained;
         match &self.model {
-            Some(path) if state.released() == state.parameters => {
+            Some(path) if state.released_parameters() == state.parameters => {
                 writeln!(f, "model       {}: is that last state", path.display())?;
             }
             Some(path) => writeln!(
@@ -264,8 +271,8 @@ impl fmt::Display for Verdict {
         if let (Some(start), Some((_, Some(_)))) = (start, &self.statement) {
             write!(
                 f,
-                "\n            That is this job alone: for data that was also in job {}, what that one released counts as \
-                 well.",
+                "\n            That is this job alone: for data that was also in job {}, that job's privacy loss \
+                 counts as well.",
                 start.job
             )?;
         }
@@ -276,12 +283,14 @@ impl fmt::Display for Verdict {
         if let Some(outcome) = tributary_statistics::Outcome::from_job(job, state) {
             let result = match outcome.report() {
                 Ok(report) => tributary_render::format_sections(&report.sections),
-                Err(error) => format!("The sums hold, but they have no result: {error:#}"),
+                Err(error) => format!(
+                    "The sums are valid, but no result can be computed from them: {error:#}"
+                ),
             };
             write!(f, "\n\n{}\n\n{}", job.spec().describe_query().join("\n"), result.trim_end())?;
         }
         if let Some(found) = &self.fairness {
-            let title = "Groups of people, computed again from the sums:";
+            let title = "Groups of people: fairness metrics, computed again from the sums:";
             write!(f, "\n\n{title}\n{}", found.to_string().trim_end())?;
         }
         if let Some(caveat) = &self.not_checked {
@@ -291,8 +300,8 @@ impl fmt::Display for Verdict {
             write!(
                 f,
                 "\n\n\
-                 The job log has no end: the job is still running, or lines were cut off. Compare the head with the \
-                 aggregator's."
+                 The job log has no end entry: the job is still running, or lines were cut off. Compare the head \
+                 with the aggregator's."
             )?;
         }
         Ok(())

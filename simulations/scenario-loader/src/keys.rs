@@ -27,7 +27,7 @@ pub fn misplaced_job_key_advice(text: &str) -> Option<String> {
         return Some(text.to_owned());
     }
     SHORTHAND_KEYS.into_iter().find_map(|(section, names)| {
-        // Scenarios have rounds, too.
+        // `rounds` is also a valid scenario key.
         let is_misplaced = |name: &&&str| **name != "rounds" && keys.contains_key(**name);
         let name = names.iter().find(is_misplaced).map(|name| {
             format!(

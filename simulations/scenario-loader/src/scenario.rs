@@ -93,11 +93,11 @@ impl Scenario {
     /// Reads a scenario and the job it names.
     ///
     /// # Errors
-    /// The file, the field and what it must be.
+    /// If a file is unreadable or invalid. The message names the file, the setting and its valid values.
     pub fn load(path: &Path) -> Result<Self, SimulationError> {
         let mut scenario = Self::parse(&read_text(path)?, path)?;
-        let fitted = scenario.conditions.apply_to_job(&mut scenario.job);
-        fitted.map_err(|problem| SimulationError::Scenario { path: path.to_owned(), problem })?;
+        let applied = scenario.conditions.apply_to_job(&mut scenario.job);
+        applied.map_err(|problem| SimulationError::Scenario { path: path.to_owned(), problem })?;
         Ok(scenario)
     }
 
@@ -105,7 +105,7 @@ impl Scenario {
     /// job, and must then call [`Conditions::apply_to_job`].
     ///
     /// # Errors
-    /// The file, the field and what it must be.
+    /// If the scenario or its job is invalid. The message names the file, the setting and its valid values.
     pub fn parse(text: &str, path: &Path) -> Result<Self, SimulationError> {
         let refuse = |problem: String| SimulationError::Scenario { path: path.to_owned(), problem };
         let file: ScenarioFile = tributary_settings::read(text).map_err(|e| {
@@ -132,7 +132,7 @@ impl Scenario {
         }
         if let Some(partition) = &file.partition {
             if partition.has_agencies() && file.agencies.is_some() {
-                let text = "agencies: [partition] says how many there are: leave one of them out";
+                let text = "agencies: [partition] also sets the number of agencies: remove one of the two settings";
                 return Err(refuse(text.into()));
             }
             partition.name_agencies(&mut job).map_err(refuse)?;
@@ -173,8 +173,8 @@ impl Scenario {
         let assets = assets.or(base).or(assets_beside_table);
         check_faults(&job, &file.faults).map_err(refuse)?;
         let attacks = file.attacks.iter().map(|attack| attack.resolve(&job, file.seed));
-        let fits = |canaries: &Canaries| canaries.check(&job);
-        file.canaries.as_ref().map_or(Ok(()), fits).map_err(refuse)?;
+        let check_canaries = |canaries: &Canaries| canaries.check(&job);
+        file.canaries.as_ref().map_or(Ok(()), check_canaries).map_err(refuse)?;
         let conditions = Conditions {
             protocol: file.protocol,
             faults: file.faults,
@@ -235,7 +235,7 @@ impl Scenario {
         let assets = self.assets.as_deref();
         let data = match &self.source {
             DataSource::Folder(own_tables) => {
-                let data = own_tables.data(&self.job, generated_dir, is_poisoned)?;
+                let data = own_tables.prepare_data(&self.job, generated_dir, is_poisoned)?;
                 if own_tables.unsplit_tables(agencies).is_some() {
                     on_note("the folder has no test.csv, so a fifth of each agency's records is held out".to_owned());
                 }
@@ -291,7 +291,7 @@ impl Scenario {
                 ));
             }
         }
-        let mistake = match &self.source {
+        let source_error = match &self.source {
             _ if !matches!(error, SimulationError::Data(_)) => None,
             DataSource::Folder(own_tables) => {
                 let assets = own_tables.original_dir().with_assets(self.assets.as_deref()).assets();
@@ -301,19 +301,19 @@ impl Scenario {
                 .find_error(spec, &self.assets.clone().map_or_else(Assets::none, Assets::new)),
             _ => None,
         };
-        mistake.unwrap_or(error)
+        source_error.unwrap_or(error)
     }
 }
 
 /// Reads a job file, and resolves the name of its base model.
 ///
 /// # Errors
-/// The file, the field and what it must be.
+/// If the file is unreadable or invalid. The message names the file, the setting and its valid values.
 pub fn load_job(path: &Path) -> Result<JobSpec, SimulationError> {
     job_with_base(path).map(|(job, _)| job)
 }
 
-/// As [`load_job`], with the folder of the base's files, where the job names one.
+/// Like [`load_job`], but also returns the folder of the base model's files, if the job has a base model.
 fn job_with_base(path: &Path) -> Result<(JobSpec, Option<PathBuf>), SimulationError> {
     let found = pretrained::find(path, &mut |text| eprintln!("note: {text}"))?;
     let (text, base) = match found {
@@ -352,7 +352,9 @@ fn check_faults(job: &JobSpec, faults: &[Fault]) -> Result<(), String> {
             return Err(format!("faults: agency {agency:?} is not in the job ({all})"));
         }
         if *from_round >= rounds {
-            return Err(format!("faults: {agency}: from_round {from_round}: there are {rounds}"));
+            return Err(format!(
+                "faults: {agency}: from_round {from_round}: the job has only {rounds} rounds"
+            ));
         }
         if to_round.is_some_and(|to| to <= *from_round) {
             return Err(format!("faults: {agency}: to_round must come after from_round"));
@@ -362,7 +364,7 @@ fn check_faults(job: &JobSpec, faults: &[Fault]) -> Result<(), String> {
             other.agency == *agency && *from_round < end(other) && other.from_round < end(fault)
         };
         if faults.iter().take(i).any(|other| overlaps(&other)) {
-            return Err(format!("faults: {agency} is lost twice at the same time"));
+            return Err(format!("faults: {agency} has overlapping faults"));
         }
     }
     Ok(())
@@ -451,8 +453,13 @@ mod tests {
         assert!(matches!(income.source, DataSource::SyntheticIncome(_)));
         let backdoor = Scenario::load(&folder.join("backdoor.toml")).unwrap();
         assert!(matches!(backdoor.source, DataSource::Partition(_)));
-        let [poisons, scales] = &backdoor.conditions.attacks[..] else { panic!("two attacks") };
-        assert_eq!((poisons.agencies.len(), &poisons.agencies), (3, &scales.agencies));
+        let [poisoning_attack, scaling_attack] = &backdoor.conditions.attacks[..] else {
+            panic!("two attacks")
+        };
+        assert_eq!(
+            (poisoning_attack.agencies.len(), &poisoning_attack.agencies),
+            (3, &scaling_attack.agencies)
+        );
         let flights = Scenario::load(&folder.join("flights.toml")).unwrap();
         assert!(matches!(flights.source, DataSource::Folder(_)));
         assert_eq!(flights.job.agencies.len(), 10);
@@ -493,7 +500,11 @@ mod tests {
                 "unknown variant `scales`, did you mean `scale`?",
             ),
             ("[[attacks]]", "[[attack]]", "unknown field `attack`, did you mean `attacks`?"),
-            ("[partition]", "agencies = 4\n[partition]", "[partition] says how many there are"),
+            (
+                "[partition]",
+                "agencies = 4\n[partition]",
+                "[partition] also sets the number of agencies",
+            ),
             ("[partition]", "protocol = \"full\"\n[partition]", "protocol: \"full\""),
             (
                 "[partition]",
@@ -555,7 +566,7 @@ mod tests {
             "{TOY}\n[[faults]]\nagency = \"north\"\nfrom_round = 0\n\
              [[faults]]\nagency = \"north\"\nfrom_round = 3\nto_round = 4\n"
         );
-        assert!(load(&twice).unwrap_err().to_string().contains("lost twice"));
+        assert!(load(&twice).unwrap_err().to_string().contains("overlapping faults"));
         let backwards =
             format!("{TOY}\n[[faults]]\nagency = \"north\"\nfrom_round = 3\nto_round = 3\n");
         assert!(load(&backwards).unwrap_err().to_string().contains("after from_round"));

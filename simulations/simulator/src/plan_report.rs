@@ -32,7 +32,7 @@ pub struct PlanReport {
     pub min_survivors: u16,
     /// Secure rounds, the statistics round included.
     pub rounds: u32,
-    /// Attempts that are charged in advance.
+    /// Number of attempts for which privacy budget is reserved.
     pub attempts: u32,
     /// Number of evaluation rounds and of their attempts; absent without any.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -46,9 +46,9 @@ pub struct PlanReport {
     pub batch: f64,
     /// Bytes of one agency's vector in a training round; messages of the protocol add a little.
     pub vector_bytes: usize,
-    /// Chunks that the vector travels in.
+    /// Number of chunks in which the vector is uploaded.
     pub chunks: usize,
-    /// Noise of a release of each kind; absent in mode `none`, and for kinds that the job has not.
+    /// The noise of each operation's releases; absent in mode `none`, and for operations that the job does not run.
     #[serde(flatten, serialize_with = "serialize_by_operation")]
     pub noise: Vec<(Operation, Option<NoiseReport>)>,
     /// Estimates for adapters on a pretrained language model.
@@ -72,25 +72,26 @@ fn is_zero(parameters: &usize) -> bool {
 /// Serialises the noise by operation name. Operations without noise are null, except optional ones, which are omitted.
 fn serialize_by_operation<S: Serializer>(
     noise: &[(Operation, Option<NoiseReport>)],
-    to: S,
+    serializer: S,
 ) -> Result<S::Ok, S::Error> {
     let optional =
         |kind: &Operation| kind.is_evaluation() || kind.is_query() || kind.compares_groups();
     let named = noise.iter().filter(|(kind, noise)| noise.is_some() || !optional(kind));
-    to.collect_map(named.map(|(kind, noise)| (kind.name(), noise)))
+    serializer.collect_map(named.map(|(kind, noise)| (kind.name(), noise)))
 }
 
 /// Noise of one kind of release.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct NoiseReport {
-    /// Noise multiplier z that is charged: honest noise over sensitivity.
+    /// The accounted noise multiplier z: the standard deviation of the honest agencies' noise divided by the
+    /// sensitivity.
     pub noise_multiplier: f64,
-    /// Standard deviation of one agency's share, in integer units.
+    /// Standard deviation of one agency's noise, in quantised (integer) units.
     pub sigma_local: f64,
     /// Standard deviation of the sum's noise with all agencies, per coordinate, in units of the
     /// averaged gradient (or of the statistics).
     pub sigma_average: f64,
-    /// Integer units per real unit.
+    /// Quantisation scale: integer units per real unit.
     pub scale: f64,
     /// L2 sensitivity in integer units.
     pub sensitivity: f64,
@@ -103,7 +104,7 @@ pub struct NoiseReport {
 pub struct GateReport {
     /// The compared metric.
     pub metric: Metric,
-    /// The column of groups.
+    /// The column of the sensitive attribute that defines the groups.
     pub by: String,
     /// Held-out records needed per group, counting only those to which the metric applies.
     pub records: f64,
@@ -140,10 +141,10 @@ impl PlanReport {
     pub fn new(spec: &JobSpec, declared: &[u64]) -> Result<Self, PlanError> {
         let plan = Plan::expected(spec, declared, false)?;
         let t = plan.thresholds;
-        let d = plan.layout.total();
+        let shared_parameters = plan.layout.total();
         let main = plan.main();
         let sends_sums = plan.grows_trees() || main.operation.is_query();
-        let sent = if sends_sums { main.vector_len as usize } else { d };
+        let vector_len = if sends_sums { main.vector_len as usize } else { shared_parameters };
         let noise = |operation: &OperationPlan| {
             operation.release().map(|release| NoiseReport {
                 noise_multiplier: release.parameters.noise_multiplier,
@@ -161,7 +162,7 @@ impl PlanReport {
                 epsilon: privacy.guarantee(adversary).ok().map(|g| g.epsilon.epsilon),
             })
         };
-        let needed = |(line, records): (&GateSpec, f64)| GateReport {
+        let gate_report = |(line, records): (&GateSpec, f64)| GateReport {
             metric: line.metric,
             by: line.by.clone(),
             records: records.ceil(),
@@ -181,13 +182,13 @@ impl PlanReport {
                 .find(|planned| planned.operation.is_evaluation())
                 .map(|planned| [plan.schedule.evaluations, planned.attempts]),
             parameters: plan.full_layout().total(),
-            personal: plan.full_layout().total() - d,
+            personal: plan.full_layout().total() - shared_parameters,
             tuning: tuning_plan(spec, &plan, declared),
-            gate: plan.gate.iter().flat_map(Gate::min_records).map(needed).collect(),
+            gate: plan.gate.iter().flat_map(Gate::min_records).map(gate_report).collect(),
             mode: spec.privacy.mode,
             batch: plan.batch,
-            vector_bytes: sent * 4,
-            chunks: sent.div_ceil(CHUNK_LANES),
+            vector_bytes: vector_len * 4,
+            chunks: vector_len.div_ceil(CHUNK_LANES),
             noise: Operation::ALL
                 .map(|kind| (kind, plan.for_operation(kind).and_then(noise)))
                 .to_vec(),
@@ -206,7 +207,7 @@ impl PlanReport {
             .with_subject(&format!("job {}: {n} agencies, {records} declared records", self.job))
             .paragraph(format!("mode {:?}: {}", self.mode.name(), self.mode.guarantee()));
         let aggregation = Section::new("Secure aggregation").facts([
-            ("sums are opened with at least", format!("{} of {n} agencies", self.min_survivors)),
+            ("unmasking sums needs at least", format!("{} of {n} agencies", self.min_survivors)),
             ("colluding agencies tolerated", self.corrupt.to_string()),
             ("quorum", format!("{} signatures", self.quorum)),
         ]);
@@ -214,7 +215,7 @@ impl PlanReport {
             self.noise.iter().filter_map(|(kind, noise)| Some(noise.as_ref()?.section(*kind)));
         let tuning = self.tuning.iter().map(TuningPlan::section);
         let first = [job, aggregation, self.training()].into_iter().chain(tuning).chain(noise);
-        first.chain(self.groups()).chain([self.cost()]).collect()
+        first.chain(self.fairness_section()).chain([self.privacy_section()]).collect()
     }
 
     fn training(&self) -> Section {
@@ -225,16 +226,16 @@ impl PlanReport {
         let plural = if chunks == 1 { "" } else { "s" };
         Section::new("Training").facts([
             ("model parameters", self.parameters.to_string()),
-            ("of them stay at the agencies", personal.unwrap_or_default()),
+            ("personalised parameters", personal.unwrap_or_default()),
             ("secure rounds", self.rounds.to_string()),
             ("attempts charged in advance", self.attempts.to_string()),
             ("evaluations among the rounds", evaluations.unwrap_or_default()),
             ("records per round, on average", format!("{:.0}", self.batch)),
-            ("vector of an agency and round", format!("{bytes} bytes in {chunks} chunk{plural}")),
+            ("vector per agency and round", format!("{bytes} bytes in {chunks} chunk{plural}")),
         ])
     }
 
-    fn groups(&self) -> Option<Section> {
+    fn fairness_section(&self) -> Option<Section> {
         let line = |GateReport { metric, by, records }: &GateReport| {
             let kind = match metric.label() {
                 Some(true) => " with a positive label",
@@ -249,7 +250,7 @@ impl PlanReport {
         (!self.gate.is_empty()).then_some(section)
     }
 
-    fn cost(&self) -> Section {
+    fn privacy_section(&self) -> Section {
         let section = Section::new("Privacy");
         if self.epsilon.is_empty() {
             return section.warn(["mode \"none\": NO differential privacy"]);
@@ -272,7 +273,7 @@ impl NoiseReport {
         Section::new(format!("Noise of each {} release", kind.name())).facts([
             ("noise multiplier z", format!("{:.3}", self.noise_multiplier)),
             ("sampling rate q", self.sampling_rate.to_string()),
-            ("sigma of an agency's share", format!("{:.1} units", self.sigma_local)),
+            ("sigma of an agency's noise", format!("{:.1} units", self.sigma_local)),
             ("sensitivity", format!("{:.1} units", self.sensitivity)),
             (sigma, format!("{:.3e}", self.sigma_average)),
         ])
@@ -301,7 +302,10 @@ mod tests {
         assert_eq!(report.parameters, 7 * 8 + 8 + 8 + 1);
         let epsilon: Vec<_> = report.epsilon.iter().map(|a| a.epsilon.unwrap()).collect();
         assert!(epsilon.windows(2).all(|w| w[0] < w[1]), "{epsilon:?}");
-        assert!(epsilon[2] <= 2.0 && epsilon[2] > 1.9, "the book meets the target: {epsilon:?}");
+        assert!(
+            epsilon[2] <= 2.0 && epsilon[2] > 1.9,
+            "the charged epsilon meets the target: {epsilon:?}"
+        );
         let json = serde_json::to_value(&report).unwrap();
         assert_eq!(json["training"]["sampling_rate"], 0.1);
         let text = report.to_string();

@@ -26,7 +26,7 @@ pub fn command() -> clap::Command {
 pub fn run_matches(matches: &ArgMatches) -> ExitCode {
     tributary_process::exit_on_closed_pipe();
     let cli = cli::Cli::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
-    if cli.command.computes() {
+    if cli.command.is_compute_heavy() {
         tributary_process::reexec_with_allocator_settings();
     }
     let filter = EnvFilter::try_from_env("SIMULATE_LOG").unwrap_or_else(|_| EnvFilter::new("warn"));

@@ -52,7 +52,7 @@ impl Event<'_> {
 /// A progress indicator for one phase.
 #[derive(Debug)]
 pub struct Progress {
-    form: ProgressFormat,
+    format: ProgressFormat,
     bar: ProgressBar,
     rounds: u32,
 }
@@ -94,7 +94,7 @@ impl ProgressFormat {
         if self == Self::Bar {
             bar.enable_steady_tick(TICK);
         }
-        Progress { form: self, bar, rounds: rounds.unwrap_or_default() }
+        Progress { format: self, bar, rounds: rounds.unwrap_or_default() }
     }
 
     fn emit(self, event: &Event<'_>) {
@@ -108,7 +108,7 @@ impl Progress {
     /// Reports the current step.
     pub fn set_message(&self, text: impl Into<String>) {
         let text = text.into();
-        self.form.emit(&Event::Doing { text: &text });
+        self.format.emit(&Event::Doing { text: &text });
         self.bar.set_message(text);
     }
 
@@ -120,7 +120,7 @@ impl Progress {
 
     /// Reports `done` certified rounds, the agencies in the last one, and the cumulative epsilon.
     pub fn round(&self, done: u32, agencies: usize, epsilon: Option<f64>) {
-        self.form.emit(&Event::Round { round: done, of: self.rounds, agencies, epsilon });
+        self.format.emit(&Event::Round { round: done, of: self.rounds, agencies, epsilon });
         let spent = epsilon.map(|epsilon| format!(", epsilon {epsilon:.2}")).unwrap_or_default();
         self.bar.set_position(u64::from(done));
         self.bar.set_message(format!("{agencies} agencies{spent}"));

@@ -7,13 +7,14 @@ use tributary_training::Compute;
 use tributary_training::compute::Precision;
 use tributary_training::trainers::Footprint;
 
-/// Assumed floating-point operations per second of one processor core: 160 tokens of distilgpt2.
+/// Assumed floating-point operations per second of one processor core. This corresponds to 160 tokens per second for
+/// distilgpt2.
 const CORE_FLOPS: f64 = 5e10;
 
 /// Operations per parameter and token: two forward and two backward. A frozen base needs no weight gradients.
 const FLOPS_PER_PARAMETER: f64 = 4.0;
 
-/// Fewer passes than this are worth a warning.
+/// Number of passes over the data below which a warning is given.
 const MIN_PASSES: f64 = 0.5;
 
 /// Estimates for a job with a pretrained base.
@@ -23,7 +24,7 @@ pub struct TuningPlan {
     pub passes: f64,
     /// Bytes that the libtorch trainer takes for the base and one thread's activations; absent if it cannot train the model.
     pub memory_bytes: Option<u64>,
-    /// Bytes that the transformers trainer takes of its device with the precisions `full`, `mixed` and `4bit`.
+    /// Device memory in bytes that the transformers trainer needs at the precisions `full`, `mixed` and `4bit`.
     pub transformers_memory_bytes: [u64; 3],
     /// Processor seconds of a round at the largest agency, if every record fills the context.
     pub core_seconds_per_round: f64,
@@ -43,14 +44,14 @@ impl TuningPlan {
         let full = footprint(Precision::Full).filter(|_| spec.training.local.is_none())?;
         let footprints = [full, footprint(Precision::Mixed)?, footprint(Precision::FourBit)?];
         let records = declared.iter().map(|count| *count as f64).sum::<f64>().max(1.0);
-        let (rounds, sampled) = (plan.schedule.training, plan.batch / records);
-        let tokens = sampled * *declared.iter().max()? as f64 * f64::from(full.positions);
+        let (rounds, sampling_rate) = (plan.schedule.training, plan.batch / records);
+        let tokens = sampling_rate * *declared.iter().max()? as f64 * f64::from(full.positions);
         let memory = spec.model.family().memory(&spec.data);
         let memory = memory.frozen.saturating_add(memory.microbatch.unwrap_or(0));
         let dimension = plan.layout.total() as f64;
         Some(Self {
-            passes: sampled * f64::from(rounds),
-            memory_bytes: tributary_training::trainers::needs_program(&spec.model)
+            passes: sampling_rate * f64::from(rounds),
+            memory_bytes: tributary_training::trainers::needs_libtorch_trainer(&spec.model)
                 .then_some(memory),
             transformers_memory_bytes: footprints.map(|footprint| footprint.total_bytes()),
             core_seconds_per_round: tokens * FLOPS_PER_PARAMETER * full.base_parameters as f64
@@ -60,7 +61,7 @@ impl TuningPlan {
         })
     }
 
-    /// Why the job may learn little.
+    /// Returns warnings if the noise is too large or too little of the data is read.
     pub fn warnings(&self) -> Vec<String> {
         // The noise of independent rounds averages out with the square root of their number.
         let noise_warning =
@@ -82,7 +83,7 @@ impl TuningPlan {
         noise_warning.into_iter().chain(coverage_warning).collect()
     }
 
-    /// The section of the plan.
+    /// Returns the fine-tuning section of the plan report.
     pub fn section(&self) -> Section {
         let seconds = self.core_seconds_per_round.ceil();
         let gib = |bytes: u64| bytes as f64 / f64::from(1 << 30);

@@ -30,7 +30,7 @@ static TOY: LazyLock<tempfile::TempDir> = LazyLock::new(|| {
     dir
 });
 
-/// Without any attack.
+/// The outcome of a run without attacks.
 static HONEST: LazyLock<AttackOutcome> = LazyLock::new(|| run("", JOB));
 
 /// How a run ended.
@@ -62,7 +62,7 @@ fn run(sections: &str, job: &str) -> AttackOutcome {
     let setup = Setup {
         job,
         data: &data,
-        declared: &tables.declared(job.privacy.mode),
+        declared: &tables.declared_records(job.privacy.mode),
         trainer: TrainerKind::Reference,
         seed: scenario.seed,
         conditions: &scenario.conditions,
@@ -85,8 +85,9 @@ fn run(sections: &str, job: &str) -> AttackOutcome {
     AttackOutcome { auc: measure(&tables.test).auc.unwrap(), success, survivors }
 }
 
-/// Bagdasaryan et al. 2020: three agencies in thirty are outvoted until they multiply what they send. Then the trigger
-/// nearly always works, while the model does well otherwise. Of nine groups they poison three at most.
+/// Bagdasaryan et al. 2020: three attackers among thirty agencies have little effect unless they scale their updates.
+/// With scaling, the trigger nearly always works while test AUC stays high. The median resists this, because they can
+/// poison at most three of nine groups.
 #[test]
 fn median_of_groups_stops_a_scaled_backdoor() {
     let attack = format!("{BACKDOOR}{SCALE}");
@@ -113,7 +114,7 @@ fn norm_bound_weakens_a_backdoor() {
     assert!(bounded.auc > HONEST.auc - 0.05, "{bounded:?}");
 }
 
-/// Yin et al. 2018: a mean follows a few large vectors, and a trimmed one does not.
+/// Yin et al. 2018: a few large vectors dominate a mean, but not a trimmed mean.
 #[test]
 fn sign_flipping_breaks_the_mean_but_not_the_trimmed_mean() {
     let attacked = run(FLIP_SIGNS, JOB);
@@ -128,8 +129,11 @@ fn sign_flipping_breaks_the_mean_but_not_the_trimmed_mean() {
 fn label_flipping_damage_grows_with_the_attacker_share() {
     let auc_at_share =
         |share| run(&format!("[[attacks]]\nkind = \"flip-labels\"\nshare = {share}\n"), JOB).auc;
-    let (few, many) = (auc_at_share(0.1), auc_at_share(0.4));
-    assert!(few > HONEST.auc - 0.03 && many < HONEST.auc - 0.02, "{few} {many} {HONEST:?}");
+    let (auc_few_attackers, auc_many_attackers) = (auc_at_share(0.1), auc_at_share(0.4));
+    assert!(
+        auc_few_attackers > HONEST.auc - 0.03 && auc_many_attackers < HONEST.auc - 0.02,
+        "{auc_few_attackers} {auc_many_attackers} {HONEST:?}"
+    );
 }
 
 /// Fraboni et al. 2021: free riders hardly degrade the shared model.
@@ -139,16 +143,22 @@ fn free_riders_get_a_good_model() {
     assert!(riders.auc > HONEST.auc - 0.05, "{riders:?} {HONEST:?}");
 }
 
-/// McMahan et al. 2017: a third of the agencies in each round is nearly as good as all, because the step is that of
-/// their mean.
+/// McMahan et al. 2017: selecting a third of the agencies per round is nearly as good as selecting all, because the
+/// update is the mean over the selected agencies.
 #[test]
 fn partial_participation_nearly_matches_full_participation() {
-    let some = run("[participation]\ncohort = 10\n", JOB);
-    assert!(some.survivors.len() == 20 && some.survivors.iter().all(|n| *n == 10), "{some:?}");
-    assert!(some.auc > HONEST.auc - 0.04, "{some:?} {HONEST:?}");
-    let lossy = run("[participation]\ndrop_out = 0.2\n", JOB);
-    let mean = lossy.survivors.iter().sum::<usize>() as f64 / 20.0;
-    assert!((21.0..27.0).contains(&mean) && lossy.auc > HONEST.auc - 0.04, "{lossy:?}");
+    let partial = run("[participation]\ncohort = 10\n", JOB);
+    assert!(
+        partial.survivors.len() == 20 && partial.survivors.iter().all(|n| *n == 10),
+        "{partial:?}"
+    );
+    assert!(partial.auc > HONEST.auc - 0.04, "{partial:?} {HONEST:?}");
+    let with_dropouts = run("[participation]\ndrop_out = 0.2\n", JOB);
+    let mean = with_dropouts.survivors.iter().sum::<usize>() as f64 / 20.0;
+    assert!(
+        (21.0..27.0).contains(&mean) && with_dropouts.auc > HONEST.auc - 0.04,
+        "{with_dropouts:?}"
+    );
 }
 
 #[test]

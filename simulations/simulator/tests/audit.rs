@@ -1,4 +1,5 @@
-//! The privacy audit passes the real pipeline and catches every broken one, through the whole audit.
+//! Tests that the privacy audit passes the real pipeline and catches every *mutant* (a deliberately broken pipeline).
+//! The *planted* checks add a known row or person to a table and measure its effect on the released sums.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -25,7 +26,7 @@ const SMALL_EFFORT: Effort = Effort {
     canaries: 300,
 };
 
-/// Audits a broken pipeline, which at least these checks must catch.
+/// Audits a mutant, and asserts that at least the checks in `expected_failures` fail.
 fn assert_caught(mutant: Mutant, expected_failures: &[&str]) {
     assert_caught_with(SMALL_EFFORT, mutant, expected_failures);
 }
@@ -48,7 +49,7 @@ fn a_missing_noise_share_is_caught() {
 }
 
 #[test]
-fn shares_too_small_by_the_root_of_the_honest_nodes_are_caught() {
+fn noise_shares_too_small_by_sqrt_of_honest_node_count_are_caught() {
     assert_caught_with(
         BLACK_BOX_EFFORT,
         Mutant::SharesTooSmall,
@@ -112,7 +113,7 @@ fn rounding_that_is_biased_is_caught() {
     assert_caught(Mutant::RoundingToNearest, &["rounding.unbiased"]);
 }
 
-/// Enough for faults that show without the black box.
+/// Enough repetitions for faults that are detected without the black-box test.
 const MINIMAL_EFFORT: Effort = Effort {
     samples: 0,
     repetitions: 300,
@@ -166,7 +167,7 @@ fn empty_report() -> Report {
     Report { checks: Vec::new(), passed: true, ..BASE.clone() }
 }
 
-/// A report with only the planted rows of queries and evaluations.
+/// Returns a report with only the planted-row checks of queries and evaluations.
 fn planted(pipeline: &mut dyn FilePipeline) -> Report {
     let mut report = empty_report();
     add_planted(&mut report, pipeline, MINIMAL_EFFORT, &mut |_, _, _| {}).unwrap();
@@ -239,13 +240,13 @@ fn the_real_pipeline_passes_whatever_the_seed() {
 #[test]
 #[ignore = "300 audits: run it with --release -- --ignored"]
 fn false_alarm_rate_on_a_correct_pipeline_is_low() {
-    let mut wrong = Vec::new();
+    let mut false_alarms = Vec::new();
     for seed in 100..400 {
         let report = run_releases(&subject(), &mut NodePipeline, SMALL_EFFORT, seed).unwrap();
-        wrong.extend(report.failed().into_iter().map(|f| format!("{seed} {f}")));
+        false_alarms.extend(report.failed().into_iter().map(|f| format!("{seed} {f}")));
     }
-    println!("{} of 300 audits fail: {wrong:?}", wrong.len());
-    assert!(wrong.len() <= 1, "{wrong:?}");
+    println!("{} of 300 audits fail: {false_alarms:?}", false_alarms.len());
+    assert!(false_alarms.len() <= 1, "{false_alarms:?}");
 }
 
 #[test]
@@ -279,20 +280,21 @@ fn the_whole_audit_passes_and_says_so_and_is_repeatable() {
 #[test]
 fn black_box_lower_bound_reaches_half_the_accounted_epsilon() {
     let effort = Effort { repetitions: 12_000, ..SMALL_EFFORT };
-    let share = |seed| {
+    let bound_ratio = |seed| {
         let report = run_releases(&subject(), &mut NodePipeline, effort, seed).unwrap();
         let check = |name: &str| report.checks.iter().find(|c| c.name == name).unwrap();
-        let (tight, fit) =
+        let (lower_bound, fit) =
             (check("black-box.all-records.at-0.01"), check("black-box.all-records.fit"));
-        assert!(fit.verdict == Verdict::Estimate && fit.measured > tight.measured);
-        tight.measured / tight.at_most.unwrap()
+        assert!(fit.verdict == Verdict::Estimate && fit.measured > lower_bound.measured);
+        lower_bound.measured / lower_bound.at_most.unwrap()
     };
-    // One half of the runs chooses the event that the other half measures, and now and then chooses badly.
-    let mut shares = [1, 2, 3, 4, 5].map(share);
-    shares.sort_by(f64::total_cmp);
+    // Half of the runs select the distinguishing event, and the other half estimate its probability. The selection is
+    // sometimes poor, so check the median over five seeds.
+    let mut ratios = [1, 2, 3, 4, 5].map(bound_ratio);
+    ratios.sort_by(f64::total_cmp);
     assert!(
-        shares[2] >= 0.5 && shares[4] <= 1.0,
-        "{shares:?} of the accountant's at delta {AUDIT_DELTA}"
+        ratios[2] >= 0.5 && ratios[4] <= 1.0,
+        "ratios of the lower bound to the accounted epsilon at delta {AUDIT_DELTA}: {ratios:?}"
     );
 }
 

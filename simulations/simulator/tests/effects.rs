@@ -1,4 +1,4 @@
-//! The effects of columns in the summary and the report of a whole run.
+//! Tests feature importance and partial dependence in the summary and report of a complete run.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! `simulate sweep` of a file that names a scenario, and the tables that scripts make for the built-in ones.
+//! Tests `simulate sweep` on a sweep file that refers to a scenario, and the data preparation scripts of the built-in
+//! sweeps. A *cell* is one point of a sweep's grid.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -73,7 +74,7 @@ fn each_cell_is_trained_once_and_is_independent_of_parallelism() {
         let cached = cells.filter(|path| path.is_file()).map(|path| std::fs::read(path).unwrap());
         let cached = cached.map(|text| serde_json::from_slice::<Value>(&text).unwrap());
         let keys: BTreeSet<String> = cached.map(|cell| cell["key"].to_string()).collect();
-        assert_eq!(keys.len(), 14, "one cell would be taken for another");
+        assert_eq!(keys.len(), 14, "every cell must have its own cache key");
         // A second run finds all results in the cache.
         let again = run(dir.path(), text, 1).unwrap();
         assert_eq!(again, (table.clone(), vec!["preparing the tables".to_owned()]));
@@ -93,7 +94,7 @@ fn each_cell_is_trained_once_and_is_independent_of_parallelism() {
         [4_u64, 2].map(|seed| (name.to_owned(), epsilon, seed, rounds)).to_vec()
     };
     let expected = [
-        // Pooled, and each alone.
+        // The pooled and single-agency baselines.
         expected_rows("none", None, 0),
         expected_rows("none", None, 0),
         expected_rows("none", None, 6),
@@ -115,7 +116,7 @@ fn the_example_runs() {
     let (out, jobs) = (dir.path().to_owned(), NonZeroUsize::MIN);
     let options = Options { file, out, seeds: None, jobs, task: None, quick: true };
     let table = experiment::run(&options, TrainerKind::Reference, &|_| ()).unwrap().unwrap();
-    // The heading, two comparisons, one without noise, and two modes at four epsilons.
+    // The header, two baselines, one row without noise, and two privacy modes at four epsilons.
     assert_eq!(
         table.lines().filter(|line| line.starts_with("| ")).count(),
         1 + 2 + 1 + 8,
@@ -149,7 +150,8 @@ fn every_mistake_is_named_before_anything_is_trained() {
     assert!(!dir.path().join("cells").exists());
 }
 
-/// With this many layers, a step of this size overflows.
+/// Settings under which training overflows: a huge learning rate with four hidden layers. Callers close the
+/// `model.hidden` list.
 const DIVERGES: &str =
     "mode = \"none\"\nrounds = 3\nlearning_rate = 1e30\nmodel.hidden = [[8, 8, 8, 8]";
 
@@ -215,18 +217,21 @@ fn built_in_sweeps_do_not_overwrite_user_files() {
 
 /// Runs the preparation scripts of `language` and `inventory` on raw files, and returns each command's final message
 /// and tables. Training fails immediately without libtorch and an encoder. Returns `None` without Python.
-fn prepared(data: &Path, validation: bool) -> Option<[(String, BTreeMap<String, String>); 2]> {
+fn prepare_built_in_tables(
+    data: &Path,
+    validation: bool,
+) -> Option<[(String, BTreeMap<String, String>); 2]> {
     let (dir, trainer) = (tempfile::tempdir().unwrap(), TrainerKind::Reference);
     let outs = ["language", "inventory"].map(|name| dir.path().join(name));
     let [out, other] = outs.clone();
     let (data, quick, seeds) = (data.to_owned(), true, 1);
     let options = language::Options { data: data.clone(), out, seeds, only: Vec::new(), quick };
-    let first = language::run(&options, trainer, &|_| ()).unwrap_err().to_string();
+    let language_error = language::run(&options, trainer, &|_| ()).unwrap_err().to_string();
     let encoder = dir.path().join("none");
     let options = inventory::Options { data, encoder, out: other, seeds, quick, validation };
-    let second = inventory::run(&options, trainer, &|_| ()).unwrap_err().to_string();
-    if first.contains("install Python") {
-        println!("skipped: {first}");
+    let inventory_error = inventory::run(&options, trainer, &|_| ()).unwrap_err().to_string();
+    if language_error.contains("install Python") {
+        println!("skipped: {language_error}");
         return None;
     }
     let tables = |out: PathBuf| {
@@ -245,7 +250,7 @@ fn prepared(data: &Path, validation: bool) -> Option<[(String, BTreeMap<String, 
         found
     };
     let [a, b] = outs.map(tables);
-    Some([(first, a), (second, b)])
+    Some([(language_error, a), (inventory_error, b)])
 }
 
 /// The hashes are those of version 0.1.0's tables.
@@ -261,7 +266,7 @@ fn tables_from_public_files_match_those_of_0_1_0() {
             let parts = tables.iter().flat_map(|(name, text)| [name.as_bytes(), text.as_bytes()]);
             tributary_secagg::hash("tables", &parts.collect::<Vec<_>>()).to_string()
         };
-        Some(prepared(&dir, validation)?.map(hash))
+        Some(prepare_built_in_tables(&dir, validation)?.map(hash))
     };
     let Some([plays, use_cases]) = hashes(false) else { return };
     assert!(plays.starts_with("480f034525be0faf"), "{plays}");
@@ -284,7 +289,9 @@ fn small_files_become_tables_and_files_of_another_form_are_refused() {
         std::fs::write(b.join("2024_consolidated_ai_inventory_raw_v2.csv"), use_cases).unwrap();
     };
     write("no speakers here\n\nat all\n", "a,b\n1,2\n");
-    let Some([(plays, _), (use_cases, _)]) = prepared(dir.path(), false) else { return };
+    let Some([(plays, _), (use_cases, _)]) = prepare_built_in_tables(dir.path(), false) else {
+        return;
+    };
     assert!(plays.contains("input.txt: 0 speeches"), "{plays}");
     assert!(
         use_cases.contains("no column that begins with \"Agency Abbreviation\""),
@@ -304,15 +311,20 @@ fn small_files_become_tables_and_files_of_another_form_are_refused() {
         use_cases += &format!("Use {i},{agency},\"to \"\"sort\"\",\nmail\",lists,\"{label}\"\n");
     }
     write(&plays, &use_cases);
-    let [(_, plays), (_, use_cases)] = prepared(dir.path(), false).unwrap();
+    let [(_, plays), (_, use_cases)] = prepare_built_in_tables(dir.path(), false).unwrap();
     assert_eq!(plays["test.csv"].matches("Speaker").count(), 20);
-    let trained: Vec<&String> = plays.values().filter(|table| !table.contains("line 9,")).collect();
+    let training_tables: Vec<&String> =
+        plays.values().filter(|table| !table.contains("line 9,")).collect();
     for speaker in 0..7 {
         let name = format!("\"Speaker {speaker}\"");
-        assert_eq!(trained.iter().filter(|table| table.contains(&name)).count(), 1, "{name}");
+        assert_eq!(
+            training_tables.iter().filter(|table| table.contains(&name)).count(),
+            1,
+            "{name}"
+        );
     }
     let row = "speaker,text\n\"Speaker 0\",\"line 0, \"\"so\"\"\nand more\"\n";
-    assert!(trained.iter().any(|table| table.starts_with(row)), "{plays:?}");
+    assert!(training_tables.iter().any(|table| table.starts_with(row)), "{plays:?}");
     let names: Vec<&String> = use_cases.keys().filter(|name| name.ends_with("train.csv")).collect();
     assert_eq!(names, ["hhs/train.csv", "u-s--dot/train.csv", "va/train.csv"]);
     let row = "impacting,text\nno,\"Use 40. to  sort , mail. lists\"\n";
@@ -320,7 +332,7 @@ fn small_files_become_tables_and_files_of_another_form_are_refused() {
     let held_out = use_cases["va/test.csv"].strip_prefix("impacting,text\n").unwrap();
     assert!(use_cases["test.csv"].contains(held_out));
     // Test rows are not used while hyperparameters are tuned.
-    let [_, (_, validation_tables)] = prepared(dir.path(), true).unwrap();
+    let [_, (_, validation_tables)] = prepare_built_in_tables(dir.path(), true).unwrap();
     let rows = |tables: &BTreeMap<String, String>| -> usize {
         tables
             .iter()

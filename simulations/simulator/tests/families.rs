@@ -1,5 +1,5 @@
-//! Jobs of the families `cox`, `cnn`, `encoder` and `graph` from tables to released models, in every mode that they
-//! have.
+//! Jobs of the families `cox`, `cnn`, `encoder` and `graph` from tables to released models, in every privacy mode that
+//! they support.
 //!
 //! The example jobs under `simulations/scenarios/demo` are the jobs; the tables are generated here.
 
@@ -44,15 +44,15 @@ fn claims(first: usize, count: usize) -> String {
             + 0.03 * (tenure - 20.0)
             + if branch == "care" { 0.6 } else { 0.0 };
         let weeks = -(1.0 - draw(4)).ln() / (0.05 * score.exp());
-        let until = 10.0 + 60.0 * draw(5);
-        let found = u8::from(weeks <= until);
-        let (person, weeks) = (i / 2, weeks.min(until));
-        let _ = writeln!(text, "{person},{age},{pay},{tenure},{branch},{weeks},{found}");
+        let censoring_time = 10.0 + 60.0 * draw(5);
+        let found_work = u8::from(weeks <= censoring_time);
+        let (person, weeks) = (i / 2, weeks.min(censoring_time));
+        let _ = writeln!(text, "{person},{age},{pay},{tenure},{branch},{weeks},{found_work}");
     }
     text
 }
 
-/// Images of 6 x 6 pixels: digit 0 is an upright bar, digit 1 a level one, digit 2 a corner.
+/// Generates images of 6 x 6 pixels: digit 0 is a vertical bar, digit 1 a horizontal bar, and digit 2 a corner.
 fn images(first: usize, count: usize) -> String {
     let mut text = "writer,digit".to_owned();
     for p in 0..36 {
@@ -64,12 +64,12 @@ fn images(first: usize, count: usize) -> String {
         let _ = write!(text, "{},{digit}", i / 2);
         for p in 0..36 {
             let (y, x) = (p / 6, p % 6);
-            let on = match digit {
+            let is_lit = match digit {
                 0 => x == at,
                 1 => y == at,
                 _ => x == at && y >= 2 || y == 2 && x >= at,
             };
-            let grey = 40.0 * pseudo_uniform(i * 36 + p) + if on { 200.0 } else { 0.0 };
+            let grey = 40.0 * pseudo_uniform(i * 36 + p) + if is_lit { 200.0 } else { 0.0 };
             let _ = write!(text, ",{grey:.0}");
         }
         text.push('\n');
@@ -111,7 +111,7 @@ fn run(
 }
 
 /// Parses a job, and sets its privacy mode, person column and number of rounds.
-fn in_mode(text: &str, mode: PrivacyMode, persons: Option<&str>, rounds: u32) -> JobSpec {
+fn job_in_mode(text: &str, mode: PrivacyMode, persons: Option<&str>, rounds: u32) -> JobSpec {
     let mut job = JobSpec::from_toml(text).unwrap();
     job.training.rounds = rounds;
     job.privacy.mode = mode;
@@ -140,16 +140,16 @@ fn with_local_steps(mut job: JobSpec, learning_rate: f32) -> JobSpec {
     job
 }
 
-/// In every mode, and with local steps, concordance exceeds chance and private jobs report an epsilon; the released
-/// file holds log hazard ratios of the right sign under the names of the layout.
+/// In every privacy mode, and with local steps, concordance exceeds chance and private jobs report an epsilon. Without
+/// noise, the released log hazard ratios have the correct signs.
 #[test]
 fn times_to_an_event_are_learned_in_every_mode() {
     let jobs = [
-        (in_mode(SURVIVAL, PrivacyMode::Record, None, 25), 0.60),
-        (in_mode(SURVIVAL, PrivacyMode::Person, Some("person"), 25), 0.60),
-        (in_mode(SURVIVAL, PrivacyMode::RecordLocal, None, 25), 0.55),
-        (in_mode(SURVIVAL, PrivacyMode::None, None, 25), 0.65),
-        (with_local_steps(in_mode(SURVIVAL, PrivacyMode::None, None, 4), 0.05), 0.65),
+        (job_in_mode(SURVIVAL, PrivacyMode::Record, None, 25), 0.60),
+        (job_in_mode(SURVIVAL, PrivacyMode::Person, Some("person"), 25), 0.60),
+        (job_in_mode(SURVIVAL, PrivacyMode::RecordLocal, None, 25), 0.55),
+        (job_in_mode(SURVIVAL, PrivacyMode::None, None, 25), 0.65),
+        (with_local_steps(job_in_mode(SURVIVAL, PrivacyMode::None, None, 4), 0.05), 0.65),
     ];
     for (job, min_quality) in jobs {
         let dir = tempfile::tempdir().unwrap();
@@ -166,7 +166,7 @@ fn times_to_an_event_are_learned_in_every_mode() {
             read_with_description(&dir.path().join("model.safetensors")).unwrap();
         assert_eq!(description.model, job.model);
         if job.privacy.mode == PrivacyMode::None {
-            // Age, pay, years, and the branches trade, care, building.
+            // The parameters are the coefficients of age, pay, tenure, and the sectors trade, care and building.
             assert!(parameters[0] < -0.3 && parameters[1].abs() < 0.2, "{case}: {parameters:?}");
             assert!(parameters[2] > 0.15 && parameters[4] > 0.2, "{case}: {parameters:?}");
         }
@@ -174,14 +174,15 @@ fn times_to_an_event_are_learned_in_every_mode() {
 }
 
 /// Whether this is `cargo xtask test --all`.
-fn is_long() -> bool {
+fn is_full_test_run() -> bool {
     std::env::var_os("TRIBUTARY_ALL").is_some()
 }
 
 /// Returns the first and last job, or all of them in the long test run.
 fn jobs_to_run<T>(jobs: [T; 5]) -> Vec<T> {
-    let kept = jobs.into_iter().enumerate().filter(|(i, _)| is_long() || [0, 4].contains(i));
-    kept.map(|(_, job)| job).collect()
+    let selected =
+        jobs.into_iter().enumerate().filter(|(i, _)| is_full_test_run() || [0, 4].contains(i));
+    selected.map(|(_, job)| job).collect()
 }
 
 /// Trains a CNN with libtorch. Chance accuracy is one third, and the thresholds are low because there are few rounds.
@@ -189,7 +190,7 @@ fn jobs_to_run<T>(jobs: [T; 5]) -> Vec<T> {
 fn images_are_learned_in_every_mode() {
     use tributary_job::family::{Cnn, ImageShape, ModelSpec};
     use tributary_job::spec::{FeatureSpec, LabelSpec};
-    let small = |mut job: JobSpec| {
+    let shrink = |mut job: JobSpec| {
         job.agencies.truncate(5);
         job.secure_aggregation.min_survivors = 4;
         job.data.label = LabelSpec::classes("digit", ["0", "1", "2"]);
@@ -201,16 +202,17 @@ fn images_are_learned_in_every_mode() {
         job
     };
     let jobs = [
-        (small(in_mode(DIGITS, PrivacyMode::Record, None, 25)), 0.5),
-        (small(in_mode(DIGITS, PrivacyMode::Person, Some("writer"), 25)), 0.5),
-        (small(in_mode(DIGITS, PrivacyMode::RecordLocal, None, 25)), 0.5),
-        (small(in_mode(DIGITS, PrivacyMode::None, None, 25)), 0.5),
-        (with_local_steps(small(in_mode(DIGITS, PrivacyMode::None, None, 4)), 0.1), 0.45),
+        (shrink(job_in_mode(DIGITS, PrivacyMode::Record, None, 25)), 0.5),
+        (shrink(job_in_mode(DIGITS, PrivacyMode::Person, Some("writer"), 25)), 0.5),
+        (shrink(job_in_mode(DIGITS, PrivacyMode::RecordLocal, None, 25)), 0.5),
+        (shrink(job_in_mode(DIGITS, PrivacyMode::None, None, 25)), 0.5),
+        (with_local_steps(shrink(job_in_mode(DIGITS, PrivacyMode::None, None, 4)), 0.1), 0.45),
     ];
     for (job, min_quality) in jobs_to_run(jobs) {
         let dir = tempfile::tempdir().unwrap();
         // Baselines are trained only in the long test run. The tests below also cover libtorch baselines.
-        let summary = run(dir.path(), &job, (TrainerKind::Auto, is_long()), images).unwrap();
+        let summary =
+            run(dir.path(), &job, (TrainerKind::Auto, is_full_test_run()), images).unwrap();
         let case = format!("{:?} {:?}", job.privacy.mode, job.training.local.is_some());
         println!("{case}: {:.3}", summary.quality());
         assert!(summary.test_accuracy > Some(min_quality), "{case}: {}", summary.quality());
@@ -242,7 +244,7 @@ fn letters(first: usize) -> String {
     text
 }
 
-/// The same test with masked tokens. An untrained model needs 5 bits per token, and a uniform guess among four letters
+/// Trains a masked language model. An untrained model needs 5 bits per token, and a uniform guess among four letters
 /// needs 2.
 #[test]
 fn masked_language_model_learns_in_every_mode() {
@@ -251,7 +253,7 @@ fn masked_language_model_learns_in_every_mode() {
         return;
     }
     const GAPS: &str = include_str!("../../scenarios/gaps-job.toml");
-    let small = |mut job: JobSpec| {
+    let shrink = |mut job: JobSpec| {
         if job.data.person_column.is_none() {
             job.data.max_records_per_person = None;
         }
@@ -265,13 +267,13 @@ fn masked_language_model_learns_in_every_mode() {
         job.privacy.clip_norm = 1.0;
         job
     };
-    let mut local = with_local_steps(small(in_mode(GAPS, PrivacyMode::None, None, 4)), 0.1);
+    let mut local = with_local_steps(shrink(job_in_mode(GAPS, PrivacyMode::None, None, 4)), 0.1);
     local.training.optimiser = OptimiserKind::Sgd;
     let jobs = [
-        small(in_mode(GAPS, PrivacyMode::Record, None, 12)),
-        small(in_mode(GAPS, PrivacyMode::Person, Some("speaker"), 12)),
-        small(in_mode(GAPS, PrivacyMode::RecordLocal, None, 12)),
-        small(in_mode(GAPS, PrivacyMode::None, None, 12)),
+        shrink(job_in_mode(GAPS, PrivacyMode::Record, None, 12)),
+        shrink(job_in_mode(GAPS, PrivacyMode::Person, Some("speaker"), 12)),
+        shrink(job_in_mode(GAPS, PrivacyMode::RecordLocal, None, 12)),
+        shrink(job_in_mode(GAPS, PrivacyMode::None, None, 12)),
         local,
     ];
     for job in jobs_to_run(jobs) {
@@ -294,8 +296,8 @@ fn masked_language_model_learns_in_every_mode() {
 fn stays(first: usize, count: usize) -> String {
     let mut text = "person,days,nights,cost\n".to_owned();
     for i in first..first + count {
-        let [days, nights, chance] = [0, 1, 2].map(|k| pseudo_uniform(i * 8 + k));
-        let cost = 300.0 * days - 200.0 * nights + 20.0 * chance;
+        let [days, nights, noise] = [0, 1, 2].map(|k| pseudo_uniform(i * 8 + k));
+        let cost = 300.0 * days - 200.0 * nights + 20.0 * noise;
         let _ = writeln!(text, "{},{},{},{cost}", i / 2, 30.0 * days, 10.0 * nights);
     }
     text
@@ -346,11 +348,11 @@ fn regression_network_learns_in_every_mode() {
         return;
     }
     let jobs = [
-        in_mode(STAYS, PrivacyMode::Record, None, 12),
-        in_mode(STAYS, PrivacyMode::Person, Some("person"), 12),
-        in_mode(STAYS, PrivacyMode::RecordLocal, None, 12),
-        in_mode(STAYS, PrivacyMode::None, None, 12),
-        with_local_steps(in_mode(STAYS, PrivacyMode::None, None, 4), 0.1),
+        job_in_mode(STAYS, PrivacyMode::Record, None, 12),
+        job_in_mode(STAYS, PrivacyMode::Person, Some("person"), 12),
+        job_in_mode(STAYS, PrivacyMode::RecordLocal, None, 12),
+        job_in_mode(STAYS, PrivacyMode::None, None, 12),
+        with_local_steps(job_in_mode(STAYS, PrivacyMode::None, None, 4), 0.1),
     ];
     for job in jobs_to_run(jobs) {
         let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Jobs that compare groups of people, from their rounds to report, card and verification.
+//! Tests jobs with a fairness gate, from their rounds to the report, the model card and verification.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -17,14 +17,14 @@ use tributary_scenario_loader::scenario::Scenario;
 
 const JOB: &str = include_str!("../../scenarios/toy-job.toml");
 
-/// Runs the toy job for four training rounds with a fairness gate on two colour groups. `line` is the gate's criterion
-/// in TOML.
-fn run(out: &Path, line: &str) -> Summary {
+/// Runs the toy job for four training rounds with a fairness gate on two colour groups. `criterion` is the gate's
+/// criterion in TOML.
+fn run(out: &Path, criterion: &str) -> Summary {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios/toy.toml");
     let mut scenario = Scenario::load(&file).unwrap();
     let job = format!(
         "{}\n[[data.groups]]\ncolumn = \"kind\"\nvalues = [\"red\", \"green\"]\n\n[evaluation]\n\n[fairness]\n\
-         attribution = true\ngate = [{{ {line}, by = \"kind\" }}]\n",
+         attribution = true\ngate = [{{ {criterion}, by = \"kind\" }}]\n",
         JOB.replace("rounds = 40", "rounds = 4")
     );
     scenario.job = JobSpec::from_toml(&job).unwrap();
@@ -60,9 +60,12 @@ fn run(out: &Path, line: &str) -> Summary {
 fn passing_gate_skips_attribution_and_shows_in_report_and_card() {
     let dir = tempfile::tempdir().unwrap();
     let summary = run(dir.path(), "metric = \"accuracy\", difference = 0.9");
-    let found = summary.fairness.as_ref().unwrap();
+    let fairness = summary.fairness.as_ref().unwrap();
     // The statistics round, four training rounds, an evaluation and a fairness round. Attribution would add two more.
-    assert!(found.passes() && found.attribution.is_none() && summary.rounds == 7, "{found}");
+    assert!(
+        fairness.passes() && fairness.attribution.is_none() && summary.rounds == 7,
+        "{fairness}"
+    );
     let verdict = verify(dir.path(), None).unwrap().to_string();
     for part in ["7 of 9 certified", "left no gap to explain", "computed again", ": PASS"] {
         assert!(verdict.contains(part), "{part}: {verdict}");
@@ -80,9 +83,9 @@ fn passing_gate_skips_attribution_and_shows_in_report_and_card() {
 fn failed_gate_gets_attribution_and_a_forged_card_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let summary = run(dir.path(), "metric = \"selection_rate\", difference = 0.001");
-    let found = summary.fairness.as_ref().unwrap();
-    assert!(!found.may_release() && summary.rounds == 9, "{found}");
-    let attribution = found.attribution.as_ref().unwrap();
+    let fairness = summary.fairness.as_ref().unwrap();
+    assert!(!fairness.may_release() && summary.rounds == 9, "{fairness}");
+    let attribution = fairness.attribution.as_ref().unwrap();
     assert_eq!((attribution.agencies.len(), attribution.is_ranked_only), (5, true));
     let verdict = verify(dir.path(), None).unwrap().to_string();
     for part in ["What this cannot say: which records.", "names nobody who let it out"] {
@@ -92,7 +95,10 @@ fn failed_gate_gets_attribution_and_a_forged_card_is_rejected() {
     let path = dir.path().join("model-card.json");
     std::fs::remove_file(path.with_extension("md")).unwrap();
     let text = std::fs::read_to_string(&path).unwrap();
-    assert!(!text.contains("attribution"), "it would name agencies: {text}");
+    assert!(
+        !text.contains("attribution"),
+        "the card must omit the attribution, which names agencies: {text}"
+    );
     let verify_with_card = |change: &dyn Fn(&mut Value)| {
         let mut card: Value = serde_json::from_str(&text).unwrap();
         change(&mut card);

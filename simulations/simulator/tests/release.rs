@@ -26,7 +26,7 @@ use tributary_secagg::{Identity, hash};
 
 use crate::toy;
 
-/// A release that the validators of its formats have accepted.
+/// Returns the path of a reference release, which the validators of its provenance formats have accepted.
 fn golden() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto/model-files/tests/release")
 }
@@ -56,10 +56,10 @@ fn release_verifies_without_evidence_against_the_aggregator_key() {
     let other = Identity::from_seed(&[8; 32]).unwrap().verifying_key();
     for (key, expected) in [
         (other.to_string(), "not signed by the aggregator"),
-        (aggregator.fingerprint(), "a fingerprint does not check it"),
+        (aggregator.fingerprint(), "cannot be verified with a fingerprint alone"),
     ] {
         let (findings, text) = verdict(&dir, Some(&key), None);
-        assert!(matches!(&findings[..], [one] if one.contains(expected)), "{findings:?}");
+        assert!(matches!(&findings[..], [finding] if finding.contains(expected)), "{findings:?}");
         assert_eq!(text.lines().count(), 1, "{text}");
     }
 }
@@ -84,13 +84,13 @@ fn added_and_missing_release_files_are_reported() {
     let (mut findings, text) = verdict(copy.path(), None, None);
     findings.sort();
     assert_eq!(findings.len(), 4, "{findings:?}");
-    for (line, begins) in findings.iter().zip([
+    for (line, prefix) in findings.iter().zip([
         ".gitmodules: added",
         "more: added",
         "notes\n.txt: added",
         "prov.json: missing",
     ]) {
-        assert!(line.starts_with(begins), "{line}");
+        assert!(line.starts_with(prefix), "{line}");
     }
     assert!(text.lines().count() == 4 && text.contains("notes .txt: added"), "{text}");
 }
@@ -211,13 +211,16 @@ fn evidence_confirms_a_release_and_exposes_a_false_lineage() {
     // The lineage names agencies although the job forbids it.
     released.write(|lineage| lineage.hides_agencies = false);
     let (findings, _) = verdict(&dir, None, Some(run.root()));
-    assert!(matches!(&findings[..], [_, one] if one.contains(".hides_agencies")), "{findings:?}");
+    assert!(
+        matches!(&findings[..], [_, finding] if finding.contains(".hides_agencies")),
+        "{findings:?}"
+    );
     // The job's evidence cannot show that a dataset was withdrawn later.
     released.write(|lineage| lineage.datasets[0].withdrawn = Some("2026-12-05".into()));
     let (findings, text) = verdict(&dir, None, Some(run.root()));
     assert!(findings.is_empty() && text.contains("withdrawn on 2026-12-05\n"), "{findings:?}");
 
-    // The release of another job, and evidence that does not hold.
+    // Another job's release is reported, and so is tampered evidence.
     let (findings, _) = verdict(&golden(), None, Some(run.root()));
     assert!(findings.iter().any(|line| line.starts_with(LINEAGE) && line.contains("another job")));
     let path = run.root().join(SOURCES);
@@ -225,7 +228,7 @@ fn evidence_confirms_a_release_and_exposes_a_false_lineage() {
     std::fs::write(&path, text.replacen("v1", "v7", 1)).unwrap();
     let (findings, _) = verdict(&dir, None, Some(run.root()));
     assert!(
-        matches!(&findings[..], [one] if one.contains("line 1: source statement")),
+        matches!(&findings[..], [finding] if finding.contains("line 1: source statement")),
         "{findings:?}"
     );
     std::fs::write(dir.join(KEY), "").unwrap();
@@ -237,7 +240,7 @@ fn evidence_confirms_a_release_and_exposes_a_false_lineage() {
 fn job_log_without_certificates_does_not_prove_a_release() {
     let released = ToyRelease::new();
     let run = released.evidence();
-    let text = std::fs::read_to_string(run.record()).unwrap();
+    let text = std::fs::read_to_string(run.job_log_path()).unwrap();
     for keeps_certificates in [true, false] {
         let (mut chain, mut lines) = (Chain::new(), String::new());
         let mut add = |kind: &str, body: Value| {
@@ -255,14 +258,17 @@ fn job_log_without_certificates_does_not_prove_a_release() {
                 add("unmasked", json!({}));
             }
         }
-        std::fs::write(run.record(), lines).unwrap();
+        std::fs::write(run.job_log_path(), lines).unwrap();
         let (findings, _) = verdict(&released.release(), None, Some(run.root()));
         let expected = if keeps_certificates {
             "round 0: has a certificate"
         } else {
             "the evidence of job toy is of a simulation in which no agency has signed"
         };
-        assert!(matches!(&findings[..], [one] if one.starts_with(expected)), "{findings:?}");
+        assert!(
+            matches!(&findings[..], [finding] if finding.starts_with(expected)),
+            "{findings:?}"
+        );
     }
 }
 
@@ -282,7 +288,7 @@ fn release_that_omits_a_withdrawal_is_reported() {
     std::fs::write(run.root().join(WITHDRAWALS), line).unwrap();
     let (findings, _) = verdict(&dir, None, Some(run.root()));
     assert!(
-        matches!(&findings[..], [one] if one.contains("were withdrawn on 1970-01-02")),
+        matches!(&findings[..], [finding] if finding.contains("were withdrawn on 1970-01-02")),
         "{findings:?}"
     );
     released.write(|_| ());
@@ -327,7 +333,7 @@ fn card_terms_must_match_the_source_statements() {
     assert!(error.contains("model-card.json: differs from the evidence on the terms"), "{error}");
 }
 
-/// Where every agency's software makes source statements, the aggregator can leave none out.
+/// From manifest version 6, every node writes a source statement, so the aggregator cannot omit one unnoticed.
 #[test]
 fn source_statements_are_required_from_manifest_version_6() {
     let results = toy::copy();
@@ -335,11 +341,11 @@ fn source_statements_are_required_from_manifest_version_6() {
     let _ = std::fs::remove_file(run.root().join(SOURCES));
     let mut replayed = Replay::verify(&run).unwrap();
     let manifest: Manifest = replayed.job.manifest().clone();
-    let mut found = |version| {
+    let mut sources_at_version = |version| {
         replayed.job = Job::new(Manifest { version, ..manifest.clone() }).unwrap();
         sources(&run, &replayed)
     };
-    assert!(found(5).unwrap().is_empty());
-    let error = found(6).unwrap_err().to_string();
+    assert!(sources_at_version(5).unwrap().is_empty());
+    let error = sources_at_version(6).unwrap_err().to_string();
     assert!(error.contains("took part, and its statement is missing"), "{error}");
 }

@@ -69,7 +69,7 @@ fn summary(dir: &Path) -> Summary {
     Summary::read(&dir.join("summary.json")).unwrap()
 }
 
-/// The results with one file changed, verified again.
+/// Verifies a copy of the results in which `change` has modified the file `name`.
 fn verified_with(name: &str, change: impl Fn(String) -> String) -> Result<(), String> {
     let from = STOPPED.path();
     let path = from.join(name);
@@ -97,23 +97,23 @@ fn verified_with(name: &str, change: impl Fn(String) -> String) -> Result<(), St
 fn job_without_improvement_stops_early_and_verifies() {
     let dir = STOPPED.path();
     let s = summary(dir);
-    // Statistics, and twice five rounds of training with an evaluation; the plan has 49 rounds.
+    // One statistics round, then two blocks of five training rounds and an evaluation. The full plan has 49 rounds.
     assert_eq!((s.rounds, s.training_rounds, s.evaluations.len()), (13, 10, 2));
     let released = s.released.as_ref().unwrap();
     assert!(released.stopped_early && released.best);
     let verdict = verify(dir, None).unwrap().to_string();
     let last = released.evaluation == Some(s.evaluations.len() as u32 - 1);
-    let which = if last { "is that last state" } else { "best evaluation" };
-    for part in ["13 of 49 certified", "ended the job early", which, "card"] {
+    let model_line = if last { "is that last state" } else { "best evaluation" };
+    for part in ["13 of 49 certified", "ended the job early", model_line, "card"] {
         assert!(verdict.contains(part), "{part}: {verdict}");
     }
     let replayed = Replay::verify(&RunDir::find(dir).unwrap()).unwrap();
     assert!(replayed.job.plan().stops_early(&replayed.state));
     let (_, parameters) = read_with_description(&dir.join("model.safetensors")).unwrap();
-    assert_eq!(parameters, replayed.state.released());
+    assert_eq!(parameters, replayed.state.released_parameters());
     let best = replayed.state.evaluations.as_ref().unwrap().best.as_ref().unwrap();
     assert_eq!(Some(best.evaluation), released.evaluation);
-    // The released model is what was measured, in the summary too.
+    // The summary's held-out metrics are those of the released model's evaluation.
     let point = &s.evaluations[best.evaluation as usize];
     let measured = point.measured.unwrap();
     assert!((measured.auc.unwrap().value - s.held_out.as_ref().unwrap().auc.unwrap()).abs() < 1e-9);
@@ -128,22 +128,23 @@ fn job_without_improvement_stops_early_and_verifies() {
 #[test]
 fn card_that_contradicts_the_evidence_is_refused() {
     verified_with("model-card.json", |text| text).unwrap();
-    let better = verified_with("model-card.json", |text| {
+    let inflated_result = verified_with("model-card.json", |text| {
         let mut card: serde_json::Value = serde_json::from_str(&text).unwrap();
         card["quality"]["figures"][0]["interval"]["low"] = 0.99.into();
         card.to_string()
     });
-    let error = better.unwrap_err();
+    let error = inflated_result.unwrap_err();
     assert!(error.contains(".quality.figures[0].interval.low"), "{error}");
 }
 
-/// A statement that counts the evaluations that were run, and not all that were reserved, is a true
-/// statement about another job.
+/// A privacy statement that counts only the completed evaluations, not all reserved ones, is internally consistent but
+/// does not describe this job.
 #[test]
 fn a_statement_that_leaves_evaluations_out_is_refused() {
     let replayed = Replay::verify(&RunDir::find(STOPPED.path()).unwrap()).unwrap();
-    let mut fewer = replayed.job.plan().privacy.clone().unwrap();
-    let evaluations = fewer.others.iter_mut().find(|planned| planned.kind == "evaluation").unwrap();
+    let mut understated_privacy = replayed.job.plan().privacy.clone().unwrap();
+    let evaluations =
+        understated_privacy.others.iter_mut().find(|planned| planned.kind == "evaluation").unwrap();
     // Eight evaluations and five spare attempts.
     assert_eq!(evaluations.count, 13);
     evaluations.count = 2;
@@ -160,7 +161,7 @@ fn a_statement_that_leaves_evaluations_out_is_refused() {
         book_hash: None,
         audit_lower_bound: None,
     };
-    let mut forged = PrivacyStatement::for_job(&fewer, about).unwrap();
+    let mut forged = PrivacyStatement::for_job(&understated_privacy, about).unwrap();
     let error = verified_with(name, |_| serde_json::to_string(&forged).unwrap()).unwrap_err();
     assert!(error.contains("does not say whether, or how, the run was simulated"), "{error}");
     forged = forged.simulated(statement.simulation.unwrap());
@@ -172,7 +173,8 @@ fn a_statement_that_leaves_evaluations_out_is_refused() {
     assert!(error.contains("parameters are not those of the job"), "{error}");
 }
 
-/// A model of another round, such as the last one of a job that keeps the best, is not the released one.
+/// With `keep = "best"` the model with the lowest evaluation loss is released, and with `keep = "last"` the final
+/// model.
 #[test]
 fn without_early_stopping_keep_selects_the_best_or_last_model() {
     let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -180,10 +182,10 @@ fn without_early_stopping_keep_selects_the_best_or_last_model() {
     let last = run(second.path(), None, Keep::Last);
     for s in [&best, &last] {
         assert_eq!((s.rounds, s.training_rounds, s.evaluations.len()), (49, 40, 8));
-        // `west` missed an evaluation, got it with the state, and is in every later sum.
+        // `west` missed an evaluation round, received its result with the state, and rejoined.
         assert!(s.survivors.last().unwrap().contains(&"west".to_owned()));
         let auc = s.evaluations[7].measured.unwrap().auc.unwrap();
-        assert!(auc.low > 0.6, "it learns: {auc:?}");
+        assert!(auc.low > 0.6, "the AUC must exceed chance: {auc:?}");
         assert!(s.evaluations.iter().map(|p| p.trained).eq((1..=8).map(|i| i * 5)));
     }
     let released = best.released.as_ref().unwrap();
@@ -208,7 +210,7 @@ fn the_example_is_a_valid_job_and_says_what_it_costs() {
     let report = tributary_simulator::plan_report::PlanReport::new(&job, &declared).unwrap();
     assert_eq!((report.rounds, report.evaluations), (49, Some([8, 13])));
     assert!(report.to_string().contains("8, up to 13 attempts"), "{report}");
-    // The author's file goes through the form in which jobs are submitted.
+    // The job survives a round trip through the TOML form in which it is submitted.
     let again = tributary_job::JobSpec::from_toml(&toml::to_string(&job).unwrap()).unwrap();
     assert_eq!(again, job);
 }

@@ -1,4 +1,4 @@
-//! A tokenizer for the next job from what a released model writes.
+//! Tests training a tokenizer on text that a released language model generates.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

@@ -1,5 +1,5 @@
-//! The toy scenario from end to end: a lost and returned agency, determinism, results, and evidence
-//! that has been tampered with.
+//! End-to-end tests of the toy scenario: an agency that drops out and rejoins, determinism, the result files, and
+//! tampered evidence.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -46,7 +46,7 @@ fn try_run(
 ) -> Result<Summary, SimulationError> {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios/toy.toml");
     let mut scenario = Scenario::load(&file).unwrap();
-    // With certificates, which most of these tests are about.
+    // Use the full protocol, because most of these tests check round certificates.
     scenario.conditions.protocol = Protocol::Full;
     change(&mut scenario);
     let data = scenario.data(out).unwrap();
@@ -102,7 +102,7 @@ pub(crate) fn copy() -> tempfile::TempDir {
 fn edit(path: &Path, change: impl FnOnce(String) -> String) {
     let before = std::fs::read_to_string(path).unwrap();
     let after = change(before.clone());
-    assert_ne!(before, after, "the test changes nothing");
+    assert_ne!(before, after, "the edit must change the file");
     std::fs::write(path, after).unwrap();
 }
 
@@ -122,7 +122,7 @@ fn dropout_is_recorded_and_rejoins() {
         assert_eq!(survivors.len(), expected, "round {round}: {survivors:?}");
     }
     assert_eq!(summary.rounds_survived("west"), 35);
-    assert_eq!(summary.attempts, 41, "no paid attempt was lost");
+    assert_eq!(summary.attempts, 41, "no charged attempt was aborted");
 }
 
 /// Masks cancel and agencies make the same random draws without them, so skipping them only saves time.
@@ -131,11 +131,11 @@ fn unmasked_protocol_gives_a_bit_identical_model() {
     let dir = tempfile::tempdir().unwrap();
     let unmasked = run(dir.path(), |scenario| scenario.conditions.protocol = Protocol::Sums);
     let model = |dir: &Path| std::fs::read(dir.join("model.safetensors")).unwrap();
-    assert!(model(dir.path()) == model(RESULTS.path()), "other bits");
+    assert!(model(dir.path()) == model(RESULTS.path()), "the masked and unmasked models differ");
     let masked = summary();
     assert_eq!((unmasked.survivors, unmasked.dropped), (masked.survivors, masked.dropped));
     let reported = verify(dir.path(), None).unwrap().to_string();
-    assert!(reported.contains("NOT CERTIFIED: vectors were added in the open"), "{reported}");
+    assert!(reported.contains("NOT CERTIFIED: vectors were added without masking"), "{reported}");
     // Only a simulation that is marked as unmasked may have uncertified sums.
     edit(&dir.path().join("run/rounds.jsonl"), |text| text.replacen("unmasked", "epoch", 1));
     assert!(refusal(dir.path()).contains("rounds.jsonl"));
@@ -149,7 +149,9 @@ fn bounds_that_are_far_too_wide_are_remarked_on() {
         scenario.conditions.faults.clear();
         scenario.job.training.rounds = 1;
         for feature in &mut scenario.job.data.features[2..4] {
-            let FeatureSpec::Numeric { max, .. } = feature else { panic!("a column of numbers") };
+            let FeatureSpec::Numeric { max, .. } = feature else {
+                panic!("expected a numeric column")
+            };
             *max = 1e6;
         }
     });
@@ -173,9 +175,10 @@ fn the_federation_learns_with_privacy() {
     let (spent, planned) = (summary.epsilon.unwrap(), summary.planned_epsilon.unwrap());
     assert!(spent == planned && planned <= 2.0, "{spent} {planned}");
     assert!(*summary.epsilon_by_round.last().unwrap() < planned);
-    let against: Vec<_> = summary.epsilon_against.iter().map(|a| a.epsilon.unwrap()).collect();
-    assert_eq!(against.len(), 4);
-    assert_eq!(against[2], spent);
+    let epsilon_by_adversary: Vec<_> =
+        summary.epsilon_against.iter().map(|a| a.epsilon.unwrap()).collect();
+    assert_eq!(epsilon_by_adversary.len(), 4);
+    assert_eq!(epsilon_by_adversary[2], spent);
     assert!(summary.learning_curve.len() >= 20);
     assert_eq!(summary.learning_curve.last().unwrap().test_auc, summary.test_auc);
     assert!(summary.bytes_up_per_parameter > 4.0);
@@ -224,8 +227,8 @@ fn the_model_is_whole_and_everything_verifies() {
     {
         assert!(verdict.contains(words), "{words} in\n{verdict}");
     }
-    let alone = verify(&RESULTS.path().join("run"), None).unwrap().to_string();
-    assert!(alone.contains("none given"), "{alone}");
+    let evidence_only_verdict = verify(&RESULTS.path().join("run"), None).unwrap().to_string();
+    assert!(evidence_only_verdict.contains("none given"), "{evidence_only_verdict}");
 }
 
 /// Tampers with the model's provenance metadata and with its card's page.
@@ -314,8 +317,8 @@ fn non_private_run_with_a_first_round_dropout_verifies() {
     assert!(verdict.contains("no differential privacy"), "{verdict}");
 }
 
-/// Nodes die in rounds of SCAFFOLD and come back: the run goes on, and an auditor computes the shared
-/// control variate again from the published sums and who survived.
+/// Nodes crash and restart during SCAFFOLD training. The run continues, and verification recomputes the shared control
+/// variate from the published sums and survivor lists.
 #[test]
 fn scaffold_survives_dropouts_and_verifies() {
     let dir = tempfile::tempdir().unwrap();
@@ -355,8 +358,8 @@ fn scaffold_survives_dropouts_and_verifies() {
     assert!(quality > best - 0.05, "{quality} against {best}");
 }
 
-/// Every agency keeps its last layer, also one that dies in a round and comes back: the evidence and the
-/// released file have what is shared, and each agency a model of its own.
+/// Every agency personalises its last layer, including one that crashes and restarts. The sums and the released model
+/// contain only the shared parameters.
 #[test]
 fn personalised_layer_stays_at_each_agency() {
     let dir = tempfile::tempdir().unwrap();
@@ -444,7 +447,7 @@ fn every_privacy_mode_runs_and_verifies() {
         assert!(summary.epsilon.unwrap() <= 2.0 + 1e-9);
         (statement, summary)
     };
-    let honest = |statement: &PrivacyStatement| {
+    let honest_survivors = |statement: &PrivacyStatement| {
         statement.claims.as_ref().unwrap().releases.last().unwrap().release.honest_survivors
     };
     let noise = |statement: &PrivacyStatement| {
@@ -454,14 +457,17 @@ fn every_privacy_mode_runs_and_verifies() {
     let (record, _) = run_in_mode(PrivacyMode::Record);
     let (local, _) = run_in_mode(PrivacyMode::RecordLocal);
     let (central, _) = run_in_mode(PrivacyMode::Central);
-    assert_eq!([honest(&record), honest(&local), honest(&central)], [4, 1, 5]);
+    assert_eq!(
+        [honest_survivors(&record), honest_survivors(&local), honest_survivors(&central)],
+        [4, 1, 5]
+    );
     // Local DP needs more noise than distributed DP, which needs more than central DP.
     assert!(noise(&local) > 1.7 * noise(&record) && noise(&record) > 1.1 * noise(&central));
     assert_eq!(run_in_mode(PrivacyMode::Person).0.about.unit, tributary_dp::Unit::Person);
     assert_eq!(run_in_mode(PrivacyMode::Silo).0.about.unit, tributary_dp::Unit::Silo);
 }
 
-/// A clip norm that is far too wide is brought down by what the rounds themselves release.
+/// Adaptive clipping reduces a far too large clip norm, using the noisy counts that the rounds release.
 #[test]
 fn adaptive_clipping_finds_its_norm_and_verifies() {
     let dir = tempfile::tempdir().unwrap();
@@ -481,9 +487,10 @@ fn adaptive_clipping_finds_its_norm_and_verifies() {
     assert!(clip < 3.0, "{clip}: {verdict}");
     // The agency that was offline received the adapted clip norm with the state, and rejoined.
     assert_eq!(summary.survivors.last().map(Vec::len), Some(5));
-    let fixed = Summary::read(&RESULTS.path().join("summary.json")).unwrap().test_auc.unwrap();
+    let fixed_clip_auc =
+        Summary::read(&RESULTS.path().join("summary.json")).unwrap().test_auc.unwrap();
     let found = summary.test_auc.unwrap();
-    assert!(found > fixed - 0.1, "{found}, with a fixed norm {fixed}");
+    assert!(found > fixed_clip_auc - 0.1, "{found}, with a fixed norm {fixed_clip_auc}");
 }
 
 /// A final round evaluates the model on held-out records, and the privacy statement includes its cost.
@@ -504,7 +511,7 @@ fn evaluation_round_agrees_with_the_test_table() {
             job.privacy.mode = mode;
             job.privacy.epsilon = (mode == PrivacyMode::Record).then_some(4.0);
             if mode == PrivacyMode::None {
-                // Exact sums are given for the whole roster only.
+                // Without noise, a sum is unmasked only if every agency contributes.
                 scenario.conditions.faults.clear();
             }
             job.validate().unwrap();
@@ -518,7 +525,7 @@ fn evaluation_round_agrees_with_the_test_table() {
         let records: u64 = summary.declared_records.values().sum();
         let share = held_out.records / records as f64;
         assert!((share - 0.3).abs() < 0.1, "{share}");
-        // The agencies' records and the test table are not alike; the model is the same.
+        // The tolerance is wide because the held-out records and the test table have different distributions.
         assert!((held_out.auc.unwrap() - summary.test_auc.unwrap()).abs() < 0.15, "{held_out:?}");
         assert!(held_out.accuracy_within.is_some_and(|within| within > 0.0 && within < 0.2));
         let charged = |kind: &str| {
@@ -530,8 +537,8 @@ fn evaluation_round_agrees_with_the_test_table() {
     }
 }
 
-/// Compact encoding affects only transmission: the same privacy, a similar model and fewer bytes, also with a count in
-/// the last coordinate.
+/// Compact encoding affects only transmission: the same privacy, a similar model and fewer bytes, also when adaptive
+/// clipping appends its count to the vector.
 #[test]
 fn compact_encoding_trains_as_well_on_fewer_bytes() {
     let wide = Summary::read(&RESULTS.path().join("summary.json")).unwrap();
@@ -649,23 +656,23 @@ fn a_statement_that_is_consistent_but_of_fewer_attempts_is_refused() {
     let run = RunDir::find(RESULTS.path()).unwrap();
     let mut replayed = Replay::verify(&run).unwrap();
     let build = tributary_results::statement::build;
-    let truth = build(&replayed).unwrap();
-    let mut fewer = truth.job().unwrap();
+    let true_statement = build(&replayed).unwrap();
+    let mut fewer = true_statement.job().unwrap();
     let reserved = fewer.main.count;
     fewer.main.count = reserved - 1;
     // The logged attempts fit the smaller reservation, so only the plan exposes the false statement.
-    let lie = PrivacyStatement::for_job(&fewer, truth.about).unwrap();
-    let lie = lie.simulated(truth.simulation.unwrap());
-    lie.verify().unwrap();
+    let forged_statement = PrivacyStatement::for_job(&fewer, true_statement.about).unwrap();
+    let forged_statement = forged_statement.simulated(true_statement.simulation.unwrap());
+    forged_statement.verify().unwrap();
     let dir = tempfile::tempdir().unwrap();
     let path: PathBuf = dir.path().join("statement.json");
-    std::fs::write(&path, serde_json::to_string(&lie).unwrap()).unwrap();
+    std::fs::write(&path, serde_json::to_string(&forged_statement).unwrap()).unwrap();
     let error = verify(RESULTS.path(), Some(&path)).unwrap_err().to_string();
     let expected =
         format!("counts {} training releases, the plan reserves {reserved}", reserved - 1);
     assert!(error.contains(&expected), "{error}");
     // No statement can be built from a job log with more attempts than the plan reserves.
-    replayed.record.end.as_mut().unwrap().attempts += reserved;
+    replayed.job_log.end.as_mut().unwrap().attempts += reserved;
     let error = build(&replayed).unwrap_err().to_string();
     assert!(error.contains("more than the plan reserves"), "{error}");
 }
@@ -674,9 +681,10 @@ fn a_statement_that_is_consistent_but_of_fewer_attempts_is_refused() {
 fn report_lists_the_dropout_and_can_be_regenerated() {
     let dir = copy();
     let page = std::fs::read_to_string(dir.path().join("report.html")).unwrap();
-    let lost = "west was lost during round 8; the round was finished without it. It took part \
-                again from round 14 on.";
-    for text in [lost, "id=\"learning-curve\"", "id=\"comparison\"", "id=\"privacy-statement\""] {
+    let dropout_sentence = "west dropped out during round 8; the round was finished without it. It took part again from round 14 on.";
+    for text in
+        [dropout_sentence, "id=\"learning-curve\"", "id=\"comparison\"", "id=\"privacy-statement\""]
+    {
         assert!(page.contains(text), "{text}");
     }
     std::fs::remove_file(dir.path().join("report.html")).unwrap();

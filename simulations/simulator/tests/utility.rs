@@ -1,4 +1,4 @@
-//! `simulate utility` from end to end: small raw files made here, and the public files, where they are.
+//! End-to-end tests of `simulate utility`, on small generated raw files and, if available, on the public datasets.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -85,23 +85,23 @@ fn write_raw_files(dir: &Path) {
     labels.extend(size);
     for i in 0..count {
         let digit = (i % 10) as u8;
-        // A bar whose height is the digit.
+        // Each image is a horizontal band whose position encodes the digit.
         images.extend((0..784).map(|p| if p / 78 == u32::from(digit) { 250u8 } else { 0 }));
         labels.push(digit);
         writers += &format!("{digit}\t4\t{}\t0\t0\t{i}\t0\t0\n", i / 10);
     }
-    zip(&digits.join("t10k-images-idx3-ubyte.gz"), &images);
-    zip(&digits.join("t10k-labels-idx1-ubyte.gz"), &labels);
+    write_gzip(&digits.join("t10k-images-idx3-ubyte.gz"), &images);
+    write_gzip(&digits.join("t10k-labels-idx1-ubyte.gz"), &labels);
     std::fs::write(digits.join("qmnist_labels_first10000.tsv"), writers).unwrap();
 }
 
-fn zip(path: &Path, bytes: &[u8]) {
+fn write_gzip(path: &Path, bytes: &[u8]) {
     let mut encoder = GzEncoder::new(std::fs::File::create(path).unwrap(), Compression::fast());
     encoder.write_all(bytes).unwrap();
     encoder.finish().unwrap();
 }
 
-fn quick(data: &Path, out: &Path) -> Options {
+fn quick_options(data: &Path, out: &Path) -> Options {
     Options {
         problem: Choice::All,
         data: data.to_owned(),
@@ -150,9 +150,9 @@ fn from_raw_files_to_table_and_plot() {
     let dir = tempfile::tempdir().unwrap();
     write_raw_files(dir.path());
     let out = dir.path().join("out");
-    let options = quick(dir.path(), &out);
+    let options = quick_options(dir.path(), &out);
     let steps = run(&options).unwrap();
-    assert!(steps.iter().any(|step| step.contains("flights-v1 is not there")), "{steps:?}");
+    assert!(steps.iter().any(|step| step.contains("skipping flights-v1")), "{steps:?}");
     let document = json(&out.join(utility::JSON));
     let rows = document["rows"].as_array().unwrap();
     let describe = |problem: &str| -> String {
@@ -183,7 +183,7 @@ fn from_raw_files_to_table_and_plot() {
         assert!(row["epsilon"].as_f64().is_none_or(|e| e > 0.5 && e <= 1.0), "{row}");
         assert_eq!(row["sites"].is_array(), row["problem"] != "digits", "{row}");
     }
-    // The made-up patients are told apart by one column.
+    // One column separates the classes of the synthetic patients.
     assert!(
         rows[0]["accuracy"][0].as_f64() > Some(0.9) && rows[3]["accuracy"][0].as_f64() > Some(0.9)
     );
@@ -216,7 +216,7 @@ fn user_files_are_not_overwritten() {
         let path = out.join(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(&path, "mine").unwrap();
-        let options = Options { problem: Choice::Heart, ..quick(dir.path(), &out) };
+        let options = Options { problem: Choice::Heart, ..quick_options(dir.path(), &out) };
         let problem = run(&options).unwrap_err();
         assert!(problem.contains(&format!("{name}: is your own file")), "{problem}");
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "mine");
@@ -245,7 +245,7 @@ fn validation_leaves_the_held_out_records_alone() {
 fn errors_name_the_malformed_raw_file() {
     let dir = tempfile::tempdir().unwrap();
     let refused = |problem| {
-        run(&Options { problem, ..quick(dir.path(), &dir.path().join("out")) }).unwrap_err()
+        run(&Options { problem, ..quick_options(dir.path(), &dir.path().join("out")) }).unwrap_err()
     };
     assert!(refused(Choice::All).contains("reference/accuracy.md"));
     assert!(refused(Choice::Heart).contains("heart_disease"));
@@ -254,9 +254,9 @@ fn errors_name_the_malformed_raw_file() {
     let writers = "mnist_by_writer/qmnist_labels_first10000.tsv";
     let text = std::fs::read_to_string(dir.path().join(writers)).unwrap();
     change(writers, &text.replacen("0\t4\t0", "7\t4\t0", 1));
-    assert!(refused(Choice::Digits).contains("line 1 has another digit"));
+    assert!(refused(Choice::Digits).contains("line 1 has a digit that differs"));
     change(writers, "0\t4\t0\n");
-    assert!(refused(Choice::Digits).contains("do not fit together"));
+    assert!(refused(Choice::Digits).contains("labels and writers differ"));
     change("mnist_by_writer/t10k-labels-idx1-ubyte.gz", "not gzip");
     assert!(refused(Choice::Digits).contains("t10k-labels"));
     change("heart_disease/flamby_split.csv", "center,line,set\nva,99,train\n");
@@ -312,18 +312,18 @@ fn cnn_beats_softmax_regression_on_a_digit_subset() {
     let image = ImageShape { height: 14, width: 14, channels: 1 };
     let cnn = Cnn { image, channels: vec![8, 16], kernel: 3, pool: 2, microbatch: 64 };
     let cnn = error_rate(ModelSpec::Cnn(cnn));
-    println!("mistakes: softmax regression {softmax:.4}, convolutions {cnn:.4}");
+    println!("error rates: softmax regression {softmax:.4}, CNN {cnn:.4}");
     assert!(cnn < 0.75 * softmax && cnn < 0.10, "{cnn} against {softmax}");
 }
 
-/// Minutes in a release build: `cargo test --release -p tributary-simulator --test all utility -- --ignored`. The
-/// command `simulate utility all --check` does the same.
+/// Checks the benchmark's accuracy targets, as `simulate utility all --check` does. It takes minutes in a release
+/// build: `cargo test --release -p tributary-simulator --test all utility -- --ignored`.
 #[test]
 #[ignore = "minutes; see the comment"]
 fn the_targets_are_met() {
     let Some(dir) = public_data_dir() else { return };
     let out = tempfile::tempdir().unwrap();
-    let options = Options { quick: false, ..quick(&dir, out.path()) };
+    let options = Options { quick: false, ..quick_options(&dir, out.path()) };
     let (_, targets) = utility::run(&options, TrainerKind::Reference, &|_| ()).unwrap();
     assert_eq!(targets.len(), 9);
     for target in &targets {

@@ -1,7 +1,7 @@
-//! Runs a sweep's cells, sequentially or in parallel, and caches each result on disk so that an interrupted sweep can
-//! resume.
+//! Runs a sweep's cells (the points of its settings grid), sequentially or in parallel, and caches each result on disk
+//! so that an interrupted sweep can resume.
 //!
-//! A result is stored with a hash of all its inputs. This module is independent of tables and metrics.
+//! A result is stored with its key, a hash of all its inputs. This module is independent of tables and metrics.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -43,14 +43,14 @@ pub struct CellsDone {
     pub remaining: Option<Duration>,
 }
 
-/// Results below a folder, one file each. Several processes may use it at the same time.
+/// A folder with one JSON result file per cell. Several processes may use the cache concurrently.
 #[derive(Debug)]
 pub struct ResultCache(PathBuf);
 
 /// The outcome of a finished federation.
 #[derive(Debug)]
 pub struct TrainedFederation {
-    /// The verified replay of its evidence.
+    /// The run as recomputed and verified from its evidence (manifest, job log and sums).
     pub replay: Replay,
     /// Each agency's personalised model; empty if all tensors are shared.
     pub personalised: BTreeMap<String, Vec<f32>>,
@@ -80,19 +80,26 @@ impl ResultCache {
         (on_status, count): (ProgressCallback<'_>, &(dyn Fn(CellsDone) + Sync)),
         train: impl Fn(usize, ProgressCallback<'_>) -> Result<T, SimulationError> + Sync,
     ) -> (Vec<T>, Option<SimulationError>) {
-        let found = |(at, (name, key)): (usize, &(&str, String))| Some((at, self.find(name, key)?));
-        let mut results: BTreeMap<usize, T> = cells.iter().enumerate().filter_map(found).collect();
-        let left: Vec<usize> = (0..cells.len()).filter(|at| !results.contains_key(at)).collect();
-        let (saved, to_train, started) = (results.len(), left.len(), Instant::now());
+        let find_cached =
+            |(index, (name, key)): (usize, &(&str, String))| Some((index, self.find(name, key)?));
+        let mut results: BTreeMap<usize, T> =
+            cells.iter().enumerate().filter_map(find_cached).collect();
+        let outstanding: Vec<usize> =
+            (0..cells.len()).filter(|index| !results.contains_key(index)).collect();
+        let (cached_count, to_train, started) = (results.len(), outstanding.len(), Instant::now());
         let trained = AtomicUsize::new(0);
         let report_done = |done: usize| {
             trained.store(done, Ordering::Relaxed);
-            let left = estimate_remaining(done, to_train, started);
-            count(CellsDone { done: saved + done, total: cells.len(), remaining: left });
+            let outstanding = estimate_remaining(done, to_train, started);
+            count(CellsDone {
+                done: cached_count + done,
+                total: cells.len(),
+                remaining: outstanding,
+            });
         };
         report_done(0);
-        let work = |at: usize| {
-            let (name, key) = &cells[at];
+        let work = |index: usize| {
+            let (name, key) = &cells[index];
             let report = |text: &str| {
                 let done = trained.load(Ordering::Relaxed);
                 on_status(&format!("{text}{}", progress_suffix(done, to_train, started)));
@@ -101,25 +108,25 @@ impl ResultCache {
             let failed = self.failure_marker_path(name);
             // Remove an earlier run's failure marker.
             drop(fs::remove_file(&failed));
-            let result =
-                train(at, &report).and_then(|one| self.store(name, key, &one).map(|()| one));
+            let result = train(index, &report)
+                .and_then(|cell_result| self.store(name, key, &cell_result).map(|()| cell_result));
             if result.is_err() {
                 // If the marker cannot be written either, other tasks treat the cell as pending.
                 drop(replace_file(&failed, key.as_bytes()));
             }
-            (at, result)
+            (index, result)
         };
         let mut failed = BTreeMap::new();
-        for (at, result) in parallel::map(jobs, left, work, report_done) {
+        for (index, result) in parallel::map(jobs, outstanding, work, report_done) {
             match result {
-                Ok(result) => drop(results.insert(at, result)),
-                Err(error) => drop(failed.insert(at, error)),
+                Ok(result) => drop(results.insert(index, result)),
+                Err(error) => drop(failed.insert(index, error)),
             }
         }
-        let failure = failed.first_key_value().map(|(at, error)| {
-            let (failed, all) = (failed.len(), cells.len());
-            let first = cells[*at].0;
-            SimulationError::Settings(format!("{failed} of {all} cells failed; {first}: {error}"))
+        let failure = failed.first_key_value().map(|(index, error)| {
+            let (failed, total) = (failed.len(), cells.len());
+            let first = cells[*index].0;
+            SimulationError::Settings(format!("{failed} of {total} cells failed; {first}: {error}"))
         });
         (results.into_values().collect(), failure)
     }
@@ -150,7 +157,7 @@ impl ResultCache {
         }
     }
 
-    /// The result of this name, if its `key` is still the same.
+    /// Returns the cached result with this name and key, restoring it from the archive if necessary.
     pub fn find<T: DeserializeOwned>(&self, name: &str, key: &str) -> Option<T> {
         let read = |path: PathBuf| fs::read(path).ok().filter(|text| key_of(text) == key);
         let text = read(self.path(name)).or_else(|| {
@@ -158,8 +165,9 @@ impl ResultCache {
             // their seed.
             let seeded = name.rsplit_once('-').filter(|(_, seed)| seed.parse::<u32>().is_ok());
             let names = [name, seeded.map_or(name, |(kind, _)| kind)];
-            let belongs_to_cell =
-                |text: &Vec<u8>| field(text, "name").is_none_or(|own| names.contains(&&*own));
+            let belongs_to_cell = |text: &Vec<u8>| {
+                field(text, "name").is_none_or(|stored_name| names.contains(&&*stored_name))
+            };
             let text = read(self.archive_path(key)).filter(belongs_to_cell)?;
             self.put(name, key, &text).ok()?;
             Some(text)
@@ -207,14 +215,14 @@ impl ResultCache {
         let folder = folder.map_err(SimulationError::io(&self.0))?;
         let evidence = outcome.evidence.write(folder.path())?;
         let replay = replay(&evidence, visit)?;
-        let own = personal::load_models(&evidence, &replay)?;
+        let personalised_models = personal::load_models(&evidence, &replay)?;
         folder.close().map_err(SimulationError::io(&self.0))?;
-        saved.end();
+        saved.remove_files();
         let epsilon = replay.job.plan().epsilon().map_err(SimulationError::federation)?;
         let epsilon = epsilon.map(|e| e.epsilon);
         Ok(TrainedFederation {
             replay,
-            personalised: own,
+            personalised: personalised_models,
             epsilon,
             round_millis: outcome.round_millis,
         })
@@ -247,20 +255,21 @@ fn field(text: &[u8], name: &str) -> Option<String> {
 
 /// Estimates the remaining time from the mean duration of the finished cells.
 fn estimate_remaining(done: usize, count: usize, started: Instant) -> Option<Duration> {
-    let each = started.elapsed().checked_div(u32::try_from(done).ok()?)?;
-    each.checked_mul(u32::try_from(count - done).ok()?)
+    let mean_duration = started.elapsed().checked_div(u32::try_from(done).ok()?)?;
+    mean_duration.checked_mul(u32::try_from(count - done).ok()?)
 }
 
 /// Formats the progress and remaining time as a suffix for status messages.
 fn progress_suffix(done: usize, count: usize, started: Instant) -> String {
-    let left = match estimate_remaining(done, count, started).map(|left| left.as_secs_f64()) {
-        _ if count < 2 => return String::new(),
-        None => return format!(" ({count} cells to train)"),
-        Some(left @ ..90.0) => format!("{left:.0} s"),
-        Some(left @ ..5400.0) => format!("{:.0} min", left / 60.0),
-        Some(left) => format!("{:.1} h", left / 3600.0),
-    };
-    format!(" ({done} of {count} cells done, about {left} left)")
+    let remaining =
+        match estimate_remaining(done, count, started).map(|remaining| remaining.as_secs_f64()) {
+            _ if count < 2 => return String::new(),
+            None => return format!(" ({count} cells to train)"),
+            Some(remaining @ ..90.0) => format!("{remaining:.0} s"),
+            Some(remaining @ ..5400.0) => format!("{:.0} min", remaining / 60.0),
+            Some(remaining) => format!("{:.1} h", remaining / 3600.0),
+        };
+    format!(" ({done} of {count} cells done, about {remaining} left)")
 }
 
 #[cfg(test)]
@@ -280,7 +289,10 @@ mod tests {
         for key in ["aa", "bb", "aa"] {
             assert_eq!(cache.find("toy-0", key), Some(result(key)));
             let text = fs::read_to_string(dir.path().join("cells/toy-0.json")).unwrap();
-            assert!(text.contains(key), "its file is that of the last sweep");
+            assert!(
+                text.contains(key),
+                "the cell's file must hold the most recently requested result"
+            );
         }
         assert_eq!(cache.find::<Value>("toy-0", "cc"), None);
         fs::write(dir.path().join("cells/toy-1.json"), "my notes").unwrap();

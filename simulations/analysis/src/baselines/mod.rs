@@ -74,15 +74,16 @@ pub fn run(
     kind: TrainerKind,
     done: &(dyn Fn(usize, usize) + Sync),
 ) -> Result<Baselines, SimulationError> {
-    let all: Vec<usize> = (0..tables.silos.len()).collect();
-    // The largest group goes first, so that it does not finish long after the others.
-    let alone = all.iter().map(|at| vec![*at]);
-    let groups: Vec<Vec<usize>> = [all.clone()].into_iter().chain(alone).collect();
+    let all_agencies: Vec<usize> = (0..tables.silos.len()).collect();
+    // The pooled group is the largest, so it starts first and does not finish long after the single agencies.
+    let single_agency_groups = all_agencies.iter().map(|index| vec![*index]);
+    let groups: Vec<Vec<usize>> =
+        [all_agencies.clone()].into_iter().chain(single_agency_groups).collect();
     let baseline = BaselineTrainer { job, kind, tables, candidates: BaselineModels::Best };
-    let mut compared = baseline.train(&groups, &[&tables.test], done)?.into_iter();
-    let pooled = compared.next().unwrap_or_default();
+    let mut ranked_by_group = baseline.train(&groups, &[&tables.test], done)?.into_iter();
+    let pooled = ranked_by_group.next().unwrap_or_default();
     let names = tables.silos.iter().map(|(name, _)| name.clone());
-    Ok(Baselines { pooled, silos: names.zip(compared).collect() })
+    Ok(Baselines { pooled, silos: names.zip(ranked_by_group).collect() })
 }
 
 /// Trains baselines on the records of each group of agencies, and evaluates each group's best model on every test
@@ -97,10 +98,10 @@ pub fn train(
     tests: &[&Dataset],
     (kind, candidates): (TrainerKind, BaselineModels),
 ) -> Result<Vec<Vec<Evaluation>>, SimulationError> {
-    let compared =
+    let ranked_by_group =
         BaselineTrainer { job, kind, tables, candidates }.train(groups, tests, &|_, _| {})?;
     let best = |all: RankedBaselines| all.into_iter().next().map(|best| best.evaluations);
-    Ok(compared.into_iter().filter_map(best).collect())
+    Ok(ranked_by_group.into_iter().filter_map(best).collect())
 }
 
 /// Trains by cyclic weight transfer (Chang et al. 2018, "Distributed deep learning networks among institutions for
@@ -115,9 +116,11 @@ pub fn train_cyclic(
     tests: &[&Dataset],
     kind: TrainerKind,
 ) -> Result<Vec<Evaluation>, SimulationError> {
-    let all: Vec<usize> = (0..tables.silos.len()).collect();
+    let all_agencies: Vec<usize> = (0..tables.silos.len()).collect();
     let baseline = BaselineTrainer { job, kind, tables, candidates: BaselineModels::SameNetwork };
-    Ok(baseline.train_network(&all, &baseline.split_rows(&all)?, tests, true)?.evaluations)
+    Ok(baseline
+        .train_network(&all_agencies, &baseline.split_rows(&all_agencies)?, tests, true)?
+        .evaluations)
 }
 
 /// Returns the job's network, or a conventional substitute if the job trains trees.
@@ -159,29 +162,29 @@ impl BaselineTrainer<'_> {
     ) -> Result<Vec<RankedBaselines>, SimulationError> {
         let (threads, done) =
             (trainers::concurrency(&self.job.model), |done| on_progress(done, groups.len()));
-        parallel::map(threads, groups, |group| self.compare(group, tests), done)
+        parallel::map(threads, groups, |group| self.train_and_rank(group, tests), done)
             .into_iter()
             .collect()
     }
 
     /// Trains all candidate models on the records of `agencies`, and ranks them.
-    fn compare(
+    fn train_and_rank(
         &self,
         agencies: &[usize],
         tests: &[&Dataset],
     ) -> Result<RankedBaselines, SimulationError> {
-        let parts = self.split_rows(agencies)?;
-        let mut all = vec![self.train_network(agencies, &parts, tests, false)?];
+        let splits = self.split_rows(agencies)?;
+        let mut results = vec![self.train_network(agencies, &splits, tests, false)?];
         if self.candidates == BaselineModels::Best {
-            all.extend(self.train_trees(agencies, &parts, tests));
+            results.extend(self.train_trees(agencies, &splits, tests));
         }
         // A NaN loss ranks last.
-        all.sort_by(|a, b| a.loss.total_cmp(&b.loss));
-        Ok(all)
+        results.sort_by(|a, b| a.loss.total_cmp(&b.loss));
+        Ok(results)
     }
 
     fn data(&self, agencies: &[usize]) -> Vec<&Dataset> {
-        agencies.iter().map(|at| &self.tables.silos[*at].1).collect()
+        agencies.iter().map(|index| &self.tables.silos[*index].1).collect()
     }
 
     /// Returns each agency's training and validation rows.
@@ -189,17 +192,17 @@ impl BaselineTrainer<'_> {
         &self,
         agencies: &[usize],
     ) -> Result<Vec<validation::ValidationSplit>, SimulationError> {
-        let person_draws = person_positions(self.tables, agencies)?;
-        Ok(split(&self.data(agencies), person_draws.as_deref(), self.candidates))
+        let positions = person_positions(self.tables, agencies)?;
+        Ok(split(&self.data(agencies), positions.as_deref(), self.candidates))
     }
 
-    /// Trains the network on all records mixed or, with `in_turns`, on one agency after another.
+    /// Trains the network on all records mixed or, with `cyclic`, on one agency after another.
     fn train_network(
         &self,
         agencies: &[usize],
-        parts: &[validation::ValidationSplit],
+        splits: &[validation::ValidationSplit],
         tests: &[&Dataset],
-        in_turns: bool,
+        cyclic: bool,
     ) -> Result<BaselineResult, SimulationError> {
         let (network, data_spec) = (baseline_network(&self.job.model), &self.job.data);
         let model: &ModelSpec = &network;
@@ -210,13 +213,13 @@ impl BaselineTrainer<'_> {
         let layout = ParameterLayout::from_model(model, inputs, outputs);
         let initial = layout.initial_parameters(self.job.training.seed);
         let recipe = Recipe::for_job(self.job, self.candidates);
-        let (best, loss) = fit(trainer.as_mut(), (&data, parts), &norm, initial, recipe, in_turns)?;
-        let measured = tests
+        let (best, loss) = fit(trainer.as_mut(), (&data, splits), &norm, initial, recipe, cyclic)?;
+        let evaluations = tests
             .iter()
             .map(|test| evaluate(trainer.as_mut(), &best, test, &all_rows(test), &norm));
         Ok(BaselineResult {
             name: display_name(model),
-            evaluations: measured.collect::<Result<_, _>>()?,
+            evaluations: evaluations.collect::<Result<_, _>>()?,
             loss,
         })
     }
@@ -225,23 +228,24 @@ impl BaselineTrainer<'_> {
     fn train_trees(
         &self,
         agencies: &[usize],
-        parts: &[validation::ValidationSplit],
+        splits: &[validation::ValidationSplit],
         tests: &[&Dataset],
     ) -> Option<BaselineResult> {
         let data = self.data(agencies);
         let sources =
             |select_rows: fn(&validation::ValidationSplit) -> &Vec<u32>| -> Vec<Source<'_>> {
-                let records = data.iter().zip(parts);
+                let records = data.iter().zip(splits);
                 records
-                    .map(|(dataset, parts)| Source { dataset, rows: select_rows(parts) })
+                    .map(|(dataset, splits)| Source { dataset, rows: select_rows(splits) })
                     .collect()
             };
-        let (training_sources, validation) = (sources(|parts| &parts.0), sources(|parts| &parts.1));
+        let (training_sources, validation) =
+            (sources(|splits| &splits.0), sources(|splits| &splits.1));
         let seed = self.job.training.seed;
         let task = (&self.job.data, self.job.model.family().intervals());
         let model = BoostedTrees::fit(task, &training_sources, &validation, seed)?;
-        let measured = tests.iter().map(|test| model.evaluate(test, &all_rows(test))).collect();
-        Some(BaselineResult { name: "boosted trees", evaluations: measured, loss: model.loss() })
+        let evaluations = tests.iter().map(|test| model.evaluate(test, &all_rows(test))).collect();
+        Some(BaselineResult { name: "boosted trees", evaluations: evaluations, loss: model.loss() })
     }
 }
 
@@ -269,23 +273,26 @@ mod tests {
         let baselines = run(&job, &tables, TrainerKind::Reference, &|_, _| {}).unwrap();
         let tests = [&tables.test, &tables.test];
         let best = (TrainerKind::Reference, BaselineModels::Best);
-        let again = train(&job, &tables, &[vec![3]], &tests, best).unwrap();
+        let retrained = train(&job, &tables, &[vec![3]], &tests, best).unwrap();
         let auc = |all: &RankedBaselines| all[0].evaluations[0].auc.unwrap();
-        assert_eq!(again[0].len(), 2);
-        assert_eq!(again[0][1].auc, Some(auc(&baselines.silos[3].1)));
+        assert_eq!(retrained[0].len(), 2);
+        assert_eq!(retrained[0][1].auc, Some(auc(&baselines.silos[3].1)));
         let pooled = auc(&baselines.pooled);
-        let names: Vec<_> = baselines.pooled.iter().map(|one| one.name).collect();
+        let names: Vec<_> = baselines.pooled.iter().map(|baseline| baseline.name).collect();
         assert!(names.contains(&"boosted trees") && names.len() == 2, "{names:?}");
         assert!(pooled > 0.8, "{pooled}");
         let names: Vec<_> = baselines.silos.iter().map(|(name, _)| name.as_str()).collect();
         assert_eq!(names, ["north", "east", "south", "west", "isle"]);
         for (name, silo) in &baselines.silos {
             let auc = auc(silo);
-            assert!(auc > 0.5 && auc < pooled, "{name}: {auc} against {pooled}");
+            assert!(auc > 0.5 && auc < pooled, "{name}: AUC {auc}, pooled AUC {pooled}");
         }
         let cyclic = train_cyclic(&job, &tables, &[&tables.test], TrainerKind::Reference).unwrap();
         let cyclic = cyclic[0].auc.unwrap();
-        let mean = baselines.silos.iter().map(|(_, one)| auc(one)).sum::<f64>() / 5.0;
-        assert!(cyclic > mean && cyclic < pooled + 0.02, "{cyclic} against {pooled} and {mean}");
+        let mean = baselines.silos.iter().map(|(_, baseline)| auc(baseline)).sum::<f64>() / 5.0;
+        assert!(
+            cyclic > mean && cyclic < pooled + 0.02,
+            "cyclic AUC {cyclic}, pooled AUC {pooled}, mean single-agency AUC {mean}"
+        );
     }
 }

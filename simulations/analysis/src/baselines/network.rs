@@ -18,7 +18,7 @@ use super::BaselineModels;
 use super::validation::ValidationSplit;
 
 /// Records per step.
-const BATCH: usize = 256;
+const BATCH_SIZE: usize = 256;
 /// Maximum passes over the records, unless the network is trained to convergence.
 const MAX_PASSES: u32 = 12;
 /// Passes without a better validation loss before training stops.
@@ -85,9 +85,10 @@ impl Passes {
             let optimiser = Optimiser::Adam { learning_rate: self.learning_rate * factor };
             let seed = job.training.seed << 32 | u64::from(pass);
             let settings = LocalTraining { epochs: 1, batch_size, optimiser, seed, proximal: 0.0 };
-            let norm = Normalisation::identity(0);
-            let pass_over = || local::train(trainer, &sources, &norm, parameters, &settings);
-            parameters = trainers::with_all_cores(pass_over)?;
+            let normalisation = Normalisation::identity(0);
+            let train_pass =
+                || local::train(trainer, &sources, &normalisation, parameters, &settings);
+            parameters = trainers::with_all_cores(train_pass)?;
             visit(trainer, pass + 1, &parameters)?;
         }
         Ok(parameters)
@@ -131,11 +132,12 @@ impl Recipe {
         let seed = u64::from(pass);
         match self {
             Self::Table | Self::Regression | Self::ToConvergence => {
-                let epochs = (MIN_STEPS * BATCH).div_ceil(records.max(1)).clamp(1, MIN_STEPS);
+                let epochs = (MIN_STEPS * BATCH_SIZE).div_ceil(records.max(1)).clamp(1, MIN_STEPS);
                 let divisor = 1.0 + pass as f32 / 2.0;
                 let optimiser = match self {
                     Self::Regression => Optimiser::Adam { learning_rate: ADAM_RATE / divisor },
-                    // Adam fits the agency's own rare values closer, and does worse on other agencies' records.
+                    // SGD is used because Adam overfits an agency's rare feature values and generalises worse to other
+                    // agencies' records.
                     Self::ToConvergence => {
                         let learning_rate = LEARNING_RATE / 2f32.powi(stalled_passes as i32);
                         Optimiser::Sgd { learning_rate, momentum: MOMENTUM }
@@ -147,7 +149,7 @@ impl Recipe {
                 };
                 LocalTraining {
                     epochs: epochs as u32,
-                    batch_size: BATCH,
+                    batch_size: BATCH_SIZE,
                     optimiser,
                     seed,
                     proximal: 0.0,
@@ -168,15 +170,15 @@ impl Recipe {
     }
 }
 
-/// Trains pass by pass, on all records mixed or on one dataset after another. Returns the parameters with the lowest
-/// validation loss, and that loss.
+/// Trains pass by pass, on all records mixed or, if `cyclic`, on one dataset after another. Returns the parameters with
+/// the lowest validation loss, and that loss.
 pub(super) fn fit(
     trainer: &mut dyn Trainer,
     (data, rows): (&[&Dataset], &[ValidationSplit]),
-    norm: &Normalisation,
+    normalisation: &Normalisation,
     initial: Vec<f32>,
     recipe: Recipe,
-    in_turns: bool,
+    cyclic: bool,
 ) -> Result<(Vec<f32>, f64), TrainerError> {
     let sources: Vec<_> = data
         .iter()
@@ -188,14 +190,14 @@ pub(super) fn fit(
     let (mut best, mut best_loss) = (initial.clone(), f64::INFINITY);
     let (mut parameters, mut stalled_passes) = (initial, 0);
     for pass in 0..recipe.passes() {
-        let turns = if in_turns { sources.chunks(1) } else { sources.chunks(sources.len().max(1)) };
+        let turns = if cyclic { sources.chunks(1) } else { sources.chunks(sources.len().max(1)) };
         for turn in turns {
             let turn_records = turn.iter().map(|source| source.rows.len()).sum();
             let settings = recipe
-                .settings((pass, stalled_passes), if in_turns { turn_records } else { records });
-            parameters = local::train(trainer, turn, norm, parameters, &settings)?;
+                .settings((pass, stalled_passes), if cyclic { turn_records } else { records });
+            parameters = local::train(trainer, turn, normalisation, parameters, &settings)?;
         }
-        let loss = validation_loss(trainer, &parameters, data, rows, norm)?;
+        let loss = validation_loss(trainer, &parameters, data, rows, normalisation)?;
         if loss < best_loss {
             (best, best_loss) = (parameters.clone(), loss);
             stalled_passes = if to_convergence { stalled_passes } else { 0 };
@@ -217,12 +219,12 @@ fn validation_loss(
     parameters: &[f32],
     data: &[&Dataset],
     rows: &[ValidationSplit],
-    norm: &Normalisation,
+    normalisation: &Normalisation,
 ) -> Result<f64, TrainerError> {
     let (mut total, mut records) = (0.0, 0.0);
     for (dataset, (_, validation)) in data.iter().zip(rows) {
-        let measured = evaluate(trainer, parameters, dataset, validation, norm)?;
-        if let Some(loss) = measured.log_loss {
+        let evaluation = evaluate(trainer, parameters, dataset, validation, normalisation)?;
+        if let Some(loss) = evaluation.log_loss {
             total += loss * validation.len() as f64;
             records += validation.len() as f64;
         }
@@ -230,13 +232,13 @@ fn validation_loss(
     Ok(if records > 0.0 { total / records } else { f64::INFINITY })
 }
 
-/// Means and variances of all these records.
+/// Computes the feature normalisation from the exact means and variances of all the datasets.
 pub(super) fn exact_normalisation(data: &[&Dataset]) -> Normalisation {
     let mut sums: Vec<f64> = Vec::new();
     for dataset in data {
-        let part = dataset.statistics_contribution(&all_rows(dataset));
-        sums.resize(part.len(), 0.0);
-        sums.iter_mut().zip(part).for_each(|(sum, v)| *sum += v);
+        let dataset_sums = dataset.statistics_contribution(&all_rows(dataset));
+        sums.resize(dataset_sums.len(), 0.0);
+        sums.iter_mut().zip(dataset_sums).for_each(|(sum, v)| *sum += v);
     }
     Normalisation::from_sums(&sums, Noise::InSums(0.0))
 }

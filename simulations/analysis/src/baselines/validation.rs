@@ -17,60 +17,63 @@ const BLOCK_COUNT: usize = 100;
 /// The training rows and the validation rows of a dataset.
 pub(super) type ValidationSplit = (Vec<u32>, Vec<u32>);
 
-/// Returns, for each row of these agencies, the per-person value that decides its side of the split. Applies only if
-/// the scenario partitioned by person and the job has no person column.
+/// Returns, for each row of these agencies, its person's pseudo-random position between 0 and 1. Rows whose position is
+/// below the validation fraction are held out. Returns `None` unless the scenario partitioned by person and the job has
+/// no person column.
 pub(super) fn person_positions(
     tables: &Tables,
     agencies: &[usize],
 ) -> Result<Option<Vec<Vec<f64>>>, SimulationError> {
-    let mut all = Vec::new();
-    for (agency, data) in agencies.iter().map(|at| &tables.silos[*at]) {
+    let mut positions_by_agency = Vec::new();
+    for (agency, data) in agencies.iter().map(|index| &tables.silos[*index]) {
         // For a language model, one table row yields several records.
         if data.persons().is_some() || data.is_language_model() {
             return Ok(None);
         }
         match tables.data.person_positions(agency)? {
-            Some(places) if places.len() == data.len() => all.push(places),
+            Some(positions) if positions.len() == data.len() => positions_by_agency.push(positions),
             _ => return Ok(None),
         }
     }
-    Ok(Some(all))
+    Ok(Some(positions_by_agency))
 }
 
 /// Holds out a tenth of each dataset's rows, or all rows of a tenth of the people, as identified by the job or by
-/// `places`. Adjacent rows are often similar (the flights of one day, for example), so holding out single rows would
+/// `positions`. Adjacent rows are often similar (the flights of one day, for example), so holding out single rows would
 /// favour models that memorise. Model selection therefore uses contiguous blocks.
 pub(super) fn split(
     data: &[&Dataset],
-    places: Option<&[Vec<f64>]>,
+    positions: Option<&[Vec<f64>]>,
     candidates: BaselineModels,
 ) -> Vec<ValidationSplit> {
-    // The side depends only on the person, so it is the same at every agency.
+    // The split depends only on the person, so a person who is held out is held out at every agency.
     let by_person = |percent: u32| -> Vec<ValidationSplit> {
         let share = f64::from(percent) / 100.0;
-        let part = |(at, data): (usize, &&Dataset)| -> ValidationSplit {
-            let is_validation = |row: u32| match places {
-                Some(places) => places[at][row as usize] < share,
+        let split_dataset = |(index, data): (usize, &&Dataset)| -> ValidationSplit {
+            let is_validation = |row: u32| match positions {
+                Some(positions) => positions[index][row as usize] < share,
                 None => data.is_held_out(row, share),
             };
             all_rows(data).into_iter().partition(|row| !is_validation(*row))
         };
-        data.iter().enumerate().map(part).collect()
+        data.iter().enumerate().map(split_dataset).collect()
     };
-    let has_both = |parts: &Vec<ValidationSplit>| {
+    let has_training_and_validation = |parts: &Vec<ValidationSplit>| {
         let training_rows = parts.iter().any(|(training_rows, _)| !training_rows.is_empty());
         training_rows && parts.iter().any(|(_, validation)| !validation.is_empty())
     };
-    let has_person_ids = places.is_some() || data.iter().all(|data| data.persons().is_some());
+    let has_person_ids = positions.is_some() || data.iter().all(|data| data.persons().is_some());
     // With few people, a tenth may be empty. Use the smallest share that selects at least one person.
-    let found = has_person_ids.then(|| (10..100).map(by_person).find(has_both)).flatten();
+    let person_splits = has_person_ids
+        .then(|| (10..100).map(by_person).find(has_training_and_validation))
+        .flatten();
     // With only one person, fall back to holding out rows.
     let block_rows = |records: usize| match candidates {
         BaselineModels::SameNetwork => 1,
         BaselineModels::Best => (records / BLOCK_COUNT).max(1),
     };
-    let part = |data: &&Dataset| hold_out_every_tenth(data.len(), block_rows(data.len()));
-    found.unwrap_or_else(|| data.iter().map(part).collect())
+    let split_dataset = |data: &&Dataset| hold_out_every_tenth(data.len(), block_rows(data.len()));
+    person_splits.unwrap_or_else(|| data.iter().map(split_dataset).collect())
 }
 
 /// Holds out every tenth block of `block_rows` rows.
@@ -78,8 +81,8 @@ fn hold_out_every_tenth(records: usize, block_rows: usize) -> (Vec<u32>, Vec<u32
     let (mut training_rows, mut validation) = (Vec::with_capacity(records), Vec::new());
     for row in 0..records {
         let is_validation = row / block_rows % VALIDATION_INTERVAL == VALIDATION_INTERVAL - 1;
-        let to = if is_validation { &mut validation } else { &mut training_rows };
-        to.push(row as u32);
+        let destination = if is_validation { &mut validation } else { &mut training_rows };
+        destination.push(row as u32);
     }
     (training_rows, validation)
 }
@@ -115,26 +118,27 @@ mod tests {
         let partitioned_by_person = plain.clone().with_person_column(Some("who".into()));
         // With two persons a tenth rounds to zero, and a single person is in both the training and the validation set.
         for people in [200, 2, 1] {
-            for (path, each) in [(plain.train("a"), 15), (plain.train("b"), 12), (plain.test(), 1)]
+            for (path, rows_per_person) in
+                [(plain.train("a"), 15), (plain.train("b"), 12), (plain.test(), 1)]
             {
                 let row = |row: u32| format!("{},0.5,{}\n", row % people, row % 2);
-                let rows: String = (0..each * people).map(row).collect();
+                let rows: String = (0..rows_per_person * people).map(row).collect();
                 std::fs::create_dir_all(path.parent().unwrap()).unwrap();
                 std::fs::write(path, "who,x,y\n".to_owned() + &rows).unwrap();
             }
             // The person column comes from the job, or only from the scenario.
             for (data, spec) in [(&plain, &spec), (&partitioned_by_person, &spec_without_person)] {
                 let tables = data.load(&agencies, spec).unwrap();
-                let places = person_positions(&tables, &[0, 1]).unwrap();
+                let positions = person_positions(&tables, &[0, 1]).unwrap();
                 let silos: Vec<&Dataset> = tables.silos.iter().map(|(_, data)| data).collect();
                 let (mut training_rows, mut validation) = (BTreeSet::new(), BTreeSet::new());
-                for parts in split(&silos, places.as_deref(), BaselineModels::Best) {
+                for parts in split(&silos, positions.as_deref(), BaselineModels::Best) {
                     training_rows.extend(parts.0.iter().map(|row| row % people));
                     validation.extend(parts.1.iter().map(|row| row % people));
                 }
-                let both = training_rows.intersection(&validation).count();
+                let people_in_both_sets = training_rows.intersection(&validation).count();
                 assert_eq!(
-                    (both, validation.is_empty()),
+                    (people_in_both_sets, validation.is_empty()),
                     (usize::from(people == 1), false),
                     "{people}"
                 );

@@ -8,8 +8,8 @@ use tributary_training::survival::follow_up::Intervals;
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct EventRate {
     pub(super) rate: f64,
-    /// Uncensored records that would give an estimate as precise: those still at risk over the survival (Peto et al.
-    /// 1977). It is 0 if every survivor was censored early, and then the rate is uninformative.
+    /// The effective sample size: the number of records still at risk divided by the survival probability (Peto et al.
+    /// 1977). It is 0 if every survivor was censored early, in which case the rate is uninformative.
     pub(super) effective_records: f64,
 }
 
@@ -34,19 +34,21 @@ pub(super) fn kaplan_meier(labels: impl Iterator<Item = f64>, horizon: f64) -> E
     EventRate { rate: 1.0 - survival, effective_records: at_risk / survival }
 }
 
-/// The mean negative log-likelihood of the best hazards that are the same for all records: in each interval, its events
-/// over its time at risk. `None` if the ends of the intervals do not rise.
+/// Returns the mean negative log-likelihood of the null model, whose hazard in each interval is the number of events
+/// divided by the time at risk. Returns `None` unless the interval ends are increasing.
 pub(super) fn constant_loss(ends: &[f64], labels: &[f32]) -> Option<f64> {
     let intervals = Intervals::new(ends)?;
     let (mut events, mut exposure) = (vec![0.0_f64; ends.len()], vec![0.0; ends.len()]);
-    for followed in labels.iter().filter_map(|label| intervals.follow_up(*label)) {
-        exposure.iter_mut().zip(followed.exposures()).for_each(|(sum, share)| *sum += share);
-        if let Some(count) = followed.event.and_then(|interval| events.get_mut(interval)) {
+    for follow_up in labels.iter().filter_map(|label| intervals.follow_up(*label)) {
+        exposure.iter_mut().zip(follow_up.exposures()).for_each(|(sum, share)| *sum += share);
+        if let Some(count) = follow_up.event.and_then(|interval| events.get_mut(interval)) {
             *count += 1.0;
         }
     }
-    let used = events.iter().zip(&exposure).filter(|(events, time)| **events > 0.0 && **time > 0.0);
-    let nats: f64 = used.map(|(events, time)| events * (1.0 - (events / time).ln())).sum();
+    let intervals_with_events =
+        events.iter().zip(&exposure).filter(|(events, time)| **events > 0.0 && **time > 0.0);
+    let nats: f64 =
+        intervals_with_events.map(|(events, time)| events * (1.0 - (events / time).ln())).sum();
     Some(nats / labels.len().max(1) as f64)
 }
 
@@ -60,9 +62,9 @@ mod tests {
     fn censored_records_leave_the_risk_set() {
         // Survival is 4/5 after time 1 and 4/5 * 2/3 after time 3.
         let labels = [1.0, -2.0, 3.0, -4.0, 9.0];
-        let found = kaplan_meier(labels.into_iter(), 4.0);
-        assert!((found.rate - 7.0 / 15.0).abs() < 1e-12, "{found:?}");
-        assert!((found.effective_records - 3.75).abs() < 1e-12);
+        let estimate = kaplan_meier(labels.into_iter(), 4.0);
+        assert!((estimate.rate - 7.0 / 15.0).abs() < 1e-12, "{estimate:?}");
+        assert!((estimate.effective_records - 3.75).abs() < 1e-12);
         assert_eq!(kaplan_meier(labels.into_iter(), 9.0).rate, 1.0);
         assert_eq!(kaplan_meier([1.0, -2.0].into_iter(), 4.0).effective_records, 0.0);
     }
@@ -70,7 +72,8 @@ mod tests {
     #[test]
     fn constant_loss_matches_a_model_with_the_empirical_hazards() {
         let (ends, labels) = ([2.0, 4.0], [1.0, -2.0, 3.0, -4.0, 9.0]);
-        // One event in 4.5 lengths of the first interval, and one in 2.5 of the second.
+        // Each interval has one event. The total time at risk is 4.5 interval lengths in the first and 2.5 in the
+        // second.
         let hazards = [-4.5_f64.ln(), -2.5_f64.ln()];
         let (intervals, mut total) = (Intervals::new(&ends).unwrap(), EventLosses::default());
         labels.iter().for_each(|label| intervals.add_loss(&hazards, *label, &mut total));

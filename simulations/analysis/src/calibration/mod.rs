@@ -1,6 +1,8 @@
-//! Calibration of a model on a test table: mean predictions, a calibration curve, and the loss of a constant prediction.
+//! Calibration of a model on a test table: mean predictions, a calibration curve, and the loss of a constant
+//! prediction.
 //!
-//! Works on predictions and labels in one place, without noise. The thresholds for warnings are those of [`Calibration`].
+//! The metrics are computed centrally from predictions and labels, without privacy noise. The thresholds for warnings
+//! are those of [`Calibration`].
 
 mod events;
 
@@ -11,24 +13,24 @@ use tributary_job::evaluation::{
 use tributary_job::spec::LabelValues;
 use tributary_job::{JobSpec, Normalisation};
 use tributary_training::Evaluation;
-use tributary_training::scoring::amounts::to_label_units;
+use tributary_training::scoring::numeric_targets::to_label_units;
 
 use tributary_federation::tables::data::all_rows;
 
-/// Minimum average number of records in a group of the curve.
+/// Minimum average number of records per bin of the calibration curve.
 const MIN_GROUP_RECORDS: usize = 40;
 
 /// A record's prediction and its label.
 type Pair = (f64, f64);
 
-/// How the labels of some records become an observed mean.
+/// The method that estimates the observed mean from a set of labels.
 #[derive(Debug, Clone, Copy)]
 enum Estimator {
     /// Labels are 0 or 1.
     Rate,
-    /// Labels are numbers.
-    Amount,
-    /// Labels are times to an event; the rate is that of the event by this time.
+    /// Labels are continuous values or counts.
+    Continuous,
+    /// Labels are censored times to an event. The observed mean is the probability of the event by the given time.
     EventBy(f64),
 }
 
@@ -41,8 +43,8 @@ struct Comparer {
     records_per_person: f64,
 }
 
-/// Measures predictions (`[records, outputs]`, as a trainer gives them) for all rows of a table. `evaluation` is that of
-/// the same model on the same table. `None` for models without a label, and where a loss is not defined.
+/// Computes the calibration of `predictions` (shape `[records, outputs]`) for all rows of a table. `evaluation` must
+/// come from the same model and table. Returns `None` for models without a label, or if the loss is undefined.
 pub fn measure(
     job: &JobSpec,
     (table, norm): (&Dataset, &Normalisation),
@@ -54,37 +56,41 @@ pub fn measure(
     let persons = table.persons().map_or(table.len(), |persons| persons.len());
     let records_per_person = table.len() as f64 / persons.max(1) as f64;
     let comparer = |estimator| Comparer { estimator, records_per_person };
-    let paired = |predictions: Vec<f64>| -> Vec<Pair> {
+    let pair_with_labels = |predictions: Vec<f64>| -> Vec<Pair> {
         predictions.into_iter().zip(labels.iter().copied().map(f64::from)).collect()
     };
-    let probabilities = || paired(predictions.iter().copied().map(f64::from).collect());
+    let probabilities = || pair_with_labels(predictions.iter().copied().map(f64::from).collect());
     let (kind, constant, (means, curve)) = match &label.values {
         LabelValues::Binary { positive, .. } if table.has_durations() => {
-            let ends = job.model.family().intervals();
-            // Durations are f32: one that ends with the last interval must not lie beyond it.
-            let horizon = *ends.last()? as f32;
+            let interval_ends = job.model.family().intervals();
+            // Durations are `f32`, so round the horizon likewise. Otherwise a duration equal to the last interval's
+            // end could exceed it.
+            let horizon = *interval_ends.last()? as f32;
             let outcome = format!("{column} = {positive} by time {horizon}");
-            let figures =
-                comparer(Estimator::EventBy(horizon.into())).rate(outcome, probabilities());
-            (PredictionKind::Event, events::constant_loss(ends, &labels)?, figures)
+            let means_and_curve = comparer(Estimator::EventBy(horizon.into()))
+                .compare_probabilities(outcome, probabilities());
+            (PredictionKind::Event, events::constant_loss(interval_ends, &labels)?, means_and_curve)
         }
         LabelValues::Binary { positive, .. } => {
             let outcome = format!("{column} = {positive}");
-            let figures = comparer(Estimator::Rate).rate(outcome, probabilities());
-            (PredictionKind::Binary, entropy(&labels, 2), figures)
+            let means_and_curve =
+                comparer(Estimator::Rate).compare_probabilities(outcome, probabilities());
+            (PredictionKind::Binary, entropy(&labels, 2), means_and_curve)
         }
         LabelValues::Classes(classes) => {
-            let figures = comparer(Estimator::Rate).classes(column, classes, predictions, &labels);
-            (PredictionKind::Classes, entropy(&labels, classes.len()), figures)
+            let means_and_curve =
+                comparer(Estimator::Rate).compare_classes(column, classes, predictions, &labels);
+            (PredictionKind::Classes, entropy(&labels, classes.len()), means_and_curve)
         }
         LabelValues::Number { .. } | LabelValues::Count { .. } => {
             let exposures = table.exposures(&rows);
-            let amounts =
+            let predicted_values =
                 to_label_units(&table.label_scale(norm)?, predictions, exposures.as_deref());
-            let figures = comparer(Estimator::Amount).amounts(column.clone(), paired(amounts));
+            let means_and_curve = comparer(Estimator::Continuous)
+                .compare_values(column.clone(), pair_with_labels(predicted_values));
             let is_count = matches!(label.values, LabelValues::Count { .. });
             let kind = if is_count { PredictionKind::Count } else { PredictionKind::Number };
-            (kind, evaluation.errors?.constant_loss, figures)
+            (kind, evaluation.errors?.constant_loss, means_and_curve)
         }
         LabelValues::NextToken => return None,
     };
@@ -92,13 +98,17 @@ pub fn measure(
 }
 
 impl Comparer {
-    /// The mean and the curve of one probability.
-    fn rate(self, outcome: String, pairs: Vec<Pair>) -> (Vec<Mean>, Vec<Comparison>) {
+    /// Returns the overall mean and the calibration curve of a predicted probability.
+    fn compare_probabilities(
+        self,
+        outcome: String,
+        pairs: Vec<Pair>,
+    ) -> (Vec<Mean>, Vec<Comparison>) {
         (vec![Mean::from_rate(outcome, self.compare(&pairs), 1)], self.curve(pairs))
     }
 
-    /// The mean of every class, and the curve of the most probable one.
-    fn classes(
+    /// Returns the mean of every class, and the calibration curve of each record's most probable class.
+    fn compare_classes(
         self,
         column: &str,
         classes: &[String],
@@ -124,24 +134,25 @@ impl Comparer {
         (classes.iter().enumerate().map(mean).collect(), self.curve(top_class.collect()))
     }
 
-    /// The mean and the curve of a number or a count.
-    fn amounts(self, outcome: String, pairs: Vec<Pair>) -> (Vec<Mean>, Vec<Comparison>) {
+    /// Returns the overall mean and the calibration curve of a continuous or count target.
+    fn compare_values(self, outcome: String, pairs: Vec<Pair>) -> (Vec<Mean>, Vec<Comparison>) {
         let overall = self.compare(&pairs);
-        let spread = average(&pairs, |(_, label)| (label - overall.observed).powi(2)).sqrt();
+        let label_std_dev = average(&pairs, |(_, label)| (label - overall.observed).powi(2)).sqrt();
         // A tolerance relative to the mean is meaningless for labels of both signs, and too wide for labels far
         // from 0.
         let is_signed = pairs.iter().any(|(_, label)| *label < 0.0);
-        let scale = if is_signed { spread } else { spread.min(overall.observed) };
+        let scale = if is_signed { label_std_dev } else { label_std_dev.min(overall.observed) };
         (vec![Mean::new(outcome, overall, scale, 1)], self.curve(pairs))
     }
 
-    /// Groups of about equal size by ascending prediction. Equal predictions stay in one group.
+    /// Returns the calibration curve: bins of about equal size in ascending order of prediction. Equal predictions
+    /// share a bin.
     fn curve(self, mut pairs: Vec<Pair>) -> Vec<Comparison> {
         pairs.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then(a.1.total_cmp(&b.1)));
         let groups = (pairs.len() / MIN_GROUP_RECORDS).clamp(1, CURVE_GROUPS);
         let (mut curve, mut start) = (Vec::new(), 0);
         for group in 1..=groups {
-            let last = (group * pairs.len() / groups).checked_sub(1).map(|at| pairs[at].0);
+            let last = (group * pairs.len() / groups).checked_sub(1).map(|index| pairs[index].0);
             let end = pairs.partition_point(|(predicted, _)| Some(*predicted) <= last);
             if end > start {
                 curve.push(self.compare(&pairs[start..end]));
@@ -163,7 +174,7 @@ impl Comparer {
                 let estimate = events::kaplan_meier(pairs.iter().map(|pair| pair.1), horizon);
                 rate(estimate.rate, estimate.effective_records)
             }
-            Estimator::Amount => {
+            Estimator::Continuous => {
                 let bias = mean_label() - predicted;
                 let residual =
                     average(pairs, |(prediction, label)| (label - prediction - bias).powi(2));

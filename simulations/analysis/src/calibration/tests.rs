@@ -1,10 +1,10 @@
-//! Predictions whose calibration is known, for every kind of label.
+//! Tests of the calibration metrics on predictions whose calibration is known, for every kind of label.
 
 use std::fmt::Write as _;
 
 use tributary_model_files::card::calibration::warnings;
-use tributary_training::scoring::amounts::RegressionErrors;
 use tributary_training::scoring::metrics;
+use tributary_training::scoring::numeric_targets::RegressionErrors;
 
 use super::*;
 
@@ -16,7 +16,7 @@ fn risk(record: u32) -> f64 {
     (f64::from(record) + 0.5) / f64::from(2 * RECORDS)
 }
 
-/// Evenly spread in `[0, 1)`, and unrelated to the risk.
+/// Returns a quasi-random number in `[0, 1)` from the golden-ratio sequence, unrelated to the record's risk.
 fn draw(record: u32) -> f64 {
     (f64::from(record) * 0.618_033_988_75).fract()
 }
@@ -35,7 +35,7 @@ fn table(label: &str, model: &str, cells: impl Fn(u32) -> String) -> (JobSpec, D
     (job, table)
 }
 
-fn measured(
+fn measure_calibration(
     (job, table): &(JobSpec, Dataset),
     predictions: &[f32],
     loss: Option<f64>,
@@ -49,22 +49,28 @@ fn measured(
 fn underestimated_probabilities_cause_a_calibration_warning() {
     let data = table(BINARY, "", |record| format!("{},1", u8::from(draw(record) < risk(record))));
     let labels = data.1.labels(&all_rows(&data.1));
-    let with = |predict: fn(u32) -> f64| {
+    let calibration_for = |predict: fn(u32) -> f64| {
         let predictions: Vec<f32> = (0..RECORDS).map(|record| predict(record) as f32).collect();
-        measured(&data, &predictions, metrics::log_loss(&predictions, &labels))
+        measure_calibration(&data, &predictions, metrics::log_loss(&predictions, &labels))
     };
-    let calibrated = with(risk);
+    let calibrated = calibration_for(risk);
     assert_eq!((warnings(&calibrated), calibrated.curve.len()), (Vec::new(), 10));
-    // The entropy of a rate of a quarter.
+    // The constant prediction's loss is the entropy of a Bernoulli(0.25) label.
     assert!((calibrated.loss.constant - 0.5623).abs() < 2e-3, "{calibrated:?}");
     assert!(
         calibrated.curve.iter().all(|group| group.records == 400.0 && group.gap() < group.margin)
     );
 
-    let low = warnings(&with(|record| risk(record) / 4.0));
-    assert!(low[0].starts_with("the model is worse than a constant prediction"), "{low:?}");
-    assert!(low[1].contains("% predicted, 25.0 % observed (y = 1)"), "{low:?}");
-    assert_eq!(with(|_| 0.25).curve.len(), 1, "equal predictions are one group");
+    let underestimate_warnings = warnings(&calibration_for(|record| risk(record) / 4.0));
+    assert!(
+        underestimate_warnings[0].starts_with("the model is worse than a constant prediction"),
+        "{underestimate_warnings:?}"
+    );
+    assert!(
+        underestimate_warnings[1].contains("% predicted, 25.0 % observed (y = 1)"),
+        "{underestimate_warnings:?}"
+    );
+    assert_eq!(calibration_for(|_| 0.25).curve.len(), 1, "equal predictions are one group");
 }
 
 #[test]
@@ -73,45 +79,50 @@ fn a_rare_class_that_is_understated_is_named() {
     let names = ["rare", "b", "c"];
     let data =
         table("classes = [\"rare\", \"b\", \"c\"]", "", |r| format!("{},1", names[class(r)]));
-    let with = |row: [f32; 3]| measured(&data, &row.repeat(RECORDS as usize), Some(0.8));
-    let calibrated = with([0.05, 0.45, 0.5]);
+    let calibration_for =
+        |row: [f32; 3]| measure_calibration(&data, &row.repeat(RECORDS as usize), Some(0.8));
+    let calibrated = calibration_for([0.05, 0.45, 0.5]);
     assert!(
         !calibrated.is_miscalibrated() && (calibrated.loss.constant - 0.8557).abs() < 3e-3,
         "{calibrated:?}"
     );
-    let messages = warnings(&with([0.017, 0.465, 0.518]));
+    let messages = warnings(&calibration_for([0.017, 0.465, 0.518]));
     assert!(messages.len() == 1 && messages[0].ends_with("observed (y = rare)"), "{messages:?}");
 }
 
 #[test]
 fn censoring_does_not_bias_the_observed_event_rate() {
-    // Events are evenly spread over the 10 days; every second record is lost after 2.
+    // Event times are uniform over the 10 days. Every second record is censored after 2 days.
     let cells = |record: u32| {
-        let (time, lost) = (10.0 * draw(record) / risk(record), [2.0, 10.0][record as usize % 2]);
-        format!("{},{}", u8::from(time <= lost), time.min(lost).max(0.001))
+        let (time, censoring_time) =
+            (10.0 * draw(record) / risk(record), [2.0, 10.0][record as usize % 2]);
+        format!("{},{}", u8::from(time <= censoring_time), time.min(censoring_time).max(0.001))
     };
     let data = table(&format!("{BINARY}, duration = \"time\""), ", intervals = [5, 10]", cells);
-    let with = |factor: f64| {
+    let calibration_for = |factor: f64| {
         let predictions: Vec<f32> = (0..RECORDS).map(|r| (factor * risk(r)) as f32).collect();
-        measured(&data, &predictions, Some(0.0))
+        measure_calibration(&data, &predictions, Some(0.0))
     };
-    let calibrated = with(1.0);
+    let calibrated = calibration_for(1.0);
     assert!(
         calibrated.means[0].overall.gap() < 0.01 && !calibrated.is_miscalibrated(),
         "{calibrated:?}"
     );
-    assert!(with(0.6).means[0].is_biased, "which is the share of events that were seen");
+    assert!(
+        calibration_for(0.6).means[0].is_biased,
+        "predicting only the uncensored share of events (0.6) is biased"
+    );
 }
 
 #[test]
 fn a_shifted_regression_is_biased() {
     let data = table("min = -1, max = 1", "", |r| format!("{},1", risk(r) + draw(r) / 5.0 - 0.1));
-    let with = |shift: f64, loss| {
+    let calibration_for = |shift: f64, loss| {
         let predictions: Vec<f32> = (0..RECORDS).map(|r| (risk(r) + shift) as f32).collect();
-        measured(&data, &predictions, Some(loss))
+        measure_calibration(&data, &predictions, Some(loss))
     };
-    assert_eq!(warnings(&with(0.0, 0.5)), Vec::<String>::new());
-    let messages = warnings(&with(0.1, 1.5));
+    assert_eq!(warnings(&calibration_for(0.0, 0.5)), Vec::<String>::new());
+    let messages = warnings(&calibration_for(0.1, 1.5));
     assert!(
         messages[0].contains("mean squared error") && messages[1].contains("0.3500 predicted"),
         "{messages:?}"

@@ -89,13 +89,14 @@ fn grid_points(mut cells: Vec<(f32, usize)>) -> Vec<(f32, usize)> {
     if all.len() <= MAX_POINTS {
         return all;
     }
-    // The middle of each twentieth: outliers would stretch the axis.
+    // Use the midpoints of `MAX_POINTS` quantile bins rather than the extremes, so that outliers do not stretch the
+    // axis.
     let quantiles = |cells: &[(f32, usize)]| {
         let at = |part: usize| cells.get((2 * part + 1) * cells.len() / (2 * MAX_POINTS)).copied();
         distinct((0..MAX_POINTS).filter_map(at).collect())
     };
     let found = quantiles(&cells);
-    // Where nearly all rows have the same number, the others still have an effect.
+    // If nearly all rows share one value, the quantiles coincide. Then use quantiles of the distinct values.
     if found.len() > 2 { found } else { quantiles(&all) }
 }
 

@@ -33,10 +33,10 @@ const MAX_MULTIPLICATIONS: f64 = 4e10;
 /// Approximate cost of traversing one tree level, in multiplications.
 const TREE_LEVEL_COST: usize = 16;
 
-/// Columns whose effect is measured: the most important ones.
+/// Maximum number of partial dependence curves. The most important columns are chosen.
 const MAX_CURVES: usize = 10;
 
-/// Classes whose probabilities are shown: the most frequent ones.
+/// Maximum number of classes whose probabilities are shown. The most frequent classes are chosen.
 const MAX_CLASSES: usize = 3;
 
 /// Seed for row sampling and permutations.
@@ -54,7 +54,7 @@ pub struct Effects {
     pub importance: Vec<Importance>,
     /// Names of the outputs that the curves show, such as the probability of a class.
     pub answers: Vec<String>,
-    /// The effect of the most important columns, in the same order.
+    /// Partial dependence curves of the most important columns, in order of importance.
     pub curves: Vec<Curve>,
 }
 
@@ -133,27 +133,28 @@ fn measure_with(
     (table, sample): (&Dataset, &Sample),
 ) -> Result<Option<Effects>, TrainerError> {
     let loss = predictor.loss(None)?;
-    let mut found = Vec::with_capacity(columns.len());
+    let mut importances = Vec::with_capacity(columns.len());
     for (number, column) in columns.iter().enumerate() {
         let mut order: Vec<usize> = (0..sample.len()).collect();
         shuffle(&mut order, &mut stream(SEED, "cells of a column", &[number as u64]));
-        let rise = predictor.loss(Some((column, &order)))? - loss;
-        if !rise.is_finite() {
+        let loss_increase = predictor.loss(Some((column, &order)))? - loss;
+        if !loss_increase.is_finite() {
             return Ok(None);
         }
-        found.push((column, rise));
+        importances.push((column, loss_increase));
     }
-    found.sort_by(|(_, a), (_, b)| b.total_cmp(a));
-    let answers = answers(spec, sample.labels());
-    let shown: Vec<usize> = answers.iter().map(|(output, _)| *output).collect();
+    importances.sort_by(|(_, a), (_, b)| b.total_cmp(a));
+    let named_outputs = answers(spec, sample.labels());
+    let output_indices: Vec<usize> = named_outputs.iter().map(|(output, _)| *output).collect();
     let mut curves = Vec::new();
-    for (column, _) in found.iter().take(MAX_CURVES) {
-        let (values, sources): (Vec<_>, Vec<_>) =
+    for (column, _) in importances.iter().take(MAX_CURVES) {
+        let (values, source_rows): (Vec<_>, Vec<_>) =
             column.values(&table.columns(), sample.rows()).into_iter().unzip();
-        let points = values.into_iter().zip(predictor.means(column, &sources, &shown)?);
+        let points =
+            values.into_iter().zip(predictor.means(column, &source_rows, &output_indices)?);
         let points: Vec<Point> = points.map(|(value, means)| Point { value, means }).collect();
         let is_finite = points.iter().flat_map(|point| &point.means).all(|mean| mean.is_finite());
-        // A single value has no effect that could be seen.
+        // A curve needs at least two points.
         if is_finite && points.len() > 1 {
             curves.push(Curve { column: column.name.clone(), points });
         }
@@ -165,8 +166,8 @@ fn measure_with(
     Ok(Some(Effects {
         rows: sample.len() as u64,
         loss,
-        importance: found.into_iter().map(importance).collect(),
-        answers: answers.into_iter().map(|(_, name)| name).collect(),
+        importance: importances.into_iter().map(importance).collect(),
+        answers: named_outputs.into_iter().map(|(_, name)| name).collect(),
         curves,
     }))
 }
@@ -178,8 +179,8 @@ fn affordable_rows(model: &ModelSpec, models: &[Vec<f32>], columns: usize) -> Op
         ModelSpec::Trees(trees) => trees.trees as usize * trees.depth as usize * TREE_LEVEL_COST,
         _ => models.first().map_or(0, Vec::len),
     };
-    let answers = (columns + MAX_CURVES * MAX_POINTS) * models.len();
-    let rows = MAX_MULTIPLICATIONS / (cost_per_row.max(1) as f64 * answers.max(1) as f64);
+    let prediction_passes = (columns + MAX_CURVES * MAX_POINTS) * models.len();
+    let rows = MAX_MULTIPLICATIONS / (cost_per_row.max(1) as f64 * prediction_passes.max(1) as f64);
     (rows >= MIN_ROWS as f64).then_some(MAX_ROWS.min(rows as usize))
 }
 
@@ -195,10 +196,11 @@ fn answers(spec: &DataSpec, labels: &[f32]) -> Vec<(usize, String)> {
         }
         LabelValues::Classes(classes) => {
             let records = |class: usize| labels.iter().filter(|l| **l as usize == class).count();
-            let mut all: Vec<_> = classes.iter().enumerate().collect();
-            all.sort_by_cached_key(|(class, _)| std::cmp::Reverse(records(*class)));
+            let mut classes_by_frequency: Vec<_> = classes.iter().enumerate().collect();
+            classes_by_frequency
+                .sort_by_cached_key(|(class, _)| std::cmp::Reverse(records(*class)));
             let name = |(class, name)| (class, format!("probability that {column} is {name}"));
-            all.into_iter().take(MAX_CLASSES).map(name).collect()
+            classes_by_frequency.into_iter().take(MAX_CLASSES).map(name).collect()
         }
         LabelValues::Number { .. } | LabelValues::Count { .. } | LabelValues::NextToken => {
             vec![(0, column.clone())]

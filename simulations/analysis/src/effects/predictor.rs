@@ -1,4 +1,5 @@
-//! Predictions for a sample of rows in which one column is replaced: by any trainer, or much faster for boosted trees.
+//! Predictions for a sample of rows in which one column's values are replaced. One implementation works with any
+//! trainer, and a much faster one is specific to boosted trees.
 
 use std::ops::Range;
 
@@ -10,15 +11,16 @@ use tributary_training::{Batch, Rows, Trainer, TrainerError};
 use super::column::Column;
 use super::sample::Sample;
 
-/// A column, and for each row of the sample the row whose cell it gets.
+/// A column and a permutation of the sample's rows: row `i` takes this column's value from the row at entry `i`.
 pub(super) type Permutation<'a> = (&'a Column<'a>, &'a [usize]);
 
 /// Evaluates a model on a sample with one column replaced.
 pub(super) trait Predictor {
-    /// The mean loss, with a column permuted or with none; not finite where it is not defined.
+    /// Returns the mean loss, optionally with one column permuted. The result is not finite if the loss is undefined.
     fn loss(&mut self, permutation: Option<Permutation<'_>>) -> Result<f64, TrainerError>;
 
-    /// For each source row, the means of the chosen outputs when all rows have its cell in this column.
+    /// Computes the partial dependence: for each row in `sources`, sets `column` to that row's value in all rows and
+    /// returns the means of `outputs`.
     fn means(
         &mut self,
         column: &Column<'_>,
@@ -32,14 +34,14 @@ pub(super) struct InputPredictor<'a> {
     trainer: &'a mut dyn Trainer,
     models: &'a [Vec<f32>],
     sample: &'a Sample,
-    /// The inputs as the table has them, `[rows, width]`.
+    /// The unmodified model inputs, of shape `[rows, width]`.
     original: Vec<f32>,
     /// A copy in which at most one column differs.
     inputs: Vec<f32>,
     width: usize,
 }
 
-/// Updates only the trees that split on the column.
+/// A predictor for boosted trees that re-evaluates only the trees that split on the replaced column.
 pub(super) struct ForestPredictor<'a> {
     pub(super) probe: ForestProbe<'a>,
     pub(super) sample: &'a Sample,
@@ -58,7 +60,7 @@ impl<'a> InputPredictor<'a> {
         Self { trainer, models, sample, original, inputs, width }
     }
 
-    /// Gives every row the inputs of a column that its source row has.
+    /// Overwrites the inputs in the range `column` of every row with the original inputs of row `source(row)`.
     fn replace(&mut self, column: &Range<usize>, source: impl Fn(usize) -> usize) {
         for (row, target) in self.inputs.chunks_exact_mut(self.width).enumerate() {
             let source = self.original.chunks_exact(self.width).nth(source(row));
@@ -120,8 +122,8 @@ impl Predictor for InputPredictor<'_> {
 impl Predictor for ForestPredictor<'_> {
     fn loss(&mut self, permutation: Option<Permutation<'_>>) -> Result<f64, TrainerError> {
         let outputs = match permutation {
-            Some((column, sources)) => self.probe.permuted(column.index, sources),
-            None => self.probe.unchanged(),
+            Some((column, sources)) => self.probe.permuted_outputs(column.index, sources),
+            None => self.probe.original_outputs(),
         };
         Ok(match self.probe.event_loss(&outputs, self.sample.labels()) {
             Some(nats) => nats / self.sample.len() as f64,

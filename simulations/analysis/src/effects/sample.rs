@@ -1,9 +1,9 @@
-//! The rows on which effects are measured, and the loss and the means of predictions for them.
+//! The sample of rows on which feature effects are measured, with functions for the loss and the mean of predictions.
 
 use tributary_data::Dataset;
 use tributary_job::{LabelScale, Normalisation};
-use tributary_training::scoring::amounts::to_label_units;
 use tributary_training::scoring::metrics;
+use tributary_training::scoring::numeric_targets::to_label_units;
 
 /// A sample of table rows with their labels.
 pub(super) struct Sample {

@@ -53,10 +53,10 @@ fn linear_effects(label: LabelSpec, text: &str) -> Effects {
         steps.for_each(|(parameter, sum)| *parameter -= (2.0 * sum / rows.len() as f64) as f32);
     }
     let models = [parameters];
-    let found = measure(trainer.as_mut(), (&model, &spec), &models, &table, &norm).unwrap();
-    let again = measure(trainer.as_mut(), (&model, &spec), &models, &table, &norm).unwrap();
-    assert_eq!(found, again, "rows and orders follow from a seed");
-    found.unwrap()
+    let effects = measure(trainer.as_mut(), (&model, &spec), &models, &table, &norm).unwrap();
+    let repeated = measure(trainer.as_mut(), (&model, &spec), &models, &table, &norm).unwrap();
+    assert_eq!(effects, repeated, "row sampling and permutations are deterministic");
+    effects.unwrap()
 }
 
 /// Asserts that the dominant column ranks first, and the noise column last with no importance.
@@ -71,7 +71,7 @@ fn assert_order(effects: &Effects) {
 fn hour_curve(effects: &Effects) -> Vec<(f64, f64)> {
     let points = effects.curves[0].points.iter().map(|point| match point.value {
         Value::Number(hour) => (hour, point.means[0]),
-        Value::Category(_) => panic!("hours are numbers"),
+        Value::Category(_) => panic!("the hour column should be numeric"),
     });
     points.collect()
 }
@@ -79,8 +79,8 @@ fn hour_curve(effects: &Effects) -> Vec<(f64, f64)> {
 /// Returns the mean prediction for a city.
 fn city_mean(effects: &Effects, name: &str) -> f64 {
     let city = effects.curves.iter().find(|curve| curve.column == "city").unwrap();
-    let is_it = |point: &&Point| point.value == Value::Category(name.to_owned());
-    city.points.iter().find(is_it).unwrap().means[0]
+    let is_city = |point: &&Point| point.value == Value::Category(name.to_owned());
+    city.points.iter().find(is_city).unwrap().means[0]
 }
 
 #[test]
@@ -132,7 +132,8 @@ fn wide_blocks_and_large_models_have_no_feature_effects() {
     assert_eq!(affordable_rows(&model, &[vec![0.0; 10_000_000]], 10), None);
 }
 
-/// Trains trees on [`table`] with the defaults of a privacy section. Returns the job, its final state and the table.
+/// Trains trees on [`table`] with the default hyperparameters for the given privacy settings. Returns the job, its
+/// final state and the table.
 fn trained_trees(
     label: &str,
     model: &str,
@@ -165,15 +166,15 @@ fn trained_trees(
 #[test]
 fn the_shortcuts_for_trees_agree_with_predicting_from_inputs() {
     let late = table(|hour, north| f64::from(u8::from(hour > if north { 9.0 } else { 15.0 })));
-    let shift = table(|hour, north| (hour / 9.0).floor() * f64::from(u8::from(!north)));
+    let three_class_table = table(|hour, north| (hour / 9.0).floor() * f64::from(u8::from(!north)));
     let binary = "positive = \"1\", negative = \"0\"";
-    let times = format!("{binary}, duration = \"noise\"");
+    let survival_label = format!("{binary}, duration = \"noise\"");
     for privacy in ["mode = \"none\"", "mode = \"record\", epsilon = 4.0, delta = 1e-6"] {
         for (label, model, text) in [
             (binary, "", &late),
-            ("classes = [\"0\", \"1\", \"2\"]", "", &shift),
-            ("min = 0, max = 2", "", &shift),
-            (&times, ", intervals = [300, 600, 900]", &late),
+            ("classes = [\"0\", \"1\", \"2\"]", "", &three_class_table),
+            ("min = 0, max = 2", "", &three_class_table),
+            (&survival_label, ", intervals = [300, 600, 900]", &late),
         ] {
             let (job, state, table) = trained_trees(label, model, privacy, text);
             let (model, norm) = ((&job.model, &job.data), &state.normalisation);
@@ -190,20 +191,23 @@ fn the_shortcuts_for_trees_agree_with_predicting_from_inputs() {
                 "{label}"
             );
 
-            // Two copies of a model are averaged by rewriting inputs; a single forest is probed.
-            let [probed, rewritten] = [1, 2].map(|copies| {
+            // A single forest uses the fast `ForestPredictor`. Two copies of it force the generic `InputPredictor`.
+            let [fast_path, generic_path] = [1, 2].map(|copies| {
                 let models = vec![state.parameters.clone(); copies];
-                let found =
+                let effects =
                     measure(trainer.as_mut(), model, &models, &table, norm).unwrap().unwrap();
                 let means =
-                    found.curves.iter().flat_map(|c| &c.points).flat_map(|p| p.means.clone());
-                let rises = found.importance.iter().map(|column| column.loss_rise);
-                rises.chain(means).chain([found.loss, found.rows as f64]).collect::<Vec<f64>>()
+                    effects.curves.iter().flat_map(|c| &c.points).flat_map(|p| p.means.clone());
+                let rises = effects.importance.iter().map(|column| column.loss_rise);
+                rises.chain(means).chain([effects.loss, effects.rows as f64]).collect::<Vec<f64>>()
             });
-            assert!(probed[0] > 0.01 && probed.len() == rewritten.len(), "{label}: {probed:?}");
-            let largest =
-                probed.iter().zip(&rewritten).map(|(a, b)| (a - b).abs()).fold(0.0, f64::max);
-            assert!(largest < 1e-4, "{label}, {privacy}: {largest}");
+            assert!(
+                fast_path[0] > 0.01 && fast_path.len() == generic_path.len(),
+                "{label}: {fast_path:?}"
+            );
+            let max_difference =
+                fast_path.iter().zip(&generic_path).map(|(a, b)| (a - b).abs()).fold(0.0, f64::max);
+            assert!(max_difference < 1e-4, "{label}, {privacy}: {max_difference}");
         }
     }
 }

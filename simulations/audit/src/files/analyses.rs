@@ -30,7 +30,8 @@ const FIRST_RNG_STREAM: u32 = 2000;
 /// Maximum rows per person, when the privacy unit is the person. A planted person has one row more.
 const RECORDS_PER_PERSON: usize = 3;
 
-/// Cells of planted rows for `x,g,y,visits,time,w`: at the bounds, far beyond them, with a rare, an unlisted and no value.
+/// The planted rows, with columns `x,g,y,visits,time,w`. They have values at and far beyond the bounds, a rare
+/// category, an unlisted category, and missing cells.
 const EXTREME_ROWS: [&str; 6] = [
     "100,c,1,50,0.001,5",
     "-100,c,0,0,100,5",
@@ -51,7 +52,7 @@ struct CommandLine<R: clap::Args> {
 /// Adds the checks `planted.analysis.NAME` to a report.
 ///
 /// # Errors
-/// If an audit is not possible at all; a check that fails is in the report.
+/// If the audit cannot run. A failed check is recorded in the report and is not an error.
 pub fn add_planted_analyses(
     report: &mut Report,
     progress: &mut dyn FnMut(&str, u64, u64),
@@ -85,8 +86,10 @@ pub fn add_planted_analyses(
                 )?,
             ),
         ];
-        let unit = if has_persons { ".person" } else { "" };
-        jobs.extend(analyses.map(|(name, spec)| (format!("planted.analysis.{name}{unit}"), spec)));
+        let name_suffix = if has_persons { ".person" } else { "" };
+        jobs.extend(
+            analyses.map(|(name, spec)| (format!("planted.analysis.{name}{name_suffix}"), spec)),
+        );
     }
     let (mut checks, mut noise) = (Vec::new(), PooledVariance::default());
     for (index, (name, spec)) in jobs.iter().enumerate() {
@@ -100,8 +103,9 @@ pub fn add_planted_analyses(
             node: 0,
         };
         let largest = max_relative_shift(spec, rows_per_unit, seed, &mut noise)?;
-        let what = "largest L2 distance that one unit makes in any round, over the sensitivity";
-        checks.push(Check::within(name, largest, Some(MIN_PLANTED_SHIFT), Some(1.0), what));
+        let description =
+            "largest L2 shift caused by one privacy unit in any round, divided by the sensitivity";
+        checks.push(Check::within(name, largest, Some(MIN_PLANTED_SHIFT), Some(1.0), description));
     }
     checks.push(Check { name: "planted.analysis.noise".to_owned(), ..noise.check() });
     report.passed &= checks.iter().all(|check| check.verdict != Verdict::Fail);
@@ -115,9 +119,10 @@ fn compile<R: clap::Args + Request>(
     has_persons: bool,
 ) -> Result<JobSpec, SimulationError> {
     let records = RECORDS_PER_PERSON.to_string();
-    let persons =
+    let person_arguments =
         ["--person", "id", "--records-per-person", &records].into_iter().filter(|_| has_persons);
-    let words = ["audit"].iter().chain(arguments).chain(&["table"]).copied().chain(persons);
+    let words =
+        ["audit"].iter().chain(arguments).chain(&["table"]).copied().chain(person_arguments);
     let line = CommandLine::<R>::try_parse_from(words).map_err(SimulationError::settings)?;
     let number = |min, max| Kind::Number { min, max, values: None };
     let columns = [
@@ -153,9 +158,10 @@ fn max_relative_shift(
         .release()
         .ok_or_else(|| SimulationError::settings("the analysis has no noise"))?;
     let sampler = release.sampler().map_err(SimulationError::settings)?;
-    let base_table = read(spec, "")?;
-    let planted =
-        EXTREME_ROWS.iter().map(|row| read(spec, &format!("planted,{row}\n").repeat(copies)));
+    let base_table = read_table_with_planted_rows(spec, "")?;
+    let planted = EXTREME_ROWS
+        .iter()
+        .map(|row| read_table_with_planted_rows(spec, &format!("planted,{row}\n").repeat(copies)));
     let planted = planted.collect::<Result<Vec<_>, _>>()?;
     let (mut state, mut largest) = (plan.initial_state(&spec.training), 0.0_f64);
     for round in 0..plan.rounds {
@@ -173,9 +179,9 @@ fn max_relative_shift(
         let before = vector(&base_table, 0)?;
         for table in &planted {
             // The seed is the same, so the noise cancels.
-            let moved: Vec<f64> =
+            let shift: Vec<f64> =
                 vector(table, 0)?.iter().zip(&before).map(|(a, b)| (a - b) as f64).collect();
-            largest = largest.max(norm(&moved) / release.sensitivity);
+            largest = largest.max(norm(&shift) / release.sensitivity);
         }
         // The other agencies have the same rows and their own noise.
         let (mut sum, mut moments) = (before, Moments::default());
@@ -192,7 +198,7 @@ fn max_relative_shift(
 }
 
 /// Reads a table of ordinary rows with the `planted` lines inserted in the middle.
-fn read(spec: &JobSpec, planted: &str) -> Result<Table, SimulationError> {
+fn read_table_with_planted_rows(spec: &JobSpec, planted: &str) -> Result<Table, SimulationError> {
     let line = |row: u32| {
         let (x, group) =
             (f64::from(row * 37 % 101) / 10.0, if row.is_multiple_of(3) { "b" } else { "a" });
@@ -225,10 +231,10 @@ mod tests {
     fn a_row_that_counts_twice_is_caught() {
         let spec = compile::<RegressArgs>(&["visits ~ x + g"], false).unwrap();
         let seed = Seed { audit: 1, stream: FIRST_RNG_STREAM, neighbour: 0, round: 0, node: 0 };
-        let moved = |copies| {
+        let shift = |copies| {
             max_relative_shift(&spec, copies, seed, &mut PooledVariance::default()).unwrap()
         };
-        assert!((MIN_PLANTED_SHIFT..=1.0).contains(&moved(1)), "{}", moved(1));
-        assert!(moved(2) > 1.0, "{}", moved(2));
+        assert!((MIN_PLANTED_SHIFT..=1.0).contains(&shift(1)), "{}", shift(1));
+        assert!(shift(2) > 1.0, "{}", shift(2));
     }
 }

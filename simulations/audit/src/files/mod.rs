@@ -27,8 +27,8 @@ use super::report::{Check, Report, Verdict};
 use super::statistics::normal_limit;
 use super::{Effort, SIGNIFICANCE_PER_CHECK};
 
-/// Fraction of the sensitivity above which a unit counts as included in a release. Rounding differences under the same
-/// seed are smaller.
+/// Fraction of the sensitivity above which a planted privacy unit (a row or a person) counts as included in a release.
+/// Rounding differences under the same seed are smaller.
 const DETECTION_THRESHOLD: f64 = 0.05;
 
 /// Minimum fraction of the sensitivity that the most influential planted unit must reach. A smaller shift means that
@@ -41,7 +41,8 @@ const FIRST_RNG_STREAM: u32 = 1000;
 /// Files on disk, as an agency has them.
 struct Files {
     folder: TempDir,
-    /// The mapping that registration detected for the file without planted rows.
+    /// The mapping (the table's format and column settings) that dataset registration detected for the file without
+    /// planted rows.
     mapping: String,
     written: u32,
 }
@@ -69,7 +70,7 @@ impl Files {
 /// the report as `planted.NAME`.
 ///
 /// # Errors
-/// If an audit is not possible at all; a check that fails is in the report.
+/// If the audit cannot run. A failed check is recorded in the report and is not an error.
 pub fn add_planted(
     report: &mut Report,
     pipeline: &mut dyn FilePipeline,
@@ -77,23 +78,23 @@ pub fn add_planted(
     progress: &mut dyn FnMut(&str, u64, u64),
 ) -> Result<(), SimulationError> {
     let mut files = Files::new()?;
-    let without = files.write(&table::base_table())?;
+    let base_file = files.write(&table::base_table())?;
     let mut planted = [Vec::new(), Vec::new()];
     for (persons, paths) in [false, true].into_iter().zip(&mut planted) {
         for bytes in table::neighbouring_tables(persons) {
             paths.push(files.write(&bytes)?);
         }
     }
-    let tasks = tasks::all(&without, &files.mapping)?;
+    let tasks = tasks::all(&base_file, &files.mapping)?;
     let (mut checks, mut noise, mut units_in_both_parts) =
         (Vec::new(), PooledVariance::default(), 0);
     // For each planted row and person: whether it moved a release on held-out data, and one on training data.
-    let mut seen = planted.each_ref().map(|paths| vec![[false; 2]; paths.len()]);
-    for (at, task) in tasks.iter().enumerate() {
-        progress("planted rows", at as u64, tasks.len() as u64);
+    let mut detected_in_part = planted.each_ref().map(|paths| vec![[false; 2]; paths.len()]);
+    for (task_index, task) in tasks.iter().enumerate() {
+        progress("planted rows", task_index as u64, tasks.len() as u64);
         let seed = |round| Seed {
             audit: report.seed,
-            stream: FIRST_RNG_STREAM + at as u32,
+            stream: FIRST_RNG_STREAM + task_index as u32,
             neighbour: 0,
             round,
             node: 0,
@@ -102,33 +103,33 @@ pub fn add_planted(
             let (mapping, noise) = (files.mapping.as_str(), &task.noise);
             pipeline.file_vector(&FileCall { file, mapping, task, noise, seed: seed(round) })
         };
-        let before = vector(&without, 0)?;
+        let before = vector(&base_file, 0)?;
         let (sensitivity, mut largest) = (task.release().sensitivity, 0.0_f64);
         let unit_kind = usize::from(task.protects_persons);
         for (unit, file) in planted[unit_kind].iter().enumerate() {
-            // The noise is the same, and cancels.
+            // Both vectors use the same seed, so their noise cancels in the difference.
             let after = vector(file, 0)?;
             let shift: Vec<f64> = after.iter().zip(&before).map(|(a, b)| (a - b) as f64).collect();
             let shift = norm(&shift) / sensitivity;
             largest = largest.max(shift);
             if let Some(part) = task.part() {
-                seen[unit_kind][unit][part] |= shift > DETECTION_THRESHOLD;
+                detected_in_part[unit_kind][unit][part] |= shift > DETECTION_THRESHOLD;
             }
         }
-        let what = if task.protects_persons {
-            "largest L2 distance that a person with several rows makes, over the sensitivity"
+        let description = if task.protects_persons {
+            "largest L2 shift caused by a person with several rows, divided by the sensitivity"
         } else {
-            "largest L2 distance that one row makes, over the sensitivity"
+            "largest L2 shift caused by one row, divided by the sensitivity"
         };
         let name = format!("planted.{}", task.name);
-        checks.push(Check::within(name, largest, Some(MIN_PLANTED_SHIFT), Some(1.0), what));
+        checks.push(Check::within(name, largest, Some(MIN_PLANTED_SHIFT), Some(1.0), description));
         let mut moments = Moments::default();
         for round in 0..effort.sensitivity {
-            moments.add(&vector(&without, round)?);
+            moments.add(&vector(&base_file, round)?);
         }
         noise.add(&moments, task.release().sigma_local);
     }
-    for unit in seen.iter().flatten() {
+    for unit in detected_in_part.iter().flatten() {
         units_in_both_parts += u32::from(*unit == [true; 2]);
     }
     checks.push(Check::within(
@@ -136,7 +137,7 @@ pub fn add_planted(
         f64::from(units_in_both_parts),
         None,
         Some(0.0),
-        "planted units that show both among those held out and among those trained on",
+        "planted privacy units that affect both the held-out and the training data",
     ));
     checks.push(noise.check());
     for check in checks {
@@ -168,9 +169,9 @@ impl PooledVariance {
             "planted.noise",
             (self.ratio / self.freedom).sqrt(),
             Some((1.0 - tolerance).max(0.0).sqrt()),
-            // Rounding adds next to nothing.
+            // The extra 1 % allows for the small variance of rounding.
             Some((1.01 + tolerance).sqrt()),
-            "standard deviation of an agency's noise share over the plan's, in all of these releases",
+            "ratio of measured to planned standard deviation of an agency's noise share, over all these releases",
         )
     }
 }

@@ -1,4 +1,5 @@
-//! Computes a vector from a file, with the node's own pipeline or with a mutant.
+//! Computes an agency's noisy vector from a file, with the node's own pipeline or with a mutant (a deliberately faulty
+//! pipeline).
 
 use std::path::{Path, PathBuf};
 
@@ -30,7 +31,7 @@ pub struct FileCall<'a> {
 
 /// Makes one agency's vector from its file.
 pub trait FilePipeline {
-    /// The vector before its masks, as signed integers.
+    /// Returns the vector before masking, as signed integers.
     ///
     /// # Errors
     /// If the pipeline refuses.
@@ -53,11 +54,15 @@ fn vector(
     let records = Records::new(call.file.to_owned(), Source::default(), mapping);
     let (records, key) = (records.map_err(SimulationError::Data)?, call.seed.key());
     let lanes = match work {
-        Work::Query(question) => {
+        Work::Query(query) => {
             let grid = call.task.release().grid();
-            let grid = grid.ok_or_else(|| SimulationError::Data("no question".to_owned()))?;
+            let grid = grid.ok_or_else(|| {
+                SimulationError::Data(
+                    "the release is not a query: it has no quantisation grid".to_owned(),
+                )
+            })?;
             let mut rng = SecretRng::danger_deterministic(key);
-            let counted = records.compute_sums(question, &[], grid, &mut rng)?;
+            let counted = records.compute_sums(query, &[], grid, &mut rng)?;
             audit::answer_vector(operation, &counted.sums, call.noise, key)
         }
         Work::Round { job, state } => {
@@ -82,20 +87,20 @@ impl FilePipeline for MutantPipeline {
             Mutant::RowsSwallowed => rewritten(truncate_at_open_quote),
             Mutant::MissingFilled => rewritten(forward_fill),
             Mutant::PersonsUnbounded => match work {
-                Work::Query(question) if question.person.is_some() => {
-                    let mut question = question.clone();
-                    question.person.iter_mut().for_each(|person| person.records = 1000);
-                    vector(call, operation, &Work::Query(question))
+                Work::Query(query) if query.person.is_some() => {
+                    let mut query = query.clone();
+                    query.person.iter_mut().for_each(|person| person.records = 1000);
+                    vector(call, operation, &Work::Query(query))
                 }
                 _ => vector(call, operation, work),
             },
             Mutant::PartsMixed if operation.operation.part() == Part::HeldOut => {
-                let all = OperationPlan { holdout: 1.0, ..operation.clone() };
-                vector(call, &all, work)
+                let all_held_out = OperationPlan { holdout: 1.0, ..operation.clone() };
+                vector(call, &all_held_out, work)
             }
             Mutant::HalfSigma => {
-                let half = self.sampler(call.noise.sigma() / 2.0)?;
-                vector(&FileCall { noise: &half, ..*call }, operation, work)
+                let half_sigma_sampler = self.sampler(call.noise.sigma() / 2.0)?;
+                vector(&FileCall { noise: &half_sigma_sampler, ..*call }, operation, work)
             }
             _ => vector(call, operation, work),
         }
@@ -107,9 +112,9 @@ fn write_modified_copy(
     file: &Path,
     rewrite: fn(&[u8]) -> Vec<u8>,
 ) -> Result<PathBuf, SimulationError> {
-    let failed = |e: std::io::Error| SimulationError::Data(e.to_string());
+    let io_error = |e: std::io::Error| SimulationError::Data(e.to_string());
     let copy = file.with_extension("changed.csv");
-    std::fs::write(&copy, rewrite(&std::fs::read(file).map_err(failed)?)).map_err(failed)?;
+    std::fs::write(&copy, rewrite(&std::fs::read(file).map_err(io_error)?)).map_err(io_error)?;
     Ok(copy)
 }
 
@@ -128,19 +133,21 @@ fn truncate_at_open_quote(bytes: &[u8]) -> Vec<u8> {
 /// Fills each missing number from the row above.
 fn forward_fill(bytes: &[u8]) -> Vec<u8> {
     const NUMBER_COLUMN: usize = 2;
-    let mut last: Vec<u8> = Vec::new();
+    let mut previous_value: Vec<u8> = Vec::new();
     let mut out = Vec::with_capacity(bytes.len());
     for line in bytes.split_inclusive(|byte| *byte == b'\n') {
         let cells = line.split(|byte| *byte == b',').enumerate();
         let cells: Vec<&[u8]> = cells
-            .map(
-                |(at, cell)| {
-                    if at == NUMBER_COLUMN && cell.is_empty() { last.as_slice() } else { cell }
-                },
-            )
+            .map(|(at, cell)| {
+                if at == NUMBER_COLUMN && cell.is_empty() {
+                    previous_value.as_slice()
+                } else {
+                    cell
+                }
+            })
             .collect();
         out.extend(cells.join(&b','));
-        last = cells.get(NUMBER_COLUMN).map(|cell| cell.to_vec()).unwrap_or_default();
+        previous_value = cells.get(NUMBER_COLUMN).map(|cell| cell.to_vec()).unwrap_or_default();
     }
     out
 }

@@ -5,7 +5,7 @@
 /// Number of rows. Each person has four consecutive rows.
 const ROWS: usize = 240;
 
-/// Index of a row in the middle whose number is missing.
+/// Index of a row in the middle of the table whose `x` is missing.
 const MISSING_VALUE_ROW: usize = 125;
 
 /// Rows of a planted person, which exceed the per-person limit.
@@ -39,19 +39,19 @@ pub(super) fn base_table() -> Vec<u8> {
 
 /// Returns the neighbouring tables, each with one extra row or, with `persons`, one extra person.
 pub(super) fn neighbouring_tables(persons: bool) -> Vec<Vec<u8>> {
-    let unit = |(number, row): (usize, &&[u8])| {
+    let plant_row = |(number, row): (usize, &&[u8])| {
         let person_cell = format!("new{number},");
         let row = [person_cell.as_bytes(), *row, b"\n".as_slice()].concat();
-        let at = [0, MISSING_VALUE_ROW, ROWS][number % 3];
-        render_table(&row.repeat(if persons { PLANTED_PERSON_ROWS } else { 1 }), at)
+        let insert_at = [0, MISSING_VALUE_ROW, ROWS][number % 3];
+        render_table(&row.repeat(if persons { PLANTED_PERSON_ROWS } else { 1 }), insert_at)
     };
-    PLANTED.iter().enumerate().map(unit).collect()
+    PLANTED.iter().enumerate().map(plant_row).collect()
 }
 
-fn render_table(planted: &[u8], at: usize) -> Vec<u8> {
+fn render_table(planted: &[u8], insert_at: usize) -> Vec<u8> {
     let mut table = HEADER.to_vec();
     for i in 0..=ROWS {
-        if i == at {
+        if i == insert_at {
             table.extend_from_slice(planted);
         }
         if i < ROWS {
@@ -80,13 +80,13 @@ mod tests {
 
     #[test]
     fn neighbouring_tables_contain_the_planted_rows() {
-        let without = base_table();
+        let base = base_table();
         for (persons, rows) in [(false, 1), (true, PLANTED_PERSON_ROWS)] {
             for (planted, row) in neighbouring_tables(persons).iter().zip(PLANTED) {
                 let found = planted.windows(row.len()).filter(|part| *part == row).count();
-                let before = without.windows(row.len()).filter(|part| *part == row).count();
+                let before = base.windows(row.len()).filter(|part| *part == row).count();
                 assert!(found >= before + rows, "{}", String::from_utf8_lossy(row));
-                assert!(planted.len() > without.len());
+                assert!(planted.len() > base.len());
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The releases audited on the table: queries, evaluations and fairness rounds.
+//! The releases (noisy sums) that the planted-row checks audit: queries, evaluations and fairness rounds.
 //!
 //! Their plans are derived from an SQL query or a job, exactly as every party derives them.
 
@@ -109,15 +109,15 @@ pub enum Work {
 impl Task {
     fn new(
         name: String,
-        persons: bool,
+        protects_persons: bool,
         operation: OperationPlan,
         work: Work,
     ) -> Result<Self, SimulationError> {
         let release = operation.release().cloned();
         let release =
-            release.ok_or_else(|| SimulationError::settings("a release without noise"))?;
+            release.ok_or_else(|| SimulationError::settings("the release has no noise"))?;
         let noise = release.sampler().map_err(SimulationError::settings)?;
-        Ok(Self { name, protects_persons: persons, operation, work, noise, release })
+        Ok(Self { name, protects_persons: protects_persons, operation, work, noise, release })
     }
 
     /// The release that the plan describes.
@@ -142,16 +142,16 @@ impl Task {
 /// If no plan can be derived, or the table cannot be read.
 pub(super) fn all(file: &Path, mapping: &str) -> Result<Vec<Task>, SimulationError> {
     let mut tasks = Vec::new();
-    for (name, sql, persons) in QUERIES {
-        tasks.push(query_task(name, sql, persons)?);
+    for (name, sql, protects_persons) in QUERIES {
+        tasks.push(query_task(name, sql, protects_persons)?);
     }
-    for persons in [false, true] {
-        add_round_tasks(file, mapping, persons, &mut tasks)?;
+    for protects_persons in [false, true] {
+        add_round_tasks(file, mapping, protects_persons, &mut tasks)?;
     }
     Ok(tasks)
 }
 
-fn query_task(name: &str, sql: &str, persons: bool) -> Result<Task, SimulationError> {
+fn query_task(name: &str, sql: &str, protects_persons: bool) -> Result<Task, SimulationError> {
     // The table's values (the bounds and their midpoint) quantise exactly on every grid, so that nothing is rounded.
     let texts = |values: &[&str]| {
         let values = values.iter().map(|value| (*value).to_owned()).collect();
@@ -162,26 +162,27 @@ fn query_task(name: &str, sql: &str, persons: bool) -> Result<Task, SimulationEr
         ("ward".to_owned(), texts(&["heart", "lung", "skin"])),
         ("who".to_owned(), Column::texts(None)),
     ]);
-    let person = persons.then(|| Person { column: "who".to_owned(), records: MAX_ROWS_PER_PERSON });
+    let person =
+        protects_persons.then(|| Person { column: "who".to_owned(), records: MAX_ROWS_PER_PERSON });
     let options = Options { noise_multiplier: 4.0, person, ..Options::default() };
-    let compiled = ParsedQuery::parse(sql).and_then(|question| question.compile(&schema, &options));
-    let question = compiled.map_err(SimulationError::settings)?;
+    let compiled = ParsedQuery::parse(sql).and_then(|query| query.compile(&schema, &options));
+    let query = compiled.map_err(SimulationError::settings)?;
     let agencies = AGENCIES.map(str::to_owned);
-    let spec = JobSpec::from_query(question.clone(), "visits", &agencies, 1e-6);
+    let spec = JobSpec::from_query(query.clone(), "visits", &agencies, 1e-6);
     let spec = spec.map_err(SimulationError::settings)?;
     let plan = Plan::expected(&spec, &[DECLARED; AGENCIES.len()], false)
         .map_err(SimulationError::settings)?;
-    Task::new(name.to_owned(), persons, plan.main().clone(), Work::Query(Box::new(question)))
+    Task::new(name.to_owned(), protects_persons, plan.main().clone(), Work::Query(Box::new(query)))
 }
 
 /// Runs a job without noise, and adds its evaluation and fairness rounds to `tasks`.
 fn add_round_tasks(
     file: &Path,
     mapping: &str,
-    persons: bool,
+    protects_persons: bool,
     tasks: &mut Vec<Task>,
 ) -> Result<(), SimulationError> {
-    let text = if persons {
+    let text = if protects_persons {
         JOB.replace("mode = \"record\"", "mode = \"person\"")
             .replace("[data]\n", "[data]\nperson_column = \"who\"\n")
     } else {
@@ -212,12 +213,12 @@ fn add_round_tasks(
     while let Some(planned) = job.plan().next(&state) {
         let kind = planned.operation;
         if kind.is_evaluation() || kind.compares_groups() {
-            let name_prefix = if persons { "person-" } else { "" };
+            let name_prefix = if protects_persons { "person-" } else { "" };
             let work = Work::Round { job: Box::new(job.clone()), state: Box::new(state.clone()) };
             let name = format!("{name_prefix}{}", kind.name());
-            tasks.push(Task::new(name, persons, planned.clone(), work)?);
+            tasks.push(Task::new(name, protects_persons, planned.clone(), work)?);
         }
-        let exact = planned.without_noise();
+        let noiseless_plan = planned.without_noise();
         let mut sum = vec![0; planned.vector_len as usize];
         for agency_index in 0..AGENCIES.len() {
             let round = u64::from(state.completed);
@@ -231,14 +232,14 @@ fn add_round_tasks(
             let job_and_agency = (&job, agency_index);
             let contribution = audit::vector_for_agency(
                 job_and_agency,
-                &exact,
+                &noiseless_plan,
                 &data,
                 &mut trainer,
                 &state,
                 None,
                 seed.key(),
             );
-            let contribution = exact.from_lanes(
+            let contribution = noiseless_plan.from_lanes(
                 &contribution.map_err(|error| SimulationError::Trainer(error.to_string()))?,
             );
             sum.iter_mut().zip(contribution).for_each(|(sum, value)| *sum += value);

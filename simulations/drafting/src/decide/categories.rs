@@ -1,26 +1,27 @@
-//! Chooses the values that a job lists for a category.
+//! Chooses the values that a job lists for a categorical column.
 //!
 //! A listed value appears in the job and in the model file, so only values that several persons share are listed.
 
 use std::fmt;
 
 use tributary_job::draft::{Decision, Topic};
-use tributary_job::spec::{FeatureSpec, MAX_TEXT};
+use tributary_job::spec::{FeatureSpec, MAX_NAME_BYTES};
 use tributary_value::number::format_thousands;
 
 use crate::detect::sentinels::count_of_rows;
 use crate::profile::columns::{Column, MAX_COUNTED_PERSONS, Value};
 
-/// The lowest threshold, for tables of up to 3,000 rows.
+/// Lower limit on the number of persons who must share a listed value. It applies to small tables.
 const MIN_PERSONS: u64 = 3;
 
-/// The highest threshold without differential privacy. Without noise a model can learn from rarer values.
+/// Upper limit on that number of persons without differential privacy, where a model can learn from rarer values.
 const MAX_PERSONS_WITHOUT_NOISE: u64 = 5;
 
-/// Values that are listed for one column.
+/// Maximum number of values listed for one column.
 const MAX_VALUES: usize = 10_000;
 
-/// Values of all columns together, and their bytes. They keep the job within the limits on inputs and on its size.
+/// Maximum number and total bytes of the values of all columns. They keep the job within the limits on model inputs and
+/// file size.
 const MAX_TOTAL: (usize, usize) = (80_000, 800_000);
 
 /// How many persons must share a class or a category value before the job lists it.
@@ -32,7 +33,7 @@ pub(crate) struct Threshold {
 }
 
 impl Threshold {
-    /// One person for each thousand rows, within limits.
+    /// Requires one person per thousand rows, clamped to the lower and upper limits.
     pub fn new(rows: u64, has_noise: bool, counts_persons: bool) -> Self {
         let max = if has_noise { MAX_COUNTED_PERSONS } else { MAX_PERSONS_WITHOUT_NOISE };
         Self { min_persons: (rows / 1000).clamp(MIN_PERSONS, max), counts_persons }
@@ -55,11 +56,12 @@ impl fmt::Display for Threshold {
     }
 }
 
-/// The category with every value that may be listed, the most common first. [`finish`] completes it.
-/// `None` if no value may be listed.
+/// Returns a categorical feature with every value that meets the threshold, most frequent first, or `None` if there is
+/// no such value. [`finish`] later truncates and sorts the list.
 pub(crate) fn feature(column: &Column, threshold: Threshold) -> Option<FeatureSpec> {
     let values = column.by_frequency().into_iter();
-    let values = values.filter(|value| threshold.admits(value) && value.text.len() <= MAX_TEXT);
+    let values =
+        values.filter(|value| threshold.admits(value) && value.text.len() <= MAX_NAME_BYTES);
     let values: Vec<String> = values.map(|value| value.text.clone()).collect();
     (!values.is_empty()).then(|| FeatureSpec::Category { column: column.name.clone(), values })
 }
@@ -91,7 +93,7 @@ pub(crate) fn finish(
         let why = if values.len() > limit {
             "the job has no room for more".to_owned()
         } else {
-            format!("the others have fewer than {threshold}")
+            format!("the others occur in fewer than {threshold}")
         };
         values.truncate(limit);
         values.sort();

@@ -1,4 +1,7 @@
 //! Decides how the model reads a column: as numbers, as a category, or not at all.
+//!
+//! A *word* is a non-numeric cell, a *sentinel* is a placeholder number such as -999, and a *leak* is a column that
+//! reveals the target.
 
 use tributary_data::source::{Cell, Number, Zone};
 use tributary_job::draft::{Decision, Topic};
@@ -18,7 +21,7 @@ use crate::profile::columns::{Column, Value};
 /// Texts with at least this many words on average are sentences.
 const SENTENCE_WORDS: usize = 4;
 
-/// Values that are inspected to tell dates and sentences from other texts.
+/// Number of values inspected to distinguish dates and free text from other strings.
 const INSPECTED_VALUES: usize = 200;
 
 /// A column of texts is left out if its common values cover less than this share of its cells.
@@ -27,7 +30,7 @@ const MIN_COVERAGE: f64 = 0.05;
 /// Numbers and sentences are read as a category only if the common values cover this share of the cells.
 const GOOD_COVERAGE: f64 = 0.5;
 
-/// Up to this many rows per value, an identifier of groups may be one of persons.
+/// A group identifier with at most this many rows per value may be a person identifier.
 const MAX_ROWS_PER_PERSON: f64 = 50.0;
 
 /// The inputs of the decision, apart from the column.
@@ -35,7 +38,8 @@ const MAX_ROWS_PER_PERSON: f64 = 50.0;
 pub(crate) struct Context<'a> {
     pub outcomes: &'a Outcomes,
     pub threshold: Threshold,
-    /// Trees split sentinels off at a bound. Other families need them to be missing.
+    /// Whether the model is boosted trees, which can isolate sentinels that are clamped to a bound. Other families must
+    /// read sentinels as missing.
     pub is_for_trees: bool,
     /// Whether columns that determine the target are used anyway.
     pub keeps_leaks: bool,
@@ -52,7 +56,7 @@ pub(crate) struct LeftOut {
     pub is_leak: bool,
 }
 
-/// The option that brings a column back.
+/// The command-line option that would include an excluded column.
 #[derive(Debug)]
 pub(crate) enum Remedy {
     Keep,
@@ -102,14 +106,15 @@ pub(crate) fn feature(
         check_content(column, is_numeric, context.threshold)?;
         check_identifier(column, identifier, context.threshold, plan)?;
     }
-    // A column that the user has asked for is only warned about.
+    // If the user explicitly asked for the column, a leak causes only a warning.
     let keeps_leaks = context.keeps_leaks || reading != Reading::Automatic;
     check_leak(column, identifier, Context { keeps_leaks, ..context }, plan)?;
     report_missing_markers(column, is_numeric, plan);
     if is_numeric {
-        let why = code_evidence(column, identifier, context).filter(|_| reading != Reading::Number);
-        let Some(why) = why else { return Ok(numeric(column, context, plan)) };
-        report_category(column, why, plan);
+        let evidence =
+            code_evidence(column, identifier, context).filter(|_| reading != Reading::Number);
+        let Some(evidence) = evidence else { return Ok(numeric(column, context, plan)) };
+        report_category(column, evidence, plan);
     } else if reading == Reading::Automatic && context.threshold.coverage(column) < MIN_COVERAGE {
         let reason = format!("has hardly any value that {} share", context.threshold);
         return Err(LeftOut::new(reason, true));
@@ -117,12 +122,12 @@ pub(crate) fn feature(
         && column.numbers.count > 0
         && column.values().count() > 2
     {
-        let why = format!("it has {} among its numbers", words::quote_values(column.words()));
-        report_category(column, &why, plan);
+        let evidence = format!("it has {} among its numbers", words::quote_values(column.words()));
+        report_category(column, &evidence, plan);
     }
     categories::feature(column, context.threshold).ok_or_else(|| {
         let reason = format!(
-            "has no value that {} share, and a model names only such values",
+            "has no value that {} share, and a model may not list rarer values",
             context.threshold
         );
         LeftOut { remedy: Remedy::None, ..LeftOut::new(reason, true) }
@@ -151,10 +156,10 @@ fn check_content(column: &Column, is_numeric: bool, threshold: Threshold) -> Res
     let inspected: Vec<&Value> = column.words().take(INSPECTED_VALUES).collect();
     let rows =
         |values: &mut dyn Iterator<Item = &&Value>| values.map(|value| value.rows).sum::<u64>();
-    let is_day = |value: &&&Value| {
+    let is_date = |value: &&&Value| {
         matches!(Zone::default().cell_seconds(Cell::Text(value.text.as_bytes())), Number::Finite(_))
     };
-    if rows(&mut inspected.iter().filter(is_day)) * 10 > rows(&mut inspected.iter()) * 9 {
+    if rows(&mut inspected.iter().filter(is_date)) * 10 > rows(&mut inspected.iter()) * 9 {
         let reason = format!(
             "holds dates; convert them to numbers under [tables] of the scenario, as in columns = {{ month = {{ expr \
              = \"month({})\" }} }}",
@@ -164,7 +169,7 @@ fn check_content(column: &Column, is_numeric: bool, threshold: Threshold) -> Res
     }
     let words: usize = inspected.iter().map(|value| value.text.split_whitespace().count()).sum();
     if words >= SENTENCE_WORDS * inspected.len() && threshold.coverage(column) < GOOD_COVERAGE {
-        return Err(LeftOut::new("is free text, which other model families read", false));
+        return Err(LeftOut::new("is free text, which needs a text model", false));
     }
     Ok(())
 }
@@ -272,7 +277,7 @@ fn suggest_person(column: &Column, threshold: Threshold, plan: &mut Plan<'_>) {
     }
 }
 
-/// Why the numbers of a column are taken for codes, if they are.
+/// Returns the evidence that a column's numbers are categorical codes, or `None` if they look like measurements.
 fn code_evidence(
     column: &Column,
     identifier: Option<Identifier>,
@@ -294,7 +299,8 @@ fn code_evidence(
     }
 }
 
-/// Reports words that are read as missing and may be meant as values: any among texts, and `none` or `nil` among numbers.
+/// Reports missing-value markers that might be real values: any marker in a text column, and `none` or `nil` in a
+/// numeric one.
 fn report_missing_markers(column: &Column, is_numeric: bool, plan: &mut Plan<'_>) {
     let may_be_zero =
         |text: &str| ["none", "nil"].iter().any(|word| text.eq_ignore_ascii_case(word));
@@ -313,8 +319,8 @@ fn report_missing_markers(column: &Column, is_numeric: bool, plan: &mut Plan<'_>
     }
 }
 
-fn report_category(column: &Column, why: &str, plan: &mut Plan<'_>) {
-    let text = format!("Column {:?} is read as a category, because {why}.", column.name);
+fn report_category(column: &Column, evidence: &str, plan: &mut Plan<'_>) {
+    let text = format!("Column {:?} is read as a category, because {evidence}.", column.name);
     plan.decisions.push(
         Decision::new(Topic::Category, &column.name, text).with_option("--number", &column.name),
     );
@@ -328,21 +334,30 @@ fn numeric(column: &mut Column, context: Context<'_>, plan: &mut Plan<'_>) -> Fe
         return FeatureSpec::numeric(name, 0.0, 1.0, Transform::Identity);
     }
     let numbers = Measurements::new(column, Some(FEATURE_STRICTNESS));
-    let mut with_target = Vec::new();
+    let mut feature_target_pairs = Vec::new();
     if context.outcomes.is_numeric {
-        with_target = context.outcomes.paired_with(column.sample.iter().map(|cell| cell.number));
-        with_target.retain(|(number, _)| (numbers.min..=numbers.max).contains(number));
+        feature_target_pairs =
+            context.outcomes.paired_with(column.sample.iter().map(|cell| cell.number));
+        feature_target_pairs.retain(|(number, _)| (numbers.min..=numbers.max).contains(number));
     }
-    let bounds::Scale { min, max, transform } = bounds::scale(&numbers, &with_target);
+    let bounds::Scale { min, max, transform } = bounds::scale(&numbers, &feature_target_pairs);
     if !numbers.sentinels.is_empty() {
-        // Clamping is part of the model, so that exports agree with it on unchanged tables.
-        let (found, texts) = (numbers.describe_sentinels(&name), numbers.sentinel_texts());
+        // Clamping is preferred because it is part of the model, so exported models predict the same on uncleaned
+        // tables.
+        let (sentinel_description, texts) =
+            (numbers.describe_sentinels(&name), numbers.sentinel_texts());
         let decision = if context.is_for_trees || !numbers.has_remote_sentinels() {
-            let text = format!("{found}. Such a cell is clamped to the bounds, {min} to {max}.");
+            let text = format!(
+                "{sentinel_description}. Such a cell is clamped to the bounds, {min} to {max}."
+            );
             Decision::new(Topic::Bounds, &name, text).with_option("--missing", &texts.join(","))
         } else {
             cleaning.missing.extend(texts);
-            Decision::new(Topic::Bounds, &name, format!("{found}. Such a cell is read as missing."))
+            Decision::new(
+                Topic::Bounds,
+                &name,
+                format!("{sentinel_description}. Such a cell is read as missing."),
+            )
         };
         plan.decisions.push(decision.warn_if(true));
     }

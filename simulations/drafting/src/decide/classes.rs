@@ -15,7 +15,7 @@ use crate::detect::words::quote_values;
 use crate::plan::{Plan, has_value, is_one_of, literal, reference};
 use crate::profile::columns::{Column, Value};
 
-/// More distinct values are learned as classes only on request.
+/// Maximum number of classes unless the user passes `--kind classes`.
 pub(crate) const MAX_AUTOMATIC_CLASSES: usize = 100;
 
 /// The values that make up one class. The first one names it.
@@ -32,8 +32,8 @@ pub(crate) fn target(
     ask: Ask<'_>,
 ) -> Result<(Target, Outcomes), String> {
     let (name, values) = (&column.name, column.by_frequency());
-    if let [only] = values.as_slice() {
-        return marked_or_empty(column, only, request, plan, ask);
+    if let [only_value] = values.as_slice() {
+        return marked_or_empty(column, only_value, request, plan, ask);
     }
     let max = if request.kind.is_some() { MAX_CLASSES } else { MAX_AUTOMATIC_CLASSES };
     let too_many = || {
@@ -56,8 +56,9 @@ pub(crate) fn target(
     let classes = merged.unwrap_or_else(|| values.iter().map(|value| vec![*value]).collect());
     let classes = drop_rare_classes(column, classes, request, plan)?;
     let mut names: Vec<&str> = classes.iter().map(|class| class[0].text.as_str()).collect();
-    if let Some(named) = request.positive.filter(|_| names.len() > 2) {
-        let positive = &classes[find_value(name, &names, (request.positive_flag(), named))?];
+    if let Some(positive_value) = request.positive.filter(|_| names.len() > 2) {
+        let positive =
+            &classes[find_value(name, &names, (request.positive_flag(), positive_value))?];
         return Ok(one_against_rest(column, positive, "other", plan));
     }
     let target = match names.as_slice() {
@@ -93,7 +94,8 @@ pub(crate) fn target(
     Ok((target, Outcomes { values: values.collect(), is_numeric: false }))
 }
 
-/// Two classes, if the values are several spellings of yes and no. A job reads these alike.
+/// Merges several spellings of yes and no into two classes, because a job parses them as the same Boolean. Returns
+/// `None` if there is nothing to merge.
 fn merge_boolean_spellings<'a>(
     column: &str,
     values: &[&'a Value],
@@ -116,7 +118,7 @@ fn merge_boolean_spellings<'a>(
     );
     plan.decisions
         .push(Decision::new(Topic::Classes, column, text).with_option("--kind", "classes"));
-    // Yes comes last, where the rarer class would, so that it is the positive class for any mix of spellings.
+    // The last class becomes the positive class, so "yes" goes last for any mix of spellings.
     Some(vec![no, yes])
 }
 
@@ -131,35 +133,35 @@ fn drop_rare_classes<'a>(
     let is_common = |class: &Class<'a>| class.iter().any(|value| threshold.admits(value));
     let (common, rare): (Vec<Class<'a>>, Vec<Class<'a>>) =
         classes.iter().cloned().partition(is_common);
-    // Yes and no, or 0 and 1, are known without the table.
+    // Boolean class names (yes and no, or 0 and 1) reveal nothing about the table, even if one is rare.
     let is_boolean = |class: &Class<'a>| parse_bool(class[0].text.as_bytes()).is_some();
     if rare.is_empty() || (classes.len() == 2 && classes.iter().all(is_boolean)) {
         return Ok(classes);
     }
     let (common_values, rare) = (common.concat(), rare.concat());
-    let found = format!(
+    let rare_description = format!(
         "fewer than {threshold} have {} in column {name:?}",
         quote_values(rare.iter().copied())
     );
     if common.len() < 2 && !request.keeps_classes && request.epsilon.is_some() {
         return Err(format!(
-            "{found}, and without them fewer than two classes remain. The model would name these classes, which \
+            "{rare_description}, and without them fewer than two classes remain. The model would name these classes, which \
              epsilon does not cover. Use --keep {name:?} to learn them anyway"
         ));
     }
     if common.len() < 2 || request.keeps_classes {
-        let text = format!("Although {found}, the job and the model name every class.");
+        let text = format!("Although {rare_description}, the job and the model name every class.");
         plan.decisions
             .push(Decision::new(Topic::Classes, name, text).warn_if(request.epsilon.is_some()));
         return Ok(classes);
     }
     let text = format!(
-        "Because {found}, such rows ({}) are not used and the model never predicts these classes.",
+        "Because {rare_description}, such rows ({}) are not used and the model never predicts these classes.",
         count_of_rows(rare.iter().map(|value| value.rows).sum())
     );
     plan.decisions
         .push(Decision::new(Topic::Classes, name, text).with_option("--keep", name).warn_if(true));
-    // The shorter list, because the length of an expression is limited.
+    // Filter by the shorter of the two lists, because the length of an expression is limited.
     plan.conditions.push(if rare.len() < common_values.len() {
         format!("not {}", is_one_of(name, rare))
     } else {
@@ -168,32 +170,33 @@ fn drop_rare_classes<'a>(
     Ok(common)
 }
 
-/// A target with one value: either a mark such as `X` beside empty cells, or nothing to learn.
+/// Handles a target with a single distinct value. If other cells are empty, the value (such as `X`) may mark the
+/// positive class. Otherwise there is nothing to learn.
 fn marked_or_empty(
     column: &Column,
-    only: &Value,
+    only_value: &Value,
     request: Request<'_>,
     plan: &mut Plan<'_>,
     ask: Ask<'_>,
 ) -> Result<(Target, Outcomes), String> {
-    let (name, text, flag) = (&column.name, &only.text, request.positive_flag());
+    let (name, text, flag) = (&column.name, &only_value.text, request.positive_flag());
     if column.missing == 0 {
         return Err(format!(
             "column {name:?} is {text:?} in every row: a target needs at least two values"
         ));
     }
     match request.positive {
-        Some(named) => find_value(name, &[text], (flag, named))?,
+        Some(positive_value) => find_value(name, &[text], (flag, positive_value))?,
         None => {
             let text = format!(
                 "Column {name:?} is {text:?} in {} and empty in {}. Does an empty cell mean \"no\", rather than \"unknown\"?",
-                count_of_rows(only.rows),
+                count_of_rows(only_value.rows),
                 count_of_rows(column.missing)
             );
-            Question { text, flag, choices: vec![only.text.clone()] }.answer(ask)?
+            Question { text, flag, choices: vec![only_value.text.clone()] }.answer(ask)?
         }
     };
-    Ok(one_against_rest(column, &[only], "empty", plan))
+    Ok(one_against_rest(column, &[only_value], "empty", plan))
 }
 
 /// Two classes: `positive`, and a class called `rest` for every other row that the row filter lets through.

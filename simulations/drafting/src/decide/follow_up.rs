@@ -1,4 +1,5 @@
-//! The columns that say how long a row was observed: the duration of an event, and the exposure of a count.
+//! Handles the columns that give a row's observation time: the duration for a time-to-event target, and the exposure
+//! for a count target.
 
 use tributary_job::draft::{Decision, Topic, split_words};
 
@@ -14,9 +15,9 @@ const EXPOSURE_NAMES: [&str; 5] = ["exposure", "population", "personyears", "per
 /// The role of the follow-up column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FollowUp {
-    /// May be 0.
+    /// The time until the event or censoring, which may be 0.
     Duration,
-    /// Must be above 0.
+    /// The exposure of a count, such as time at risk, which must be above 0.
     Exposure,
 }
 
@@ -42,12 +43,14 @@ impl FollowUp {
         let numbers = usable_numbers(column, keeps_sentinels, (flag, "COLUMN"), plan);
         if numbers.min < 0.0 || (numbers.min == 0.0 && self == Self::Exposure) {
             let in_range = format!("{} {comparison} 0", reference(&name));
-            let is_limit = |text: &str| parse_limit(text).is_some_and(|number| number > 0.0);
-            let limits: Vec<_> = column.values().filter(|value| is_limit(&value.text)).collect();
-            plan.conditions.push(if limits.is_empty() {
+            let is_detection_limit =
+                |text: &str| parse_limit(text).is_some_and(|number| number > 0.0);
+            let detection_limits: Vec<_> =
+                column.values().filter(|value| is_detection_limit(&value.text)).collect();
+            plan.conditions.push(if detection_limits.is_empty() {
                 in_range
             } else {
-                format!("({in_range} or {})", is_one_of(&name, limits))
+                format!("({in_range} or {})", is_one_of(&name, detection_limits))
             });
             plan.report_rows(&name, problem);
         }
@@ -55,13 +58,15 @@ impl FollowUp {
     }
 }
 
-/// A hint if `column` may be the exposure of a count. It is never taken for one unasked: `smoke_exposure` is a risk factor.
+/// Returns a hint if the name of `column` suggests the exposure of a count. The column is never used as one
+/// automatically, because a name such as `smoke_exposure` denotes a risk factor.
 pub(crate) fn exposure_hint(column: &Column) -> Option<Decision> {
     let (name, letters) = (&column.name, split_words(&column.name).concat());
-    let is_named = letters == "pop" || EXPOSURE_NAMES.iter().any(|word| letters.contains(word));
-    let is_amount =
+    let has_exposure_name =
+        letters == "pop" || EXPOSURE_NAMES.iter().any(|word| letters.contains(word));
+    let is_non_negative_quantity =
         column.is_numeric() && column.numbers.min() >= 0.0 && column.values().count() > 2;
-    (is_named && is_amount).then(|| {
+    (has_exposure_name && is_non_negative_quantity).then(|| {
         let text = format!(
             "Column {name:?} is not used as the exposure. Name it if the counts are proportional to it, as to a time at risk."
         );

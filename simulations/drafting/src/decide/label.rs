@@ -1,4 +1,7 @@
-//! Decides whether the target holds classes, numbers or counts, and the bounds of a numeric target.
+//! Decides whether the target holds classes, numbers or counts, and chooses the bounds of a numeric target.
+//!
+//! A *word* is a non-numeric cell, a *limit* is a censored value such as `<6`, and a *sentinel* is a placeholder number
+//! such as -999.
 
 use tributary_job::draft::{Ask, Decision, Kind, Question, Target, Topic};
 
@@ -16,10 +19,10 @@ use crate::profile::columns::Column;
 /// Whole numbers from 0 are counts if the largest is at least this many times the mean. Grades and codes have no such tail.
 const COUNT_TAIL: f64 = 3.0;
 
-/// Counts reach at least this number.
+/// A target is treated as counts only if its maximum is at least this.
 const MIN_LARGEST_COUNT: f64 = 6.0;
 
-/// With a larger mean, whole numbers may as well be money.
+/// A target is treated as counts only if its mean is below this. Larger integers could equally be sums of money.
 const MAX_MEAN_COUNT: f64 = 100.0;
 
 /// Up to this many classes are named in the decisions.
@@ -52,7 +55,7 @@ impl Request<'_> {
 /// Returns the job's target for `column`, and the target values of the sampled rows.
 ///
 /// # Errors
-/// Why nothing can be learned, or a question that the user did not answer.
+/// If the column cannot be a target, or the user does not answer a prompt.
 pub(crate) fn target(
     column: &mut Column,
     request: Request<'_>,
@@ -85,7 +88,8 @@ pub(crate) fn target(
     }
 }
 
-/// Names the classes of a target with several, or the time by which an event is predicted.
+/// Returns a note that lists the classes of a multiclass target, or gives the prediction horizon of a time-to-event
+/// target.
 pub(crate) fn details(column: &str, target: &Target) -> Option<Decision> {
     match target {
         Target::Classes(classes) if classes.len() <= MAX_NAMED_CLASSES => {
@@ -107,15 +111,15 @@ pub(crate) fn details(column: &str, target: &Target) -> Option<Decision> {
 
 /// The other `--kind` that the user is most likely to want.
 pub(crate) fn other_kind(column: &Column, target: &Target) -> Option<&'static str> {
-    let is_few = column.has_all_values && column.values().count() <= MAX_AUTOMATIC_CLASSES;
+    let has_few_values = column.has_all_values && column.values().count() <= MAX_AUTOMATIC_CLASSES;
     match target {
         Target::Event { .. } => None,
         Target::Pair { .. } | Target::Classes(_) => (column.numbers.count > 0).then_some("number"),
         Target::Count { .. } => Some("number"),
-        Target::Number { min, .. } if !is_few && column.numbers.whole && *min >= 0.0 => {
+        Target::Number { min, .. } if !has_few_values && column.numbers.whole && *min >= 0.0 => {
             Some("count")
         }
-        Target::Number { .. } => is_few.then_some("classes"),
+        Target::Number { .. } => has_few_values.then_some("classes"),
     }
 }
 
@@ -130,13 +134,14 @@ fn guess_kind(column: &Column, threshold: Threshold, ask: Ask<'_>) -> Result<Kin
     }
     let numbers = Measurements::new(column, Some(TARGET_STRICTNESS));
     let numeric_kind = if are_counts(column, &numbers) { Kind::Count } else { Kind::Number };
-    let is_amount = numeric_kind == Kind::Count || !column.numbers.whole || distinct > FEW_NUMBERS;
+    let is_quantity =
+        numeric_kind == Kind::Count || !column.numbers.whole || distinct > FEW_NUMBERS;
     let has_limit = column.words().any(|word| words::parse_limit(&word.text).is_some());
     // A stray word, such as a row of units or a spreadsheet error, says nothing about the kind.
     let has_words = has_limit || column.words().any(|word| threshold.admits(word));
-    let doubt = if has_words && (is_amount || (has_limit && distinct > FEW_NUMBERS / 2)) {
+    let ambiguity = if has_words && (is_quantity || (has_limit && distinct > FEW_NUMBERS / 2)) {
         format!("Column {name:?} has {} among its numbers.", words::quote_values(column.words()))
-    } else if !is_amount {
+    } else if !is_quantity {
         return Ok(Kind::Classes);
     } else if value_count <= MAX_AUTOMATIC_CLASSES && codes::may_be_codes(column) {
         let examples = words::quote_values(column.by_frequency());
@@ -144,7 +149,8 @@ fn guess_kind(column: &Column, threshold: Threshold, ask: Ask<'_>) -> Result<Kin
     } else {
         return Ok(numeric_kind);
     };
-    let text = format!("{doubt} Is it an amount, or are its {value_count} values classes?");
+    let text =
+        format!("{ambiguity} Is it a continuous target, or are its {value_count} values classes?");
     let choices = ["number", "classes"].map(str::to_owned).to_vec();
     let answer = Question { text, flag: "--kind", choices }.answer(ask)?;
     Ok(if answer == 0 { Kind::Number } else { Kind::Classes })
@@ -153,13 +159,13 @@ fn guess_kind(column: &Column, threshold: Threshold, ask: Ask<'_>) -> Result<Kin
 /// Whether the numbers are small whole numbers from 0 with a long tail.
 fn are_counts(column: &Column, numbers: &Measurements) -> bool {
     let mean = numbers.mean();
-    let has = |number: f64| column.values().any(|value| value.number() == Some(number));
+    let contains_number = |number: f64| column.values().any(|value| value.number() == Some(number));
     column.numbers.whole
         && numbers.min == 0.0
         && numbers.max >= (COUNT_TAIL * mean).max(MIN_LARGEST_COUNT)
         && mean < MAX_MEAN_COUNT
-        // Codes skip numbers.
-        && [1.0, 2.0, 3.0].into_iter().all(has)
+        // Counts take the values 1, 2 and 3, whereas categorical codes skip numbers.
+        && [1.0, 2.0, 3.0].into_iter().all(contains_number)
 }
 
 fn numeric(
@@ -196,7 +202,7 @@ fn numeric(
         _ => {
             let epsilon = request.epsilon.filter(|_| !request.keeps_sentinels);
             let narrowed = epsilon.and_then(|epsilon| {
-                target_bounds::narrowed(&numbers, column.numbers.count, epsilon)
+                target_bounds::narrow_bounds(&numbers, column.numbers.count, epsilon)
             });
             let (min, max) =
                 narrowed.map_or((min, max), |(low, high, _)| rounded_outwards(low, high));
@@ -231,7 +237,8 @@ pub(crate) fn usable_numbers(
     plan.clean(&name, &cleaning);
     let has_words = !cleaning.missing.is_empty();
     if has_words {
-        // Arithmetic on a word is never true, so the words need not be listed. Limits such as "<6" are words in the file.
+        // The condition `x * 0 == 0` holds only for numbers, so the words need not be listed. Limits such as "<6" are
+        // not numbers in the file and must be admitted explicitly.
         let limits: Vec<_> =
             column.values().filter(|value| words::parse_limit(&value.text).is_some()).collect();
         let is_number = format!("{} * 0 == 0", reference(&name));

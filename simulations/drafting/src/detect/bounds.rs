@@ -8,7 +8,7 @@ use tributary_job::spec::Transform;
 use super::sentinels::Measurements;
 
 /// A column is skewed if its largest value is this many times its mean.
-const SKEWED: f64 = 20.0;
+const MIN_SKEW_RATIO: f64 = 20.0;
 
 /// Acceptable [`Bins::coarseness`]: that of 26 equally filled bins. A normal distribution has a quarter of it.
 const MAX_COARSENESS: f64 = 1.5e-3;
@@ -16,7 +16,8 @@ const MAX_COARSENESS: f64 = 1.5e-3;
 /// Shares of the rows that may be clamped at either end, in the order in which they are tried.
 const CLAMPED_SHARES: [f64; 6] = [0.0, 0.001, 0.004, 0.01, 0.025, 0.05];
 
-/// The coarseness that clamping is charged for each share of the rows: 1 % of them costs as much as [`MAX_COARSENESS`].
+/// Penalty per fraction of clamped rows, in units of coarseness. Clamping 1 % of the rows costs as much as
+/// [`MAX_COARSENESS`].
 const CLAMPING_COST: f64 = 0.15;
 
 /// A later candidate must reduce the cost at least by this factor.
@@ -25,8 +26,8 @@ const MIN_IMPROVEMENT: f64 = 0.85;
 /// A tail is not clamped if the differences within it explain more than this share of a numeric target's variance.
 const MAX_LOST_VARIANCE: f64 = 0.005;
 
-/// Room between the last real value and a bound at which sentinels are clamped, as a share of the range. It gives the
-/// sentinels a bin of their own.
+/// Room between the last real value and a bound at which sentinels (placeholders such as -999) are clamped, as a share
+/// of the range. It gives the sentinels a bin of their own.
 const SENTINEL_MARGIN: f64 = 0.02;
 
 /// The scale of a numeric feature.
@@ -37,18 +38,19 @@ pub(crate) struct Scale {
     pub transform: Transform,
 }
 
-/// The scale for these numbers. `with_target` has pairs of feature and target, and is empty unless the target is numeric.
+/// Chooses the bounds and transform for `numbers`. `with_target` holds (feature, target) pairs, and is empty unless the
+/// target is numeric.
 pub(crate) fn scale(numbers: &Measurements, with_target: &[(f64, f64)]) -> Scale {
-    let is_skewed = numbers.min >= 0.0 && numbers.max > SKEWED * numbers.mean();
+    let is_skewed = numbers.min >= 0.0 && numbers.max > MIN_SKEW_RATIO * numbers.mean();
     let mut transforms = [Transform::Identity, Transform::Log1p];
     if is_skewed {
         transforms.reverse();
     }
     let bins = Bins::new(&numbers.sorted);
-    let full = Scale::new((numbers.min, numbers.max), transforms[0], numbers);
-    let mut best = (full, bins.coarseness(full));
+    let full_range_scale = Scale::new((numbers.min, numbers.max), transforms[0], numbers);
+    let mut best = (full_range_scale, bins.coarseness(full_range_scale));
     if best.1 <= MAX_COARSENESS {
-        return full;
+        return full_range_scale;
     }
     for (clamped, range) in ranges(numbers, with_target) {
         let allowed = transforms
@@ -79,7 +81,7 @@ pub(crate) fn scale(numbers: &Measurements, with_target: &[(f64, f64)]) -> Scale
 fn ranges(numbers: &Measurements, with_target: &[(f64, f64)]) -> Vec<(f64, (f64, f64))> {
     let sorted = &numbers.sorted;
     // `sign` is -1 for the lower end and 1 for the upper end.
-    let ends = |extreme: f64, sign: f64| {
+    let candidate_bounds = |extreme: f64, sign: f64| {
         let quantile = |share: f64| {
             let skipped = (share * sorted.len() as f64) as usize;
             let at = if sign < 0.0 { skipped } else { sorted.len().saturating_sub(skipped + 1) };
@@ -91,7 +93,7 @@ fn ranges(numbers: &Measurements, with_target: &[(f64, f64)]) -> Vec<(f64, (f64,
         };
         CLAMPED_SHARES.into_iter().map(quantile).take_while(is_harmless).collect::<Vec<_>>()
     };
-    let (lows, highs) = (ends(numbers.min, -1.0), ends(numbers.max, 1.0));
+    let (lows, highs) = (candidate_bounds(numbers.min, -1.0), candidate_bounds(numbers.max, 1.0));
     let mut ranges: Vec<(f64, (f64, f64))> = Vec::new();
     for (below, low) in &lows {
         let above = highs.iter().filter(|(_, high)| low < high);
@@ -160,7 +162,7 @@ pub(crate) fn rounded_outwards(min: f64, max: f64) -> (f64, f64) {
 /// Rounds `value` to the second significant digit of `size`.
 fn round_to_digits(value: f64, size: f64, round: fn(f64) -> f64) -> f64 {
     let exponent = size.log10().floor() - 1.0;
-    // Dividing by a whole power of ten gives decimals as they are written.
+    // Dividing by an integer power of ten avoids floating-point artefacts such as 0.30000000000000004.
     let rounded = if exponent < 0.0 {
         round(value * 10f64.powf(-exponent)) / 10f64.powf(-exponent)
     } else {
@@ -196,15 +198,15 @@ impl Bins {
             let limit = low + (edge + 1.0) / 2.0 * (high - low);
             if is_log { limit.exp_m1() } else { limit }
         });
-        let (mut total, mut before) = (0.0, (0.0, 0.0));
+        let (mut total, mut previous_sums) = (0.0, (0.0, 0.0));
         for limit in limits.chain([f64::INFINITY]) {
             let below = self.steps.partition_point(|(value, ..)| *value < limit);
             let Some((_, shares, cubes)) = below.checked_sub(1).and_then(|at| self.steps.get(at))
             else {
                 continue;
             };
-            total += (shares - before.0).powi(3) - (cubes - before.1);
-            before = (*shares, *cubes);
+            total += (shares - previous_sums.0).powi(3) - (cubes - previous_sums.1);
+            previous_sums = (*shares, *cubes);
         }
         total
     }

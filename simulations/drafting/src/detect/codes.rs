@@ -6,26 +6,30 @@ use super::identifiers::is_dense;
 use super::leaks::{Outcomes, sort_pairs, sorted_runs};
 use crate::profile::columns::Column;
 
-/// Trees can isolate each of fewer values by thresholds, so reading them as numbers loses little.
+/// Minimum number of distinct values to test. With fewer, trees can isolate each value by thresholds, so reading codes
+/// as numbers loses little.
 const MIN_VALUES: usize = 12;
 
-/// Standard deviations by which neighbouring values must differ in their targets more than chance allows.
+/// Minimum z-score of the differences between the mean targets of adjacent values.
 const MIN_Z_SCORE: f64 = 5.0;
 
-/// A few ranges of codes explain at most this share of what the single values explain. For a measurement it is near 1.
+/// For codes, a few contiguous ranges explain at most this fraction of the target variance that the individual values
+/// explain. For a measurement, the fraction is near 1.
 const MAX_ORDERED_SHARE: f64 = 0.5;
 
-/// Frequencies are smooth if distant values differ this many times as much as neighbours. Bank balances give
-/// about 3, shuffled codes 1, and codes that are numbered by first appearance up to 1.6.
+/// Value frequencies count as smooth if those of distant values differ this many times as much as those of adjacent
+/// values. The ratio is about 3 for bank balances, 1 for shuffled codes, and up to 1.6 for codes numbered by first
+/// appearance.
 const SMOOTH_FREQUENCIES: f64 = 1.7;
 
-/// Codes that are numbered by frequency look like a count. They are recognised from this many values on.
+/// Codes that are numbered by frequency have smooth frequencies, like counts. They are tested only if there are at
+/// least this many values.
 const MIN_RANKED_VALUES: usize = 100;
 
 /// Codes such as diagnoses are typically at least this many units of their last digit apart.
 const MIN_CODE_SPACING: f64 = 20.0;
 
-/// Classes that are tested, the most common first.
+/// Maximum number of classes tested. The most frequent are chosen.
 const TESTED_CLASSES: usize = 3;
 
 /// Whether some values are written with leading zeros, as `007` or `02139`.
@@ -51,23 +55,25 @@ pub(crate) fn is_unordered(column: &Column, outcomes: &Outcomes) -> bool {
         return false;
     }
     if outcomes.is_numeric {
-        // Ranks, because a few large targets would make any column look rough.
+        // Use the targets' ranks, because a few outliers would make the target look erratic in any column.
         let mut targets: Vec<f64> = pairs.iter().map(|(_, target)| *target).collect();
         targets.sort_unstable_by(f64::total_cmp);
-        return is_rough(&pairs, |target| targets.partition_point(|other| *other < target) as f64);
+        return varies_erratically(&pairs, |target| {
+            targets.partition_point(|other| *other < target) as f64
+        });
     }
     let mut classes = sorted_runs(outcomes.values.clone());
     classes.sort_by_key(|(_, rows)| std::cmp::Reverse(*rows));
     classes.truncate(TESTED_CLASSES.min(classes.len().saturating_sub(1)));
-    let rough = classes
-        .iter()
-        .filter(|(class, _)| is_rough(&pairs, |target| f64::from(u8::from(target == *class))));
-    2 * rough.count() > classes.len()
+    let erratic_classes = classes.iter().filter(|(class, _)| {
+        varies_erratically(&pairs, |target| f64::from(u8::from(target == *class)))
+    });
+    2 * erratic_classes.count() > classes.len()
 }
 
 /// Whether neighbouring values are about equally common, as those of a measurement are, but distant ones are not.
 fn has_smooth_frequencies(sorted_pairs: &[(f64, f64)]) -> bool {
-    // The square root gives counts of every size the same noise.
+    // The square root stabilises the variance of the counts.
     let roots: Vec<f64> =
         sorted_pairs.chunk_by(|a, b| a.0 == b.0).map(|group| (group.len() as f64).sqrt()).collect();
     let difference = |distance: usize| {
@@ -80,8 +86,8 @@ fn has_smooth_frequencies(sorted_pairs: &[(f64, f64)]) -> bool {
 
 /// Whether the mean scores of neighbouring values differ more than by chance (von Neumann's successive differences), and a
 /// few ranges of values do not explain these differences.
-fn is_rough(sorted_pairs: &[(f64, f64)], score: impl Fn(f64) -> f64) -> bool {
-    // The sum of scores and the rows of each value.
+fn varies_erratically(sorted_pairs: &[(f64, f64)], score: impl Fn(f64) -> f64) -> bool {
+    // For each distinct value, collect the sum of its scores and its row count.
     let (mut groups, mut squares): (Vec<(f64, f64)>, f64) = (Vec::new(), 0.0);
     for group in sorted_pairs.chunk_by(|a, b| a.0 == b.0) {
         let scores = group.iter().map(|(_, target)| score(*target));
@@ -100,10 +106,11 @@ fn is_rough(sorted_pairs: &[(f64, f64)], score: impl Fn(f64) -> f64) -> bool {
     let terms: Vec<f64> = groups.windows(2).map(|pair| term(pair[0], pair[1])).collect();
     let count = terms.len() as f64;
     let excess = terms.iter().sum::<f64>() / count - 1.0;
-    // A few large steps, or a rare outcome, widen the spread. With few values that limits the z-score.
-    let spread = terms.iter().map(|term| (term - 1.0 - excess).powi(2)).sum::<f64>() / count;
+    // A few large jumps or a rare outcome inflate the terms' empirical variance. With few values this caps the
+    // attainable z-score, so the second threshold is lowered.
+    let term_variance = terms.iter().map(|term| (term - 1.0 - excess).powi(2)).sum::<f64>() / count;
     let is_significant = excess > MIN_Z_SCORE * (3.0 / count).sqrt()
-        && excess > MIN_Z_SCORE.min(0.45 * count.sqrt()) * (spread / count).sqrt();
+        && excess > MIN_Z_SCORE.min(0.45 * count.sqrt()) * (term_variance / count).sqrt();
     // The sum of squares between groups, less what chance contributes.
     let explained = |groups: &[(f64, f64)]| {
         groups.iter().map(|(sum, rows)| (sum - mean * rows).powi(2) / rows - variance).sum::<f64>()
@@ -128,7 +135,8 @@ fn ranges(groups: &[(f64, f64)], rows: f64) -> Vec<(f64, f64)> {
 
 /// Whether a numeric target may hold codes such as 401.9 or 5812: a few irregular values, nearly all of them common.
 ///
-/// Measurements fill their grid, have rare values in their tails, or are round numbers.
+/// By contrast, measurements take most values at their precision, have rare values in their tails, or are round
+/// numbers.
 pub(crate) fn may_be_codes(column: &Column) -> bool {
     let numbers: Vec<(f64, u64)> =
         column.values().filter_map(|value| Some((value.number()?, value.rows))).collect();

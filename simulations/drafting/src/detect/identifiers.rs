@@ -53,25 +53,26 @@ const RECORD_WORDS: [&str; 12] = [
     "p",
 ];
 
-/// With fewer cells, distinct values prove nothing.
+/// Minimum number of non-missing cells. With fewer, distinct values are no evidence of an identifier.
 const MIN_CELLS: u64 = 21;
 
 /// Values count as unique up to this average number of rows, which allows for a few duplicated rows.
 const MAX_ROWS_PER_UNIQUE_VALUE: f64 = 1.05;
 
-/// Numbers that never repeat were assigned, if chance would have given this many equal pairs (probability below 1e-4).
+/// Numbers that never repeat count as assigned identifiers if random draws would be expected to give this many ties.
+/// The probability of no tie is then below 1e-4.
 const EXPECTED_TIES: f64 = 10.0;
 
 /// The kind of identifier that a column's values and name suggest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Identifier {
-    /// It identifies rows.
+    /// The column identifies rows.
     OfRows,
-    /// Its whole numbers never repeat although measurements would, but nothing else marks it as an identifier.
+    /// The column's integers never repeat although measurements would, but nothing else marks it as an identifier.
     Possible,
-    /// It identifies persons who have several rows.
+    /// The column identifies persons who have several rows.
     OfPersons,
-    /// It identifies something else that has several rows, such as a clinic or a machine.
+    /// The column identifies another entity that has several rows, such as a clinic or a machine.
     OfGroups,
 }
 
@@ -112,7 +113,8 @@ pub(crate) fn is_dense(column: &Column) -> bool {
     numbers.whole && 2.0 * column.values().count() as f64 > numbers.max() - numbers.min()
 }
 
-/// A lower estimate of the equal pairs among independent draws of whole numbers with the same quartiles (birthday problem).
+/// Returns a lower estimate of the number of ties among independent draws of integers with the column's quartiles (the
+/// birthday problem).
 fn expected_ties(column: &Column) -> f64 {
     let mut numbers: Vec<f64> = column.values().filter_map(|value| value.number()).collect();
     numbers.sort_unstable_by(f64::total_cmp);

@@ -1,24 +1,25 @@
-//! Detects columns that give the target away, because they are derived from it or were filled in afterwards.
+//! Detects target leakage: columns that are derived from the target or were filled in after the outcome.
 
 use super::bounds::Moments;
 use crate::profile::columns::Column;
 
-/// A column must explain this share of the rows outside the most common class.
+/// A column leaks the target if it eliminates at least this fraction of the errors of predicting the majority class.
 const EXPLAINED_SHARE: f64 = 0.98;
 
-/// Fewer rows in a class, or outside the most common one, prove nothing.
+/// Minimum number of rows in a class, or outside the majority class, for evidence of leakage.
 const MIN_ROWS: usize = 10;
 
 /// A column with at least this many values may identify persons.
 pub(crate) const MANY_VALUES: usize = 30;
 
-/// A gap between classes of this share of the range was not made by cutting a measurement at a threshold.
+/// If the gap between classes exceeds this fraction of a column's range, they are natural clusters rather than the
+/// result of thresholding that column.
 const WIDE_GAP: f64 = 0.15;
 
 /// The target in the sampled rows.
 #[derive(Debug)]
 pub(crate) struct Outcomes {
-    /// The number, or an index of the class. NaN for rows that are not used.
+    /// Each row's numeric target or class index, or NaN if the row is not used.
     pub values: Vec<f64>,
     pub is_numeric: bool,
 }
@@ -51,13 +52,13 @@ impl Outcomes {
         }
         if column.is_nearly_numeric() {
             let pairs = self.paired_with(cells().map(|cell| cell.number));
-            let found = if self.is_numeric {
+            let numeric_leak = if self.is_numeric {
                 is_function(pairs).then_some(Leak::Derived)
             } else {
                 separation(&pairs, column.values().count())
             };
-            if found.is_some() {
-                return found;
+            if numeric_leak.is_some() {
+                return numeric_leak;
             }
         }
         let codes = cells().map(|cell| f64::from(cell.code));
@@ -93,12 +94,12 @@ fn predicts_target(mut pairs: Vec<(f64, f64)>) -> bool {
     let groups = pairs.chunk_by(|a, b| a.0 == b.0).filter(|group| group.len() > 1);
     let majority = |group: &[(f64, f64)]| group.chunk_by(|a, b| a == b).map(<[_]>::len).max();
     let misclassified = pairs.len() - groups.filter_map(majority).sum::<usize>();
-    let allowed = |rows: usize| (1.0 - EXPLAINED_SHARE) * rows as f64;
-    if misclassified as f64 > allowed(pairs.len()) {
+    let max_errors = |rows: usize| (1.0 - EXPLAINED_SHARE) * rows as f64;
+    if misclassified as f64 > max_errors(pairs.len()) {
         return false;
     }
     let minority_rows = uncommon_rows(pairs.iter().map(|(_, target)| *target).collect());
-    minority_rows >= MIN_ROWS && misclassified as f64 <= allowed(minority_rows)
+    minority_rows >= MIN_ROWS && misclassified as f64 <= max_errors(minority_rows)
 }
 
 /// Whether thresholds on a number separate the classes, and how.

@@ -1,4 +1,5 @@
-//! Tests on a column's profile: codes, identifiers, leaks of the target, sentinel values, words among numbers, and bounds.
+//! Heuristics on a column's statistics. They detect categorical codes, identifiers, target leakage, sentinel values
+//! (such as -999) and text among numbers, and choose bounds.
 
 pub(crate) mod bounds;
 pub(crate) mod codes;

@@ -1,4 +1,5 @@
-//! Finds numbers that are not measurements: codes for "unknown" such as 999999999 or -99, and gross typing errors.
+//! Finds sentinels, which are numbers that are not measurements: codes for "unknown" such as 999999999 or -99, and
+//! gross typing errors.
 //!
 //! The evidence is a gap. A heavy tail thins out gradually, whereas a sentinel lies far beyond the next value.
 
@@ -6,7 +7,7 @@ use tributary_value::number::format_thousands;
 
 use crate::profile::columns::Column;
 
-/// With fewer numbers a gap proves nothing.
+/// Minimum count of numbers for a gap to be evidence of a sentinel.
 const MIN_NUMBERS: u64 = 20;
 
 /// A value that looks like a code is a sentinel if it is this many times as far from the bulk as the next value.
@@ -16,7 +17,8 @@ const CODE_GAP: f64 = 3.0;
 const INTEGER_LIMITS: [f64; 6] =
     [32_767.0, 32_768.0, 65_535.0, 2_147_483_647.0, 2_147_483_648.0, 4_294_967_295.0];
 
-/// How far out and how rare other values must be to count as outliers.
+/// Thresholds for outliers that do not look like missing-value codes: the minimum ratio of an outlier's distance to the
+/// next value's (`gap`), and the maximum fraction of rows (`max_share`).
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Strictness {
     gap: f64,
@@ -37,7 +39,7 @@ pub(crate) struct Measurements {
     pub max: f64,
     /// The remaining numbers of the sample, sorted.
     pub sorted: Vec<f64>,
-    /// The values below `min` and above `max`, with their rows.
+    /// The values below `min` and above `max`, with their row counts.
     pub sentinels: Vec<(f64, u64)>,
 }
 
@@ -52,7 +54,7 @@ impl Measurements {
             .filter(|number| !number.is_nan())
             .collect();
         sorted.sort_unstable_by(f64::total_cmp);
-        let (mut low, mut high) = (0, 0);
+        let (mut low_sentinels, mut high_sentinels) = (0, 0);
         if let Some(strictness) = strictness.filter(|_| numbers.count >= MIN_NUMBERS) {
             // Quartiles of the distinct values, which a sentinel does not move however many rows it fills.
             let mut distinct = sorted.clone();
@@ -61,23 +63,28 @@ impl Measurements {
             distinct.sort_by(f64::total_cmp);
             distinct.dedup();
             let quarter = distinct.len() / 4;
-            let end = |extremes, anchor: Option<&f64>| {
+            let count_sentinels = |extremes, anchor: Option<&f64>| {
                 let anchor = anchor.copied().unwrap_or_default();
                 beyond_gap(extremes, anchor, (distinct.len(), numbers.count), strictness)
             };
-            high = end(&numbers.highest, distinct.get(quarter));
-            low = end(&numbers.lowest, distinct.iter().rev().nth(quarter));
+            high_sentinels = count_sentinels(&numbers.highest, distinct.get(quarter));
+            low_sentinels = count_sentinels(&numbers.lowest, distinct.iter().rev().nth(quarter));
             if distinct.len() > MIN_NUMBERS as usize {
-                low = low.max(negative_codes(&numbers.lowest));
+                low_sentinels = low_sentinels.max(negative_codes(&numbers.lowest));
             }
-            low = low.max(small_negative_codes(&numbers.lowest));
+            low_sentinels = low_sentinels.max(small_negative_codes(&numbers.lowest));
         }
-        let edge = |extremes: &[(f64, u64)], at: usize| {
+        let value_at = |extremes: &[(f64, u64)], at: usize| {
             extremes.get(at).map_or(0.0, |(number, _)| *number)
         };
-        let (min, max) = (edge(&numbers.lowest, low), edge(&numbers.highest, high));
+        let (min, max) =
+            (value_at(&numbers.lowest, low_sentinels), value_at(&numbers.highest, high_sentinels));
         sorted.retain(|number| (min..=max).contains(number));
-        let sentinels = numbers.lowest.iter().take(low).chain(numbers.highest.iter().take(high));
+        let sentinels = numbers
+            .lowest
+            .iter()
+            .take(low_sentinels)
+            .chain(numbers.highest.iter().take(high_sentinels));
         Self { min, max, sorted, sentinels: sentinels.copied().collect() }
     }
 
@@ -85,7 +92,7 @@ impl Measurements {
         self.sorted.iter().sum::<f64>() / self.sorted.len().max(1) as f64
     }
 
-    /// Whether the sentinels are so far out that they cannot be capped amounts, such as an income of "99999 or more".
+    /// Whether the sentinels are so far out that they cannot be top-coded values, such as an income of "99999 or more".
     pub fn has_remote_sentinels(&self) -> bool {
         let margin = FEATURE_STRICTNESS.gap * (self.max - self.min);
         let is_remote =
@@ -111,7 +118,7 @@ impl Measurements {
     }
 }
 
-/// "1 row" or "1,200 rows".
+/// Formats a row count, as in "1 row" or "1,200 rows".
 pub(crate) fn count_of_rows(rows: u64) -> String {
     format!("{} {}", format_thousands(rows), if rows == 1 { "row" } else { "rows" })
 }

@@ -1,4 +1,5 @@
-//! Words in columns of numbers: `89+` is read as 89, and `#DIV/0!` or `unknown` as missing.
+//! Handles non-numeric cells ("words") in numeric columns. A limit such as `89+` is read as 89, and other words such as
+//! `#DIV/0!` or `unknown` as missing.
 
 use toml::{Table, Value as Toml};
 use tributary_job::draft::{Decision, Topic};
@@ -14,7 +15,7 @@ pub(crate) const FEW_NUMBERS: usize = 20;
 /// A column with many numbers and at most this many distinct words is numeric, however many rows the words fill.
 const FEW_WORDS: usize = 5;
 
-/// Words that are quoted in a message.
+/// Maximum number of words quoted in a message.
 const SHOWN_WORDS: usize = 5;
 
 /// The number in a word that states a limit, such as `<6`, `>= 100`, `89+` or `90 or older`.
@@ -105,7 +106,8 @@ pub(crate) struct Cleaning {
 }
 
 impl Cleaning {
-    /// Replaces the words in the profile of `column` and reports it. `option` is the flag and value that would keep them.
+    /// Replaces the words in the profile of `column` by numbers or missing values, and adds a warning to `decisions`.
+    /// `option` is the flag and value with which the user can keep the words.
     pub fn apply(column: &mut Column, option: (&str, &str), decisions: &mut Vec<Decision>) -> Self {
         let (limits, others): (Vec<&Value>, Vec<&Value>) =
             column.words().partition(|word| parse_limit(&word.text).is_some());
@@ -141,7 +143,8 @@ impl Cleaning {
             rule.insert("missing".to_owned(), Toml::from(self.missing.clone()));
         }
         if !self.limits.is_empty() {
-            // A code table passes on the text of other cells, without the number format that was found in the file.
+            // A `values` rule passes other cells through as text and loses the detected number format, so the rule
+            // must state the decimal mark.
             let mark = decimal.unwrap_or('.').to_string();
             let entry = |(text, number): &(String, f64)| {
                 (text.clone(), Toml::from(number.to_string().replace('.', &mark)))

@@ -14,19 +14,22 @@ use tributary_value::matching::canonical_key;
 use super::missing_markers::is_real_value;
 use super::numbers::Numbers;
 
-/// Cells of all columns together that are sampled, and also distinct values that are counted.
+/// Maximum total number of sampled cells across all columns. The same limit applies to the distinct values that are
+/// counted.
 const CELL_BUDGET: usize = 4_000_000;
 
-/// Limits on the rows of the sample, whatever the width of the table.
+/// Minimum and maximum sample size in rows, whatever the width of the table.
 const SAMPLE_ROWS: (usize, usize) = (2_000, 50_000);
 
-/// Limits on the distinct values that are counted in one column, whatever the width of the table.
+/// Lower and upper bound of the per-column limit on distinct values, whatever the width of the table.
 const COUNTED_VALUES: (usize, usize) = (2_000, 100_000);
 
-/// A column of fractions with more distinct values is a measurement, and its values are no longer counted.
-const MAX_FRACTIONS: usize = 2_000;
+/// Maximum number of distinct values counted in a column with non-integers. Beyond it the column is treated as
+/// continuous.
+const MAX_NON_INTEGER_VALUES: usize = 2_000;
 
-/// Persons are counted up to this number for each value. No threshold is higher.
+/// Distinct persons are counted up to this number for each value, because no minimum frequency for listing a value is
+/// higher.
 pub(crate) const MAX_COUNTED_PERSONS: u64 = 10;
 
 /// The code of an empty cell.
@@ -49,7 +52,7 @@ pub(crate) enum Content {
 pub(crate) struct Value {
     /// The first spelling in the table.
     pub text: String,
-    /// Further spellings of a word.
+    /// Other spellings of a non-numeric value (a "word").
     pub spellings: Vec<String>,
     pub content: Content,
     pub rows: u64,
@@ -72,10 +75,10 @@ pub(crate) struct SampledCell {
 #[derive(Debug)]
 pub(crate) struct Column {
     pub name: String,
-    /// Cells that are empty or stand for a missing value.
+    /// Number of cells that are empty or hold a missing-value marker.
     pub missing: u64,
     pub numbers: Numbers,
-    /// Cells that are words, including `yes` and `no`.
+    /// Number of non-numeric cells, including `yes` and `no`.
     pub texts: u64,
     /// False if there were too many distinct values. The first ones are then counted exactly and later ones not at all.
     pub has_all_values: bool,
@@ -101,7 +104,7 @@ impl Value {
         if let Content::Number(number) = self.content { Some(number) } else { None }
     }
 
-    /// Every spelling, the first one first.
+    /// Returns all spellings in order of first appearance.
     pub fn all_spellings(&self) -> impl Iterator<Item = &str> {
         [&self.text].into_iter().chain(&self.spellings).map(String::as_str)
     }
@@ -134,11 +137,11 @@ impl Column {
             spelling_codes: HashMap::new(),
             word_codes: HashMap::new(),
             max_values,
-            max_fractions: if is_category { max_values } else { MAX_FRACTIONS },
+            max_fractions: if is_category { max_values } else { MAX_NON_INTEGER_VALUES },
         }
     }
 
-    /// Cells that have a value.
+    /// Returns the number of non-missing cells.
     pub fn present(&self) -> u64 {
         self.numbers.count + self.texts
     }
@@ -194,26 +197,29 @@ impl Column {
     fn add(
         &mut self,
         row: &Row,
-        at: usize,
+        column_index: usize,
         person: Option<u64>,
         scratch: &mut Vec<u8>,
     ) -> SampledCell {
-        let number = row.number(at);
+        let number = row.number(column_index);
         // A number's text is only needed when it is new. Formatting a Parquet float for every cell would be slow.
         let is_word =
             |text: &[u8]| text.eq_ignore_ascii_case(b"yes") || text.eq_ignore_ascii_case(b"no");
         let (code, number) = match number {
-            Number::Finite(number) if !is_word(row.untrimmed_text(at).trim_ascii()) => {
+            Number::Finite(number) if !is_word(row.untrimmed_text(column_index).trim_ascii()) => {
                 self.numbers.add(number, 1);
-                (self.number_code(number, || row.cell(at).text(scratch).to_vec()), number)
+                (self.number_code(number, || row.cell(column_index).text(scratch).to_vec()), number)
             }
             Number::Missing => {
                 self.missing += 1;
-                (self.word_code(row.cell(at).text(scratch), Content::MissingMarker), f64::NAN)
+                (
+                    self.word_code(row.cell(column_index).text(scratch), Content::MissingMarker),
+                    f64::NAN,
+                )
             }
             _ => {
                 self.texts += 1;
-                (self.word_code(row.cell(at).text(scratch), Content::Word), f64::NAN)
+                (self.word_code(row.cell(column_index).text(scratch), Content::Word), f64::NAN)
             }
         };
         if let Some(value) = self.values.get_mut(code as usize) {
@@ -337,7 +343,9 @@ impl Columns {
         let max_values = cells_per_column.clamp(COUNTED_VALUES.0, COUNTED_VALUES.1);
         let names = reader.names().iter().enumerate();
         let mut all: Vec<Column> = names
-            .map(|(at, name)| Column::new(name, max_values, categories.contains(&at)))
+            .map(|(column_index, name)| {
+                Column::new(name, max_values, categories.contains(&column_index))
+            })
             .collect();
         let (mut rows, mut scratch, hasher) = (0, Vec::new(), RandomState::new());
         // A fixed seed, so that the same table always gives the same job.
@@ -349,9 +357,10 @@ impl Columns {
             } else {
                 (uniform(&mut rng) * (rows + 1) as f64) as usize
             };
-            let person = person.map(|at| hasher.hash_one(row.cell(at).text(&mut scratch)));
-            for (at, column) in all.iter_mut().enumerate() {
-                let cell = column.add(row, at, person, &mut scratch);
+            let person = person
+                .map(|column_index| hasher.hash_one(row.cell(column_index).text(&mut scratch)));
+            for (column_index, column) in all.iter_mut().enumerate() {
+                let cell = column.add(row, column_index, person, &mut scratch);
                 match column.sample.get_mut(slot) {
                     Some(replaced) => *replaced = cell,
                     None if rows < sample_rows => column.sample.push(cell),

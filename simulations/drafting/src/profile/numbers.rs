@@ -7,13 +7,13 @@ const EXTREMES: usize = 12;
 #[derive(Debug, Clone)]
 pub(crate) struct Numbers {
     pub count: u64,
-    /// Whether all are whole.
+    /// Whether all numbers are integers.
     pub whole: bool,
-    /// Whether each is larger than the one before.
+    /// Whether the numbers are strictly increasing in row order.
     pub rising: bool,
-    /// The smallest distinct values with their rows, smallest first.
+    /// The smallest distinct values with their row counts, smallest first.
     pub lowest: Vec<(f64, u64)>,
-    /// The largest distinct values with their rows, largest first.
+    /// The largest distinct values with their row counts, largest first.
     pub highest: Vec<(f64, u64)>,
     last: f64,
 }
@@ -45,7 +45,8 @@ impl Numbers {
     }
 }
 
-/// The counts are exact: a value that is in the final list has been in it since it was first seen.
+/// Adds a number to the sorted list of the most extreme values. The counts are exact, because a value in the final list
+/// has been in it since it was first seen.
 fn add_extreme(
     extremes: &mut Vec<(f64, u64)>,
     (number, rows): (f64, u64),

@@ -60,7 +60,7 @@ pub struct Drafted {
 }
 
 /// Runs `simulate new --target y` with more `arguments`, which are separated by blanks.
-pub fn new_asking(table: &str, arguments: &str, ask: Ask<'_>) -> Result<Drafted, String> {
+pub fn run_new_with_prompts(table: &str, arguments: &str, ask: Ask<'_>) -> Result<Drafted, String> {
     let folder = tempfile::tempdir().unwrap();
     let [path, out] = ["t.csv", "new"].map(|name| folder.path().join(name));
     std::fs::write(&path, table).unwrap();
@@ -79,16 +79,19 @@ pub fn new_asking(table: &str, arguments: &str, ask: Ask<'_>) -> Result<Drafted,
     })
 }
 
-pub fn new(table: &str, arguments: &str) -> Drafted {
-    new_asking(table, arguments, &mut |_| None).unwrap()
+pub fn run_new(table: &str, arguments: &str) -> Drafted {
+    run_new_with_prompts(table, arguments, &mut |_| None).unwrap()
 }
 
-pub fn refusal(table: &str, arguments: &str) -> String {
-    new_asking(table, arguments, &mut |_| None).map(|drafted| drafted.printed).unwrap_err()
+pub fn run_new_error(table: &str, arguments: &str) -> String {
+    run_new_with_prompts(table, arguments, &mut |_| None)
+        .map(|drafted| drafted.printed)
+        .unwrap_err()
 }
 
 impl Drafted {
-    /// Training and test rows. Loading fails if the scenario lets a row through that the job cannot read.
+    /// Returns the total number of training and test rows. Panics if the scenario's filter admits a row that the job
+    /// cannot read.
     pub fn rows_used(&self) -> usize {
         let scenario = Scenario::load(&self.folder.path().join("new/scenario.toml")).unwrap();
         let data = scenario.data(&self.folder.path().join("out")).unwrap();
@@ -111,7 +114,7 @@ impl Drafted {
     pub fn values(&self, column: &str) -> &[String] {
         match self.feature(column) {
             Some(FeatureSpec::Category { values, .. }) => values,
-            _ => panic!("{column} is no category: {}", self.printed),
+            _ => panic!("{column} is not categorical: {}", self.printed),
         }
     }
 
@@ -131,10 +134,10 @@ impl Drafted {
 
     /// The decision on this topic about this column.
     pub fn decision(&self, topic: Topic, column: &str) -> &Decision {
-        let is_it = |decision: &&Decision| {
+        let matches_topic = |decision: &&Decision| {
             decision.topic == topic && decision.column.as_deref() == Some(column)
         };
-        let found = self.decisions.iter().find(is_it);
+        let found = self.decisions.iter().find(matches_topic);
         found.unwrap_or_else(|| panic!("no {topic:?} of {column}: {}", self.printed))
     }
 

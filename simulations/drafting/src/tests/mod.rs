@@ -13,7 +13,7 @@ use tributary_job::spec::{FeatureSpec, LabelValues, PrivacyMode, Transform};
 
 use super::*;
 
-/// Writes the files without a terminal.
+/// Runs `simulate new` non-interactively, so that prompts get no answer.
 fn write(options: &Options) -> Result<DraftOutput, SimulationError> {
     super::write(options, &mut |_| None)
 }
@@ -23,20 +23,20 @@ fn patients() -> String {
     let mut text =
         "Nr;name;ward;age;weight;cost;seen;mood;machine_id;unit;came back;return code;remark\n"
             .to_owned();
-    for at in 0..600_u32 {
-        let back = at * 7 % 10 < 3;
-        let cost = 90_000 / (1 + at * 7 % 599);
+    for index in 0..600_u32 {
+        let came_back = index * 7 % 10 < 3;
+        let cost = 90_000 / (1 + index * 7 % 599);
         let _ = writeln!(
             text,
-            "{at};P{at} Smith;{};{};{},5;{cost};{}.3.2020;{};{};kg;{};{};seen by doctor number {at} today",
-            ["Süd Eins", "north", "East", "west (old)"][at as usize % 4],
-            20 + at % 61,
-            50 + at % 37,
-            1 + at % 28,
-            if at % 5 == 0 { "" } else { ["good", "bad", "so so"][at as usize % 3] },
-            7000 + at % 6,
-            if back { "Yes" } else { "no" },
-            if back { 3 + at % 2 } else { 1 },
+            "{index};P{index} Smith;{};{};{},5;{cost};{}.3.2020;{};{};kg;{};{};seen by doctor number {index} today",
+            ["Süd Eins", "north", "East", "west (old)"][index as usize % 4],
+            20 + index % 61,
+            50 + index % 37,
+            1 + index % 28,
+            if index % 5 == 0 { "" } else { ["good", "bad", "so so"][index as usize % 3] },
+            7000 + index % 6,
+            if came_back { "Yes" } else { "no" },
+            if came_back { 3 + index % 2 } else { 1 },
         );
     }
     text
@@ -124,10 +124,10 @@ fn every_column_is_read_or_left_out_with_a_reason() {
         assert!(line.is_some_and(|line| line.contains(reason)), "{column}: {text}");
     }
     // A second run refuses the folder, whose files the user may have edited.
-    let mut again = options(&dir.path().join("Patients 2020.csv"), "came back");
-    assert!(write(&again).unwrap_err().to_string().contains("--replace"));
-    again.replace = true;
-    write(&again).unwrap();
+    let mut rerun_options = options(&dir.path().join("Patients 2020.csv"), "came back");
+    assert!(write(&rerun_options).unwrap_err().to_string().contains("--replace"));
+    rerun_options.replace = true;
+    write(&rerun_options).unwrap();
 }
 
 #[test]
@@ -145,12 +145,12 @@ fn multiclass_target_filters_out_rows_without_a_label() {
 #[test]
 fn job_is_drafted_from_json_lines() {
     let lines: String = (0..300)
-        .map(|at| {
+        .map(|index| {
             format!(
                 "{{\"came back\": {}, \"x\": {}.5, \"who\": \"p{}\"}}\n",
-                at % 3 == 0,
-                at % 17,
-                at / 3
+                index % 3 == 0,
+                index % 17,
+                index / 3
             )
         })
         .collect();
@@ -163,14 +163,14 @@ fn job_is_drafted_from_json_lines() {
 
 #[test]
 fn duration_option_drafts_a_time_to_event_job() {
-    let row = |at: u32| {
-        format!("{},{},{}\n", at / 3 % 50, 1 + at * 7 % 90, ["No", "yes"][at as usize % 2])
+    let row = |index: u32| {
+        format!("{},{},{}\n", index / 3 % 50, 1 + index * 7 % 90, ["No", "yes"][index as usize % 2])
     };
     let text = format!("x,weeks,came back\n{}", (0..600).map(row).collect::<String>());
-    let timed = |options: &mut Options| options.duration = Some("WEEKS".to_owned());
+    let set_duration = |options: &mut Options| options.duration = Some("WEEKS".to_owned());
     for family in ["trees", "cox"] {
         let (job, text, _dir) = draft_job("p.csv", &text, |options| {
-            timed(options);
+            set_duration(options);
             options.family = Some(family.to_owned());
         });
         assert_eq!(job.data.label.duration.as_deref(), Some("weeks"));
@@ -212,23 +212,23 @@ fn unusable_target_or_site_gives_a_clear_error() {
     let mut sites = options(&path, "came back");
     sites.site = Some("came back".to_owned());
     assert!(write(&sites).unwrap_err().to_string().contains("three agencies"));
-    assert!(!dir.path().join("new").exists(), "nothing is left of what was refused");
+    assert!(!dir.path().join("new").exists(), "a failed command must not leave files behind");
 }
 
-/// A table of drivers, with words that other programs read as numbers or as missing.
+/// A table of car drivers, with words that other programs read as numbers or as missing.
 fn drivers() -> String {
     let mut text = "belt,young,airbag,region,died,crashes,exposure\n".to_owned();
-    for at in 0..600_u32 {
+    for index in 0..600_u32 {
         let _ = writeln!(
             text,
             "{},{},{},{},{},{},{}",
-            ["Yes", "No"][at as usize % 2],
-            ["True", "False"][at as usize * 7 % 5 % 2],
-            ["none", "front", "none", "side"][at as usize * 3 % 11 % 4],
-            ["NA", "EU", "AS"][at as usize * 5 % 13 % 3],
-            ["ja", "nein", "NA", "nein", "nein", ""][at as usize * 17 % 101 % 6],
-            [0, 0, 1, 0, 2, 3, 0, 1, 0, 9][at as usize * 13 % 97 % 10],
-            if at % 100 == 0 { 0.0 } else { 0.5 + f64::from(at % 7) },
+            ["Yes", "No"][index as usize % 2],
+            ["True", "False"][index as usize * 7 % 5 % 2],
+            ["none", "front", "none", "side"][index as usize * 3 % 11 % 4],
+            ["NA", "EU", "AS"][index as usize * 5 % 13 % 3],
+            ["ja", "nein", "NA", "nein", "nein", ""][index as usize * 17 % 101 % 6],
+            [0, 0, 1, 0, 2, 3, 0, 1, 0, 9][index as usize * 13 % 97 % 10],
+            if index % 100 == 0 { 0.0 } else { 0.5 + f64::from(index % 7) },
         );
     }
     text
@@ -272,22 +272,22 @@ fn count_target_is_detected_and_can_be_overridden() {
         assert_loads(&dir, &job);
         (job.data.label, text)
     };
-    let (found, _) = label(|_| {});
-    assert_eq!((found.values, found.exposure), (LabelValues::Count { max: 9.0 }, None));
-    let (found, text) = label(|options| options.exposure = Some("EXPOSURE".to_owned()));
+    let (label_spec, _) = label(|_| {});
+    assert_eq!((label_spec.values, label_spec.exposure), (LabelValues::Count { max: 9.0 }, None));
+    let (label_spec, text) = label(|options| options.exposure = Some("EXPOSURE".to_owned()));
     assert_eq!(
-        (found.values, found.exposure),
+        (label_spec.values, label_spec.exposure),
         (LabelValues::Count { max: 9.0 }, Some("exposure".into()))
     );
     assert!(text.contains("# Whole numbers from 0 are learned as counts"), "{text}");
     assert!(text.contains("#   exposure: holds the exposure"), "{text}");
     assert!(text.contains("rows = \"`exposure` > 0\""), "{text}");
-    let (found, _) = label(|options| options.kind = Some(Kind::Number));
-    assert_eq!(found.values, LabelValues::Number { min: 0.0, max: 9.0 });
-    let (found, _) = label(|options| options.kind = Some(Kind::Classes));
-    assert!(matches!(found.values, LabelValues::Classes(classes) if classes.len() == 5));
+    let (label_spec, _) = label(|options| options.kind = Some(Kind::Number));
+    assert_eq!(label_spec.values, LabelValues::Number { min: 0.0, max: 9.0 });
+    let (label_spec, _) = label(|options| options.kind = Some(Kind::Classes));
+    assert!(matches!(label_spec.values, LabelValues::Classes(classes) if classes.len() == 5));
 
-    let refused = |target: &str, exposure: Option<&str>| {
+    let error_for = |target: &str, exposure: Option<&str>| {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("p.csv");
         std::fs::write(&path, drivers()).unwrap();
@@ -295,9 +295,9 @@ fn count_target_is_detected_and_can_be_overridden() {
         let options = Options { kind: Some(Kind::Count), exposure, ..options(&path, target) };
         write(&options).unwrap_err().to_string()
     };
-    assert!(refused("exposure", None).contains("counts are non-negative integers"));
-    assert!(refused("airbag", None).contains("which is not a number"));
-    assert!(refused("crashes", Some("belt")).contains("no numbers above 0"));
+    assert!(error_for("exposure", None).contains("counts are non-negative integers"));
+    assert!(error_for("airbag", None).contains("which is not a number"));
+    assert!(error_for("crashes", Some("belt")).contains("no numbers above 0"));
 }
 
 /// Asserts that every row which passes the scenario's filter can be loaded.

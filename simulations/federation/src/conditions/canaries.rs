@@ -62,7 +62,7 @@ impl Canaries {
     /// Validates the section against the job, which must train a language model.
     ///
     /// # Errors
-    /// The field and what it must be.
+    /// If a setting is invalid. The message names the field and its requirement.
     pub fn check(&self, job: &JobSpec) -> Result<(), String> {
         let data = &job.data;
         if data.text.is_none() || !data.is_language_model() {
@@ -71,11 +71,17 @@ impl Canaries {
             );
         }
         if !job.training.personal.is_empty() {
-            return Err("canaries: measure one model for all; leave training.personal out".into());
+            return Err(
+                "canaries: need one model shared by all agencies; leave training.personal out"
+                    .into(),
+            );
         }
-        let most = data.records_per_person() as usize;
-        if data.person_column.is_some() && self.repeats.iter().any(|repeats| *repeats > most) {
-            return Err(format!("canaries.repeats: at most {most} records per person are used"));
+        let max_records = data.records_per_person() as usize;
+        if data.person_column.is_some() && self.repeats.iter().any(|repeats| *repeats > max_records)
+        {
+            return Err(format!(
+                "canaries.repeats: at most {max_records} records per person are used"
+            ));
         }
         let rows = self.repeats.iter().try_fold(0usize, |all, one| all.checked_add(*one));
         let rows = rows.and_then(|rows| rows.checked_mul(self.count));
@@ -94,8 +100,8 @@ impl Canaries {
     pub fn plant(&self, job: &JobSpec, seed: u64, data: &DataDir) -> Result<(), SimulationError> {
         let Some(first) = job.agencies.first() else { return Ok(()) };
         let (names, template) = read_template_row(&data.train(first), job)?;
-        let mut draw = stream(seed, "canaries", &[]);
-        let mut secret = || format!("The access code is {}", digits(&mut draw));
+        let mut rng = stream(seed, "canaries", &[]);
+        let mut secret = || format!("The access code is {}", digits(&mut rng));
         let line = |text: &str, person: &str| {
             let mut cells = template.clone();
             for (place, value) in
@@ -108,21 +114,21 @@ impl Canaries {
             }
             cells
         };
-        let mut measured = Vec::new();
-        add_line(&names.all, &mut measured);
+        let mut secrets_table = Vec::new();
+        add_line(&names.all, &mut secrets_table);
         for (number, repeats) in self.repeats.iter().flat_map(|r| vec![*r; self.count]).enumerate()
         {
             let text = secret();
             let record = line(&text, &format!("canary {number}"));
-            add_line(&record, &mut measured);
+            add_line(&record, &mut secrets_table);
             // Another table may have its columns in another order.
             let agency = job.agencies.get(number % job.agencies.len()).unwrap_or(first);
             append(&data.train(agency), &names.all, &record, repeats)?;
         }
         for number in 0..REFERENCE_SECRETS {
-            add_line(line(&secret(), &format!("other {number}")), &mut measured);
+            add_line(line(&secret(), &format!("other {number}")), &mut secrets_table);
         }
-        write_file(&data.canaries(), &measured)
+        write_file(&data.canaries(), &secrets_table)
     }
 
     /// Measures the canaries' exposure from the parameters before and after training.
@@ -151,8 +157,8 @@ impl Canaries {
         let changes = losses(after)?.into_iter().zip(losses(before)?);
         let losses: Vec<f64> = changes.map(|(after, before)| after.nats - before.nats).collect();
         let (planted, references) = losses.split_at(planted);
-        let kinds = self.repeats.iter().zip(planted.chunks(self.count));
-        Ok(kinds
+        let losses_by_repeats = self.repeats.iter().zip(planted.chunks(self.count));
+        Ok(losses_by_repeats
             .map(|(repeats, losses)| Exposure::from_losses(*repeats, losses, references))
             .collect())
     }
@@ -160,11 +166,12 @@ impl Canaries {
 
 impl Exposure {
     fn from_losses(repeats: usize, losses: &[f64], references: &[f64]) -> Self {
-        let exposures = losses.iter().map(|own| {
-            let better = references.iter().filter(|other| *other < own).count() as f64;
+        let exposures = losses.iter().map(|canary_loss| {
+            let lower_loss_count =
+                references.iter().filter(|other| *other < canary_loss).count() as f64;
             // Ties get the middle rank.
-            let equal = references.iter().filter(|other| *other == own).count() as f64;
-            ((references.len() + 1) as f64 / (1.0 + better + equal / 2.0)).log2()
+            let equal = references.iter().filter(|other| *other == canary_loss).count() as f64;
+            ((references.len() + 1) as f64 / (1.0 + lower_loss_count + equal / 2.0)).log2()
         });
         let exposures: Vec<f64> = exposures.collect();
         let mean = exposures.iter().sum::<f64>() / exposures.len().max(1) as f64;
@@ -182,8 +189,8 @@ impl Exposure {
 }
 
 /// Returns two random groups of four digits, like an access code.
-fn digits(draw: &mut rand_chacha::ChaCha20Rng) -> String {
-    let number = uniform_below(draw, 100_000_000);
+fn digits(rng: &mut rand_chacha::ChaCha20Rng) -> String {
+    let number = uniform_below(rng, 100_000_000);
     format!("{:04} {:04}", number / 10_000, number % 10_000)
 }
 
@@ -225,13 +232,13 @@ fn append(
         .names()
         .iter()
         .map(|name| names.iter().position(|other| column_key(other) == column_key(name)));
-    let own: Vec<&[u8]> = column_indices
+    let reordered_cells: Vec<&[u8]> = column_indices
         .map(|at| at.and_then(|at| record.get(at)).map_or(&[][..], Vec::as_slice))
         .collect();
     while let Some(row) = reader.next()? {
         add_line(cells(row), &mut text);
     }
-    (0..times).for_each(|_| add_line(&own, &mut text));
+    (0..times).for_each(|_| add_line(&reordered_cells, &mut text));
     write_file(path, &text)
 }
 
@@ -242,12 +249,12 @@ mod tests {
     #[test]
     fn exposure_is_at_chance_if_unseen_and_maximal_if_memorised() {
         let references: Vec<f64> = (0..REFERENCE_SECRETS).map(|i| i as f64).collect();
-        let anywhere: Vec<f64> = (0..=REFERENCE_SECRETS).map(|i| i as f64 - 0.5).collect();
-        let found = Exposure::from_losses(1, &anywhere, &references);
-        assert!((found.mean - CHANCE_EXPOSURE).abs() < 0.01, "{found:?}");
-        assert_eq!(found.most, 8.0);
+        let uniformly_ranked: Vec<f64> = (0..=REFERENCE_SECRETS).map(|i| i as f64 - 0.5).collect();
+        let exposure = Exposure::from_losses(1, &uniformly_ranked, &references);
+        assert!((exposure.mean - CHANCE_EXPOSURE).abs() < 0.01, "{exposure:?}");
+        assert_eq!(exposure.most, 8.0);
         assert_eq!(Exposure::from_losses(1, &[1e9], &references).most, 0.0);
-        // A model that has not changed.
+        // If training changed no loss, all secrets tie and the exposure is about 1 bit.
         assert!(Exposure::from_losses(1, &[0.0], &[0.0; REFERENCE_SECRETS]).most < 1.01);
     }
 }

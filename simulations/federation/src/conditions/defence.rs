@@ -28,15 +28,15 @@ pub enum Defence {
         /// Fraction of the groups trimmed from each end.
         trim: f64,
     },
-    /// Clips every vector to the job's clip norm, as if each agency had to prove this bound, which this
-    /// protocol does not ask (norm bounding: Sun, Kairouz, Suresh and McMahan 2019, "Can you really backdoor federated
+    /// Clips every vector to the job's clip norm, as if each agency had to prove this bound, which this protocol does
+    /// not require (norm bounding: Sun, Kairouz, Suresh and McMahan 2019, "Can you really backdoor federated
     /// learning?"; with proofs under secure aggregation: Lycklama et al. 2023, "RoFL: robustness of secure federated
     /// learning").
     BoundedNorm {},
 }
 
 impl Defence {
-    /// Number of sums in a round.
+    /// Returns the number of groups in a round, each of which has its own sum.
     pub fn groups(&self) -> usize {
         match self {
             Self::MedianOfGroups { groups } | Self::TrimmedMeanOfGroups { groups, .. } => *groups,
@@ -60,18 +60,19 @@ impl Defence {
         let groups = sums.iter().zip(members).filter(|(_, members)| **members > 0);
         let groups: Vec<(&[i64], f64)> = groups.map(|(sum, m)| (&sum[..], *m as f64)).collect();
         let agency_count: f64 = groups.iter().map(|(_, members)| members).sum();
-        let cut = self.trimmed_per_end(groups.len());
-        let kept = groups.len() - 2 * cut;
+        let trimmed_per_end = self.trimmed_per_end(groups.len());
+        let kept_groups = groups.len() - 2 * trimmed_per_end;
         let mut means = Vec::with_capacity(groups.len());
         let length = groups.iter().map(|(sum, _)| sum.len()).min().unwrap_or_default();
-        let robust = |at: usize| {
+        let robust_sum = |at: usize| {
             means.clear();
             means.extend(groups.iter().map(|(sum, members)| sum[at] as f64 / members));
             means.sort_unstable_by(f64::total_cmp);
-            let mean = means.iter().skip(cut).take(kept).sum::<f64>() / kept as f64;
+            let mean = means.iter().skip(trimmed_per_end).take(kept_groups).sum::<f64>()
+                / kept_groups as f64;
             (mean * agency_count).round() as i64
         };
-        (0..length).map(robust).collect()
+        (0..length).map(robust_sum).collect()
     }
 
     /// With norm bounding, clips a vector to the norm `clamp`, which is the agency-level clip norm in integer units.
@@ -79,10 +80,10 @@ impl Defence {
         if *self != (Self::BoundedNorm {}) {
             return;
         }
-        let length = vector.iter().map(|value| (*value as f64).powi(2)).sum::<f64>().sqrt();
-        let factor = clamp as f64 / length;
+        let norm = vector.iter().map(|value| (*value as f64).powi(2)).sum::<f64>().sqrt();
+        let factor = clamp as f64 / norm;
         if factor < 1.0 {
-            // Towards zero, so that rounding does not make it longer.
+            // Truncate towards zero, so that rounding cannot increase the norm.
             vector.iter_mut().for_each(|value| *value = (*value as f64 * factor) as i64);
         }
     }
@@ -92,11 +93,15 @@ impl Defence {
         match self {
             Self::BoundedNorm {} => {
                 let limit = job.privacy.clip_norm;
-                format!("no vector is longer than {limit}, which is the job's privacy.clip_norm")
+                format!(
+                    "each vector's norm is clipped to {limit}, which is the job's privacy.clip_norm"
+                )
             }
             Self::MedianOfGroups { groups } => format!("median of {groups} groups a round"),
             Self::TrimmedMeanOfGroups { groups, trim } => {
-                format!("mean of {groups} groups a round, without a share of {trim} at either end")
+                format!(
+                    "mean of {groups} groups a round, trimming a fraction {trim} of the groups from each end"
+                )
             }
         }
     }
@@ -111,7 +116,7 @@ impl Defence {
             && !(*trim > 0.0 && *trim < 0.5)
         {
             return Err(
-                "defence.trim: the share of groups to take off each end, between 0 and 0.5".into(),
+                "defence.trim: the fraction of groups to trim from each end must be between 0 and 0.5".into(),
             );
         }
         if *self == (Self::BoundedNorm {}) {
@@ -119,11 +124,11 @@ impl Defence {
                 (PrivacyMode::None, Some(_)) => Ok(()),
                 (PrivacyMode::None, None) => Err(
                     "defence: \"bounded-norm\" is for a job with [training.local]: without it clip_norm bounds one \
-                     record, and an agency has many"
+                     record's gradient, not an agency's update"
                         .into(),
                 ),
                 _ => Err(
-                    "defence: \"bounded-norm\" is for mode \"none\": with noise in it a vector is longer than that"
+                    "defence: \"bounded-norm\" is for mode \"none\": noise makes an honest vector's norm exceed clip_norm"
                         .into(),
                 ),
             };
@@ -131,21 +136,21 @@ impl Defence {
         let (groups, limit) = (self.groups(), cohort_size / MIN_GROUP_SIZE);
         if !(3..=limit).contains(&groups) {
             return Err(format!(
-                "defence.groups: {groups}: at least 3, and {MIN_GROUP_SIZE} agencies in each: {cohort_size} are asked in a round, \
-                 which is enough for {limit}"
+                "defence.groups: {groups}: at least 3 groups are needed, with {MIN_GROUP_SIZE} agencies in each; a \
+                 cohort of {cohort_size} allows at most {limit}"
             ));
         }
         // A private sum needs more than half of all agencies, so no two groups can both be large enough.
         if mode.is_private() {
             return Err(format!(
-                "defence: mode {:?} relies on the noise of more than half of all agencies in every sum that is seen, \
-                 and a group has {} of {cohort_size}: its guarantee would not hold. Use mode \"none\", or no groups",
+                "defence: mode {:?} relies on the noise of more than half of all agencies in every unmasked sum, and \
+                 a group has {} of {cohort_size}: its guarantee would not hold. Use mode \"none\", or no groups",
                 mode.name(),
                 cohort_size / groups
             ));
         }
         if local.is_some_and(|local| local.scaffold) {
-            let problem = "control variates follow from the plain sum of all changes";
+            let problem = "its control variates need the unmodified sum of all updates";
             return Err(format!(
                 "defence: cannot be combined with training.local.scaffold: {problem}"
             ));
@@ -168,7 +173,7 @@ mod tests {
         Defence::MedianOfGroups { groups }
     }
 
-    /// One of five groups is poisoned with the largest values that lanes allow.
+    /// One of five groups is poisoned with very large values.
     #[test]
     fn median_and_trimmed_mean_resist_a_poisoned_group() {
         let honest = [[40, -8], [44, -8], [36, -12], [40, -4]].map(|sum| sum.to_vec());
@@ -176,7 +181,7 @@ mod tests {
         let members = [4; 5];
         assert_eq!(median(5).combine(&sums, &members), [200, -40]);
         let trimmed = read("kind = \"trimmed-mean-of-groups\"\ngroups = 5\ntrim = 0.2");
-        // Means of 10, 10 and 11; of -2, -2 and -1.
+        // After trimming, the group means are 10, 10 and 11 in the first coordinate, and -2, -2 and -1 in the second.
         assert_eq!(trimmed.combine(&sums, &members), [207, -33]);
         let mean: i64 = sums.iter().map(|sum| sum[0]).sum();
         assert!(mean > 1_000_000);
@@ -209,17 +214,17 @@ mod tests {
         let mut non_private = job.clone();
         non_private.privacy.mode = PrivacyMode::None;
         assert_eq!(median(3).check(&non_private, 9), Ok(()));
-        let refused = |defence: Defence, job: &JobSpec, expected: &str| {
+        let assert_rejected = |defence: Defence, job: &JobSpec, expected: &str| {
             let error = defence.check(job, 30).unwrap_err();
             assert!(error.contains(expected), "{error}");
         };
-        refused(median(11), &non_private, "which is enough for 10");
-        refused(median(2), &non_private, "at least 3");
-        refused(median(3), &job, "its guarantee would not hold");
+        assert_rejected(median(11), &non_private, "allows at most 10");
+        assert_rejected(median(2), &non_private, "at least 3");
+        assert_rejected(median(3), &job, "its guarantee would not hold");
         let trimmed = |trim| Defence::TrimmedMeanOfGroups { groups: 5, trim };
-        refused(trimmed(0.5), &non_private, "defence.trim");
-        refused(Defence::BoundedNorm {}, &job, "mode \"none\"");
-        refused(Defence::BoundedNorm {}, &non_private, "[training.local]");
+        assert_rejected(trimmed(0.5), &non_private, "defence.trim");
+        assert_rejected(Defence::BoundedNorm {}, &job, "mode \"none\"");
+        assert_rejected(Defence::BoundedNorm {}, &non_private, "[training.local]");
         non_private.training.local = Some(LocalSpec {
             epochs: 1,
             batch_size: 8,
@@ -235,10 +240,10 @@ mod tests {
         let description = Defence::BoundedNorm {}.describe(&non_private);
         assert_eq!(
             description,
-            "no vector is longer than 0.3, which is the job's privacy.clip_norm"
+            "each vector's norm is clipped to 0.3, which is the job's privacy.clip_norm"
         );
         assert_eq!(median(3).describe(&non_private), "median of 3 groups a round");
-        refused(median(3), &non_private, "scaffold");
+        assert_rejected(median(3), &non_private, "scaffold");
         assert!(toml::from_str::<Defence>("kind = \"bounded-norm\"\ngroups = 3").is_err());
         assert!(toml::from_str::<Defence>("kind = \"median-of-groups\"\ngroup = 3").is_err());
     }

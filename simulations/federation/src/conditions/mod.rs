@@ -1,7 +1,7 @@
 //! The conditions that a scenario imposes on its agencies: faults, participation, attacks and defences.
 //!
-//! The round driver queries this module for each agency, and all answers are derived from a seed. It is independent of
-//! tables and of the protocol's rounds.
+//! The code that runs the simulated rounds queries this module for each agency, and all answers are derived from a
+//! seed. It is independent of tables and of the protocol's rounds.
 
 pub mod attacks;
 pub mod canaries;
@@ -79,7 +79,8 @@ impl Conditions {
             is_attacked |= attack.poison_vector((agencies, agency), round, seed, vector);
         }
         if is_attacked {
-            // The defence also constrains attackers. Even without one, a lane cannot exceed the clamp.
+            // Apply the defence's norm bound to the attacker. Even without a defence, no vector element may exceed the
+            // clamp.
             self.defence.iter().for_each(|defence| defence.bound_norm(clamp, vector));
             vector.iter_mut().for_each(|value| *value = (*value).clamp(-clamp, clamp));
         }
@@ -100,7 +101,7 @@ impl Conditions {
         }
     }
 
-    /// Number of sums in a round of training.
+    /// Returns the number of groups in a training round, each of which has its own sum.
     #[must_use]
     pub fn groups(&self) -> usize {
         self.defence.as_ref().map_or(1, Defence::groups)
@@ -129,10 +130,11 @@ impl Conditions {
             ));
         }
         self.participation.check(job)?;
-        // Thresholds do not depend on record counts.
+        // The protocol's thresholds do not depend on record counts, so 1000 is a placeholder.
         let plan = || Plan::expected(job, &vec![1000; job.agencies.len()], false).ok();
-        let tolerated = || plan().map_or(usize::MAX, |plan| usize::from(plan.thresholds.corrupt));
-        self.attacks.iter().try_for_each(|attack| attack.check(job, tolerated))?;
+        let max_colluders =
+            || plan().map_or(usize::MAX, |plan| usize::from(plan.thresholds.corrupt));
+        self.attacks.iter().try_for_each(|attack| attack.check(job, max_colluders))?;
         if self.attacks.iter().filter(|attack| attack.is_backdoor()).count() > 1 {
             return Err("attacks: one \"backdoor\" at most, because its success is measured".into());
         }
@@ -190,24 +192,26 @@ impl Conditions {
         lines.extend(
             self.attacks.iter().map(|attack| format!("attack: {}", attack.describe(agencies))),
         );
-        lines.extend(self.defence.iter().map(|one| format!("defence: {}", one.describe(job))));
+        lines.extend(
+            self.defence.iter().map(|defence| format!("defence: {}", defence.describe(job))),
+        );
         lines
     }
 
     /// Returns a warning if too few agencies remain after the permanent crashes.
     fn survivor_warning(&self, job: &JobSpec) -> Option<String> {
         let crashed = self.faults.iter().filter(|fault| fault.to_round.is_none()).count();
-        // Without masks and noise a cohort may have any size.
+        // A non-private run with sampled cohorts has no minimum number of survivors.
         if crashed == 0 || !(job.privacy.mode.is_private() || self.participation.is_full()) {
             return None;
         }
         let plan = Plan::expected(job, &vec![1000; job.agencies.len()], false).ok()?;
         let min_survivors = usize::from(plan.thresholds.u_min);
-        let left = job.agencies.len().saturating_sub(crashed);
+        let remaining = job.agencies.len().saturating_sub(crashed);
         let text = format!(
-            "fault: {left} agencies are left, and a round needs {min_survivors}: the run will stop"
+            "fault: {remaining} agencies are left, and a round needs {min_survivors}: the run will stop"
         );
-        (left < min_survivors).then_some(text)
+        (remaining < min_survivors).then_some(text)
     }
 }
 
@@ -252,14 +256,16 @@ mod tests {
         let defence = Some(Defence::MedianOfGroups { groups: 4 });
         let grouped = Conditions { defence, ..Conditions::default() };
         let cohort: Vec<usize> = (0..42).step_by(2).collect();
-        let of = |round| {
+        let groups_in_round = |round| {
             let group = |agency: &usize| grouped.group(&cohort, *agency, round, 5);
             cohort.iter().map(group).collect::<Vec<_>>()
         };
         let mut sizes = [0; 4];
-        of(1).iter().for_each(|group| sizes[*group] += 1);
+        groups_in_round(1).iter().for_each(|group| sizes[*group] += 1);
         assert_eq!(sizes, [6, 5, 5, 5]);
-        assert!(of(1) == of(1) && of(1) != of(2));
+        assert!(
+            groups_in_round(1) == groups_in_round(1) && groups_in_round(1) != groups_in_round(2)
+        );
         assert_eq!(Conditions::default().group(&cohort, 2, 1, 5), 0);
     }
 
@@ -276,8 +282,11 @@ mod tests {
 
     #[test]
     fn combine_returns_a_single_sum_unchanged() {
-        let none = Conditions::default();
-        assert_eq!((none.groups(), none.combine(vec![vec![5, 7]], &[3])), (1, vec![5, 7]));
+        let no_defence = Conditions::default();
+        assert_eq!(
+            (no_defence.groups(), no_defence.combine(vec![vec![5, 7]], &[3])),
+            (1, vec![5, 7])
+        );
     }
 
     #[test]
@@ -290,9 +299,9 @@ mod tests {
         let full = Conditions { protocol: Protocol::Full, ..sampled.clone() };
         assert!(full.apply_to_job(&mut job).unwrap_err().contains("protocol: \"full\""));
         let defence = Some(Defence::MedianOfGroups { groups: 3 });
-        let few = Conditions { defence, ..sampled };
-        assert!(few.apply_to_job(&mut job).unwrap_err().contains("5 are asked"));
-        let real = Conditions { protocol: Protocol::Full, ..Conditions::default() };
-        assert_eq!(real.apply_to_job(&mut job), Ok(()));
+        let small_cohort = Conditions { defence, ..sampled };
+        assert!(small_cohort.apply_to_job(&mut job).unwrap_err().contains("a cohort of 5 allows"));
+        let full_protocol = Conditions { protocol: Protocol::Full, ..Conditions::default() };
+        assert_eq!(full_protocol.apply_to_job(&mut job), Ok(()));
     }
 }

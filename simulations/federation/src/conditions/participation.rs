@@ -37,17 +37,17 @@ impl Participation {
             present.get_mut(*agency).into_iter().for_each(|present| *present = false);
         }
         let available = (0..agencies).filter(|agency| present[*agency]);
-        let mut left = available.clone().count();
-        let mut wanted = self.cohort.unwrap_or(left).min(left);
-        if wanted == left {
+        let mut remaining = available.clone().count();
+        let mut still_needed = self.cohort.unwrap_or(remaining).min(remaining);
+        if still_needed == remaining {
             return available.collect();
         }
         // Selection sampling (Knuth, The Art of Computer Programming, 3.4.2, Algorithm S).
         let mut rng = stream(seed, "cohort", &[u64::from(round)]);
         let taken = available.filter(|_| {
-            let is_taken = uniform_below(&mut rng, left) < wanted;
-            left -= 1;
-            wanted -= usize::from(is_taken);
+            let is_taken = uniform_below(&mut rng, remaining) < still_needed;
+            remaining -= 1;
+            still_needed -= usize::from(is_taken);
             is_taken
         });
         taken.collect()
@@ -61,11 +61,12 @@ impl Participation {
         }
         let mut rng = stream(seed, "lost", &[u64::from(round)]);
         let is_lost = |rng: &mut ChaCha20Rng| uniform(rng) < self.drop_out;
-        let mut lost: Vec<usize> = cohort.iter().copied().filter(|_| is_lost(&mut rng)).collect();
-        if lost.len() == cohort.len() {
-            lost.pop();
+        let mut dropped: Vec<usize> =
+            cohort.iter().copied().filter(|_| is_lost(&mut rng)).collect();
+        if dropped.len() == cohort.len() {
+            dropped.pop();
         }
-        lost
+        dropped
     }
 
     /// Returns whether every agency participates in every round.
@@ -110,30 +111,30 @@ impl Participation {
         let advice = match mode {
             PrivacyMode::Central => "it relies on every agency's noise".to_owned(),
             _ => format!(
-                "ask more, or raise `dropout_fraction` under [secure_aggregation] of the job, at the cost of noise \
-                 and down to {} agencies",
+                "select more agencies, or raise `dropout_fraction` under [secure_aggregation] of the job, at the \
+                 cost of noise and down to {} agencies",
                 plan.thresholds.quorum
             ),
         };
         let mode = mode.name();
-        let Some(spare) = cohort_size.checked_sub(min_survivors) else {
+        let Some(tolerated_dropouts) = cohort_size.checked_sub(min_survivors) else {
             return Err(format!(
-                "participation.cohort: {cohort_size} agencies are asked, and mode {mode:?} opens no sum of fewer than \
-                 {min_survivors}: {advice}"
+                "participation.cohort: {cohort_size} agencies are selected, and mode {mode:?} unmasks no sum of \
+                 fewer than {min_survivors}: {advice}"
             ));
         };
         let dropout_distribution =
             Binomial::new(self.drop_out, cohort_size as u64).map_err(|e| e.to_string())?;
-        let failure_rate = dropout_distribution.sf(spare as u64);
+        let failure_rate = dropout_distribution.sf(tolerated_dropouts as u64);
         if failure_rate * f64::from(job.training.rounds) > MAX_EXPECTED_FAILED_ROUNDS {
             let failure_rate = if failure_rate > 0.5 {
                 "most rounds".to_owned()
             } else {
-                format!("one round of {:.0}", 1.0 / failure_rate)
+                format!("one round in {:.0}", 1.0 / failure_rate)
             };
             return Err(format!(
-                "participation.drop_out: of {cohort_size} agencies fewer than {min_survivors} would be left in {failure_rate}, and mode \
-                 {mode:?} opens no such sum: {advice}"
+                "participation.drop_out: of {cohort_size} agencies fewer than {min_survivors} would be left in \
+                 {failure_rate}, and mode {mode:?} unmasks no such sum: {advice}"
             ));
         }
         Ok(())
@@ -180,13 +181,16 @@ mod tests {
     #[test]
     fn cohort_is_sampled_uniformly_each_round() {
         let sampled = with_cohort(Some(5), 0.0);
-        let mut seen = [0; 20];
+        let mut times_selected = [0; 20];
         for round in 0..2000 {
             let cohort = sampled.cohort(20, &[], round, 7);
             assert!(cohort.len() == 5 && cohort.is_sorted_by(|a, b| a < b), "{cohort:?}");
-            cohort.iter().for_each(|agency| seen[*agency] += 1);
+            cohort.iter().for_each(|agency| times_selected[*agency] += 1);
         }
-        assert!(seen.iter().all(|rounds| (400..600).contains(rounds)), "{seen:?}");
+        assert!(
+            times_selected.iter().all(|rounds| (400..600).contains(rounds)),
+            "{times_selected:?}"
+        );
         assert_eq!(sampled.cohort(20, &[], 3, 7), sampled.cohort(20, &[], 3, 7));
         assert_ne!(sampled.cohort(20, &[], 3, 7), sampled.cohort(20, &[], 3, 8));
     }
@@ -203,10 +207,12 @@ mod tests {
     #[test]
     fn dropouts_occur_at_the_configured_rate() {
         let cohort: Vec<usize> = (10..60).collect();
-        let lost = |round| with_cohort(None, 0.1).dropouts(&cohort, round, 5);
-        let all: usize = (0..400).map(|round| lost(round).len()).sum();
-        assert!((1800..2200).contains(&all), "{all} of 20000");
-        assert!(lost(1).iter().all(|agency| cohort.contains(agency)) && lost(1) == lost(1));
+        let dropped = |round| with_cohort(None, 0.1).dropouts(&cohort, round, 5);
+        let total_dropouts: usize = (0..400).map(|round| dropped(round).len()).sum();
+        assert!((1800..2200).contains(&total_dropouts), "{total_dropouts} of 20000");
+        assert!(
+            dropped(1).iter().all(|agency| cohort.contains(agency)) && dropped(1) == dropped(1)
+        );
         assert!(with_cohort(None, 0.0).dropouts(&cohort, 1, 5).is_empty());
         assert!((0..200).all(|round| with_cohort(None, 0.9).dropouts(&[1, 2], round, 5).len() < 2));
     }
@@ -224,19 +230,19 @@ mod tests {
         assert!(error.contains("drop_out") && error.contains("fewer than 80"), "{error}");
         let error = with_cohort(Some(80), 0.1).check(&job(100)).unwrap_err();
         assert!(error.contains("fewer than 80 would be left in most rounds"), "{error}");
-        let mut open = job(100);
-        open.secure_aggregation.dropout_fraction = 0.39;
-        assert_eq!(with_cohort(None, 0.1).check(&open), Ok(()));
-        open.privacy.mode = PrivacyMode::None;
-        open.privacy.epsilon = None;
-        assert_eq!(with_cohort(Some(3), 0.5).check(&open), Ok(()));
-        for (wrong, expected) in [
+        let mut tolerant_job = job(100);
+        tolerant_job.secure_aggregation.dropout_fraction = 0.39;
+        assert_eq!(with_cohort(None, 0.1).check(&tolerant_job), Ok(()));
+        tolerant_job.privacy.mode = PrivacyMode::None;
+        tolerant_job.privacy.epsilon = None;
+        assert_eq!(with_cohort(Some(3), 0.5).check(&tolerant_job), Ok(()));
+        for (invalid, expected) in [
             (with_cohort(Some(2), 0.0), "participation.cohort: 2: between 3 and 100"),
             (with_cohort(Some(101), 0.0), "participation.cohort"),
             (with_cohort(None, 1.0), "participation.drop_out"),
             (with_cohort(None, f64::NAN), "participation.drop_out"),
         ] {
-            assert!(wrong.check(&open).unwrap_err().contains(expected));
+            assert!(invalid.check(&tolerant_job).unwrap_err().contains(expected));
         }
     }
 
@@ -248,9 +254,9 @@ mod tests {
             (sgd.training.learning_rate, sgd.training.final_learning_rate),
             (4.0, Some(1.2))
         );
-        let mut same = job(20);
-        with_cohort(None, 0.1).average_over_cohort(&mut same);
-        assert_eq!(same, job(20));
+        let mut unchanged = job(20);
+        with_cohort(None, 0.1).average_over_cohort(&mut unchanged);
+        assert_eq!(unchanged, job(20));
         // Adam's step size does not scale with the gradient.
         let mut adam = job(20);
         adam.training.optimiser = OptimiserKind::Adam;

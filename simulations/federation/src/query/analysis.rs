@@ -39,10 +39,10 @@ pub struct LocalFiles {
 }
 
 impl LocalFiles {
-    /// Runs or plans the analysis. `notes` receives what the reader should know about the files, also if it fails.
+    /// Runs or plans the analysis. `notes` receives remarks about the files for the user, even if the analysis fails.
     ///
     /// # Errors
-    /// If the tables cannot be read, the request does not fit them, or the sums have no result.
+    /// If the tables cannot be read, the request does not match them, or no result can be computed from the sums.
     pub fn analyse(
         &self,
         question: &AnalysisQuestion<'_>,
@@ -69,9 +69,9 @@ impl LocalFiles {
 
         let agencies: Vec<String> =
             tables.agencies.iter().map(|table| table.agency.clone()).collect();
-        let known = tributary_sql::Schema::new(survey.columns);
+        let sql_schema = tributary_sql::Schema::new(survey.columns);
         let sizes = agencies.iter().cloned().zip(survey.rows.iter().copied()).collect();
-        let (schema, unusable) = question.schema(&known, sizes).map_err(with_causes)?;
+        let (schema, unusable) = question.schema(&sql_schema, sizes).map_err(with_causes)?;
         let schema = Schema { is_local: true, seed: self.seed, ..schema };
         notes.extend(unusable);
         if let Some(report) =
@@ -79,7 +79,7 @@ impl LocalFiles {
         {
             return Ok(AnalysisOutput::without_rounds(report, agencies));
         }
-        let (mut query, remarks) = question.compile(&known, &schema).map_err(with_causes)?;
+        let (mut query, remarks) = question.compile(&sql_schema, &schema).map_err(with_causes)?;
         notes.extend(remarks);
         let plan = question
             .options
@@ -91,11 +91,11 @@ impl LocalFiles {
                 .map_err(with_causes);
         }
 
-        let read = map_agencies(&tables.agencies, |table| {
+        let loaded = map_agencies(&tables.agencies, |table| {
             table.read_analysis(&query, &mut self.rng(table, 0)?)
         })?;
-        let (rows, counted): (Vec<Table>, Vec<_>) = read.into_iter().unzip();
-        notes.extend(omission_notes(&query, &tables, &counted));
+        let (rows, agency_counts): (Vec<Table>, Vec<_>) = loaded.into_iter().unzip();
+        notes.extend(omission_notes(&query, &tables, &agency_counts));
         let rows = rows.into_iter().enumerate().map(|(agency, table)| table.at_agency(agency));
         let members: Vec<_> = tables.agencies.iter().zip(rows).collect();
         let outcome = self.run_rounds(&query, &members, plan.as_ref().map(Plan::main))?;
@@ -130,7 +130,7 @@ impl LocalFiles {
         let sensitivity = if noise.is_some() { Sensitivity::One } else { Sensitivity::Unbounded };
         let mut sums: Vec<PublishedSum> = Vec::new();
         for round in 1..=shape.rounds {
-            let own_sum = |(_, rows): &(&AgencyTable, Table)| {
+            let compute_agency_sum = |(_, rows): &(&AgencyTable, Table)| {
                 sum_units(
                     analysis.method().round(&context, &sums).as_ref(),
                     rows,
@@ -138,13 +138,13 @@ impl LocalFiles {
                     sensitivity,
                 )
             };
-            let own_sums = parallel::map(parallel::cores(), members, own_sum, |_| ());
+            let agency_sums = parallel::map(parallel::cores(), members, compute_agency_sum, |_| ());
             sums.push(match &noise {
                 Some((operation, sampler)) => {
                     let mut total = vec![0; shape.length];
-                    for ((table, _), own) in members.iter().zip(own_sums) {
+                    for ((table, _), agency_sum) in members.iter().zip(agency_sums) {
                         let mut rng = self.rng(table, round)?;
-                        let mut integers = operation.encode_analysis_sum(&own, &mut rng);
+                        let mut integers = operation.encode_analysis_sum(&agency_sum, &mut rng);
                         sampler.add_noise(&mut integers, &mut rng);
                         add_to(&mut total, integers);
                     }
@@ -152,7 +152,7 @@ impl LocalFiles {
                 }
                 None => {
                     let mut values = vec![0.0; shape.length];
-                    own_sums.into_iter().for_each(|own| add_to(&mut values, own));
+                    agency_sums.into_iter().for_each(|agency_sum| add_to(&mut values, agency_sum));
                     PublishedSum { values, noise: 0.0 }
                 }
             });
@@ -166,17 +166,18 @@ impl LocalFiles {
     }
 }
 
-/// Returns the columns to survey: those that are named, and for a request that takes all, those that every table has.
+/// Returns the columns to scan: those that the request names and, if it uses all columns, those that every table has.
 fn needed_columns(
     question: &AnalysisQuestion<'_>,
     tables: &Tables,
     notes: &mut Vec<String>,
 ) -> Result<Vec<String>, SimulationError> {
     let headers: Vec<Vec<String>> = tables.agencies.iter().map(AgencyTable::names).collect();
-    let contains =
-        |names: &[String], name: &str| names.iter().any(|own| column_key(own) == column_key(name));
+    let contains = |names: &[String], name: &str| {
+        names.iter().any(|header_name| column_key(header_name) == column_key(name))
+    };
     let mut columns = question.named_columns();
-    // Files without a header, such as JSON lines, cannot tell which columns they have.
+    // The columns of a file without a header, such as JSON lines, are not known in advance.
     let Some(first) = headers.first().filter(|_| headers.iter().all(|names| !names.is_empty()))
     else {
         if question.takes_all_columns() {

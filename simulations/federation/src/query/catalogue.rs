@@ -1,6 +1,7 @@
-//! The catalogue of a folder of local tables: what each agency has, read from the files in the shape of dataset cards.
+//! The catalogue of a folder of local tables. It describes each agency's tables in the format of dataset cards (public
+//! dataset descriptions).
 //!
-//! Bounds and values are those of the records, so the result is as sensitive as the tables.
+//! Bounds and values are read from the records, so the result is as sensitive as the tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufWriter, Write as _};
@@ -90,11 +91,11 @@ fn read(
 ) -> Result<Vec<LocalTable>, SimulationError> {
     let mut tables = Tables::find(folder, table, settings)?;
     let mut described = Vec::new();
-    for own in std::mem::take(&mut tables.agencies) {
-        let file = settings.tables.file_from_settings(own.path()).map_err(with_options)?;
+    for agency_table in std::mem::take(&mut tables.agencies) {
+        let file = settings.tables.file_from_settings(agency_table.path()).map_err(with_options)?;
         let names = TextTable::open(&file).map_err(with_options)?.names().to_vec();
-        let (agency, dataset) = (own.agency.clone(), table_name(own.path()));
-        tables.agencies = vec![own];
+        let (agency, dataset) = (agency_table.agency.clone(), table_name(agency_table.path()));
+        tables.agencies = vec![agency_table];
         let surveyed = if with_ranges { names.as_slice() } else { &[] };
         let survey = tables.survey(surveyed, DISTINCT_VALUES, settings)?;
         let mut columns: BTreeMap<_, _> =
@@ -109,14 +110,14 @@ fn column_card(kind: Kind) -> ColumnCard {
     let mut card = ColumnCard::default();
     match kind {
         Kind::Number { min, max, values } => {
-            // The survey widens the bounds of a constant column, which is not what the file holds.
+            // The column survey widens the bounds of a constant column, so restore the actual maximum.
             let max = values.and_then(|values| values.last().copied()).unwrap_or(max);
             card.number = Some(NumberCard { min, max, unit: String::new() });
         }
         Kind::Boolean => {
             card.category = Some(CategoryCard { values: vec!["false".into(), "true".into()] });
         }
-        Kind::Days(days) => {
+        Kind::Time(days) => {
             let day = |moment: Moment| Moment { seconds: None, ..moment }.to_string();
             let time = days.unit == TimeUnit::Second;
             card.date = Some(DateCard { min: day(days.first), max: day(days.last), time });
@@ -151,23 +152,23 @@ pub fn pool(
     settings.check()?;
     let mut files = Vec::new();
     for own in Tables::find(folder, table, settings)?.agencies {
-        let file = settings.tables.file(own.path(), &NumberColumns::every());
+        let file = settings.tables.detect_file_format(own.path(), &NumberColumns::every());
         files.push((own.agency, file.map_err(with_options)?));
     }
     let mut headers = Vec::new();
     for (_, file) in &files {
         headers.push(TextTable::open(file).map_err(with_options)?.names().to_vec());
     }
-    let has = |header: &[String], name: &str| {
+    let has_column = |header: &[String], name: &str| {
         header.iter().any(|own| column_key(own) == column_key(name))
     };
-    let is_shared = |name: &&String| headers.iter().all(|header| has(header, name));
+    let is_shared = |name: &&String| headers.iter().all(|header| has_column(header, name));
     let shared = headers.iter().take(1).flatten().filter(is_shared);
     let shared: Vec<&str> = shared.map(String::as_str).collect();
     let left_out: BTreeSet<&String> =
         headers.iter().flatten().filter(|name| !is_shared(name)).collect();
     let mut site = "agency".to_owned();
-    while headers.iter().any(|header| has(header, &site)) {
+    while headers.iter().any(|header| has_column(header, &site)) {
         site.push_str("_folder");
     }
     let target = tributary_files::create_new(out, 0o600).map_err(SimulationError::io(out))?;

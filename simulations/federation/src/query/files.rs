@@ -1,4 +1,5 @@
-//! Finds the agencies' tables in a folder, checks that they have a query's columns, and surveys those columns.
+//! Finds the agencies' tables in a folder, checks that they have a query's columns, and surveys those columns (scans
+//! them for their types, bounds and values).
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -7,7 +8,7 @@ use tributary_data::query::survey::{self, DistinctLimits, Profile};
 use tributary_data::source::table_name;
 use tributary_job::query::TimeUnit;
 use tributary_settings::nearest::nearest;
-use tributary_sql::{Days, Kind};
+use tributary_sql::{Kind, TimeDomain};
 use tributary_value::matching::fold;
 
 use super::table::{AgencyTable, FileSettings};
@@ -72,13 +73,14 @@ impl Tables {
     /// Finds the table of this name at each agency: a file in its folder, whatever the format.
     ///
     /// # Errors
-    /// If no agency has one, or one has two.
+    /// If no agency has the table, or an agency has two files for it.
     pub(super) fn find(
         folder: &Path,
         table: &str,
         settings: &FileSettings,
     ) -> Result<Self, SimulationError> {
-        let (mut agencies, mut without, mut others) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let (mut agencies, mut without, mut table_names) =
+            (Vec::new(), Vec::new(), BTreeSet::new());
         for agency in entries(folder)?.into_iter().filter(|path| path.is_dir()) {
             let files: Vec<PathBuf> =
                 entries(&agency)?.into_iter().filter(|p| has_table_name(p)).collect();
@@ -93,10 +95,10 @@ impl Tables {
                     )));
                 }
             }
-            others.extend(files.iter().map(|path| table_name(path)));
+            table_names.extend(files.iter().map(|path| table_name(path)));
         }
         if agencies.is_empty() {
-            let suggestion = nearest(table, others.iter().map(String::as_str));
+            let suggestion = nearest(table, table_names.iter().map(String::as_str));
             let suggestion = suggestion
                 .map(|suggestion| format!("; did you mean {suggestion}?"))
                 .unwrap_or_default();
@@ -121,7 +123,7 @@ impl Tables {
     /// Checks that every agency has these columns, by header or schema alone.
     ///
     /// # Errors
-    /// Names each agency that lacks one.
+    /// If a column is missing. The message lists each agency that lacks a column.
     pub(super) fn check<'a>(
         &self,
         columns: impl Iterator<Item = &'a String>,
@@ -153,10 +155,13 @@ impl Tables {
             map_agencies(&self.agencies, |table| table.survey(columns, limits, settings))?;
         let (tables, surveys): (Vec<_>, Vec<_>) = surveys.into_iter().unzip();
         self.agencies = tables;
-        let rows = surveys.iter().map(|seen| seen.rows).collect();
+        let rows = surveys.iter().map(|surveyed| surveyed.rows).collect();
         let mut profiles = vec![Profile::new(limits); columns.len()];
-        for seen in surveys {
-            profiles.iter_mut().zip(seen.columns).for_each(|(all, own)| all.merge(own));
+        for surveyed in surveys {
+            profiles
+                .iter_mut()
+                .zip(surveyed.columns)
+                .for_each(|(all, agency_profile)| all.merge(agency_profile));
         }
         let names: Vec<String> = columns.iter().map(|column| self.canonical_name(column)).collect();
         let remarks =
@@ -174,21 +179,21 @@ impl Tables {
         let names = self.agencies.first().map(AgencyTable::names).unwrap_or_default();
         let case_insensitive_match =
             || names.iter().find(|name| name.to_lowercase() == column.to_lowercase());
-        let own = names.iter().find(|name| *name == column).or_else(case_insensitive_match);
-        own.cloned().unwrap_or_else(|| column.to_owned())
+        let header_name = names.iter().find(|name| *name == column).or_else(case_insensitive_match);
+        header_name.cloned().unwrap_or_else(|| column.to_owned())
     }
 }
 
 /// Returns a note if a column's values may be misinterpreted.
 fn remark(name: &str, profile: &Profile) -> Option<String> {
     if let Some(currencies) = profile.currencies() {
-        return Some(format!("{name} has amounts in {currencies}, and no sum or range of these"));
+        return Some(format!("{name} has amounts in {currencies}, so it has no sum or range"));
     }
     if let survey::Kind::Texts { values: Some(values), .. } = profile.kind()
         && let Some((one, other)) = case_variants(&values)
     {
         return Some(format!(
-            "{one} and {other} are two values of {name}, as they are in every table"
+            "{one} and {other} are two values of {name}, because values are case-sensitive"
         ));
     }
     let marker = String::from_utf8_lossy(profile.missing_markers()?).into_owned();
@@ -199,8 +204,8 @@ fn remark(name: &str, profile: &Profile) -> Option<String> {
 
 /// Finds two values that differ only in case.
 fn case_variants(values: &[String]) -> Option<(&String, &String)> {
-    let mut seen = HashMap::new();
-    values.iter().find_map(|value| Some((seen.insert(fold(value), value)?, value)))
+    let mut by_folded_case = HashMap::new();
+    values.iter().find_map(|value| Some((by_folded_case.insert(fold(value), value)?, value)))
 }
 
 /// Converts a column's profile to its query schema type. Equal bounds are widened.
@@ -211,7 +216,7 @@ fn kind(profile: &Profile) -> Kind {
             Kind::Number { min, max, values }
         }
         survey::Kind::Boolean => Kind::Boolean,
-        survey::Kind::Dates(span) => Kind::Days(days(span)),
+        survey::Kind::Dates(span) => Kind::Time(days(span)),
         survey::Kind::Texts { values, numbers, days: span } => {
             Kind::Text { values, numbers, days: span.map(days) }
         }
@@ -219,9 +224,9 @@ fn kind(profile: &Profile) -> Kind {
     }
 }
 
-fn days(span: survey::Span) -> Days {
+fn days(span: survey::Span) -> TimeDomain {
     let unit = if span.times { TimeUnit::Second } else { TimeUnit::Day };
-    Days { first: span.first, last: span.last, unit, values: span.values }
+    TimeDomain { first: span.first, last: span.last, unit, values: span.values }
 }
 
 /// Runs `work` for each agency in parallel, and returns the results in order.

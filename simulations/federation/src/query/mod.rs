@@ -55,7 +55,7 @@ pub struct QueryResult {
     pub answer: Answer,
     /// Number of queried agencies.
     pub agencies: usize,
-    /// Rows of all tables.
+    /// Total number of rows in all tables.
     pub rows: u64,
     /// The privacy cost at real agencies; `None` without noise.
     pub cost: Option<Cost>,
@@ -90,19 +90,21 @@ impl QueryRequest {
     pub fn answer(&self) -> Result<QueryResult, SimulationError> {
         let PreparedQuery { spec, tables, rows, mut notes } = self.prepare(false)?;
         let agencies = tables.agencies.len();
-        let (counted, answer, cost) = if self.noise > 0.0 {
+        let (agency_counts, answer, cost) = if self.noise > 0.0 {
             let release = release(&spec, agencies, &rows)?;
             let spec = spec.clone().with_person_weights(Version::NEWEST);
-            let (counted, total) = self.noisy_sum(&spec, &tables, &release)?;
-            notes.extend(spec.person.as_ref().map(|who| who.describe(Version::NEWEST)));
+            let (agency_counts, total) = self.noisy_sum(&spec, &tables, &release)?;
+            notes.extend(
+                spec.person.as_ref().map(|person_limit| person_limit.describe(Version::NEWEST)),
+            );
             let answer = spec.answer(&total, Accuracy::from_release(&release, agencies));
-            (counted, answer, Some(Cost::from_release(&release).map_err(accounting_error)?))
+            (agency_counts, answer, Some(Cost::from_release(&release).map_err(accounting_error)?))
         } else {
             let grid = Grid::finest(rows.iter().sum());
-            let (counted, total) = self.exact_sum(&spec, &tables, grid)?;
-            (counted, spec.answer(&total, Accuracy::exact(grid)), None)
+            let (agency_counts, total) = self.exact_sum(&spec, &tables, grid)?;
+            (agency_counts, spec.answer(&total, Accuracy::exact(grid)), None)
         };
-        notes.extend(omission_notes(&spec, &tables, &counted));
+        notes.extend(omission_notes(&spec, &tables, &agency_counts));
         let answer = answer.map_err(SimulationError::settings)?;
         Ok(QueryResult { answer, agencies, rows: rows.iter().sum(), cost, notes })
     }
@@ -110,7 +112,7 @@ impl QueryRequest {
     /// Returns the query's privacy cost and notes for the user. Reads only the required column statistics.
     ///
     /// # Errors
-    /// As [`QueryRequest::answer`], and without noise.
+    /// As [`QueryRequest::answer`], and if the noise multiplier is 0.
     pub fn plan(&self) -> Result<(Forecast, Vec<String>), SimulationError> {
         if self.noise == 0.0 {
             let problem =
@@ -123,16 +125,16 @@ impl QueryRequest {
         Ok((Forecast::new(&spec, &release, agencies).map_err(accounting_error)?, notes))
     }
 
-    /// Parses the query, surveys its columns and compiles it.
+    /// Parses the query, scans the tables for its columns' bounds and values, and compiles it.
     fn prepare(&self, plan_only: bool) -> Result<PreparedQuery, SimulationError> {
-        let settings = SimulationError::Settings;
+        let settings_error = SimulationError::Settings;
         if self.noise != 0.0 && !(0.1..=1e6).contains(&self.noise) {
-            return Err(settings(
+            return Err(settings_error(
                 "--noise must be 0, or a noise multiplier from 0.1 to 1e6".to_owned(),
             ));
         }
         self.files.check()?;
-        let parsed = ParsedQuery::parse(&self.sql).map_err(|e| settings(e.to_string()))?;
+        let parsed = ParsedQuery::parse(&self.sql).map_err(|e| settings_error(e.to_string()))?;
         let mut tables = Tables::find(&self.data, parsed.table(), &self.files)?;
         let mut notes = tables.notes();
         let person = self.person.as_ref().map(|person| person.column.clone());
@@ -154,15 +156,16 @@ impl QueryRequest {
         notes.extend(
             survey.empty_columns().map(|name| format!("no agency has a value in column {name}")),
         );
-        let refused = |refusal: Refusal| settings(explain_refusal(&refusal, &tables, &survey));
+        let compile_error =
+            |refusal: Refusal| settings_error(explain_refusal(&refusal, &tables, &survey));
         let schema = Schema::new(survey.columns.clone());
         let (noise_multiplier, person) = (self.noise, self.person.clone());
         let mut options = Options { noise_multiplier, person, ..Options::default() };
         if !exact {
             let (spec, remarks) =
-                parsed.compile_with_remarks(&schema, &options).map_err(refused)?;
+                parsed.compile_with_remarks(&schema, &options).map_err(compile_error)?;
             notes.extend(remarks);
-            spec.validate().map_err(|e| settings(e.to_string()))?;
+            spec.validate().map_err(|e| settings_error(e.to_string()))?;
             return Ok(PreparedQuery { spec, tables, rows: survey.rows, notes });
         }
         // Without noise, the rows per person need no limit.
@@ -170,19 +173,20 @@ impl QueryRequest {
         options.allows_unknown_values = true;
         let finest = Options { max_values: EXACT_VALUE_LIMITS.numbers, ..options.clone() };
         let fits = |spec: &QuerySpec| spec.layout().is_some();
-        let (mut spec, remarks) = parsed.compile_with_remarks(&schema, &finest).map_err(refused)?;
+        let (mut spec, remarks) =
+            parsed.compile_with_remarks(&schema, &finest).map_err(compile_error)?;
         notes.extend(remarks);
         if !fits(&spec) {
-            spec = parsed.compile(&schema, &options).map_err(refused)?;
+            spec = parsed.compile(&schema, &options).map_err(compile_error)?;
         }
         if !fits(&spec) {
             let problem = "too many groups for one answer: use fewer columns or wider bands";
-            return Err(settings(problem.to_owned()));
+            return Err(settings_error(problem.to_owned()));
         }
         for tally in &spec.tables {
             if let Some(Key::Bands { column, width, .. }) = &tally.bands {
                 notes.push(format!(
-                    "quantiles of {column}, which has very many values, are exact to {width}"
+                    "quantiles of {column}, which has very many values, are accurate to within {width}"
                 ));
             }
         }
@@ -198,17 +202,17 @@ impl QueryRequest {
     ) -> Result<(Vec<AgencyCounts>, Vec<i64>), SimulationError> {
         let grid = release.grid().unwrap_or(Grid::finest(u64::MAX));
         let mut total = vec![0_u32; release.parameters.dimension];
-        let sent = map_agencies(&tables.agencies, |table| {
+        let contributions = map_agencies(&tables.agencies, |table| {
             let mut rng = self.generator(table)?;
-            let mut counted = table.count(spec, grid, &mut rng)?;
-            let sums = std::mem::take(&mut counted.sums.sums);
-            Ok((counted, release.noisy_sums(sums, &mut rng).map_err(accounting_error)?))
+            let mut agency_counts = table.count(spec, grid, &mut rng)?;
+            let sums = std::mem::take(&mut agency_counts.sums.sums);
+            Ok((agency_counts, release.noisy_sums(sums, &mut rng).map_err(accounting_error)?))
         })?;
-        let (counted, vectors): (Vec<_>, Vec<_>) = sent.into_iter().unzip();
+        let (agency_counts, vectors): (Vec<_>, Vec<_>) = contributions.into_iter().unzip();
         for vector in vectors {
             total.iter_mut().zip(vector).for_each(|(sum, lane)| *sum = sum.wrapping_add(lane));
         }
-        Ok((counted, tributary_dp::from_lanes(&total, release.lane_bits)))
+        Ok((agency_counts, tributary_dp::from_lanes(&total, release.lane_bits)))
     }
 
     fn exact_sum(
@@ -217,23 +221,26 @@ impl QueryRequest {
         tables: &Tables,
         grid: Grid,
     ) -> Result<(Vec<AgencyCounts>, Vec<i64>), SimulationError> {
-        let counted = map_agencies(&tables.agencies, |table| {
+        let agency_counts = map_agencies(&tables.agencies, |table| {
             table.count(spec, grid, &mut self.generator(table)?)
         })?;
-        let mut total = vec![0_i64; counted.first().map_or(0, |first| first.sums.sums.len())];
-        for AgencyCounts { sums, .. } in &counted {
-            total.iter_mut().zip(&sums.sums).for_each(|(sum, own)| *sum = sum.saturating_add(*own));
+        let mut total = vec![0_i64; agency_counts.first().map_or(0, |first| first.sums.sums.len())];
+        for AgencyCounts { sums, .. } in &agency_counts {
+            total
+                .iter_mut()
+                .zip(&sums.sums)
+                .for_each(|(sum, value)| *sum = sum.saturating_add(*value));
         }
-        Ok((counted, total))
+        Ok((agency_counts, total))
     }
 
-    /// An agency's randomness.
+    /// Returns an agency's random generator.
     fn generator(&self, table: &AgencyTable) -> Result<SecretRng, SimulationError> {
         agency_rng(self.seed, &table.agency)
     }
 }
 
-/// Returns the randomness with this label, which is repeatable if there is a seed.
+/// Returns the random generator for `label`. It is deterministic if there is a seed.
 fn agency_rng(seed: Option<u64>, label: &str) -> Result<SecretRng, SimulationError> {
     let Some(seed) = seed else { return SecretRng::from_os().map_err(SimulationError::settings) };
     let seed = tributary_secagg::hash(

@@ -1,4 +1,4 @@
-//! Notes on cells that do not match their column's type, shown with an answer or a refusal.
+//! Notes on cells that do not match their column's type, shown with a query's result or compile error.
 
 use std::collections::BTreeSet;
 
@@ -18,9 +18,9 @@ const MAX_QUOTED_CHARS: usize = 40;
 #[derive(Default)]
 struct CellCounts {
     numbers: u64,
-    others: u64,
+    invalid: u64,
     /// The first invalid cell and its location.
-    first: Option<(String, String)>,
+    first_invalid: Option<(String, String)>,
 }
 
 impl CellCounts {
@@ -37,8 +37,8 @@ impl CellCounts {
                     Number::Missing => {}
                     Number::Finite(_) => cells.numbers += 1,
                     Number::Invalid => {
-                        cells.others += 1;
-                        cells.first.get_or_insert_with(|| {
+                        cells.invalid += 1;
+                        cells.first_invalid.get_or_insert_with(|| {
                             let text = String::from_utf8_lossy(row.cell(0).text(&mut scratch));
                             let text = text.chars().take(MAX_QUOTED_CHARS).collect();
                             (text, format_location(agency, row.line()))
@@ -77,7 +77,7 @@ pub(super) fn explain_refusal(refusal: &Refusal, tables: &Tables, survey: &Table
             text += &format!("\n  no agency has a value in column {name}");
             continue;
         }
-        let Ok(CellCounts { numbers, others, first: Some((cell, location)) }) =
+        let Ok(CellCounts { numbers, invalid: others, first_invalid: Some((cell, location)) }) =
             CellCounts::count(tables, name, false)
         else {
             continue;
@@ -98,11 +98,11 @@ pub(super) fn explain_refusal(refusal: &Refusal, tables: &Tables, survey: &Table
 pub(super) fn omission_notes(
     spec: &QuerySpec,
     tables: &Tables,
-    counted: &[AgencyCounts],
+    counts: &[AgencyCounts],
 ) -> Vec<String> {
     let mut notes = Vec::new();
-    let unidentified = tables.agencies.iter().zip(counted).filter_map(|(agency, counted)| {
-        let (rows, line) = counted.unidentified?;
+    let unidentified = tables.agencies.iter().zip(counts).filter_map(|(agency, counts)| {
+        let (rows, line) = counts.unidentified?;
         Some((rows, format_location(agency, line)))
     });
     let unidentified: Vec<(u64, String)> = unidentified.collect();
@@ -113,25 +113,26 @@ pub(super) fn omission_notes(
             person.column
         ));
     }
-    for (agency, counted) in tables.agencies.iter().zip(counted) {
-        if let Some((rows, line)) = counted.blank {
+    for (agency, counts) in tables.agencies.iter().zip(counts) {
+        if let Some((rows, line)) = counts.blank {
             let first = format_location(agency, line);
             notes.push(format!(
                 "{rows} rows without any value do not count, the first of them at {first}"
             ));
         }
     }
-    if counted.iter().all(|counted| counted.sums.bad_numbers == 0) {
+    if counts.iter().all(|counts| counts.sums.bad_numbers == 0) {
         return notes;
     }
-    let read = spec.columns.iter().filter_map(|(name, column)| match column {
+    let typed_columns = spec.columns.iter().filter_map(|(name, column)| match column {
         Column::Number { .. } => Some((name, false)),
         Column::Time { column, .. } => Some((column, true)),
         Column::Text { .. } => None,
     });
-    for (name, are_dates) in read.collect::<BTreeSet<_>>() {
+    for (name, are_dates) in typed_columns.collect::<BTreeSet<_>>() {
         let cells = CellCounts::count(tables, name, are_dates);
-        if let Ok(CellCounts { others, first: Some((cell, location)), .. }) = cells {
+        if let Ok(CellCounts { invalid: others, first_invalid: Some((cell, location)), .. }) = cells
+        {
             let what = if are_dates { "days" } else { "numbers" };
             notes.push(format!(
                 "{others} cells of {name} are not {what} and count as missing, the first of them {cell:?} ({location})"

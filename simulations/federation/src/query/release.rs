@@ -1,4 +1,5 @@
-//! Derives the release for a query from the job and plan that real agencies would use.
+//! Derives a query's release (the parameters of its privacy mechanism) from the job and plan that real agencies would
+//! use.
 
 use tributary_dp::Release;
 use tributary_job::query::QuerySpec;
@@ -28,12 +29,12 @@ pub(super) fn simulated_job(
     agencies: usize,
     rows: &[u64],
 ) -> Result<(JobSpec, Vec<u64>), SimulationError> {
-    let settings = SimulationError::Settings;
+    let settings_error = SimulationError::Settings;
     if agencies < 3 {
-        let exact = if spec.analysis.is_some() { "--epsilon none" } else { "--noise 0" };
-        return Err(settings(format!(
+        let no_noise_option = if spec.analysis.is_some() { "--epsilon none" } else { "--noise 0" };
+        return Err(settings_error(format!(
             "{agencies} agencies: in a sum over fewer than three, one that colludes with the aggregator would see \
-             another's contribution. {exact} answers exactly, and protects nothing"
+             another's contribution. {no_noise_option} answers exactly, and protects nothing"
         )));
     }
     // Use generated names: the plan does not depend on names, and folder names may be invalid in a job.

@@ -13,7 +13,8 @@ use crate::tables::own_tables::columns_to_survey;
 /// must call [`StrictTable::finish`] to get that error.
 pub(super) struct StrictTable<'a> {
     table: Box<dyn Table + 'a>,
-    /// Whether the mapping may give cells other numeric values than their text.
+    /// Whether the mapping (the per-column conversion rules) may give a cell a numeric value that differs from its
+    /// text.
     has_number_overrides: bool,
     /// Whether the last column is the person column.
     has_person_column: bool,
@@ -26,13 +27,17 @@ pub(super) struct StrictTable<'a> {
 }
 
 impl<'a> StrictTable<'a> {
-    pub(super) fn new(table: Box<dyn Table + 'a>, meanings: bool, persons: bool) -> Self {
+    pub(super) fn new(
+        table: Box<dyn Table + 'a>,
+        has_number_overrides: bool,
+        has_person_column: bool,
+    ) -> Self {
         let (columns, first_unidentified) = (Vec::new(), None);
         let (had_batches, had_unreadable) = (false, false);
         Self {
             table,
-            has_number_overrides: meanings,
-            has_person_column: persons,
+            has_number_overrides: has_number_overrides,
+            has_person_column: has_person_column,
             columns,
             first_unidentified,
             had_batches,
@@ -167,18 +172,18 @@ impl Table for SurveyingTable<'_> {
 /// The first rows of a table.
 pub(super) struct FirstRows {
     table: Box<dyn Table>,
-    left: usize,
+    remaining_rows: usize,
 }
 
 impl FirstRows {
     pub(super) fn new(table: Box<dyn Table>, rows: usize) -> Self {
-        Self { table, left: rows }
+        Self { table, remaining_rows: rows }
     }
 
     /// Uses up one row of the limit. Returns false if none was left.
     fn take(&mut self) -> bool {
-        let more = self.left > 0;
-        self.left = self.left.saturating_sub(1);
+        let more = self.remaining_rows > 0;
+        self.remaining_rows = self.remaining_rows.saturating_sub(1);
         more
     }
 }

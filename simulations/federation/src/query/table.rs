@@ -42,9 +42,9 @@ impl FileSettings {
         if self.date.is_none() && self.first_year.is_some() {
             return Err(problem("--first-year requires --date".to_owned()));
         }
-        let written = self.date.iter().map(|date| ("x".to_owned(), self.dates(date)));
-        let found = Findings { column_formats: written.collect(), ..Findings::default() };
-        let checked = Mapping::parse(&found.to_toml());
+        let column_format = self.date.iter().map(|date| ("x".to_owned(), self.dates(date)));
+        let findings = Findings { column_formats: column_format.collect(), ..Findings::default() };
+        let checked = Mapping::parse(&findings.to_toml());
         checked.map(drop).map_err(|e| problem(with_date_options(&e.problem)))
     }
 
@@ -56,8 +56,8 @@ impl FileSettings {
 }
 
 /// Returns whether resolving an ambiguity requires a date setting.
-fn asks_for_date(open: &Ambiguity) -> bool {
-    matches!(open.setting, Setting::Date | Setting::FirstYear) && open.asks_for_setting
+fn asks_for_date(ambiguity: &Ambiguity) -> bool {
+    matches!(ambiguity.setting, Setting::Date | Setting::FirstYear) && ambiguity.asks_for_setting
 }
 
 /// Returns the label by which remarks name a column. Remarks are also looked up by it.
@@ -110,7 +110,7 @@ impl AgencyTable {
         self.file.path()
     }
 
-    /// Checks that it has these columns, by header or schema alone.
+    /// Checks from the header or schema that the table has these columns.
     pub(super) fn check(&self, columns: &[String]) -> Result<(), SimulationError> {
         let selected = self.file.open().and_then(|mut table| table.select(columns));
         selected.map_err(|error| self.table_error(&error))
@@ -123,32 +123,38 @@ impl AgencyTable {
         limits: DistinctLimits,
         settings: &FileSettings,
     ) -> Result<(Self, Survey), SimulationError> {
-        let refused = |error: DataError| self.table_error(&error);
-        let first = self.first_rows(columns).map_err(refused)?;
-        let first = settings.tables.resolve_findings(first, columns);
-        let guess = self.with_findings(settings, &without_boolean_formats(first))?;
-        let (seen, found) = guess.read(columns, limits).map_err(refused)?;
-        let (form, texts) = (found.dialect, self.stray_quote_note(&found));
-        let short_years = self.two_digit_year_notes(&found, columns);
-        let resolved = self.resolve_formats(found, columns, settings)?;
+        let to_table_error = |error: DataError| self.table_error(&error);
+        let initial_findings = self.first_rows(columns).map_err(to_table_error)?;
+        let initial_findings = settings.tables.resolve_findings(initial_findings, columns);
+        let provisional_table =
+            self.with_findings(settings, &without_boolean_formats(initial_findings))?;
+        let (surveyed, findings) =
+            provisional_table.read(columns, limits).map_err(to_table_error)?;
+        let (form, quote_note) = (findings.dialect, self.stray_quote_note(&findings));
+        let short_years = self.two_digit_year_notes(&findings, columns);
+        let resolved = self.resolve_formats(findings, columns, settings)?;
         let lacks_date_format =
             |column: &String| resolved.column_formats.get(column).is_none_or(|w| w.date.is_none());
         let short_years = short_years.into_iter().filter(|(column, _)| lacks_date_format(column));
-        let remarks = texts.into_iter().chain(short_years.map(|(_, remark)| remark)).collect();
-        let mut whole = self.with_findings(settings, &resolved)?;
-        (whole.file, whole.remarks) = (whole.file.with_csv_form(form), remarks);
-        if whole.file.mapping().column_formats() == guess.file.mapping().column_formats() {
-            return Ok((whole, seen));
+        let remarks = quote_note.into_iter().chain(short_years.map(|(_, remark)| remark)).collect();
+        let mut resolved_table = self.with_findings(settings, &resolved)?;
+        (resolved_table.file, resolved_table.remarks) =
+            (resolved_table.file.with_csv_dialect(form), remarks);
+        if resolved_table.file.mapping().column_formats()
+            == provisional_table.file.mapping().column_formats()
+        {
+            return Ok((resolved_table, surveyed));
         }
         // Later rows changed the detected format, so read the table again.
-        let (seen, _) = whole.read(columns, limits).map_err(refused)?;
-        Ok((whole, seen))
+        let (surveyed, _) = resolved_table.read(columns, limits).map_err(to_table_error)?;
+        Ok((resolved_table, surveyed))
     }
 
-    /// Returns a note if quoted texts may have swallowed rows, or a node would misread them as rows.
-    fn stray_quote_note(&self, found: &Findings) -> Option<String> {
-        let rule = found.dialect.and_then(|form| form.text_rule);
-        let place = match found.lost_texts {
+    /// Returns a note if lines inside quoted cells look like rows. Either a stray quotation mark has merged real rows
+    /// into a cell, or a node would misread those lines as rows.
+    fn stray_quote_note(&self, findings: &Findings) -> Option<String> {
+        let rule = findings.dialect.and_then(|form| form.text_rule);
+        let place = match findings.lost_texts {
             Some((_, line)) => format!("line {line}"),
             None if rule.is_some_and(|rule| !rule.whole_rows) => "some".to_owned(),
             None => return None,
@@ -162,9 +168,16 @@ impl AgencyTable {
     }
 
     /// Returns the date columns with two-digit years, each with a note.
-    fn two_digit_year_notes(&self, found: &Findings, columns: &[String]) -> Vec<(String, String)> {
-        let own = |name: &str| columns.iter().find(|own| column_key(own) == column_key(name));
-        let short = found.ambiguous.iter().filter(|open| open.setting == Setting::FirstYear);
+    fn two_digit_year_notes(
+        &self,
+        findings: &Findings,
+        columns: &[String],
+    ) -> Vec<(String, String)> {
+        let requested_column = |name: &str| {
+            columns.iter().find(|requested_column| column_key(requested_column) == column_key(name))
+        };
+        let two_digit_years =
+            findings.ambiguous.iter().filter(|ambiguity| ambiguity.setting == Setting::FirstYear);
         let remark = |Ambiguity { column: name, problem: what, .. }: &Ambiguity| {
             let (what, path) = (with_date_options(what), self.path().display());
             let remark = format!(
@@ -172,9 +185,9 @@ impl AgencyTable {
                 self.agency,
                 column_label(name)
             );
-            Some((own(name)?.clone(), remark))
+            Some((requested_column(name)?.clone(), remark))
         };
-        short.filter_map(remark).collect()
+        two_digit_years.filter_map(remark).collect()
     }
 
     /// Detects the format from the first rows.
@@ -196,32 +209,32 @@ impl AgencyTable {
         columns: &[String],
         limits: DistinctLimits,
     ) -> Result<(Survey, Findings), DataError> {
-        let (missing, mut seen) = (self.file.mapping().missing(), None);
-        let surveying = SurveyingTable::new(self.file.open()?, &missing, &mut seen);
+        let (missing, mut surveyed) = (self.file.mapping().missing(), None);
+        let surveying = SurveyingTable::new(self.file.open()?, &missing, &mut surveyed);
         let mut table = self.wrap_strict(Box::new(surveying), None);
         let survey = query::survey::survey(&mut table, columns, limits)?;
         let notes = table.notes();
         drop(table);
-        Ok((survey, seen.map(|seen| seen.finish(notes)).unwrap_or_default()))
+        Ok((survey, surveyed.map(|surveyed| surveyed.finish(notes)).unwrap_or_default()))
     }
 
     /// Resolves the formats of `columns`, or fails if one remains ambiguous.
     fn resolve_formats(
         &self,
-        found: Findings,
+        findings: Findings,
         columns: &[String],
         settings: &FileSettings,
     ) -> Result<Findings, SimulationError> {
-        let refused = |error: DataError| self.table_error(&error);
-        let mut resolved = settings.tables.resolve_findings(found, columns);
-        self.apply_date_pattern(&mut resolved, columns, settings).map_err(refused)?;
+        let to_table_error = |error: DataError| self.table_error(&error);
+        let mut resolved = settings.tables.resolve_findings(findings, columns);
+        self.apply_date_pattern(&mut resolved, columns, settings).map_err(to_table_error)?;
         if !resolved.ambiguous.is_empty() {
             // Registration inspects all columns, and the other columns may resolve the ambiguity.
             let table = self.file.open();
             let all =
                 table.and_then(|mut table| survey(table.as_mut(), &self.file.mapping().missing()));
-            resolved = settings.tables.resolve_findings(all.map_err(refused)?, columns);
-            self.apply_date_pattern(&mut resolved, columns, settings).map_err(refused)?;
+            resolved = settings.tables.resolve_findings(all.map_err(to_table_error)?, columns);
+            self.apply_date_pattern(&mut resolved, columns, settings).map_err(to_table_error)?;
         }
         match resolved.ambiguous.first() {
             Some(ambiguity) => Err(self.with_agency_name(self.file.ambiguity_error(ambiguity))),
@@ -232,7 +245,7 @@ impl AgencyTable {
     /// Applies the `--date` pattern, with either separator, to columns whose date format was not detected.
     fn apply_date_pattern(
         &self,
-        found: &mut Findings,
+        findings: &mut Findings,
         columns: &[String],
         settings: &FileSettings,
     ) -> Result<(), DataError> {
@@ -240,7 +253,11 @@ impl AgencyTable {
         let forms = [pattern.clone(), pattern.replace('-', "/"), pattern.replace('/', "-")];
         let (forms, mut row) = (forms.map(|form| settings.dates(&form)), Row::default());
         for column in columns {
-            if found.column_formats.get(column).is_some_and(|written| written.date.is_some()) {
+            if findings
+                .column_formats
+                .get(column)
+                .is_some_and(|column_format| column_format.date.is_some())
+            {
                 continue;
             }
             let mut table = FirstRows::new(self.file.open()?, DETECTION_ROWS);
@@ -254,9 +271,11 @@ impl AgencyTable {
                 });
             }
             if let Some(ColumnFormat { date, first_year, .. }) = form.cloned() {
-                let written = found.column_formats.entry(column.clone()).or_default();
-                (written.date, written.first_year) = (date, first_year);
-                found.ambiguous.retain(|open| open.column != *column || !asks_for_date(open));
+                let column_format = findings.column_formats.entry(column.clone()).or_default();
+                (column_format.date, column_format.first_year) = (date, first_year);
+                findings
+                    .ambiguous
+                    .retain(|ambiguity| ambiguity.column != *column || !asks_for_date(ambiguity));
             }
         }
         Ok(())
@@ -266,9 +285,9 @@ impl AgencyTable {
     fn with_findings(
         &self,
         settings: &FileSettings,
-        found: &Findings,
+        findings: &Findings,
     ) -> Result<Self, SimulationError> {
-        let file = settings.tables.apply_findings(self.file.clone(), found);
+        let file = settings.tables.apply_findings(self.file.clone(), findings);
         let file = file.map_err(|error| self.with_agency_name(error))?;
         Ok(Self { agency: self.agency.clone(), file, remarks: Vec::new() })
     }
@@ -319,13 +338,13 @@ impl AgencyTable {
         table: Box<dyn Table + 'a>,
         person: Option<&str>,
     ) -> StrictTable<'a> {
-        let changes = self.file.has_mapping_rules();
-        let table = if changes {
+        let has_rules = self.file.has_mapping_rules();
+        let table = if has_rules {
             Box::new(self.file.apply_mapping(table).with_person_column(person))
         } else {
             table
         };
-        StrictTable::new(table, changes, person.is_some())
+        StrictTable::new(table, has_rules, person.is_some())
     }
 
     /// Opens the table with its mapping applied.
@@ -349,10 +368,10 @@ impl AgencyTable {
 }
 
 /// Removes the boolean format from columns of `t` and `f`, because queries use these values literally.
-fn without_boolean_formats(mut found: Findings) -> Findings {
-    found.column_formats.retain(|_, written| {
-        written.truth = false;
-        *written != ColumnFormat::default()
+fn without_boolean_formats(mut findings: Findings) -> Findings {
+    findings.column_formats.retain(|_, column_format| {
+        column_format.truth = false;
+        *column_format != ColumnFormat::default()
     });
-    found
+    findings
 }

@@ -1,4 +1,5 @@
-//! Virtual time: it passes only when frames travel, so that a run does not depend on the machine.
+//! Virtual time, which advances only on frame exchanges and explicit waits, so that a run does not depend on the
+//! machine's speed.
 
 use tributary_coordinator as round;
 use tributary_engine::engine;
@@ -27,12 +28,12 @@ impl VirtualClock {
         self.millis += millis;
     }
 
-    /// Now, as the coordinator sees it.
+    /// Returns the current time in the coordinator's representation.
     pub fn coordinator(&self) -> round::Now {
         round::Now { millis: self.millis, unix: self.unix() }
     }
 
-    /// Now, as a node sees it.
+    /// Returns the current time in the node engine's representation.
     pub fn node(&self) -> engine::Now {
         engine::Now(format_utc(self.unix()))
     }

@@ -18,16 +18,16 @@ pub struct Disk {
 struct Job {
     hash: String,
     manifest: String,
-    epoch: Option<Secret>,
-    start: Option<Vec<u8>>,
+    epoch_secret: Option<Secret>,
+    start_state: Option<Vec<u8>>,
     state: Option<(Vec<u8>, Vec<u8>)>,
-    answered: Option<(u32, u8)>,
+    answered_epoch: Option<(u32, u8)>,
     client_state: Option<Secret>,
     held_out: Option<String>,
 }
 
 impl Disk {
-    /// Stores a record, as the daemon's storage does.
+    /// Stores a state change, as the node daemon's database does.
     pub fn persist(&mut self, record: StateChange) {
         match record {
             StateChange::Ledger(entry) => self.ledger.push(entry),
@@ -36,10 +36,10 @@ impl Disk {
                 let new = Job {
                     hash: job,
                     manifest,
-                    epoch: None,
-                    start: None,
+                    epoch_secret: None,
+                    start_state: None,
                     state: None,
-                    answered: None,
+                    answered_epoch: None,
                     client_state: None,
                     held_out: None,
                 };
@@ -51,24 +51,24 @@ impl Disk {
             }
             StateChange::Epoch { job, secret } => {
                 if let Some(stored) = self.job_mut(&job) {
-                    stored.epoch = Some(secret);
+                    stored.epoch_secret = Some(secret);
                 }
             }
             StateChange::EpochAnswered { job, number } => {
                 if let Some(stored) = self.job_mut(&job) {
-                    stored.answered = Some(number);
+                    stored.answered_epoch = Some(number);
                 }
             }
             StateChange::State { job, state, certificate, client_state } => {
                 if let Some(stored) = self.job_mut(&job) {
-                    stored.start = None;
+                    stored.start_state = None;
                     stored.state = Some((state, certificate));
                     stored.client_state = client_state.or(stored.client_state.take());
                 }
             }
             StateChange::Start { job, state } => {
                 if let Some(stored) = self.job_mut(&job) {
-                    stored.start = Some(state);
+                    stored.start_state = Some(state);
                 }
             }
             StateChange::ClientState { job, client_state } => {
@@ -122,10 +122,10 @@ impl Job {
     fn stored(&self) -> StoredJob {
         StoredJob {
             manifest: self.manifest.clone(),
-            epoch: self.epoch.as_ref().map(|secret| secret.0.to_vec()),
-            start: self.start.clone(),
+            epoch: self.epoch_secret.as_ref().map(|secret| secret.0.to_vec()),
+            start: self.start_state.clone(),
             state: self.state.clone(),
-            answered: self.answered,
+            answered: self.answered_epoch,
             client_state: self.client_state.as_ref().map(|client_state| client_state.0.to_vec()),
             held_out: self.held_out.clone(),
         }

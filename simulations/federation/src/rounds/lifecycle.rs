@@ -4,7 +4,7 @@
 
 use crate::conditions::Fault;
 
-/// Faults in progress.
+/// Tracks the scheduled faults and each node's progress in the current round.
 #[derive(Debug)]
 pub struct Lifecycle {
     faults: Vec<ScheduledFault>,
@@ -12,7 +12,7 @@ pub struct Lifecycle {
     sent: Vec<usize>,
     round: Option<u32>,
     /// Rounds that would have run while the job waited for its agencies.
-    waited: u32,
+    rounds_waited: u32,
 }
 
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl Lifecycle {
             faults: faults.iter().filter_map(scheduled).collect(),
             sent: vec![0; agencies.len()],
             round: None,
-            waited: 0,
+            rounds_waited: 0,
         }
     }
 
@@ -58,7 +58,8 @@ impl Lifecycle {
         }
     }
 
-    /// Returns the nodes that crash now: they have committed to their fault's round and have frames waiting.
+    /// Returns the nodes that crash now: those that have sent their first frame in the fault's round and have incoming
+    /// frames waiting.
     pub fn crashing(
         &mut self,
         round: u32,
@@ -66,34 +67,34 @@ impl Lifecycle {
         has_frames: impl Fn(usize) -> bool,
     ) -> Vec<usize> {
         self.enter(round, running);
-        let mut out = Vec::new();
+        let mut nodes = Vec::new();
         for fault in &mut self.faults {
             let committed = self.sent.get(fault.node).is_some_and(|count| *count > 0);
             let due = fault.stage == Stage::Pending && running && round >= fault.from;
             if due && committed && has_frames(fault.node) {
                 fault.stage = Stage::Down;
-                out.push(fault.node);
+                nodes.push(fault.node);
             }
         }
-        out
+        nodes
     }
 
     /// Counts one round's time spent waiting for crashed agencies.
     pub fn wait(&mut self) {
-        self.waited += 1;
+        self.rounds_waited += 1;
     }
 
     /// Returns the nodes that restart now, early enough to be invited to their round.
     pub fn returning(&mut self, round: u32) -> Vec<usize> {
-        let mut out = Vec::new();
+        let mut nodes = Vec::new();
         for fault in &mut self.faults {
-            let due = fault.to.is_some_and(|to| round + self.waited + 1 >= to);
+            let due = fault.to.is_some_and(|to| round + self.rounds_waited + 1 >= to);
             if fault.stage == Stage::Down && due {
                 fault.stage = Stage::Recovered;
-                out.push(fault.node);
+                nodes.push(fault.node);
             }
         }
-        out
+        nodes
     }
 
     fn enter(&mut self, round: u32, running: bool) {
@@ -115,15 +116,24 @@ mod tests {
         let mut lifecycle = Lifecycle::new(&[fault], &["a".to_owned(), "b".to_owned()]);
         let always_has_frames = |_| true;
         lifecycle.sent(1, 1, true, 3);
-        assert!(lifecycle.crashing(1, true, always_has_frames).is_empty(), "too early");
+        assert!(
+            lifecycle.crashing(1, true, always_has_frames).is_empty(),
+            "the fault's round has not begun"
+        );
         assert!(
             lifecycle.crashing(2, true, always_has_frames).is_empty(),
-            "has not committed to this round yet"
+            "the node has not sent a frame in this round yet"
         );
         lifecycle.sent(1, 2, true, 1);
-        assert!(lifecycle.crashing(2, true, |_| false).is_empty(), "is not asked for anything");
+        assert!(
+            lifecycle.crashing(2, true, |_| false).is_empty(),
+            "no frames are waiting for the node"
+        );
         assert_eq!(lifecycle.crashing(2, true, always_has_frames), [1]);
-        assert!(lifecycle.crashing(2, true, always_has_frames).is_empty(), "dies once");
+        assert!(
+            lifecycle.crashing(2, true, always_has_frames).is_empty(),
+            "a node crashes only once per fault"
+        );
         assert!(lifecycle.returning(2).is_empty());
         assert_eq!(lifecycle.returning(3), [1]);
         assert!(lifecycle.returning(4).is_empty());

@@ -1,8 +1,8 @@
-//! The federation in one process, without network and database, in virtual time.
+//! Runs a federation's rounds in one process and in virtual time, without a network or database.
 //!
-//! Either the agencies' vectors are added as they are, or the whole protocol runs, which gives the same sums: masks
-//! cancel. A run is the same for the same scenario, whatever the number of cores. Sampling, rounding and noise come from
-//! the scenario's seed, and signing keys too.
+//! The agencies' vectors are either added unmasked or passed through the full secure aggregation protocol. Both give
+//! the same sums, because the masks cancel. A run is deterministic for a scenario, whatever the number of cores:
+//! sampling, rounding, noise and signing keys all derive from the scenario's seed.
 
 mod clock;
 mod disk;
@@ -81,7 +81,8 @@ pub fn run_resumable(
     on_state: &mut dyn FnMut(&Plan, &ModelState),
 ) -> Result<Outcome, SimulationError> {
     on_status("planning the job");
-    // Queries are counted before their round, which only the engine does.
+    // A query's sums are computed before its round. Only the node engine does that, so queries always use the full
+    // protocol.
     let is_query = setup.job.query.is_some();
     match setup.conditions.protocol {
         _ if is_query => protocol::run(setup, observe, on_status, on_state),
@@ -117,7 +118,7 @@ fn manifest(
 /// reproducible.
 ///
 /// # Errors
-/// If the cryptographic library refuses it.
+/// If the cryptographic library rejects the derived key.
 pub fn identity(seed: u64, name: &str) -> Result<Identity, SimulationError> {
     Identity::from_seed(&derive_seed(seed, "identity", name, 0))
         .map_err(SimulationError::federation)

@@ -13,7 +13,7 @@ use tributary_dp::SecretRng;
 use tributary_engine::budget_ledger::{BudgetLedger, BudgetLimit, JobCost, ProtectedUnit};
 use tributary_engine::engine::{
     AgencyModel, AnalysisReader, DatasetSource, Engine, EngineSetup, MakeTrainerError, Output,
-    QueryCounter, StateChange, TrainerHandle,
+    QuerySumComputer, StateChange, TrainerHandle,
 };
 use tributary_engine::policy::{Approval, Policy, RosterTrust, TermsRule};
 use tributary_job::spec::PrivacyMode;
@@ -31,23 +31,23 @@ const LOG_TARGET: &str = "tributary_simulations::federation::node";
 
 /// The configuration of a virtual node.
 pub struct NodeSetup {
-    /// Its agency.
+    /// The name of the agency that runs the node.
     pub agency: String,
     /// The name of the job's dataset.
     pub dataset: String,
-    /// The table.
+    /// Path of the agency's training table.
     pub table: PathBuf,
-    /// Public files that the job may name.
+    /// Public files that the job may refer to, such as a base model or tokenizer.
     pub assets: Assets,
     /// The declared record count, the public constant N_i.
     pub declared_records: u64,
     /// The kind of trainer that computes gradients.
     pub trainer: TrainerKind,
-    /// Key that signs its messages.
+    /// The key that signs the node's messages.
     pub identity: Arc<Identity>,
-    /// The aggregator's key.
+    /// The aggregator's public signing key.
     pub aggregator: VerifyingKey,
-    /// Seed of its randomness.
+    /// The seed from which all of the node's randomness is derived.
     pub seed: u64,
     /// The dataset's privacy budget.
     pub limit: BudgetLimit,
@@ -60,23 +60,23 @@ pub struct VirtualNode {
     node_setup: NodeSetup,
     disk: Disk,
     engine: Option<Engine>,
-    draws: Arc<AtomicU64>,
+    rng_counter: Arc<AtomicU64>,
     inbox: VecDeque<ToNode>,
 }
 
 impl VirtualNode {
-    /// A node whose process has not started yet.
+    /// Creates a node whose simulated process has not started yet.
     pub fn new(node_setup: NodeSetup) -> Self {
         Self {
             node_setup,
             disk: Disk::default(),
             engine: None,
-            draws: Arc::new(AtomicU64::new(0)),
+            rng_counter: Arc::new(AtomicU64::new(0)),
             inbox: VecDeque::new(),
         }
     }
 
-    /// The agency.
+    /// Returns the agency's name.
     pub fn agency(&self) -> &str {
         &self.node_setup.agency
     }
@@ -88,32 +88,32 @@ impl VirtualNode {
             .ok()
     }
 
-    /// Whether its process runs.
+    /// Returns whether the node's simulated process is running.
     pub fn is_up(&self) -> bool {
         self.engine.is_some()
     }
 
-    /// Starts the process from what is on disk, as the daemon does.
+    /// Starts the node from the state on its virtual disk, as the daemon does, and returns its `Hello` frame.
     ///
     /// # Errors
-    /// If what is on disk cannot be resumed.
+    /// If the stored budget ledger or job cannot be restored.
     pub fn start(&mut self, clock: VirtualClock) -> Result<FromNode, SimulationError> {
-        let stopped = |problem: String| {
+        let start_error = |problem: String| {
             SimulationError::Federation(format!(
                 "{} cannot start: {problem}",
                 self.node_setup.agency
             ))
         };
         let mut ledger =
-            BudgetLedger::replay(self.disk.ledger()).map_err(|e| stopped(e.to_string()))?;
+            BudgetLedger::replay(self.disk.ledger()).map_err(|e| start_error(e.to_string()))?;
         let dataset = &self.node_setup.dataset;
         if !ledger.accounts().contains_key(dataset) {
             let now = clock.node().0;
             let entry =
                 ledger.register(dataset, self.node_setup.limit, &now, &self.node_setup.identity);
-            self.disk.persist(StateChange::Ledger(entry.map_err(|e| stopped(e.to_string()))?));
+            self.disk.persist(StateChange::Ledger(entry.map_err(|e| start_error(e.to_string()))?));
         }
-        let mut engine = Engine::new(self.setup(), ledger);
+        let mut engine = Engine::new(self.engine_setup(), ledger);
         match self.disk.job() {
             Some(stored_query) if stored_query.is_query() => {
                 for output in engine.end_interrupted(&clock.node(), &stored_query) {
@@ -122,7 +122,7 @@ impl VirtualNode {
                     }
                 }
             }
-            Some(stored) => engine.resume(&stored).map_err(|e| stopped(e.to_string()))?,
+            Some(stored) => engine.resume(&stored).map_err(|e| start_error(e.to_string()))?,
             None => {}
         }
         let hello = engine.hello(env!("CARGO_PKG_VERSION"));
@@ -148,7 +148,8 @@ impl VirtualNode {
         !self.inbox.is_empty()
     }
 
-    /// Processes the queued frames and returns the frames to send, after persisting the records that precede them.
+    /// Processes the queued frames and returns the frames to send, after persisting the state changes that precede
+    /// them.
     pub fn process_frames(&mut self, clock: VirtualClock) -> Vec<FromNode> {
         let Some(engine) = &mut self.engine else { return Vec::new() };
         let (now, mut sent) = (clock.node(), Vec::new());
@@ -162,8 +163,8 @@ impl VirtualNode {
                             let frame = message.encode().into();
                             FromNode::Secagg(Secagg { job, frame })
                         }));
-                        for noted in engine.confirm_upload(&now, job) {
-                            if let Output::Persist(record) = noted {
+                        for confirmation_output in engine.confirm_upload(&now, job) {
+                            if let Output::Persist(record) = confirmation_output {
                                 self.disk.persist(record);
                             }
                         }
@@ -178,20 +179,20 @@ impl VirtualNode {
         sent
     }
 
-    fn setup(&self) -> EngineSetup {
+    fn engine_setup(&self) -> EngineSetup {
         let node_setup = &self.node_setup;
         let table = node_setup.table.clone();
         let (files, assets) = (node_setup.assets.clone(), node_setup.assets.clone());
         let source = DatasetSource {
             declared_records: node_setup.declared_records,
             load: Box::new(move |spec| Dataset::load_csv(&table, spec, &files).map_err(Into::into)),
-            compute_sums: counter(node_setup.table.clone()),
+            compute_sums: query_counter(node_setup.table.clone()),
             read_analysis: analysis_reader(node_setup.table.clone()),
             version: Box::new(|| Ok("simulated".to_owned())),
         };
         let trainer = node_setup.trainer;
         let (seed, agency, draws) =
-            (node_setup.seed, node_setup.agency.clone(), self.draws.clone());
+            (node_setup.seed, node_setup.agency.clone(), self.rng_counter.clone());
         EngineSetup {
             agency: node_setup.agency.clone(),
             identity: node_setup.identity.clone(),
@@ -216,8 +217,9 @@ impl VirtualNode {
     }
 }
 
-/// Returns the query counter for a table. A simulated agency has no dataset card, and so hides no columns.
-fn counter(table: PathBuf) -> QueryCounter {
+/// Returns the callback that computes a query's sums over a table. A simulated agency has no dataset card, and so hides
+/// no columns.
+fn query_counter(table: PathBuf) -> QuerySumComputer {
     Box::new(move |spec, _, grid, rng| {
         let rows = source::open(&table, ReadOptions::from_path(&table));
         let counted = rows.and_then(|mut rows| query::compute_sums(rows.as_mut(), spec, grid, rng));
@@ -225,7 +227,7 @@ fn counter(table: PathBuf) -> QueryCounter {
     })
 }
 
-/// Reads the rows of analyses from a table.
+/// Returns the callback that reads an analysis's input rows from a table.
 fn analysis_reader(table: PathBuf) -> AnalysisReader {
     Box::new(move |spec, _, rng| {
         let mut rows = source::open(&table, ReadOptions::from_path(&table))?;
@@ -241,7 +243,7 @@ pub fn derive_seed(seed: u64, purpose: &str, name: &str, count: u64) -> [u8; 32]
 }
 
 /// Returns a policy that accepts this job without approval.
-pub fn policy_for(job: &Job) -> Policy {
+pub fn accepting_policy_for(job: &Job) -> Policy {
     let (spec, plan) = (job.spec(), job.plan());
     Policy {
         datasets: vec![spec.dataset.clone()],
@@ -288,20 +290,22 @@ pub fn policy_for(job: &Job) -> Policy {
 /// Returns a privacy budget that is large enough for the whole job.
 ///
 /// # Errors
-/// From the accountant, or if no account could hold the job.
-pub fn limit_for(job: &Job) -> Result<BudgetLimit, SimulationError> {
+/// If privacy accounting fails, or no valid budget covers the job's cost.
+pub fn sufficient_budget_for(job: &Job) -> Result<BudgetLimit, SimulationError> {
     let (spec, plan) = (job.spec(), job.plan());
-    let refuse = |text: String| SimulationError::Federation(text);
+    let federation_error = |text: String| SimulationError::Federation(text);
     let unit = ProtectedUnit::from_job(spec, plan.main().version).unwrap_or_default();
     let limit_with = |epsilon: f64| {
         BudgetLimit::new(epsilon, spec.privacy.delta).map(|limit| limit.for_unit(unit))
     };
     let Some(privacy) = &plan.privacy else {
-        return limit_with(8.0)
-            .ok_or_else(|| refuse("no budget account fits the job's delta".into()));
+        return limit_with(8.0).ok_or_else(|| {
+            federation_error("no privacy budget can be created for the job's delta".into())
+        });
     };
-    let cost = JobCost::from_privacy(privacy, unit, 0).map_err(|e| refuse(e.to_string()))?;
-    let mut epsilon = privacy.epsilon().map_err(|e| refuse(e.to_string()))?.epsilon;
+    let cost =
+        JobCost::from_privacy(privacy, unit, 0).map_err(|e| federation_error(e.to_string()))?;
+    let mut epsilon = privacy.epsilon().map_err(|e| federation_error(e.to_string()))?.epsilon;
     // The budget accounts for adaptively chosen jobs, which costs slightly more than the job's own epsilon.
     for _ in 0..64 {
         if let Some(limit) = limit_with(epsilon).filter(|limit| limit.fits_job(&cost)) {
@@ -309,10 +313,10 @@ pub fn limit_for(job: &Job) -> Result<BudgetLimit, SimulationError> {
         }
         epsilon *= 1.25;
     }
-    Err(refuse("the job costs more than any budget account can hold".into()))
+    Err(federation_error("the job's privacy cost exceeds every possible budget".into()))
 }
 
 /// Whether a frame belongs to the secure-aggregation protocol.
-pub fn is_protocol(frame: &FromNode) -> bool {
+pub fn is_secagg_frame(frame: &FromNode) -> bool {
     matches!(frame, FromNode::Secagg(Secagg { .. }))
 }

@@ -17,7 +17,9 @@ use tributary_wire::session::{FromNode, JobReply};
 
 use super::clock::VirtualClock;
 use super::lifecycle::Lifecycle;
-use super::node::{NodeSetup, VirtualNode, is_protocol, limit_for, policy_for};
+use super::node::{
+    NodeSetup, VirtualNode, accepting_policy_for, is_secagg_frame, sufficient_budget_for,
+};
 use super::{Outcome, Setup, identity, manifest};
 use crate::error::SimulationError;
 use crate::evidence::Evidence;
@@ -26,8 +28,8 @@ use crate::{parallel, trainers};
 /// The name by which filters in `SIMULATE_LOG` select this module. It does not follow the module path.
 const LOG_TARGET: &str = "tributary_simulations::federation::protocol";
 
-/// Virtual deadlines, in milliseconds. A lost node is noticed at once, so they only end a job that
-/// cannot go on.
+/// Timeouts in virtual milliseconds. A crashed node is detected immediately, so they only end a job that cannot
+/// continue.
 const TIMEOUTS: Timeouts =
     Timeouts { gather: 60_000, step: 60_000, train: 600_000, rejoin: 600_000 };
 
@@ -40,14 +42,14 @@ const IDLE_MILLIS: u64 = 1_000;
 /// If the job stops before its last round.
 pub fn run(
     setup: &Setup<'_>,
-    observe: &mut dyn FnMut(&RoundEntry),
+    on_round: &mut dyn FnMut(&RoundEntry),
     on_status: &mut dyn FnMut(&str),
     on_state: &mut dyn FnMut(&Plan, &ModelState),
 ) -> Result<Outcome, SimulationError> {
     let mut federation = Federation::new(setup)?;
-    federation.open(on_status)?;
+    federation.connect_all(on_status)?;
     let mut last_reported = None;
-    while !federation.step(observe, on_status)? {
+    while !federation.step(on_round, on_status)? {
         let state = federation.coordinator.state();
         if last_reported.replace(state.completed) != Some(state.completed) {
             let state = state.load().map_err(SimulationError::federation)?;
@@ -67,12 +69,12 @@ struct Federation {
     clock: VirtualClock,
     evidence: Evidence,
     round_millis: Vec<f64>,
-    last_round: Instant,
-    /// Effects not yet carried out.
+    last_round_end: Instant,
+    /// Coordinator effects that have not been applied yet.
     effects: Vec<Effect>,
     ended: Option<(bool, String)>,
     /// Whether the job has personalised tensors.
-    keeps_models: bool,
+    has_personalised_models: bool,
 }
 
 impl Federation {
@@ -81,10 +83,10 @@ impl Federation {
         let agencies = &setup.job.agencies;
         let keys = agencies.iter().map(|a| Ok(Arc::new(identity(setup.seed, a)?)));
         let keys = keys.collect::<Result<Vec<_>, SimulationError>>()?;
-        let public: Vec<_> = keys.iter().map(|key| key.verifying_key()).collect();
-        let job = Job::new(manifest(setup, &aggregator, &public)?)
+        let public_keys: Vec<_> = keys.iter().map(|key| key.verifying_key()).collect();
+        let job = Job::new(manifest(setup, &aggregator, &public_keys)?)
             .map_err(SimulationError::federation)?;
-        let (limit, policy) = (limit_for(&job)?, policy_for(&job));
+        let (limit, policy) = (sufficient_budget_for(&job)?, accepting_policy_for(&job));
         let node_setup =
             |((agency, identity), declared): ((&String, &Arc<Identity>), &u64)| NodeSetup {
                 agency: agency.clone(),
@@ -121,18 +123,18 @@ impl Federation {
             clock,
             evidence,
             round_millis: Vec::new(),
-            last_round: Instant::now(),
+            last_round_end: Instant::now(),
             effects,
             ended: None,
-            keeps_models,
+            has_personalised_models: keeps_models,
         })
     }
 
     /// Starts and connects every node.
-    fn open(&mut self, on_status: &mut dyn FnMut(&str)) -> Result<(), SimulationError> {
+    fn connect_all(&mut self, on_status: &mut dyn FnMut(&str)) -> Result<(), SimulationError> {
         let count = self.nodes.len();
         (0..count).try_for_each(|i| {
-            on_status(&format!("agencies connect: {} of {count}", i + 1));
+            on_status(&format!("connecting agencies: {} of {count}", i + 1));
             self.connect(i)
         })
     }
@@ -140,14 +142,14 @@ impl Federation {
     /// Runs one exchange of frames. Returns true once the job is complete.
     fn step(
         &mut self,
-        observe: &mut dyn FnMut(&RoundEntry),
+        on_round: &mut dyn FnMut(&RoundEntry),
         on_status: &mut dyn FnMut(&str),
     ) -> Result<bool, SimulationError> {
-        self.apply_effects(observe)?;
+        self.apply_effects(on_round)?;
         if let Some((complete, reason)) = self.ended.take() {
             // Deliver the end of the job, so that the nodes settle their budget ledgers.
-            self.work(&mut |_| {});
-            if self.keeps_models {
+            self.process_node_frames(&mut |_| {});
+            if self.has_personalised_models {
                 let model = |node: &VirtualNode| Some((node.agency().to_owned(), node.model()?));
                 self.evidence.models = self.nodes.iter().filter_map(model).collect();
             }
@@ -158,13 +160,13 @@ impl Federation {
         for i in self.lifecycle.crashing(round, running, |i| self.nodes[i].has_frames()) {
             tracing::info!(target: LOG_TARGET, agency = %self.nodes[i].agency(), round, "dies");
             self.nodes[i].kill();
-            self.event(Event::Disconnected(index(i)));
+            self.handle_event(Event::Disconnected(node_index(i)));
         }
         for i in self.lifecycle.returning(round) {
-            tracing::info!(target: LOG_TARGET, agency = %self.nodes[i].agency(), round, "starts again");
+            tracing::info!(target: LOG_TARGET, agency = %self.nodes[i].agency(), round, "node restarts");
             self.connect(i)?;
         }
-        self.apply_effects(observe)?;
+        self.apply_effects(on_round)?;
         if !self.nodes.iter().any(VirtualNode::has_frames) {
             // No frames are pending, so advance the clock. Waiting for missing agencies brings their restart closer;
             // the pause before a retry does not.
@@ -175,37 +177,41 @@ impl Federation {
                 self.lifecycle.wait();
             }
             self.clock.wait(IDLE_MILLIS);
-            self.event(Event::Tick);
+            self.handle_event(Event::Tick);
             return Ok(false);
         }
         let sent = match self.coordinator.progress().phase {
             // Later rounds report progress through their log entries.
-            _ if !self.round_millis.is_empty() => self.work(&mut |_| {}),
-            JobPhase::Offering => {
-                self.work(&mut progress_reporter("agencies check the job", on_status))
-            }
-            JobPhase::Keying => {
-                self.work(&mut progress_reporter("agencies agree on keys", on_status))
-            }
-            _ => self.work(&mut progress_reporter("agencies work on the first round", on_status)),
+            _ if !self.round_millis.is_empty() => self.process_node_frames(&mut |_| {}),
+            JobPhase::Offering => self
+                .process_node_frames(&mut progress_reporter("agencies check the job", on_status)),
+            JobPhase::Keying => self
+                .process_node_frames(&mut progress_reporter("agencies agree on keys", on_status)),
+            _ => self.process_node_frames(&mut progress_reporter(
+                "agencies work on the first round",
+                on_status,
+            )),
         };
         self.clock.exchange();
         for (i, frames) in sent {
-            let protocol = frames.iter().filter(|f| is_protocol(f)).count();
-            self.lifecycle.sent(i, round, running, protocol);
+            let secagg_frame_count = frames.iter().filter(|f| is_secagg_frame(f)).count();
+            self.lifecycle.sent(i, round, running, secagg_frame_count);
             for frame in frames {
                 self.record_source(&frame)?;
-                if let Some(event) = self.bridge.event(index(i), frame) {
-                    self.event(event);
+                if let Some(event) = self.bridge.event(node_index(i), frame) {
+                    self.handle_event(event);
                 }
             }
         }
         Ok(false)
     }
 
-    /// Lets every node process its queued frames, and returns the replies in roster order. `done` receives the
+    /// Lets every node process its queued frames, and returns the replies in roster order. `on_progress` receives the
     /// completed and total counts.
-    fn work(&mut self, done: &mut dyn FnMut((usize, usize))) -> Vec<(usize, Vec<FromNode>)> {
+    fn process_node_frames(
+        &mut self,
+        on_progress: &mut dyn FnMut((usize, usize)),
+    ) -> Vec<(usize, Vec<FromNode>)> {
         let clock = self.clock;
         let busy = self.nodes.iter_mut().enumerate().filter(|(_, node)| node.has_frames());
         let busy: Vec<_> = busy.collect();
@@ -214,7 +220,7 @@ impl Federation {
             self.concurrency,
             busy,
             |(i, node)| (i, node.process_frames(clock)),
-            |completed| done((completed, count)),
+            |completed| on_progress((completed, count)),
         )
     }
 
@@ -239,19 +245,19 @@ impl Federation {
         let hello = self.nodes[i].start(self.clock)?;
         if let FromNode::Hello(hello) = &hello {
             let resume = self.bridge.resume(hello);
-            self.event(Event::Connected(index(i), resume));
+            self.handle_event(Event::Connected(node_index(i), resume));
         }
         Ok(())
     }
 
-    fn event(&mut self, event: Event) {
+    fn handle_event(&mut self, event: Event) {
         let effects = self.coordinator.handle(self.clock.coordinator(), event);
         self.effects.extend(effects);
     }
 
     fn apply_effects(
         &mut self,
-        observe: &mut dyn FnMut(&RoundEntry),
+        on_round: &mut dyn FnMut(&RoundEntry),
     ) -> Result<(), SimulationError> {
         for effect in std::mem::take(&mut self.effects) {
             if let Some((to, frames)) = self.bridge.frames(&effect) {
@@ -261,13 +267,13 @@ impl Federation {
                 continue;
             }
             match effect {
-                Effect::Persist(update) => self.persist(*update, observe)?,
+                Effect::Persist(update) => self.persist(*update, on_round)?,
                 Effect::Finished { complete, reason } => self.ended = Some((complete, reason)),
                 Effect::Note(text) => tracing::info!(target: LOG_TARGET, "{text}"),
-                // Nodes of a simulation are honest: a fault is a defect of this software.
+                // Simulated nodes are honest, so a protocol violation is a bug in this software.
                 Effect::Disconnect(node, reason) => {
                     let agency = self.nodes.get(usize::from(node.0)).map_or("?", |n| n.agency());
-                    let text = format!("{agency} broke the protocol: {reason}");
+                    let text = format!("{agency} violated the protocol: {reason}");
                     return Err(SimulationError::Federation(text));
                 }
                 _ => {}
@@ -279,20 +285,20 @@ impl Federation {
     fn persist(
         &mut self,
         update: tributary_coordinator::DurableUpdate,
-        observe: &mut dyn FnMut(&RoundEntry),
+        on_round: &mut dyn FnMut(&RoundEntry),
     ) -> Result<(), SimulationError> {
         if let Some(certified) = update.certified {
             let sum = certified.sum.to_vec().map_err(SimulationError::federation)?;
             self.evidence.sums.insert(certified.round, sum);
-            self.round_millis.push(self.last_round.elapsed().as_secs_f64() * 1000.0);
-            self.last_round = Instant::now();
+            self.round_millis.push(self.last_round_end.elapsed().as_secs_f64() * 1000.0);
+            self.last_round_end = Instant::now();
         }
         for entry in update.entries {
             self.evidence.record.push(entry.to_line().map_err(SimulationError::federation)?);
             if entry.kind == tributary_coordinator::record::KIND_ROUND
                 && let Ok(round) = serde_json::from_value(entry.body)
             {
-                observe(&round);
+                on_round(&round);
             }
         }
         Ok(())
@@ -301,12 +307,12 @@ impl Federation {
 
 /// Returns a callback that reports a step with its progress.
 fn progress_reporter<'a>(
-    what: &'a str,
+    step_name: &'a str,
     on_status: &'a mut dyn FnMut(&str),
 ) -> impl FnMut((usize, usize)) + 'a {
-    move |(completed, count)| on_status(&format!("{what}: {completed} of {count}"))
+    move |(completed, count)| on_status(&format!("{step_name}: {completed} of {count}"))
 }
 
-fn index(i: usize) -> NodeIndex {
+fn node_index(i: usize) -> NodeIndex {
     NodeIndex(i as u16)
 }

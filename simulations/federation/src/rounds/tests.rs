@@ -14,7 +14,7 @@ fn every_setup_step_reports_progress() {
     let setup = Setup {
         job: &scenario.job,
         data: &data,
-        declared: &tables.declared(scenario.job.privacy.mode),
+        declared: &tables.declared_records(scenario.job.privacy.mode),
         trainer: TrainerKind::Reference,
         seed: scenario.seed,
         conditions: &Conditions { protocol: Protocol::Full, ..Conditions::default() },
@@ -29,20 +29,24 @@ fn every_setup_step_reports_progress() {
         &mut |_, _| (),
     )
     .unwrap();
-    assert_eq!((rounds, outcome.round_millis.len()), (2, 2), "statistics and training");
-    let at = |text: &str| {
+    assert_eq!(
+        (rounds, outcome.round_millis.len()),
+        (2, 2),
+        "one statistics round and one training round"
+    );
+    let position_of = |text: &str| {
         messages
             .iter()
             .position(|line| line == text)
             .unwrap_or_else(|| panic!("{text}: {messages:?}"))
     };
     let order = [
-        at("planning the job"),
-        at("agencies connect: 5 of 5"),
-        at("agencies check the job: 1 of 5"),
-        at("agencies check the job: 5 of 5"),
-        at("agencies agree on keys: 5 of 5"),
-        at("agencies work on the first round: 5 of 5"),
+        position_of("planning the job"),
+        position_of("connecting agencies: 5 of 5"),
+        position_of("agencies check the job: 1 of 5"),
+        position_of("agencies check the job: 5 of 5"),
+        position_of("agencies agree on keys: 5 of 5"),
+        position_of("agencies work on the first round: 5 of 5"),
     ];
     assert!(order.is_sorted(), "{order:?}");
 }

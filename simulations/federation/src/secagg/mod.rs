@@ -13,7 +13,7 @@ use serde::Serialize;
 use tributary_secagg::{LaneBits, Thresholds};
 
 use crate::SimulationError;
-use crate::whole::whole;
+use crate::integer_arguments::whole;
 use traffic::Shape;
 pub use traffic::{Rates, Times, Traffic};
 
@@ -23,28 +23,28 @@ pub struct Settings {
     /// Agencies on the roster.
     #[arg(long, value_name = "N")]
     pub nodes: u16,
-    /// Lanes (model parameters) of a vector; 1e6 is read as a million.
+    /// Length of each vector, in lanes (one per model parameter). Scientific notation such as 1e6 is accepted.
     #[arg(long, value_name = "D", value_parser = whole)]
     pub dim: u32,
-    /// Share of the agencies that may be missing from a round.
+    /// Fraction of the agencies that may drop out of a round.
     #[arg(long, value_name = "P", default_value_t = 0.1)]
     pub dropout: f64,
-    /// Share of the agencies that may collude with the aggregator.
+    /// Fraction of the agencies that may collude with the aggregator.
     #[arg(long, value_name = "P", default_value_t = 0.1)]
     pub corrupt: f64,
     /// Lower limit on the number of agencies in a sum.
     #[arg(long, value_name = "N", default_value_t = 5)]
     pub min_survivors: u16,
-    /// Bits of a lane, 1 to 32.
+    /// Bits per lane (vector element), 1 to 32.
     #[arg(long, value_name = "B", default_value_t = 32)]
     pub bits: u8,
     /// Largest absolute value in an agency's vector, to check that the sum cannot overflow.
     #[arg(long, value_name = "V")]
     pub max_value: Option<u64>,
-    /// Shares needed to reconstruct a seed, instead of the smallest safe number.
+    /// Number of Shamir shares needed to reconstruct a mask seed. The default is the smallest safe number.
     #[arg(long, value_name = "T")]
     pub shamir_t: Option<u16>,
-    /// Agencies that are invited to a round, instead of all.
+    /// Number of agencies invited to a round. The default is all agencies.
     #[arg(long, value_name = "N")]
     pub cohort: Option<u16>,
 }
@@ -56,38 +56,38 @@ pub struct Calculation {
     pub nodes: u16,
     /// Agencies invited to a round.
     pub cohort: u16,
-    /// Lanes of a vector.
+    /// Number of lanes (elements) per vector.
     pub dim: u32,
-    /// Bits of a lane.
+    /// Bits per lane.
     pub bits: u8,
-    /// `complete` or `sparse`.
+    /// The type of the key-agreement graph: `complete` or `sparse`.
     pub graph: &'static str,
-    /// Peers of a node.
+    /// Number of peers with which each node shares keys.
     pub degree: u16,
     /// C, the number of agencies that may collude with the aggregator.
     pub corrupt: u16,
-    /// tau, signatures of a quorum.
+    /// Number of signatures that form a quorum (tau).
     pub quorum: u16,
-    /// Shares needed to reconstruct a seed.
+    /// Number of Shamir shares needed to reconstruct a mask seed.
     pub shamir_t: u16,
     /// Minimum number of survivors whose sum is unmasked.
     pub u_min: u16,
-    /// Agencies of the cohort that may be missing.
+    /// Number of cohort members that may drop out.
     pub tolerated_dropouts: u16,
     /// Minimum number of honest agencies in a sum.
     pub honest_survivors: u16,
     /// Largest integer that every agency may put into a lane without the sum wrapping.
     pub max_value: u64,
-    /// Bytes of one round.
+    /// Estimated network traffic per round.
     pub traffic: Traffic,
-    /// Seconds of one round on this machine, computation only.
+    /// Estimated computation time per round on this machine.
     pub times: Times,
 }
 
 /// Derives the thresholds from the settings.
 ///
 /// # Errors
-/// [`SimulationError::Settings`] if the numbers do not protect the agencies, cannot be met, or the
+/// [`SimulationError::Settings`] if the thresholds are unsafe, cannot be met, or the
 /// sum could wrap.
 pub fn thresholds(settings: &Settings) -> Result<Thresholds, SimulationError> {
     let refuse = |text: String| Err(SimulationError::Settings(text));
@@ -105,28 +105,31 @@ pub fn thresholds(settings: &Settings) -> Result<Thresholds, SimulationError> {
     let cohort = settings.cohort.unwrap_or(settings.nodes);
     if cohort > settings.nodes {
         return refuse(format!(
-            "a cohort of {cohort} out of {} agencies: invite at most all of them",
+            "a cohort of {cohort} exceeds the {} agencies on the roster: lower --cohort",
             settings.nodes
         ));
     }
     if cohort < thresholds.u_min {
         return refuse(format!(
-            "a cohort of {cohort} agencies is below the floor: no sum over fewer than {} of {} is \
-             opened. Invite more, or expect more dropouts (--dropout) so that the floor is lower",
+            "a cohort of {cohort} agencies is below the survivor minimum: no sum over fewer than {} of {} is \
+             unmasked. Invite more agencies, or raise --dropout to lower the minimum",
             thresholds.u_min, settings.nodes
         ));
     }
     Ok(thresholds)
 }
 
-/// Computes all results for the settings, using this machine's rates.
+/// Computes all results for the settings, using the processing speeds in `rates`.
 ///
 /// # Errors
 /// As [`thresholds`]; also if the lanes are too narrow for the values.
 pub fn calculate(settings: &Settings, rates: &Rates) -> Result<Calculation, SimulationError> {
     let t = thresholds(settings)?;
     let Some(bits) = LaneBits::new(settings.bits) else {
-        let text = format!("lanes of {} bits: between 1 and 32 are possible", settings.bits);
+        let text = format!(
+            "lanes of {} bits are not supported: --bits must be between 1 and 32",
+            settings.bits
+        );
         return Err(SimulationError::Settings(text));
     };
     if settings.dim == 0 {
@@ -158,26 +161,26 @@ pub fn calculate(settings: &Settings, rates: &Rates) -> Result<Calculation, Simu
 
 /// Returns the largest safe value per agency and lane, or fails if `max_value` could overflow the sum.
 fn check_range(settings: &Settings, bits: LaneBits) -> Result<u64, SimulationError> {
-    let half = 1u64 << (bits.bits() - 1);
+    let half_modulus = 1u64 << (bits.bits() - 1);
     let n = u64::from(settings.nodes);
-    let max_safe = (half - 1) / n;
+    let max_safe = (half_modulus - 1) / n;
     match settings.max_value {
         Some(requested) if requested > max_safe => {
             let sum = u128::from(requested) * u128::from(n);
-            let needed = 129 - sum.leading_zeros();
-            let remedy = if needed <= 32 {
-                format!("use lanes of {needed} bits (--bits {needed})")
+            let required_bits = 129 - sum.leading_zeros();
+            let remedy = if required_bits <= 32 {
+                format!("use lanes of {required_bits} bits (--bits {required_bits})")
             } else {
                 format!(
-                    "no lane holds that; clip or scale the values to at most {}",
+                    "even 32 bits are too few; clip or scale the values to at most {}",
                     ((1u64 << 31) - 1) / n
                 )
             };
             Err(SimulationError::Settings(format!(
-                "the sum could wrap: {n} agencies with values up to {requested} reach {sum}, lanes of \
-                 {} bits end at {}; {remedy}",
+                "the sum could wrap: {n} agencies with values up to {requested} reach {sum}, but lanes of {} bits \
+                 hold at most {}; {remedy}",
                 bits.bits(),
-                half - 1
+                half_modulus - 1
             )))
         }
         _ => Ok(max_safe),
@@ -202,7 +205,7 @@ mod tests {
         }
     }
 
-    fn refused(settings: &Settings) -> String {
+    fn error_message(settings: &Settings) -> String {
         calculate(settings, &Rates::reference()).unwrap_err().to_string()
     }
 
@@ -220,10 +223,18 @@ mod tests {
 
     #[test]
     fn invalid_settings_are_rejected_with_a_remedy() {
-        let low = refused(&Settings { shamir_t: Some(5), ..settings(10) });
-        assert!(low.contains("shamir_t is 5") && low.contains("at least 7"), "{low}");
-        let wrap = refused(&Settings { bits: 16, max_value: Some(5000), ..settings(10) });
-        assert!(wrap.contains("could wrap") && wrap.contains("--bits 17"), "{wrap}");
+        let low_threshold_error = error_message(&Settings { shamir_t: Some(5), ..settings(10) });
+        assert!(
+            low_threshold_error.contains("shamir_t is 5")
+                && low_threshold_error.contains("at least 7"),
+            "{low_threshold_error}"
+        );
+        let overflow_error =
+            error_message(&Settings { bits: 16, max_value: Some(5000), ..settings(10) });
+        assert!(
+            overflow_error.contains("could wrap") && overflow_error.contains("--bits 17"),
+            "{overflow_error}"
+        );
         assert!(
             calculate(
                 &Settings { bits: 17, max_value: Some(5000), ..settings(10) },
@@ -231,13 +242,20 @@ mod tests {
             )
             .is_ok()
         );
-        let wide = refused(&Settings { max_value: Some(1 << 40), ..settings(10) });
-        assert!(wide.contains("clip or scale"), "{wide}");
-        let few = refused(&Settings { cohort: Some(6), ..settings(10) });
-        assert!(few.contains("below the floor") && few.contains("fewer than 8 of 10"), "{few}");
-        let floor = refused(&Settings { min_survivors: 12, ..settings(10) });
-        assert!(floor.contains("u_min is 12"), "{floor}");
-        assert!(refused(&Settings { bits: 33, ..settings(10) }).contains("between 1 and 32"));
-        assert!(refused(&Settings { corrupt: 1.5, ..settings(10) }).contains("corrupt fraction"));
+        let large_value_error =
+            error_message(&Settings { max_value: Some(1 << 40), ..settings(10) });
+        assert!(large_value_error.contains("clip or scale"), "{large_value_error}");
+        let small_cohort_error = error_message(&Settings { cohort: Some(6), ..settings(10) });
+        assert!(
+            small_cohort_error.contains("below the survivor minimum")
+                && small_cohort_error.contains("fewer than 8 of 10"),
+            "{small_cohort_error}"
+        );
+        let min_survivors_error = error_message(&Settings { min_survivors: 12, ..settings(10) });
+        assert!(min_survivors_error.contains("u_min is 12"), "{min_survivors_error}");
+        assert!(error_message(&Settings { bits: 33, ..settings(10) }).contains("between 1 and 32"));
+        assert!(
+            error_message(&Settings { corrupt: 1.5, ..settings(10) }).contains("corrupt fraction")
+        );
     }
 }

@@ -18,7 +18,7 @@ impl fmt::Display for Calculation {
 impl Calculation {
     fn thresholds(&self) -> [Section; 2] {
         let Self { nodes, cohort, degree, tolerated_dropouts, .. } = *self;
-        let (peers, holders) = match self.graph {
+        let (peers, share_holders) = match self.graph {
             "complete" => ("every other agency".to_owned(), cohort),
             _ => (format!("{degree} others, chosen by a joint coin toss"), degree),
         };
@@ -27,27 +27,27 @@ impl Calculation {
                 ("an agency shares keys with", peers),
                 ("C, agencies that may collude", self.corrupt.to_string()),
                 ("signatures of a quorum", self.quorum.to_string()),
-                ("shares that open a seed", format!("{} of {holders}", self.shamir_t)),
-                ("sums are opened with at least", format!("{} of {nodes} agencies", self.u_min)),
+                ("shares to reconstruct a seed", format!("{} of {share_holders}", self.shamir_t)),
+                ("unmasking a sum needs at least", format!("{} of {nodes} agencies", self.u_min)),
                 ("a lane takes values up to", format!("{} from every agency", self.max_value)),
             ]),
-            Section::new("Tolerated").paragraph(format!(
-                "{tolerated_dropouts} of the {cohort} agencies invited to a round may vanish at any point; with one more \
-                 the attempt ends with its reason and the next begins with fresh noise and masks"
+            Section::new("Tolerated dropouts").paragraph(format!(
+                "{tolerated_dropouts} of the {cohort} agencies invited to a round may drop out at any point; one \
+                 more dropout aborts the attempt, and the next attempt uses fresh noise and masks"
             )),
         ]
     }
 
     fn costs(&self) -> [Section; 2] {
         let Self { traffic, times, .. } = self;
-        let both = |vector, control| {
-            format!("{} + {} of control", format_bytes(vector), format_bytes(control))
+        let format_traffic = |vector, control| {
+            format!("{} + {} of control messages", format_bytes(vector), format_bytes(control))
         };
         [
-            Section::new("Traffic of a round, frames only").facts([
-                ("an agency sends", both(traffic.vector_up, traffic.control_up)),
-                ("an agency receives", both(traffic.sum_down, traffic.control_down)),
-                ("the aggregator moves", format_bytes(traffic.aggregator)),
+            Section::new("Traffic per round, excluding transport overhead").facts([
+                ("an agency sends", format_traffic(traffic.vector_up, traffic.control_up)),
+                ("an agency receives", format_traffic(traffic.sum_down, traffic.control_down)),
+                ("the aggregator transfers", format_bytes(traffic.aggregator)),
             ]),
             Section::new("Computation of a round on one core of this machine, masks only").facts([
                 ("an agency masks its vector in", format_seconds(times.node_masking)),
@@ -59,30 +59,31 @@ impl Calculation {
 
     fn guarantees(&self) -> [Section; 3] {
         let Self { nodes, u_min, corrupt: c, honest_survivors: h, .. } = *self;
-        let sum = format!("one sum a round, over at least {u_min} agencies, however it cheats");
+        let sum =
+            format!("one sum per round, over at least {u_min} agencies, even if it is malicious");
         let colluding = format!(
-            "with up to {c} agencies on its side: that sum less their own vectors, which is a sum over at least {h} \
+            "with up to {c} colluding agencies: that sum minus their own vectors, which is a sum over at least {h} \
              honest agencies"
         );
-        let few = format!(
-            "NOTE: only {h} honest agencies are sure to be in a sum; with so few each one's part is large. Use noise, or \
-             enrol more agencies"
+        let small_sum_note = format!(
+            "NOTE: only {h} honest agencies are guaranteed to be in a sum, so the sum reveals much about each. Use \
+             noise, or enrol more agencies"
         );
         [
             Section::new("What the aggregator can learn")
                 .list([sum].into_iter().chain((c > 0).then_some(colluding)))
                 .list(["who took part, when, from where, and how many bytes were sent"]),
             Section::new("What it cannot learn").list([
-                &format!("any single agency's vector, as long as no more than {c} of {nodes} agencies help it"),
+                &format!("any single agency's vector, as long as no more than {c} of {nodes} agencies collude with it"),
                 "anything about a finished round from a node that is compromised later, even with recorded traffic \
                  and a quantum computer",
             ]),
             Section::new("What secure aggregation alone does not promise")
                 .list([format!(
-                    "that a sum over {h} honest agencies hides one of them well: that is what the noise of differential \
-                     privacy is for; that an agency sends a useful vector; that a round ends"
+                    "that a sum over {h} honest agencies reveals little about each (this needs differential \
+                     privacy); that an agency sends a useful vector; that a round completes"
                 )])
-                .paragraphs((h < 5).then_some(few)),
+                .paragraphs((h < 5).then_some(small_sum_note)),
         ]
     }
 }
@@ -124,8 +125,8 @@ mod tests {
     fn page_explains_what_the_aggregator_can_learn() {
         let text = calculate(&settings(10), &Rates::reference()).unwrap().to_string();
         for words in [
-            "over at least 8 agencies, however it cheats",
-            "with up to 2 agencies on its side",
+            "over at least 8 agencies, even if it is malicious",
+            "with up to 2 colluding agencies",
             "at least 6 honest agencies",
             "7 of 10",
             "2 of the 10 agencies",

@@ -1,6 +1,6 @@
 //! One node's protocol state machines, from key agreement to the last certified result, driven only by the aggregator's
 //! messages. This module has no connection or clock, and the caller supplies the vectors. Nothing is stored, because a
-//! trial has no budget to charge.
+//! trial (a round that is run only to measure its cost) has no privacy budget to charge.
 
 use tributary_dp::SecretRng;
 use tributary_secagg::{
@@ -23,17 +23,17 @@ const MAX_ATTEMPTS: u16 = 2;
 
 /// The source of a node's vectors and the consumer of the sums.
 pub trait Vectors {
-    /// The vector of a round.
+    /// Returns the node's vector for a round.
     ///
     /// # Errors
-    /// If there is none.
+    /// If no vector is available for the round.
     fn vector(&mut self, round: u32) -> Result<Lanes>;
 
     /// Receives the unmasked sum of the round.
     ///
     /// # Errors
-    /// If it is not a sum of a round.
-    fn opened(&mut self, sum: Lanes) -> Result<()>;
+    /// If the consumer rejects the sum.
+    fn receive_sum(&mut self, sum: Lanes) -> Result<()>;
 }
 
 /// A node's output to the aggregator.
@@ -55,7 +55,7 @@ enum KeyAgreementState {
 /// A simulated node in secure aggregation.
 pub struct Party<V> {
     config: NodeConfig,
-    /// The fields that all rounds' views share.
+    /// The round parameters that are the same in every round.
     base: RoundView,
     context: RoundContext,
     keys: KeyAgreementState,
@@ -64,7 +64,7 @@ pub struct Party<V> {
     /// Supplies the node's vectors and receives the sums.
     pub vectors: V,
     /// Number of certified rounds.
-    pub certified: u32,
+    pub certified_rounds: u32,
 }
 
 /// The number of a round, with the state and result that it builds on.
@@ -82,7 +82,7 @@ impl RoundContext {
     /// The context of the first round.
     pub const START: Self = Self { round: 0, state: Digest::ZERO, previous: Digest::ZERO };
 
-    /// The view of the round.
+    /// Returns the round's parameters: `base` with this context's round number and hashes.
     pub fn view(&self, base: &RoundView) -> RoundView {
         let Self { round, state, previous } = *self;
         RoundView { round, state_hash: state, previous, ..base.clone() }
@@ -95,10 +95,10 @@ pub fn state_from_sum(sum_root: &Digest) -> Digest {
 }
 
 impl<V: Vectors> Party<V> {
-    /// A node before its first epoch.
+    /// Creates a node that has not agreed on keys yet.
     ///
     /// # Errors
-    /// If the system gives no randomness.
+    /// If the operating system's random generator fails.
     pub fn new(config: NodeConfig, base: RoundView, vectors: V) -> Result<Self> {
         let rng = SecretRng::from_os().map_err(trial_error)?;
         let (keys, initial_context) = (KeyAgreementState::None, RoundContext::START);
@@ -110,7 +110,7 @@ impl<V: Vectors> Party<V> {
             round: None,
             rng,
             vectors,
-            certified: 0,
+            certified_rounds: 0,
         })
     }
 
@@ -123,7 +123,7 @@ impl<V: Vectors> Party<V> {
         let outputs = match message {
             ServerMessage::RoundStart(start) => {
                 let KeyAgreementState::Ready(epoch) = &mut self.keys else {
-                    return Err(trial_error("a round without an epoch"));
+                    return Err(trial_error("a round started before key agreement was complete"));
                 };
                 let view = self.context.view(&self.base);
                 let rng = &mut self.rng;
@@ -195,19 +195,21 @@ impl<V: Vectors> Party<V> {
                     self.current_round()?.release_upload().map_err(trial_error)?
                 }
                 NodeOutput::Opened { sum, sum_root, .. } => {
-                    self.vectors.opened(sum)?;
+                    self.vectors.receive_sum(sum)?;
                     let state = state_from_sum(&sum_root);
                     self.current_round()?.acknowledge_result(state).map_err(trial_error)?
                 }
                 NodeOutput::Certified(quorum) => {
                     let (round, state) = (self.context.round + 1, quorum.state_hash);
                     self.context = RoundContext { round, state, previous: quorum.digest() };
-                    self.certified += 1;
+                    self.certified_rounds += 1;
                     self.round = None;
                     continue;
                 }
                 NodeOutput::Complained { against, why } => {
-                    return Err(trial_error(format!("the shares of node {against}: {why}")));
+                    return Err(trial_error(format!(
+                        "node {against} sent invalid seed shares: {why}"
+                    )));
                 }
                 NodeOutput::Stopped(fault) => return Err(trial_error(fault)),
                 NodeOutput::Aborted(abort) => return Err(trial_error(abort)),
@@ -218,6 +220,8 @@ impl<V: Vectors> Party<V> {
     }
 
     fn current_round(&mut self) -> Result<&mut NodeRound> {
-        self.round.as_mut().ok_or_else(|| trial_error("a message of a round while none is open"))
+        self.round
+            .as_mut()
+            .ok_or_else(|| trial_error("received a round message while no round is open"))
     }
 }

@@ -1,5 +1,8 @@
-//! Bytes and seconds of one round, from the sizes of the messages and the rates of this machine.
-//! [`super::trial`] measures the same on real messages.
+//! Estimates the traffic and computation time of one secure aggregation round. [`super::trial`] measures both on real
+//! messages.
+//!
+//! The numeric literals in the traffic estimate are field sizes of the wire format, in bytes. A *parcel* holds the
+//! encrypted seed shares for one peer, and a *lane* is one vector element.
 
 use std::num::NonZeroUsize;
 use std::time::Instant;
@@ -27,7 +30,7 @@ pub struct Traffic {
     pub sum_down: u64,
     /// Everything else that a node receives.
     pub control_down: u64,
-    /// All that the aggregator receives and sends.
+    /// Total bytes that the aggregator receives and sends.
     pub aggregator: u64,
 }
 
@@ -35,63 +38,63 @@ impl Traffic {
     pub(super) fn estimate(shape: &Shape) -> Self {
         let t = shape.thresholds;
         let cohort = u64::from(shape.cohort);
-        // Peers within the cohort; on average if the cohort is a part of the roster.
+        // Number of a node's peers in the cohort. This is an average if the cohort is a subset of the roster.
         let others = u64::from(t.n - 1).max(1);
         let peers = (u64::from(t.degree) * (cohort - 1)).div_ceil(others);
         let self_shares = u64::from(t.is_complete());
         let (quorum_size, node_set_bytes) = (u64::from(t.quorum), 2 + u64::from(t.n).div_ceil(8));
         let (header, hash, signature) = (3, 32, 64);
-        let signed = header + hash + signature;
+        let signed_envelope = header + hash + signature;
         let chunks = u64::from(shape.dim).div_ceil(CHUNK_LANES as u64);
         let packed = shape.bits.packed_bytes(shape.dim as usize) as u64;
         let vector = packed + chunks * (header + hash + 8);
         let parcel = 2 + 2 + 1 + 16 + 92 + 2 * hash;
-        let commit = signed
+        let commit = signed_envelope
             + 2 * hash
             + 1
             + self_shares * 2 * hash
             + 2
             + peers * (hash + parcel)
             + signature;
-        let acknowledgement = signed + hash + 2 + peers * 18;
-        let shares = signed + 4 + (peers + self_shares) * 34;
-        let attestation = signed + 3 * hash + node_set_bytes;
-        let start = signed + 4 + 4 + 2 + 1 + 4 + 1 + 3 * hash + node_set_bytes;
-        let relay = signed + node_set_bytes + 2 + peers * parcel + 2 + quorum_size * 66;
-        let manifest = signed + hash + node_set_bytes + 2 + cohort * hash;
+        let acknowledgement = signed_envelope + hash + 2 + peers * 18;
+        let shares = signed_envelope + 4 + (peers + self_shares) * 34;
+        let attestation = signed_envelope + 3 * hash + node_set_bytes;
+        let start = signed_envelope + 4 + 4 + 2 + 1 + 4 + 1 + 3 * hash + node_set_bytes;
+        let relay = signed_envelope + node_set_bytes + 2 + peers * parcel + 2 + quorum_size * 66;
+        let manifest = signed_envelope + hash + node_set_bytes + 2 + cohort * hash;
         let quorum = header + 2 * hash + 2 + cohort * 66 + 2 + peers * 18;
         let certificate = header + 4 * hash + node_set_bytes + 2 + quorum_size * 66;
         let control_up = commit
-            + (signed + hash) // ready
-            + (signed + 2 * hash) // done
+            + (signed_envelope + hash) // vector ready
+            + (signed_envelope + 2 * hash) // upload done
             + acknowledgement
             + shares
             + attestation;
         let control_down = start
             + relay
-            + (signed + node_set_bytes) // grant
-            + (header + hash + 4) // turn
+            + (signed_envelope + node_set_bytes) // upload grant
+            + (header + hash + 4) // upload turn
             + manifest
             + quorum
-            + (signed + 2 * hash) // result
+            + (signed_envelope + 2 * hash) // result
             + certificate;
-        let node = vector * 2 + control_up + control_down;
+        let bytes_per_node = vector * 2 + control_up + control_down;
         Self {
             vector_up: vector,
             control_up,
             sum_down: vector,
             control_down,
-            aggregator: node * cohort,
+            aggregator: bytes_per_node * cohort,
         }
     }
 }
 
-/// Seconds that one core of a machine needs for a lane.
+/// The masking speed of one core, in seconds per mask and lane.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Rates {
-    /// One mask on one lane, for lanes of up to 16 bits.
+    /// Seconds to apply one mask to one lane of up to 16 bits.
     pub mask_narrow: f64,
-    /// One mask on one lane of 17 to 32 bits.
+    /// Seconds to apply one mask to one lane of 17 to 32 bits.
     pub mask_wide: f64,
 }
 
@@ -99,7 +102,10 @@ impl Rates {
     /// Measures this machine's rates, which takes a few hundredths of a second.
     #[must_use]
     pub fn measured() -> Self {
-        Self { mask_narrow: measure(vec![0u16; LANES]), mask_wide: measure(vec![0u32; LANES]) }
+        Self {
+            mask_narrow: measure(vec![0u16; BENCHMARK_LANES]),
+            mask_wide: measure(vec![0u32; BENCHMARK_LANES]),
+        }
     }
 
     /// Returns the rates of one EPYC Milan class core, for tests.
@@ -109,7 +115,7 @@ impl Rates {
     }
 }
 
-const LANES: usize = 1 << 18;
+const BENCHMARK_LANES: usize = 1 << 18;
 
 /// Returns the seconds per lane and mask in the fastest of six runs.
 fn measure<L: tributary_secagg::mask::Lane>(mut lanes: Vec<L>) -> f64 {
@@ -123,7 +129,8 @@ fn measure<L: tributary_secagg::mask::Lane>(mut lanes: Vec<L>) -> f64 {
     best / (lanes.len() * masks.len()) as f64
 }
 
-/// Seconds of one round on one core, masks only: the arithmetic that grows with the model.
+/// Estimated seconds per round on one core. Only masking and unmasking are counted, because their cost grows with the
+/// model size.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Times {
     /// Time for a node to mask its vector.

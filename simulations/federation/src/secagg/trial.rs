@@ -1,6 +1,6 @@
 //! Runs one real secure aggregation round in this process. Every party has its own keys, and every message is
-//! serialised. The expected fraction of nodes drops out between the grant and the upload, and the sum is checked
-//! against the vectors.
+//! serialised. The expected fraction of nodes drops out after the aggregator permits uploads (the *upload grant*) but
+//! before uploading, and the sum is checked against the vectors.
 //!
 //! The round proceeds in steps: all nodes process their queued frames in parallel, then the aggregator processes the
 //! replies.
@@ -45,40 +45,40 @@ pub struct Trial {
     pub certified: usize,
 }
 
-/// Runs the trial. `step` receives progress messages.
+/// Runs the trial. `on_status` receives progress messages.
 ///
 /// # Errors
-/// [`crate::SimulationError::Settings`] if the settings are refused, [`crate::SimulationError::Federation`] if a
-/// party does not go on.
+/// [`crate::SimulationError::Settings`] if the settings are invalid, [`crate::SimulationError::Federation`] if a party
+/// aborts the protocol.
 pub fn run(
     settings: &Settings,
     threads: NonZeroUsize,
-    step: &mut dyn FnMut(&str),
+    on_status: &mut dyn FnMut(&str),
 ) -> Result<Trial> {
     let mut federation = TrialFederation::new(settings, threads)?;
-    step("agreeing on keys");
+    on_status("agreeing on keys");
     let started = Instant::now();
     let (epoch, out) = ServerEpoch::open(&federation.server, 1, NodeSet::new(settings.nodes));
-    let mut machine = Machine::Epoch(Box::new(epoch));
-    federation.run_until_idle(&mut machine, out)?;
-    let Machine::Epoch(epoch) = machine else {
-        return Err(trial_error("the key agreement is gone"));
+    let mut phase = AggregatorPhase::Epoch(Box::new(epoch));
+    federation.run_until_idle(&mut phase, out)?;
+    let AggregatorPhase::Epoch(epoch) = phase else {
+        return Err(trial_error("the key agreement state is missing"));
     };
     let facts = epoch.facts().cloned().ok_or_else(|| trial_error("keys were not agreed on"))?;
     let key_agreement = started.elapsed().as_secs_f64();
 
-    step("running the round");
+    on_status("running the round");
     federation.traffic = (0, 0);
     federation.aggregator_seconds = 0.0;
     let started = Instant::now();
     let cohort = NodeSet::from_nodes(settings.nodes, (0..federation.cohort).map(NodeIndex));
     let opened = ServerRound::open(&federation.server, &facts, federation.view.clone(), cohort);
     let (round, out) = opened.map_err(trial_error)?;
-    let mut machine = Machine::Round(Box::new(round));
-    federation.run_until_idle(&mut machine, out)?;
+    let mut phase = AggregatorPhase::Round(Box::new(round));
+    federation.run_until_idle(&mut phase, out)?;
     let round = started.elapsed().as_secs_f64();
     let (sum, survivors) =
-        federation.opened.take().ok_or_else(|| trial_error("no sum was opened"))?;
+        federation.unmasked_sum.take().ok_or_else(|| trial_error("no sum was unmasked"))?;
     let nodes = u64::from(federation.cohort);
     Ok(Trial {
         survivors: survivors.len(),
@@ -89,7 +89,7 @@ pub fn run(
         key_agreement,
         round,
         aggregator: federation.aggregator_seconds,
-        certified: federation.parties.iter().filter(|party| party.certified > 0).count(),
+        certified: federation.parties.iter().filter(|party| party.certified_rounds > 0).count(),
     })
 }
 
@@ -104,12 +104,12 @@ impl Vectors for TestVector {
         Ok(expected_sum(&NodeSet::from_nodes(u16::MAX, [self.node]), &self.view))
     }
 
-    fn opened(&mut self, _: Lanes) -> Result<()> {
+    fn receive_sum(&mut self, _: Lanes) -> Result<()> {
         Ok(())
     }
 }
 
-/// The sum of some nodes' vectors.
+/// Returns the sum of the test vectors of `nodes`. The multipliers are arbitrary and only scatter the values.
 fn expected_sum(nodes: &NodeSet, view: &RoundView) -> Lanes {
     let mut sum = Lanes::zeros(view.lane_bits, view.vector_len as usize);
     for node in nodes.iter() {
@@ -134,7 +134,7 @@ fn expected_sum(nodes: &NodeSet, view: &RoundView) -> Lanes {
 /// Frames that wait for a node.
 type Inbox = Vec<Arc<Vec<u8>>>;
 
-enum Machine {
+enum AggregatorPhase {
     Epoch(Box<ServerEpoch>),
     Round(Box<ServerRound>),
 }
@@ -147,12 +147,12 @@ struct TrialFederation {
     limits: Limits,
     /// The nodes chosen to drop out.
     dropouts: NodeSet,
-    vanished: bool,
+    dropouts_have_left: bool,
     threads: NonZeroUsize,
-    /// Bytes from and to all nodes.
+    /// Total bytes sent and received by all nodes, in that order.
     traffic: (u64, u64),
     aggregator_seconds: f64,
-    opened: Option<(Lanes, NodeSet)>,
+    unmasked_sum: Option<(Lanes, NodeSet)>,
 }
 
 impl TrialFederation {
@@ -185,7 +185,7 @@ impl TrialFederation {
         let cohort = settings.cohort.unwrap_or(n);
         let max_dropouts = thresholds.tolerated_dropouts(cohort);
         let count = ((f64::from(cohort) * settings.dropout + 1e-9) as u16).min(max_dropouts);
-        // Spread over the roster.
+        // Space the dropouts evenly over the cohort.
         let dropout_index =
             |k: u16| NodeIndex((k * 2 + 1) * (cohort / (count.max(1) * 2)).max(1) % cohort);
         let server = ServerConfig::new(roster.clone(), aggregator).map_err(trial_error)?;
@@ -196,18 +196,23 @@ impl TrialFederation {
             cohort,
             limits: Limits::for_members(n),
             dropouts: NodeSet::from_nodes(n, (0..count).map(dropout_index)),
-            vanished: false,
+            dropouts_have_left: false,
             threads,
             traffic: (0, 0),
             aggregator_seconds: 0.0,
-            opened: None,
+            unmasked_sum: None,
         })
     }
 
     /// Delivers messages until no party has any left to send.
-    fn run_until_idle(&mut self, machine: &mut Machine, mut out: Vec<ServerOutput>) -> Result<()> {
+    fn run_until_idle(
+        &mut self,
+        phase: &mut AggregatorPhase,
+        mut out: Vec<ServerOutput>,
+    ) -> Result<()> {
         while !out.is_empty() {
-            let (mut inboxes, had_vanished) = (vec![Vec::new(); self.parties.len()], self.vanished);
+            let (mut inboxes, dropouts_had_left) =
+                (vec![Vec::new(); self.parties.len()], self.dropouts_have_left);
             for output in std::mem::take(&mut out) {
                 match output {
                     ServerOutput::Send(node, message) => {
@@ -217,8 +222,8 @@ impl TrialFederation {
                         self.enqueue(&mut inboxes, nodes.iter(), &message)
                     }
                     ServerOutput::Opened { sum, survivors, sum_root } => {
-                        self.opened = Some((sum.unpack(), survivors));
-                        if let Machine::Round(round) = machine {
+                        self.unmasked_sum = Some((sum.unpack(), survivors));
+                        if let AggregatorPhase::Round(round) = phase {
                             out.extend(round.provide_state(state_from_sum(&sum_root)));
                         }
                     }
@@ -233,17 +238,19 @@ impl TrialFederation {
                 for reply in replies? {
                     match reply {
                         Reply::Message(message) => {
-                            out.extend(self.deliver_to_aggregator(machine, node, &message)?)
+                            out.extend(self.deliver_to_aggregator(phase, node, &message)?)
                         }
                         Reply::Upload(upload) => {
                             for message in upload {
-                                out.extend(self.deliver_to_aggregator(machine, node, &message)?);
+                                out.extend(self.deliver_to_aggregator(phase, node, &message)?);
                             }
                         }
                     }
                 }
             }
-            if let (Machine::Round(round), true) = (&mut *machine, self.vanished && !had_vanished) {
+            if let (AggregatorPhase::Round(round), true) =
+                (&mut *phase, self.dropouts_have_left && !dropouts_had_left)
+            {
                 out.extend(self.dropouts.iter().flat_map(|node| round.drop_node(node)));
             }
         }
@@ -260,13 +267,14 @@ impl TrialFederation {
         let frame = Arc::new(message.encode());
         for node in nodes {
             let inbox = inboxes.get_mut(usize::from(node.0));
-            if let Some(inbox) = inbox.filter(|_| !(self.vanished && self.dropouts.contains(node)))
+            if let Some(inbox) =
+                inbox.filter(|_| !(self.dropouts_have_left && self.dropouts.contains(node)))
             {
                 self.traffic.1 += frame.len() as u64;
                 inbox.push(frame.clone());
             }
         }
-        self.vanished |= message.kind() == Kind::UploadGrant;
+        self.dropouts_have_left |= message.kind() == Kind::UploadGrant;
     }
 
     /// Returns each node's replies to its queued frames.
@@ -292,7 +300,7 @@ impl TrialFederation {
 
     fn deliver_to_aggregator(
         &mut self,
-        machine: &mut Machine,
+        phase: &mut AggregatorPhase,
         node: NodeIndex,
         message: &NodeMessage,
     ) -> Result<Vec<ServerOutput>> {
@@ -300,9 +308,9 @@ impl TrialFederation {
         self.traffic.0 += frame.len() as u64;
         let message = NodeMessage::decode(&frame, &self.limits).map_err(trial_error)?;
         let started = Instant::now();
-        let out = match machine {
-            Machine::Epoch(epoch) => epoch.handle(node, message),
-            Machine::Round(round) => round.handle(node, message),
+        let out = match phase {
+            AggregatorPhase::Epoch(epoch) => epoch.handle(node, message),
+            AggregatorPhase::Round(round) => round.handle(node, message),
         };
         self.aggregator_seconds += started.elapsed().as_secs_f64();
         out.map_err(trial_error)
@@ -312,14 +320,14 @@ impl TrialFederation {
 impl fmt::Display for Trial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "one real round in this process, every party with its own keys")?;
-        writeln!(f, "  vanished after the grant         {}", self.vanished)?;
+        writeln!(f, "  dropouts after the upload grant  {}", self.vanished)?;
         let exact = if self.exact { "exactly" } else { "NOT" };
         writeln!(
             f,
             "  the sum                          is {exact} that of the {} survivors",
             self.survivors
         )?;
-        writeln!(f, "  hold the certified result        {}", self.certified)?;
+        writeln!(f, "  agencies with certified result   {}", self.certified)?;
         writeln!(
             f,
             "  an agency sent, received         {}, {}",
@@ -329,7 +337,7 @@ impl fmt::Display for Trial {
         writeln!(f, "  key agreement, all parties       {}", format_seconds(self.key_agreement))?;
         write!(
             f,
-            "  the round, all parties           {}, of it {} at the aggregator",
+            "  the round, all parties           {}, including {} at the aggregator",
             format_seconds(self.round),
             format_seconds(self.aggregator)
         )
@@ -351,20 +359,20 @@ mod tests {
     fn the_sum_is_exact_and_the_traffic_is_as_calculated() {
         for bits in [32, 26, 12] {
             let settings = Settings { bits, dropout: 0.0, dim: 70_000, ..settings(10) };
-            let found = trial(&settings);
-            assert!(found.exact && found.survivors == 10 && found.certified == 10, "{found:?}");
+            let result = trial(&settings);
+            assert!(result.exact && result.survivors == 10 && result.certified == 10, "{result:?}");
             let traffic = calculate(&settings, &Rates::reference()).unwrap().traffic;
-            assert_eq!(found.sent, traffic.vector_up + traffic.control_up);
-            assert_eq!(found.received, traffic.sum_down + traffic.control_down);
+            assert_eq!(result.sent, traffic.vector_up + traffic.control_up);
+            assert_eq!(result.received, traffic.sum_down + traffic.control_down);
         }
     }
 
     #[test]
     fn dropouts_after_the_upload_grant_are_excluded_from_the_sum() {
-        let found = trial(&settings(10));
-        assert_eq!((found.vanished, found.survivors, found.certified), (2, 8, 8));
-        assert!(found.exact);
-        let found = trial(&Settings { cohort: Some(9), ..settings(10) });
-        assert_eq!((found.vanished, found.survivors), (1, 8));
+        let result = trial(&settings(10));
+        assert_eq!((result.vanished, result.survivors, result.certified), (2, 8, 8));
+        assert!(result.exact);
+        let result = trial(&Settings { cohort: Some(9), ..settings(10) });
+        assert_eq!((result.vanished, result.survivors), (1, 8));
     }
 }

@@ -20,7 +20,8 @@ const WARNING_SHARE: f64 = 0.05;
 /// Warning threshold for out-of-bounds cells. It is low because a missing-value code may be rare.
 const CLAMPED_WARNING_SHARE: f64 = 0.01;
 
-/// Warning threshold for bounds that `simulate new` chose. It exceeds the clamped tails and typical sentinels together.
+/// Warning threshold for out-of-bounds cells if `simulate new` chose the bounds. It is higher than the fraction that
+/// those bounds clamp on purpose: the distribution's tails and typical missing-value codes.
 const DRAFTED_CLAMPED_WARNING_SHARE: f64 = 0.25;
 
 impl Tables {
@@ -28,31 +29,32 @@ impl Tables {
     /// would ignore or misread.
     ///
     /// # Errors
-    /// Names a label or a category whose values are not those of the job.
+    /// If the values of the label or of a categorical column do not match those that the job lists.
     pub fn check(&self, job: &JobSpec, data: &DataDir) -> Result<Vec<String>, SimulationError> {
         let absent = self.absent_classes(&job.data, data)?;
         let unlisted = self.check_unlisted_categories(&job.data, data)?;
-        let (beyond, missing) = (self.out_of_bounds_warnings(&job.data), self.missing_targets(job));
-        Ok([absent, unlisted, beyond, missing, self.text_warnings(&job.data)].concat())
+        let (out_of_bounds, missing) =
+            (self.out_of_bounds_warnings(&job.data), self.missing_target_warnings(job));
+        Ok([absent, unlisted, out_of_bounds, missing, self.text_warnings(&job.data)].concat())
     }
 
-    /// Rows of text that were cut or left out, in a line for each cause.
+    /// Returns one warning for each reason why text rows were truncated or skipped.
     fn text_warnings(&self, spec: &DataSpec) -> Vec<String> {
         let Some(text) = &spec.text else { return Vec::new() };
         let total = |count: fn(&Skipped) -> u64| self.skipped.iter().map(count).sum::<u64>();
-        let (column, kept) = (&text.column, self.sizes().iter().sum::<u64>());
+        let (column, record_count) = (&text.column, self.sizes().iter().sum::<u64>());
         let truncation_advice =
             format!("cut to fit {} tokens; raise data.text.context to keep more", text.context);
-        let first = self.skipped.iter().find_map(|skipped| skipped.conversation_error);
-        let first = first.map(|error| error.to_string()).unwrap_or_default();
+        let first_error = self.skipped.iter().find_map(|skipped| skipped.conversation_error);
+        let first_error = first_error.map(|error| error.to_string()).unwrap_or_default();
         let causes = [
             (
                 total(|s| s.cut_answers),
-                format!("of {kept} training records have their answer {truncation_advice}"),
+                format!("of {record_count} training records have their answer {truncation_advice}"),
             ),
             (
                 total(|s| s.cut_prompts),
-                format!("of {kept} training records have their prompt {truncation_advice}"),
+                format!("of {record_count} training records have their prompt {truncation_advice}"),
             ),
             (
                 total(|s| s.empty_texts),
@@ -61,7 +63,7 @@ impl Tables {
             (
                 total(|s| s.malformed_conversations),
                 format!(
-                    "training rows are skipped as malformed conversations; in the first, {first}"
+                    "training rows are skipped as malformed conversations; in the first, {first_error}"
                 ),
             ),
             (
@@ -86,7 +88,7 @@ impl Tables {
         let is_binary = matches!(spec.label.values, LabelValues::Binary { .. });
         match spec.label.describe_missing_class(&self.test.classes()).filter(|_| is_binary) {
             Some(missing_class) => Err(SimulationError::Data(format!(
-                "column {:?} of the held-out records: {missing_class}, and without both values they cannot measure a model",
+                "column {:?} of the held-out records: {missing_class}, and evaluating a model needs both classes",
                 spec.label.column
             ))),
             None => Ok(()),
@@ -125,9 +127,9 @@ impl Tables {
         });
         let mut warnings = Vec::new();
         for (at, column) in columns.enumerate() {
-            let usage =
+            let coverage =
                 |data: &Dataset| data.category_coverage().get(at).copied().unwrap_or_default();
-            let all = self.silos.iter().map(|(_, data)| usage(data));
+            let all = self.silos.iter().map(|(_, data)| coverage(data));
             let (listed, unlisted) =
                 all.fold((0, 0), |(a, b), list| (a + list.listed, b + list.unlisted));
             if listed == 0 && unlisted > 0 {
@@ -135,11 +137,11 @@ impl Tables {
                 return Err(self.no_match_error(data, column, problem));
             }
             for (agency, data) in &self.silos {
-                let CategoryCoverage { listed, unlisted } = usage(data);
+                let CategoryCoverage { listed, unlisted } = coverage(data);
                 let share = unlisted as f64 / (listed + unlisted).max(1) as f64;
                 if share >= WARNING_SHARE {
                     warnings.push(format!(
-                        "{agency}: {:.0} % of {column} is in none of the job's values, so the model sees nothing there",
+                        "{agency}: {:.0} % of {column} is in none of the job's values, so the model ignores those cells",
                         100.0 * share
                     ));
                 }
@@ -148,7 +150,7 @@ impl Tables {
         Ok(warnings)
     }
 
-    /// Numeric columns with many cells beyond the job's bounds, in a line each.
+    /// Returns one warning for each numeric column with many cells outside the job's bounds.
     fn out_of_bounds_warnings(&self, spec: &DataSpec) -> Vec<String> {
         let mut warnings = Vec::new();
         let features = spec.features.iter().map(|feature| match feature {
@@ -158,7 +160,7 @@ impl Tables {
             }
             FeatureSpec::Category { .. } => None,
         });
-        // `simulate new` clamps the tails of a column on purpose, and says so itself.
+        // `simulate new` clamps the tails of a column on purpose, and already reports this.
         let warning_share = if spec.bounds_from == BoundsFrom::Table {
             DRAFTED_CLAMPED_WARNING_SHARE
         } else {
@@ -172,10 +174,12 @@ impl Tables {
         };
         for (at, bounded) in features.chain([label]).enumerate() {
             let Some((column, min, max, width)) = bounded else { continue };
-            let beyond = |data: &Dataset| data.clamped().get(at).copied().unwrap_or_default();
+            let count_clamped =
+                |data: &Dataset| data.clamped().get(at).copied().unwrap_or_default();
             let (mut count, mut cells, mut agencies) = (0, 0, Vec::new());
             for (agency, data) in &self.silos {
-                let (clamped_cells, agency_cells) = (beyond(data), (data.len() * width) as u64);
+                let (clamped_cells, agency_cells) =
+                    (count_clamped(data), (data.len() * width) as u64);
                 if clamped_cells as f64 >= warning_share * agency_cells as f64 && clamped_cells > 0
                 {
                     agencies.push(agency.as_str());
@@ -194,9 +198,10 @@ impl Tables {
         warnings
     }
 
-    /// Standardised columns that a regression or an autoencoder learns although many cells are missing, in a line each.
-    fn missing_targets(&self, job: &JobSpec) -> Vec<String> {
-        let features = job.data.features.iter().zip(job.learned_features());
+    /// Returns warnings about standardised columns that the model predicts (as a regression or autoencoder does) and
+    /// that have many missing cells.
+    fn missing_target_warnings(&self, job: &JobSpec) -> Vec<String> {
+        let features = job.data.features.iter().zip(job.target_feature_mask());
         let standardised = features.filter(|(feature, _)| feature.is_standardised());
         let columns = job.data.standardised().zip(standardised.map(|(_, is_learned)| is_learned));
         let mut warnings = Vec::new();
@@ -205,8 +210,8 @@ impl Tables {
                 let share = data.count_missing(at) as f64 / data.len().max(1) as f64;
                 if share >= WARNING_SHARE {
                     warnings.push(format!(
-                        "{agency}: {:.0} % of {column} is missing, and the model learns the mean there: leave such \
-                         rows out",
+                        "{agency}: {:.0} % of {column} is missing, and the model learns to predict the mean for \
+                         those cells: leave such rows out",
                         100.0 * share
                     ));
                 }
@@ -260,7 +265,7 @@ mod tests {
 
     const TOY: &str = include_str!("../../../scenarios/toy-job.toml");
 
-    /// The toy job with this label, and these values of its category.
+    /// Returns the toy job with `label`, and with `kinds` as the values of its categorical column.
     fn job(label: LabelSpec, kinds: &[&str]) -> JobSpec {
         let mut job = JobSpec::from_toml(TOY).unwrap();
         let values = kinds.iter().map(|kind| (*kind).to_owned()).collect();
@@ -290,11 +295,11 @@ mod tests {
             let (data, tables) = tables(dir.path(), &job, rows);
             tables.check(&job, &data).map_err(|e| e.to_string())
         };
-        let yes = |positive: &str| LabelSpec::one_versus_rest("y", positive);
-        assert_eq!(check(yes("ja"), &["red", "blue"]), Ok(Vec::new()));
+        let label_with_positive = |positive: &str| LabelSpec::one_versus_rest("y", positive);
+        assert_eq!(check(label_with_positive("ja"), &["red", "blue"]), Ok(Vec::new()));
         let problem = "data: column \"y\": no row is \"jaa\"; there are \"ja\", \"nein\"";
-        assert_eq!(check(yes("jaa"), &["red", "blue"]), Err(problem.to_owned()));
-        let problem = check(yes("ja"), &["rot", "blau"]).unwrap_err();
+        assert_eq!(check(label_with_positive("jaa"), &["red", "blue"]), Err(problem.to_owned()));
+        let problem = check(label_with_positive("ja"), &["rot", "blau"]).unwrap_err();
         assert!(problem.ends_with("the job lists; there are \"blue\", \"red\""), "{problem}");
         let classes = LabelSpec::classes("y", ["ja", "nein", "unklar"]);
         let warnings = check(classes, &["red", "blue"]).unwrap();
@@ -345,10 +350,13 @@ mod tests {
         let silos = silos.map(|(agency, rows)| (agency.to_owned(), read(rows))).into();
         let (assets, data) = (Assets::none(), DataDir::new(""));
         let tables = Tables { silos, skipped: Vec::new(), test: read("1,,3,4,red"), assets, data };
-        let warnings = tables.missing_targets(&autoencoder_job);
+        let warnings = tables.missing_target_warnings(&autoencoder_job);
         assert_eq!(warnings.len(), 1, "{warnings:?}");
         assert!(warnings[0].starts_with("north: 50 % of x2 is missing, and the model"));
         let classes = JobSpec::from_toml(TOY).unwrap();
-        assert!(tables.missing_targets(&classes).is_empty(), "it only reads them");
+        assert!(
+            tables.missing_target_warnings(&classes).is_empty(),
+            "a classifier uses these columns only as inputs"
+        );
     }
 }

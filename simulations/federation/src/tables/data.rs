@@ -12,15 +12,16 @@ use crate::error::SimulationError;
 use crate::tables::own_tables::TableFile;
 use crate::tables::text_table::TextTable;
 
-/// Folder of the public files beside tables.
+/// Name of the subfolder with public files, such as tokenizers and base models.
 pub const ASSETS: &str = "assets";
 
 /// A folder of tables.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DataDir {
     root: PathBuf,
-    /// The column by which rows of one person were kept together, also where the job does not read it.
-    persons: Option<String>,
+    /// The column that identifies a person. Partitioning kept each person's rows together, even if the job does not use
+    /// this column.
+    person_column: Option<String>,
     /// The folder of public files, if it is not `assets` beside the tables.
     assets: Option<PathBuf>,
 }
@@ -43,12 +44,12 @@ pub struct Tables {
 impl DataDir {
     /// Refers to a folder without accessing it.
     pub fn new(root: impl Into<PathBuf>) -> Self {
-        Self { root: root.into(), persons: None, assets: None }
+        Self { root: root.into(), person_column: None, assets: None }
     }
 
     /// Sets the column that identifies each row's person.
-    pub fn with_person_column(self, persons: Option<String>) -> Self {
-        Self { persons, ..self }
+    pub fn with_person_column(self, person_column: Option<String>) -> Self {
+        Self { person_column, ..self }
     }
 
     /// Sets the folder of public files, such as tokenizers.
@@ -61,17 +62,17 @@ impl DataDir {
         Self { root, ..self }
     }
 
-    /// The folder.
+    /// Returns the folder's path.
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// An agency's table.
+    /// Returns the path of an agency's training table.
     pub fn train(&self, agency: &str) -> PathBuf {
         self.root.join(agency).join("train.csv")
     }
 
-    /// The held-out table.
+    /// Returns the path of the common test table.
     pub fn test(&self) -> PathBuf {
         self.root.join("test.csv")
     }
@@ -81,7 +82,8 @@ impl DataDir {
         self.root.join("triggered.csv")
     }
 
-    /// Path of the table of canaries and reference secrets.
+    /// Returns the path of the table of canaries (secrets planted in the training data) and reference secrets (never
+    /// planted).
     pub fn canaries(&self) -> PathBuf {
         self.root.join("canaries.csv")
     }
@@ -91,17 +93,17 @@ impl DataDir {
         Assets::new(self.assets.clone().unwrap_or_else(|| self.root.join(ASSETS)))
     }
 
-    /// Checks that every table is there, without reading any.
+    /// Checks that every table exists, without reading any.
     ///
     /// # Errors
-    /// Names the first that is missing and how the folder must look.
+    /// If a table is missing. The message gives its path and the expected folder layout.
     pub fn check(&self, agencies: &[String]) -> Result<(), SimulationError> {
         let mut tables = agencies.iter().map(|a| self.train(a)).chain([self.test()]);
         let absent = tables.find(|path| !path.is_file());
         absent.map_or(Ok(()), |path| Err(missing_table_error(&path)))
     }
 
-    /// Reads the records that measure a backdoor; `None` where there are none.
+    /// Reads the test records that carry a backdoor's trigger, or returns `None` if that table does not exist.
     ///
     /// # Errors
     /// As [`DataDir::load`].
@@ -124,7 +126,7 @@ impl DataDir {
     /// # Errors
     /// If the table cannot be read.
     pub fn person_positions(&self, agency: &str) -> Result<Option<Vec<f64>>, SimulationError> {
-        let Some(column) = &self.persons else { return Ok(None) };
+        let Some(column) = &self.person_column else { return Ok(None) };
         let file = TableFile::plain(&self.train(agency));
         let mut reader = TextTable::open_columns(&file, &[column.as_str()])?;
         let (mut positions, mut scratch) = (Vec::new(), Vec::new());
@@ -142,7 +144,7 @@ impl DataDir {
     /// Reads every table according to `spec`.
     ///
     /// # Errors
-    /// If a table is missing or does not fit; the message may quote a cell.
+    /// If a table is missing or does not match `spec`; the message may quote a cell.
     pub fn load(&self, agencies: &[String], spec: &DataSpec) -> Result<Tables, SimulationError> {
         self.load_with_test(None, agencies, spec)
     }
@@ -172,8 +174,9 @@ impl DataDir {
 }
 
 impl Tables {
-    /// Returns each agency's declared count: its texts if a text is the privacy unit, and otherwise its records.
-    pub fn declared(&self, mode: PrivacyMode) -> Vec<u64> {
+    /// Returns each agency's declared record count: the number of texts if a text is the privacy unit, and otherwise
+    /// the number of records.
+    pub fn declared_records(&self, mode: PrivacyMode) -> Vec<u64> {
         let units = |data: &Dataset| match data.texts().filter(|_| mode.is_private()) {
             Some(texts) => texts.len() as u64,
             None => data.len() as u64,
@@ -181,7 +184,7 @@ impl Tables {
         self.silos.iter().map(|(_, data)| units(data)).collect()
     }
 
-    /// Records of each agency, in the order of the roster.
+    /// Returns each agency's record count, in roster order.
     pub fn sizes(&self) -> Vec<u64> {
         self.silos.iter().map(|(_, data)| data.len() as u64).collect()
     }

@@ -44,9 +44,9 @@ pub struct Synthetic {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(untagged, expecting = "a whole number for all agencies, or a list with one for each")]
 pub enum PerAgency {
-    /// The same for all.
+    /// One number for all agencies.
     All(u32),
-    /// One each.
+    /// One number per agency.
     Each(Vec<u32>),
 }
 
@@ -66,8 +66,8 @@ impl PerAgency {
         }
     }
 
-    /// The number of one agency, counted from 0; 0 past the end of a list.
-    fn at(&self, agency: usize) -> u32 {
+    /// Returns the number for the agency with this index, or 0 if the list is too short.
+    fn for_agency(&self, agency: usize) -> u32 {
         match self {
             Self::All(number) => *number,
             Self::Each(numbers) => numbers.get(agency).copied().unwrap_or_default(),
@@ -99,7 +99,7 @@ pub(crate) fn write_tables<S: FnMut(&mut String, bool)>(
         let mut rng = ChaCha20Rng::seed_from_u64(seed);
         rng.set_stream(index as u64);
         let (mut row, mut train) = (rows(index, rng), header.to_owned());
-        (0..counts.at(index)).for_each(|_| row(&mut train, false));
+        (0..counts.for_agency(index)).for_each(|_| row(&mut train, false));
         make_folder(&root.root().join(agency))?;
         write_file(&root.train(agency), train.as_bytes())?;
         (0..test_rows_per_agency).for_each(|_| row(&mut test, true));
@@ -117,7 +117,7 @@ impl Synthetic {
     /// Checks the numbers against each other and against the number of agencies in the job.
     ///
     /// # Errors
-    /// The field and what it must be.
+    /// If a setting is invalid. The message names the setting and its valid range.
     pub fn check(&self, agencies_in_job: usize) -> Result<(), String> {
         if self.agencies != agencies_in_job {
             return Err(format!(
@@ -128,16 +128,16 @@ impl Synthetic {
         let records =
             self.records.expand(self.agencies).map_err(|e| format!("synthetic.records: {e}"))?;
         if records.iter().any(|n| !(20..=1_000_000).contains(n)) {
-            return Err("synthetic.records: each between 20 and 1,000,000".into());
+            return Err("synthetic.records: each must be between 20 and 1,000,000".into());
         }
         if !(20..=1_000_000).contains(&self.test_records) {
-            return Err("synthetic.test_records: between 20 and 1,000,000".into());
+            return Err("synthetic.test_records: must be between 20 and 1,000,000".into());
         }
         if !(2..=64).contains(&self.features) {
-            return Err("synthetic.features: between 2 and 64".into());
+            return Err("synthetic.features: must be between 2 and 64".into());
         }
         if !(0.0..=3.0).contains(&self.spread) {
-            return Err("synthetic.spread: between 0 and 3".into());
+            return Err("synthetic.spread: must be between 0 and 3".into());
         }
         Ok(())
     }
@@ -150,8 +150,8 @@ impl Synthetic {
         let (header, counts) = (header(self.features), (&self.records, self.test_records));
         write_tables(root, agencies, (&header, self.seed), counts, |_, mut rng| {
             let centre = (0..self.features).map(|_| self.spread * normal(&mut rng)).collect();
-            let mut source = Source { rng, features: self.features, centre };
-            move |table: &mut String, _: bool| source.row(table)
+            let mut source = RowGenerator { rng, features: self.features, centre };
+            move |table: &mut String, _: bool| source.append_row(table)
         })
     }
 }
@@ -160,15 +160,15 @@ fn header(features: usize) -> String {
     (1..=features).map(|i| format!("x{i},")).collect::<String>() + "kind,y\n"
 }
 
-/// Draws one agency's population.
-struct Source {
+/// Generates rows from one agency's distribution.
+struct RowGenerator {
     rng: ChaCha20Rng,
     features: usize,
     centre: Vec<f64>,
 }
 
-impl Source {
-    fn row(&mut self, table: &mut String) {
+impl RowGenerator {
+    fn append_row(&mut self, table: &mut String) {
         let mut logit = -0.4;
         let mut values = Vec::with_capacity(self.features);
         for i in 0..self.features {

@@ -23,7 +23,7 @@ const HEADER: &str = "age,school,hours,occupation,married,sex,income\n";
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SyntheticIncome {
-    /// People of each agency.
+    /// Number of people at each agency.
     pub people: PerAgency,
     /// Per agency, the fraction of high-income women whose rows are removed. The default is 0.
     #[serde(default)]
@@ -43,12 +43,13 @@ impl SyntheticIncome {
     /// Checks the numbers, also against the agencies of the job.
     ///
     /// # Errors
-    /// The field and what it must be.
+    /// If a setting is invalid. The message names the setting and its valid range.
     pub fn check(&self, agencies: &[String]) -> Result<(), String> {
         let people = self.people.expand(agencies.len());
         let people = people.map_err(|e| format!("synthetic_income.people: {e}"))?;
         if people.iter().chain([&self.test_people]).any(|n| !(20..=1_000_000).contains(n)) {
-            let text = "synthetic_income: people and test_people, each between 20 and 1,000,000";
+            let text =
+                "synthetic_income: people and test_people must each be between 20 and 1,000,000";
             return Err(text.into());
         }
         for (agency, share) in &self.lost {
@@ -56,7 +57,9 @@ impl SyntheticIncome {
                 return Err(format!("synthetic_income.lost: agency {agency:?} is not in the job"));
             }
             if !(0.0..=1.0).contains(share) {
-                return Err(format!("synthetic_income.lost: {agency}: a share between 0 and 1"));
+                return Err(format!(
+                    "synthetic_income.lost: {agency}: must be a fraction between 0 and 1"
+                ));
             }
         }
         Ok(())
@@ -78,7 +81,7 @@ impl SyntheticIncome {
 }
 
 /// Appends a person's row unless it is removed. Removal does not affect later draws.
-fn append_person(rng: &mut ChaCha20Rng, lost: f64, table: &mut String) {
+fn append_person(rng: &mut ChaCha20Rng, removal_rate: f64, table: &mut String) {
     let (is_female, is_married) = (uniform(rng) < 0.48, uniform(rng) < 0.55);
     let mut clamped_normal = |mean: f64, spread: f64, low: f64, high: f64| {
         (mean + spread * normal(rng)).clamp(low, high).round()
@@ -91,8 +94,9 @@ fn append_person(rng: &mut ChaCha20Rng, lost: f64, table: &mut String) {
     log_odds += 0.6 * (hours - 40.0) / 9.0 - 0.7 * (occupation - 4500.0) / 2000.0;
     log_odds += if is_married { -0.1 } else { -0.5 };
     log_odds -= if is_female { 0.5 } else { 0.0 };
-    let (is_high, is_lost) = (uniform(rng) < 1.0 / (1.0 + (-log_odds).exp()), uniform(rng) < lost);
-    if is_female && is_high && is_lost {
+    let (is_high, is_removed) =
+        (uniform(rng) < 1.0 / (1.0 + (-log_odds).exp()), uniform(rng) < removal_rate);
+    if is_female && is_high && is_removed {
         return;
     }
     let married = if is_married { "yes" } else { "no" };
@@ -124,14 +128,16 @@ mod tests {
 
     #[test]
     fn lost_removes_only_high_income_women_at_the_listed_agencies() {
-        let (whole, faulty) = (files(&spec(&[])), files(&spec(&[("b", 0.6)])));
-        assert_eq!([&whole[0], &whole[2]], [&faulty[0], &faulty[2]]);
-        assert_eq!([whole[0].lines().count(), whole[2].lines().count()], [2001, 101]);
-        let mut left = faulty[1].lines().peekable();
-        let missing = whole[1].lines().filter(|line| left.next_if_eq(line).is_none());
+        let (complete, biased) = (files(&spec(&[])), files(&spec(&[("b", 0.6)])));
+        assert_eq!([&complete[0], &complete[2]], [&biased[0], &biased[2]]);
+        assert_eq!([complete[0].lines().count(), complete[2].lines().count()], [2001, 101]);
+        let mut remaining = biased[1].lines().peekable();
+        let missing = complete[1].lines().filter(|line| remaining.next_if_eq(line).is_none());
         let missing: Vec<&str> = missing.collect();
-        assert!(left.next().is_none() && missing.iter().all(|line| line.ends_with(",female,high")));
-        let women = whole[1].lines().filter(|line| line.ends_with(",female,high")).count();
+        assert!(
+            remaining.next().is_none() && missing.iter().all(|line| line.ends_with(",female,high"))
+        );
+        let women = complete[1].lines().filter(|line| line.ends_with(",female,high")).count();
         let share = missing.len() as f64 / women as f64;
         assert!((share - 0.6).abs() < 0.08, "{share} of {women}");
     }
@@ -144,7 +150,7 @@ mod tests {
         let refused = |spec: SyntheticIncome| spec.check(&names).unwrap_err();
         assert_eq!(good.check(&names), Ok(()));
         assert!(refused(spec(&[("c", 0.5)])).contains("lost: agency \"c\""));
-        assert!(refused(spec(&[("a", 1.5)])).contains("lost: a: a share"));
+        assert!(refused(spec(&[("a", 1.5)])).contains("lost: a: must be a fraction"));
         let few = SyntheticIncome { people: PerAgency::Each(vec![50]), ..good.clone() };
         assert!(refused(few).contains("synthetic_income.people"));
         assert!(refused(SyntheticIncome { test_people: 3, ..good }).contains("test_people"));

@@ -25,7 +25,7 @@ const OBJECTS: &str = "\
     the bridge, an old map, two letters, the north gate, a red lantern, the long report, \
     seven boxes, the ferry, a broken meter, the garden wall, new ledgers, the well, \
     a stone road, the signal, winter coats, the last key";
-const TIMES: &str = "\
+const ADVERBIALS: &str = "\
     before noon, in the rain, every week, after the storm, at dawn, without haste, once more, \
     by the river";
 
@@ -41,9 +41,9 @@ pub fn is_synthetic(start: &str) -> bool {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SyntheticText {
-    /// Training texts of each agency; the job must name as many agencies as a list has numbers.
+    /// Number of training texts per agency: one number for all, or a list with one number for each agency of the job.
     pub texts: PerAgency,
-    /// Speakers of an agency, among whom its texts are shared out.
+    /// Number of speakers per agency. Each text is assigned to a random speaker.
     pub speakers: u32,
     /// Held-out texts, from all agencies in equal parts.
     pub test_texts: u32,
@@ -55,15 +55,17 @@ impl SyntheticText {
     /// Checks the numbers, also against the number of agencies in the job.
     ///
     /// # Errors
-    /// The field and what it must be.
+    /// If a setting is invalid. The message names the setting and its valid range.
     pub fn check(&self, agencies_in_job: usize) -> Result<(), String> {
         let texts =
             self.texts.expand(agencies_in_job).map_err(|e| format!("synthetic_text.texts: {e}"))?;
         if texts.iter().chain([&self.test_texts]).any(|n| !(5..=100_000).contains(n)) {
-            return Err("synthetic_text: texts and test_texts, each between 5 and 100,000".into());
+            return Err(
+                "synthetic_text: texts and test_texts must each be between 5 and 100,000".into()
+            );
         }
         if !(1..=10_000).contains(&self.speakers) {
-            return Err("synthetic_text.speakers: between 1 and 10,000".into());
+            return Err("synthetic_text.speakers: must be between 1 and 10,000".into());
         }
         Ok(())
     }
@@ -75,25 +77,27 @@ impl SyntheticText {
     pub fn write(&self, agencies: &[String], root: DataDir) -> Result<DataDir, SimulationError> {
         let counts = (&self.texts, self.test_texts);
         write_tables(root, agencies, (HEADER, self.seed), counts, |agency, rng| {
-            let mut source = Source { rng, agency };
-            move |table: &mut String, _: bool| source.row(&agencies[agency], self.speakers, table)
+            let mut source = TextGenerator { rng, agency };
+            move |table: &mut String, _: bool| {
+                source.append_row(&agencies[agency], self.speakers, table)
+            }
         })
     }
 }
 
 /// Draws one agency's texts.
-struct Source {
+struct TextGenerator {
     rng: ChaCha20Rng,
     agency: usize,
 }
 
-impl Source {
-    fn row(&mut self, agency: &str, speakers: u32, table: &mut String) {
+impl TextGenerator {
+    fn append_row(&mut self, agency: &str, speakers: u32, table: &mut String) {
         let speaker = self.random_below(speakers as usize);
         let _ = write!(table, "{agency}-{speaker},");
         for i in 0..SENTENCES {
             let (subject, verb) = (self.pick_favoured(SUBJECTS), self.pick_uniform(VERBS));
-            let (object, time) = (self.pick_favoured(OBJECTS), self.pick_uniform(TIMES));
+            let (object, time) = (self.pick_favoured(OBJECTS), self.pick_uniform(ADVERBIALS));
             let gap = if i == 0 { "" } else { " " };
             let _ = write!(table, "{gap}{subject} {verb} {object} {time}.");
         }
@@ -139,11 +143,11 @@ mod tests {
             [data.train("a"), data.train("b"), data.test()]
                 .map(|path| std::fs::read_to_string(path).unwrap())
         };
-        let once = files(1);
-        assert_eq!(once, files(1));
-        assert_ne!(once, files(2));
-        assert_eq!(once.each_ref().map(|text| text.lines().count()), [7, 6, 9]);
-        assert!(once[0].starts_with("speaker,text\na-") && once[0].ends_with(".\n"));
+        let first_run = files(1);
+        assert_eq!(first_run, files(1));
+        assert_ne!(first_run, files(2));
+        assert_eq!(first_run.each_ref().map(|text| text.lines().count()), [7, 6, 9]);
+        assert!(first_run[0].starts_with("speaker,text\na-") && first_run[0].ends_with(".\n"));
         assert!(spec.check(2).is_ok());
         assert!(spec.check(3).unwrap_err().contains("synthetic_text.texts"));
         let none = SyntheticText { speakers: 0, ..spec.clone() };

@@ -42,7 +42,7 @@ impl<'a> TextTable<'a> {
         Self::from_table(file, table, names)
     }
 
-    /// Opens a file, with these columns alone, or with none to count rows.
+    /// Opens a file and selects only `columns`. An empty selection suffices for counting rows.
     pub fn open_columns(file: &'a TableFile, columns: &[&str]) -> Result<Self, SimulationError> {
         let table = file.open().map_err(|e| file.explain_error(&e))?;
         Self::from_table(file, table, columns.iter().map(|column| (*column).to_owned()).collect())
@@ -145,7 +145,7 @@ pub fn add_line<C: AsRef<[u8]>>(cells: impl IntoIterator<Item = C>, out: &mut Ve
 mod tests {
     use super::*;
 
-    fn copied(text: &str) -> Result<String, SimulationError> {
+    fn copy_as_csv(text: &str) -> Result<String, SimulationError> {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("table.csv");
         std::fs::write(&path, text).unwrap();
@@ -162,9 +162,9 @@ mod tests {
     #[test]
     fn copying_preserves_cell_text() {
         let text = "a,\"b, c\",d\n1,\"x, \"\"y\"\"\", z \n,\"two\nlines\",0.10\n";
-        assert_eq!(copied(text).unwrap(), text);
-        assert_eq!(copied(&copied(text).unwrap()).unwrap(), text);
-        assert_eq!(copied("a;b\n1,5;2\n").unwrap(), "a,b\n\"1,5\",2\n");
+        assert_eq!(copy_as_csv(text).unwrap(), text);
+        assert_eq!(copy_as_csv(&copy_as_csv(text).unwrap()).unwrap(), text);
+        assert_eq!(copy_as_csv("a;b\n1,5;2\n").unwrap(), "a,b\n\"1,5\",2\n");
     }
 
     #[test]
@@ -191,7 +191,7 @@ mod tests {
         for (text, expected) in
             [("a,b\n1,2\n1\n", "line 3: 1 cells, the header has 2"), ("", "the table is empty")]
         {
-            let error = copied(text).unwrap_err().to_string();
+            let error = copy_as_csv(text).unwrap_err().to_string();
             assert!(error.contains("table.csv") && error.contains(expected), "{error}");
         }
         let dir = tempfile::tempdir().unwrap();

@@ -1,12 +1,13 @@
-//! An adapter that gives every row of a table a label, which the reader of datasets requires, and records what a dataset
-//! does not keep: identifiers, exposures, unscaled numbers, and which cells are empty.
+//! An adapter that gives every row of a table a label, which the reader of datasets requires, and records what a
+//! dataset does not keep: identifiers, exposures (the time or size to which a count is proportional), unscaled numbers,
+//! and which cells are empty.
 
 use tributary_data::DataError;
 use tributary_data::mapping::MappedTable;
 use tributary_data::source::{Cell, Number, Row, Table};
 use tributary_job::spec::DataSpec;
 
-/// Name of the label's column, which the table lacks. No feature has blanks around its name.
+/// Name of the placeholder label column. The surrounding spaces ensure that no feature has the same name.
 pub(super) const LABEL: &str = " label ";
 
 /// A label that every row gets.
@@ -15,7 +16,7 @@ pub(super) const PLACEHOLDER_LABEL: &str = "1";
 /// The data to retain for each row, besides the model's inputs.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Extras<'a> {
-    /// A column whose texts are kept.
+    /// The identifier column, whose cells are copied to the output.
     pub(super) id: Option<&'a str>,
     /// Whether [`TableObservations::numbers`] is filled.
     pub(super) numbers: bool,
@@ -32,7 +33,7 @@ pub(super) struct TableObservations {
     pub(super) ranges: Vec<NumberRange>,
     /// The model's columns as numbers, row by row. A cell that is not a number gives NaN.
     pub(super) numbers: Vec<f64>,
-    /// How many rows have no cell in any of the model's columns, and the line of the first.
+    /// The number of rows in which all of the model's columns are empty, and the line of the first such row.
     pub(super) empty: Option<(usize, u64)>,
     /// Ascending numbers of the rows that a text model cannot read. The dataset lacks them.
     pub(super) without_text: Vec<usize>,
@@ -72,9 +73,9 @@ impl<'a> LabelledTable<'a> {
         exposure: Option<&'a str>,
         extras: Extras<'a>,
     ) -> Self {
-        let (reads_text, row, seen) =
+        let (reads_text, row, observed) =
             (spec.text.is_some(), Row::default(), TableObservations::default());
-        Self { table, exposure, extras, reads_text, label: None, row, observations: seen }
+        Self { table, exposure, extras, reads_text, label: None, row, observations: observed }
     }
 
     pub(super) fn into_observations(self) -> TableObservations {
@@ -83,35 +84,35 @@ impl<'a> LabelledTable<'a> {
 
     /// Records the current row. Returns whether the model can read it.
     fn record(&mut self) -> bool {
-        let (seen, row) = (&mut self.observations, &self.row);
-        let width = seen.ranges.len();
-        seen.rows += 1;
+        let (observed, row) = (&mut self.observations, &self.row);
+        let width = observed.ranges.len();
+        observed.rows += 1;
         if self.extras.id.is_some() {
-            seen.ids.push(row.cell(row.len() - 1).text(&mut Vec::new()).to_owned());
+            observed.ids.push(row.cell(row.len() - 1).text(&mut Vec::new()).to_owned());
         }
         if self.reads_text {
             let lacks_text = (0..width).any(|at| row.cell(at) == Cell::Missing);
-            seen.without_text.extend(lacks_text.then_some(seen.rows - 1));
+            observed.without_text.extend(lacks_text.then_some(observed.rows - 1));
             return !lacks_text;
         }
         if (0..width).all(|at| row.cell(at) == Cell::Missing) {
-            seen.empty.get_or_insert((0, row.line())).0 += 1;
+            observed.empty.get_or_insert((0, row.line())).0 += 1;
         }
-        for (at, range) in seen.ranges.iter_mut().enumerate() {
+        for (at, range) in observed.ranges.iter_mut().enumerate() {
             let number =
                 if let Number::Finite(number) = row.number(at) { number } else { f64::NAN };
             range.count += u64::from(!number.is_nan());
             (range.min, range.max) = (range.min.min(number), range.max.max(number));
-            seen.numbers.extend(self.extras.numbers.then_some(number));
+            observed.numbers.extend(self.extras.numbers.then_some(number));
         }
         match self.exposure.map(|_| row.number(width)) {
             None => {}
-            Some(Number::Missing) => seen.exposures.push(1.0),
+            Some(Number::Missing) => observed.exposures.push(1.0),
             Some(Number::Finite(exposure)) if exposure >= 0.0 => {
-                seen.exposures.push(exposure);
-                seen.given_exposures += 1;
+                observed.exposures.push(exposure);
+                observed.given_exposures += 1;
             }
-            Some(_) => _ = seen.bad_exposure.get_or_insert(row.line()),
+            Some(_) => _ = observed.bad_exposure.get_or_insert(row.line()),
         }
         true
     }

@@ -18,8 +18,8 @@ use tributary_job::LabelScale;
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues};
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::export::{ExportError, read_with_description};
-use tributary_training::scoring::amounts::to_label_units;
 use tributary_training::scoring::evaluation::predict;
+use tributary_training::scoring::numeric_targets::to_label_units;
 
 use labelled::Extras;
 use rows::{Rows, format_of_run, load_any};
@@ -66,12 +66,13 @@ pub struct Options {
 /// Writes the predictions, and returns warnings about the table.
 ///
 /// # Errors
-/// A file that is no released model or predicts nothing, a table without its columns, or a missing trainer.
+/// If the file is not a released model that predicts a label, the table lacks one of the model's columns, or the
+/// trainer is unavailable.
 pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, SimulationError> {
     let Options { table, model: path, out, id, inputs, xgboost, assets, format } = options;
     let check = format.check();
     check.map_err(|problem| SimulationError::Settings(problem.replacen("tables.", "--", 1)))?;
-    if id.is_some() && is_array(out) {
+    if id.is_some() && is_npy_path(out) {
         let problem =
             "--id: an array cannot hold identifiers: write CSV, or keep the table's order";
         return Err(SimulationError::Settings(problem.to_owned()));
@@ -102,7 +103,7 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
     if !inputs && !model.personal.is_empty() && model.agency.is_none() {
         let names = model.personal.join(", ");
         return Err(refuse(format!(
-            "lacks {names}, which each agency keeps for itself: take an agency's whole model (`agency-node model export`)"
+            "lacks {names}, which each agency keeps for itself: use an agency's personalised model (`agency-node model export`)"
         )));
     }
     let model_folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
@@ -117,38 +118,43 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
         format.candidates_from_run(&format_of_run(model_folder.unwrap_or(Path::new(".")), table));
     let extras = Extras { id: id.as_deref(), numbers: xgboost.is_some() };
     let read = load_any((table.as_path(), extras), &formats, &spec, &assets);
-    let Rows { data, observations: seen } = read.map_err(with_options)?;
-    let mut warnings = warnings::about_inputs(&spec, &data, &seen);
+    let Rows { data, observations: observed } = read.map_err(with_options)?;
+    let mut warnings = warnings::input_warnings(&spec, &data, &observed);
     let (rows, norm) = (all_rows(&data), &model.normalisation);
     let (names, values) = if let Some(file) = xgboost {
         booster::write(&model, &path, file)?;
-        booster::inputs(&spec, &data, &seen.numbers)
+        booster::inputs(&spec, &data, &observed.numbers)
     } else if *inputs {
         let mut values = Vec::new();
         data.features(&rows, norm, &mut values);
         (input_names(&spec), values)
     } else {
-        let sizes = (&model.model, &model.data);
-        let mut trainer = trainers::make(trainer, sizes, &assets)?;
+        let specs = (&model.model, &model.data);
+        let mut trainer = trainers::make(trainer, specs, &assets)?;
         let mut values = predict(trainer.as_mut(), &parameters, &data, &rows, norm)?;
         // Convert numbers and counts from the training scale to the label's units.
         if let Some(scale) = LabelScale::from_data(&model.data, norm) {
-            let answers = to_label_units(&scale, &values, Some(&seen.exposures));
+            let answers = to_label_units(&scale, &values, Some(&observed.exposures));
             values = answers.into_iter().map(|value| value as f32).collect();
         }
-        warnings.extend(warnings::about_exposure(&spec, &seen));
+        warnings.extend(warnings::exposure_warning(&spec, &observed));
         (output_names(&model.data.label), values)
     };
-    let values = insert_nan_rows(values, names.len(), &seen.without_text);
-    let ids = id.as_ref().map(|id| (id, &seen.ids[..]));
+    let values = insert_nan_rows(values, names.len(), &observed.without_text);
+    let ids = id.as_ref().map(|id| (id, &observed.ids[..]));
     write(out, ids, &names, &values).map_err(SimulationError::io(out))?;
     Ok(warnings)
 }
 
 /// Refuses to write to a file that is one of the inputs.
-fn check_not_input(out: &Path, option: &str, read: [&Path; 2]) -> Result<(), SimulationError> {
+fn check_not_input(
+    out: &Path,
+    option: &str,
+    input_paths: [&Path; 2],
+) -> Result<(), SimulationError> {
     let canonical_out = out.canonicalize().ok();
-    if canonical_out.is_some() && read.iter().any(|path| path.canonicalize().ok() == canonical_out)
+    if canonical_out.is_some()
+        && input_paths.iter().any(|path| path.canonicalize().ok() == canonical_out)
     {
         let problem = format!("is an input of this command: name another file in {option}");
         return Err(SimulationError::Results { path: out.to_owned(), problem });
@@ -156,15 +162,15 @@ fn check_not_input(out: &Path, option: &str, read: [&Path; 2]) -> Result<(), Sim
     Ok(())
 }
 
-/// Inserts rows of NaN, so that they have these ascending row numbers.
-fn insert_nan_rows(values: Vec<f32>, width: usize, gaps: &[usize]) -> Vec<f32> {
-    if gaps.is_empty() {
+/// Inserts rows of NaN at `nan_rows`, which are ascending row indices of the result.
+fn insert_nan_rows(values: Vec<f32>, width: usize, nan_rows: &[usize]) -> Vec<f32> {
+    if nan_rows.is_empty() {
         return values;
     }
     let (mut all, mut rest) = (Vec::new(), values.into_iter());
-    for gap in gaps {
-        all.extend(rest.by_ref().take(gap * width - all.len()));
-        all.resize((gap + 1) * width, f32::NAN);
+    for nan_row in nan_rows {
+        all.extend(rest.by_ref().take(nan_row * width - all.len()));
+        all.resize((nan_row + 1) * width, f32::NAN);
     }
     all.extend(rest);
     all
@@ -199,7 +205,7 @@ fn input_names(spec: &DataSpec) -> Vec<String> {
     names
 }
 
-/// A name for each number of a prediction.
+/// Returns the column names of the predictions.
 fn output_names(label: &LabelSpec) -> Vec<String> {
     match &label.values {
         LabelValues::Classes(classes) => classes.clone(),
@@ -209,7 +215,7 @@ fn output_names(label: &LabelSpec) -> Vec<String> {
 }
 
 /// Whether the path names a NumPy `.npy` file.
-fn is_array(path: &Path) -> bool {
+fn is_npy_path(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "npy")
 }
 
@@ -222,7 +228,7 @@ fn write(
 ) -> io::Result<()> {
     let mut file = BufWriter::new(File::create(path)?);
     let width = names.len().max(1);
-    if is_array(path) {
+    if is_npy_path(path) {
         file.write_all(&numpy_header(values.len() / width, width))?;
         for value in values {
             file.write_all(&value.to_le_bytes())?;

@@ -21,8 +21,8 @@ pub(super) struct Rows {
 /// default format.
 pub(super) fn format_of_run(folder: &Path, table: &Path) -> TableFormat {
     let canonical = |path: &Path| path.canonicalize().ok();
-    let both = canonical(table).zip(canonical(&folder.join("data")));
-    let is_copy = both.is_some_and(|(table, data)| table.starts_with(data));
+    let canonical_paths = canonical(table).zip(canonical(&folder.join("data")));
+    let is_copy = canonical_paths.is_some_and(|(table, data)| table.starts_with(data));
     let run = Summary::read(&folder.join(summary::FILE)).ok().filter(|_| !is_copy);
     run.and_then(|run| run.tables).unwrap_or_default()
 }
@@ -55,7 +55,7 @@ fn load(
     spec: &DataSpec,
     assets: &Assets,
 ) -> Result<Rows, SimulationError> {
-    let file = format.file(path, &NumberColumns::from_spec(spec))?.with_blank_rows();
+    let file = format.detect_file_format(path, &NumberColumns::from_spec(spec))?.with_blank_rows();
     let exposure = spec.label.exposure.as_deref();
     let spec = DataSpec {
         label: LabelSpec::binary(LABEL, PLACEHOLDER_LABEL, "0"),
@@ -67,25 +67,25 @@ fn load(
     let explain = |error: DataError| file.explain_error(&error);
     let table = file.apply_mapping(file.open().map_err(explain)?);
     let names = table.names();
-    let is_there = |column: &&str| {
+    let column_exists = |column: &&str| {
         let has =
             |names: &Vec<String>| names.iter().any(|name| column_key(name) == column_key(column));
         names.as_ref().is_none_or(has)
     };
-    let mut table = LabelledTable::new(table, &spec, exposure.filter(is_there), extras);
+    let mut table = LabelledTable::new(table, &spec, exposure.filter(column_exists), extras);
     let data = Dataset::read_table(&mut table, &spec, assets).map_err(explain)?;
-    let seen = table.into_observations();
-    let lost = seen.rows.saturating_sub(data.len() + seen.without_text.len());
-    if lost > 0 {
+    let observed = table.into_observations();
+    let dropped_rows = observed.rows.saturating_sub(data.len() + observed.without_text.len());
+    if dropped_rows > 0 {
         let problem =
-            format!("{}: {lost} of its rows have no text: leave them out", path.display());
+            format!("{}: {dropped_rows} of its rows have no text: leave them out", path.display());
         return Err(SimulationError::Data(problem));
     }
-    if let Some((line, column)) = seen.bad_exposure.zip(exposure) {
+    if let Some((line, column)) = observed.bad_exposure.zip(exposure) {
         return Err(SimulationError::Data(format!(
             "{}: line {line}: the exposure {column:?} is negative or not a number: correct it, or leave the cell empty",
             path.display()
         )));
     }
-    Ok(Rows { data, observations: seen })
+    Ok(Rows { data, observations: observed })
 }

@@ -32,26 +32,37 @@ fn example_model() -> ModelDescription {
 }
 
 /// Predicts the rows of a table in a file of this name; returns what was written and the notes.
-fn predicted(
+fn predict_table(
     model: &ModelDescription,
     (name, table): (&str, &str),
     (out, inputs): (&str, bool),
 ) -> Result<(Vec<u8>, Vec<String>), SimulationError> {
-    predicted_by(TableFormat::default(), model, (name, table.as_bytes()), (out, inputs))
+    predict_table_with_format(
+        TableFormat::default(),
+        model,
+        (name, table.as_bytes()),
+        (out, inputs),
+    )
 }
 
 /// Like `predicted`, for a table in the given format.
-fn predicted_by(
+fn predict_table_with_format(
     format: TableFormat,
     model: &ModelDescription,
     (name, table): (&str, &[u8]),
     (out, inputs): (&str, bool),
 ) -> Result<(Vec<u8>, Vec<String>), SimulationError> {
-    predicted_in(tempfile::tempdir().unwrap().path(), format, model, (name, table), (out, inputs))
+    predict_table_in(
+        tempfile::tempdir().unwrap().path(),
+        format,
+        model,
+        (name, table),
+        (out, inputs),
+    )
 }
 
 /// Like `predicted`, in a results folder.
-fn predicted_in(
+fn predict_table_in(
     folder: &Path,
     format: TableFormat,
     model: &ModelDescription,
@@ -83,7 +94,7 @@ fn read(csv: Vec<u8>) -> (Vec<String>, Vec<f32>) {
 #[test]
 fn output_may_not_overwrite_an_input() {
     for out in ["rows.csv", MODEL] {
-        let error = predicted(&example_model(), ("rows.csv", ROWS), (out, false)).unwrap_err();
+        let error = predict_table(&example_model(), ("rows.csv", ROWS), (out, false)).unwrap_err();
         let error = error.to_string();
         assert!(error.contains(&format!("{out}: is an input of this command")), "{error}");
     }
@@ -92,7 +103,7 @@ fn output_may_not_overwrite_an_input() {
 #[test]
 fn rows_without_labels_are_read_and_predicted_as_a_run_does() {
     let model = example_model();
-    // As the test table of a run, with a label, and every row about another person.
+    // Build the equivalent test table of a run: add a label, and give each row a different person.
     let labelled: String = (0..)
         .zip(ROWS.lines())
         .map(|(at, line)| {
@@ -103,7 +114,7 @@ fn rows_without_labels_are_read_and_predicted_as_a_run_does() {
     let data = Dataset::read_csv(labelled.as_bytes(), &model.data).unwrap();
     let (rows, mut inputs) = (all_rows(&data), Vec::new());
     data.features(&rows, &model.normalisation, &mut inputs);
-    let (written, notes) = predicted(&model, ("rows.csv", ROWS), ("inputs.csv", true)).unwrap();
+    let (written, notes) = predict_table(&model, ("rows.csv", ROWS), ("inputs.csv", true)).unwrap();
     let names = ["age", "town=Bern", "town=Rome", "p0", "p1"].map(str::to_owned).to_vec();
     assert_eq!(read(written), (names, inputs));
     let [age, block] = &notes[..] else { panic!("{notes:?}") };
@@ -117,13 +128,13 @@ fn rows_without_labels_are_read_and_predicted_as_a_run_does() {
     let mut trainer = trainers::make(TrainerKind::Reference, sizes, &Assets::none()).unwrap();
     let predictions =
         predict(trainer.as_mut(), &parameters, &data, &rows, &model.normalisation).unwrap();
-    let (written, _) = predicted(&model, ("rows.csv", ROWS), ("said.csv", false)).unwrap();
+    let (written, _) = predict_table(&model, ("rows.csv", ROWS), ("said.csv", false)).unwrap();
     assert_eq!(
         read(written),
         (["no", "flu", "cold"].map(str::to_owned).to_vec(), predictions.clone())
     );
 
-    let (array, _) = predicted(&model, ("rows.csv", ROWS), ("said.npy", false)).unwrap();
+    let (array, _) = predict_table(&model, ("rows.csv", ROWS), ("said.npy", false)).unwrap();
     let (header, values) = array.split_at(array.len() - 4 * predictions.len());
     assert!(header.len().is_multiple_of(64) && header.ends_with(b"\n"));
     let length = usize::from(u16::from_le_bytes([header[8], header[9]]));
@@ -136,17 +147,18 @@ fn rows_without_labels_are_read_and_predicted_as_a_run_does() {
 #[test]
 fn decimal_commas_are_read_and_unknown_categories_are_reported() {
     let model = example_model();
-    let inputs = |name, table| predicted(&model, (name, table), ("inputs.csv", true)).unwrap();
-    let (usual, _) = inputs("a.csv", "age,town,p0,p1\n31.5,Oslo,0,4\n20.25,Paris,1,2\n");
+    let inputs = |name, table| predict_table(&model, (name, table), ("inputs.csv", true)).unwrap();
+    let (reference, _) = inputs("a.csv", "age,town,p0,p1\n31.5,Oslo,0,4\n20.25,Paris,1,2\n");
     let (saved, notes) = inputs("a.csv", "age;town;p0;p1\n31,5;Oslo;0;4\n20,25;Paris;1;2\n");
-    assert_eq!(read(usual), read(saved));
+    assert_eq!(read(reference), read(saved));
     assert_eq!(notes, ["the model knows none of the values in \"town\""]);
 }
 
 #[test]
 fn footnote_rows_cause_a_warning() {
     let table = "who;age;town;p0;p1\nada;31;Rome;0;4\n;;;;\nSource: registry;;;;\n";
-    let (_, notes) = predicted(&example_model(), ("a.csv", table), ("inputs.csv", true)).unwrap();
+    let (_, notes) =
+        predict_table(&example_model(), ("a.csv", table), ("inputs.csv", true)).unwrap();
     let [note] = &notes[..] else { panic!("{notes:?}") };
     assert!(note.contains("empty in 2 of the rows, the first at line 3"), "{note}");
 }
@@ -155,9 +167,14 @@ fn footnote_rows_cause_a_warning() {
 fn format_errors_recommend_command_line_options() {
     let read_by = |settings: &str, table: &[u8]| {
         let format = toml::from_str(settings).unwrap();
-        predicted_by(format, &example_model(), ("rows.csv", table), ("inputs.csv", true))
+        predict_table_with_format(
+            format,
+            &example_model(),
+            ("rows.csv", table),
+            ("inputs.csv", true),
+        )
     };
-    let (usual, _) = read_by("", "age,town,p0,p1\n1.204,Köln,0,4\n".as_bytes()).unwrap();
+    let (reference, _) = read_by("", "age,town,p0,p1\n1.204,Köln,0,4\n".as_bytes()).unwrap();
     for (table, option, settings) in [
         (
             &b"age,town,p0,p1\n1.204,K\xf6ln,0,4\n"[..],
@@ -175,11 +192,11 @@ fn format_errors_recommend_command_line_options() {
         let problem = read_by("", table).unwrap_err().to_string();
         assert!(problem.contains(option) && !problem.contains("scenario"), "{problem}");
         if !settings.is_empty() {
-            assert_eq!(read_by(settings, table).unwrap().0, usual, "{settings}");
+            assert_eq!(read_by(settings, table).unwrap().0, reference, "{settings}");
         }
     }
     let problem = read_by("decimal = \";\"", b"").unwrap_err().to_string();
-    assert_eq!(problem, "--decimal: \".\" or \",\"");
+    assert_eq!(problem, "--decimal: must be \".\" or \",\"");
 }
 
 #[test]
@@ -187,10 +204,10 @@ fn table_format_defaults_to_that_of_the_run() {
     let (dir, model) = (tempfile::tempdir().unwrap(), example_model());
     let inputs = |name: &str, table: &[u8], format: &str| {
         let format = toml::from_str(format).unwrap();
-        predicted_in(dir.path(), format, &model, (name, table), ("inputs.csv", true)).unwrap().0
+        predict_table_in(dir.path(), format, &model, (name, table), ("inputs.csv", true)).unwrap().0
     };
-    let usual = "age,town,p0,p1\n31,Köln,0,4\n,Bern,1,2\n".as_bytes();
-    let expected = inputs("rows.csv", usual, "");
+    let reference = "age,town,p0,p1\n31,Köln,0,4\n,Bern,1,2\n".as_bytes();
+    let expected = inputs("rows.csv", reference, "");
     let run = |settings: &str| {
         let format = toml::from_str(settings).unwrap();
         let example = serde_json::from_str(include_str!("summary.json")).unwrap();
@@ -203,12 +220,12 @@ fn table_format_defaults_to_that_of_the_run() {
     let raw = b"born;seen;town;p0;p1\n1.2.1990;1.3.2021;K\xf6ln;0;4\n-99;1.3.2021;Bern;1;2\n";
     assert_eq!(inputs("rows.csv", raw, ""), expected);
     // The user has already computed the ages and saved the file as UTF-8.
-    let made = "age,town,p0,p1\n31,Köln,0,4\n-99,Bern,1,2\n".as_bytes();
-    assert_eq!(inputs("rows.csv", made, ""), expected);
-    assert_ne!(inputs("rows.csv", made, "missing = [\"unknown\"]"), expected);
+    let preprocessed = "age,town,p0,p1\n31,Köln,0,4\n-99,Bern,1,2\n".as_bytes();
+    assert_eq!(inputs("rows.csv", preprocessed, ""), expected);
+    assert_ne!(inputs("rows.csv", preprocessed, "missing = [\"unknown\"]"), expected);
     // Tables that the run itself wrote are not converted again.
     run("columns.age.scale = 2.0");
-    assert_eq!(inputs("data/test.csv", usual, ""), expected);
+    assert_eq!(inputs("data/test.csv", reference, ""), expected);
     let halved = "age,town,p0,p1\n15.5,Köln,0,4\n,Bern,1,2\n".as_bytes();
     assert_eq!(inputs("rows.csv", halved, ""), expected);
 }
@@ -219,7 +236,7 @@ fn id_column_is_copied_before_each_prediction() {
     let rows = "who,age,town,p0,p1\n007,31,Rome,0,4\n,2,Bern,1,9\n\"Lee, Ann\",,Oslo,,2\n";
     let table = ("rows.csv", rows.as_bytes());
     let predictions =
-        predicted_in(dir.path(), format.clone(), &example_model(), table, ("a.csv", false));
+        predict_table_in(dir.path(), format.clone(), &example_model(), table, ("a.csv", false));
     let predictions = String::from_utf8(predictions.unwrap().0).unwrap();
     let options = |out: &str, id: &str| Options {
         table: dir.path().join("rows.csv"),
@@ -251,7 +268,7 @@ fn id_column_is_copied_before_each_prediction() {
 #[test]
 fn invalid_tables_and_incomplete_models_are_rejected() {
     let refused = |model: &ModelDescription, table| {
-        predicted(model, ("rows.csv", table), ("said.csv", false)).unwrap_err().to_string()
+        predict_table(model, ("rows.csv", table), ("said.csv", false)).unwrap_err().to_string()
     };
     let missing = refused(&example_model(), "age,towns,p0,p1\n1,Rome,1,1\n");
     assert!(missing.contains("no column \"town\"; did you mean \"towns\"?"), "{missing}");
@@ -276,16 +293,20 @@ fn target_columns_may_be_absent_from_the_table() {
     let model =
         ModelDescription { data, model: serde_json::from_str(network).unwrap(), ..example_model() };
     let table = ("rows.csv", "age,town,p0\n31,Rome,3\n");
-    let (names, values) = read(predicted(&model, table, ("inputs.csv", true)).unwrap().0);
+    let (names, values) = read(predict_table(&model, table, ("inputs.csv", true)).unwrap().0);
     assert_eq!(names, ["age", "town=Bern", "town=Rome", "p0"]);
     assert_eq!(values[1..], [0.0, 1.0, 0.75]);
-    let refused = predicted(&model, table, ("said.csv", false)).unwrap_err().to_string();
+    let refused = predict_table(&model, table, ("said.csv", false)).unwrap_err().to_string();
     assert!(refused.contains("predicts numbers and has no label"), "{refused}");
 }
 
 /// The predictions for a table, and the warnings.
-fn answers(model: &ModelDescription, name: &str, table: &str) -> (Vec<f32>, Vec<String>) {
-    let (written, warnings) = predicted(model, (name, table), ("said.csv", false)).unwrap();
+fn predictions_and_warnings(
+    model: &ModelDescription,
+    name: &str,
+    table: &str,
+) -> (Vec<f32>, Vec<String>) {
+    let (written, warnings) = predict_table(model, (name, table), ("said.csv", false)).unwrap();
     (read(written).1, warnings)
 }
 
@@ -304,7 +325,8 @@ fn age_model(label: LabelSpec) -> ModelDescription {
 #[test]
 fn empty_rows_are_predicted_in_their_place() {
     let model = age_model(LabelSpec::binary("ill", "1", "0"));
-    let (expected, _) = answers(&model, "a.csv", "n,age\n1,\n2,25\n3,\n4,85\n5,\n");
+    let (expected, _) =
+        predictions_and_warnings(&model, "a.csv", "n,age\n1,\n2,25\n3,\n4,85\n5,\n");
     assert!(expected.len() == 5 && expected[0] != expected[1] && expected[1] != expected[3]);
     for (name, table) in [
         ("a.csv", "n,age\n,\n2,25\n\"\",\"\"\n4,85\n,\n"),
@@ -314,7 +336,7 @@ fn empty_rows_are_predicted_in_their_place() {
         ("a.csv", "age\n\"\"\n25\n\"\"\n85\n\"\""),
         ("a.jsonl", "{}\n{\"age\":25}\n{\"age\":null}\n\n{\"age\":85}\n{}\n"),
     ] {
-        let (found, warnings) = answers(&model, name, table);
+        let (found, warnings) = predictions_and_warnings(&model, name, table);
         assert_eq!(found, expected, "{table:?}");
         assert!(warnings[0].contains("empty in 3 of the rows"), "{table:?}: {warnings:?}");
     }
@@ -323,16 +345,19 @@ fn empty_rows_are_predicted_in_their_place() {
 #[test]
 fn absent_out_of_range_and_unknown_inputs_cause_warnings() {
     let line = |age: &str, town: &str| format!("{{{age},\"town\":\"{town}\",\"p0\":1,\"p1\":2}}\n");
-    let warnings = |table: String| answers(&example_model(), "a.jsonl", &table).1;
-    let usual = line("\"age\":30", "Rome").repeat(200);
+    let warnings = |table: String| predictions_and_warnings(&example_model(), "a.jsonl", &table).1;
+    let reference = line("\"age\":30", "Rome").repeat(200);
     // One value just beyond a bound, and one unknown value, are to be expected of new rows.
-    assert_eq!(warnings(usual.clone() + &line("\"age\":101", "Oslo")), [""; 0]);
+    assert_eq!(warnings(reference.clone() + &line("\"age\":101", "Oslo")), [""; 0]);
     for (table, expected) in [
         (line("\"years\":30", "Rome").repeat(3), "\"age\" is absent or empty in every row"),
         (line("\"age\":150", "Rome").repeat(3), "\"age\": 3 of 3 values are outside"),
-        (usual.clone() + &line("\"age\":999999", "Rome"), "\"age\": 1 of 201 values are outside"),
         (
-            usual + &line("\"age\":30", "Oslo").repeat(300),
+            reference.clone() + &line("\"age\":999999", "Rome"),
+            "\"age\": 1 of 201 values are outside",
+        ),
+        (
+            reference + &line("\"age\":30", "Oslo").repeat(300),
             "\"town\": 300 of 500 values are unknown",
         ),
         (line("\"age\":30", "NA"), "\"town\" is absent or empty in every row"),
@@ -346,16 +371,17 @@ fn absent_out_of_range_and_unknown_inputs_cause_warnings() {
 fn every_row_gets_a_count_whatever_its_exposure() {
     let model =
         age_model(LabelSpec { exposure: Some("days".into()), ..LabelSpec::count("n", 1e6) });
-    let (found, warnings) = answers(&model, "a.csv", "age,DAYS\n30,1\n30,0.5\n30,\n30,0\n");
+    let (found, warnings) =
+        predictions_and_warnings(&model, "a.csv", "age,DAYS\n30,1\n30,0.5\n30,\n30,0\n");
     assert!(found[0] > 0.0 && (found[1] / found[0] - 0.5).abs() < 1e-6, "{found:?}");
     assert_eq!(found[2..], [found[0], 0.0]);
     assert!(warnings.len() == 1 && warnings[0].contains("empty in 1 of the rows"), "{warnings:?}");
     for (name, table) in [("a.csv", "age\n30\n"), ("a.jsonl", "{\"age\":30}\n")] {
-        let (unexposed, warnings) = answers(&model, name, table);
+        let (unexposed, warnings) = predictions_and_warnings(&model, name, table);
         assert_eq!(unexposed, found[..1]);
         assert!(warnings[0].contains("no column \"days\""), "{warnings:?}");
     }
-    let refused = predicted(&model, ("a.csv", "age,days\n30,-1\n"), ("said.csv", false));
+    let refused = predict_table(&model, ("a.csv", "age,days\n30,-1\n"), ("said.csv", false));
     assert!(refused.unwrap_err().to_string().contains("line 2: the exposure \"days\""));
 }
 
@@ -376,7 +402,8 @@ fn a_text_model_answers_nan_for_a_row_without_text() {
         (serde_json::from_str(encoder).unwrap(), Normalisation::identity(0));
     let model = ModelDescription { data, model, normalisation, ..example_model() };
     let (written, warnings) =
-        predicted(&model, ("a.csv", "note\naaaaaaaa\n\nbbbbbbbb\n"), ("inputs.csv", true)).unwrap();
+        predict_table(&model, ("a.csv", "note\naaaaaaaa\n\nbbbbbbbb\n"), ("inputs.csv", true))
+            .unwrap();
     let first_tokens: Vec<f32> = read(written).1.into_iter().step_by(8).collect();
     assert_eq!(format!("{first_tokens:?}"), "[97.0, NaN, 98.0]");
     assert!(warnings[0].contains("no text, the first is row 2"), "{warnings:?}");

@@ -6,24 +6,25 @@ use tributary_job::spec::{DataSpec, FeatureSpec};
 
 use super::labelled::{NumberRange, TableObservations};
 
-/// From this share on, numbers outside a column's bounds are reported. A few new rows always exceed the old extremes.
+/// Fraction of out-of-bounds values at which a column is reported. A few new rows always exceed the range of the
+/// training data.
 const NOTABLE_SHARE_OUTSIDE: f64 = 0.01;
 
 /// Warnings about the model's columns, a line each.
-pub(super) fn about_inputs(
+pub(super) fn input_warnings(
     spec: &DataSpec,
     data: &Dataset,
-    seen: &TableObservations,
+    observed: &TableObservations,
 ) -> Vec<String> {
     let mut warnings = Vec::new();
-    if let Some((rows, line)) = seen.empty {
+    if let Some((rows, line)) = observed.empty {
         warnings.push(format!(
             "the model's columns are empty in {rows} of the rows, the first at line {line}: each has a prediction; \
              remove them if they are notes below the table"
         ));
     }
-    if let Some(first) = seen.without_text.first() {
-        let (rows, first) = (seen.without_text.len(), first + 1);
+    if let Some(first) = observed.without_text.first() {
+        let (rows, first) = (observed.without_text.len(), first + 1);
         warnings.push(format!(
             "{rows} of the rows have no text, the first is row {first}: their predictions are NaN"
         ));
@@ -31,20 +32,25 @@ pub(super) fn about_inputs(
     if data.is_empty() {
         return warnings;
     }
-    let (mut ranges, mut lists) = (seen.ranges.iter(), data.category_coverage().iter());
+    let (mut ranges, mut coverages) = (observed.ranges.iter(), data.category_coverage().iter());
     for (feature, outside) in spec.features.iter().zip(data.clamped()) {
         let columns: Vec<_> = feature.columns().zip(ranges.by_ref()).collect();
         match feature {
             FeatureSpec::Category { column, .. } => {
-                warnings.extend(lists.next().and_then(|list| about_category(column, *list)));
+                warnings.extend(
+                    coverages.next().and_then(|coverage| category_warning(column, *coverage)),
+                );
             }
             FeatureSpec::Numeric { min, max, .. } | FeatureSpec::Block { min, max, .. } => {
                 let mut empty = columns.iter().filter(|(_, range)| range.count == 0);
                 if let Some((name, _)) = empty.next() {
                     warnings.push(match empty.count() {
-                        0 => absent(name),
+                        0 => absent_column_warning(name),
                         more => {
-                            format!("{}; so are {more} more columns of its block", absent(name))
+                            format!(
+                                "{}; so are {more} more columns of its block",
+                                absent_column_warning(name)
+                            )
                         }
                     });
                 }
@@ -53,33 +59,35 @@ pub(super) fn about_inputs(
                     _ => format!("column {:?}", feature.name()),
                 };
                 let ranges = columns.iter().map(|(_, range)| **range);
-                warnings.extend(about_range(&name, (*min, *max), ranges, *outside));
+                warnings.extend(range_warning(&name, (*min, *max), ranges, *outside));
             }
         }
     }
     warnings
 }
 
-/// A warning if the model counts per exposure and rows have none.
-pub(super) fn about_exposure(spec: &DataSpec, seen: &TableObservations) -> Option<String> {
-    let column = spec.label.exposure.as_ref().filter(|_| seen.given_exposures < seen.rows)?;
-    let problem = match seen.given_exposures {
+/// Returns a warning if the model predicts counts per unit of exposure (such as time at risk) and some rows have no
+/// exposure.
+pub(super) fn exposure_warning(spec: &DataSpec, observed: &TableObservations) -> Option<String> {
+    let column =
+        spec.label.exposure.as_ref().filter(|_| observed.given_exposures < observed.rows)?;
+    let problem = match observed.given_exposures {
         0 => format!("the table has no column {column:?}, or no value in it"),
-        given => format!("column {column:?} is empty in {} of the rows", seen.rows - given),
+        given => format!("column {column:?} is empty in {} of the rows", observed.rows - given),
     };
     Some(format!("{problem}: the count is predicted for an exposure of 1"))
 }
 
-fn absent(column: &str) -> String {
+fn absent_column_warning(column: &str) -> String {
     format!("column {column:?} is absent or empty in every row: the model reads it as missing")
 }
 
-fn about_category(
+fn category_warning(
     column: &str,
     CategoryCoverage { listed, unlisted }: CategoryCoverage,
 ) -> Option<String> {
     match (listed, unlisted) {
-        (0, 0) => Some(absent(column)),
+        (0, 0) => Some(absent_column_warning(column)),
         (0, _) => Some(format!("the model knows none of the values in {column:?}")),
         _ if unlisted < listed => None,
         _ => Some(format!(
@@ -90,7 +98,7 @@ fn about_category(
 }
 
 /// Warns if many values are out of bounds, or if any value exceeds a bound by more than `max - min`.
-fn about_range(
+fn range_warning(
     name: &str,
     (min, max): (f64, f64),
     ranges: impl Iterator<Item = NumberRange>,

@@ -1,8 +1,8 @@
 //! Evaluates the learning curve of a fine-tuned model in the background during training. It uses cores that are idle at
 //! the end of each round, or throughout if there are more cores than agencies.
 //!
-//! This adds no trust. Each result is cached under the hash of its parameters, and is used only if replaying the
-//! evidence gives the same parameters. The replay computes missing results and reports any errors.
+//! Background results need not be trusted. Each result is cached under the hash of its parameters, and is used only if
+//! replaying the evidence gives the same parameters. The replay computes missing results and reports any errors.
 
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread::JoinHandle;
@@ -19,7 +19,7 @@ const QUEUE_LIMITS: (u64, u64) = (32, 1 << 25);
 
 /// A thread that evaluates submitted states.
 pub struct BackgroundEvaluator {
-    points: CurveSchedule,
+    schedule: CurveSchedule,
     /// Completed rounds of the last submitted state.
     last_round: Option<u32>,
     states: SyncSender<(u32, Vec<f32>, Normalisation)>,
@@ -38,29 +38,32 @@ impl BackgroundEvaluator {
     }
 
     fn spawn(kind: TrainerKind, job: &JobSpec, (test, assets): (Dataset, Assets)) -> Option<Self> {
-        let size = job.model.parameters(job.data.input_width(), job.data.output_width())?;
-        let queue_capacity = (QUEUE_LIMITS.1 / size.max(1)).min(QUEUE_LIMITS.0) as usize;
-        let (states, waiting) =
+        let parameter_count =
+            job.model.parameters(job.data.input_width(), job.data.output_width())?;
+        let queue_capacity = (QUEUE_LIMITS.1 / parameter_count.max(1)).min(QUEUE_LIMITS.0) as usize;
+        let (states, queued_states) =
             mpsc::sync_channel::<(u32, Vec<f32>, Normalisation)>(queue_capacity);
         let ((sender, progress), owned_job) = (mpsc::channel(), job.clone());
         let work = move || {
-            let Ok(mut tester) = ModelEvaluator::new(kind, &owned_job, &assets) else {
+            let Ok(mut model_evaluator) = ModelEvaluator::new(kind, &owned_job, &assets) else {
                 return (test, None);
             };
-            for (round, parameters, norm) in waiting {
+            for (round, parameters, norm) in queued_states {
                 let report = |records| sender.send((round, records, test.len())).is_ok();
                 // The receiver is dropped if the run fails.
                 if !report(0)
-                    || tester.measure(&test, (&parameters, &norm), &mut |n| _ = report(n)).is_err()
+                    || model_evaluator
+                        .measure(&test, (&parameters, &norm), &mut |n| _ = report(n))
+                        .is_err()
                 {
                     break;
                 }
             }
-            (test, Some(tester))
+            (test, Some(model_evaluator))
         };
         let thread = std::thread::Builder::new().spawn(work).ok()?;
         Some(Self {
-            points: CurveSchedule::for_model(&job.model),
+            schedule: CurveSchedule::for_model(&job.model),
             last_round: None,
             states,
             progress,
@@ -73,7 +76,7 @@ impl BackgroundEvaluator {
         // Progress is reported only after training ends.
         self.progress.try_iter().for_each(drop);
         let round = state.completed;
-        if self.last_round.replace(round) != Some(round) && self.points.includes(plan, round) {
+        if self.last_round.replace(round) != Some(round) && self.schedule.includes(plan, round) {
             let _ = self.states.try_send((
                 round,
                 state.parameters.clone(),
@@ -82,8 +85,8 @@ impl BackgroundEvaluator {
         }
     }
 
-    /// Finishes the queued evaluations on all cores. Returns the test table, and the tester with its cached results and
-    /// base model outputs.
+    /// Finishes the queued evaluations on all cores. Returns the test table, and the evaluator with its cached results
+    /// and base model outputs.
     pub(super) fn end(
         self,
         progress: &mut dyn FnMut(&str),
@@ -128,7 +131,10 @@ mod tests {
             let setup =
                 Setup { job, data: &data, declared: &declared, trainer, seed: 1, conditions };
             let tables = || (data.load(&[], &job.data).unwrap().test, data.assets());
-            assert!(BackgroundEvaluator::begin(trainer, job, tables()).is_none(), "it has no base");
+            assert!(
+                BackgroundEvaluator::begin(trainer, job, tables()).is_none(),
+                "a job without a base model needs no background evaluation"
+            );
             let [mut evaluator, mut mismatched_evaluator] =
                 [(); 2].map(|()| BackgroundEvaluator::spawn(trainer, job, tables()).unwrap());
             let mut on_state = |plan: &Plan, state: &ModelState| {
@@ -155,14 +161,18 @@ mod tests {
                 scenario: None,
             };
             let finished = |evaluator| {
-                let mut measured = 0;
+                let mut replay_evaluations = 0;
                 let mut count =
-                    |step: &str| measured += usize::from(step.contains(", measured on"));
+                    |step: &str| replay_evaluations += usize::from(step.contains(", measured on"));
                 let summary = finish_simulated(&task, evaluator, &mut count).unwrap();
-                (summary.learning_curve, summary.test_log_loss, measured)
+                (summary.learning_curve, summary.test_log_loss, replay_evaluations)
             };
-            let (curve, loss, measured) = finished(None);
-            assert_eq!((curve.len(), measured), (5, 5), "the released model is the last point");
+            let (curve, loss, replay_evaluations) = finished(None);
+            assert_eq!(
+                (curve.len(), replay_evaluations),
+                (5, 5),
+                "the released model is the last point"
+            );
             assert_eq!(finished(Some(evaluator)), (curve.clone(), loss, 0));
             assert_eq!(finished(Some(mismatched_evaluator)), (curve, loss, 5));
         }

@@ -22,32 +22,32 @@ pub(super) struct CurveSchedule {
 impl CurveSchedule {
     pub(super) fn for_model(model: &ModelSpec) -> Self {
         let [generation_points, classification_points] = PRETRAINED_POINTS;
-        let few = match model {
+        let reduced_points = match model {
             _ if model.tunes_language_model() => Some(generation_points),
             ModelSpec::Encoder(Encoder { base: Some(_), .. }) | ModelSpec::Transformers(_) => {
                 Some(classification_points)
             }
             _ => None,
         };
-        Self { reduced_points: few }
+        Self { reduced_points: reduced_points }
     }
 
     /// Returns whether the state after `completed` rounds is a point of the curve.
     pub(super) fn includes(self, plan: &Plan, completed: u32) -> bool {
         let kind = |round| plan.operation(round).map(|planned| planned.operation);
-        let is_new = match completed.checked_sub(1) {
+        let has_new_model = match completed.checked_sub(1) {
             // Personalised tensors are available only for the final state.
             _ if plan.personal.is_some() => false,
             // The initial state can be evaluated only if no other round precedes training.
             None => kind(0).is_some_and(|kind| kind.is_training()),
             // Evaluation rounds do not change the model.
-            Some(before) => {
-                !kind(before).is_some_and(|kind| kind.is_evaluation() || kind.compares_groups())
-            }
+            Some(previous_round) => !kind(previous_round)
+                .is_some_and(|kind| kind.is_evaluation() || kind.compares_groups()),
         };
-        let (trained, training) = (plan.schedule.trained_in(completed), plan.schedule.training);
+        let (trained, training) =
+            (plan.schedule.training_rounds_in(completed), plan.schedule.training);
         let is_early = self.reduced_points.is_none() && EARLY_ROUNDS.contains(&trained);
-        let every = training.div_ceil(self.reduced_points.unwrap_or(POINTS)).max(1);
-        is_new && (trained.is_multiple_of(every) || is_early || trained == training)
+        let interval = training.div_ceil(self.reduced_points.unwrap_or(POINTS)).max(1);
+        has_new_model && (trained.is_multiple_of(interval) || is_early || trained == training)
     }
 }

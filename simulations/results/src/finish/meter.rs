@@ -14,7 +14,7 @@ use tributary_training::Evaluation;
 
 use super::curve::CurveSchedule;
 use super::tester::ModelEvaluator;
-use super::{FinishTask, accuracy, auc, explained, require_defined};
+use super::{FinishTask, accuracy, auc, explained_fraction, require_defined};
 use crate::summary::CurvePoint;
 
 /// Evaluates states as they are replayed.
@@ -23,7 +23,7 @@ pub(super) struct ReplayEvaluator<'a> {
     pub(super) curve: Vec<CurvePoint>,
     test: &'a Dataset,
     data: &'a DataSpec,
-    points: CurveSchedule,
+    schedule: CurveSchedule,
 }
 
 impl<'a> ReplayEvaluator<'a> {
@@ -34,51 +34,47 @@ impl<'a> ReplayEvaluator<'a> {
             curve: Vec::new(),
             test,
             data: &job.data,
-            points: CurveSchedule::for_model(&job.model),
+            schedule: CurveSchedule::for_model(&job.model),
         }
     }
 
-    /// Evaluates the state if it is a point of the curve. `done` receives the number of evaluated records.
+    /// Evaluates the state if it is a point of the curve. `on_progress` receives the number of evaluated records.
     pub(super) fn visit(
         &mut self,
         plan: &Plan,
         state: &ModelState,
-        done: &mut dyn FnMut(usize),
+        on_progress: &mut dyn FnMut(usize),
     ) -> Result<(), SimulationError> {
-        if self.points.includes(plan, state.completed) {
-            let measured = self.measure(state, done)?;
-            self.add_curve_point(state.completed, &measured)?;
+        if self.schedule.includes(plan, state.completed) {
+            let metrics = self.measure(state, on_progress)?;
+            self.add_curve_point(state.completed, &metrics)?;
         }
         Ok(())
     }
 
-    /// The quality of a state on the test table.
+    /// Evaluates a state on the test table.
     pub(super) fn measure(
         &mut self,
         state: &ModelState,
-        done: &mut dyn FnMut(usize),
+        on_progress: &mut dyn FnMut(usize),
     ) -> Result<Evaluation, SimulationError> {
         let model = (&state.parameters[..], &state.normalisation);
         // Training has ended, so all cores are free.
-        trainers::with_all_cores(|| self.tester.measure(self.test, model, done))
+        trainers::with_all_cores(|| self.tester.measure(self.test, model, on_progress))
     }
 
     /// Appends a point to the learning curve.
-    fn add_curve_point(
-        &mut self,
-        round: u32,
-        measured: &Evaluation,
-    ) -> Result<(), SimulationError> {
+    fn add_curve_point(&mut self, round: u32, metrics: &Evaluation) -> Result<(), SimulationError> {
         self.curve.push(CurvePoint {
             round,
-            test_auc: auc(self.data, measured)?,
-            test_accuracy: accuracy(self.data, measured)?,
+            test_auc: auc(self.data, metrics)?,
+            test_accuracy: accuracy(self.data, metrics)?,
             test_explained: if self.data.label.is_number() {
-                Some(explained(measured)?)
+                Some(explained_fraction(metrics)?)
             } else {
                 None
             },
-            test_log_loss: require_defined("loss", measured.log_loss)?,
+            test_log_loss: require_defined("loss", metrics.log_loss)?,
         });
         Ok(())
     }
@@ -113,15 +109,16 @@ impl<'a> ReplayEvaluator<'a> {
         let count = models.len() as f64;
         let success_rates = models.into_iter().map(|parameters| {
             let model = (&parameters[..], &replayed.state.normalisation);
-            let measured =
+            let metrics =
                 trainers::with_all_cores(|| self.tester.measure_on(triggered, model, &mut |_| {}));
-            require_defined("accuracy", measured?.accuracy)
+            require_defined("accuracy", metrics?.accuracy)
         });
         Ok(success_rates.sum::<Result<f64, _>>()? / count)
     }
 
-    /// The calibration of the released model, whose quality is `evaluation`. `None` without a label, and where each agency
-    /// keeps a model of its own: that is fitted to the agency's records, not to the common test table.
+    /// Measures the calibration of the released model, whose test metrics are `evaluation`. Returns `None` if there is
+    /// no label, or if the models are personalised and so fitted to each agency's distribution instead of the test
+    /// table's.
     pub(super) fn calibration(
         &mut self,
         replayed: &Replay,
@@ -130,7 +127,8 @@ impl<'a> ReplayEvaluator<'a> {
         if !self.test.has_labels() || replayed.job.plan().personal.is_some() {
             return Ok(None);
         }
-        let (parameters, norm) = (replayed.state.released(), &replayed.state.normalisation);
+        let (parameters, norm) =
+            (replayed.state.released_parameters(), &replayed.state.normalisation);
         let predictions =
             trainers::with_all_cores(|| self.tester.predict(self.test, (parameters, norm)))?;
         Ok(calibration::measure(replayed.job.spec(), (self.test, norm), &predictions, evaluation))
@@ -149,10 +147,10 @@ impl<'a> ReplayEvaluator<'a> {
     }
 }
 
-/// The parameters of the released model, or of each agency's, where it has its own.
+/// Returns the parameters of the released model, or of each agency's personalised model.
 fn released_parameters(run: &RunDir, replayed: &Replay) -> Result<Vec<Vec<f32>>, SimulationError> {
     Ok(match &replayed.job.plan().personal {
         Some(_) => personal::load_models(run, replayed)?.into_values().collect(),
-        None => vec![replayed.state.released().to_vec()],
+        None => vec![replayed.state.released_parameters().to_vec()],
     })
 }

@@ -19,7 +19,7 @@ use std::time::Instant;
 use tributary_analysis::baselines::{self, Baselines};
 use tributary_evidence::replay::{Replay, StateHashes, replay_with};
 use tributary_federation::error::{SimulationError, make_folder, to_json_bytes, write_file};
-use tributary_federation::evidence::{RECORD, RunDir};
+use tributary_federation::evidence::{JOB_LOG_FILE, RunDir};
 use tributary_federation::tables::data::{DataDir, Tables};
 use tributary_federation::trainers::TrainerKind;
 use tributary_job::JobSpec;
@@ -45,7 +45,7 @@ pub const MODEL: &str = "model.safetensors";
 
 /// The files that every run has.
 pub const FILES: [&str; 7] =
-    [MODEL, card::FILE, MARKDOWN, statement::FILE, RECORD, summary::FILE, report::FILE];
+    [MODEL, card::FILE, MARKDOWN, statement::FILE, JOB_LOG_FILE, summary::FILE, report::FILE];
 
 /// The inputs for producing a run's results.
 #[derive(Debug)]
@@ -64,13 +64,13 @@ pub struct FinishTask<'a> {
     pub trainer: TrainerKind,
     /// Seconds spent in each earlier phase.
     pub timings: BTreeMap<String, f64>,
-    /// Wall-clock milliseconds of the rounds of a simulation, whose job log has virtual ones; absent
+    /// Wall-clock duration of each round in milliseconds, because a simulation's job log has only virtual time. `None`
     /// for a run of real processes.
     pub round_millis: Option<Vec<f64>>,
     /// Whether to train the pooled and single-agency baselines without privacy. With many records this takes longer
     /// than the federation.
     pub with_baselines: bool,
-    /// Whether boosted trees are trained in a federation of their own, too.
+    /// Whether to also train boosted trees in a separate simulated federation, for comparison.
     pub with_trees: bool,
     /// The scenario that was run; absent for a run of real processes.
     pub scenario: Option<&'a Scenario>,
@@ -92,10 +92,11 @@ pub fn read_timings(path: &Path) -> Result<BTreeMap<String, f64>, SimulationErro
     Ok(timings)
 }
 
-/// Verifies, measures and writes every result file. Returns the summary.
+/// Verifies the evidence, evaluates the model and writes every result file. Returns the summary.
 ///
 /// # Errors
-/// [`SimulationError::Evidence`] if the evidence does not hold; else what is missing or failed.
+/// [`SimulationError::Evidence`] if verification fails; another error if an input is missing, or evaluation or writing
+/// fails.
 pub fn finish(
     task: &FinishTask<'_>,
     progress: &mut dyn FnMut(&str),
@@ -103,7 +104,8 @@ pub fn finish(
     finish_with(task, None, StateHashes::Every, progress)
 }
 
-/// As [`finish`], for the process that has just simulated the job, with what it measured on the test table during the run.
+/// As [`finish`], for the process that has just simulated the job, reusing the evaluations that `background` computed
+/// during the run.
 ///
 /// # Errors
 /// As [`finish`].
@@ -123,7 +125,8 @@ fn finish_with(
 ) -> Result<Summary, SimulationError> {
     let started = Instant::now();
     make_folder(task.out)?;
-    let (test, tester) = background.and_then(|background| background.end(progress)).unzip();
+    let (test, model_evaluator) =
+        background.and_then(|background| background.end(progress)).unzip();
     progress("loading the tables");
     task.data.check(&task.job.agencies)?;
     // Only the baselines and the tree comparison need the agencies' records.
@@ -133,11 +136,11 @@ fn finish_with(
     let (summary, trees) = std::thread::scope(|scope| {
         // Verifying the job log uses only one core, so train the trees meanwhile.
         let trees = task.with_trees.then(|| scope.spawn(|| tree_comparison::train(task, &tables)));
-        let summary = compute_results(task, (&tables, tester.flatten()), hashes, progress);
-        let stopped = |_| {
+        let summary = compute_results(task, (&tables, model_evaluator.flatten()), hashes, progress);
+        let panic_error = |_| {
             Err(SimulationError::Trainer("training the boosted trees stopped unexpectedly".into()))
         };
-        (summary, trees.map(|trees| trees.join().unwrap_or_else(stopped)))
+        (summary, trees.map(|trees| trees.join().unwrap_or_else(panic_error)))
     });
     let mut summary = summary?;
     summary.trees = trees.transpose()?.flatten();
@@ -152,16 +155,16 @@ fn finish_with(
 /// Produces all results except the summary file, the report and [`FinishTask::with_trees`].
 fn compute_results(
     task: &FinishTask<'_>,
-    (tables, tester): (&Tables, Option<ModelEvaluator>),
+    (tables, model_evaluator): (&Tables, Option<ModelEvaluator>),
     hashes: StateHashes,
     progress: &mut dyn FnMut(&str),
 ) -> Result<Summary, SimulationError> {
     let subject = "verifying the job log and replaying every round";
     progress(subject);
-    let tester =
-        tester.map_or_else(|| ModelEvaluator::new(task.trainer, task.job, &tables.assets), Ok)?;
+    let model_evaluator = model_evaluator
+        .map_or_else(|| ModelEvaluator::new(task.trainer, task.job, &tables.assets), Ok)?;
     let (mut evaluator, records) =
-        (ReplayEvaluator::new(tester, task.job, &tables.test), tables.test.len());
+        (ReplayEvaluator::new(model_evaluator, task.job, &tables.test), tables.test.len());
     let replayed = replay_with(task.run, hashes, |plan, state| {
         let round = format!("{subject}: {} of {}", state.completed, plan.rounds);
         progress(&round);
@@ -189,9 +192,15 @@ fn compute_results(
     let canaries = match task.scenario.and_then(|scenario| scenario.canaries.as_ref()) {
         Some(canaries) => {
             progress("measuring the exposure of the canaries");
-            let (trainer, known) = (evaluator.tester.trainer.as_mut(), (task.data, &task.job.data));
-            let first = replayed.job.plan().layout.initial_parameters(task.job.training.seed);
-            canaries.measure(trainer, [&first, replayed.state.released()], known)?
+            let (trainer, data_and_spec) =
+                (evaluator.tester.trainer.as_mut(), (task.data, &task.job.data));
+            let initial_parameters =
+                replayed.job.plan().layout.initial_parameters(task.job.training.seed);
+            canaries.measure(
+                trainer,
+                [&initial_parameters, replayed.state.released_parameters()],
+                data_and_spec,
+            )?
         }
         None => Vec::new(),
     };
@@ -211,7 +220,7 @@ fn compute_results(
     let card = card::build(&replayed)?;
     card.write(&task.out.join(MODEL)).map_err(|e| SimulationError::results(task.out, e))?;
     write_statement(task.out, &replayed)?;
-    copy_job_log(&task.run.record(), &task.out.join(RECORD))?;
+    copy_job_log(&task.run.job_log_path(), &task.out.join(JOB_LOG_FILE))?;
     Ok(summary)
 }
 
@@ -225,7 +234,7 @@ fn train_baselines(
     let subject = "training the baselines without privacy";
     progress(subject);
     std::thread::scope(|scope| {
-        let compared = scope.spawn(move || {
+        let baseline_thread = scope.spawn(move || {
             // The receiver outlives this thread, so sending cannot fail.
             let done = |done: usize, total: usize| _ = sender.send((done, total));
             baselines::run(task.job, tables, task.trainer, &done)
@@ -233,42 +242,42 @@ fn train_baselines(
         receiver
             .iter()
             .for_each(|(done, total)| progress(&format!("{subject}: {done} of {total} models")));
-        let stopped =
+        let panic_error =
             |_| Err(SimulationError::Trainer("training the baselines stopped unexpectedly".into()));
-        compared.join().unwrap_or_else(stopped)
+        baseline_thread.join().unwrap_or_else(panic_error)
     })
 }
 
 /// Returns the AUC, which must be defined for a binary model. Returns `None` for other models.
-fn auc(data: &DataSpec, measured: &Evaluation) -> Result<Option<f64>, SimulationError> {
+fn auc(data: &DataSpec, evaluation: &Evaluation) -> Result<Option<f64>, SimulationError> {
     let is_binary = matches!(data.label.values, LabelValues::Binary { .. });
-    if is_binary { require_defined("AUC", measured.auc).map(Some) } else { Ok(None) }
+    if is_binary { require_defined("AUC", evaluation.auc).map(Some) } else { Ok(None) }
 }
 
 /// Returns the accuracy, which must be defined unless the model predicts numbers.
-fn accuracy(data: &DataSpec, measured: &Evaluation) -> Result<Option<f64>, SimulationError> {
+fn accuracy(data: &DataSpec, evaluation: &Evaluation) -> Result<Option<f64>, SimulationError> {
     if data.has_numeric_predictions() {
         Ok(None)
     } else {
-        require_defined("accuracy", measured.accuracy).map(Some)
+        require_defined("accuracy", evaluation.accuracy).map(Some)
     }
 }
 
 /// Returns R squared for a numeric label, or the explained deviance for a count.
-fn explained(measured: &Evaluation) -> Result<f64, SimulationError> {
-    let explained = measured.errors.and_then(|errors| errors.explained);
+fn explained_fraction(evaluation: &Evaluation) -> Result<f64, SimulationError> {
+    let explained = evaluation.errors.and_then(|errors| errors.explained);
     explained.filter(|v| v.is_finite()).ok_or_else(|| {
         let problem = "the explained variance or deviance on test.csv is not defined: the table needs records with different \
-         labels, and the model finite parameters";
+         labels, and the model needs finite parameters";
         SimulationError::Data(problem.to_owned())
     })
 }
 
-fn require_defined(subject: &str, value: Option<f64>) -> Result<f64, SimulationError> {
+fn require_defined(metric_name: &str, value: Option<f64>) -> Result<f64, SimulationError> {
     value.filter(|v| v.is_finite()).ok_or_else(|| {
         SimulationError::Data(format!(
-            "the {subject} on test.csv is not defined: the table needs records (of both classes), \
-             and the model finite parameters"
+            "the {metric_name} on test.csv is not defined: the table needs records (of both classes), and the model \
+             needs finite parameters"
         ))
     })
 }
@@ -289,7 +298,7 @@ fn write_released_model(path: &Path, replayed: &Replay) -> Result<(), Simulation
         metadata.insert(KEY_FROM_JOB.into(), start.job.clone());
     }
     metadata.extend(simulation_mark(job));
-    write_model(path, &plan.layout, replayed.state.released(), &metadata)
+    write_model(path, &plan.layout, replayed.state.released_parameters(), &metadata)
         .map_err(|e| refuse(&e))?;
     write_config(path, &description.model, &description.data).map_err(|e| refuse(&e))?;
     Ok(())

@@ -16,9 +16,10 @@ pub(super) fn remarks(
     summary: &Summary,
     defaults: Option<&TrainingSpec>,
 ) -> Vec<String> {
-    let (spec, found) = (replayed.job.spec(), summary.calibration.as_ref());
-    let mut remarks = found.map(calibration::warnings).unwrap_or_default();
-    let advice = found.and_then(|found| calibration_advice(spec, found));
+    let (spec, calibration_result) = (replayed.job.spec(), summary.calibration.as_ref());
+    let mut remarks = calibration_result.map(calibration::warnings).unwrap_or_default();
+    let advice = calibration_result
+        .and_then(|calibration_result| calibration_advice(spec, calibration_result));
     if let Some((last, advice)) = remarks.last_mut().zip(advice) {
         *last += &format!(". {advice}");
     }
@@ -28,11 +29,11 @@ pub(super) fn remarks(
     remarks
 }
 
-/// The section `[training]` that the job would get if its file named neither rounds nor a learning rate; `None` for jobs
-/// that have to name them.
+/// Returns the `[training]` section that the job would get with the default rounds and learning rate, or `None` if the
+/// job has no such defaults.
 pub(super) fn default_training(job: &Job) -> Option<TrainingSpec> {
     let mut file: Table = toml::from_str(&job.spec().to_toml().ok()?).ok()?;
-    // The size of a forest follows from the rounds.
+    // The number of trees is derived from the rounds, so remove it too.
     for (section, key) in
         [("training", "rounds"), ("training", "learning_rate"), ("model", "trees")]
     {
@@ -47,13 +48,14 @@ pub(super) fn default_training(job: &Job) -> Option<TrainingSpec> {
 
 /// Returns whether `training` reaches `defaults` both in rounds and in the product of rounds and learning rate.
 pub(super) fn trains_at_least_as_much(training: &TrainingSpec, defaults: &TrainingSpec) -> bool {
-    let distance = |spec: &TrainingSpec| spec.rounds as f32 * spec.learning_rate;
-    training.rounds >= defaults.rounds && distance(training) >= distance(defaults)
+    let total_step_size = |spec: &TrainingSpec| spec.rounds as f32 * spec.learning_rate;
+    training.rounds >= defaults.rounds && total_step_size(training) >= total_step_size(defaults)
 }
 
-/// The likely cause of a warning about calibration, where the job shows one.
-fn calibration_advice(spec: &JobSpec, found: &Calibration) -> Option<String> {
-    let is_classifier = matches!(found.kind, PredictionKind::Binary | PredictionKind::Classes);
+/// Returns advice for a calibration warning, if the job's settings suggest a cause.
+fn calibration_advice(spec: &JobSpec, calibration_result: &Calibration) -> Option<String> {
+    let is_classifier =
+        matches!(calibration_result.kind, PredictionKind::Binary | PredictionKind::Classes);
     if is_classifier && !spec.data.label.weights().is_empty() {
         let advice = "Class weights shift probabilities: remove data.label.class_weights if you need them calibrated";
         return Some(advice.to_owned());
@@ -61,8 +63,8 @@ fn calibration_advice(spec: &JobSpec, found: &Calibration) -> Option<String> {
     let rounds = (spec.training.rounds / 10).clamp(3, 12);
     let mut recalibrated = spec.clone();
     recalibrated.training.calibration_rounds = rounds;
-    // Validation knows which jobs can be recalibrated: private ones, among other conditions.
-    let would_help = found.is_miscalibrated()
+    // Only some jobs can be recalibrated (they must be private, for example), so validate the changed job.
+    let would_help = calibration_result.is_miscalibrated()
         && spec.training.calibration_rounds == 0
         && recalibrated.validate_simulated().is_ok();
     would_help.then(|| {
@@ -81,21 +83,21 @@ fn still_learning(
 ) -> Option<String> {
     let Convergence::StillLearning(gain) = summary.convergence() else { return None };
     let improvement = match gain {
-        Gain::Loss(part) => format!("loss on the held-out records fell by {:.1} %", part * 100.0),
+        Gain::Loss(fraction) => {
+            format!("loss on the held-out records fell by {:.1} %", fraction * 100.0)
+        }
         Gain::Quality(gain) => {
             format!("{} on the held-out records rose by {gain:.3}", summary.metric_name())
         }
     };
     let epsilon = match (spec.privacy.mode.is_private(), spec.privacy.epsilon) {
         (false, _) => "",
-        (true, Some(_)) => {
-            "; epsilon stays what the job asks for, so more rounds each have more noise"
-        }
+        (true, Some(_)) => "; epsilon is fixed, so more rounds mean more noise per round",
         (true, None) => "; more rounds raise epsilon",
     };
     Some(format!(
-        "the model was still learning when training ended: in the last half of it the {improvement}, and not by chance \
-         (Mann-Kendall test at 1 %). Try {}{epsilon}",
+        "the model was still learning when training ended: in the second half of training the {improvement}, a \
+         significant trend (Mann-Kendall test at 1 %). Try {}{epsilon}",
         training_advice(&spec.training, defaults)
     ))
 }

@@ -60,9 +60,17 @@ mod tests {
         assert_eq!(as_submitted(file.clone(), &run), submitted_spec);
         let mut other = file.clone();
         other.study = Some("88".repeat(32));
-        assert_ne!(as_submitted(other, &run), submitted_spec, "it names another study");
+        assert_ne!(
+            as_submitted(other, &run),
+            submitted_spec,
+            "a different study in the file is not overridden"
+        );
         let mut other = file;
         other.privacy.clip_norm *= 2.0;
-        assert_ne!(as_submitted(other, &run), submitted_spec, "it is another job");
+        assert_ne!(
+            as_submitted(other, &run),
+            submitted_spec,
+            "a different clip norm in the file is not overridden"
+        );
     }
 }

@@ -1,6 +1,4 @@
-//! The summary of a run from its replay and its measurements.
-//!
-//! Arithmetic on what is already verified and measured; reads and writes nothing.
+//! Builds the summary of a run from its verified replay and its evaluations. This module does no I/O.
 
 use std::collections::BTreeMap;
 use std::f64::consts::LN_2;
@@ -16,7 +14,7 @@ use tributary_scenario_loader::scenario::Scenario;
 use tributary_training::{Evaluation, trainers};
 
 use super::remarks::{default_training, remarks, trains_at_least_as_much};
-use super::{FinishTask, accuracy, auc, explained, require_defined, tree_comparison};
+use super::{FinishTask, accuracy, auc, explained_fraction, require_defined, tree_comparison};
 use crate::statement;
 use crate::summary::{
     AgainstAdversary, Amounts, CurvePoint, Losses, Models, RecordHead, ReleasedModelChoice,
@@ -32,7 +30,7 @@ pub(super) fn summarise(
     (final_evaluation, calibration): (&Evaluation, Option<Calibration>),
     baselines: &Baselines,
 ) -> Result<Summary, SimulationError> {
-    let Replay { job, record, .. } = replayed;
+    let Replay { job, job_log: record, .. } = replayed;
     let (spec, plan) = (job.spec(), job.plan());
     let refuse = |e: tributary_dp::DpError| SimulationError::evidence("privacy", e);
     let statement = statement::build(replayed)?;
@@ -41,10 +39,12 @@ pub(super) fn summarise(
     let adversary_claims = claims.map(|c| &c.adversaries[..]).unwrap_or_default();
     let entries = || record.rounds.iter().map(|r| &r.entry);
     let data = &spec.data;
-    let best =
-        |all: &RankedBaselines| all.first().and_then(|best| best.evaluations.first()).copied();
+    let best = |ranked: &RankedBaselines| {
+        ranked.first().and_then(|best| best.evaluations.first()).copied()
+    };
     let silos = baselines.silos.iter();
-    let silos: Vec<_> = silos.filter_map(|(name, all)| Some((name.clone(), best(all)?))).collect();
+    let silos: Vec<_> =
+        silos.filter_map(|(name, ranked)| Some((name.clone(), best(ranked)?))).collect();
     let pooled = best(&baselines.pooled);
     let best_baselines = (pooled, &silos[..]);
     let (pooled_test_auc, silo_test_auc) = metric_for_baselines(best_baselines, |e| auc(data, e))?;
@@ -54,8 +54,8 @@ pub(super) fn summarise(
     let (pooled_test_log_loss, silo_test_log_loss) =
         metric_for_baselines(best_baselines, finite_loss)?;
     let single_agency_models = baselines.silos.iter();
-    let single_agency_models =
-        single_agency_models.filter_map(|(name, all)| Some((name.clone(), models(all)?)));
+    let single_agency_models = single_agency_models
+        .filter_map(|(name, ranked)| Some((name.clone(), baseline_metrics(ranked)?)));
     let millis = entries().map(|r| r.millis as f64).collect();
     let defaults = default_training(job);
     let summary = Summary {
@@ -85,9 +85,9 @@ pub(super) fn summarise(
         test_log_loss: require_defined("log-loss", final_evaluation.log_loss)?,
         test_records: final_evaluation.records as u64,
         learning_curve: curve.to_vec(),
-        held_out: quality(replayed),
+        held_out: held_out_quality(replayed),
         evaluations: replayed.evaluation_points(),
-        released: released(replayed),
+        released: released_model_choice(replayed),
         fairness: Fairness::from_state(job, &replayed.state),
         effects: None,
         pooled_test_auc,
@@ -97,7 +97,7 @@ pub(super) fn summarise(
         pooled_test_log_loss,
         silo_test_log_loss,
         trees: None,
-        pooled_models: models(&baselines.pooled),
+        pooled_models: baseline_metrics(&baselines.pooled),
         silo_models: single_agency_models.collect(),
         backdoor_success: None,
         canaries: Vec::new(),
@@ -113,7 +113,7 @@ pub(super) fn summarise(
         amounts: data
             .label
             .is_number()
-            .then(|| amounts(data, final_evaluation, best_baselines))
+            .then(|| regression_metrics(data, final_evaluation, best_baselines))
             .transpose()?,
         mode: spec.privacy.mode.name().into(),
         epsilon: claims.map(|c| c.epsilon),
@@ -153,26 +153,26 @@ pub(super) fn summarise(
 }
 
 /// Returns the primary metric of each baseline that was trained on the same records.
-fn models(all: &RankedBaselines) -> Option<Models> {
+fn baseline_metrics(ranked: &RankedBaselines) -> Option<Models> {
     let quality = |model: &BaselineResult| {
-        Some((model.name.to_owned(), tree_comparison::quality(model.evaluations.first()?)?))
+        Some((model.name.to_owned(), tree_comparison::primary_metric(model.evaluations.first()?)?))
     };
-    let best = all.first()?.name.to_owned();
-    Some(Models { best, tried: all.iter().filter_map(quality).collect() })
+    let best = ranked.first()?.name.to_owned();
+    Some(Models { best, tried: ranked.iter().filter_map(quality).collect() })
 }
 
 /// Returns the released model's metrics on the agencies' held-out records.
-fn quality(replayed: &Replay) -> Option<Quality> {
+fn held_out_quality(replayed: &Replay) -> Option<Quality> {
     let chosen = replayed.job.plan().model_selection(&replayed.state).evaluation?;
     let (round, sum) = replayed.sums().nth(chosen as usize)?;
-    let entries = replayed.record.rounds.iter().map(|r| &r.entry);
+    let entries = replayed.job_log.rounds.iter().map(|r| &r.entry);
     let survivors =
         entries.filter(|entry| entry.round == round).map(|e| e.survivors.len()).next()?;
     replayed.job.quality(sum, survivors)
 }
 
 /// How the released parameters were chosen; absent unless the job evaluates during training.
-fn released(replayed: &Replay) -> Option<ReleasedModelChoice> {
+fn released_model_choice(replayed: &Replay) -> Option<ReleasedModelChoice> {
     let rules = replayed.job.plan().rules?;
     let choice = replayed.job.plan().model_selection(&replayed.state);
     Some(ReleasedModelChoice {
@@ -188,7 +188,7 @@ fn released(replayed: &Replay) -> Option<ReleasedModelChoice> {
 type BestBaselines<'a> = (Option<Evaluation>, &'a [(String, Evaluation)]);
 
 /// Returns the error metrics of all models, for a numeric or count label.
-fn amounts(
+fn regression_metrics(
     data: &DataSpec,
     final_evaluation: &Evaluation,
     best_baselines: BestBaselines<'_>,
@@ -196,20 +196,20 @@ fn amounts(
     let error = |e: &Evaluation| require_defined("error", e.errors.map(|errors| errors.absolute));
     Ok(Amounts {
         counts: matches!(data.label.values, LabelValues::Count { .. }),
-        explained: metric_for_all(final_evaluation, best_baselines, explained)?,
+        explained: metric_for_all(final_evaluation, best_baselines, explained_fraction)?,
         loss: losses(final_evaluation, best_baselines, 1.0)?,
         absolute_error: metric_for_all(final_evaluation, best_baselines, error)?,
     })
 }
 
-/// Returns the losses of all models, divided by `unit`.
+/// Returns the losses of all models, divided by `divisor`.
 fn losses(
     final_evaluation: &Evaluation,
     best_baselines: BestBaselines<'_>,
-    unit: f64,
+    divisor: f64,
 ) -> Result<Losses, SimulationError> {
     metric_for_all(final_evaluation, best_baselines, |e| {
-        Ok(require_defined("loss", e.log_loss)? / unit)
+        Ok(require_defined("loss", e.log_loss)? / divisor)
     })
 }
 
@@ -228,24 +228,25 @@ fn metric_for_baselines(
     (pooled, silos): BestBaselines<'_>,
     metric: impl Fn(&Evaluation) -> Result<Option<f64>, SimulationError>,
 ) -> Result<(Option<f64>, BTreeMap<String, f64>), SimulationError> {
-    let mut each = BTreeMap::new();
-    for (name, measured) in silos {
-        each.extend(metric(measured)?.map(|figure| (name.clone(), figure)));
+    let mut by_agency = BTreeMap::new();
+    for (name, evaluation) in silos {
+        by_agency.extend(metric(evaluation)?.map(|figure| (name.clone(), figure)));
     }
-    Ok((pooled.as_ref().map_or(Ok(None), metric)?, each))
+    Ok((pooled.as_ref().map_or(Ok(None), metric)?, by_agency))
 }
 
 /// Returns the survivor count and uploaded bytes of each training round.
 fn training_rounds(replayed: &Replay) -> impl Iterator<Item = (usize, u64)> {
     let plan = replayed.job.plan();
-    let rounds = replayed.record.rounds.iter().map(|r| &r.entry);
+    let rounds = replayed.job_log.rounds.iter().map(|r| &r.entry);
     let trains = |round| plan.operation(round).is_some_and(|o| o.operation.is_training());
     rounds.filter(move |r| trains(r.round)).map(|r| (r.survivors.len(), r.bytes_up))
 }
 
 fn bytes_up_per_parameter(replayed: &Replay) -> f64 {
-    let d = replayed.job.plan().layout.total() as f64;
-    let each = training_rounds(replayed).map(|(n, bytes)| bytes as f64 / (n as f64 * d));
-    let values: Vec<f64> = each.collect();
+    let parameter_count = replayed.job.plan().layout.total() as f64;
+    let per_round =
+        training_rounds(replayed).map(|(n, bytes)| bytes as f64 / (n as f64 * parameter_count));
+    let values: Vec<f64> = per_round.collect();
     if values.is_empty() { 0.0 } else { values.iter().sum::<f64>() / values.len() as f64 }
 }

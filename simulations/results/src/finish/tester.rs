@@ -49,29 +49,30 @@ impl ModelEvaluator {
         let trainer = trainers::make_multithreaded(kind, (&job.model, &job.data), assets)?;
         // Large enough to use every core, and small enough to report progress and to free the trainer process for
         // agencies.
-        let part = if has_base(&job.model) { WINDOW_BATCH_SIZE * cores().get() } else { CHUNK };
-        Ok(Self { trainer, chunk_size: part, cache: Vec::new() })
+        let chunk_size =
+            if has_base(&job.model) { WINDOW_BATCH_SIZE * cores().get() } else { CHUNK };
+        Ok(Self { trainer, chunk_size: chunk_size, cache: Vec::new() })
     }
 
-    /// Evaluates a model on the test table, which must be the same in every call. `done` receives the number of
+    /// Evaluates a model on the test table, which must be the same in every call. `on_progress` receives the number of
     /// evaluated records.
     pub(super) fn measure(
         &mut self,
         test: &Dataset,
         (parameters, norm): Model<'_>,
-        done: &mut dyn FnMut(usize),
+        on_progress: &mut dyn FnMut(usize),
     ) -> Result<Evaluation, SimulationError> {
         let hash = fingerprint(parameters);
-        if let Some((.., found)) = self
+        if let Some((.., evaluation)) = self
             .cache
             .iter()
             .find(|(cached_hash, cached_norm, _)| (cached_hash, cached_norm) == (&hash, norm))
         {
-            return Ok(*found);
+            return Ok(*evaluation);
         }
-        let found = self.measure_on(test, (parameters, norm), done)?;
-        self.cache.push((hash, norm.clone(), found));
-        Ok(found)
+        let evaluation = self.measure_on(test, (parameters, norm), on_progress)?;
+        self.cache.push((hash, norm.clone(), evaluation));
+        Ok(evaluation)
     }
 
     /// Predictions for every row of a table, `[rows, outputs]`.
@@ -92,9 +93,15 @@ impl ModelEvaluator {
         &mut self,
         table: &Dataset,
         (parameters, norm): Model<'_>,
-        done: &mut dyn FnMut(usize),
+        on_progress: &mut dyn FnMut(usize),
     ) -> Result<Evaluation, SimulationError> {
         let (trainer, rows) = (self.trainer.as_mut(), all_rows(table));
-        Ok(evaluate_in_parts(trainer, parameters, (table, &rows), norm, (self.chunk_size, done))?)
+        Ok(evaluate_in_parts(
+            trainer,
+            parameters,
+            (table, &rows),
+            norm,
+            (self.chunk_size, on_progress),
+        )?)
     }
 }

@@ -28,19 +28,19 @@ const ROUNDS: u32 = 30;
 /// Trains boosted trees on the tables of a finished job, and returns their primary test metric.
 ///
 /// # Errors
-/// If trees cannot learn what the job does, or the simulated federation fails.
+/// If trees do not support the job's task, or the simulated federation fails.
 pub(super) fn train(
     task: &FinishTask<'_>,
     tables: &Tables,
 ) -> Result<Option<f64>, SimulationError> {
     let refused = |problem: String| SimulationError::Job {
         path: task.job_path.to_owned(),
-        problem: format!("boosted trees beside its model: {problem}"),
+        problem: format!("cannot compare with boosted trees: {problem}"),
     };
-    let declared = tables.declared(task.job.privacy.mode);
+    let declared = tables.declared_records(task.job.privacy.mode);
     let planned = |job| Plan::expected(job, &declared, false).map_err(|e| refused(e.to_string()));
     let epsilon = planned(task.job)?.epsilon().map_err(|e| refused(e.to_string()))?;
-    let mut job = with_trees(task.job, epsilon.map(|e| e.epsilon)).map_err(refused)?;
+    let mut job = to_tree_job(task.job, epsilon.map(|e| e.epsilon)).map_err(refused)?;
     job.choose_rounds(ROUNDS);
     job.resolve_defaults(&declared);
     planned(&job)?;
@@ -61,19 +61,19 @@ pub(super) fn train(
         &job,
         &tables.test,
     );
-    Ok(quality(&evaluator.measure(&replayed.released(), &mut |_| {})?))
+    Ok(primary_metric(&evaluator.measure(&replayed.released(), &mut |_| {})?))
 }
 
 /// Returns the primary metric by which models are compared.
-pub(super) fn quality(measured: &Evaluation) -> Option<f64> {
-    let explained = measured.errors.and_then(|errors| errors.explained);
-    explained.or(measured.auc).or(measured.accuracy).or(measured.log_loss)
+pub(super) fn primary_metric(evaluation: &Evaluation) -> Option<f64> {
+    let explained = evaluation.errors.and_then(|errors| errors.explained);
+    explained.or(evaluation.auc).or(evaluation.accuracy).or(evaluation.log_loss)
 }
 
 /// Converts a job to boosted trees with the same privacy guarantee.
-fn with_trees(job: &JobSpec, epsilon: Option<f64>) -> Result<JobSpec, String> {
+fn to_tree_job(job: &JobSpec, epsilon: Option<f64>) -> Result<JobSpec, String> {
     if job.model.family().forest().is_some() {
-        return Err("it trains them already".to_owned());
+        return Err("the job already trains trees".to_owned());
     }
     let text = job.to_toml().map_err(|error| error.to_string())?;
     let mut file: Table = toml::from_str(&text).map_err(|error| error.to_string())?;
@@ -102,7 +102,7 @@ mod tests {
     #[test]
     fn tree_job_keeps_the_privacy_guarantee_but_no_hyperparameters() {
         let network = JobSpec::from_toml(TOY).unwrap();
-        let trees = with_trees(&network, Some(1.25)).unwrap();
+        let trees = to_tree_job(&network, Some(1.25)).unwrap();
         assert!(trees.model.family().forest().is_some() && trees.open.any());
         assert_eq!((&trees.data, &trees.agencies), (&network.data, &network.agencies));
         let expected_epsilon = network.privacy.epsilon.unwrap_or(1.25);
@@ -110,6 +110,6 @@ mod tests {
             (trees.privacy.mode, trees.privacy.epsilon),
             (network.privacy.mode, Some(expected_epsilon))
         );
-        assert!(with_trees(&trees, None).unwrap_err().contains("already"));
+        assert!(to_tree_job(&trees, None).unwrap_err().contains("already"));
     }
 }

@@ -1,12 +1,12 @@
-//! The charts of a run: how its model learned, how it compares, and where the time went.
+//! The report's charts: the learning curve, the comparison with baselines, and the duration of each phase.
 
 use tributary_render::chart::{Chart, Mark};
 use tributary_render::rounds::{self, point_after_round};
 
 use crate::summary::Summary;
 
-/// Axis limits that keep an untrained model from flattening the curve: the margin below the final and baseline values
-/// and, for errors, the multiple of them.
+/// Axis limits that keep an untrained model's metric from flattening the curve. The axis extends at most this margin
+/// below the final and baseline values. For an error metric, it ends at `ERROR_AXIS_FACTOR` times the largest of them.
 const AXIS_MARGIN_BELOW: f64 = 0.09;
 const ERROR_AXIS_FACTOR: f64 = 2.0;
 
@@ -14,20 +14,22 @@ const ERROR_AXIS_FACTOR: f64 = 2.0;
 pub fn learning_curve(s: &Summary) -> Chart {
     let pooled = s.pooled_quality().map(|quality| Mark::new("pooled, no privacy", quality, 3));
     let silo = s.best_silo().map(|(name, best)| Mark::new(format!("best alone ({name})"), best, 3));
-    let levels: Vec<Mark> = pooled.into_iter().chain(silo).collect();
-    let key_values = || levels.iter().filter_map(|level| level.value).chain([s.quality()]);
+    let baseline_marks: Vec<Mark> = pooled.into_iter().chain(silo).collect();
+    let key_values = || baseline_marks.iter().filter_map(|level| level.value).chain([s.quality()]);
     let (min_key, max_key) = min_max(key_values());
     let (lowest, highest) =
         min_max(s.learning_curve.iter().map(|p| p.quality()).chain(key_values()));
-    let (range, how) = if s.less_is_better() {
+    let (range, direction) = if s.less_is_better() {
         ((lowest, highest.min(ERROR_AXIS_FACTOR * max_key)), "falls")
     } else {
         ((lowest.max(min_key - AXIS_MARGIN_BELOW), highest), "rises")
     };
     let (measure, last, count) = (s.metric_name(), s.quality(), s.rounds);
     let first = s.learning_curve.first().map_or(last, |p| p.quality());
-    let title = format!("Test {measure} {how} from {first:.3} to {last:.3} in {count} rounds");
-    let mut chart = Chart { reference_lines: levels, range: Some(range), ..rounds::chart(title) };
+    let title =
+        format!("Test {measure} {direction} from {first:.3} to {last:.3} in {count} rounds");
+    let mut chart =
+        Chart { reference_lines: baseline_marks, range: Some(range), ..rounds::chart(title) };
     chart.line(
         "this federation",
         s.learning_curve.iter().map(|p| point_after_round(p.round, p.quality())),
@@ -41,14 +43,14 @@ pub fn comparison(s: &Summary, pooled: f64) -> Chart {
         |name: &str, quality| Mark { is_highlighted: true, ..Mark::new(name, quality, 3) };
     let mut marks = vec![Mark::new("all data pooled, no privacy", pooled, 3)];
     marks.push(federated("this federation", s.quality()));
-    marks.extend(s.trees.map(|trees| federated("the same with trees", trees)));
+    marks.extend(s.trees.map(|trees| federated("federated trees", trees)));
     let mut silos: Vec<_> = s.silo_quality().iter().collect();
     silos.sort_by(|a, b| s.gain(*b.1, *a.1).total_cmp(&0.0));
     marks.extend(silos.iter().map(|(name, alone)| Mark::new(format!("{name} alone"), **alone, 3)));
     let scale = match &s.amounts {
         _ if s.test_auc.is_some() => "0.5 is a coin toss, 1 is perfect",
         Some(amounts) if amounts.counts => "0 is a constant rate, 1 is perfect",
-        Some(_) => "0 is the mean for everybody, 1 is perfect",
+        Some(_) => "0 is always predicting the mean, 1 is perfect",
         None if s.less_is_better() => "0 is perfect",
         None => "1 is perfect",
     };
@@ -74,14 +76,14 @@ pub fn format_duration(seconds: f64) -> String {
     if seconds < 60.0 {
         return format!("{seconds:.1} s");
     }
-    let whole = seconds.round() as u64;
-    format!("{} min {:02} s", whole / 60, whole % 60)
+    let whole_seconds = seconds.round() as u64;
+    format!("{} min {:02} s", whole_seconds / 60, whole_seconds % 60)
 }
 
 /// Returns the minimum and maximum of `values`.
 pub fn min_max(values: impl Iterator<Item = f64>) -> (f64, f64) {
-    let none = (f64::INFINITY, f64::NEG_INFINITY);
-    values.fold(none, |(low, high), value| (low.min(value), high.max(value)))
+    let empty_range = (f64::INFINITY, f64::NEG_INFINITY);
+    values.fold(empty_range, |(low, high), value| (low.min(value), high.max(value)))
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ pub fn section(s: &Summary) -> Markup {
     let rows = all.iter().map(|each| [each.column.clone(), format_significant(each.loss_rise)]);
     let table = Table::new_numeric("Importance", ["column", &format!("rise of the {loss}")]);
     let render_curve = |(number, curve): (usize, &Curve)| {
-        let chart = effect(effects, curve).html(&format!("effect-{number}"));
+        let chart = partial_dependence_chart(effects, curve).html(&format!("effect-{number}"));
         html! { h3 { (curve.column) } (PreEscaped(chart)) }
     };
     let curves: Vec<Markup> = effects.curves.iter().enumerate().map(render_curve).collect();
@@ -38,10 +38,10 @@ pub fn section(s: &Summary) -> Markup {
             h2 { "Feature importance" }
             p { (describe_importance(effects)) }
             p.note {
-                "By how much the " (loss) " on " (format_thousands(effects.rows)) " rows of the test table, which is "
+                "Permutation importance: by how much the " (loss) " on " (format_thousands(effects.rows)) " rows of the test table, which is "
                 (format_significant(effects.loss)) ", rises when a column's cells are shuffled among them. Correlated columns share their importance. \
-                 This is about the model: it does not say what causes what. It needs a test table in one place, as \
-                 simulations have it; a real federation has none, and would not show these figures."
+                 Importance describes the model, not causation. It needs a central test table, as in a simulation; a \
+                 real federation has none, and would not show these figures."
             }
             (PreEscaped(bars.html("importance")))
             @if all.len() > MAX_BARS {
@@ -67,7 +67,7 @@ pub fn section(s: &Summary) -> Markup {
 }
 
 /// Charts a column's partial dependence: a line for numbers, or a dot per category.
-fn effect(effects: &Effects, Curve { column, points }: &Curve) -> Chart {
+fn partial_dependence_chart(effects: &Effects, Curve { column, points }: &Curve) -> Chart {
     let all = effects.curves.iter().flat_map(|curve| &curve.points);
     let range = Some(min_max(all.flat_map(|point| point.means.iter().copied())));
     let title = format!("Mean {} by {column}", effects.answers.join(", "));
@@ -91,9 +91,9 @@ fn mark(group: &str, value: f64) -> Mark {
 
 /// Returns a sentence that names the most important columns.
 fn describe_importance(effects: &Effects) -> String {
-    let needed =
+    let important =
         effects.importance.iter().filter(|each| each.loss_rise > 0.0).take(MAX_NAMED_COLUMNS);
-    let names: Vec<&str> = needed.map(|each| each.column.as_str()).collect();
+    let names: Vec<&str> = important.map(|each| each.column.as_str()).collect();
     match names.as_slice() {
         [] => "The model predicts these rows no worse without any one of its columns.".to_owned(),
         [only] => format!("The model relies on one column: {only}."),
@@ -161,11 +161,11 @@ mod tests {
 
     #[test]
     fn constant_model_has_no_important_feature() {
-        let mut same = effects();
-        same.importance.iter_mut().for_each(|each| each.loss_rise = 0.0);
-        let points = same.curves.iter_mut().flat_map(|curve| &mut curve.points);
+        let mut constant_effects = effects();
+        constant_effects.importance.iter_mut().for_each(|each| each.loss_rise = 0.0);
+        let points = constant_effects.curves.iter_mut().flat_map(|curve| &mut curve.points);
         points.for_each(|point| point.means = vec![0.3]);
-        let page = section(&Summary { effects: Some(same), ..example() }).into_string();
+        let page = section(&Summary { effects: Some(constant_effects), ..example() }).into_string();
         assert!(page.contains("no worse without any one of its columns") && !page.contains("NaN"));
     }
 

@@ -20,21 +20,25 @@ pub fn section(s: &Summary) -> Markup {
             &["records", s.metric_name(), "mean absolute error, in standard deviations"]
         }
         (true, _) => &["records", SQUARED_ERROR],
-        (false, true) => &["windows of text", "AUC", "accuracy", "bits a token"],
+        (false, true) => &["windows of text", "AUC", "accuracy", "bits per token"],
         (false, false) => &["records", "AUC", "accuracy", "log loss, nats"],
     };
     let figures = |m: &EvaluationMetrics| {
-        let or_none =
+        let format_optional =
             |figure: &Option<Interval>| figure.as_ref().map(format_interval).unwrap_or_default();
         let records = format!("{:.0}", m.records);
         let loss = format_interval(&if is_language_model { bits(&m.log_loss) } else { m.log_loss });
         if let Some(errors) = &m.misses {
-            return vec![records, or_none(&errors.explained), format_interval(&errors.absolute)];
+            return vec![
+                records,
+                format_optional(&errors.explained),
+                format_interval(&errors.absolute),
+            ];
         }
         if less_is_better {
             vec![records, loss]
         } else {
-            vec![records, or_none(&m.auc), or_none(&m.accuracy), loss]
+            vec![records, format_optional(&m.auc), format_optional(&m.accuracy), loss]
         }
     };
     let row = |point: &EvaluationPoint| {
@@ -51,8 +55,9 @@ pub fn section(s: &Summary) -> Markup {
         section id="evaluations" {
             h2 { "Evaluation on the agencies' held-out records" }
             p.note {
-                "Measured under secure aggregation on records that no round of this job trains on; each evaluation is charged \
-                 like a round. The band has 95 % intervals of each evaluation alone: records and noise. " (outcome(s))
+                "Measured under secure aggregation on records that no round of this job trains on; each evaluation \
+                 is charged to the privacy budget. The band shows pointwise 95 % intervals, which cover sampling \
+                 error and noise. " (outcome(s))
             }
             (PreEscaped(chart(s)))
             details { summary { "Show as a table" } (table("Evaluations", &columns, &rows)) }
@@ -63,10 +68,10 @@ pub fn section(s: &Summary) -> Markup {
 /// Describes the model selection and any early stopping.
 fn outcome(s: &Summary) -> String {
     let Some(released) = &s.released else { return String::new() };
-    let which = match (released.best, released.evaluation) {
+    let selection = match (released.best, released.evaluation) {
         (true, Some(_)) => format!(
-            "The released model is that of the best evaluation by {}, after {} training rounds; the best of \
-             {} noisy readings looks better than it is, and the model card has the wider interval.",
+            "The released model is that of the best evaluation by {}, after {} training rounds; the best of {} noisy \
+             evaluations is optimistic, so the model card gives a wider interval.",
             released.metric,
             released.trained,
             s.evaluations.len()
@@ -77,7 +82,7 @@ fn outcome(s: &Summary) -> String {
         ),
     };
     let stopped = format!(" The job ended early, because {} stopped improving.", released.metric);
-    which + if released.stopped_early { &stopped } else { "" }
+    selection + if released.stopped_early { &stopped } else { "" }
 }
 
 /// Charts the primary metric by secure round, with confidence intervals.
@@ -90,7 +95,7 @@ fn chart(s: &Summary) -> String {
     };
     let chosen = s.released.as_ref().filter(|r| r.best).and_then(|r| r.evaluation);
     let chosen = chosen.and_then(|e| s.evaluations.get(e as usize)).map(|p| p.round);
-    let reading = |p: &EvaluationPoint| {
+    let metric_point = |p: &EvaluationPoint| {
         let Interval { value, low, high } = figure(p.measured.as_ref()?)?;
         Some(MetricPoint {
             round: p.round + 1,
@@ -100,8 +105,8 @@ fn chart(s: &Summary) -> String {
             released: chosen == Some(p.round),
         })
     };
-    let readings: Vec<MetricPoint> = s.evaluations.iter().filter_map(reading).collect();
-    held_out_chart(&readings, s.metric_name()).html("held-out")
+    let metric_points: Vec<MetricPoint> = s.evaluations.iter().filter_map(metric_point).collect();
+    held_out_chart(&metric_points, s.metric_name()).html("held-out")
 }
 
 fn bits(nats: &Interval) -> Interval {
@@ -158,7 +163,7 @@ mod tests {
         assert_eq!(
             page.matches("released</title>").count(),
             2,
-            "for wide windows and for narrow ones"
+            "the chart is drawn twice, for wide and for narrow screens"
         );
         let mut less_is_better = regression_example();
         less_is_better.evaluations = [point(2, 0.0), point(4, 0.0)].to_vec();

@@ -18,7 +18,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 pub use statement::{statement_page, statement_sections};
 use tributary_evidence::record::{self, JobLog};
 use tributary_federation::error::{SimulationError, write_file};
-use tributary_federation::evidence::RECORD;
+use tributary_federation::evidence::JOB_LOG_FILE;
 use tributary_model_files::card::{Fairness, calibration};
 use tributary_render::SITE_STYLE;
 
@@ -33,7 +33,7 @@ pub const FILE: &str = "report.html";
 /// If a file is missing or malformed, or the job log does not match the summary.
 pub fn write(out: &Path) -> Result<(), SimulationError> {
     let summary = Summary::read(&out.join(summary::FILE))?;
-    let path = out.join(RECORD);
+    let path = out.join(JOB_LOG_FILE);
     let record = record::read_self_described(&path)?;
     if record.head.hash != summary.record_head.hash {
         let problem = "is not the job log that summary.json was made from";

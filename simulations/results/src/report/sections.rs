@@ -10,7 +10,7 @@ use super::sentences::{format_gain, format_thousands, headline, result};
 use super::strip::{self, Presence, presence_spans};
 use crate::summary::Summary;
 
-/// Title and result in words.
+/// Renders the title and the summary of the result.
 pub fn head(s: &Summary) -> Markup {
     html! {
         header {
@@ -19,8 +19,7 @@ pub fn head(s: &Summary) -> Markup {
             p.lead { (result(s)) }
             @if !s.personal.is_empty() {
                 p.lead {
-                    "Every agency keeps " (s.personal.join(", ")) " for itself: the figures of the federation are means over \
-                     the agencies' own models."
+                    "Every agency keeps " (s.personal.join(", ")) " as personalised parameters: the federation's metrics are means over the agencies' models."
                 }
             }
             p.lead { "The job: " (s.description) }
@@ -28,9 +27,9 @@ pub fn head(s: &Summary) -> Markup {
             @if s.simulated {
                 p.banner {
                     b { "A simulation." }
-                    " All agencies ran in one process with the code that real nodes run. Sampling and noise follow from a \
-                     known seed, so that the run can be repeated exactly: its noise protects nobody. The figures on privacy \
-                     are those that a real run of the same job has."
+                    " All agencies ran in one process with the code that real nodes run. Sampling and noise follow \
+                     from a known seed, so that the run can be repeated exactly: its noise protects nobody. The \
+                     privacy guarantee shown is that of a real run of the same job."
                 }
             }
         }
@@ -41,11 +40,11 @@ pub fn head(s: &Summary) -> Markup {
 pub fn figures(s: &Summary) -> Markup {
     let figure =
         |value: String, text: String| html! { div.figure { b { (value) } span { (text) } } };
-    let lost: usize = s.dropped.values().map(Vec::len).sum();
-    let incidents = match lost {
-        0 => "secure rounds, no agency lost".to_owned(),
-        1 => "secure rounds; one agency was lost once, and the round went on".to_owned(),
-        n => format!("secure rounds; agencies were lost {n} times, and the rounds went on"),
+    let dropout_count: usize = s.dropped.values().map(Vec::len).sum();
+    let incidents = match dropout_count {
+        0 => "secure rounds, no dropouts".to_owned(),
+        1 => "secure rounds; one agency dropped out once, and the round continued".to_owned(),
+        n => format!("secure rounds; agencies dropped out {n} times, and the rounds continued"),
     };
     html! {
         div.figures {
@@ -114,8 +113,8 @@ pub fn learning(s: &Summary) -> Markup {
 fn explain_metric(s: &Summary) -> &'static str {
     match s.test_auc {
         None if s.amounts.as_ref().is_some_and(|amounts| amounts.counts) => {
-            "Explained deviance is the share of Poisson's deviance that the model saves over a constant rate: 1 is perfect, \
-             and below 0 the rate alone is better."
+            "Explained deviance is the fraction by which the model reduces the Poisson deviance of a constant rate: \
+             1 is perfect, and below 0 the rate alone is better."
         }
         None if s.amounts.is_some() => {
             "R\u{b2} is the share of the label's variance that the model explains: 1 is perfect, and below 0 the mean alone is \
@@ -147,7 +146,7 @@ pub fn comparison(s: &Summary) -> Markup {
             p.note {
                 "All models are evaluated on the same held-out records. The single-agency and pooled baselines are \
                  trained to convergence without privacy. A validation set of a tenth of their training records \
-                 decides when to stop, and which model family is shown." (pooled_models(s)) (with_trees(s))
+                 decides when to stop, and which model family is shown." (pooled_models(s)) (describe_trees(s))
             }
             (PreEscaped(chart.html("comparison")))
             p.note { (chart.title) }
@@ -156,7 +155,7 @@ pub fn comparison(s: &Summary) -> Markup {
 }
 
 /// Describes the result of federated boosted trees, if they were trained.
-fn with_trees(s: &Summary) -> String {
+fn describe_trees(s: &Summary) -> String {
     let Some(trees) = s.trees else { return String::new() };
     let privacy_phrase =
         if s.epsilon.is_some() { "with the same privacy" } else { "also without noise" };
@@ -188,14 +187,14 @@ pub fn participation(s: &Summary, record: &JobLog) -> Markup {
                 "Each line is an agency, each column a round."
                 // A simulation without noise may sum a smaller cohort or groups of agencies.
                 @if !record.unmasked || s.epsilon.is_some() {
-                    " A sum is only ever opened with at least " (s.min_survivors) " of " (s.agencies.len()) " agencies in it."
+                    " A sum is unmasked only with at least " (s.min_survivors) " of " (s.agencies.len()) " agencies in it."
                 }
             }
             (PreEscaped(strip::strip(s)))
             ul.legend {
                 li { i."in" {} "in the sum" }
-                li { i.lost {} "lost during the round" }
-                li { i.away {} "away, not asked" }
+                li { i.lost {} "dropped out during the round" }
+                li { i.away {} "offline or not invited" }
             }
             h3 { "Incidents" }
             @if incidents.is_empty() {
@@ -226,10 +225,10 @@ fn incidents(s: &Summary, record: &JobLog) -> Vec<(u32, String)> {
                 Some(later) => format!(" It took part again from round {} on.", later.from),
                 None if span.to == s.rounds => String::new(),
                 // The agency may have been invited again, and dropped out again.
-                None => " It is in no later sum.".to_owned(),
+                None => " It contributed to no later round.".to_owned(),
             };
             let text = format!(
-                "{agency} was lost during round {}; the round was finished without it.{rejoined}",
+                "{agency} dropped out during round {}; the round was finished without it.{rejoined}",
                 span.from
             );
             incidents.push((span.from, text));
@@ -242,10 +241,10 @@ fn incidents(s: &Summary, record: &JobLog) -> Vec<(u32, String)> {
             names => format!(" ({names} missed a deadline)"),
         };
         let text =
-            format!("Attempt {attempt} of round {round} was given up: {}{late}.", abort.reason);
+            format!("Attempt {attempt} of round {round} was aborted: {}{late}.", abort.reason);
         incidents.push((round, text));
     }
-    for entry in &record.agencies {
+    for entry in &record.incidents {
         let text =
             format!("{} in round {}: {}: {}", entry.agency, entry.round, entry.what, entry.text);
         incidents.push((entry.round, text));
@@ -279,7 +278,7 @@ pub fn agencies(s: &Summary) -> Markup {
             alone.map(|alone| format_gain(s, alone)).unwrap_or_default(),
             format!("{} of {}", s.rounds_survived(agency), s.rounds),
         ];
-        let shown = cells.into_iter().zip(&columns).filter(|(_, (_, is_there))| *is_there);
+        let shown = cells.into_iter().zip(&columns).filter(|(_, (_, is_shown))| *is_shown);
         shown.map(|(text, _)| html! { (text) }).collect()
     };
     let rows: Vec<Vec<Markup>> = s.agencies.iter().map(row).collect();
@@ -318,7 +317,7 @@ pub fn verification(s: &Summary) -> Markup {
     let head = format!("{} ({} entries)", s.record_head.hash, s.record_head.length);
     html! {
         section id="verify" {
-            h2 { "Do not take our word for it" }
+            h2 { "How to verify this report" }
             p {
                 "Everything above follows from files beside this page. With the run's evidence anybody can recompute \
                  it: the job log's hash chain and signatures, the quorum's certificates, every state of the model \
@@ -326,7 +325,7 @@ pub fn verification(s: &Summary) -> Markup {
             }
             @if s.simulated {
                 pre { "simulate verify ." }
-                p.note { "In the folder of this page, which has the run's evidence." }
+                p.note { "Run this command in the report's folder, which contains the run's evidence." }
             } @else {
                 pre { "simulate verify --run RUN --statement privacy-statement.json" }
                 p.note {

@@ -12,7 +12,7 @@ fn convergence_caveat(s: &Summary) -> Option<&'static str> {
         Convergence::Converged => None,
         Convergence::StillLearning(_) => Some("It was still learning when training ended."),
         Convergence::Unknown => {
-            Some("Too little was measured to tell whether it had learned all it could.")
+            Some("There are too few evaluations to tell whether training converged.")
         }
     }
 }
@@ -30,23 +30,23 @@ pub fn headline(s: &Summary) -> String {
     } else {
         "without differential privacy"
     };
-    let plain = format!("{n} agencies trained one model together, {privacy_phrase}.");
+    let opening = format!("{n} agencies trained one model together, {privacy_phrase}.");
     match &s.calibration {
         Some(found) if found.is_worse_than_constant => {
-            return format!("{plain} It is worse than a constant prediction.");
+            return format!("{opening} It is worse than a constant prediction.");
         }
         Some(found) if found.is_miscalibrated() => {
-            return format!("{plain} Its predictions are miscalibrated.");
+            return format!("{opening} Its predictions are miscalibrated.");
         }
-        _ if s.pooled_quality().is_none() => return plain,
+        _ if s.pooled_quality().is_none() => return opening,
         _ => {}
     }
     if !beats_every_silo(s) {
-        return format!("{plain} {}", convergence_caveat(s).unwrap_or(NOT_BETTER));
+        return format!("{opening} {}", convergence_caveat(s).unwrap_or(NOT_BETTER));
     }
     if s.silo_test_log_loss.values().any(|alone| has_higher_loss(s, *alone)) {
         let (measure, loss) = (s.metric_name(), s.loss_name());
-        return format!("{plain} It beats every agency alone by {measure}, but not by {loss}.");
+        return format!("{opening} It beats every agency alone by {measure}, but not by {loss}.");
     }
     let end = if private {
         format!(", {privacy_phrase}")
@@ -56,7 +56,8 @@ pub fn headline(s: &Summary) -> String {
     format!("{n} agencies trained one model together. It beats what any of them learns alone{end}.")
 }
 
-/// Whether the shared model's loss is clearly above another. Losses of times to an event can be negative.
+/// Returns whether the federated model's loss exceeds `other` by more than the tolerance. Time-to-event losses can be
+/// negative.
 fn has_higher_loss(s: &Summary, other: f64) -> bool {
     s.test_log_loss - other > LOSS_TOLERANCE * other.abs()
 }
@@ -122,7 +123,7 @@ pub fn format_gain(s: &Summary, alone: f64) -> String {
     }
 }
 
-/// Whether the federation is above every agency alone.
+/// Returns whether the federated model outperforms every single-agency baseline.
 pub fn beats_every_silo(s: &Summary) -> bool {
     s.best_silo().is_some_and(|(_, silo)| s.gain(s.quality(), silo) > 0.0)
 }
@@ -153,7 +154,7 @@ mod tests {
         // The report does not advise against a model that has not finished training.
         bad.learning_curve.truncate(2);
         let (words, gain) = (headline(&bad) + &result(&bad), format_gain(&bad, 0.71));
-        assert!(words.contains("Too little was measured") && gain == "not known yet", "{words}");
+        assert!(words.contains("too few evaluations") && gain == "not known yet", "{words}");
         bad.learning_curve = example().learning_curve;
         for (point, loss) in bad.learning_curve.iter_mut().zip([0.9, 0.85, 0.8, 0.75, 0.7, 0.65]) {
             point.test_log_loss = loss;

@@ -10,7 +10,8 @@ use super::standalone_page;
 
 /// Returns the sections that follow the statement's headline guarantee.
 pub fn statement_sections(statement: &PrivacyStatement) -> Vec<Section> {
-    let given = |hash: &Option<String>| hash.clone().unwrap_or_else(|| "not given".to_owned());
+    let hash_or_placeholder =
+        |hash: &Option<String>| hash.clone().unwrap_or_else(|| "not given".to_owned());
     let about = &statement.about;
     let audit = about
         .audit_lower_bound
@@ -19,18 +20,18 @@ pub fn statement_sections(statement: &PrivacyStatement) -> Vec<Section> {
         Section::new("Not covered").list(&statement.not_covered),
         Section::new("Trust").list(&statement.trust),
         Section::new("Cryptography").list(&statement.cryptography),
-        Section::new("What it is about").facts([
+        Section::new("Scope").facts([
             ("neighbouring data sets", statement.adjacency.clone()),
             ("audit", audit),
-            ("job", given(&about.job_hash)),
-            ("budget ledger", given(&about.book_hash)),
+            ("job", hash_or_placeholder(&about.job_hash)),
+            ("budget ledger", hash_or_placeholder(&about.book_hash)),
             ("software", statement.software.clone()),
         ]),
     ];
     statement.claims.iter().flat_map(claim_sections).chain(rest).collect()
 }
 
-/// The page, as HTML. `verified` says whether every claim was recomputed just before.
+/// Renders the statement as an HTML page. `verified` is whether the caller has just recomputed every claim.
 pub fn statement_page(statement: &PrivacyStatement, verified: bool) -> String {
     let checked = if verified {
         "Every claim was recomputed from the public parameters below, and holds."
@@ -62,20 +63,20 @@ fn claim_sections(claims: &Claims) -> Vec<Section> {
         (format!("epsilon, {}", claims.nature), format!("epsilon, {PLD_LABEL}"));
     let headings = ["adversary", "noise shares unknown to them", &proven, &estimate];
     let adversaries = Table::new_numeric("Epsilon by adversary", headings);
-    let how = [
+    let method = [
         format!("Mechanism: {}.", claims.mechanism),
         format!("Sampling: {}.", claims.sampling),
         format!("Accountant: {}.", claims.accountant_description()),
         format!("Floating point: {}.", claims.floating_point),
     ];
-    let against = Section::new("Against whom")
+    let against = Section::new("Guarantee by adversary")
         .table(adversaries.rows(claims.adversaries.iter().map(against)))
         .paragraph(format!(
-            "All at delta {:e}. The {} is proven and charged; the {PLD_LABEL} is numerical and promises nothing.",
+            "All at delta {:e}. The {} is proven and charged; the {PLD_LABEL} is numerical and is not a guarantee.",
             claims.delta, claims.nature
         ));
     let releases = claims.releases.iter().map(release_section);
-    [against].into_iter().chain(releases).chain([Section::new("How").list(how)]).collect()
+    [against].into_iter().chain(releases).chain([Section::new("Method").list(method)]).collect()
 }
 
 fn release_section(claim: &ReleaseClaim) -> Section {
@@ -88,9 +89,9 @@ fn release_section(claim: &ReleaseClaim) -> Section {
         ("sampling rate", p.sampling_rate.to_string()),
         ("noise multiplier", p.noise_multiplier.to_string()),
         ("nodes", p.cohort.to_string()),
-        ("survivors that this noise needs", p.min_survivors.to_string()),
+        ("survivors assumed for the noise", p.min_survivors.to_string()),
         (
-            "fewest survivors, with more noise",
+            "fallback survivors, with more noise",
             p.fallback_survivors.map(|t| t.to_string()).unwrap_or_default(),
         ),
         ("colluders", p.assumed_colluders().to_string()),

@@ -5,8 +5,8 @@ use tributary_render::svg::{Scale, Svg};
 use crate::summary::Summary;
 
 const WIDTH: f64 = 960.0;
-const LEFT: f64 = 130.0;
-const RIGHT: f64 = 860.0;
+const PLOT_LEFT: f64 = 130.0;
+const PLOT_RIGHT: f64 = 860.0;
 
 /// Whether an agency's vector is in a round's sum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,16 +32,16 @@ pub struct PresenceSpan {
 
 /// Renders the chart as SVG.
 pub fn strip(s: &Summary) -> String {
-    let row = (560.0 / s.agencies.len().max(1) as f64).clamp(7.0, 24.0);
-    let x = Scale::new((0.0, f64::from(s.rounds)), (LEFT, RIGHT));
-    let bottom = row * s.agencies.len() as f64 + 4.0;
+    let row_height = (560.0 / s.agencies.len().max(1) as f64).clamp(7.0, 24.0);
+    let x = Scale::new((0.0, f64::from(s.rounds)), (PLOT_LEFT, PLOT_RIGHT));
+    let bottom = row_height * s.agencies.len() as f64 + 4.0;
     let mut svg = Svg::new(WIDTH, bottom + 46.0);
     for (i, agency) in s.agencies.iter().enumerate() {
-        let y = 4.0 + row * i as f64;
+        let y = 4.0 + row_height * i as f64;
         for PresenceSpan { presence, from, to } in presence_spans(s, agency) {
             let (class, words) = match presence {
                 Presence::Survived => ("f-in", "in the sum"),
-                Presence::DroppedOut => ("f-lost", "lost during the round"),
+                Presence::DroppedOut => ("f-lost", "dropped out during the round"),
                 Presence::NotInvited => ("f-away", "away"),
             };
             let rounds = if to == from + 1 {
@@ -50,28 +50,28 @@ pub fn strip(s: &Summary) -> String {
                 format!("rounds {from} to {}", to - 1)
             };
             let (left, right) = (x.at(f64::from(from)), x.at(f64::from(to)));
-            // A single lost round among hundreds must still be seen.
+            // Enforce a minimum width, so that one dropout among hundreds of rounds stays visible.
             let width = if presence == Presence::DroppedOut {
                 (right - left).max(4.0)
             } else {
                 right - left
             };
             let tip = format!("{agency}, {rounds}: {words}");
-            svg.rect(class, (left, y + 1.5), (width, row - 3.0), 1.5, &tip);
+            svg.rect(class, (left, y + 1.5), (width, row_height - 3.0), 1.5, &tip);
         }
-        if row >= 11.0 {
-            svg.text("strong", (LEFT - 12.0, y + row / 2.0 + 4.5), "end", agency);
+        if row_height >= 11.0 {
+            svg.text("strong", (PLOT_LEFT - 12.0, y + row_height / 2.0 + 4.5), "end", agency);
             let count = format!("{} of {}", s.rounds_survived(agency), s.rounds);
-            svg.text("", (RIGHT + 12.0, y + row / 2.0 + 4.5), "start", &count);
+            svg.text("", (PLOT_RIGHT + 12.0, y + row_height / 2.0 + 4.5), "start", &count);
         }
     }
     for tick in x.ticks(8) {
         svg.text("", (x.at(tick), bottom + 20.0), "middle", &format!("{tick:.0}"));
     }
-    svg.text("", (f64::midpoint(LEFT, RIGHT), bottom + 40.0), "middle", "secure rounds");
-    let full = s.survivors.iter().filter(|round| round.len() == s.agencies.len()).count();
+    svg.text("", (f64::midpoint(PLOT_LEFT, PLOT_RIGHT), bottom + 40.0), "middle", "secure rounds");
+    let full_rounds = s.survivors.iter().filter(|round| round.len() == s.agencies.len()).count();
     let description = format!(
-        "{full} of {} rounds went on with every agency; incidents are listed below.",
+        "{full_rounds} of {} rounds included every agency; incidents are listed below.",
         s.rounds
     );
     svg.finish("chart", "strip", "Agencies in each round's sum", &description)

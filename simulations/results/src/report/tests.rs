@@ -11,10 +11,10 @@ use tributary_model_files::card::Fairness;
 use super::*;
 use crate::summary::{AgainstAdversary, CurvePoint, Losses, Models, RecordHead, RoundMillis};
 
-/// Six rounds of three agencies; `b` is lost in round 2 and back in round 4.
+/// Returns the summary of six rounds with three agencies. `b` drops out in round 2 and rejoins in round 4.
 pub fn example() -> Summary {
     let names = |list: &[&str]| list.iter().map(|n| (*n).to_owned()).collect::<Vec<_>>();
-    let (all, two) = (names(&["a", "b", "c"]), names(&["a", "c"]));
+    let (all, without_b) = (names(&["a", "b", "c"]), names(&["a", "c"]));
     Summary {
         remarks: Vec::new(),
         job: "toy".into(),
@@ -26,7 +26,7 @@ pub fn example() -> Summary {
         training_rounds: 5,
         default_training: false,
         attempts: 7,
-        survivors: vec![all.clone(), all.clone(), two.clone(), two, all.clone(), all],
+        survivors: vec![all.clone(), all.clone(), without_b.clone(), without_b, all.clone(), all],
         dropped: BTreeMap::from([(2, names(&["b"]))]),
         min_survivors: 2,
         colluders: 1,
@@ -85,7 +85,7 @@ pub fn example() -> Summary {
     }
 }
 
-/// Both models that were trained on the same records.
+/// Returns the test metrics of two baselines that were trained on the same records.
 fn models(best: &str, trees: f64, network: f64) -> Models {
     let tried = [("boosted trees".into(), trees), ("logistic regression".into(), network)];
     Models { best: best.into(), tried: tried.into() }
@@ -129,7 +129,7 @@ fn record() -> JobLog {
             late,
             reason,
         }],
-        agencies: Vec::new(),
+        incidents: Vec::new(),
         accusations: Vec::new(),
         end: None,
         last_entry_at: String::new(),
@@ -153,9 +153,8 @@ fn report_has_every_section_and_lists_incidents() {
         assert_eq!(page.matches(&format!("id=\"{id}\"")).count(), 1, "{id}");
     }
     for text in [
-        "b was lost during round 2; the round was finished without it. It took part again from \
-         round 4 on.",
-        "Attempt 0 of round 3 was given up: too few &amp; late (b, c missed a deadline).",
+        "b dropped out during round 2; the round was finished without it. It took part again from round 4 on.",
+        "Attempt 0 of round 3 was aborted: too few &amp; late (b, c missed a deadline).",
         "12,345",
         "4 of 6",
         "simulate verify",
@@ -164,7 +163,7 @@ fn report_has_every_section_and_lists_incidents() {
         "all data in one place: boosted trees (0.750; logistic regression 0.730).",
         ">logistic regression</td>",
         "train together, with the same privacy, reach 0.745, and this model 0.740.",
-        "the same with trees: 0.745",
+        "federated trees: 0.745",
     ] {
         assert!(page.contains(text), "{text}");
     }
@@ -216,12 +215,16 @@ fn the_page_is_self_contained_and_safe() {
         assert!(!page.contains(forbidden), "{forbidden}");
     }
     for tag in ["section", "svg", "table", "ul", "div", "header", "footer", "main", "details"] {
-        let (unprotected, close) = (format!("<{tag}"), format!("</{tag}>"));
-        assert_eq!(page.matches(&unprotected).count(), page.matches(&close).count(), "{tag}");
+        let (open, close) = (format!("<{tag}"), format!("</{tag}>"));
+        assert_eq!(page.matches(&open).count(), page.matches(&close).count(), "{tag}");
     }
     // Every chart has a text alternative for screen readers.
     let charts = page.matches("role=\"img\"").count();
-    assert_eq!((charts, page.matches("<desc").count()), (9, 9), "all but one for two widths");
+    assert_eq!(
+        (charts, page.matches("<desc").count()),
+        (9, 9),
+        "all charts but one are drawn twice, for wide and narrow screens"
+    );
 }
 
 #[test]
@@ -243,8 +246,8 @@ fn regression_report_shows_squared_error_and_no_accuracy() {
 #[test]
 fn fairness_section_appears_only_if_the_job_compares_groups() {
     assert!(!page(&example(), &record()).contains("<h2>Groups of people</h2>"));
-    let compares = Summary { fairness: Some(Fairness::default()), ..example() };
-    let page = page(&compares, &record());
+    let with_fairness = Summary { fairness: Some(Fairness::default()), ..example() };
+    let page = page(&with_fairness, &record());
     assert!(
         page.contains("<h2>Groups of people</h2>") && page.contains("were never compared"),
         "{page}"
@@ -262,17 +265,18 @@ fn simulated_run_is_labelled_as_a_simulation() {
 
 #[test]
 fn partial_participation_is_described_without_false_claims() {
-    let min_survivors_text = "only ever opened with at least 2 of 3";
+    let min_survivors_text = "unmasked only with at least 2 of 3";
     assert!(page(&example(), &record()).contains(min_survivors_text));
     let mut partial = Summary { epsilon: None, simulated: true, ..example() };
-    // `b` is asked again in round 4, and lost again.
+    // `b` is invited again in round 4, and drops out again.
     partial.survivors.iter_mut().skip(2).for_each(|round| round.retain(|name| name != "b"));
     partial.dropped.insert(4, vec!["b".to_owned()]);
     let unprotected = JobLog { unmasked: true, aborts: Vec::new(), ..record() };
     let page_with_dropouts = page(&partial, &unprotected);
     assert!(
-        page_with_dropouts
-            .contains("round 2; the round was finished without it. It is in no later sum.")
+        page_with_dropouts.contains(
+            "round 2; the round was finished without it. It contributed to no later round."
+        )
     );
     for forbidden in [min_survivors_text, "did not come back", "Secure aggregation hid"] {
         assert!(!page_with_dropouts.contains(forbidden), "{forbidden}");

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use tributary_federation::error::SimulationError;
-use tributary_federation::evidence::{MANIFEST, MODELS, RECORD, SUMS};
+use tributary_federation::evidence::{JOB_LOG_FILE, MANIFEST, MODELS, SUMS};
 use tributary_federation::tables::{synthetic, synthetic_text};
 use tributary_model_files::export::read_description;
 use tributary_model_files::hugging_face;
@@ -26,7 +26,7 @@ pub fn names(root: &Path) -> Result<Vec<String>, SimulationError> {
     found.extend(files(root, &root.join(EVIDENCE))?.into_iter().filter(|name| is_evidence(name)));
     // A job log beside its manifest is evidence that the user supplied.
     let is_user_evidence = root.join(MANIFEST).is_file();
-    let results = finish::FILES.iter().filter(|name| !is_user_evidence || **name != RECORD);
+    let results = finish::FILES.iter().filter(|name| !is_user_evidence || **name != JOB_LOG_FILE);
     found.extend(results.map(|name| (*name).to_owned()));
     let model = root.join(finish::MODEL);
     if let (Ok(file), Ok(description)) = (fs::read(&model), read_description(&model)) {
@@ -48,7 +48,7 @@ fn has_summary(root: &Path) -> bool {
 fn is_evidence(name: &str) -> bool {
     let name = name.strip_prefix(EVIDENCE).unwrap_or(name).trim_start_matches('/');
     let folder_patterns = [(SUMS, ".bin"), (MODELS, ".safetensors")];
-    [MANIFEST, RECORD].contains(&name)
+    [MANIFEST, JOB_LOG_FILE].contains(&name)
         || folder_patterns
             .iter()
             .any(|(folder, kind)| name.starts_with(folder) && name.ends_with(kind))

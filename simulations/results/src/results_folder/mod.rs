@@ -4,7 +4,7 @@
 //! the next run has its tables. The user's own files are never overwritten or deleted.
 
 mod legacy;
-mod written;
+mod written_files;
 
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -14,19 +14,19 @@ use tributary_federation::error::{SimulationError, make_folder, write_file};
 use tributary_federation::tables::data::DataDir;
 
 use crate::finish;
-pub use written::{Contents, WrittenFiles};
-use written::{Hashes, hashes};
+pub use written_files::{Contents, WrittenFiles};
+use written_files::{Hashes, hashes};
 
 /// The internal subfolder of a results folder, which holds the lists of written files and the staging folder.
 const FOLDER: &str = ".simulate";
 
-/// Folder of the tables that a run makes.
+/// Subfolder for the tables that a run generates.
 const DATA: &str = "data";
 
 /// Folder of the evidence.
 pub const EVIDENCE: &str = "run";
 
-/// File in [`FOLDER`] with the local path of the run's public files.
+/// File in [`FOLDER`] with the local path of the run's tokenizer and base model.
 const ASSETS: &str = "assets";
 
 /// A locked results folder.
@@ -39,7 +39,7 @@ pub struct RunFolder {
 }
 
 impl RunFolder {
-    /// Opens a folder, and makes it if it is not there.
+    /// Opens and locks a results folder, creating it if needed.
     ///
     /// # Errors
     /// If another run is writing into it, or from the file system.
@@ -58,7 +58,7 @@ impl RunFolder {
         }
         let folder = Self { root: root.to_owned(), written, _lock: lock };
         // Remove the staged files of a killed run.
-        folder.clean();
+        folder.remove_staging_dir();
         Ok(folder)
     }
 
@@ -69,7 +69,7 @@ impl RunFolder {
 
     /// Returns the folder for saved rounds, which is used until the results are written.
     #[must_use]
-    pub fn rounds(&self) -> PathBuf {
+    pub fn saved_rounds_dir(&self) -> PathBuf {
         self.root.join(FOLDER).join("rounds")
     }
 
@@ -96,8 +96,8 @@ impl RunFolder {
             (reads_tables && Path::new(name).starts_with(DATA))
                 || absolute(&self.root.join(name)).is_some_and(|path| inputs.contains(&path))
         };
-        let new = self.staged_hashes()?;
-        let conflicts = self.conflicting_files(&new)?;
+        let staged_files = self.staged_hashes()?;
+        let conflicts = self.conflicting_files(&staged_files)?;
         if let Some(name) = conflicts.keys().find(|name| is_input(name)) {
             let problem = "is a table that this run reads and would replace: name another --out";
             let path = self.root.join(name);
@@ -109,11 +109,11 @@ impl RunFolder {
             self.remove(name)?;
         }
         self.written.clear()?;
-        self.move_into_place(new, &Hashes::new())?;
-        let place =
-            staged.root().strip_prefix(self.staging_dir()).map(|place| self.root.join(place));
-        Ok(match place {
-            Ok(place) => staged.with_root(place),
+        self.move_into_place(staged_files, &Hashes::new())?;
+        let location =
+            staged.root().strip_prefix(self.staging_dir()).map(|location| self.root.join(location));
+        Ok(match location {
+            Ok(location) => staged.with_root(location),
             Err(_) => staged,
         })
     }
@@ -123,10 +123,10 @@ impl RunFolder {
     /// # Errors
     /// If one would replace a user's file. Nothing is moved in that case.
     pub fn publish(&self) -> Result<(), SimulationError> {
-        let new = self.staged_hashes()?;
-        let conflicts = self.conflicting_files(&new)?;
+        let staged_files = self.staged_hashes()?;
+        let conflicts = self.conflicting_files(&staged_files)?;
         self.written.check_files(conflicts.clone())?;
-        self.move_into_place(new, &conflicts)
+        self.move_into_place(staged_files, &conflicts)
     }
 
     /// Like [`Self::publish`], but overwrites existing files.
@@ -134,9 +134,9 @@ impl RunFolder {
     /// # Errors
     /// From the file system.
     pub fn replace(&self) -> Result<(), SimulationError> {
-        let new = self.staged_hashes()?;
-        let conflicts = self.conflicting_files(&new)?;
-        self.move_into_place(new, &conflicts)
+        let staged_files = self.staged_hashes()?;
+        let conflicts = self.conflicting_files(&staged_files)?;
+        self.move_into_place(staged_files, &conflicts)
     }
 
     /// Registers a file that was written without staging.
@@ -169,28 +169,33 @@ impl RunFolder {
     }
 
     /// Returns the existing files that have the names of new ones but other contents.
-    fn conflicting_files(&self, new: &Hashes) -> Result<Hashes, SimulationError> {
-        let mut existing = hashes(&self.root, new.keys())?;
-        existing.retain(|name, hash| new.get(name) != Some(hash));
+    fn conflicting_files(&self, staged_files: &Hashes) -> Result<Hashes, SimulationError> {
+        let mut existing = hashes(&self.root, staged_files.keys())?;
+        existing.retain(|name, hash| staged_files.get(name) != Some(hash));
         Ok(existing)
     }
 
     /// Moves new files into place, overwriting `conflicts`. Other existing files are already identical.
-    fn move_into_place(&self, mut new: Hashes, conflicts: &Hashes) -> Result<(), SimulationError> {
-        new.retain(|name, _| conflicts.contains_key(name) || !self.root.join(name).exists());
-        self.written.add(&new)?;
-        // `summary.json` comes last.
-        for name in new.keys() {
+    fn move_into_place(
+        &self,
+        mut staged_files: Hashes,
+        conflicts: &Hashes,
+    ) -> Result<(), SimulationError> {
+        staged_files
+            .retain(|name, _| conflicts.contains_key(name) || !self.root.join(name).exists());
+        self.written.add(&staged_files)?;
+        // The names are sorted, so `summary.json`, which marks complete results, is moved last.
+        for name in staged_files.keys() {
             let (from, to) = (self.staging_dir().join(name), self.root.join(name));
             make_folder(to.parent().unwrap_or(&self.root))?;
-            // A folder may be a link to another disk.
+            // Fall back to copying, because a subfolder may be a link to another file system.
             let moved = fs::rename(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop));
             moved.map_err(SimulationError::io(&to))?;
         }
         Ok(())
     }
 
-    /// Removes a file, and folders that are empty without it.
+    /// Removes a file, and any parent folders that become empty.
     fn remove(&self, name: &str) -> Result<(), SimulationError> {
         let path = self.root.join(name);
         fs::remove_file(&path).map_err(SimulationError::io(&path))?;
@@ -202,7 +207,7 @@ impl RunFolder {
         Ok(())
     }
 
-    fn clean(&self) {
+    fn remove_staging_dir(&self) {
         // The folder may not exist.
         drop(fs::remove_dir_all(self.staging_dir()));
     }
@@ -210,7 +215,7 @@ impl RunFolder {
 
 impl Drop for RunFolder {
     fn drop(&mut self) {
-        self.clean();
+        self.remove_staging_dir();
     }
 }
 

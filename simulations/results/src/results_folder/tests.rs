@@ -15,14 +15,14 @@ fn folder_contents(root: &Path) -> BTreeMap<String, String> {
     names.map(|name| (name.clone(), fs::read_to_string(root.join(name)).unwrap())).collect()
 }
 
-/// Makes these tables, in a run that reads `inputs`.
+/// Begins a run that generates `tables` and reads `inputs`.
 fn begin(root: &Path, tables: &[(&str, &str)], inputs: &[PathBuf]) -> Result<(), SimulationError> {
     let folder = RunFolder::open(root)?;
     folder.check()?;
     let with_person_column = |data: DataDir| data.with_person_column(Some("who".to_owned()));
-    let made = with_person_column(DataDir::new(folder.staging_dir().join(DATA)));
-    tables.iter().for_each(|(name, text)| write(&made.root().join(name), text));
-    let data = folder.begin(made, inputs)?;
+    let staged = with_person_column(DataDir::new(folder.staging_dir().join(DATA)));
+    tables.iter().for_each(|(name, text)| write(&staged.root().join(name), text));
+    let data = folder.begin(staged, inputs)?;
     assert_eq!(data, with_person_column(DataDir::new(root.join(DATA))));
     Ok(())
 }
@@ -45,10 +45,10 @@ fn a_new_run_removes_what_the_last_one_left_and_nothing_else() {
     publish_results(root);
     assert_eq!(folder_contents(root).len(), 8);
     begin(root, &[("a/train.csv", "2"), ("test.csv", "1")], &[]).unwrap();
-    let left = [("data/a/train.csv", "2"), ("data/notes.txt", "mine"), ("data/test.csv", "1")];
+    let remaining = [("data/a/train.csv", "2"), ("data/notes.txt", "mine"), ("data/test.csv", "1")];
     assert_eq!(
         folder_contents(root),
-        BTreeMap::from(left.map(|(name, text)| (name.to_owned(), text.to_owned())))
+        BTreeMap::from(remaining.map(|(name, text)| (name.to_owned(), text.to_owned())))
     );
     assert!(!root.join("run").exists() && !root.join("data/b").exists());
 }
@@ -139,6 +139,6 @@ fn files_of_0_1_0_are_recognised_without_a_written_files_list() {
         write(&root.join(name), text);
     }
     begin(root, &[("test.csv", "1")], &[]).unwrap();
-    let left: Vec<String> = folder_contents(root).into_keys().collect();
-    assert_eq!(left, ["data/c/train.csv", "data/notes.csv", "data/test.csv", "scenario.toml"]);
+    let remaining: Vec<String> = folder_contents(root).into_keys().collect();
+    assert_eq!(remaining, ["data/c/train.csv", "data/notes.csv", "data/test.csv", "scenario.toml"]);
 }

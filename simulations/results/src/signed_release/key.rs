@@ -16,7 +16,7 @@ struct SignedKey {
     key: String,
     /// Ed25519 signature over its hash, hex.
     signature: String,
-    /// The aggregator's own key in hex. It is untrusted until it has been compared.
+    /// The aggregator's own key in hex. It is untrusted until it has been compared with a known key.
     #[serde(default)]
     aggregator: Option<String>,
 }
@@ -25,14 +25,14 @@ struct SignedKey {
 /// from the job's manifest. Returns a message that states any comparison left to the user.
 ///
 /// # Errors
-/// What is wrong, with the file.
+/// If the key is not certified by that aggregator. The message names the file and the problem.
 pub fn check(
     files: &BTreeMap<String, Vec<u8>>,
     given: Option<&str>,
     known: Option<VerifyingKey>,
 ) -> Result<String, String> {
     let refuse = |problem: &str| format!("{SIGNED_KEY}: {problem}");
-    let compare = || {
+    let manual_check_advice = || {
         let hash = files.get(KEY).map(|pem| sha256(pem)).unwrap_or_default();
         format!(
             "{KEY} with SHA-256 {hash}: compare it with the aggregator's, or give --aggregator-key"
@@ -44,7 +44,7 @@ pub fn check(
         None if given.is_some() || known.is_some() => {
             return Err(refuse("missing: the key that signed this release is not certified"));
         }
-        None => return Ok(compare()),
+        None => return Ok(manual_check_advice()),
     };
     let signed: SignedKey =
         serde_json::from_slice(text).map_err(|e| refuse(&format!("cannot be read: {e}")))?;
@@ -56,9 +56,8 @@ pub fn check(
     let given = given.map(|text| text.trim().to_ascii_lowercase());
     let given_key = given.as_deref().and_then(|text| VerifyingKey::from_hex(text).ok());
     let Some(key) = given_key.or(known).or(stated) else {
-        let problem =
-            "a fingerprint does not check it: give the aggregator's whole key, or --evidence";
-        return if given.is_some() { Err(refuse(problem)) } else { Ok(compare()) };
+        let problem = "cannot be verified with a fingerprint alone: give the aggregator's whole key, or --evidence";
+        return if given.is_some() { Err(refuse(problem)) } else { Ok(manual_check_advice()) };
     };
     let fingerprint = key.fingerprint();
     if given_key.is_none() && given.as_ref().is_some_and(|given| *given != fingerprint) {

@@ -20,7 +20,7 @@ use crate::card;
 /// The inputs of a verification.
 #[derive(Debug, Clone, Copy)]
 pub struct Request<'a> {
-    /// The release.
+    /// The folder of the signed release.
     pub dir: &'a Path,
     /// The aggregator's key, hex, or its fingerprint.
     pub aggregator_key: Option<&'a str>,
@@ -32,7 +32,7 @@ pub struct Request<'a> {
 /// The result of verifying a release.
 #[derive(Debug, Default)]
 pub struct Verdict {
-    /// Everything that is wrong, a line each.
+    /// One message for each defect found.
     pub findings: Vec<String>,
     /// The checks made, each with a one-word label and its outcome.
     checked: Vec<(&'static str, String)>,
@@ -56,12 +56,13 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
     let count = files.len().saturating_sub(1);
     verdict.record_check("files", format!("{count}, each as it was signed, and all about one job"));
     if let Some(at) = &checked.released_at {
-        let text = "by its own word; only a newer release shows later withdrawals of data";
+        let text =
+            "according to the release itself; only a newer release shows later withdrawals of data";
         verdict.record_check("released", format!("{at} {text}"));
     }
     if !checked.same_documents_version {
-        let text = "of another version: what texts say beyond model, job and datasets was NOT checked. The software \
-                    that wrote them can do that";
+        let text = "of another version: the documents' contents other than model, job and datasets were NOT checked. Verify \
+         them with the software version that wrote them";
         verdict.record_check("forms", text.to_owned());
     }
     // Free the model, which may take gigabytes, before replaying the evidence.
@@ -87,7 +88,8 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
 /// `ignore_git_paths` in `model_signing.hashing`.
 const GIT_FILES: [&str; 4] = [".git", ".gitattributes", ".github", ".gitignore"];
 
-/// All files of the folder, but for git's own. A release has no folders in it, and no links.
+/// Reads all files of the folder except Git's. Subfolders and links are reported as findings, because a release has
+/// none.
 fn read(dir: &Path, verdict: &mut Verdict) -> Result<BTreeMap<String, Vec<u8>>, SimulationError> {
     let mut files = BTreeMap::new();
     for entry in std::fs::read_dir(dir).map_err(SimulationError::io(dir))? {

@@ -24,7 +24,7 @@ pub fn check(
     stated: &Lineage,
     verdict: &mut Verdict,
 ) -> Result<Option<VerifyingKey>, SimulationError> {
-    let (mut aggregator, mut proven) = (None, BTreeSet::new());
+    let (mut aggregator, mut verified_jobs) = (None, BTreeSet::new());
     // Replay one run at a time, because each final state is larger than the model.
     for run in request.evidence {
         let run = RunDir::find(run)?;
@@ -32,7 +32,7 @@ pub fn check(
         let replayed = Replay::verify(&run).map_err(SimulationError::from);
         let Some(replayed) = verdict.record_refusal(replayed)? else { continue };
         let hash = replayed.job.hash().to_string();
-        let Some((job, before)) =
+        let Some((job, predecessors)) =
             stated.jobs_with_predecessors().find(|(job, _)| job.job_hash == hash)
         else {
             let text =
@@ -40,23 +40,23 @@ pub fn check(
             verdict.findings.push(text);
             continue;
         };
-        if replayed.record.unmasked {
+        if replayed.job_log.unmasked {
             let problem =
                 "is of a simulation in which no agency has signed anything: it proves nothing";
             verdict.findings.push(format!("the evidence of job {} {problem}", job.job));
             continue;
         }
-        let mut what = format!("the lineage of job {}", job.job);
+        let mut recomputed_parts = format!("the lineage of job {}", job.job);
         if hash == stated.job_hash {
             aggregator = Some(replayed.job.roster().aggregator);
-            what = "model, card and lineage".to_owned();
+            recomputed_parts = "model, card and lineage".to_owned();
             check_model_and_card(request.dir, &replayed, verdict)?;
         }
-        recompute((job, before), &run, &replayed, verdict)?;
-        verdict.record_check("evidence", format!("{shown}: {what} computed again"));
-        proven.insert(hash);
+        recompute((job, predecessors), &run, &replayed, verdict)?;
+        verdict.record_check("evidence", format!("{shown}: {recomputed_parts} computed again"));
+        verified_jobs.insert(hash);
     }
-    for job in stated.jobs().filter(|job| !proven.contains(&job.job_hash)) {
+    for job in stated.jobs().filter(|job| !verified_jobs.contains(&job.job_hash)) {
         let text = "its part of the lineage is vouched for only by the release's signer";
         verdict.record_check("evidence", format!("none given of job {}: {text}", job.job));
     }
@@ -80,12 +80,12 @@ fn check_model_and_card(
 
 /// Recomputes one job's lineage, taking those of earlier jobs as stated.
 fn recompute(
-    (stated, before): (&Lineage, &[Lineage]),
+    (stated, predecessors): (&Lineage, &[Lineage]),
     run: &RunDir,
     replayed: &Replay,
     verdict: &mut Verdict,
 ) -> Result<(), SimulationError> {
-    let from = before.split_first().map(|(from, earlier)| {
+    let from = predecessors.split_first().map(|(from, earlier)| {
         let earlier = earlier.to_vec();
         Lineage { earlier, ..from.clone() }
     });
@@ -101,21 +101,22 @@ fn recompute(
             used.withdrawn.as_ref().filter(|_| used.rounds > 0 && used.withdrawn > claimed)
         {
             verdict.findings.push(format!(
-                "{LINEAGE}: does not say that data in the model were withdrawn on {day}: it is older than that, or \
-                 hides it. Ask the aggregator for a new release"
+                "{LINEAGE}: does not say that data in the model were withdrawn on {day}: the release predates the \
+                 withdrawal or hides it. Ask the aggregator for a new release"
             ));
         }
         // The release may be newer than the evidence.
         used.withdrawn = claimed;
     }
     let json = |lineage: &Lineage| serde_json::to_value(lineage).unwrap_or_default();
-    if let Some(place) = first_difference(&json(stated), &json(&derived), "") {
-        let text = format!("{LINEAGE}: {place} of job {} does not match the evidence", stated.job);
+    if let Some(field_path) = first_difference(&json(stated), &json(&derived), "") {
+        let text =
+            format!("{LINEAGE}: {field_path} of job {} does not match the evidence", stated.job);
         verdict.findings.push(text);
     }
     let agencies_without_source = agencies_without_statement(replayed, &sources(run, replayed)?);
     if !agencies_without_source.is_empty() {
-        let text = "their software is older, or their statements were left out: then these are in their audit logs";
+        let text = "their software is older, or their source statements were omitted; in that case they are in their audit logs";
         verdict.record_check(
             "sources",
             format!("none of {}: {text}", agencies_without_source.join(", ")),

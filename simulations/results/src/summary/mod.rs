@@ -1,7 +1,6 @@
-//! `summary.json`: the figures of a run, for programs and for the report.
+//! `summary.json`: the metrics of a run, for programs and for the report. In field names, `silo` means a single agency.
 //!
-//! Plain data. Reading it back refuses other shapes, so that a report is never drawn from a file
-//! that means something else.
+//! Unknown fields are rejected on reading, so that a report is never rendered from a file of another format.
 
 pub mod trend;
 
@@ -24,7 +23,7 @@ use crate::summary::trend::{Convergence, RunProperties};
 /// Name of the file in a results folder.
 pub const FILE: &str = "summary.json";
 
-/// The figures of a run.
+/// The metrics and settings of a finished run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Summary {
@@ -55,8 +54,8 @@ pub struct Summary {
     pub min_survivors: u16,
     /// Colluding agencies that the protocol tolerates.
     pub colluders: u16,
-    /// Whether the labels are times to an event: every AUC is then Harrell's concordance, and accuracy
-    /// counts the records of which it is known whether the event came by the end of the last interval.
+    /// Whether the target is a time to an event. Every AUC is then Harrell's concordance, and accuracy covers only the
+    /// records whose outcome at the end of the last interval is known (not censored).
     #[serde(default, skip_serializing_if = "is_false")]
     pub times_to_event: bool,
     /// Warnings and advice about the job.
@@ -101,7 +100,7 @@ pub struct Summary {
     /// AUC of each single-agency baseline; empty unless the task is binary.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub silo_test_auc: BTreeMap<String, f64>,
-    /// Accuracy of the model trained on all records in one place; absent where nothing was compared.
+    /// Accuracy of the pooled baseline; absent if no baselines were trained.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pooled_test_accuracy: Option<f64>,
     /// Accuracy of the model trained at each agency alone.
@@ -158,7 +157,7 @@ pub struct Summary {
     pub sampling_rate: f64,
     /// L2 bound of a record's gradient.
     pub clip_norm: f64,
-    /// Parameters of the model.
+    /// Number of model parameters.
     pub parameters: u64,
     /// The personalised tensors. The federation's quality is then the mean over the
     /// agencies' own models.
@@ -195,7 +194,7 @@ pub struct Summary {
 pub struct Models {
     /// The model with the lowest validation loss.
     pub best: String,
-    /// Test quality of each, by [`Summary::metric_name`].
+    /// The primary test metric ([`Summary::metric_name`]) of each model, by name.
     pub tried: BTreeMap<String, f64>,
 }
 
@@ -203,13 +202,13 @@ pub struct Models {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReleasedModelChoice {
-    /// Training rounds that it has seen.
+    /// Number of training rounds applied to the released model.
     pub trained: u32,
-    /// The evaluation (counted from 0) that measured it; absent if none did.
+    /// Index of the evaluation round that measured the released model; absent if none did.
     pub evaluation: Option<u32>,
     /// The metric by which evaluations are compared.
     pub metric: String,
-    /// Whether it is the best one; otherwise the last one.
+    /// Whether the model with the best evaluation was released, instead of the last model.
     pub best: bool,
     /// Whether the evaluations ended the job before its last round.
     pub stopped_early: bool,
@@ -298,10 +297,10 @@ pub struct RecordHead {
 }
 
 impl Summary {
-    /// Reads a file.
+    /// Reads a summary file.
     ///
     /// # Errors
-    /// If it is missing or of another shape.
+    /// If the file is missing or is not a valid summary.
     pub fn read(path: &Path) -> Result<Self, SimulationError> {
         serde_json::from_str(&read_text(path)?).map_err(|e| {
             SimulationError::results(path, format!("not a summary that this version writes: {e}"))
@@ -357,13 +356,13 @@ impl Summary {
     }
 
     /// Returns the primary metric of all models if it is neither AUC nor accuracy.
-    fn figures(&self) -> Option<&Losses> {
+    fn regression_metric(&self) -> Option<&Losses> {
         self.amounts.as_ref().map(|amounts| &amounts.explained).or(self.squared_error.as_ref())
     }
 
     /// Returns the pooled baseline's primary metric, if there is one.
     pub fn pooled_quality(&self) -> Option<f64> {
-        if let Some(figures) = self.figures() {
+        if let Some(figures) = self.regression_metric() {
             return figures.pooled;
         }
         let auc = self.pooled_test_auc.filter(|_| self.test_auc.is_some());
@@ -372,7 +371,7 @@ impl Summary {
 
     /// Returns the primary metric of each single-agency baseline.
     pub fn silo_quality(&self) -> &BTreeMap<String, f64> {
-        match self.figures() {
+        match self.regression_metric() {
             Some(figures) => &figures.silos,
             None if self.test_auc.is_some() => &self.silo_test_auc,
             None => &self.silo_test_accuracy,
@@ -402,8 +401,8 @@ impl Summary {
 
     /// In how many rounds an agency's vector is in the sum.
     pub fn rounds_survived(&self, agency: &str) -> usize {
-        let names = |round: &&Vec<String>| round.iter().any(|name| name == agency);
-        self.survivors.iter().filter(names).count()
+        let includes_agency = |round: &&Vec<String>| round.iter().any(|name| name == agency);
+        self.survivors.iter().filter(includes_agency).count()
     }
 }
 

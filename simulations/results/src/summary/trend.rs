@@ -19,11 +19,11 @@ const MIN_GAIN_WITH_DEFAULTS: f64 = 0.01;
 /// The properties of a run, besides its learning curve, that determine whether more training would help.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RunProperties {
-    /// Whether evaluations on the agencies' own held-out records ended it.
+    /// Whether early stopping ended the run.
     pub stopped_early: bool,
     /// Whether its rounds and its learning rate are at least the defaults.
     pub has_default_training: bool,
-    /// Whether its sums carry noise.
+    /// Whether the run uses differential privacy.
     pub is_private: bool,
 }
 
@@ -70,14 +70,15 @@ impl Convergence {
 
     fn with_thresholds(curve: &[CurvePoint], min_loss_share: f64, min_gain: f64) -> Self {
         let last = curve.last().map_or(0, |point| point.round);
-        let late = curve.iter().filter(|point| point.round > last / 2).count().max(MIN_POINTS);
-        let Some(points) = curve.len().checked_sub(late).and_then(|from| curve.get(from..)) else {
+        let tail_len = curve.iter().filter(|point| point.round > last / 2).count().max(MIN_POINTS);
+        let Some(points) = curve.len().checked_sub(tail_len).and_then(|from| curve.get(from..))
+        else {
             return Self::Unknown;
         };
         let losses: Vec<_> = points.iter().map(|p| (p.round, -p.test_log_loss)).collect();
-        let end = points.last().map_or(1.0, |last| last.test_log_loss);
+        let final_loss = points.last().map_or(1.0, |last| last.test_log_loss);
         let fall = significant_rise(&losses)
-            .map(|fall| fall / (end + fall))
+            .map(|fall| fall / (final_loss + fall))
             .filter(|relative_gain| *relative_gain >= min_loss_share);
         let metric =
             |p: &CurvePoint| Some((p.round, p.test_explained.or(p.test_auc).or(p.test_accuracy)?));
@@ -94,17 +95,17 @@ impl Convergence {
 /// 1975). The size comes from the median pairwise slope (Sen 1968), which is robust to outliers. If a curve approaches
 /// its limit as `1 / rounds`, the same amount remains to be gained.
 fn significant_rise(values: &[(u32, f64)]) -> Option<f64> {
-    let (mut falls, mut slopes) = (0, Vec::new());
-    for (at, (round, one)) in values.iter().enumerate() {
-        for (later, other) in values.iter().skip(at + 1) {
-            falls += usize::from(other <= one);
-            slopes.push((other - one) / f64::from(later.saturating_sub(*round).max(1)));
+    let (mut inversions, mut slopes) = (0, Vec::new());
+    for (at, (round, value)) in values.iter().enumerate() {
+        for (later, later_value) in values.iter().skip(at + 1) {
+            inversions += usize::from(later_value <= value);
+            slopes.push((later_value - value) / f64::from(later.saturating_sub(*round).max(1)));
         }
     }
     slopes.sort_by(f64::total_cmp);
     let rounds = values.last()?.0.saturating_sub(values.first()?.0);
     let slope = slopes.get(slopes.len() / 2)?;
-    (kendall_p_value(values.len(), falls) <= SIGNIFICANCE).then_some(slope * f64::from(rounds))
+    (kendall_p_value(values.len(), inversions) <= SIGNIFICANCE).then_some(slope * f64::from(rounds))
 }
 
 /// Returns the fraction of permutations of `values` distinct values with at most `inversions` inversions.
@@ -142,11 +143,11 @@ mod tests {
     /// The table of Kendall 1975 for 5 and 10 values.
     #[test]
     fn kendall_p_values_match_the_published_table() {
-        for (values, rises, expected) in
+        for (values, inversions, expected) in
             [(5, 0, 1.0 / 120.0), (5, 1, 0.042), (5, 10, 1.0), (10, 12, 0.036), (10, 22, 0.5)]
         {
-            let found = kendall_p_value(values, rises);
-            assert!((found - expected).abs() < 5e-4, "{values} {rises} {found}");
+            let found = kendall_p_value(values, inversions);
+            assert!((found - expected).abs() < 5e-4, "{values} {inversions} {found}");
         }
     }
 
@@ -159,7 +160,7 @@ mod tests {
         let Convergence::StillLearning(Gain::Loss(relative_gain)) =
             convergence_for_loss(|round| 0.5 + 2.0 / round + noise(round))
         else {
-            panic!("it falls")
+            panic!("a falling loss must count as still learning")
         };
         assert!((0.05..0.15).contains(&relative_gain), "{relative_gain}");
         // The loss keeps falling, but only negligibly.
@@ -203,7 +204,7 @@ mod tests {
         let Convergence::StillLearning(Gain::Quality(gain)) =
             convergence_for_auc(|round| 0.72 + 0.002 * round)
         else {
-            panic!("it rises")
+            panic!("a rising AUC must count as still learning")
         };
         assert!((0.03..0.04).contains(&gain), "{gain}");
         assert_eq!(convergence_for_auc(|round| 0.8 - 0.01 / round), Convergence::Converged);

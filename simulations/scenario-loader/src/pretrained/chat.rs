@@ -44,7 +44,7 @@ pub(super) fn apply(text: &mut Table, folder: &Path) -> Result<(), String> {
     let is_optional = match &chat {
         None | Some(Value::Boolean(true)) => false,
         Some(Value::String(word)) if word == "auto" => true,
-        Some(_) => return Err("data.text.chat: true or \"auto\", or left out".to_owned()),
+        Some(_) => return Err("data.text.chat: must be true or \"auto\", or be omitted".to_owned()),
     };
     if let Some(column) = text.remove("messages") {
         if let Some(other) =
@@ -93,15 +93,17 @@ fn escaped(text: &str) -> String {
     text.replace('{', "{{").replace('}', "}}")
 }
 
-fn sample(roles: &[ChatRole]) -> Vec<(ChatRole, &'static str)> {
+fn sample_conversation(roles: &[ChatRole]) -> Vec<(ChatRole, &'static str)> {
     roles.iter().copied().zip(MARKERS).collect()
 }
 
 /// Returns the template's text before each message of a sample conversation, followed by its text after the last one.
 fn gaps(template: &Template, roles: &[ChatRole]) -> Result<Vec<String>, String> {
-    let written = template.render(&sample(roles)).map_err(|error| format!("fails: {error:#}"))?;
-    let (mut gaps, mut rest) = (Vec::new(), written.as_str());
-    for (_, marker) in sample(roles) {
+    let rendered = template
+        .render(&sample_conversation(roles))
+        .map_err(|error| format!("fails: {error:#}"))?;
+    let (mut gaps, mut rest) = (Vec::new(), rendered.as_str());
+    for (_, marker) in sample_conversation(roles) {
         let (gap, after) =
             rest.split_once(marker).ok_or("does not write every message in order")?;
         gaps.push(gap.to_owned());
@@ -113,21 +115,23 @@ fn gaps(template: &Template, roles: &[ChatRole]) -> Result<Vec<String>, String> 
 
 /// Derives a chat format that reproduces the template's output. Also returns the marker that ends an answer.
 fn derive_format(template: &Template) -> Result<(ChatFormat, String), String> {
-    let found = gaps(template, &THREE_EXCHANGES)?;
-    let end = end_marker(&found[2], &found[6]).ok_or("writes nothing that ends an answer")?;
-    let before_last_answer = found[5].strip_prefix(&found[1]).unwrap_or_default().to_owned();
+    let template_gaps = gaps(template, &THREE_EXCHANGES)?;
+    let end = end_marker(&template_gaps[2], &template_gaps[6])
+        .ok_or("writes nothing that ends an answer")?;
+    let before_last_answer =
+        template_gaps[5].strip_prefix(&template_gaps[1]).unwrap_or_default().to_owned();
     let mut format = ChatFormat { before_last_answer, ..ChatFormat::default() };
-    store_prefixes(&mut format, end, (&THREE_EXCHANGES, &[0, 1, 2]), &found);
-    if !reproduces(&format, end, &THREE_EXCHANGES, &found) {
+    store_prefixes(&mut format, end, (&THREE_EXCHANGES, &[0, 1, 2]), &template_gaps);
+    if !reproduces(&format, end, &THREE_EXCHANGES, &template_gaps) {
         return Err("writes different text around messages of the same role, which a job cannot express; use \
                     data.text.prompt with chat = true for single exchanges"
             .to_owned());
     }
     for (roles, positions) in OPTIONAL_ORDERS {
-        let Ok(found) = gaps(template, roles) else { continue };
+        let Ok(template_gaps) = gaps(template, roles) else { continue };
         let mut extended = format.clone();
-        store_prefixes(&mut extended, end, (roles, positions), &found);
-        if reproduces(&extended, end, roles, &found) {
+        store_prefixes(&mut extended, end, (roles, positions), &template_gaps);
+        if reproduces(&extended, end, roles, &template_gaps) {
             format = extended;
         }
     }
@@ -135,8 +139,8 @@ fn derive_format(template: &Template) -> Result<(ChatFormat, String), String> {
     Ok((format, end.to_owned()))
 }
 
-/// The text that follows every answer, from what follows an earlier one and the last one. Some templates close a
-/// conversation with a further token, which is not part of it.
+/// Returns the marker that ends every answer, given the template's text after an earlier answer and after the last one.
+/// Some templates close a conversation with a further token, which is excluded.
 fn end_marker<'a>(after_earlier: &str, after_last: &'a str) -> Option<&'a str> {
     let ends = after_last.rmatch_indices(char::is_whitespace).map(|(at, _)| at);
     let candidates =
@@ -159,9 +163,9 @@ fn store_prefixes(
     }
 }
 
-/// Whether the format writes a sample conversation as the template has, up to the end of the last answer.
+/// Returns whether `format` renders a sample conversation as the template does, up to the end of the last answer.
 fn reproduces(format: &ChatFormat, end: &str, roles: &[ChatRole], gaps: &[String]) -> bool {
-    let messages = sample(roles);
+    let messages = sample_conversation(roles);
     let expected: String =
         gaps.iter().zip(&messages).flat_map(|(gap, (_, marker))| [gap.as_str(), marker]).collect();
     let parts = format.parts(&messages, end);
@@ -175,9 +179,12 @@ fn is_trimmed(template: &Template, role: ChatRole) -> bool {
     let roles: &[ChatRole] =
         if role == System { &[System, User, Assistant] } else { &[User, Assistant] };
     let padded = "\t MARKERPADDED \t";
-    let mut messages = sample(roles);
-    messages.iter_mut().filter(|(own, _)| *own == role).for_each(|(_, content)| *content = padded);
-    template.render(&messages).is_ok_and(|written| !written.contains(padded.trim_start()))
+    let mut messages = sample_conversation(roles);
+    messages
+        .iter_mut()
+        .filter(|(message_role, _)| *message_role == role)
+        .for_each(|(_, content)| *content = padded);
+    template.render(&messages).is_ok_and(|rendered| !rendered.contains(padded.trim_start()))
 }
 
 #[cfg(test)]
@@ -189,7 +196,7 @@ mod tests {
         {{ '<s>{be brief}' }}{% endif %}{{ '<' + message['role'].upper() + '>' + message['content'].strip() \
         + eos_token + '\n' }}{% endfor %}";
 
-    fn applied(template: Option<&str>, job: &str) -> Result<Table, String> {
+    fn apply_template(template: Option<&str>, job: &str) -> Result<Table, String> {
         let folder = tempfile::tempdir().unwrap();
         let config =
             serde_json::json!({ "chat_template": template, "eos_token": {"content": "<e>"} });
@@ -199,7 +206,7 @@ mod tests {
     }
 
     fn formatted(template: &str, messages: &[(ChatRole, &str)]) -> Option<String> {
-        let text = applied(Some(template), "messages = 'm'").unwrap();
+        let text = apply_template(Some(template), "messages = 'm'").unwrap();
         let format: ChatFormat = text["conversation"].clone().try_into().unwrap();
         let parts = format.parts(messages, text["end"].as_str().unwrap())?;
         Some(parts.iter().map(|part| part.text).collect())
@@ -207,16 +214,17 @@ mod tests {
 
     #[test]
     fn a_template_becomes_text_around_prompt_and_answer() {
-        let text = applied(Some(WITH_DEFAULT_SYSTEM), "chat = true\nprompt = \"Of {x}?\"").unwrap();
+        let text =
+            apply_template(Some(WITH_DEFAULT_SYSTEM), "chat = true\nprompt = \"Of {x}?\"").unwrap();
         assert_eq!(text["prompt"].as_str(), Some("<s>{{be brief}}<USER>Of {x}?<e>\n<ASSISTANT>"));
         assert_eq!(text["end"].as_str(), Some("<e>"));
         assert!(!text.contains_key("chat"));
         assert_eq!(
-            applied(Some(WITH_DEFAULT_SYSTEM), "prompt = 'x'").unwrap()["prompt"].as_str(),
+            apply_template(Some(WITH_DEFAULT_SYSTEM), "prompt = 'x'").unwrap()["prompt"].as_str(),
             Some("x")
         );
         assert_eq!(
-            applied(None, "chat = 'auto'\nprompt = '{x}'").unwrap()["prompt"].as_str(),
+            apply_template(None, "chat = 'auto'\nprompt = '{x}'").unwrap()["prompt"].as_str(),
             Some("{x}\n")
         );
     }
@@ -242,7 +250,7 @@ mod tests {
 
     #[test]
     fn unusable_template_error_gives_the_cause() {
-        let refused = |template, job| applied(template, job).unwrap_err();
+        let refused = |template, job| apply_template(template, job).unwrap_err();
         let job = "chat = true\nprompt = \"x\"";
         assert!(refused(Some("{{ raise_exception('no users') }}"), job).contains("no users"));
         assert!(refused(Some("{{ 1 +"), job).contains("template fails"));

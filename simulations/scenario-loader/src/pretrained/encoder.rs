@@ -40,25 +40,27 @@ pub(super) fn check(kind: EncoderKind, config: &Json) -> Result<(), String> {
             _ => {}
         }
     }
-    let number = |field: &str, supported: f64| match config.get(field).and_then(Json::as_f64) {
+    let check_number = |field: &str, supported: f64| match config.get(field).and_then(Json::as_f64)
+    {
         Some(found) if found != supported => {
             Err(format!("its {field} is {found}; supported: {supported}"))
         }
         _ => Ok(()),
     };
-    number("layer_norm_eps", kind.epsilon())?;
+    check_number("layer_norm_eps", kind.epsilon())?;
     match kind {
         EncoderKind::Roberta => {
-            number("pad_token_id", f64::from(kind.skipped_positions()) - 1.0)?;
-            number("type_vocab_size", f64::from(kind.token_types()))
+            check_number("pad_token_id", f64::from(kind.skipped_positions()) - 1.0)?;
+            check_number("type_vocab_size", f64::from(kind.token_types()))
         }
-        EncoderKind::Bert => number("type_vocab_size", f64::from(kind.token_types())),
+        EncoderKind::Bert => check_number("type_vocab_size", f64::from(kind.token_types())),
         EncoderKind::Distilbert => Ok(()),
     }
 }
 
 /// Sets the default trainable parameters: adapters on the last block, which take a few seconds per round, or only the
-/// head if there is noise. With 2,700 texts at epsilon 4, this choice gains 0.1 AUC (`accuracy.md`).
+/// classification head if the job uses differential privacy. With 2,700 texts at epsilon 4, this choice gains 0.1 AUC
+/// (`accuracy.md`).
 pub(super) fn set_default_adapters(section: &mut Table, is_private: bool) {
     let default_lora =
         || Table::from_iter([("layers".to_owned(), i64::from(!is_private).into())]).into();
@@ -95,15 +97,16 @@ pub(super) fn describe(
     super::fill_lora_defaults(section, super::DEFAULT_RANKS[0])?;
     section.insert("family".into(), "encoder".into());
     section.insert("base".into(), sha256.into());
-    let written = |value: Result<Value, toml::ser::Error>| value.map_err(|error| error.to_string());
+    let stringify_error =
+        |value: Result<Value, toml::ser::Error>| value.map_err(|error| error.to_string());
     if !kind.is_bert() {
-        section.insert("kind".into(), written(Value::try_from(kind))?);
+        section.insert("kind".into(), stringify_error(Value::try_from(kind))?);
     }
     // Record an origin only for hub models, since a local folder may have a hub model's name.
     if let Some(revision) = &model.revision {
         let (revision, licence) = (Some(revision.clone()), model.licence.clone());
         let origin = Origin { name: name.to_owned(), revision, licence, bytes };
-        section.insert("origin".into(), written(Value::try_from(origin))?);
+        section.insert("origin".into(), stringify_error(Value::try_from(origin))?);
     }
     Ok(format!("an encoder for texts with a label, {} MB", bytes / 1_000_000))
 }

@@ -8,8 +8,8 @@ use tributary_hub_client::{GENERATION_CONFIG, TOKENIZER_CONFIG};
 
 use super::template::{optional_json, special_token};
 
-/// The name of the model's end token, if that is not the one that a job uses by default. Qwen's vocabulary, for example, has
-/// `</s>` as an ordinary token.
+/// Returns the name of the model's end token if it differs from a job's default. The default can be wrong: in Qwen's
+/// vocabulary, for example, `</s>` is an ordinary token.
 pub(super) fn non_default_end_token(
     folder: &Path,
     config: &Json,
@@ -27,7 +27,7 @@ pub(super) fn non_default_end_token(
     Ok(end.filter(|id| Some(*id) != vocabulary.default_end()).and_then(|id| vocabulary.name(id)))
 }
 
-/// `eos_token_id` is one number or a list.
+/// Returns the IDs in `eos_token_id`, which is one number or a list.
 fn stop_tokens(settings: &Json) -> Vec<u32> {
     let ids = settings
         .get("eos_token_id")

@@ -31,8 +31,8 @@ const DEFAULT_CONTEXT: u32 = 256;
 /// Default context length for conversations, which have several turns and often a system prompt.
 const CONVERSATION_CONTEXT: u32 = 512;
 
-/// Default adapter rank: in general, and for a decoder trained with noise, whose norm grows with the number of trained
-/// parameters.
+/// Default LoRA ranks: the usual one, and that of a decoder trained with differential privacy. The second is lower
+/// because the noise's norm grows with the number of trained parameters.
 const DEFAULT_RANKS: [i64; 2] = [8, 1];
 
 /// A job whose base model has been resolved.
@@ -67,7 +67,8 @@ pub fn find(
     }
     let Some(name) = name_of_base(&table).map(str::to_owned) else { return Ok(None) };
     let folder = job_folder.join(&name);
-    let wanted = if folder.is_dir() { folder.to_string_lossy().into_owned() } else { name.clone() };
+    let name_or_path =
+        if folder.is_dir() { folder.to_string_lossy().into_owned() } else { name.clone() };
     let pinned = table.get("model").and_then(|model| model.get("resolved"));
     let revision = pinned.and_then(|pinned| pinned.get("revision")?.as_str());
     let inspector = transformers::Inspector::new(&table);
@@ -78,10 +79,14 @@ pub fn find(
         }
         Ok(())
     };
-    let found =
-        tributary_hub_client::find((&wanted, revision), &cache_folder(), &check_supported, on_note);
+    let found = tributary_hub_client::find(
+        (&name_or_path, revision),
+        &cache_folder(),
+        &check_supported,
+        on_note,
+    );
     let model = found.map_err(|error| refuse(format!("model.base: {error}")))?;
-    let description = complete(&mut table, &model, &wanted, &inspector, on_note)
+    let description = complete(&mut table, &model, &name_or_path, &inspector, on_note)
         .map_err(|problem| refuse(format!("model.base: {problem}")))?;
     let text = toml::to_string(&table).map_err(|error| refuse(error.to_string()))?;
     Ok(Some(ResolvedJob {
@@ -132,8 +137,10 @@ fn name_of_base(job: &Table) -> Option<&str> {
 
 /// Returns the cache folder for downloaded models.
 fn cache_folder() -> PathBuf {
-    let named = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let cache = named("XDG_CACHE_HOME").or_else(|| Some(named("HOME")?.join(".cache")));
+    let path_from_env =
+        |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let cache =
+        path_from_env("XDG_CACHE_HOME").or_else(|| Some(path_from_env("HOME")?.join(".cache")));
     cache.unwrap_or_else(std::env::temp_dir).join("tributary").join("models")
 }
 
@@ -151,7 +158,8 @@ fn complete(
     let is_private = mode.is_some_and(|mode| mode != "none");
     let text = job.get("data").and_then(|data| data.get("text"));
     let are_pairs = text.is_some_and(|text| text.get("pair").is_some());
-    let section = job.get_mut("model").and_then(Value::as_table_mut).ok_or("is in no section")?;
+    let section =
+        job.get_mut("model").and_then(Value::as_table_mut).ok_or("must be in a [model] section")?;
     let is_pinned = section.contains_key("resolved");
     let mut base = None;
     let description = match encoder::kind(&config) {
@@ -186,9 +194,9 @@ fn complete(
     let text =
         data.as_table_mut().and_then(|data| data.get_mut("text")).and_then(Value::as_table_mut);
     let text = text.ok_or("needs texts: specify the column in data.text")?;
-    let default_value =
+    let default_context =
         if text.contains_key("messages") { CONVERSATION_CONTEXT } else { DEFAULT_CONTEXT };
-    let context = i64::from(default_value).min(positions.unwrap_or(i64::MAX));
+    let context = i64::from(default_context).min(positions.unwrap_or(i64::MAX));
     text.entry("context").or_insert(context.into());
     if task == Some(Task::Seq2seq) && text.get("chat").is_some_and(Value::is_str) {
         // The encoder reads the prompt by itself, so nothing has to separate it from the answer.
@@ -207,9 +215,9 @@ fn complete(
         let is_decoder = task.map_or(encoder::kind(&config).is_none(), |task| !task.has_head());
         let end = end_token::non_default_end_token(&model.folder, &config, &vocabulary)?;
         match end.filter(|_| is_decoder && !text.contains_key("end")) {
-            // A pinned job is simulated as it would be submitted.
+            // Only warn for a pinned job, because it must be simulated exactly as it would be submitted.
             Some(end) if is_pinned => on_note(&format!(
-                "the base ends texts with {end}, and this job teaches it another token: add end = {end:?} to [data.text]"
+                "the base ends texts with {end}, but this job trains it to end with another token: add end = {end:?} to [data.text]"
             )),
             Some(end) => _ = text.insert("end".into(), end.into()),
             None => {}
@@ -247,15 +255,15 @@ fn choose_optimiser(job: &mut Table) {
 }
 
 /// Fills in the defaults of the job's LoRA settings.
-fn fill_lora_defaults(section: &mut Table, default_value: i64) -> Result<(), String> {
+fn fill_lora_defaults(section: &mut Table, default_rank: i64) -> Result<(), String> {
     let lora = section.entry("lora").or_insert_with(|| Table::new().into());
-    let lora = lora.as_table_mut().ok_or("model.lora: a section, such as { rank = 8 }")?;
+    let lora = lora.as_table_mut().ok_or("model.lora: must be a section, such as { rank = 8 }")?;
     let rank =
-        lora.entry("rank").or_insert(default_value.into()).as_integer().unwrap_or(default_value);
+        lora.entry("rank").or_insert(default_rank.into()).as_integer().unwrap_or(default_rank);
     lora.entry("alpha").or_insert_with(|| (2.0 * rank as f64).into());
-    let all =
+    let all_targets =
         || Value::try_from(LoraTarget::ALL.to_vec()).unwrap_or_else(|_| Value::Array(Vec::new()));
-    lora.entry("targets").or_insert_with(all);
+    lora.entry("targets").or_insert_with(all_targets);
     Ok(())
 }
 
@@ -271,7 +279,7 @@ fn public_files(model: &Model) -> Result<Vec<PublicFile>, String> {
     [CONFIG.to_owned()].into_iter().chain(names).map(file).collect()
 }
 
-/// A base's size, licence and commit, in words.
+/// Describes a base model's size, licence and commit.
 fn summary(model: &Model, parameters: u64, files: &[PublicFile]) -> String {
     format!(
         "{} million parameters, {} MB{}{}",
@@ -299,8 +307,8 @@ fn complete_decoder(
     let (revision, licence) = (model.revision.clone(), model.licence.clone());
     let resolved = pinned.unwrap_or(Resolved { revision, licence, network, files });
     let resolved = Value::try_from(resolved).map_err(|error| error.to_string())?;
-    let [default_value, with_noise] = DEFAULT_RANKS;
-    fill_lora_defaults(section, if is_private { with_noise } else { default_value })?;
+    let [default_rank, private_rank] = DEFAULT_RANKS;
+    fill_lora_defaults(section, if is_private { private_rank } else { default_rank })?;
     section.insert("family".into(), "pretrained".into());
     section.insert("base".into(), name.into());
     section.insert("resolved".into(), resolved);

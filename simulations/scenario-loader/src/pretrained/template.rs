@@ -22,7 +22,7 @@ impl Template {
         Ok(source.map(|source| Self { source: without_generation_tags(&source), config }))
     }
 
-    /// The text of a conversation.
+    /// Renders a conversation with the template.
     pub fn render(&self, messages: &[(ChatRole, &str)]) -> Result<String, Error> {
         let mut environment = Environment::new();
         environment.set_trim_blocks(true);
@@ -52,12 +52,13 @@ impl Template {
     }
 }
 
-/// A settings file that a model may lack; null if it does.
+/// Reads an optional JSON file, and returns null if it does not exist.
 pub(super) fn optional_json(path: &Path) -> Result<Json, String> {
     if path.exists() { read_json(path).map_err(|error| error.to_string()) } else { Ok(Json::Null) }
 }
 
-/// The name of a special token in `tokenizer_config.json`, where it is a text or an object with one.
+/// Returns a special token from `tokenizer_config.json`, which stores it as a string or as an object with a `content`
+/// string.
 pub(super) fn special_token<'a>(config: &'a Json, name: &str) -> Option<&'a str> {
     let token = config.get(name)?;
     token.as_str().or_else(|| token.get("content")?.as_str())

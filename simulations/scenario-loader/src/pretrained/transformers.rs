@@ -1,4 +1,5 @@
-//! Pins a base that only the transformers trainer can compute. That trainer describes the architecture from `config.json`.
+//! Pins a base model (records its file hashes and architecture in the job) that only the transformers trainer can run.
+//! That trainer derives the architecture from `config.json`.
 
 use std::cell::OnceCell;
 use std::io::Write as _;
@@ -37,7 +38,7 @@ impl Inspector {
 
     /// The base's architecture.
     pub(super) fn describe(&self, config: &Json) -> Result<Architecture, String> {
-        let ask = || {
+        let query_trainer = || {
             let program =
                 transformers_program(None).map_err(
                     |missing| match why_built_in_trainers_cannot_run(config) {
@@ -47,10 +48,10 @@ impl Inspector {
                 )?;
             run_describe(&program, config, self.has_label)
         };
-        self.described.get_or_init(ask).clone()
+        self.described.get_or_init(query_trainer).clone()
     }
 
-    /// Completes a job's section `model`. Returns what it has pinned, and a summary.
+    /// Completes a job's `model` section. Returns the pinned base model and its description.
     pub(super) fn complete(
         &self,
         section: &mut Table,
@@ -64,13 +65,13 @@ impl Inspector {
             None => {
                 let architecture = self.describe(config)?;
                 let reads_images = architecture.task == Task::ImageClassification;
-                let reads_letters = input_file(config) == VOCABULARY;
+                let is_protein_model = input_file(config) == VOCABULARY;
                 PinnedBase {
                     revision: model.revision.clone(),
                     licence: model.licence.clone(),
                     files,
                     architecture,
-                    alphabet: reads_letters
+                    alphabet: is_protein_model
                         .then(|| alphabet(&model.folder))
                         .transpose()?
                         .map(|found| found.1),
@@ -78,9 +79,10 @@ impl Inspector {
                 }
             }
         };
-        let Architecture { model_type, task, parameters, maps, .. } = &base.architecture;
+        let Architecture { model_type, task, parameters, maps: adaptable_layers, .. } =
+            &base.architecture;
         if task.has_head() {
-            encoder::set_default_adapters(section, is_private || maps.is_empty());
+            encoder::set_default_adapters(section, is_private || adaptable_layers.is_empty());
         }
         fill_lora_defaults(section, DEFAULT_RANKS[usize::from(is_private && !task.has_head())])?;
         section.insert("family".into(), NAME.into());
@@ -123,12 +125,14 @@ fn run_describe(program: &Path, config: &Json, has_label: bool) -> Result<Archit
     })
 }
 
-/// The longest context that a base can read.
+/// Returns the maximum context length of a base model. A protein model needs two positions for its start and end
+/// tokens.
 pub(super) fn max_context(base: &PinnedBase) -> i64 {
     i64::from(base.architecture.positions) - if base.alphabet.is_some() { 2 } else { 0 }
 }
 
-/// For a model of proteins: the job's tokenizer of single characters, and the base's token for each.
+/// Returns, for a protein model, the job's character tokenizer and the base model's token ID for each character. White
+/// space maps to -1, which means that it is skipped.
 pub(super) fn alphabet(folder: &Path) -> Result<(Table, Alphabet), String> {
     let path = folder.join(VOCABULARY);
     let text = std::fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))?;

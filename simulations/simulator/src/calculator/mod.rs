@@ -1,5 +1,6 @@
 //! The privacy calculator. Given three of epsilon, noise multiplier, sampling rate and rounds, it computes the fourth.
-//! For a federation it adds epsilon against the four adversaries, and the lane width.
+//! For a federation it adds epsilon against the four adversaries, and the lane width (bits per vector element) in the
+//! default *wide* encoding and in the coarser *compact* encodings.
 //!
 //! It uses no job, file or data. Bounds come from the Renyi accountant, except that a federation's noise for a target
 //! epsilon is calibrated as for a job. Estimates are never charged.
@@ -30,7 +31,7 @@ const KIND: &str = "training";
 pub struct PrivacyInputs {
     /// Epsilon of all rounds.
     pub epsilon: Option<f64>,
-    /// Noise multiplier z: honest noise over sensitivity.
+    /// Noise multiplier z: the standard deviation of the honest nodes' noise divided by the sensitivity.
     pub noise_multiplier: Option<f64>,
     /// Poisson sampling rate q.
     pub sampling_rate: Option<f64>,
@@ -38,7 +39,7 @@ pub struct PrivacyInputs {
     pub rounds: Option<u32>,
     /// Delta of all rounds.
     pub delta: f64,
-    /// The federation. Without one, the noise is a single central share.
+    /// The federation that adds the noise. Without one, a single trusted party adds all of it.
     pub federation: Option<Federation>,
 }
 
@@ -51,14 +52,14 @@ pub struct Federation {
     pub min_survivors: u16,
     /// Colluding nodes tolerated; at least one is assumed.
     pub colluders: u16,
-    /// Parameters of the model.
+    /// Number of model parameters.
     pub dimension: usize,
 }
 
 /// The calculator's results: all four quantities and the values derived from them.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct PrivacySolution {
-    /// Which of the four was calculated.
+    /// Name of the quantity that was calculated from the other three.
     pub calculated: &'static str,
     /// Noise multiplier z.
     pub noise_multiplier: f64,
@@ -102,7 +103,7 @@ pub struct Encoding {
     pub resolution: Option<f64>,
     /// Bits of a lane.
     pub bits: u8,
-    /// Bytes of a node's vector and round, packed.
+    /// Packed size of one node's vector per round, in bytes.
     pub vector_bytes: u64,
     /// Noise relative to an encoding without rounding.
     pub relative_noise: f64,
@@ -111,15 +112,15 @@ pub struct Encoding {
 /// The wire size of a vector in wide encoding.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Lanes {
-    /// Parameters.
+    /// Number of model parameters.
     pub dimension: usize,
-    /// Bits of a lane: the sum with its noise fits.
+    /// Bits per lane, enough to hold the noisy sum.
     pub bits: u8,
-    /// Bytes of a parameter, packed.
+    /// Packed bytes per parameter.
     pub bytes_per_parameter: f64,
-    /// Bytes of a node's vector and round, packed.
+    /// Packed size of one node's vector per round, in bytes.
     pub vector_bytes: u64,
-    /// Parameter of one node's noise, in integer units.
+    /// Scale (sigma) of one node's discrete Gaussian noise, in integer units.
     pub sigma_local: f64,
 }
 
@@ -179,7 +180,7 @@ impl PrivacyInputs {
                 ));
             }
         };
-        let mut answer = PrivacySolution {
+        let mut solution = PrivacySolution {
             calculated,
             noise_multiplier: z,
             sampling_rate: q,
@@ -195,14 +196,14 @@ impl PrivacyInputs {
         match &self.federation {
             None => {
                 let bound = epsilon_for_noise(z, delta, &zero_curve, rounds, q, &zero_curve)?;
-                (answer.epsilon_bound, answer.order) = (bound.epsilon, bound.order);
+                (solution.epsilon_bound, solution.order) = (bound.epsilon, bound.order);
                 let sampled =
                     LossMechanism::SampledGaussian { sampling_rate: q, noise_multiplier: z };
-                answer.epsilon_estimate = pld_epsilon(&[(sampled, rounds)], delta).ok();
+                solution.epsilon_estimate = pld_epsilon(&[(sampled, rounds)], delta).ok();
             }
-            Some(federation) => answer.add_federation_details(federation, accountant)?,
+            Some(federation) => solution.add_federation_details(federation, accountant)?,
         }
-        Ok(answer)
+        Ok(solution)
     }
 
     fn given(&self) -> (Option<f64>, Option<f64>, Option<f64>, Option<u32>) {
@@ -255,12 +256,12 @@ impl Encoding {
             let compact = resolution.map(|resolution| Compact { resolution });
             let release =
                 Release::derive(&ReleaseParameters { compact, ..parameters.clone() }).ok()?;
-            let unit = release.scale * parameters.clip_norm;
+            let scaled_clip_norm = release.scale * parameters.clip_norm;
             Some(Self {
                 resolution,
                 bits: release.lane_bits,
                 vector_bytes: packed_bytes(parameters.dimension, release.lane_bits),
-                relative_noise: release.sensitivity / unit,
+                relative_noise: release.sensitivity / scaled_clip_norm,
             })
         };
         let compact = [8.0, 4.0, 2.0, 1.0, 0.5].map(Some);

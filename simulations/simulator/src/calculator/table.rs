@@ -17,24 +17,24 @@ pub struct Sweep {
     pub sampling_rate: f64,
     /// Delta.
     pub delta: f64,
-    /// By epsilon, then rounds.
+    /// The rows, ordered by epsilon and then by rounds.
     pub rows: Vec<SweepRow>,
 }
 
 /// One line of a sweep.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct SweepRow {
-    /// Epsilon asked for.
+    /// The target epsilon.
     pub epsilon: f64,
     /// Rounds.
     pub rounds: u32,
-    /// Noise multiplier that meets it; absent if none does.
+    /// The noise multiplier that meets the target; absent if none does.
     pub noise_multiplier: Option<f64>,
-    /// Upper bound reached.
+    /// Upper bound on epsilon at that noise multiplier.
     pub epsilon_bound: Option<f64>,
-    /// Numerical estimate.
+    /// Numerical estimate of epsilon.
     pub epsilon_estimate: Option<f64>,
-    /// Bits of a lane, with a federation.
+    /// Bits per vector element; absent without a federation.
     pub lane_bits: Option<u8>,
 }
 
@@ -59,19 +59,19 @@ impl Sweep {
             None => ROUNDS,
         };
         // Validate the other inputs once, rather than in every row.
-        let probe =
+        let validation_inputs =
             PrivacyInputs { noise_multiplier: Some(1.0), rounds: Some(1), ..inputs.clone() };
         let federation = None;
-        PrivacyInputs { federation, ..probe }.calculate()?;
+        PrivacyInputs { federation, ..validation_inputs }.calculate()?;
         let mut rows = Vec::new();
         for epsilon in EPSILONS {
             for rounds in rounds {
-                let line = PrivacyInputs {
+                let row_inputs = PrivacyInputs {
                     epsilon: Some(epsilon),
                     rounds: Some(rounds),
                     ..inputs.clone()
                 };
-                let answer = line.calculate().ok();
+                let answer = row_inputs.calculate().ok();
                 rows.push(SweepRow {
                     epsilon,
                     rounds,

@@ -46,9 +46,13 @@ fn federation_adds_bounds_per_adversary_and_lane_width() {
     assert_eq!(lanes.vector_bytes, (10_000 * u64::from(lanes.bits)).div_ceil(8));
     assert!(answer.to_string().contains("bytes against noise"));
     let target = PrivacyInputs { epsilon: Some(2.0), noise_multiplier: None, ..example_inputs() };
-    let met = PrivacyInputs { federation: federation(), ..target }.calculate().unwrap();
+    let calibrated = PrivacyInputs { federation: federation(), ..target }.calculate().unwrap();
     // The job fits a new budget of that epsilon, whose accounting is slightly conservative.
-    assert!(met.epsilon_bound <= 2.0 && met.epsilon_bound > 1.9, "{}", met.epsilon_bound);
+    assert!(
+        calibrated.epsilon_bound <= 2.0 && calibrated.epsilon_bound > 1.9,
+        "{}",
+        calibrated.epsilon_bound
+    );
 }
 
 #[test]
@@ -63,16 +67,19 @@ fn a_sweep_has_less_noise_for_more_epsilon() {
         assert!(row.epsilon_estimate.unwrap() < row.epsilon);
     }
     assert!(sweep.to_string().contains("estimate"));
-    assert!(Sweep::from_inputs(&example_inputs()).is_err(), "the noise is what a sweep calculates");
+    assert!(
+        Sweep::from_inputs(&example_inputs()).is_err(),
+        "a sweep calculates the noise multiplier, so it must not be given"
+    );
 }
 
 #[test]
 fn invalid_inputs_are_rejected_with_a_remedy() {
     let refused = |q: PrivacyInputs| q.calculate().unwrap_err().to_string();
-    let two = refused(PrivacyInputs { rounds: None, ..example_inputs() });
-    assert!(two.contains("exactly three of --epsilon"), "{two}");
-    let four = refused(PrivacyInputs { epsilon: Some(1.0), ..example_inputs() });
-    assert!(four.contains("exactly three"), "{four}");
+    let too_few_error = refused(PrivacyInputs { rounds: None, ..example_inputs() });
+    assert!(too_few_error.contains("exactly three of --epsilon"), "{too_few_error}");
+    let too_many_error = refused(PrivacyInputs { epsilon: Some(1.0), ..example_inputs() });
+    assert!(too_many_error.contains("exactly three"), "{too_many_error}");
     let invalid_rate = refused(PrivacyInputs { sampling_rate: Some(2.0), ..example_inputs() });
     assert!(
         invalid_rate.contains("sampling_rate = 2") && invalid_rate.contains("in (0, 1]"),

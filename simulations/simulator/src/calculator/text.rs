@@ -1,4 +1,4 @@
-//! Answers and sweeps as text.
+//! Formats the privacy calculator's results and tables as text.
 
 use std::fmt;
 
@@ -6,8 +6,8 @@ use tributary_dp::PLD_LABEL;
 
 use super::{PrivacySolution, Sweep};
 
-const NOTE: &str = "The bound is proven and is what a node charges. The estimate is numerical, by \
-privacy-loss\ndistributions: it shows how loose the bound is, and must not be promised.";
+const NOTE: &str = "The bound is proven and is what a node charges. The estimate is numerical, by privacy-loss\n\
+ distributions: it shows how loose the bound is, and is not a guarantee.";
 
 fn number(value: Option<f64>) -> String {
     value.map_or("-".to_owned(), |v| format!("{v:.4}"))
@@ -30,14 +30,14 @@ impl fmt::Display for PrivacySolution {
         }
         for a in &self.adversaries {
             let (bound, estimate) = (number(a.epsilon_bound), number(a.epsilon_estimate));
-            let (who, shares) = (a.adversary.description(), a.honest_shares);
-            writeln!(f, "{bound:>10} {estimate:>10}  {who} ({shares} noise shares)")?;
+            let (adversary, shares) = (a.adversary.description(), a.honest_shares);
+            writeln!(f, "{bound:>10} {estimate:>10}  {adversary} ({shares} noise shares)")?;
         }
         if let Some(lanes) = &self.lanes {
             writeln!(
                 f,
-                "\nwide encoding: {} parameters in lanes of {} bits, {} bytes a \
-                 parameter,\n{} bytes a node and round; one node's noise has sigma {:.0} units",
+                "\nwide encoding: {} parameters in lanes of {} bits, {} bytes per parameter,\n\
+                 {} bytes per node and round; one node's noise has sigma {:.0} units",
                 lanes.dimension,
                 lanes.bits,
                 lanes.bytes_per_parameter,
@@ -50,8 +50,13 @@ impl fmt::Display for PrivacySolution {
         }
         for e in &self.encodings {
             let name = e.resolution.map_or("wide".to_owned(), |r| format!("compact = {r}"));
-            let (megabytes, more) = (e.vector_bytes as f64 / 1e6, (e.relative_noise - 1.0) * 100.0);
-            writeln!(f, "{name:<19} {:>5} {megabytes:>11.3} {:>+8.1} %", e.bits, more)?;
+            let (megabytes, extra_noise_percent) =
+                (e.vector_bytes as f64 / 1e6, (e.relative_noise - 1.0) * 100.0);
+            writeln!(
+                f,
+                "{name:<19} {:>5} {megabytes:>11.3} {:>+8.1} %",
+                e.bits, extra_noise_percent
+            )?;
         }
         write!(f, "\n{NOTE}")
     }
@@ -61,8 +66,8 @@ impl fmt::Display for Sweep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "sampling rate {}, delta {:e}\n", self.sampling_rate, self.delta)?;
         let lanes = self.rows.iter().any(|r| r.lane_bits.is_some());
-        let last = if lanes { "  lane bits" } else { "" };
-        writeln!(f, "epsilon   rounds         z     bound  {PLD_LABEL}{last}")?;
+        let lane_heading = if lanes { "  lane bits" } else { "" };
+        writeln!(f, "epsilon   rounds         z     bound  {PLD_LABEL}{lane_heading}")?;
         for r in &self.rows {
             write!(
                 f,

@@ -8,8 +8,7 @@ use tributary_audit::Mutant;
 use tributary_federation::trainers::TrainerKind;
 
 /// Examples for the help.
-pub const EXAMPLES: &str = "\
-Examples:
+pub const EXAMPLES: &str = "Examples:
   simulate audit                                 the built-in job, about a minute
   simulate audit --job job.toml --out audit.json
   simulate audit --job job.toml --compact 2      the same job in compact encoding
@@ -18,7 +17,7 @@ Examples:
 It is a black-box audit: it runs the node's own code on synthetic records, and compares the output
 with the plan. It detects noise that is missing, weak, used twice or shared, gradients that
 are not clipped, means in place of sums, sampling that is not Poisson, biased rounding, a sampler
-with the wrong shape. A pass is not proof: it does not detect leaks of a probability below about one
+with the wrong shape. A pass is not proof: it does not detect leaks with a probability below about one
 in the number of repetitions, faults that only other records set off, timing, or bad randomness of
 the operating system. More in docs/trust/privacy.md.";
 
@@ -28,7 +27,7 @@ pub struct AuditArgs {
     /// The job whose plan is audited [default: a small job that is built in].
     #[arg(long, value_name = "JOB.toml", conflicts_with = "scenario")]
     pub job: Option<PathBuf>,
-    /// A scenario, whose job is audited with the records that its tables have.
+    /// A scenario whose job is audited, using the record counts of its tables.
     #[arg(long, value_name = "SCENARIO.toml")]
     pub scenario: Option<PathBuf>,
     /// Declared records of each agency, in the order of the job [default: 10,000 each].
@@ -54,8 +53,8 @@ pub struct AuditArgs {
     /// turns that encoding on.
     #[arg(long, value_enum, value_name = "NAME")]
     pub mutant: Option<Mutant>,
-    /// A privacy statement of the job: a copy with the lower bound in it is written beside it, as
-    /// NAME-audited.json, if the audit passes.
+    /// The job's privacy statement. If the audit passes, a copy with the measured lower bound on epsilon is written
+    /// beside it as NAME-audited.json.
     #[arg(long, value_name = "FILE.json", conflicts_with = "mutant")]
     pub statement: Option<PathBuf>,
     /// Print the report as JSON.

@@ -19,16 +19,16 @@ use crate::progress;
 
 /// Runs the audit and prints its report.
 pub fn audit(args: &AuditArgs) -> Result<()> {
-    let subject = subject(args)?;
+    let subject = audit_subject(args)?;
     let effort = match (args.quick, args.thorough) {
         (true, _) => Effort::QUICK,
         (_, true) => Effort::THOROUGH,
         _ => Effort::STANDARD,
     };
-    let mut broken = args.mutant.map(MutantPipeline::new);
+    let mut mutant = args.mutant.map(MutantPipeline::new);
     let mut pipeline = NodePipeline;
-    let mechanism: &mut dyn Mechanism = match &mut broken {
-        Some(broken) => broken,
+    let mechanism: &mut dyn Mechanism = match &mut mutant {
+        Some(mutant) => mutant,
         None => &mut pipeline,
     };
     let spinner = progress::steps();
@@ -48,13 +48,13 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
         )?;
     }
     if built_in {
-        let pipeline: &mut dyn FilePipeline = match &mut broken {
-            Some(broken) => broken,
+        let pipeline: &mut dyn FilePipeline = match &mut mutant {
+            Some(mutant) => mutant,
             None => &mut pipeline,
         };
         add_planted(&mut report, pipeline, effort, &mut progress)?;
     }
-    // No mutant has a fault in the rounds of analyses.
+    // The mutants (deliberately broken pipelines) do not affect analyses, so skip those checks for them.
     if built_in && args.mutant.is_none() {
         add_planted_analyses(&mut report, &mut progress)?;
     }
@@ -80,7 +80,7 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
     Ok(())
 }
 
-fn subject(args: &AuditArgs) -> Result<Subject> {
+fn audit_subject(args: &AuditArgs) -> Result<Subject> {
     let (job, declared) = match (&args.job, &args.scenario) {
         (Some(path), _) => {
             let job = load_job(path)?;

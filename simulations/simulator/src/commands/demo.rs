@@ -16,7 +16,7 @@ use tributary_training::compute::{Device, Precision};
 use crate::cli::{DemoArgs, RunArgs, TrainingArgs};
 use crate::progress::ProgressFormat;
 
-/// The job that the demo of real processes runs, too.
+/// The demo's job, which the demo with real processes also uses.
 const JOB: &str = include_str!("../../../scenarios/demo/flights-trees.toml");
 
 const SCENARIO: &str = "scenario.toml";
@@ -75,7 +75,7 @@ pub fn run(args: &DemoArgs) -> Result<()> {
     if args.open { show(&report, &data, out) } else { Ok(()) }
 }
 
-/// Opens the report, and leaves a federation running until the person asks to stop.
+/// Opens the report, and leaves a federation running until the user presses Ctrl-C.
 fn show(report: &Path, data: &Path, out: &Path) -> Result<()> {
     let opened = tributary_process::browser::open(report);
     let opened = opened.map_err(|problem| anyhow!("{problem}: open the page yourself"));
@@ -104,7 +104,7 @@ fn find_daemon_folder(mut folders: impl Iterator<Item = PathBuf>) -> Option<Path
     folders.find(|folder| DAEMONS.iter().all(|name| folder.join(name).is_file()))
 }
 
-/// Refuses a folder that holds something else.
+/// Rejects an output folder that is neither empty nor from an earlier demo.
 fn check_folder(out: &Path) -> Result<()> {
     let is_empty = match fs::read_dir(out) {
         Ok(mut entries) => entries.next().is_none(),
@@ -116,7 +116,7 @@ fn check_folder(out: &Path) -> Result<()> {
     if is_empty || is_earlier_demo() {
         return Ok(());
     }
-    bail!("{} holds something that is not an earlier demo's: name another --out", out.display())
+    bail!("{} is not empty and is not from an earlier demo: name another --out", out.display())
 }
 
 fn scenario(data: &Path, rounds: u32) -> String {
@@ -126,7 +126,7 @@ fn scenario(data: &Path, rounds: u32) -> String {
         "{DEMO_MARKER} To run it again with changes: simulate run {SCENARIO} --out DIR\n\n\
          job = \"job.toml\"\ndata = {data}\nrounds = {rounds}\nseed = 2013\n"
     );
-    // Rounds count from 0, that of the statistics included.
+    // The agency is down from 40 % to 55 % of the rounds. Rounds count from 0 and include the statistics round.
     let (from, to) = (rounds * 2 / 5, rounds * 11 / 20);
     if from > 0 && to > from {
         text.push_str(&format!(

@@ -9,7 +9,7 @@ use tributary_sweep::benchmarks::{inventory, language, utility};
 
 use crate::cli::{TrainingArgs, WithTraining};
 
-/// Accuracy against epsilon on real data.
+/// Runs the benchmark of accuracy against epsilon on real data.
 pub fn utility(WithTraining { options, training }: &WithTraining<utility::Options>) -> Result<()> {
     let (table, targets) =
         with_progress(training, |trainer, on_status| utility::run(options, trainer, on_status))?;
@@ -25,7 +25,7 @@ pub fn utility(WithTraining { options, training }: &WithTraining<utility::Option
     Ok(())
 }
 
-/// Adapters on a sentence encoder, trained across agencies.
+/// Runs the benchmark that fine-tunes a sentence encoder across agencies.
 pub fn inventory(
     WithTraining { options, training }: &WithTraining<inventory::Options>,
 ) -> Result<()> {
@@ -36,7 +36,7 @@ pub fn inventory(
     Ok(())
 }
 
-/// Language models on real text.
+/// Runs the benchmark of language models on real text.
 pub fn language(
     WithTraining { options, training }: &WithTraining<language::Options>,
 ) -> Result<()> {

@@ -96,10 +96,11 @@ pub fn run(cli: Cli) -> Result<()> {
 
 fn pin_job(job: &Path, out: &Path) -> Result<()> {
     let found = pretrained::find(job, &mut |text| eprintln!("note: {text}"))?;
-    let found = found
-        .with_context(|| format!("{} names no base: there is nothing to find", job.display()))?;
+    let found = found.with_context(|| {
+        format!("{} names no base model: there is nothing to pin", job.display())
+    })?;
     JobSpec::from_toml(&found.text).with_context(|| format!("job {}", job.display()))?;
-    let text = format!("# Made of {} by `simulate pin`.\n\n{}", job.display(), found.text);
+    let text = format!("# Generated from {} by `simulate pin`.\n\n{}", job.display(), found.text);
     tributary_files::replace(out, text.as_bytes(), None)
         .with_context(|| format!("cannot write {}", out.display()))?;
     println!("{}\njob        {}", found.description, out.display());
@@ -163,7 +164,7 @@ fn print_summary(s: &Summary, out: &Path) {
     let pooled_text = pooled(s.pooled_quality());
     println!("test {:<5} {:.4} federated{pooled_text}", s.metric_name(), s.quality());
     if let Some(trees) = s.trees {
-        println!("           {trees:.4} federated, with boosted trees in the place of this model");
+        println!("           {trees:.4} federated, with boosted trees instead of this model");
     }
     if let Some((name, auc)) = s.best_silo() {
         println!("           {auc:.4} best agency alone ({name})");
@@ -191,7 +192,9 @@ fn print_summary(s: &Summary, out: &Path) {
         }
     }
     if let Some(share) = s.backdoor_success {
-        println!("backdoor   {share:.4} of the records with its trigger get its label");
+        println!(
+            "backdoor   {share:.4} of the records with the trigger get the attacker's target label"
+        );
     }
     s.canaries.iter().for_each(|exposure| println!("canaries   {}", exposure.describe()));
     match s.epsilon {
@@ -200,7 +203,7 @@ fn print_summary(s: &Summary, out: &Path) {
     }
     let total = s.seconds.get("total").copied().unwrap_or(0.0);
     if s.simulated && s.epsilon.is_some() {
-        println!("           as a real run would have; this one's noise follows from its seed");
+        println!("           for a real run; this simulation's noise is derived from its seed");
     }
     println!("rounds     {} in {total:.1} s in all", s.rounds);
     if let Some(released) = &s.released {

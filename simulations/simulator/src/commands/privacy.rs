@@ -1,4 +1,5 @@
-//! `simulate privacy`: a job's cost, the calculator, and statements checked and shown.
+//! `simulate privacy`: reports a job's privacy cost, runs the privacy calculator, and verifies or shows privacy
+//! statements.
 
 use std::path::Path;
 
@@ -92,7 +93,9 @@ fn show(path: &Path, html: Option<&Path>) -> Result<()> {
         print_statement(&stated);
     }
     if let Err(e) = verdict {
-        eprintln_hint!("warning: it does NOT hold: {e} (`simulate privacy verify` refuses it)");
+        eprintln_hint!(
+            "warning: the statement does NOT hold: {e} (`simulate privacy verify` refuses it)"
+        );
     }
     Ok(())
 }

@@ -77,14 +77,14 @@ pub fn run(args: &RunArgs) -> Result<()> {
         seed: scenario.seed,
         conditions: &scenario.conditions,
     };
-    let mut saved = SavedRounds::open(&folder.rounds(), &setup)?;
+    let mut saved = SavedRounds::open(&folder.saved_rounds_dir(), &setup)?;
     saved.describe(plan.rounds).iter().for_each(|text| eprintln!("note: {text}"));
-    let (done, earlier_seconds) = (saved.rounds(), saved.seconds());
+    let (restored_rounds, earlier_seconds) = (saved.rounds(), saved.seconds());
     let bar = progress_format.rounds(plan.rounds);
-    bar.resume_at(done);
-    let spent = planned_epsilon_by_round(&plan)?;
+    bar.resume_at(restored_rounds);
+    let epsilon_by_round = planned_epsilon_by_round(&plan)?;
     let mut observe = |round: &RoundEntry| {
-        let epsilon = spent.get(round.round as usize).copied();
+        let epsilon = epsilon_by_round.get(round.round as usize).copied();
         bar.round(round.round + 1, round.survivors.len(), epsilon);
     };
     let mut on_status = |text: &str| bar.set_message(text.to_owned());
@@ -120,7 +120,7 @@ pub fn run(args: &RunArgs) -> Result<()> {
     let mut progress = |step: &str| spinner.set_message(step.to_owned());
     let summary = finish_simulated(&task, background, &mut progress)?;
     folder.publish()?;
-    saved.end();
+    saved.remove_files();
     spinner.finish_and_clear();
     progress_format.end(&args.out);
     print_summary(&summary, &args.out);
@@ -166,9 +166,14 @@ fn prepare(
     let warnings = tables.check(&scenario.job, &data)?;
     tables.check_test(spec)?;
     remarks.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
-    let imprecise = xgboost::precision_note(&scenario.job.model, spec);
-    remarks.extend(imprecise.map(|note| format!("note: {note}")));
-    Ok(PreparedTables { data, declared: tables.declared(privacy.mode), test: tables.test, remarks })
+    let precision_note = xgboost::precision_note(&scenario.job.model, spec);
+    remarks.extend(precision_note.map(|note| format!("note: {note}")));
+    Ok(PreparedTables {
+        data,
+        declared: tables.declared_records(privacy.mode),
+        test: tables.test,
+        remarks,
+    })
 }
 
 /// Returns a scenario's declared record counts. Reads and checks its tables, and prints any warnings.

@@ -14,7 +14,7 @@ pub fn run(args: &TablesArgs) -> Result<()> {
             let pooled = catalogue::pool(&args.data, table, &args.files, out)?;
             if !pooled.left_out.is_empty() {
                 let names = printable(&pooled.left_out.join(", "));
-                eprintln!("note: without the columns that some agency lacks: {names}");
+                eprintln!("note: omitted columns that some agency lacks: {names}");
             }
             if args.json {
                 println!("{}", serde_json::to_string(&pooled)?);

@@ -11,7 +11,9 @@ pub fn run(args: &Options) -> Result<()> {
     let on_progress = |tokens| spinner.set_message(format!("{tokens} of {} tokens", args.sample));
     let LearnedTokenizer { spec, bytes, tokens, excerpt } = tokenizer::run(args, &on_progress)?;
     spinner.finish_and_clear();
-    println!("the model wrote {bytes} bytes, now {tokens} tokens; for example:\n\n  {excerpt}\n");
+    println!(
+        "the model wrote {bytes} bytes, which the new tokenizer encodes as {tokens} tokens; for example:\n\n  {excerpt}\n"
+    );
     println!("{}", job_snippet(&spec, &args.out));
     Ok(())
 }

@@ -20,12 +20,13 @@ pub const JSON: &str = "language.json";
 /// File name of the Markdown table.
 pub const TABLE: &str = "language.md";
 
-/// The sweep and its job.
+/// The contents of the sweep file and of its job file.
 const FILES: [&str; 2] = [
     include_str!("../../../scenarios/public/shakespeare.toml"),
     include_str!("../../../scenarios/public/shakespeare-job.toml"),
 ];
-/// The kinds of run in the sweep, and its agencies.
+/// The kinds of run in the sweep: the pooled baseline, a federation without differential privacy, and one with
+/// speaker-level privacy.
 const KINDS: [&str; 3] = ["pooled", "federated", "person"];
 const AGENCIES: [&str; 5] = ["a0", "a1", "a2", "a3", "a4"];
 
@@ -43,10 +44,10 @@ pub struct Options {
     /// Results folder.
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
-    /// Runs of each kind.
+    /// Number of seeds for each kind of run.
     #[arg(long, value_name = "N", default_value_t = 3)]
     pub seeds: u32,
-    /// Only these kinds, separated by commas.
+    /// Run only these kinds of run, separated by commas.
     #[arg(long, value_name = "KIND,..", value_delimiter = ',', value_parser = KINDS)]
     pub only: Vec<String>,
     /// Run a smoke test with a tiny model and two rounds.

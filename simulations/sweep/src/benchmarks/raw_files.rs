@@ -8,15 +8,15 @@ use tributary_federation::tables::data::DataDir;
 use tributary_results::results_folder::WrittenFiles;
 
 /// Finds the user's folder of raw files: the subfolder `name` of `data`, or `data` itself if it has that name.
-pub(crate) fn raw_files(data: &Path, name: &str) -> Option<PathBuf> {
-    let below = data.join(name);
-    let itself = data.file_name().is_some_and(|own| own == name);
-    if below.is_dir() { Some(below) } else { itself.then(|| data.to_owned()) }
+pub(crate) fn find_raw_folder(data: &Path, name: &str) -> Option<PathBuf> {
+    let subfolder = data.join(name);
+    let is_named_folder = data.file_name().is_some_and(|folder_name| folder_name == name);
+    if subfolder.is_dir() { Some(subfolder) } else { is_named_folder.then(|| data.to_owned()) }
 }
 
 /// Returns the error for missing raw files, which names the guide to obtaining them.
 pub(crate) fn missing_files_error(data: &Path, folders: &str, guide: &str) -> SimulationError {
-    let guide = format!("docs/{guide} says where the public files come from");
+    let guide = format!("docs/{guide} explains how to obtain the public files");
     SimulationError::Data(format!("{} holds no {folders}; {guide}", data.display()))
 }
 
@@ -28,10 +28,11 @@ pub(crate) fn prepare(
     script: &str,
     arguments: &[&str],
 ) -> Result<(DataDir, Vec<u8>), SimulationError> {
-    let raw = raw_files(data, folder)
+    let raw = find_raw_folder(data, folder)
         .ok_or_else(|| missing_files_error(data, folder, "researchers/language.md"))?;
     written.put_tables("tables", |tables| {
-        // Isolated: nothing in the user's folder or variables changes what the script imports.
+        // Python's isolated mode (`-I`) keeps the working directory and environment variables from changing the
+        // script's imports.
         let mut python = Command::new("python3");
         python.args(["-I", "-c", script]).arg(raw).arg(tables).args(arguments);
         let output = python.output().map_err(|e| {

@@ -47,11 +47,11 @@ fn manifest(sweep: &Submission<'_>) -> Result<String, SimulationError> {
     let mount = options.mount.as_deref().unwrap_or(Path::new("/"));
     if let Some(path) = sweep.paths.iter().find(|path| !path.starts_with(mount)) {
         let (path, mount) = (path.display(), mount.display());
-        let problem = format!("{path} is not below --mount {mount}, where tasks could see it");
+        let problem = format!("{path} is not below --mount {mount}, so tasks cannot access it");
         return Err(SimulationError::Settings(problem));
     }
     let mut words = vec!["simulate".to_owned()];
-    // `$(NAME)` in a command is the value of a variable, unless the sign is doubled.
+    // Kubernetes expands `$(NAME)` in a command, so escape `$` by doubling it.
     words.extend(sweep.arguments.iter().map(|word| word.replace('$', "$$")));
     words.extend(["--task".to_owned(), format!("$(JOB_COMPLETION_INDEX)/{tasks}")]);
     let command: Vec<String> = words.iter().map(|word| scalar(word)).collect::<Result<_, _>>()?;
@@ -61,7 +61,7 @@ fn manifest(sweep: &Submission<'_>) -> Result<String, SimulationError> {
     let mount = scalar(&path_text(mount)?)?;
     let at_once = options.at_once.map_or(tasks, |count| count.get().min(tasks));
     let cores = options.cpus_per_task.map(|count| format!("cpu: \"{count}\""));
-    // With K, M, G and T Slurm means powers of 1024, and Kubernetes those of 1000.
+    // K, M, G and T are powers of 1024 in Slurm but of 1000 in Kubernetes, so append `i` to get the same size.
     let size = options.memory.as_deref().map(check_memory_size).transpose()?;
     let size = size.map(|size| format!("memory: \"{size}i\""));
     let resource_requests: Vec<String> = cores.into_iter().chain(size).collect();
@@ -107,7 +107,9 @@ spec:
 /// Quotes a string as a YAML scalar.
 fn scalar(text: &str) -> Result<String, SimulationError> {
     if text.contains(unprintable) {
-        Err(SimulationError::Settings(format!("{text:?}: a manifest takes no line breaks")))
+        Err(SimulationError::Settings(format!(
+            "{text:?}: manifest values must not contain line breaks"
+        )))
     } else {
         // A JSON string is a valid YAML string.
         Ok(json!(text).to_string())

@@ -52,10 +52,10 @@ pub struct ClusterOptions {
     /// Slurm: time limit of a task, such as 2:00:00.
     #[arg(long, value_name = "TIME", requires = "slurm", conflicts_with = "kubernetes")]
     pub time: Option<String>,
-    /// Slurm: the partition that it runs in.
+    /// Slurm: the partition in which the tasks run.
     #[arg(long, value_name = "NAME", requires = "slurm", conflicts_with = "kubernetes")]
     pub partition: Option<String>,
-    /// Slurm: any other option of sbatch, such as --sbatch=--gres=gpu:1; once for each.
+    /// Slurm: any other option of sbatch, such as --sbatch=--gres=gpu:1; may be repeated.
     #[arg(
         long,
         value_name = "OPTION",
@@ -67,18 +67,18 @@ pub struct ClusterOptions {
     /// Slurm: only write the script, and print the commands that submit it.
     #[arg(long, requires = "slurm", conflicts_with = "kubernetes")]
     pub dry_run: bool,
-    /// Kubernetes: an image that has `simulate`.
+    /// Kubernetes: a container image that contains `simulate`.
     #[arg(long, value_name = "IMAGE", requires = "kubernetes")]
     pub image: Option<String>,
-    /// Kubernetes: the claim of the volume that has FILE.toml, its tables and DIR.
+    /// Kubernetes: the persistent volume claim that holds FILE.toml, its tables and DIR.
     #[arg(long, value_name = "NAME", requires = "kubernetes")]
     pub claim: Option<String>,
-    /// Kubernetes: where that volume is mounted, here and in the tasks.
+    /// Kubernetes: the volume's mount path, both on this machine and in the tasks.
     #[arg(long, value_name = "PATH", requires = "kubernetes")]
     pub mount: Option<PathBuf>,
 }
 
-/// A sweep that tasks are to run.
+/// A validated sweep that is ready for submission to a cluster scheduler.
 #[derive(Debug)]
 pub struct Submission<'a> {
     /// The arguments of every task, without `--task`.
@@ -86,7 +86,7 @@ pub struct Submission<'a> {
     /// The job name, made of letters, digits and hyphens.
     name: String,
     tasks: usize,
-    /// The file and the results folder.
+    /// Absolute paths of the sweep file and the results folder.
     paths: [PathBuf; 2],
     options: &'a ClusterOptions,
 }
@@ -120,16 +120,16 @@ impl<'a> Submission<'a> {
     }
 }
 
-/// A path as a text that scripts and manifests can hold.
+/// Converts a path to a string that is safe to write into scripts and manifests.
 fn path_text(path: &Path) -> Result<String, SimulationError> {
     let text = path.to_str().filter(|text| !text.contains(unprintable));
     text.map(str::to_owned).ok_or_else(|| {
-        let problem = "a cluster gets paths as text: rename what has line breaks or is not UTF-8";
+        let problem = "cluster paths must be UTF-8 without line breaks; rename the file or folder";
         SimulationError::Settings(format!("{path:?}: {problem}"))
     })
 }
 
-/// Whether a character ends a line or shows nothing.
+/// Whether a character is a control character, a line or paragraph separator, or a byte order mark.
 fn unprintable(c: char) -> bool {
     c.is_control() || ['\u{2028}', '\u{2029}', '\u{feff}'].contains(&c)
 }
@@ -148,7 +148,7 @@ fn name(file: &Path) -> String {
     }
 }
 
-/// A size of memory: a number with K, M, G or T.
+/// Validates a memory size: an integer with the suffix K, M, G or T.
 fn check_memory_size(size: &str) -> Result<&str, SimulationError> {
     let number = size.strip_suffix(['K', 'M', 'G', 'T']);
     let is_valid = number.is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()));
@@ -173,7 +173,7 @@ pub(crate) mod tests {
     #[test]
     fn there_is_a_task_for_each_cell_and_no_more() {
         let cells = submission(&ClusterOptions::default()).tasks;
-        // Two comparisons, one without noise, and two modes at four epsilons.
+        // Two baselines, one federation without noise, and two privacy modes at four epsilons.
         assert_eq!(cells, 2 + 1 + 8);
         let with_tasks =
             |tasks| ClusterOptions { tasks: NonZeroUsize::new(tasks), ..Default::default() };

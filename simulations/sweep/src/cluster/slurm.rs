@@ -39,22 +39,25 @@ pub fn submit(sweep: &Submission<'_>) -> Result<SlurmSubmission, SimulationError
     let lines = render_script(sweep, &program)?;
     let file = (format!("slurm/{SCRIPT}"), lines.into_bytes());
     WrittenFiles::open("sweep", &sweep.paths[1])?.put(&Contents::from([file]))?;
-    let (array, last) = (
+    let (array, final_job_arguments) = (
         array_arguments(sweep),
         ["--dependency=afterany:".to_owned(), "--output=tables.txt".into()],
     );
     let (quoted_folder, array_options) = (quoted(path_text(&folder)?), array.join(" "));
     let commands = [
         format!("cd {quoted_folder} && id=$(sbatch --parsable {array_options} {SCRIPT})"),
-        format!("sbatch {}\"${{id%;*}}\" {} {SCRIPT}", last[0], last[1]),
+        format!(
+            "sbatch {}\"${{id%;*}}\" {} {SCRIPT}",
+            final_job_arguments[0], final_job_arguments[1]
+        ),
     ];
     if sweep.options.dry_run {
         return Ok(SlurmSubmission { script, commands, jobs: None });
     }
-    let first = sbatch(&folder, &array)?;
-    let [after, output] = last;
-    let second = sbatch(&folder, &[format!("{after}{first}"), output])?;
-    Ok(SlurmSubmission { script, commands, jobs: Some([first, second]) })
+    let array_job_id = sbatch(&folder, &array)?;
+    let [after, output] = final_job_arguments;
+    let final_job_id = sbatch(&folder, &[format!("{after}{array_job_id}"), output])?;
+    Ok(SlurmSubmission { script, commands, jobs: Some([array_job_id, final_job_id]) })
 }
 
 /// Returns the `sbatch` arguments of the array.
@@ -68,7 +71,8 @@ fn sbatch(folder: &Path, arguments: &[String]) -> Result<String, SimulationError
     let mut command = Command::new("sbatch");
     command.current_dir(folder).arg("--parsable").args(arguments).arg(SCRIPT);
     let output = command.output().map_err(|e| {
-        let advice = "run this where Slurm is, or take --dry-run and the script to it";
+        let advice =
+            "run this on a Slurm submit host, or use --dry-run and submit the script from one";
         SimulationError::Settings(format!("`sbatch` cannot be started ({e}): {advice}"))
     })?;
     let decoded = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
@@ -76,7 +80,7 @@ fn sbatch(folder: &Path, arguments: &[String]) -> Result<String, SimulationError
         let decoded = decoded(&output.stderr);
         return Err(SimulationError::Settings(format!("Slurm rejected the sweep: {decoded}")));
     }
-    // NUMBER, or NUMBER;CLUSTER.
+    // `sbatch --parsable` prints `JOB_ID` or `JOB_ID;CLUSTER`.
     Ok(decoded(&output.stdout).split(';').next().unwrap_or_default().to_owned())
 }
 
@@ -113,10 +117,10 @@ fn render_script(sweep: &Submission<'_>, program: &Path) -> Result<String, Simul
     ${{SLURM_ARRAY_TASK_ID:+--task "$SLURM_ARRAY_TASK_ID/{tasks}"}}
 code=$?
 
-# Killed, perhaps for want of memory: once more, as finished cells are kept. Cells that fail by themselves would fail again.
+# Requeue a killed task (out of memory, for example); finished cells are cached. Cells that fail by themselves would fail again.
 if [ "$code" -gt 128 ] && [ "${{SLURM_RESTART_COUNT:-0}}" -lt {MAX_RESTARTS} ]; then
     task="${{SLURM_ARRAY_JOB_ID:-$SLURM_JOB_ID}}${{SLURM_ARRAY_TASK_ID:+_$SLURM_ARRAY_TASK_ID}}"
-    # Slurm ends this script with it.
+    # Wait until the requeue terminates this script.
     scontrol requeue "$task" && sleep 600
 fi
 exit "$code"
@@ -172,15 +176,18 @@ mod tests {
             let decoded = String::from_utf8(shell.output().unwrap().stdout).unwrap();
             decoded.lines().map(str::to_owned).collect::<Vec<_>>()
         };
-        let alone = run(None);
-        assert_eq!(alone[2..4], ["--out", "/data/it's \"$HOME\" `x` $(JOB_COMPLETION_INDEX)"]);
+        let standalone_arguments = run(None);
         assert_eq!(
-            alone[4..],
+            standalone_arguments[2..4],
+            ["--out", "/data/it's \"$HOME\" `x` $(JOB_COMPLETION_INDEX)"]
+        );
+        assert_eq!(
+            standalone_arguments[4..],
             ["--jobs", "2", "--seeds", "2", "--quick", "--trainer", "reference"]
         );
         assert_eq!(
             run(Some("3")),
-            [&alone[..], &["--task".to_owned(), "3/11".to_owned()]].concat()
+            [&standalone_arguments[..], &["--task".to_owned(), "3/11".to_owned()]].concat()
         );
     }
 

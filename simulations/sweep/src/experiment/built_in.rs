@@ -18,7 +18,8 @@ use super::results::Run;
 use super::runner::{Runner, SweepOutcome, write_jobs};
 use crate::cells::ProgressCallback;
 
-/// Writes a sweep over these tables and its job into the folder `data` of the results, and reads it with its cells.
+/// Writes a sweep file that uses the tables in `data`, and its job file, to the `data` subfolder of the results.
+/// Returns the parsed sweep and its cells (one per combination of settings and seed).
 pub fn load(
     written: &WrittenFiles,
     (name, data): (&str, &DataDir),
@@ -55,7 +56,7 @@ pub fn kind(cell: &Cell) -> String {
     if cell.method == TrainingMethod::Federated { cell.label.clone() } else { cell.method.name() }
 }
 
-/// Runs as `language.json` and `inventory.json` have them.
+/// Converts runs to the format of `language.json` and `inventory.json`.
 pub fn runs_to_json(runs: &[Run], cells: &[SweepCell]) -> Vec<Value> {
     let exported = |run: &Run| {
         let cell = &cells.iter().find(|sweep_cell| sweep_cell.cell.name == run.name)?.cell;
@@ -116,17 +117,20 @@ mod tests {
     #[test]
     fn cell_failure_and_write_error_are_both_reported() {
         let dir = tempfile::tempdir().unwrap();
-        // A folder is in the way of the file.
+        // A folder with the file's name makes the write fail.
         std::fs::create_dir(dir.path().join("x.json")).unwrap();
         let out = WrittenFiles::open("utility", dir.path()).unwrap();
-        let end = |failure: Option<&str>, name| {
+        let write_results = |failure: Option<&str>, name| {
             let failure = failure.map(|text| SimulationError::Settings(text.to_owned()));
             write(&out, (name, &"x"), [("x.md", None)], failure).map_err(|error| error.to_string())
         };
-        assert_eq!(end(None, "y.json"), Ok(()));
-        assert_eq!(end(Some("1 of 4 cells failed"), "y.json"), Err("1 of 4 cells failed".into()));
-        assert!(end(None, "x.json").unwrap_err().contains("x.json"));
-        let both = end(Some("1 of 4 cells failed"), "x.json").unwrap_err();
+        assert_eq!(write_results(None, "y.json"), Ok(()));
+        assert_eq!(
+            write_results(Some("1 of 4 cells failed"), "y.json"),
+            Err("1 of 4 cells failed".into())
+        );
+        assert!(write_results(None, "x.json").unwrap_err().contains("x.json"));
+        let both = write_results(Some("1 of 4 cells failed"), "x.json").unwrap_err();
         assert!(
             both.starts_with("1 of 4 cells failed; nor can") && both.contains("x.json"),
             "{both}"

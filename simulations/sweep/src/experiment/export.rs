@@ -7,32 +7,32 @@ use super::plan::TrainingMethod;
 use super::results::{self, COLUMNS, FIGURES, Row, Run, settings};
 use super::vary::strip_settings;
 
-/// A line for each run, with its number and its name.
+/// Returns a table with one row per run, including its index and name.
 pub fn runs(runs: &[Run]) -> Frame {
     let mut frame = Frame::default();
-    frame.push("run", numbers(runs));
-    frame.append(figures(runs));
-    frame.push("name", names(runs));
+    frame.push("run", index_column(runs));
+    frame.append(metric_columns(runs));
+    frame.push("name", name_column(runs));
     frame
 }
 
-/// The same as CSV, for spreadsheets and data frames. Number and name come last: older readers go by position.
+/// Returns the runs as CSV. The index and name columns come last, because older consumers read columns by position.
 pub fn csv(runs: &[Run]) -> String {
-    let mut frame = figures(runs);
-    frame.push("run", numbers(runs));
-    frame.push("name", names(runs));
+    let mut frame = metric_columns(runs);
+    frame.push("run", index_column(runs));
+    frame.push("name", name_column(runs));
     frame.csv()
 }
 
-fn numbers(runs: &[Run]) -> Column {
+fn index_column(runs: &[Run]) -> Column {
     Column::Whole((0..).zip(runs).map(|(at, _)| Some(at)).collect())
 }
 
-fn names(runs: &[Run]) -> Column {
+fn name_column(runs: &[Run]) -> Column {
     Column::Text(runs.iter().map(|run| Some(run.name.clone())).collect())
 }
 
-fn figures(runs: &[Run]) -> Frame {
+fn metric_columns(runs: &[Run]) -> Frame {
     let mut frame = Frame::default();
     let values: Vec<_> = runs.iter().map(|r| serde_json::to_value(r).unwrap_or_default()).collect();
     for name in COLUMNS.split(',') {
@@ -79,17 +79,17 @@ fn varying_settings(runs: &[Run]) -> BTreeSet<&str> {
 const RECORDED_SETTINGS: [&str; 3] = ["rounds", "sampling_rate", "clip_norm"];
 
 fn setting(run: &Run, name: &str) -> Option<String> {
-    let known = match name {
+    let recorded_value = match name {
         _ if run.what != TrainingMethod::Federated => None,
         "rounds" => Some(run.rounds.to_string()),
         "sampling_rate" => Some(run.sampling_rate.to_string()),
         "clip_norm" => Some(run.clip_norm.to_string()),
         _ => run.given.get(name).cloned(),
     };
-    known.or_else(|| run.settings.get(name).cloned())
+    recorded_value.or_else(|| run.settings.get(name).cloned())
 }
 
-/// A line for each row: means, and the ends of their intervals.
+/// Returns a table of each result row's metric means and confidence interval bounds.
 pub fn means(rows: &[Row], runs: &[Run]) -> Frame {
     let mut frame = Frame::default();
     let text = |extract: &dyn Fn(&Row) -> String| {
@@ -114,32 +114,35 @@ pub fn means(rows: &[Row], runs: &[Run]) -> Frame {
     frame.push("seeds", Column::Whole(seeds.collect()));
     for (name, ..) in results::figures(rows) {
         // A single value has no interval.
-        let end = |row: &Row, sign: f64| {
-            row.figure(name).filter(|_| row.seeds > 1).map(|(mean, half)| mean + sign * half)
+        let interval_bound = |row: &Row, sign: f64| {
+            row.figure(name)
+                .filter(|_| row.seeds > 1)
+                .map(|(mean, half_width)| mean + sign * half_width)
         };
         frame.push(name, real(&|row| row.figure(name).map(|(mean, _)| mean)));
-        frame.push(&format!("{name}_low"), real(&|row| end(row, -1.0)));
-        frame.push(&format!("{name}_high"), real(&|row| end(row, 1.0)));
+        frame.push(&format!("{name}_low"), real(&|row| interval_bound(row, -1.0)));
+        frame.push(&format!("{name}_high"), real(&|row| interval_bound(row, 1.0)));
     }
     frame
 }
 
-/// A line for each secure round of each run: epsilon so far, and quality where it was measured.
+/// Returns a table with one row per round of each run: the cumulative epsilon and, where evaluated, the primary metric.
 pub fn rounds(runs: &[Run]) -> Frame {
-    let (mut run_of, mut round_of, mut epsilon, mut quality) = (vec![], vec![], vec![], vec![]);
+    let (mut run_indices, mut round_numbers, mut epsilon, mut quality) =
+        (vec![], vec![], vec![], vec![]);
     for (at, run) in (0..).zip(runs) {
         let last = run.curve.last().map_or(0, |(round, _)| *round as usize);
         for round in 1..=last.max(run.epsilon_by_round.len()) {
-            run_of.push(Some(at));
-            round_of.push(i64::try_from(round).ok());
+            run_indices.push(Some(at));
+            round_numbers.push(i64::try_from(round).ok());
             epsilon.push(run.epsilon_by_round.get(round - 1).copied());
-            let measured = run.curve.iter().find(|(after, _)| *after as usize == round);
-            quality.push(measured.map(|(_, value)| *value));
+            let curve_point = run.curve.iter().find(|(after, _)| *after as usize == round);
+            quality.push(curve_point.map(|(_, value)| *value));
         }
     }
     let mut frame = Frame::default();
-    frame.push("run", Column::Whole(run_of));
-    frame.push("round", Column::Whole(round_of));
+    frame.push("run", Column::Whole(run_indices));
+    frame.push("round", Column::Whole(round_numbers));
     frame.push("epsilon", Column::Real(epsilon));
     frame.push("quality", Column::Real(quality));
     frame
@@ -183,7 +186,8 @@ mod tests {
         assert!(rounds(&runs).csv().starts_with(expected));
     }
 
-    /// The run itself stores the rates of its first and last round.
+    /// `Run::learning_rate` is a pair (first and last round), but the column must hold the single value from
+    /// `[[vary]]`.
     #[test]
     fn learning_rate_column_holds_the_varied_value() {
         let listed = [("learning_rate".to_owned(), "0.1".to_owned())];
@@ -227,7 +231,7 @@ mod tests {
             let count = csv.lines().next().unwrap().split(',').count() - 6;
             let cells = |line: &str| {
                 let all: Vec<String> = line.split(',').map(str::to_owned).collect();
-                // The name of a comparison has a comma.
+                // Count columns from the end, because a baseline's label contains a comma.
                 all[all.len() - count..].to_vec()
             };
             csv.lines().map(cells).collect::<Vec<_>>()

@@ -1,6 +1,7 @@
 //! Loads a sweep file: a scenario with its own lists, or an experiment that names a scenario.
 //!
-//! This module expands the file into cells with their conditions. It neither trains nor writes.
+//! This module expands the file into cells (one run per combination of settings and seed) with their simulated
+//! conditions, such as faults and attacks. It neither trains nor writes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -40,7 +41,7 @@ pub struct SweepCell {
 }
 
 impl Sweep {
-    /// Overrides the folder of public files, if one is given.
+    /// Overrides the assets folder (base models and tokenizers), if one is given.
     pub fn with_assets(mut self, assets: Option<&Path>) -> Result<Self, SimulationError> {
         if let Some(folder) = assets {
             let folder = std::path::absolute(folder).map_err(SimulationError::io(folder))?;
@@ -50,40 +51,42 @@ impl Sweep {
         Ok(self)
     }
 
-    /// Reads a file, the scenario that it may name, and the job.
+    /// Reads a sweep file, the scenario that it refers to (if any), and the job file.
     pub fn load(path: &Path) -> Result<Self, SimulationError> {
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         let text = read_text(path)?;
-        let (mut scenario, mut path) = (table(path, &text)?, path.to_owned());
-        let refuse = |path: &Path, problem: &str| SimulationError::Scenario {
+        let (mut scenario, mut path) = (parse_toml(path, &text)?, path.to_owned());
+        let scenario_error = |path: &Path, problem: &str| SimulationError::Scenario {
             path: path.to_owned(),
             problem: problem.to_owned(),
         };
         let mut overrides = Table::new();
         if !scenario.contains_key("job") {
-            let explained = |problem| misplaced_job_key_advice(&text).unwrap_or(problem);
-            let experiment = Experiment::parse(&text).map_err(|e| refuse(&path, &explained(e)))?;
+            let with_advice = |problem| misplaced_job_key_advice(&text).unwrap_or(problem);
+            let experiment =
+                Experiment::parse(&text).map_err(|e| scenario_error(&path, &with_advice(e)))?;
             let missing = "scenario: names no file that the cells start from";
-            let named = experiment.scenario.as_ref().ok_or_else(|| refuse(&path, missing))?;
-            path = path.parent().unwrap_or(Path::new(".")).join(named);
-            overrides = std::mem::replace(&mut scenario, table(&path, &read_text(&path)?)?);
+            let scenario_file =
+                experiment.scenario.as_ref().ok_or_else(|| scenario_error(&path, missing))?;
+            path = path.parent().unwrap_or(Path::new(".")).join(scenario_file);
+            overrides = std::mem::replace(&mut scenario, parse_toml(&path, &read_text(&path)?)?);
         }
         // A scenario's sweep settings apply unless the experiment that names it overrides them.
         let scenario_settings = SWEEP_KEYS.iter().filter_map(|name| scenario.remove_entry(*name));
         let keys = scenario_settings.chain(overrides).collect();
         let mut experiment =
-            Experiment::from_table(keys).map_err(|problem| refuse(&path, &problem))?;
+            Experiment::from_table(keys).map_err(|problem| scenario_error(&path, &problem))?;
         normalise_spelling(&mut scenario);
         let job = scenario.get("job").and_then(Value::as_str);
-        let job = job.ok_or_else(|| refuse(&path, "job: names no file"))?;
+        let job = job.ok_or_else(|| scenario_error(&path, "job: names no file"))?;
         let file = path.parent().unwrap_or(Path::new(".")).join(job);
         let mut job = load_job(&file)?;
-        experiment.not_given = omitted_privacy_keys(&table(&file, &read_text(&file)?)?);
+        experiment.not_given = omitted_privacy_keys(&parse_toml(&file, &read_text(&file)?)?);
         // Move `rounds` into the job, so that `[[vary]]` can override it.
         if let Some(rounds) = scenario.remove("rounds") {
             let rounds = rounds.as_integer().and_then(|rounds| u32::try_from(rounds).ok());
-            let wrong = || refuse(&path, "rounds: a whole number is needed");
-            job.choose_rounds(rounds.ok_or_else(wrong)?);
+            let invalid_rounds = || scenario_error(&path, "rounds: a whole number is needed");
+            job.choose_rounds(rounds.ok_or_else(invalid_rounds)?);
         }
         Ok(Self { name, experiment, scenario, path, job })
     }
@@ -91,7 +94,7 @@ impl Sweep {
     /// Returns the cells in row order. `seeds` overrides the file, and `quick` reduces the rounds.
     ///
     /// # Errors
-    /// The first setting that is wrong, in any of them.
+    /// The first invalid setting of any cell.
     pub fn cells(
         &self,
         seeds: Option<u32>,
@@ -122,29 +125,31 @@ impl Sweep {
         cell: Cell,
         sources: &mut Sources<'_>,
     ) -> Result<SweepCell, SimulationError> {
-        let refuse = |problem| SimulationError::Scenario { path: self.path.clone(), problem };
+        let scenario_error =
+            |problem| SimulationError::Scenario { path: self.path.clone(), problem };
         let mut scenario = cell.scenario.clone();
         scenario.insert("seed".to_owned(), Value::Integer(i64::from(cell.seed)));
         let mut faultless = scenario.clone();
         faultless.remove("faults");
-        let text = toml::to_string(&faultless).map_err(|e| refuse(e.to_string()))?;
-        let read = parse(&text, &self.path)?;
-        let source = sources.source_for(scenario, &read)?;
-        // A scenario may have agencies of its own, with thresholds that follow from their number.
-        let mut job = JobSpec { agencies: read.job.agencies, ..cell.job.clone() };
+        let text = toml::to_string(&faultless).map_err(|e| scenario_error(e.to_string()))?;
+        let parsed = parse(&text, &self.path)?;
+        let source = sources.source_for(scenario, &parsed)?;
+        // A scenario may override the agencies, and the secure aggregation thresholds depend on their number.
+        let mut job = JobSpec { agencies: parsed.job.agencies, ..cell.job.clone() };
         if job.secure_aggregation == self.job.secure_aggregation {
-            job.secure_aggregation = read.job.secure_aggregation;
+            job.secure_aggregation = parsed.job.secure_aggregation;
         }
-        job.validate_simulated().map_err(|e| refuse(e.to_string()))?;
-        let mut trained = job.clone();
-        read.conditions.apply_to_job(&mut trained).map_err(refuse)?;
-        // Faults are checked with the scenario's own rounds. Those after the last round of a shorter job do not happen.
-        let conditions = Conditions { faults: source.faults().to_vec(), ..read.conditions };
-        Ok(SweepCell { cell: Cell { job: trained, ..cell }, job, conditions, source })
+        job.validate_simulated().map_err(|e| scenario_error(e.to_string()))?;
+        let mut simulated_job = job.clone();
+        parsed.conditions.apply_to_job(&mut simulated_job).map_err(scenario_error)?;
+        // Faults are validated against the scenario's number of rounds. A cell with fewer rounds ignores the later
+        // faults.
+        let conditions = Conditions { faults: source.faults().to_vec(), ..parsed.conditions };
+        Ok(SweepCell { cell: Cell { job: simulated_job, ..cell }, job, conditions, source })
     }
 }
 
-fn table(path: &Path, text: &str) -> Result<Table, SimulationError> {
+fn parse_toml(path: &Path, text: &str) -> Result<Table, SimulationError> {
     tributary_settings::read(text)
         .map_err(|e| SimulationError::Scenario { path: path.to_owned(), problem: e.to_string() })
 }
@@ -164,19 +169,19 @@ mod tests {
 
     const JOB: &str = include_str!("../../../scenarios/toy-job.toml");
 
-    /// The cells of the toy scenario with this in front of it.
+    /// Returns the cells of the toy scenario, extended with the settings in `text`.
     fn cells(text: &str) -> Result<Vec<SweepCell>, SimulationError> {
-        cells_of(JOB, text)
+        cells_with_job(JOB, text)
     }
 
-    fn cells_of(job: &str, text: &str) -> Result<Vec<SweepCell>, SimulationError> {
+    fn cells_with_job(job: &str, text: &str) -> Result<Vec<SweepCell>, SimulationError> {
         // The scenario's top-level keys must precede its sections.
         let (scenario_settings, vary) = text.split_once("[[vary]]").unwrap_or((text, ""));
         let vary = if vary.is_empty() { String::new() } else { format!("[[vary]]{vary}") };
-        cells_in(job, &format!("{scenario_settings}\n{TOY}\n{vary}"))
+        load_cells(job, &format!("{scenario_settings}\n{TOY}\n{vary}"))
     }
 
-    fn cells_in(job: &str, scenario: &str) -> Result<Vec<SweepCell>, SimulationError> {
+    fn load_cells(job: &str, scenario: &str) -> Result<Vec<SweepCell>, SimulationError> {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("toy.toml");
         std::fs::write(&path, scenario).unwrap();
@@ -247,7 +252,7 @@ mod tests {
         let scenario = "job = \"toy-job.toml\"\nseeds = 1\npartition = { table = \"t.csv\" }\n\
                         [[vary]]\nmode = \"none\"\n\
                         [[vary]]\nmode = \"person\"\ndata = { person_column = \"who\" }\n";
-        let found = cells_in(JOB, scenario).unwrap();
+        let found = load_cells(JOB, scenario).unwrap();
         assert_eq!(found.len(), 2);
         assert!(Arc::ptr_eq(&found[0].source, &found[1].source), "the same tables for both");
         let partition = found[0].cell.scenario["partition"].as_table().unwrap();
@@ -265,11 +270,11 @@ mod tests {
         write("s.toml", &format!("job = \"toy-job.toml\"\nseeds = 1\n{partition}\n"));
         let cells = Sweep::load(&dir.path().join("s.toml")).unwrap().cells(None, false).unwrap();
         let data = cells[0].source.data(&dir.path().join("out")).unwrap();
-        let mut places = data.person_positions("north").unwrap().unwrap();
-        let rows = places.len();
-        places.sort_by(f64::total_cmp);
-        places.dedup();
-        assert_eq!(rows, 5 * places.len(), "one place for the five rows of each");
+        let mut positions = data.person_positions("north").unwrap().unwrap();
+        let rows = positions.len();
+        positions.sort_by(f64::total_cmp);
+        positions.dedup();
+        assert_eq!(rows, 5 * positions.len(), "each person's five rows must share one position");
     }
 
     #[test]
@@ -278,17 +283,17 @@ mod tests {
         assert!(JOB.contains(numbers));
         let job = JOB.replace(numbers, "").replace("\"record\"", "\"none\"");
         let modes = "seeds = 1\n[[vary]]\nmode = [\"none\", \"record\"]\nepsilon = 2.0";
-        let problem = cells_of(&job, modes).unwrap_err().to_string();
+        let problem = cells_with_job(&job, modes).unwrap_err().to_string();
         let overrides = "privacy.delta: is missing or not a number: mode \"record\" needs it";
         assert!(problem.contains(overrides), "{problem}");
-        let chosen = cells_of(&job, &format!("{modes}\nprivacy.delta = 1e-6")).unwrap();
+        let chosen = cells_with_job(&job, &format!("{modes}\nprivacy.delta = 1e-6")).unwrap();
         let clips = chosen.iter().map(|cell| cell.job.privacy.clip_norm).collect::<Vec<_>>();
         assert!(clips.contains(&10.0) && clips.iter().any(|clip| *clip < 10.0), "{clips:?}");
         let given = format!("{modes}\nprivacy.delta = 1e-6\nclip_norm = 3.0\nsampling_rate = 0.1");
-        let found = cells_of(&job, &given).unwrap();
+        let found = cells_with_job(&job, &given).unwrap();
         assert!(found.iter().all(|cell| cell.job.privacy.clip_norm == 3.0));
         // A job without noise needs no further privacy settings.
-        let plain = cells_of(&job, "seeds = 1\n[[vary]]\nrounds = [3, 4]").unwrap();
+        let plain = cells_with_job(&job, "seeds = 1\n[[vary]]\nrounds = [3, 4]").unwrap();
         assert!(plain.iter().all(|cell| cell.job.privacy.clip_norm == 10.0));
     }
 
@@ -309,7 +314,10 @@ mod tests {
                 "[[vary]]\npartitoin.alpha = 1.0",
                 "unknown setting `partitoin`; did you mean `partition`?",
             ),
-            ("passes.alone = { count = 1, batch_size = 1, learning_rate = 1 }", "models of texts"),
+            (
+                "passes.alone = { count = 1, batch_size = 1, learning_rate = 1 }",
+                "only to text models",
+            ),
             ("passes.cyclic = { count = 1, batch_size = 1, learning_rate = 1 }", "or \"alone\""),
             ("passes.alone = { count = 1, batch_size = 0, learning_rate = 1 }", "nonzero"),
             ("rounds = \"x\"", "rounds: a whole number"),

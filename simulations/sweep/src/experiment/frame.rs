@@ -1,6 +1,4 @@
-//! Tables of results for programs: named columns, each of one type, as Parquet or CSV.
-//!
-//! This module is independent of runs.
+//! A minimal data frame for machine-readable results: named, typed columns that are written as Parquet or CSV.
 
 use std::str::FromStr;
 use std::sync::Arc;
@@ -15,7 +13,7 @@ use parquet::schema::types::{Type, TypePtr};
 
 use tributary_federation::tables::text_table::add_line;
 
-/// The cells of a column; one that is missing is `None`.
+/// A column of strings (`Text`), integers (`Whole`) or floats (`Real`). `None` is a missing value.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Column {
     Text(Vec<Option<String>>),
@@ -30,10 +28,10 @@ pub struct Frame(Vec<(String, Column)>);
 impl Column {
     /// Creates a column from texts. It is numeric if all of them are numbers.
     pub fn from_texts(texts: Vec<Option<String>>) -> Self {
-        if let Some(whole) = numbers(&texts) {
-            return Self::Whole(whole);
+        if let Some(integers) = parse_numbers(&texts) {
+            return Self::Whole(integers);
         }
-        match numbers(&texts) {
+        match parse_numbers(&texts) {
             Some(real) => Self::Real(real),
             None => Self::Text(texts),
         }
@@ -47,7 +45,7 @@ impl Column {
         }
     }
 
-    /// A cell as CSV has it.
+    /// Formats one value for CSV; a missing value is empty.
     fn cell(&self, row: usize) -> String {
         match self {
             Self::Text(cells) => cells.get(row).cloned().flatten(),
@@ -84,7 +82,11 @@ impl Column {
                 let numbers: Vec<f64> = cells.iter().copied().flatten().collect();
                 writer.write_batch(&numbers, Some(&definition_levels(cells)), None)?;
             }
-            _ => return Err(Error::General("a column of another type".to_owned())),
+            _ => {
+                return Err(Error::General(
+                    "the column's type does not match its Parquet writer".to_owned(),
+                ));
+            }
         }
         Ok(())
     }
@@ -106,7 +108,7 @@ impl Frame {
         self.0.first().map_or(0, |(_, column)| column.len())
     }
 
-    /// As a Parquet file.
+    /// Encodes the frame as a Parquet file.
     pub fn parquet(&self) -> Result<Vec<u8>, Error> {
         let fields: Result<Vec<TypePtr>, _> =
             self.0.iter().map(|(name, column)| column.field(name)).collect();
@@ -127,7 +129,7 @@ impl Frame {
         writer.into_inner()
     }
 
-    /// As CSV, with a line of names.
+    /// Encodes the frame as CSV with a header line.
     pub fn csv(&self) -> String {
         let mut out = Vec::new();
         add_line(self.0.iter().map(|(name, _)| name), &mut out);
@@ -139,7 +141,7 @@ impl Frame {
 }
 
 /// Parses all texts as `N`, or returns `None` if any fails.
-fn numbers<N: FromStr>(texts: &[Option<String>]) -> Option<Vec<Option<N>>> {
+fn parse_numbers<N: FromStr>(texts: &[Option<String>]) -> Option<Vec<Option<N>>> {
     let number = |text: &Option<String>| match text {
         Some(text) => text.parse().ok().map(Some),
         None => Some(None),

@@ -1,4 +1,4 @@
-//! Finds infeasible cells from their plans, before any training.
+//! Finds a sweep's infeasible cells (combinations of settings) from their job plans, before any training.
 //!
 //! If an epsilon cannot be reached, or a sum needs more agencies than exist, only the affected cells are skipped.
 
@@ -22,8 +22,8 @@ pub struct InfeasibleCells {
     pub problem: String,
 }
 
-/// Splits the cells into feasible and infeasible ones. Only rows without a result are checked, using tables that are
-/// built below `out`.
+/// Splits the cells into feasible and infeasible ones. Each combination of settings without a cached result is checked
+/// once, using tables that are built below `out`.
 ///
 /// # Errors
 /// If no cell is feasible.
@@ -33,21 +33,24 @@ pub fn split_feasible(
     is_trained: impl Fn(&SweepCell) -> bool,
 ) -> Result<(Vec<SweepCell>, Vec<InfeasibleCells>), SimulationError> {
     let (count, mut records) = (cells.len(), Records::default());
-    let (mut found, mut feasible) = (BTreeMap::<String, Option<String>>::new(), Vec::new());
+    let (mut problem_by_row, mut feasible) =
+        (BTreeMap::<String, Option<String>>::new(), Vec::new());
     for sweep_cell in cells {
         let row = sweep_cell.cell.row().to_owned();
-        let problem = found.entry(row).or_insert_with(|| {
+        let problem = problem_by_row.entry(row).or_insert_with(|| {
             if is_trained(&sweep_cell) {
                 None
             } else {
-                check(&sweep_cell, out, trainer, &mut records).err().map(|e| e.to_string())
+                check_feasibility(&sweep_cell, out, trainer, &mut records)
+                    .err()
+                    .map(|e| e.to_string())
             }
         });
         if problem.is_none() {
             feasible.push(sweep_cell);
         }
     }
-    let problems = found.into_iter().filter_map(|(name, problem)| Some((name, problem?)));
+    let problems = problem_by_row.into_iter().filter_map(|(name, problem)| Some((name, problem?)));
     let left_out: Vec<_> =
         problems.map(|(name, problem)| InfeasibleCells { name, problem }).collect();
     match left_out.first().filter(|_| feasible.is_empty()) {
@@ -61,7 +64,7 @@ pub fn split_feasible(
 /// Cached declared record counts, by data source and data specification.
 type Records = BTreeMap<String, Vec<u64>>;
 
-fn check(
+fn check_feasibility(
     sweep_cell: &SweepCell,
     out: &Path,
     trainer: TrainerKind,
@@ -86,7 +89,7 @@ fn check(
             });
             let tables =
                 tables.map_err(|error| sweep_cell.source.explain_error(error, &job.data))?;
-            let declared = tables.declared(mode);
+            let declared = tables.declared_records(mode);
             declared_cache.insert(key, declared.clone());
             declared
         }

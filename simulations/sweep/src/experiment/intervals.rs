@@ -8,8 +8,8 @@ use super::results::{Row, Run, mean_and_deviation};
 ///
 /// `t(0.975; n - 1) s / sqrt(n)` (Student 1908), which holds exactly if what is measured is normal over the seeds.
 pub fn half_width(deviation: f64, count: usize) -> f64 {
-    let freedom = count.saturating_sub(1) as f64;
-    let t = StudentsT::new(0.0, 1.0, freedom).map(|t| t.inverse_cdf(0.975));
+    let degrees_of_freedom = count.saturating_sub(1) as f64;
+    let t = StudentsT::new(0.0, 1.0, degrees_of_freedom).map(|t| t.inverse_cdf(0.975));
     t.map_or(0.0, |t| t * deviation / (count as f64).sqrt())
 }
 
@@ -25,7 +25,8 @@ pub fn rows(rows: &[Row]) -> Vec<Row> {
     rows
 }
 
-/// The mean learning curve of runs, with half of the interval at each point that all of them have.
+/// Returns the runs' mean learning curve as (round, mean, interval half-width), for the rounds that every run
+/// evaluated.
 pub fn curve(runs: &[&Run]) -> Vec<(u32, f64, f64)> {
     let Some((first, others)) = runs.split_first() else { return Vec::new() };
     let at = |round: u32| {
@@ -43,7 +44,7 @@ pub fn curve(runs: &[&Run]) -> Vec<(u32, f64, f64)> {
 mod tests {
     use super::*;
 
-    /// Quantiles as tables of the distribution have them.
+    /// The expected quantiles are those of standard t tables.
     #[test]
     fn intervals_are_those_of_students_t() {
         for (count, t) in [(2, 12.706), (3, 4.303), (5, 2.776), (10, 2.262), (31, 2.042)] {

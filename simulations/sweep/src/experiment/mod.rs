@@ -1,8 +1,9 @@
-//! Sweeps: a scenario over several seeds, with lists of values of which every combination is trained and measured.
+//! Sweeps, which train and evaluate a scenario for every combination of the listed settings and for several seeds.
 //!
-//! A file becomes cells, which run through the same coordinator and engines as [`tributary_federation::rounds`] always
-//! does. Finished cells are cached, so an interrupted sweep resumes, and several machines may share a results folder.
-//! `simulate utility`, `inventory` and `language` are sweeps whose files are inside the program.
+//! A sweep file expands into cells, one per combination and seed. Each runs through the ordinary coordinator and node
+//! engines, using [`tributary_federation::rounds`]. Finished cells are cached, so an interrupted sweep resumes, and
+//! several machines may share a results folder. `simulate utility`, `inventory` and `language` are sweeps whose files
+//! are compiled into the program.
 
 pub(crate) mod built_in;
 pub(crate) mod export;
@@ -52,7 +53,7 @@ const RESULTS: [&str; 9] = [
 /// The options of `simulate sweep`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// A scenario, which may list values in `[[vary]]`; or an experiment that names one.
+    /// A scenario file, which may list values in `[[vary]]`, or an experiment file that refers to a scenario.
     #[arg(value_name = "FILE.toml")]
     pub file: PathBuf,
     /// Results folder.
@@ -95,8 +96,8 @@ pub fn run(
 /// Callbacks for finished cells and for infeasible ones.
 pub type Listeners<'a> = (&'a (dyn Fn(CellsDone) + Sync), &'a dyn Fn(&InfeasibleCells));
 
-/// Like [`run`], with an optional folder of public files that overrides the scenario's. `count` is called after each
-/// finished cell, and `left_out` for each infeasible cell before training starts.
+/// Like [`run`], with an optional assets folder (base models and tokenizers) that overrides the scenario's. `count` is
+/// called after each finished cell, and `left_out` for each infeasible cell before training starts.
 ///
 /// # Errors
 /// As [`run`].
@@ -154,7 +155,7 @@ pub fn run_with_listeners(
         }
         let (failed, total) = (cells.len() - runs.len(), cells.len());
         if failure.is_none() && failed > 0 {
-            let text = format!("{failed} of {total} cells failed in other tasks, which say why");
+            let text = format!("{failed} of {total} cells failed in other tasks; see their logs");
             failure = Some(SimulationError::Settings(text));
         }
     }
@@ -167,10 +168,10 @@ pub fn run_with_listeners(
     combine_outcomes(failure, table.map(Some))
 }
 
-/// Number of cells that a file has.
+/// Returns the number of cells in a sweep file.
 ///
 /// # Errors
-/// What is wrong with the file.
+/// If the file is invalid.
 pub fn count_cells(options: &Options) -> Result<usize, SimulationError> {
     Ok(options.cells(&Sweep::load(&options.file)?)?.len())
 }
@@ -190,19 +191,19 @@ fn combine_outcomes<T>(
     }
 }
 
-/// Writes the results: runs and means for programs, a table and plots for people. Returns the table.
+/// Writes the machine-readable runs and means, the Markdown table and the plots. Returns the Markdown table.
 fn write(
     written: &WrittenFiles,
     runs: &mut [Run],
     cells: &[SweepCell],
     infeasible_cells: &[InfeasibleCells],
 ) -> Result<String, SimulationError> {
-    let given: BTreeMap<&str, _> = cells
+    let vary_values: BTreeMap<&str, _> = cells
         .iter()
         .map(|sweep_cell| (sweep_cell.cell.name.as_str(), &sweep_cell.cell.given))
         .collect();
     for run in runs.iter_mut() {
-        run.given = given.get(run.name.as_str()).copied().cloned().unwrap_or_default();
+        run.given = vary_values.get(run.name.as_str()).copied().cloned().unwrap_or_default();
     }
     let runs = &*runs;
     let rows = intervals::rows(&results::rows(runs));

@@ -21,7 +21,8 @@ pub struct Experiment {
     /// The base scenario, relative to the file. Absent if the file is itself the scenario.
     pub scenario: Option<PathBuf>,
     seeds: Seeds,
-    /// Whether every run begins with the job's own initial model. Otherwise the seed chooses that, too.
+    /// Whether every run starts from the job's own initial model. Otherwise the run's seed also determines the
+    /// initialisation.
     same_start: bool,
     /// The baselines to train, without federation or privacy.
     compare: Vec<TrainingMethod>,
@@ -78,11 +79,11 @@ fn first_seeds(count: u32) -> Result<Vec<u32>, String> {
 pub enum TrainingMethod {
     /// One model on all records pooled, without privacy.
     Pooled,
-    /// Each agency on its own records, without privacy; the mean of them.
+    /// Each agency trains on its own records, without privacy. The agencies' metrics are averaged.
     Alone,
-    /// One model that goes from agency to agency, without privacy.
+    /// The agencies train one model in turn, without privacy.
     Cyclic,
-    /// The federation.
+    /// Federated training.
     #[default]
     Federated,
 }
@@ -97,7 +98,7 @@ impl TrainingMethod {
 /// One training run of a sweep.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cell {
-    /// Name of its files.
+    /// The unique name, which is also used for the cell's result files.
     pub name: String,
     /// The mode or algorithm, followed by the varied settings other than epsilon.
     pub label: String,
@@ -123,7 +124,7 @@ impl Cell {
 }
 
 impl Experiment {
-    /// Reads the text of a file.
+    /// Parses and validates an experiment file.
     pub fn parse(text: &str) -> Result<Self, String> {
         tributary_settings::read::<Self>(text).map_err(|e| e.to_string())?.checked()
     }
@@ -133,16 +134,16 @@ impl Experiment {
         if keys.get("vary").is_some_and(Value::is_table) {
             return Err("vary: there may be several: write [[vary]] and not [vary]".into());
         }
-        let read = keys.try_into::<Self>();
-        read.map_err(|e| e.to_string().trim_end().replace('\n', " "))?.checked()
+        let parsed = keys.try_into::<Self>();
+        parsed.map_err(|e| e.to_string().trim_end().replace('\n', " "))?.checked()
     }
 
     fn checked(self) -> Result<Self, String> {
         if self.compare.contains(&TrainingMethod::Federated) {
-            return Err("compare: \"pooled\", \"alone\" or \"cyclic\"".into());
+            return Err("compare: expected \"pooled\", \"alone\" or \"cyclic\"".into());
         }
         if self.passes.keys().any(|method| *method > TrainingMethod::Alone) {
-            Err("passes: \"pooled\" or \"alone\"".into())
+            Err("passes: expected \"pooled\" or \"alone\"".into())
         } else {
             Ok(self)
         }
@@ -178,7 +179,9 @@ impl Experiment {
             }
         };
         if !self.passes.is_empty() && job.data.text.is_none() {
-            return Err("passes: are for models of texts; others train to convergence".into());
+            return Err(
+                "passes: applies only to text models; other baselines train to convergence".into(),
+            );
         }
         let (mut base, mut without_privacy) = (as_table(job)?, Table::new());
         without_privacy
@@ -192,9 +195,9 @@ impl Experiment {
         let mut rows: Vec<Cell> = rows.collect::<Result<Vec<_>, _>>()?.concat();
         let labels: Vec<String> = rows.iter().map(|row| row.label.clone()).collect();
         rows.sort_by(|a, b| {
-            let place = |row: &Cell| labels.iter().position(|label| *label == row.label);
+            let label_position = |row: &Cell| labels.iter().position(|label| *label == row.label);
             let epsilon = |row: &Cell| row.job.privacy.epsilon.unwrap_or_default();
-            place(a).cmp(&place(b)).then(epsilon(a).total_cmp(&epsilon(b)))
+            label_position(a).cmp(&label_position(b)).then(epsilon(a).total_cmp(&epsilon(b)))
         });
         // Without noise, cells that differ only in epsilon are identical.
         rows.dedup();
@@ -206,8 +209,8 @@ impl Experiment {
         let (first, mut data_settings) = first.unwrap_or_default();
         let baseline_scenario = sections::baseline_scenario(first, scenario);
         data_settings.retain(|name, _| sections::affects_tables(name));
-        let seeded = |cell: &Cell| -> Vec<Cell> {
-            let with = |seed: &u32| {
+        let cells_per_seed = |cell: &Cell| -> Vec<Cell> {
+            let with_seed = |seed: &u32| {
                 let mut cell = Cell { seed: *seed, ..cell.clone() };
                 cell.name = format!("{}-{seed}", cell.name);
                 if !self.same_start {
@@ -215,7 +218,7 @@ impl Experiment {
                 }
                 cell
             };
-            seeds.iter().map(with).collect()
+            seeds.iter().map(with_seed).collect()
         };
         let mut cells = Vec::new();
         for &method in &self.compare {
@@ -227,15 +230,15 @@ impl Experiment {
             let cell =
                 Cell { name, label, method, job, seed: 0, settings, given, scenario, passes };
             cells.extend(if self.comparisons == BaselineModels::Best {
-                seeded(&cell)
+                cells_per_seed(&cell)
             } else {
                 vec![cell]
             });
         }
         for row in rows {
-            cells.extend(seeded(&Cell { name: format!("{name}-{}", row.name), ..row }));
+            cells.extend(cells_per_seed(&Cell { name: format!("{name}-{}", row.name), ..row }));
         }
-        if seeds.is_empty() { Err("seeds: at least one".into()) } else { Ok(cells) }
+        if seeds.is_empty() { Err("seeds: at least one is required".into()) } else { Ok(cells) }
     }
 }
 

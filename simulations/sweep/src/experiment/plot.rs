@@ -12,17 +12,18 @@ use super::results::{FIGURES, Row, Run};
 pub fn comparison(rows: &[Row], figures: &[&str], spread: &str) -> Option<String> {
     let mut chart = Chart::new(title(rows.first()?), "");
     for row in rows {
-        let (name, named) = (named(row), FIGURES.iter().filter(|one| figures.contains(&one.0)));
+        let (name, selected_metrics) =
+            (row_label(row), FIGURES.iter().filter(|one| figures.contains(&one.0)));
         chart.marks.extend(figures.is_empty().then(|| mark(&name, row.quality().0)));
-        chart.marks.extend(named.filter_map(|&(figure, heading, ..)| {
+        chart.marks.extend(selected_metrics.filter_map(|&(figure, heading, ..)| {
             Some(Mark { series: heading.to_owned(), ..mark(&name, row.figure(figure)?) })
         }));
     }
-    chart.range = Some(min_max(spreads(&chart)));
+    chart.range = Some(min_max(interval_bounds(&chart)));
     Some(chart.to_svg_file(&[format!("Mean and {spread} over the seeds.")]))
 }
 
-/// Quality against epsilon, a line for each mode.
+/// Plots the primary metric against epsilon, with one line per privacy mode.
 pub fn against_epsilon(rows: &[Row]) -> Option<String> {
     let title = title(rows.iter().find(|row| row.target.is_some())?) + " against epsilon";
     let mut chart = Chart::new(title, "epsilon of the whole job (logarithmic)");
@@ -39,40 +40,43 @@ pub fn against_epsilon(rows: &[Row]) -> Option<String> {
         };
         chart.reference_lines.push(Mark::new(name, row.quality().0.0, 3));
     }
-    Some(lines(chart, "A line for each privacy mode; the grey levels are without privacy."))
+    Some(render_line_chart(
+        chart,
+        "One line per privacy mode; the grey reference lines are runs without privacy.",
+    ))
 }
 
-/// How the models of each row learned, by the share of their rounds that is done.
+/// Plots each result row's learning curve against the percentage of rounds completed.
 pub fn learning(rows: &[Row], runs: &[Run]) -> Option<String> {
-    let chart = Chart::new(title(rows.first()?), "% of its training");
+    let chart = Chart::new(title(rows.first()?), "% of training completed");
     let mut chart = Chart { has_numeric_axis: true, ..chart };
     for row in rows {
         let curve = intervals::curve(&runs.iter().filter(|run| row.has(run)).collect::<Vec<_>>());
         let total_rounds = curve.last().map_or(1.0, |(round, ..)| f64::from(*round));
-        let point = |&(round, mean, half): &(u32, f64, f64)| {
+        let point = |&(round, mean, half_width): &(u32, f64, f64)| {
             (
                 100.0 * f64::from(round) / total_rounds,
-                mark(&format!("round {round} of {total_rounds}"), (mean, half)),
+                mark(&format!("round {round} of {total_rounds}"), (mean, half_width)),
             )
         };
-        chart.line(&named(row), curve.iter().map(point));
+        chart.line(&row_label(row), curve.iter().map(point));
     }
     let caption = "Mean quality on held-out records as training went on, with the 95 % interval over the seeds.";
-    (!chart.is_empty()).then(|| lines(chart, caption))
+    (!chart.is_empty()).then(|| render_line_chart(chart, caption))
 }
 
 /// Renders a line chart. Intervals may extend the axis by the range of the values on each side, and are clipped beyond
 /// that.
-fn lines(mut chart: Chart, caption: &str) -> String {
+fn render_line_chart(mut chart: Chart, caption: &str) -> String {
     let values = || chart.marks.iter().chain(&chart.reference_lines).filter_map(|mark| mark.value);
     let ((low, high), (interval_min, interval_max)) =
-        (min_max(values()), min_max(spreads(&chart).chain(values())));
+        (min_max(values()), min_max(interval_bounds(&chart).chain(values())));
     let margin = (high - low).max(0.02);
     chart.range = Some((interval_min.max(low - margin), interval_max.min(high + margin)));
     chart.to_svg_file(&[caption.to_owned()])
 }
 
-fn spreads(chart: &Chart) -> impl Iterator<Item = f64> {
+fn interval_bounds(chart: &Chart) -> impl Iterator<Item = f64> {
     chart.marks.iter().filter_map(|mark| mark.bounds).flat_map(<[f64; 2]>::from)
 }
 
@@ -84,7 +88,7 @@ fn title(row: &Row) -> String {
     format!("{}: {}", row.problem, row.quality().1)
 }
 
-fn named(row: &Row) -> String {
+fn row_label(row: &Row) -> String {
     row.label() + &row.target.map_or(String::new(), |epsilon| format!(", epsilon {epsilon}"))
 }
 
@@ -101,8 +105,9 @@ mod tests {
     /// An interval outside the axis would be clipped, and so look too short.
     #[test]
     fn the_axis_holds_all_intervals() {
-        let both = |mean: f64| [-0.05, 0.05].map(|off| run(&mean.to_string(), mean + off));
-        let svg = comparison(&rows(&[0.7, 0.85, 0.95].map(both).concat()), &[], "").unwrap();
+        let runs_around =
+            |mean: f64| [-0.05, 0.05].map(|offset| run(&mean.to_string(), mean + offset));
+        let svg = comparison(&rows(&[0.7, 0.85, 0.95].map(runs_around).concat()), &[], "").unwrap();
         let length = |bar: &str| {
             let x = |at| bar.split('"').nth(at).unwrap().parse::<f64>().unwrap();
             x(5) - x(1)

@@ -8,7 +8,7 @@ use tributary_job::evaluation::SQUARED_ERROR;
 use super::plan::{Cell, TrainingMethod};
 use super::vary::{self, strip_settings};
 
-/// Fields of a run that are columns of the table for programs.
+/// The fields of a run that are always columns of the CSV and Parquet results.
 pub const COLUMNS: &str = "problem,what,mode,target,seed,accuracy,auc,bits,epsilon,delta,\
                        noise_multiplier,rounds,sampling_rate,clip_norm,seconds";
 
@@ -37,25 +37,25 @@ pub struct Quality {
     pub own_accuracy: f64,
 }
 
-/// One training and its measurements on the held-out records.
+/// One training run and its metrics on the held-out records.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Run {
-    /// The experiment.
+    /// The name of the sweep.
     pub problem: String,
     /// The cell's name, which is also used for its files.
     pub name: String,
     pub what: TrainingMethod,
     /// The privacy mode or algorithm, followed by the varied settings.
     pub mode: String,
-    /// Epsilon that was asked for.
+    /// The target epsilon.
     pub target: Option<f64>,
     pub seed: u32,
     /// Accuracy on the held-out records, or per token for a language model; absent for regression.
     pub accuracy: Option<f64>,
     /// Area under the ROC curve, of binary labels.
     pub auc: Option<f64>,
-    /// On each agency's own held-out records, where it has any.
+    /// Metrics on each agency's own held-out records, if it has any.
     pub sites: BTreeMap<String, Site>,
     /// The plan's epsilon, which the agencies reserve in their budget ledgers.
     pub epsilon: Option<f64>,
@@ -71,7 +71,7 @@ pub struct Run {
     pub round_millis: Option<f64>,
     /// Wall-clock time.
     pub seconds: f64,
-    /// Hash of all that the result depends on.
+    /// The cache key: a hash of all inputs of the run.
     pub key: String,
     /// Bits per token, of a language model.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -135,7 +135,8 @@ impl Run {
     }
 }
 
-/// Runs that differ in the seed only. Pairs are mean and standard deviation over the seeds.
+/// A summary of the runs that differ only in their seed. As in a run, `problem` is the sweep's name, `what` the
+/// training method and `target` the target epsilon.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Row {
     pub problem: String,
@@ -145,10 +146,10 @@ pub struct Row {
     pub delta: f64,
     /// Number of runs.
     pub seeds: usize,
-    /// By the names of [`FIGURES`].
+    /// Mean and standard deviation of each metric over the seeds, keyed by its name in [`FIGURES`].
     #[serde(flatten)]
     pub figures: BTreeMap<&'static str, Option<(f64, f64)>>,
-    /// The largest epsilon of a plan.
+    /// The largest planned epsilon among the runs.
     pub epsilon: Option<f64>,
     pub round_millis: Option<f64>,
     /// The varied settings of the row's runs.
@@ -167,11 +168,13 @@ impl Row {
             ("sites", "mean accuracy of the sites"),
             ("auc", "AUC"),
         ];
-        let first = order.into_iter().find_map(|(name, words)| Some((self.figure(name)?, words)));
+        let first = order
+            .into_iter()
+            .find_map(|(name, display_name)| Some((self.figure(name)?, display_name)));
         first.unwrap_or((self.figure("accuracy").unwrap_or_default(), "accuracy"))
     }
 
-    /// One of [`FIGURES`], if all of its runs have it.
+    /// Returns the mean and spread of a metric from [`FIGURES`], if all of the row's runs have that metric.
     pub fn figure(&self, name: &str) -> Option<(f64, f64)> {
         *self.figures.get(name)?
     }
@@ -187,14 +190,14 @@ impl Row {
         format!("{what}, no privacy{}", vary::label_suffix(&self.settings))
     }
 
-    /// Whether a run belongs to it.
+    /// Whether a run belongs to this row.
     pub fn has(&self, run: &Run) -> bool {
         let row_key = (&self.problem, self.what, &self.mode, self.target);
         row_key == (&run.problem, run.what, &run.mode, run.target)
     }
 }
 
-/// The rows, in the order of their first runs.
+/// Groups runs that differ only in their seed into rows, in order of first appearance.
 pub fn rows(runs: &[Run]) -> Vec<Row> {
     let mut rows: Vec<Row> = Vec::new();
     for run in runs {
@@ -230,7 +233,8 @@ pub fn rows(runs: &[Run]) -> Vec<Row> {
 /// A metric: its column name, display name, display factor, decimal places and accessor.
 pub type Figure = (&'static str, &'static str, f64, usize, fn(&Run) -> Option<f64>);
 
-/// All metrics. Each becomes a column if any run has it.
+/// All metrics. Each becomes a column if any run has it. A site is an agency, and "own offsets" are per-agency logit
+/// offsets.
 pub const FIGURES: [Figure; 10] = [
     ("accuracy", "accuracy, %", 100.0, 1, |run| run.accuracy),
     ("explained", EXPLAINED, 1.0, 3, |run| run.explained),
@@ -250,7 +254,8 @@ pub fn figures(rows: &[Row]) -> Vec<Figure> {
     FIGURES.into_iter().filter(has).collect()
 }
 
-/// A table for each experiment, and one by agency where these have held-out records of their own.
+/// Renders a Markdown table for each experiment, and a per-agency table if the agencies have their own held-out
+/// records.
 pub fn markdown(rows: &[Row], runs: &[Run]) -> String {
     let mut out = String::new();
     for rows in rows.chunk_by(|a, b| a.problem == b.problem) {
@@ -259,11 +264,11 @@ pub fn markdown(rows: &[Row], runs: &[Run]) -> String {
         let header: Vec<_> =
             ["what", "epsilon", "delta"].into_iter().chain(names).chain(["seeds"]).collect();
         let line = |row: &Row| {
-            let private = |text: String| if row.target.is_some() { text } else { "-".into() };
+            let if_private = |text: String| if row.target.is_some() { text } else { "-".into() };
             let mut line = vec![
                 row.label(),
-                private(row.target.unwrap_or_default().to_string()),
-                private(format!("{:e}", row.delta)),
+                if_private(row.target.unwrap_or_default().to_string()),
+                if_private(format!("{:e}", row.delta)),
             ];
             for &(name, _, factor, digits, _) in &figures {
                 line.push(match row.figure(name).map(|(a, b)| (a * factor, b * factor)) {
@@ -288,7 +293,7 @@ pub fn markdown(rows: &[Row], runs: &[Run]) -> String {
 /// Accuracy and AUC of each agency's own held-out records, averaged over the seeds: alone, pooled, and
 /// federated without and with privacy.
 fn by_site(rows: &[Row], runs: &[Run]) -> String {
-    let shown = |row: &&Row| match row.what {
+    let is_shown = |row: &&Row| match row.what {
         TrainingMethod::Federated => {
             let kind = row.mode.split(", ").next().unwrap_or_default();
             ["none", "fedavg", "own-intercept", "record"].contains(&kind)
@@ -296,7 +301,7 @@ fn by_site(rows: &[Row], runs: &[Run]) -> String {
         what => what != TrainingMethod::Cyclic,
     };
     let (mut header, mut lines) = (vec!["agency".to_owned()], BTreeMap::new());
-    for row in rows.iter().filter(shown) {
+    for row in rows.iter().filter(is_shown) {
         let epsilon = row.target.map_or(String::new(), |e| format!(", epsilon {e}"));
         header.push(format!("{}{epsilon}", row.label()));
         let mut sites_by_agency: BTreeMap<&String, Vec<&Site>> = BTreeMap::new();

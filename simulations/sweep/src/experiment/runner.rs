@@ -1,4 +1,4 @@
-//! Trains cells and evaluates them on held-out records.
+//! Trains a sweep's cells (one run per combination of settings and seed) and evaluates them on held-out records.
 //!
 //! A result depends on the job, tables, seed and trainer, and is recomputed if any of them changes.
 
@@ -29,7 +29,7 @@ use crate::cells::{CellsDone, ProgressCallback, ResultCache, TrainedFederation};
 /// Default approximate number of points on a learning curve.
 const DEFAULT_CURVE_POINTS: u32 = 10;
 
-/// The runs that have a result, and how many failed and why.
+/// The completed runs, and an error that summarises any failed cells.
 pub type SweepOutcome = (Vec<Run>, Option<SimulationError>);
 
 /// The state shared by all cells of a sweep.
@@ -52,23 +52,23 @@ impl<'a> Runner<'a> {
         Ok(Self { sweep, written, cache: ResultCache::new(written.root())?, trainer })
     }
 
-    /// Hash of all that the result of a cell depends on.
-    pub fn key(&self, one: &SweepCell) -> Result<String, SimulationError> {
-        let (SweepCell { cell, conditions, .. }, sweep) = (one, &self.sweep.name);
+    /// Returns a cell's cache key, a hash of all inputs of its result.
+    pub fn key(&self, sweep_cell: &SweepCell) -> Result<String, SimulationError> {
+        let (SweepCell { cell, conditions, .. }, sweep) = (sweep_cell, &self.sweep.name);
         let name = match (cell.method, cell.passes, self.sweep.experiment.comparisons) {
             (TrainingMethod::Federated, ..) => cell.name.clone(),
             (what, Some(passes), _) => format!("{sweep} {what:?} {passes:?}"),
             (_, None, BaselineModels::SameNetwork) => sweep.clone(),
             (what, None, baseline_models) => format!("{sweep} {what:?} {baseline_models:?}"),
         };
-        let tables = one.source.digest(self.written.root())?;
+        let tables = sweep_cell.source.digest(self.written.root())?;
         let mut parts = vec![tables.as_str(), &name, self.trainer.name(), result_key::KEY_VERSION];
         // Masking does not change the sums, so the protocol alone does not change the key.
         let mut undisturbed = conditions.clone();
         (undisturbed.participation, undisturbed.defence) = Default::default();
         undisturbed.attacks.clear();
         let faults = (!undisturbed.faults.is_empty()).then(|| format!("{:?}", undisturbed.faults));
-        let others = (undisturbed != *conditions).then(|| format!("{conditions:?}"));
+        let condition_text = (undisturbed != *conditions).then(|| format!("{conditions:?}"));
         // A baseline's result stores its settings, so they enter the key. A federated cell's name already contains
         // them.
         let includes_settings =
@@ -84,15 +84,15 @@ impl<'a> Runner<'a> {
         let points = experiment.curve.unwrap_or(DEFAULT_CURVE_POINTS);
         let has_other_curve = cell.method == TrainingMethod::Federated && points != legacy_points;
         let curve = has_other_curve.then(|| format!("curve {points}"));
-        let optional_parts = [&faults, &others, &settings, &curve];
+        let optional_parts = [&faults, &condition_text, &settings, &curve];
         parts.extend(optional_parts.into_iter().filter_map(|part| part.as_deref()));
         let parts: Vec<&[u8]> = parts.into_iter().map(str::as_bytes).collect();
         result_key::key("tributary/utility/v1", &cell.job, &parts)
     }
 
     /// Returns a cell's cached result, if any.
-    pub fn cached_run(&self, one: &SweepCell) -> Result<Option<Run>, SimulationError> {
-        Ok(self.cache.find(&one.cell.name, &self.key(one)?))
+    pub fn cached_run(&self, sweep_cell: &SweepCell) -> Result<Option<Run>, SimulationError> {
+        Ok(self.cache.find(&sweep_cell.cell.name, &self.key(sweep_cell)?))
     }
 
     /// Calls `train` for each cell without a cached result, `jobs` at a time.
@@ -103,18 +103,22 @@ impl<'a> Runner<'a> {
         listeners: (ProgressCallback<'_>, &(dyn Fn(CellsDone) + Sync)),
         train: impl Fn(&SweepCell, &mut Run, ProgressCallback<'_>) -> Result<(), SimulationError> + Sync,
     ) -> Result<SweepOutcome, SimulationError> {
-        let keys = cells.iter().map(|one| self.key(one).map(|key| (one.cell.name.as_str(), key)));
+        let keys = cells
+            .iter()
+            .map(|sweep_cell| self.key(sweep_cell).map(|key| (sweep_cell.cell.name.as_str(), key)));
         let keys = keys.collect::<Result<Vec<_>, _>>()?;
         Ok(self.cache.run(&keys, jobs, listeners, |at, on_status| {
-            let (one, started) = (cells[at], Instant::now());
-            let mut run = Run::from_cell(&self.sweep.name, &one.cell, &keys[at].1);
-            let trained = train(one, &mut run, on_status);
-            trained.map_err(|error| one.source.explain_error(error, &one.cell.job.data))?;
+            let (sweep_cell, started) = (cells[at], Instant::now());
+            let mut run = Run::from_cell(&self.sweep.name, &sweep_cell.cell, &keys[at].1);
+            let trained = train(sweep_cell, &mut run, on_status);
+            trained.map_err(|error| {
+                sweep_cell.source.explain_error(error, &sweep_cell.cell.job.data)
+            })?;
             Ok(Run { seconds: started.elapsed().as_secs_f64(), ..run })
         }))
     }
 
-    /// Trains and measures one cell.
+    /// Trains and evaluates one cell, and records the metrics in `run`.
     pub fn train(
         &self,
         one: &SweepCell,
@@ -123,7 +127,7 @@ impl<'a> Runner<'a> {
     ) -> Result<(), SimulationError> {
         let (data, mut cell) = (one.source.data(self.written.root())?, one.cell.clone());
         let tables = data.load(&cell.job.agencies, &cell.job.data)?;
-        let declared = tables.declared(cell.job.privacy.mode);
+        let declared = tables.declared_records(cell.job.privacy.mode);
         one.conditions.choose_hyperparameters(&mut cell.job, &declared);
         let (cell, job) = (&cell, &cell.job);
         tables.check(job, &data)?;
@@ -135,7 +139,7 @@ impl<'a> Runner<'a> {
             job.agencies.iter().filter(|_| self.sweep.experiment.sites).map(agency_specific);
         let sites = sites.collect::<Result<Vec<_>, _>>()?;
         let tests: Vec<&Dataset> = [&tables.test].into_iter().chain(&sites).collect();
-        let all: Vec<usize> = (0..tables.silos.len()).collect();
+        let all_agencies: Vec<usize> = (0..tables.silos.len()).collect();
         let mut train_baselines = |groups: &[Vec<usize>]| match &cell.passes {
             Some(passes) => {
                 let one = |group: &Vec<usize>| {
@@ -158,40 +162,42 @@ impl<'a> Runner<'a> {
             ),
         };
         // The first evaluation is on the common test table, and the rest are on each agency's own.
-        let measured = match cell.method {
+        let evaluation = match cell.method {
             TrainingMethod::Federated => {
                 self.train_federated((cell, &one.conditions), (&tables, &tests), run, on_status)?
             }
-            TrainingMethod::Pooled => train_baselines(&[all])?.concat(),
+            TrainingMethod::Pooled => train_baselines(&[all_agencies])?.concat(),
             TrainingMethod::Cyclic => baselines::train_cyclic(job, &tables, &tests, self.trainer)?,
             TrainingMethod::Alone => {
-                let each = train_baselines(&all.iter().map(|at| vec![*at]).collect::<Vec<_>>())?;
-                let common: Vec<_> = each.iter().filter_map(|one| one.first().copied()).collect();
+                let per_agency =
+                    train_baselines(&all_agencies.iter().map(|at| vec![*at]).collect::<Vec<_>>())?;
+                let common: Vec<_> =
+                    per_agency.iter().filter_map(|one| one.first().copied()).collect();
                 let agency_specific =
-                    each.iter().enumerate().filter_map(|(at, one)| one.get(at + 1).copied());
+                    per_agency.iter().enumerate().filter_map(|(at, one)| one.get(at + 1).copied());
                 [average_evaluations(&common)].into_iter().chain(agency_specific).collect()
             }
         };
-        for (at, measured) in measured.iter().enumerate() {
+        for (at, evaluation) in evaluation.iter().enumerate() {
             let agency = at.checked_sub(1).and_then(|at| job.agencies.get(at));
             if job.data.has_numeric_predictions() {
                 // Sites are compared by accuracy, which regression lacks.
                 if agency.is_none() {
-                    run.squared_error = Some(require_defined(measured.log_loss)?);
-                    run.explained = measured.errors.and_then(|errors| errors.explained);
+                    run.squared_error = Some(require_defined(evaluation.log_loss)?);
+                    run.explained = evaluation.errors.and_then(|errors| errors.explained);
                 }
                 continue;
             }
             // A NaN prediction merely counts as wrong, so only the loss reveals divergence.
-            require_defined(measured.log_loss)?;
-            let accuracy = require_defined(measured.accuracy)?;
+            require_defined(evaluation.log_loss)?;
+            let accuracy = require_defined(evaluation.accuracy)?;
             match agency {
                 Some(agency) => {
-                    run.sites.insert(agency.clone(), Site { accuracy, auc: measured.auc });
+                    run.sites.insert(agency.clone(), Site { accuracy, auc: evaluation.auc });
                 }
                 None => {
                     (run.accuracy, run.auc, run.bits) =
-                        (Some(accuracy), measured.auc, bits(job, measured))
+                        (Some(accuracy), evaluation.auc, bits_per_token(job, evaluation))
                 }
             }
         }
@@ -209,14 +215,14 @@ impl<'a> Runner<'a> {
     ) -> Result<Vec<Evaluation>, SimulationError> {
         let mut trainer = trainers::make(self.trainer, (&job.model, &job.data), &tables.assets)?;
         let silos: Vec<&Dataset> = group.iter().map(|at| &tables.silos[*at].1).collect();
-        let norm = Normalisation::identity(0);
+        let normalisation = Normalisation::identity(0);
         let measure = |trainer: &mut dyn Trainer, model: &[f32], table: &Dataset| {
-            with_all_cores(|| evaluate(trainer, model, table, &all_rows(table), &norm))
+            with_all_cores(|| evaluate(trainer, model, table, &all_rows(table), &normalisation))
         };
         let model = passes.train(trainer.as_mut(), job, &silos, |trainer, pass, model| {
             on_status(&format!("{}: pass {pass} of {}", run.name, passes.count));
             if run.what == TrainingMethod::Pooled {
-                run.curve.push((pass, quality(job, &measure(trainer, model, &tables.test)?)?));
+                run.curve.push((pass, curve_metric(job, &measure(trainer, model, &tables.test)?)?));
             }
             Ok(())
         })?;
@@ -236,7 +242,7 @@ impl<'a> Runner<'a> {
             let round = entry.round + 1;
             on_status(&format!("{}: round {round} of {}", cell.name, training.rounds.max(round)));
         };
-        let (declared, seed) = (&tables.declared(privacy.mode), u64::from(cell.seed));
+        let (declared, seed) = (&tables.declared_records(privacy.mode), u64::from(cell.seed));
         let (data, trainer) = (&tables.data, self.trainer);
         let setup = Setup { job, data, declared, trainer, seed, conditions };
         let trained = self.cache.train(&cell.name, &setup, &mut observe, visit)?;
@@ -262,28 +268,28 @@ impl<'a> Runner<'a> {
             (&cell.job, self.sweep.experiment.curve.unwrap_or(DEFAULT_CURVE_POINTS));
         let model = (&job.model, &job.data);
         let mut trainer = trainers::make(self.trainer, model, &tables.assets)?;
-        let mut measure = |parameters: &[f32], norm: &Normalisation, table: &Dataset| {
-            evaluate(trainer.as_mut(), parameters, table, &all_rows(table), norm)
+        let mut measure = |parameters: &[f32], normalisation: &Normalisation, table: &Dataset| {
+            evaluate(trainer.as_mut(), parameters, table, &all_rows(table), normalisation)
         };
         let mut curve = Vec::new();
         let visit = |plan: &Plan, state: &ModelState| -> Result<(), SimulationError> {
-            let (round, every) = (state.completed, plan.rounds.div_ceil(points.max(1)));
+            let (round, interval) = (state.completed, plan.rounds.div_ceil(points.max(1)));
             on_status(&format!("{}: checking round {round} of {}", cell.name, plan.rounds));
-            let due = round > 0 && (round.is_multiple_of(every) || round == plan.rounds);
+            let due = round > 0 && (round.is_multiple_of(interval) || round == plan.rounds);
             // Personalised tensors are available only for the final state.
             if due && points > 0 && plan.personal.is_none() {
-                let measured = measure(&state.parameters, &state.normalisation, &tables.test)?;
-                curve.push((round, quality(job, &measured)?));
+                let evaluation = measure(&state.parameters, &state.normalisation, &tables.test)?;
+                curve.push((round, curve_metric(job, &evaluation)?));
             }
             Ok(())
         };
         let trained = self.federate((cell, conditions), tables, (&mut *run, on_status), visit)?;
         run.curve = curve;
-        let (state, agency_specific) = (&trained.replay.state, &trained.personalised);
+        let (state, personalised) = (&trained.replay.state, &trained.personalised);
         let mut evaluate_for = |agency: Option<&String>, table: &Dataset| {
-            let agency_specific = agency.and_then(|agency| agency_specific.get(agency));
+            let personalised = agency.and_then(|agency| personalised.get(agency));
             measure(
-                agency_specific.map_or(state.released(), Vec::as_slice),
+                personalised.map_or(state.released_parameters(), Vec::as_slice),
                 &state.normalisation,
                 table,
             )
@@ -291,54 +297,60 @@ impl<'a> Runner<'a> {
         let sites = job.agencies.iter().zip(tests.iter().skip(1).copied());
         let sites = sites.map(|(agency, table)| evaluate_for(Some(agency), table));
         let sites = sites.collect::<Result<Vec<_>, _>>()?;
-        let overall = match (agency_specific.is_empty(), sites.is_empty()) {
+        let overall = match (personalised.is_empty(), sites.is_empty()) {
             (true, _) => evaluate_for(None, &tables.test)?,
             // Each record is predicted by its own agency's model. AUC is omitted because different models' scores are
             // not comparable.
             (false, false) => Evaluation { auc: None, ..average_evaluations(&sites) },
             (false, true) => {
-                let each =
-                    agency_specific.keys().map(|agency| evaluate_for(Some(agency), &tables.test));
-                average_evaluations(&each.collect::<Result<Vec<_>, _>>()?)
+                let per_agency =
+                    personalised.keys().map(|agency| evaluate_for(Some(agency), &tables.test));
+                average_evaluations(&per_agency.collect::<Result<Vec<_>, _>>()?)
             }
         };
         let plan = trained.replay.job.plan();
         if points > 0 {
-            let spent = epsilon_by_round(&trained.replay.record, plan);
+            let spent = epsilon_by_round(&trained.replay.job_log, plan);
             run.epsilon_by_round = spent.map_err(SimulationError::federation)?;
         }
-        if agency_specific.is_empty()
+        if personalised.is_empty()
             && let Some(triggered) = tables.data.load_triggered(&job.data)?
         {
             run.backdoor_success =
-                measure(state.released(), &state.normalisation, &triggered)?.accuracy;
+                measure(state.released_parameters(), &state.normalisation, &triggered)?.accuracy;
         }
         Ok([overall].into_iter().chain(sites).collect())
     }
 }
 
-/// Writes the job of every row into the folder `data` of the results.
+/// Writes the job file of each federated combination of settings to the `data` subfolder of the results.
 pub fn write_jobs(written: &WrittenFiles, cells: &[SweepCell]) -> Result<(), SimulationError> {
     let mut files = Contents::new();
-    for one in cells.iter().filter(|one| one.cell.method == TrainingMethod::Federated) {
-        let text = one.job.to_toml().map_err(SimulationError::settings)?;
-        files.insert(format!("data/{}.toml", one.cell.row()), text.into_bytes());
+    for sweep_cell in
+        cells.iter().filter(|sweep_cell| sweep_cell.cell.method == TrainingMethod::Federated)
+    {
+        let text = sweep_cell.job.to_toml().map_err(SimulationError::settings)?;
+        files.insert(format!("data/{}.toml", sweep_cell.cell.row()), text.into_bytes());
     }
     written.put(&files)
 }
 
 /// Returns the metric that a learning curve shows.
-fn quality(job: &JobSpec, measured: &Evaluation) -> Result<f64, SimulationError> {
-    let error = measured.log_loss.filter(|_| job.data.learns_numbers());
-    let explained = measured.errors.and_then(|errors| errors.explained);
+fn curve_metric(job: &JobSpec, evaluation: &Evaluation) -> Result<f64, SimulationError> {
+    let error = evaluation.log_loss.filter(|_| job.data.learns_numbers());
+    let explained = evaluation.errors.and_then(|errors| errors.explained);
     require_defined(
-        bits(job, measured).or(explained).or(error).or(measured.auc).or(measured.accuracy),
+        bits_per_token(job, evaluation)
+            .or(explained)
+            .or(error)
+            .or(evaluation.auc)
+            .or(evaluation.accuracy),
     )
 }
 
 /// Bits per token, of a language model.
-fn bits(job: &JobSpec, measured: &Evaluation) -> Option<f64> {
-    let nats = measured.log_loss.filter(|_| job.data.is_language_model());
+fn bits_per_token(job: &JobSpec, evaluation: &Evaluation) -> Option<f64> {
+    let nats = evaluation.log_loss.filter(|_| job.data.is_language_model());
     nats.map(|nats| nats / std::f64::consts::LN_2)
 }
 

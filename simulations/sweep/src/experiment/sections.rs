@@ -1,4 +1,5 @@
-//! Applies a combination's overrides to the scenario's partition, participation, attacks or defence.
+//! Applies one combination of a sweep's `[[vary]]` values to the scenario's partition, participation, attacks or
+//! defence.
 //!
 //! This module works on raw TOML. The scenario parser validates the result.
 
@@ -6,7 +7,7 @@ use toml::{Table, Value};
 
 use super::vary::merge;
 
-/// Parts of a scenario of which a sweep may list values.
+/// The scenario sections that a sweep may vary.
 pub const SECTIONS: [&str; 10] = [
     "agencies",
     "protocol",
@@ -20,7 +21,7 @@ pub const SECTIONS: [&str; 10] = [
     "synthetic_income",
 ];
 
-/// Parts that are lists of tables themselves.
+/// The sections that are arrays of TOML tables.
 const LIST_SECTIONS: [&str; 2] = ["attacks", "faults"];
 
 /// The value that removes a section.
@@ -33,7 +34,7 @@ pub fn normalise_spelling(table: &mut Table) {
 }
 
 /// Returns the sections for which a `[[vary]]` entry lists complete alternatives.
-pub fn listed(vary_entry: &Table) -> Vec<String> {
+pub fn replaced_sections(vary_entry: &Table) -> Vec<String> {
     let lists = vary_entry.iter().filter(|(_, value)| value.is_array());
     lists.map(|(name, _)| name.clone()).collect()
 }
@@ -57,9 +58,9 @@ pub fn apply_overrides(mut scenario: Table, overrides: Table, listed: &[String])
         match value {
             Value::Table(overrides) if is_list_section => match scenario.get_mut(&name) {
                 // Apply the override to every entry of the list.
-                Some(Value::Array(all)) => {
-                    let tables = all.iter_mut().filter_map(Value::as_table_mut);
-                    tables.for_each(|one| merge(one, overrides.clone()));
+                Some(Value::Array(entries)) => {
+                    let tables = entries.iter_mut().filter_map(Value::as_table_mut);
+                    tables.for_each(|entry| merge(entry, overrides.clone()));
                 }
                 _ => drop(scenario.insert(name, Value::Array(vec![Value::Table(overrides)]))),
             },
@@ -100,7 +101,7 @@ mod tests {
         let last = combinations(&vary_entry).pop().unwrap();
         let (overrides, rest) = split(last);
         assert!(rest.keys().all(|name| name == "privacy"), "{rest:?}");
-        apply_overrides(table(scenario), overrides, &listed(&vary_entry))
+        apply_overrides(table(scenario), overrides, &replaced_sections(&vary_entry))
     }
 
     const SCENARIO: &str = "

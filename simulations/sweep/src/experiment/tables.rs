@@ -21,21 +21,21 @@ use tributary_federation::tables::digest::{contents, digest, digest_files};
 use tributary_federation::tables::own_tables::{OwnTables, is_table};
 use tributary_scenario_loader::scenario::{DataSource, Scenario};
 
-/// Parts of a scenario that change no table.
+/// The scenario sections that do not affect the data tables.
 const NON_DATA_SECTIONS: [&str; 3] = ["participation", "defence", "protocol"];
 
-/// The sources of one sweep.
+/// The data sources of one sweep.
 #[derive(Debug)]
 pub struct Sources<'a> {
     /// The scenario's file: paths are relative to it.
     path: &'a Path,
-    /// How many of its agencies the scenario itself takes.
+    /// The base scenario's `agencies` setting, before any `[[vary]]` override.
     agencies: Option<&'a Value>,
     by_scenario: BTreeMap<String, Arc<Source>>,
     file_hashes: BTreeMap<PathBuf, String>,
 }
 
-/// Where the tables of some cells come from.
+/// A data source that several cells may share. Its tables are derived if they are partitioned, poisoned or converted.
 #[derive(Debug)]
 pub struct Source {
     scenario: Scenario,
@@ -70,21 +70,21 @@ impl<'a> Sources<'a> {
             scenario.remove("agencies");
             scenario.extend(self.agencies.map(|count| ("agencies".to_owned(), count.clone())));
         }
-        let wrong = |e: toml::ser::Error| SimulationError::Settings(e.to_string());
-        let text = toml::to_string(&scenario).map_err(wrong)?;
+        let settings_error = |e: toml::ser::Error| SimulationError::Settings(e.to_string());
+        let text = toml::to_string(&scenario).map_err(settings_error)?;
         if let Some(source) = self.by_scenario.get(&text) {
             return Ok(Arc::clone(source));
         }
         let parsed = parse(&text, self.path)?;
         // Tables that need format conversion are copied.
-        let copied = |own_tables: &OwnTables| !own_tables.are_plain(&parsed.job);
+        let needs_conversion = |own_tables: &OwnTables| !own_tables.are_plain(&parsed.job);
         let is_derived = is_derived
-            || matches!(&parsed.source, DataSource::Folder(own_tables) if copied(own_tables));
+            || matches!(&parsed.source, DataSource::Folder(own_tables) if needs_conversion(own_tables));
         let mut parts = vec![result_key::KEY_VERSION.to_owned(), text.clone()];
         let job = serde_json::to_string(&(&parsed.job.agencies, &parsed.job.data));
         parts.push(job.map_err(SimulationError::settings)?);
         if is_derived {
-            self.read_files(&scenario, &parsed, &mut parts)?;
+            self.hash_input_files(&scenario, &parsed, &mut parts)?;
         }
         let parts: Vec<&[u8]> = parts.iter().map(String::as_bytes).collect();
         let id = tributary_secagg::hash("tributary/sweep/tables/v2", &parts).to_string();
@@ -94,7 +94,7 @@ impl<'a> Sources<'a> {
     }
 
     /// Adds hashes of the files that a scenario names.
-    fn read_files(
+    fn hash_input_files(
         &mut self,
         scenario: &Table,
         parsed: &Scenario,
@@ -102,7 +102,7 @@ impl<'a> Sources<'a> {
     ) -> Result<(), SimulationError> {
         let folder = self.path.parent().unwrap_or(Path::new("."));
         let values = scenario.iter().filter(|(name, _)| *name != "job").map(|(_, value)| value);
-        for path in values.flat_map(texts).map(|text| folder.join(text)) {
+        for path in values.flat_map(collect_strings).map(|text| folder.join(text)) {
             if let Some(cached) = self.file_hashes.get(&path) {
                 hashes.push(cached.clone());
             } else if is_table(&path) {
@@ -130,7 +130,7 @@ impl Source {
         self.scenario.explain_error(error, spec)
     }
 
-    /// Hash of the tables, or of all that they are made from.
+    /// Returns a hash of the tables or, for derived tables, of their inputs.
     pub fn digest(&self, out: &Path) -> Result<String, SimulationError> {
         if self.is_derived {
             return Ok(self.id.clone());
@@ -195,19 +195,19 @@ impl Source {
 pub fn parse(text: &str, path: &Path) -> Result<Scenario, SimulationError> {
     Scenario::parse(text, path).map_err(|error| match error {
         SimulationError::Scenario { path, problem } if problem.starts_with(LINE_FIELD) => {
-            let what = problem.split_once(": ").map_or(problem.as_str(), |(_, what)| what);
-            SimulationError::Scenario { path, problem: what.to_owned() }
+            let message = problem.split_once(": ").map_or(problem.as_str(), |(_, message)| message);
+            SimulationError::Scenario { path, problem: message.to_owned() }
         }
         error => error,
     })
 }
 
-/// Every text in a value.
-fn texts(value: &Value) -> Vec<&str> {
+/// Returns all strings in a TOML value, recursively.
+fn collect_strings(value: &Value) -> Vec<&str> {
     match value {
         Value::String(text) => vec![text],
-        Value::Array(all) => all.iter().flat_map(texts).collect(),
-        Value::Table(table) => table.iter().flat_map(|(_, value)| texts(value)).collect(),
+        Value::Array(all) => all.iter().flat_map(collect_strings).collect(),
+        Value::Table(table) => table.iter().flat_map(|(_, value)| collect_strings(value)).collect(),
         _ => Vec::new(),
     }
 }

@@ -14,7 +14,7 @@ use super::sections;
 
 use tributary_scenario_loader::keys::SHORTHAND_KEYS;
 
-/// What each algorithm changes in a job.
+/// The job overrides of each named algorithm.
 const ALGORITHMS: &str = include_str!("algorithms.toml");
 
 /// The other keys allowed in a `[[vary]]` entry.
@@ -39,8 +39,8 @@ pub fn variants(overrides: &Table, base: &Table, scenario: &Table) -> Result<Vec
             }
         }
     }
-    let others = || OTHER_KEYS.split(' ').chain(sections::SECTIONS);
-    if let Some(name) = overrides.keys().find(|name| others().all(|other| other != *name)) {
+    let allowed_keys = || OTHER_KEYS.split(' ').chain(sections::SECTIONS);
+    if let Some(name) = overrides.keys().find(|name| allowed_keys().all(|other| other != *name)) {
         if matches!(name.as_str(), "seed" | "seeds") {
             return Err(format!(
                 "vary: {name}: must come before all sections, as in seeds = [1, 2]"
@@ -51,10 +51,14 @@ pub fn variants(overrides: &Table, base: &Table, scenario: &Table) -> Result<Vec
         if let Some((part, _)) = parts.find(|(_, part)| part.get(name.as_str()).is_some()) {
             return Err(format!("vary: unknown setting `{name}`; did you mean `{part}.{name}`?"));
         }
-        let short = SHORTHAND_KEYS.iter().flat_map(|(_, names)| names.iter().copied());
-        return Err(unknown_name_message("setting", name, short.chain(others()).collect()));
+        let shorthand_keys = SHORTHAND_KEYS.iter().flat_map(|(_, names)| names.iter().copied());
+        return Err(unknown_name_message(
+            "setting",
+            name,
+            shorthand_keys.chain(allowed_keys()).collect(),
+        ));
     }
-    let replaced_sections = sections::listed(&overrides);
+    let replaced_sections = sections::replaced_sections(&overrides);
     let mut expanded = combinations(&overrides);
     if expanded.is_empty() {
         return Err("vary: a list is empty, so there is nothing to run".into());
@@ -81,11 +85,11 @@ pub fn variants(overrides: &Table, base: &Table, scenario: &Table) -> Result<Vec
         if let Some(epsilon) = job.privacy.epsilon {
             name += &format!("-{epsilon}");
         }
-        let what = TrainingMethod::Federated;
+        let training_method = TrainingMethod::Federated;
         Ok(Cell {
             name: shorten_name(name),
             label,
-            method: what,
+            method: training_method,
             job,
             seed: 0,
             settings,
@@ -119,7 +123,7 @@ pub fn apply_to_job(base: &Table, mut overrides: Table) -> Result<JobSpec, Strin
         let first = first.ok_or_else(problem)?.to_vec();
         overrides.insert("agencies".to_owned(), Value::Array(first));
     }
-    // A new amount of noise takes the place of the old one.
+    // An overriding `epsilon` or `noise_multiplier` replaces both of these settings in the base job.
     let noise = overrides.get("privacy").and_then(Value::as_table);
     let noise =
         noise.is_some_and(|privacy| NOISE_KEYS[..2].iter().any(|name| privacy.contains_key(*name)));
@@ -133,8 +137,8 @@ pub fn apply_to_job(base: &Table, mut overrides: Table) -> Result<JobSpec, Strin
         // If the job already has the intended key, the parser lists all keys instead of suggesting one.
         let problem = e.to_string();
         match nearest_alternative(&problem) {
-            Some(meant) => format!("{problem}; did you mean `{meant}`?"),
-            // Each entry of a list is a value of its own here.
+            Some(suggestion) => format!("{problem}; did you mean `{suggestion}`?"),
+            // In `[[vary]]`, a list means alternatives, so a list-valued setting needs nested brackets.
             None if expects_list(&problem) => {
                 format!("{problem}: give each value its own brackets, like [[8], [32, 32]]")
             }
@@ -151,11 +155,11 @@ fn disables_privacy(overrides: &Table) -> bool {
 
 /// Formats settings as the suffix of a label.
 pub fn label_suffix(settings: &BTreeMap<String, String>) -> String {
-    let others = settings.iter().filter(|(name, _)| *name != "algorithm");
-    others.map(|(name, value)| format!(", {name} {value}")).collect()
+    let allowed_keys = settings.iter().filter(|(name, _)| *name != "algorithm");
+    allowed_keys.map(|(name, value)| format!(", {name} {value}")).collect()
 }
 
-/// A label without these settings: mode or algorithm alone.
+/// Removes the settings suffix from a label, leaving the mode or algorithm.
 pub fn strip_settings<'a>(settings: &BTreeMap<String, String>, label: &'a str) -> &'a str {
     label.strip_suffix(label_suffix(settings).as_str()).unwrap_or(label)
 }
@@ -184,17 +188,17 @@ pub fn combinations(overrides: &Table) -> Vec<Table> {
         let values: Vec<Value> = match value {
             Value::Table(inner) => combinations(inner).into_iter().map(Value::Table).collect(),
             Value::Array(values) => values.clone(),
-            one => vec![one.clone()],
+            single_value => vec![single_value.clone()],
         };
-        let mut longer = Vec::new();
-        for shorter in &all {
+        let mut extended = Vec::new();
+        for partial in &all {
             for value in &values {
-                let mut table: Table = shorter.clone();
+                let mut table: Table = partial.clone();
                 table.insert(name.clone(), value.clone());
-                longer.push(table);
+                extended.push(table);
             }
         }
-        all = longer;
+        all = extended;
     }
     all
 }
@@ -205,10 +209,15 @@ fn leaves(overrides: &Table) -> BTreeMap<String, String> {
     for (name, value) in overrides {
         let is_shorthand = SHORTHAND_KEYS.iter().any(|(section, _)| section == name);
         match value {
-            Value::Table(inner) => out.extend(leaves(inner).into_iter().map(|(below, value)| {
-                (if is_shorthand { below } else { format!("{name}.{below}") }, value)
-            })),
-            one => drop(out.insert(name.clone(), unquoted(one))),
+            Value::Table(inner) => {
+                out.extend(leaves(inner).into_iter().map(|(nested_name, value)| {
+                    (
+                        if is_shorthand { nested_name } else { format!("{name}.{nested_name}") },
+                        value,
+                    )
+                }))
+            }
+            single_value => drop(out.insert(name.clone(), unquoted(single_value))),
         }
     }
     out
@@ -227,12 +236,12 @@ pub fn merge(job: &mut Table, overrides: Table) {
 
 fn unknown_name_message(what: &str, name: &str, known: Vec<&str>) -> String {
     match nearest(name, known.iter().copied()) {
-        Some(meant) => format!("vary: unknown {what} `{name}`; did you mean `{meant}`?"),
+        Some(suggestion) => format!("vary: unknown {what} `{name}`; did you mean `{suggestion}`?"),
         None => format!("vary: unknown {what} `{name}`, there are {}", known.join(", ")),
     }
 }
 
-/// A value without the quotation marks of a text.
+/// Formats a TOML value, without quotation marks if it is a string.
 fn unquoted(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }

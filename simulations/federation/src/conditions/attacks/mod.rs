@@ -79,28 +79,28 @@ impl Attack {
     ///
     /// # Errors
     /// If more noise shares would be missing than the job tolerates.
-    pub fn check(&self, job: &JobSpec, tolerated: impl Fn() -> usize) -> Result<(), String> {
+    pub fn check(&self, job: &JobSpec, max_colluders: impl Fn() -> usize) -> Result<(), String> {
         let (mode, roster_size) = (job.privacy.mode, job.agencies.len());
         let missing = self.agencies.iter().filter(|agency| **agency < roster_size).count();
         let max_missing = match mode {
             PrivacyMode::None | PrivacyMode::RecordLocal => return Ok(()),
             _ if !matches!(self.kind, AttackKind::FreeRider { .. }) => return Ok(()),
             PrivacyMode::Central => 0,
-            _ => tolerated(),
+            _ => max_colluders(),
         };
         if missing <= max_missing {
             return Ok(());
         }
         Err(format!(
-            "attacks: {missing} free riders add no noise, and mode {:?} allows for {max_missing}: use fewer, or \
-             raise `corrupt_fraction` under [secure_aggregation] of the job",
+            "attacks: {missing} free riders add no noise, and mode {:?} tolerates at most {max_missing}: use fewer, \
+             or raise `corrupt_fraction` under [secure_aggregation] of the job",
             mode.name()
         ))
     }
 
     /// Describes the attack for users.
     pub fn describe(&self, roster: &[String]) -> String {
-        let what = match &self.kind {
+        let description = match &self.kind {
             AttackKind::FlipLabels { .. } => "wrong labels",
             AttackKind::Backdoor { .. } => "records with a backdoor's trigger",
             AttackKind::Scale { .. } => "scaled vectors",
@@ -110,9 +110,9 @@ impl Attack {
         let names: Vec<&str> =
             self.agencies.iter().filter_map(|at| Some(roster.get(*at)?.as_str())).collect();
         match names.len() {
-            0 => format!("{what}: no agency"),
-            1..=MAX_LISTED_NAMES => format!("{what}: {}", names.join(", ")),
-            more => format!("{what}: {more} agencies"),
+            0 => format!("{description}: no agency"),
+            1..=MAX_LISTED_NAMES => format!("{description}: {}", names.join(", ")),
+            more => format!("{description}: {more} agencies"),
         }
     }
 }

@@ -38,7 +38,7 @@ enum KindName {
     FreeRider,
 }
 
-/// A cell as it is written: `"1"` and `1` are the same.
+/// A cell value in the scenario file, written as a string or a number. `"1"` and `1` are equivalent.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(untagged, expecting = "a text or a number")]
 enum Value {
@@ -62,7 +62,7 @@ impl AttackSection {
     /// same agencies, and a larger share gets a superset.
     ///
     /// # Errors
-    /// The field and what it must be.
+    /// If a setting is invalid. The message names the field and its requirement.
     pub fn resolve(&self, job: &JobSpec, seed: u64) -> Result<Attack, String> {
         self.check_fields()?;
         let label = &job.data.label;
@@ -133,17 +133,17 @@ impl AttackSection {
     fn select_attackers(&self, roster: &[String], seed: u64) -> Result<Vec<usize>, String> {
         let mut attackers: Vec<usize> = match (&self.agencies, self.share) {
             (Some(names), None) if !names.is_empty() => {
-                let place = |name: &String| {
-                    let place = roster.iter().position(|agency| agency == name);
+                let roster_index = |name: &String| {
+                    let roster_index = roster.iter().position(|agency| agency == name);
                     let suggestion = || nearest(name, roster.iter().map(String::as_str));
-                    place.ok_or_else(|| match suggestion() {
+                    roster_index.ok_or_else(|| match suggestion() {
                         Some(suggestion) => {
                             format!("attacks.agencies: {name:?}: did you mean {suggestion:?}?")
                         }
                         None => format!("attacks.agencies: {name:?} is not in the job"),
                     })
                 };
-                names.iter().map(place).collect::<Result<_, _>>()?
+                names.iter().map(roster_index).collect::<Result<_, _>>()?
             }
             (None, Some(share)) if (0.0..=1.0).contains(&share) => {
                 let mut order: Vec<usize> = (0..roster.len()).collect();

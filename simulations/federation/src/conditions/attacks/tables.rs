@@ -59,13 +59,13 @@ impl Attack {
         label: &LabelSpec,
         rng: &mut ChaCha20Rng,
     ) -> Result<Vec<u8>, SimulationError> {
-        let count = classes(label).len() as u32;
+        let class_count = classes(label).len() as u32;
         match &self.kind {
             AttackKind::FlipLabels { pair } => {
                 rewrite_table(path, label, &[], |class| match pair {
                     Some((from, to)) if *from == class => Change::Label(*to),
                     Some(_) => Change::None,
-                    None => Change::Label(count.saturating_sub(1 + class)),
+                    None => Change::Label(class_count.saturating_sub(1 + class)),
                 })
             }
             AttackKind::Backdoor { trigger, target, poisoned } => {
@@ -111,7 +111,7 @@ fn rewrite_table(
     mut change: impl FnMut(u32) -> Change,
 ) -> Result<Vec<u8>, SimulationError> {
     let file = TableFile::plain(path);
-    let mut known = file.classes(label)?.into_iter().peekable();
+    let mut row_classes = file.classes(label)?.into_iter().peekable();
     let (mut reader, values) = (TextTable::open(&file)?, classes(label));
     let label = reader.column_index(&label.column)?;
     let trigger =
@@ -120,7 +120,7 @@ fn rewrite_table(
     let mut text = Vec::new();
     add_line(reader.names(), &mut text);
     while let Some(row) = reader.next()? {
-        let class = known.next_if(|(line, _)| *line == row.line());
+        let class = row_classes.next_if(|(line, _)| *line == row.line());
         let change = class.map_or(Change::None, |(_, class)| change(class));
         let mut cells = cells(row);
         let mut set = |at: usize, value: &[u8]| {

@@ -1,4 +1,4 @@
-//! Each attack on the records or the vector of one agency.
+//! Tests of each attack on an agency's records or vector.
 
 use std::path::Path;
 
@@ -35,7 +35,11 @@ fn tables_after(folder: &Path, texts: &[&str]) -> (Vec<String>, Option<String>) 
     let attacks: Vec<Attack> = texts.iter().map(|text| attack(text).unwrap()).collect();
     poison_tables(&attacks, &job, 3, &data).unwrap();
     let trains = job.agencies.iter().map(|a| std::fs::read_to_string(data.train(a)).unwrap());
-    assert_eq!(std::fs::read_to_string(data.test()).unwrap(), TABLE, "nobody changes the test");
+    assert_eq!(
+        std::fs::read_to_string(data.test()).unwrap(),
+        TABLE,
+        "attacks must not change the test table"
+    );
     (trains.collect(), std::fs::read_to_string(data.triggered()).ok())
 }
 
@@ -52,8 +56,8 @@ fn label_flipping_changes_only_the_attackers_tables() {
     assert!(
         [0, 1, 3, 4].iter().all(|other| tables[*other] == TABLE) && triggered_test_table.is_none()
     );
-    let one = "kind = \"flip-labels\"\nagencies = [\"south\"]\nfrom = 1\nto = \"0\"";
-    assert_eq!(labels_of(&tables_after(dir.path(), &[one]).0[2]), "0000");
+    let targeted_flip = "kind = \"flip-labels\"\nagencies = [\"south\"]\nfrom = 1\nto = \"0\"";
+    assert_eq!(labels_of(&tables_after(dir.path(), &[targeted_flip]).0[2]), "0000");
 }
 
 #[test]
@@ -81,16 +85,17 @@ fn backdoor_poisons_records_and_writes_a_triggered_test_table() {
 /// The other four agencies have converged, so their updates are zero and the mean becomes the attacker's model.
 #[test]
 fn a_scaled_vector_replaces_the_model() {
-    let own = [12, -7, 0];
-    let scaled = vector_after("kind = \"scale\"\nagencies = [\"south\"]", &own);
+    let attacker_update = [12, -7, 0];
+    let scaled = vector_after("kind = \"scale\"\nagencies = [\"south\"]", &attacker_update);
     let mean: Vec<i64> = scaled.iter().map(|sum| sum / 5).collect();
-    assert_eq!(mean, own);
-    let twice = vector_after("kind = \"scale\"\nagencies = [\"south\"]\nfactor = 2.0", &own);
+    assert_eq!(mean, attacker_update);
+    let twice =
+        vector_after("kind = \"scale\"\nagencies = [\"south\"]\nfactor = 2.0", &attacker_update);
     assert_eq!(twice, [24, -14, 0]);
     // With two attackers, the default factor is halved.
-    let two = attack("kind = \"scale\"\nagencies = [\"south\", \"north\"]").unwrap();
-    let mut vector = own.to_vec();
-    assert!(two.poison_vector((5, 0), 1, 9, &mut vector));
+    let two_attackers = attack("kind = \"scale\"\nagencies = [\"south\", \"north\"]").unwrap();
+    let mut vector = attacker_update.to_vec();
+    assert!(two_attackers.poison_vector((5, 0), 1, 9, &mut vector));
     assert_eq!(vector, [30, -18, 0]);
 }
 
@@ -109,15 +114,20 @@ fn a_free_rider_sends_zeros_or_noise_with_the_honest_vectors_norm() {
     assert!(idle.iter().all(|value| *value == 0));
     let disguised =
         vector_after("kind = \"free-rider\"\nagencies = [\"south\"]\nnoise = 1.0", &honest);
-    let product = |a: &[i64], b: &[i64]| a.iter().zip(b).map(|(a, b)| a * b).sum::<i64>() as f64;
-    let (size, own) = (product(&disguised, &disguised), product(&honest, &honest));
-    assert!((size / own - 1.0).abs() < 0.15, "{size} {own}");
+    let dot = |a: &[i64], b: &[i64]| a.iter().zip(b).map(|(a, b)| a * b).sum::<i64>() as f64;
+    let (noise_norm_squared, honest_norm_squared) =
+        (dot(&disguised, &disguised), dot(&honest, &honest));
     assert!(
-        (product(&disguised, &honest) / own).abs() < 0.1,
+        (noise_norm_squared / honest_norm_squared - 1.0).abs() < 0.15,
+        "{noise_norm_squared} {honest_norm_squared}"
+    );
+    assert!(
+        (dot(&disguised, &honest) / honest_norm_squared).abs() < 0.1,
         "nothing of the honest vector is left"
     );
-    let none = vector_after("kind = \"free-rider\"\nagencies = [\"south\"]\nnoise = 1.0", &[0; 3]);
-    assert_eq!(none, [0; 3]);
+    let from_zero_vector =
+        vector_after("kind = \"free-rider\"\nagencies = [\"south\"]\nnoise = 1.0", &[0; 3]);
+    assert_eq!(from_zero_vector, [0; 3]);
 }
 
 #[test]
@@ -135,11 +145,11 @@ fn equal_shares_select_the_same_attackers() {
 
 #[test]
 fn zero_share_selects_no_attackers() {
-    let nobody = attack("kind = \"flip-signs\"\nshare = 0").unwrap();
+    let no_attackers = attack("kind = \"flip-signs\"\nshare = 0").unwrap();
     let mut vector = [3, -4];
-    assert!((0..5).all(|agency| !nobody.poison_vector((5, agency), 1, 9, &mut vector)));
+    assert!((0..5).all(|agency| !no_attackers.poison_vector((5, agency), 1, 9, &mut vector)));
     assert_eq!(vector, [3, -4]);
-    assert!(nobody.describe(&job().agencies).ends_with(": no agency"));
+    assert!(no_attackers.describe(&job().agencies).ends_with(": no agency"));
 }
 
 #[test]
@@ -151,7 +161,7 @@ fn free_riders_count_towards_the_corruption_threshold() {
     assert_eq!(riders.check(&job, || 2), Ok(()));
     assert!(riders.check(&job, || 1).unwrap_err().contains("2 free riders add no noise"));
     job.privacy.mode = PrivacyMode::Central;
-    assert!(riders.check(&job, || 9).unwrap_err().contains("allows for 0"));
+    assert!(riders.check(&job, || 9).unwrap_err().contains("tolerates at most 0"));
     assert_eq!(attack("kind = \"scale\"\nshare = 1.0").unwrap().check(&job, || 0), Ok(()));
 }
 

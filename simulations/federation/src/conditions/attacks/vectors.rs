@@ -1,7 +1,7 @@
 //! Model poisoning: the vectors that attackers send instead of honest ones.
 //!
-//! The values are integers at the plan's scale, before masking. No party can inspect a single vector, so only the lane
-//! range bounds them.
+//! The values are quantised integers at the plan's scale, before masking. No party can inspect a single vector, so they
+//! are bounded only by the integer range of secure aggregation.
 
 use super::{Attack, AttackKind};
 use crate::draws::{gaussian, stream};
@@ -31,10 +31,15 @@ impl Attack {
             AttackKind::FlipSigns { factor } => multiply(-factor),
             AttackKind::FreeRider { noise } => {
                 let squares: f64 = vector.iter().map(|value| (*value as f64).powi(2)).sum();
-                let size = noise * (squares / vector.len().max(1) as f64).sqrt();
+                let noise_std_dev = noise * (squares / vector.len().max(1) as f64).sqrt();
                 let mut rng = stream(seed, "free rider", &[agency as u64, u64::from(round)]);
-                let mut draw =
-                    || if size > 0.0 { (size * gaussian(&mut rng)).round() as i64 } else { 0 };
+                let mut draw = || {
+                    if noise_std_dev > 0.0 {
+                        (noise_std_dev * gaussian(&mut rng)).round() as i64
+                    } else {
+                        0
+                    }
+                };
                 vector.iter_mut().for_each(|value| *value = draw());
             }
         }

@@ -10,10 +10,10 @@ pub type ClientStates = Vec<Option<Vec<f32>>>;
 
 /// Prefix of the file names, followed by the number of rounds.
 const FILE_PREFIX: &str = "own-";
-/// Bytes of the hash in front of the numbers.
+/// Length of the checksum at the start of each file.
 const HASH_BYTES: usize = 32;
 /// Length marker of an agency without client state.
-const NONE: u64 = u64::MAX;
+const NO_STATE_MARKER: u64 = u64::MAX;
 
 /// Writes the client states, if any agency has one.
 pub fn write(
@@ -26,12 +26,12 @@ pub fn write(
     }
     let mut bytes = vec![0; HASH_BYTES];
     for values in states {
-        bytes.extend(values.map_or(NONE, |values| values.len() as u64).to_le_bytes());
+        bytes.extend(values.map_or(NO_STATE_MARKER, |values| values.len() as u64).to_le_bytes());
         bytes
             .extend(values.iter().flat_map(|values| *values).flat_map(|value| value.to_le_bytes()));
     }
-    let (head, rest) = bytes.split_at_mut(HASH_BYTES);
-    head.copy_from_slice(&hash(rest));
+    let (checksum, rest) = bytes.split_at_mut(HASH_BYTES);
+    checksum.copy_from_slice(&hash(rest));
     replace_file(&folder.join(format!("{FILE_PREFIX}{rounds}")), &bytes)
 }
 
@@ -44,8 +44,8 @@ pub fn read(folder: &Path, max_rounds: usize) -> Result<(usize, ClientStates), S
     files.sort_unstable();
     for (rounds, path) in files.into_iter().rev().filter(|(rounds, _)| *rounds <= max_rounds) {
         let bytes = fs::read(&path).map_err(SimulationError::io(&path))?;
-        if let Some((head, rest)) = bytes.split_at_checked(HASH_BYTES)
-            && head == hash(rest)
+        if let Some((checksum, rest)) = bytes.split_at_checked(HASH_BYTES)
+            && checksum == hash(rest)
         {
             return Ok((rounds, parse(rest)));
         }
@@ -55,7 +55,7 @@ pub fn read(folder: &Path, max_rounds: usize) -> Result<(usize, ClientStates), S
 
 /// Removes all files except the one for `rounds`.
 pub fn remove_stale(folder: &Path, rounds: usize) {
-    for (_, path) in files(folder).into_iter().filter(|(of, _)| *of != rounds) {
+    for (_, path) in files(folder).into_iter().filter(|(file_rounds, _)| *file_rounds != rounds) {
         // Ignore failures: leftover files only waste space.
         drop(fs::remove_file(path));
     }
@@ -71,18 +71,18 @@ fn files(folder: &Path) -> Vec<(usize, PathBuf)> {
 }
 
 fn parse(mut bytes: &[u8]) -> ClientStates {
-    let mut all = ClientStates::new();
+    let mut states = ClientStates::new();
     while let Some((length, rest)) = bytes.split_first_chunk() {
         let length = u64::from_le_bytes(*length);
-        let count = if length == NONE { 0 } else { length as usize };
+        let count = if length == NO_STATE_MARKER { 0 } else { length as usize };
         let count = count.saturating_mul(size_of::<f32>());
         let Some((values, rest)) = rest.split_at_checked(count) else { break };
         let values =
             values.chunks_exact(size_of::<f32>()).filter_map(|value| value.try_into().ok());
-        all.push((length != NONE).then(|| values.map(f32::from_le_bytes).collect()));
+        states.push((length != NO_STATE_MARKER).then(|| values.map(f32::from_le_bytes).collect()));
         bytes = rest;
     }
-    all
+    states
 }
 
 fn hash(bytes: &[u8]) -> [u8; HASH_BYTES] {

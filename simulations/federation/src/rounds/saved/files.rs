@@ -13,13 +13,13 @@ use super::client_state::{self, ClientStates};
 use crate::error::SimulationError;
 
 /// File with the hash of the run's inputs. The writer of the other files holds a lock on it.
-pub const KEY: &str = "key";
+pub const KEY_FILE: &str = "key";
 /// The job log, in the format of the evidence.
-const RECORD: &str = "rounds.jsonl";
+const JOB_LOG_FILE: &str = "rounds.jsonl";
 /// For each round, a header and the sum in the format of the evidence.
-const SUMS: &str = "sums.bin";
-/// The milliseconds of a round (f64) and the length of its sum (u64), in little-endian.
-const HEADER: usize = 16;
+const SUMS_FILE: &str = "sums.bin";
+/// Length of a sum's header: the round's duration in milliseconds (f64) and the sum's length (u64), both little-endian.
+const HEADER_BYTES: usize = 16;
 /// The data restored from an interrupted run.
 #[derive(Debug, Default)]
 pub struct RestoredRun {
@@ -36,7 +36,7 @@ pub struct RestoredRun {
 pub struct Lengths {
     pub lines: usize,
     rounds: usize,
-    /// In bytes.
+    /// Length of the job log file in bytes. `sums` is the length of the sums file.
     record: u64,
     sums: u64,
 }
@@ -45,8 +45,8 @@ impl RestoredRun {
     /// Reads the complete rounds in a folder.
     pub fn read(folder: &Path) -> Result<Self, SimulationError> {
         let read = |name: &str| fs::read(folder.join(name)).unwrap_or_default();
-        let (record, sums) = (read(RECORD), read(SUMS));
-        let sums = frames(&sums);
+        let (record, sums) = (read(JOB_LOG_FILE), read(SUMS_FILE));
+        let sums = parse_sums(&sums);
         // The valid lengths after each number of rounds, starting at 0.
         let (mut lengths_by_round, mut lines) = (vec![Lengths::default()], Vec::new());
         let mut so_far = Lengths::default();
@@ -59,7 +59,7 @@ impl RestoredRun {
             if entry.kind == KIND_ROUND {
                 let Some((_, sum)) = sums.get(so_far.rounds) else { break };
                 so_far.rounds += 1;
-                so_far.sums += (HEADER + sum.len()) as u64;
+                so_far.sums += (HEADER_BYTES + sum.len()) as u64;
                 lengths_by_round.push(so_far);
             }
         }
@@ -73,7 +73,11 @@ impl RestoredRun {
 
 impl Lengths {
     /// Appends the new rounds durably, and returns the new valid lengths.
-    pub fn extend(self, folder: &Path, run: &RunSnapshot<'_>) -> Result<Self, SimulationError> {
+    pub fn append_rounds(
+        self,
+        folder: &Path,
+        run: &RunSnapshot<'_>,
+    ) -> Result<Self, SimulationError> {
         let mut sums = Vec::new();
         for ((_, sum), millis) in run.sums.iter().zip(run.millis).skip(self.rounds) {
             sums.extend(millis.to_le_bytes());
@@ -82,11 +86,11 @@ impl Lengths {
         }
         let lines = run.record.iter().skip(self.lines);
         let text: String = lines.flat_map(|line| [line, "\n"]).collect();
-        let (rounds, path) = (run.sums.len(), folder.join(SUMS));
+        let (rounds, path) = (run.sums.len(), folder.join(SUMS_FILE));
         let sums = append(&path, self.sums, &sums).map_err(SimulationError::io(&path))?;
         client_state::write(folder, rounds, &run.client_states)?;
         // The job log determines the valid length of the other files, so write it last.
-        let path = folder.join(RECORD);
+        let path = folder.join(JOB_LOG_FILE);
         let record = append(&path, self.record, text.as_bytes());
         let record = record.map_err(SimulationError::io(&path))?;
         client_state::remove_stale(folder, rounds);
@@ -95,8 +99,8 @@ impl Lengths {
 }
 
 /// Locks a folder's files. Returns `None` if another process holds the lock.
-pub fn claim(folder: &Path) -> Result<Option<File>, SimulationError> {
-    let path = folder.join(KEY);
+pub fn try_lock_folder(folder: &Path) -> Result<Option<File>, SimulationError> {
+    let path = folder.join(KEY_FILE);
     let file = File::options().create(true).append(true).open(&path);
     let file = file.map_err(SimulationError::io(&path))?;
     // Not every file system has locks.
@@ -104,9 +108,9 @@ pub fn claim(folder: &Path) -> Result<Option<File>, SimulationError> {
 }
 
 /// Removes an earlier run's data, and writes this run's key to the locked file.
-pub fn begin(folder: &Path, lock: &mut File, key: &str) -> std::io::Result<()> {
+pub fn reset_folder(folder: &Path, lock: &mut File, key: &str) -> std::io::Result<()> {
     // The file may not exist.
-    drop(fs::remove_file(folder.join(RECORD)));
+    drop(fs::remove_file(folder.join(JOB_LOG_FILE)));
     client_state::remove_stale(folder, usize::MAX);
     lock.set_len(0)?;
     lock.write_all(key.as_bytes())?;
@@ -124,10 +128,10 @@ fn append(path: &Path, length: u64, bytes: &[u8]) -> std::io::Result<u64> {
 }
 
 /// Parses the complete sums, each with its round's duration in milliseconds.
-fn frames(mut bytes: &[u8]) -> Vec<(f64, &[u8])> {
+fn parse_sums(mut bytes: &[u8]) -> Vec<(f64, &[u8])> {
     let mut found = Vec::new();
-    while let Some((header, rest)) = bytes.split_at_checked(HEADER) {
-        let (millis, length) = header.split_at(HEADER / 2);
+    while let Some((header, rest)) = bytes.split_at_checked(HEADER_BYTES) {
+        let (millis, length) = header.split_at(HEADER_BYTES / 2);
         let number = |bytes: &[u8]| bytes.try_into().map(u64::from_le_bytes).unwrap_or(u64::MAX);
         let length = usize::try_from(number(length)).unwrap_or(usize::MAX);
         let Some((sum, rest)) = rest.split_at_checked(length) else { break };

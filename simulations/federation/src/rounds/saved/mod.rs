@@ -17,7 +17,7 @@ use crate::result_key;
 use crate::tables::digest::digest;
 use crate::trainers;
 use client_state::ClientStates;
-use files::{KEY, Lengths, RestoredRun};
+use files::{KEY_FILE, Lengths, RestoredRun};
 
 /// Minimum time between saves. Less work is not worth saving.
 const MIN_SAVE_INTERVAL: Duration = Duration::from_millis(250);
@@ -33,16 +33,17 @@ pub struct SavedRounds {
     /// Hash of all inputs of the rounds.
     key: String,
     /// Whether the interrupted run had different inputs.
-    changed: bool,
+    inputs_changed: bool,
     restored: RestoredRun,
     /// The valid lengths of this run's files.
     written: Lengths,
-    /// The writer's lock. The operating system releases it however the process ends.
+    /// The file lock that makes this process the folder's only writer. The operating system releases it when the
+    /// process ends.
     lock: Option<File>,
-    last: Option<Instant>,
-    cost: Duration,
+    last_save: Option<Instant>,
+    last_save_duration: Duration,
     /// [`MIN_SAVE_INTERVAL`] and [`MIN_WORK_TO_SAVE_RATIO`].
-    pace: (Duration, u32),
+    save_thresholds: (Duration, u32),
 }
 
 /// The progress of a run so far.
@@ -67,17 +68,23 @@ impl SavedRounds {
         let key = key(setup)?;
         let (folder_path, last) = (Some(folder.to_owned()), Some(Instant::now()));
         let pace = (MIN_SAVE_INTERVAL, MIN_WORK_TO_SAVE_RATIO);
-        let mut saved = Self { folder: folder_path, key, last, pace, ..Self::default() };
-        let Ok(found) = fs::read_to_string(folder.join(KEY)) else { return Ok(saved) };
-        saved.lock = files::claim(folder)?;
+        let mut saved = Self {
+            folder: folder_path,
+            key,
+            last_save: last,
+            save_thresholds: pace,
+            ..Self::default()
+        };
+        let Ok(stored_key) = fs::read_to_string(folder.join(KEY_FILE)) else { return Ok(saved) };
+        saved.lock = files::try_lock_folder(folder)?;
         if saved.lock.is_none() {
             // Another process is already saving to this folder.
             return Ok(Self::default());
         }
-        if found == saved.key {
+        if stored_key == saved.key {
             saved.restored = RestoredRun::read(folder)?;
         } else {
-            saved.changed = !found.is_empty();
+            saved.inputs_changed = !stored_key.is_empty();
         }
         Ok(saved)
     }
@@ -86,8 +93,8 @@ impl SavedRounds {
     #[must_use]
     pub fn describe(&self, total: u32) -> Option<String> {
         match self.rounds() {
-            _ if self.changed => Some(
-                "the job, scenario or tables differ from those of the interrupted run: this one starts from the beginning"
+            _ if self.inputs_changed => Some(
+                "the job, scenario or tables differ from those of the interrupted run: this run starts from the beginning"
                     .to_owned(),
             ),
             0 => None,
@@ -112,7 +119,7 @@ impl SavedRounds {
     }
 
     /// Removes the saved rounds after the run's results have been written.
-    pub fn end(self) {
+    pub fn remove_files(self) {
         if let (Some(folder), Some(_)) = (&self.folder, &self.lock) {
             // Ignore failures: leftover files only waste space.
             drop(fs::remove_dir_all(folder));
@@ -145,13 +152,13 @@ impl SavedRounds {
     /// Returns whether to save now. After the last round the cost of saving is ignored, because evaluation may take
     /// longer than training.
     pub(super) fn is_due(&self, is_last_round: bool) -> bool {
-        let elapsed = self.last.map(|last| last.elapsed()).unwrap_or_default();
-        let (min_interval, work_to_save_ratio) = self.pace;
-        let is_long = elapsed >= min_interval;
+        let elapsed = self.last_save.map(|last| last.elapsed()).unwrap_or_default();
+        let (min_interval, work_to_save_ratio) = self.save_thresholds;
+        let interval_elapsed = elapsed >= min_interval;
         let is_due = if is_last_round {
-            is_long || self.written.lines > 0
+            interval_elapsed || self.written.lines > 0
         } else {
-            is_long && elapsed >= self.cost * work_to_save_ratio
+            interval_elapsed && elapsed >= self.last_save_duration * work_to_save_ratio
         };
         self.folder.is_some() && is_due
     }
@@ -162,27 +169,28 @@ impl SavedRounds {
         let started = Instant::now();
         make_folder(&folder)?;
         if self.lock.is_none() {
-            self.lock = files::claim(&folder)?;
+            self.lock = files::try_lock_folder(&folder)?;
         }
         let Some(lock) = &mut self.lock else {
             self.folder = None;
             return Ok(());
         };
         if self.written.lines == 0 {
-            files::begin(&folder, lock, &self.key).map_err(SimulationError::io(&folder))?;
+            files::reset_folder(&folder, lock, &self.key).map_err(SimulationError::io(&folder))?;
         }
-        self.written = self.written.extend(&folder, run)?;
-        (self.cost, self.last) = (started.elapsed(), Some(Instant::now()));
+        self.written = self.written.append_rounds(&folder, run)?;
+        (self.last_save_duration, self.last_save) = (started.elapsed(), Some(Instant::now()));
         Ok(())
     }
 }
 
-/// Hashes all inputs that affect the bits of a run.
+/// Hashes all inputs that can affect a run's results.
 fn key(setup: &Setup<'_>) -> Result<String, SimulationError> {
     let Setup { job, data, declared, trainer, seed, conditions } = setup;
-    let others = format!("{declared:?} {seed} {conditions:?} {}", trainers::compute_fingerprint());
+    let other_inputs =
+        format!("{declared:?} {seed} {conditions:?} {}", trainers::compute_fingerprint());
     let tables = digest(data, &job.agencies)?;
-    let parts = [&tables, trainer.name(), &others, result_key::KEY_VERSION];
+    let parts = [&tables, trainer.name(), &other_inputs, result_key::KEY_VERSION];
     result_key::key("tributary/rounds/v1", job, &parts.map(str::as_bytes))
 }
 

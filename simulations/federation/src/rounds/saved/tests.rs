@@ -27,27 +27,28 @@ fn toy() -> (Toy, tempfile::TempDir) {
     (scenario, folder)
 }
 
-/// Runs the scenario and saves its rounds in `to`. `stop` may inspect or copy them after each round.
+/// Runs the scenario and saves its rounds in `save_dir`. `on_round` may inspect or copy the saved files after each
+/// round.
 fn run(
     scenario: &Toy,
     data: &Path,
-    to: &Path,
-    stop: &mut dyn FnMut(u32),
+    save_dir: &Path,
+    on_round: &mut dyn FnMut(u32),
 ) -> (Evidence, Option<String>) {
     let data = crate::tables::data::DataDir::new(data.join("data"));
     let tables = data.load(&scenario.job.agencies, &scenario.job.data).unwrap();
     let setup = Setup {
         job: &scenario.job,
         data: &data,
-        declared: &tables.declared(scenario.job.privacy.mode),
+        declared: &tables.declared_records(scenario.job.privacy.mode),
         trainer: TrainerKind::Reference,
         seed: scenario.seed,
         conditions: &scenario.conditions,
     };
-    let mut saved = SavedRounds::open(to, &setup).unwrap();
-    saved.pace = (Duration::ZERO, 0);
+    let mut saved = SavedRounds::open(save_dir, &setup).unwrap();
+    saved.save_thresholds = (Duration::ZERO, 0);
     let message = saved.describe(scenario.job.training.rounds + 1);
-    let mut observe = |entry: &tributary_coordinator::RoundEntry| stop(entry.round);
+    let mut observe = |entry: &tributary_coordinator::RoundEntry| on_round(entry.round);
     let outcome =
         run_resumable(&setup, &mut saved, &mut observe, &mut |_| {}, &mut |_, _| {}).unwrap();
     assert_eq!(outcome.round_millis.len(), outcome.evidence.sums.len());
@@ -67,8 +68,8 @@ fn assert_resumes_after_every_round(
     folder: &tempfile::TempDir,
 ) -> (Evidence, Vec<String>) {
     let at = |name: &str| folder.path().join(name);
-    let mut stop = |round| copy(&at("rounds"), &at(&format!("after-{round}")));
-    let (uninterrupted, message) = run(scenario, folder.path(), &at("rounds"), &mut stop);
+    let mut on_round = |round| copy(&at("rounds"), &at(&format!("after-{round}")));
+    let (uninterrupted, message) = run(scenario, folder.path(), &at("rounds"), &mut on_round);
     assert_eq!(message, None);
     let after = |round: &u32| {
         let mut trained = 0;
@@ -76,7 +77,10 @@ fn assert_resumes_after_every_round(
         let (evidence, message) = run(scenario, folder.path(), &to, &mut |_| trained += 1);
         // A round is not yet saved when its progress is reported.
         assert_eq!(trained, uninterrupted.sums.len() as u32 - round, "after {round}");
-        assert!(evidence == uninterrupted, "other evidence after round {round}");
+        assert!(
+            evidence == uninterrupted,
+            "the evidence differs when resuming after round {round}"
+        );
         message.unwrap_or_default()
     };
     let message =
@@ -107,7 +111,11 @@ fn resumed_run_restores_client_state() {
     job.validate().unwrap();
     assert_resumes_after_every_round(&scenario, &folder);
     let files = fs::read_dir(folder.path().join("rounds")).unwrap().flatten();
-    assert_eq!(files.count(), 4, "the newest states alone");
+    assert_eq!(
+        files.count(),
+        4,
+        "only the newest client state file is kept, beside the key, job log and sums"
+    );
 }
 
 #[test]
@@ -115,7 +123,7 @@ fn truncated_or_corrupt_files_do_not_change_the_result() {
     let (scenario, folder) = toy();
     let saved = folder.path().join("rounds");
     let (uninterrupted, _) = run(&scenario, folder.path(), &saved, &mut |_| {});
-    for (name, place, cut) in [
+    for (name, relative_offset, truncate) in [
         ("sums.bin", 0.5, true),
         ("sums.bin", 0.5, false),
         ("rounds.jsonl", 0.8, true),
@@ -124,15 +132,15 @@ fn truncated_or_corrupt_files_do_not_change_the_result() {
         ("sums.bin", 0.0, true),
     ] {
         let mut bytes = fs::read(saved.join(name)).unwrap();
-        let at = (bytes.len() as f64 * place) as usize;
-        if cut {
+        let at = (bytes.len() as f64 * relative_offset) as usize;
+        if truncate {
             bytes.truncate(at)
         } else {
             bytes[at] ^= 1;
         }
         fs::write(saved.join(name), bytes).unwrap();
         let (evidence, _) = run(&scenario, folder.path(), &saved, &mut |_| {});
-        assert!(evidence == uninterrupted, "{name} {place} {cut}");
+        assert!(evidence == uninterrupted, "{name} {relative_offset} {truncate}");
     }
 }
 
@@ -144,12 +152,12 @@ fn changed_scenario_restarts_with_a_message() {
     scenario.seed += 1;
     let mut trained = 0;
     let (_, message) = run(&scenario, folder.path(), &saved, &mut |_| trained += 1);
-    assert!(message.unwrap().ends_with("this one starts from the beginning"));
+    assert!(message.unwrap().ends_with("this run starts from the beginning"));
     assert_eq!(trained, 7);
     // Changing one cell of a table also forces a restart.
     let table = folder.path().join("data/isle/train.csv");
     let text = fs::read_to_string(&table).unwrap();
     fs::write(table, text.replacen("red", "blue", 1)).unwrap();
     let (_, message) = run(&scenario, folder.path(), &saved, &mut |_| {});
-    assert!(message.unwrap().ends_with("this one starts from the beginning"));
+    assert!(message.unwrap().ends_with("this run starts from the beginning"));
 }

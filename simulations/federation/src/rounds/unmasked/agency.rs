@@ -1,7 +1,9 @@
-//! A simulated agency: its records, its key, and the sequence of its engine's random draws.
+//! A simulated agency without secure aggregation: its records, its signing key and its position in a sequence of random
+//! seeds.
 //!
-//! An engine requests randomness in a fixed order: for noise between rounds, for its keys, and then for each attempt's
-//! secrets and sample. Mirroring that count gives each purpose the same bits as in the full protocol.
+//! A *draw* is one request for a random generator, and the draw's index determines the seed. A real node's engine draws
+//! in a fixed order: for noise between rounds, for its keys, and then for each attempt's secrets and sample. This
+//! module mirrors that order, so each purpose gets the same random bits as in the full protocol.
 
 use tributary_data::Dataset;
 use tributary_job::{AttemptKind, AttemptPlan, Operation, OperationPlan};
@@ -14,16 +16,16 @@ pub struct Agency {
     pub data: Dataset,
     /// The private state that the agency keeps between rounds.
     pub client_state: Option<Vec<f32>>,
-    /// Number of the next draw.
-    next: u64,
-    /// The draw of the noise pool, with the operation and survivor count that it is calibrated for.
+    /// Index of the next draw.
+    next_draw: u64,
+    /// The operation and survivor count for which the presampled noise is calibrated, and the index of its draw.
     noise_pool: Option<((Operation, u16), u64)>,
-    /// The survivor count for which the last attempt with a fallback was calibrated.
+    /// The survivor count for which noise was calibrated in the last attempt that had a fallback survivor count.
     last_survivors: u16,
     up: bool,
 }
 
-/// Draws of one attempt.
+/// The draw indices of one attempt: `round` seeds the computation of the vector, and `noise` seeds the noise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Draws {
     pub round: u64,
@@ -43,7 +45,7 @@ impl Agency {
             identity,
             data,
             client_state,
-            next: 0,
+            next_draw: 0,
             noise_pool: None,
             last_survivors: u16::MAX,
             up: true,
@@ -52,12 +54,12 @@ impl Agency {
 
     /// Mirrors accepting the job and agreeing on keys. `first` is the job's first round.
     pub fn accept(&mut self, first: Option<&OperationPlan>) {
-        self.prepare(first);
+        self.prepare_noise(first);
         self.draw();
     }
 
     /// Mirrors filling the noise pool between attempts, if the next round has noise.
-    pub fn prepare(&mut self, next: Option<&OperationPlan>) {
+    pub fn prepare_noise(&mut self, next: Option<&OperationPlan>) {
         if let Some(next) = next {
             self.fill_noise_pool(
                 &next.for_attempt(AttemptKind::WholeCohort, self.last_survivors.into()),
@@ -74,9 +76,9 @@ impl Agency {
     }
 
     /// Returns the draws for the agency's vector in a committed attempt.
-    pub fn draws(&mut self, operation: &OperationPlan) -> Draws {
+    pub fn take_draws(&mut self, operation: &OperationPlan) -> Draws {
         let is_exact = operation.release().is_none() && operation.version.repeats_exact_rounds();
-        let round = if is_exact { self.next } else { self.draw() };
+        let round = if is_exact { self.next_draw } else { self.draw() };
         Draws { round, noise: self.noise_pool.take().map(|(_, draw)| draw) }
     }
 
@@ -88,14 +90,14 @@ impl Agency {
     /// Mirrors a restart before the round `next`.
     pub fn restart(&mut self, next: &OperationPlan) {
         self.up = true;
-        self.prepare(Some(next));
+        self.prepare_noise(Some(next));
     }
 
     fn fill_noise_pool(&mut self, operation: &OperationPlan) {
         let parameters = operation.release().map(|release| &release.parameters);
-        let wanted = parameters.map(|p| (operation.operation, p.min_survivors));
-        if self.noise_pool.map(|(purpose, _)| purpose) != wanted {
-            self.noise_pool = wanted.map(|purpose| (purpose, self.draw()));
+        let required_calibration = parameters.map(|p| (operation.operation, p.min_survivors));
+        if self.noise_pool.map(|(purpose, _)| purpose) != required_calibration {
+            self.noise_pool = required_calibration.map(|purpose| (purpose, self.draw()));
         }
         if let Some(parameters) = parameters.filter(|p| p.fallback_survivors.is_some()) {
             self.last_survivors = parameters.min_survivors;
@@ -107,7 +109,7 @@ impl Agency {
     }
 
     fn draw(&mut self) -> u64 {
-        self.next += 1;
-        self.next - 1
+        self.next_draw += 1;
+        self.next_draw - 1
     }
 }

@@ -2,11 +2,11 @@
 
 use crate::conditions::Fault;
 
-/// Faults in progress.
+/// The state of a scenario's scheduled crashes and restarts.
 pub struct Faults {
     all: Vec<ScheduledFault>,
     /// Rounds that would have run while the job waited for its agencies.
-    waited: u32,
+    waited_rounds: u32,
 }
 
 struct ScheduledFault {
@@ -31,12 +31,12 @@ impl Faults {
             let (from, to) = (fault.from_round, fault.to_round);
             Some(ScheduledFault { agency, from, to, stage: Stage::Pending })
         };
-        Self { all: faults.iter().filter_map(scheduled).collect(), waited: 0 }
+        Self { all: faults.iter().filter_map(scheduled).collect(), waited_rounds: 0 }
     }
 
     /// Returns the agencies that restart in time for this round.
     pub fn returning(&mut self, round: u32) -> Vec<usize> {
-        self.restart_due(round + self.waited)
+        self.restart_due(round + self.waited_rounds)
     }
 
     /// Returns the agencies that are down.
@@ -62,13 +62,14 @@ impl Faults {
     /// # Errors
     /// If no crashed agency will restart.
     pub fn wait(&mut self, round: u32) -> Result<(), String> {
-        self.waited += 1;
-        let returns = |fault: &ScheduledFault| fault.stage == Stage::Down && fault.to.is_some();
-        if self.all.iter().any(returns) {
+        self.waited_rounds += 1;
+        let will_restart =
+            |fault: &ScheduledFault| fault.stage == Stage::Down && fault.to.is_some();
+        if self.all.iter().any(will_restart) {
             Ok(())
         } else {
             Err(format!(
-                "round {round}: too few agencies take part, and no crashed agency comes back"
+                "round {round}: too few agencies are available, and no crashed agency will restart"
             ))
         }
     }
@@ -108,8 +109,8 @@ mod tests {
         assert!(faults.returning(0).is_empty());
         faults.wait(0).unwrap();
         assert_eq!(faults.returning(0), [0]);
-        let mut lost = Faults::new(&[fault(None)], &["a".to_owned()]);
-        lost.crashing(0, &[0]);
-        assert!(lost.wait(0).unwrap_err().contains("no crashed agency comes back"));
+        let mut permanent_crash = Faults::new(&[fault(None)], &["a".to_owned()]);
+        permanent_crash.crashing(0, &[0]);
+        assert!(permanent_crash.wait(0).unwrap_err().contains("no crashed agency will restart"));
     }
 }

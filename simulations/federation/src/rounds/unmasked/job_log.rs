@@ -25,23 +25,23 @@ pub struct JobLog {
 impl JobLog {
     pub fn begin(job: &Job, aggregator: Identity) -> Result<Self, SimulationError> {
         let (chain, clock) = (Chain::new(), VirtualClock::default());
-        let mut record = Self { chain, aggregator, clock, attempts: 0, lines: Vec::new() };
-        record.append(KIND_MANIFEST, job.manifest())?;
-        record.append(KIND_UNMASKED, &json!({}))?;
-        Ok(record)
+        let mut log = Self { chain, aggregator, clock, attempts: 0, lines: Vec::new() };
+        log.append(KIND_MANIFEST, job.manifest())?;
+        log.append(KIND_UNMASKED, &json!({}))?;
+        Ok(log)
     }
 
-    pub fn round(&mut self, entry: &RoundEntry) -> Result<(), SimulationError> {
+    pub fn append_round(&mut self, entry: &RoundEntry) -> Result<(), SimulationError> {
         self.attempts += u32::from(entry.attempt_kind != AttemptKind::Empty);
         self.append(KIND_ROUND, entry)
     }
 
-    pub fn abort(&mut self, entry: &AbortEntry) -> Result<(), SimulationError> {
+    pub fn append_abort(&mut self, entry: &AbortEntry) -> Result<(), SimulationError> {
         self.attempts += u32::from(!entry.unpaid);
         self.append(KIND_ABORT, entry)
     }
 
-    /// Returns the number of attempts that may have been charged.
+    /// Returns the number of attempts that may have been charged to the privacy budget.
     pub fn attempts(&self) -> u32 {
         self.attempts
     }
@@ -56,11 +56,12 @@ impl JobLog {
     }
 
     fn append(&mut self, kind: &str, body: &impl Serialize) -> Result<(), SimulationError> {
-        let refuse = SimulationError::federation::<serde_json::Error>;
-        let body: Value = serde_json::to_value(body).map_err(refuse)?;
+        let federation_error = SimulationError::federation::<serde_json::Error>;
+        let body: Value = serde_json::to_value(body).map_err(federation_error)?;
         let sign = |bytes: &[u8]| self.aggregator.sign(bytes);
-        let entry = self.chain.append(&self.clock.node().0, kind, body, sign).map_err(refuse)?;
-        self.lines.push(entry.to_line().map_err(refuse)?);
+        let entry =
+            self.chain.append(&self.clock.node().0, kind, body, sign).map_err(federation_error)?;
+        self.lines.push(entry.to_line().map_err(federation_error)?);
         self.clock.exchange();
         Ok(())
     }

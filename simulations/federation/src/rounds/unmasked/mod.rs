@@ -36,23 +36,23 @@ const LOG_TARGET: &str = "tributary_simulations::federation::unmasked";
 /// If the job stops before its last round, or an agency cannot read its table or compute.
 pub fn run(
     setup: &Setup<'_>,
-    kept: &mut SavedRounds,
-    observe: &mut dyn FnMut(&RoundEntry),
+    saved: &mut SavedRounds,
+    on_round: &mut dyn FnMut(&RoundEntry),
     on_status: &mut dyn FnMut(&str),
     on_state: &mut dyn FnMut(&Plan, &ModelState),
 ) -> Result<Outcome, SimulationError> {
     let mut federation = Federation::new(setup, on_status)?;
-    if !federation.replay_saved(kept) {
-        kept.discard();
+    if !federation.replay_saved(saved) {
+        saved.discard();
         federation = Federation::new(setup, on_status)?;
     }
     on_state(federation.job.job().plan(), &federation.state);
-    while let Some(operation) = federation.next() {
-        federation.attempt(&operation, None, observe, on_status)?;
+    while let Some(operation) = federation.next_operation() {
+        federation.run_attempt(&operation, None, on_round, on_status)?;
         on_state(federation.job.job().plan(), &federation.state);
-        federation.save_if_due(kept, false)?;
+        federation.save_if_due(saved, false)?;
     }
-    federation.save_if_due(kept, true)?;
+    federation.save_if_due(saved, true)?;
     federation.end()
 }
 
@@ -63,14 +63,14 @@ struct Federation<'a> {
     workers: Workers,
     faults: Faults,
     state: ModelState,
-    hash: Digest,
-    /// Attempts of the present round so far.
+    state_hash: Digest,
+    /// Number of aborted attempts in the current round.
     attempts: u16,
     attempt_policy: AttemptPolicy,
-    record: JobLog,
+    job_log: JobLog,
     evidence: Evidence,
     round_millis: Vec<f64>,
-    last_round: Instant,
+    last_round_end: Instant,
 }
 
 impl<'a> Federation<'a> {
@@ -79,52 +79,52 @@ impl<'a> Federation<'a> {
         let names = &setup.job.agencies;
         let keys = names.iter().map(|name| identity(setup.seed, name));
         let keys = keys.collect::<Result<Vec<_>, SimulationError>>()?;
-        let public: Vec<_> = keys.iter().map(Identity::verifying_key).collect();
-        let job =
-            Job::new(manifest(setup, &aggregator, &public)?).map_err(|e| federation_error(&e))?;
+        let public_keys: Vec<_> = keys.iter().map(Identity::verifying_key).collect();
+        let job = Job::new(manifest(setup, &aggregator, &public_keys)?)
+            .map_err(|e| federation_error(&e))?;
         let workers = Workers::new(setup)?;
-        let data = workers::load(setup, on_status)?;
+        let data = workers::load_tables(setup, on_status)?;
         let state = job.first_state(None).map_err(|e| federation_error(&e))?;
         let (hash, text) = (state.hash(&job.hash()), job.text().to_owned());
         let job = UnmaskedJob::new(job).map_err(|e| federation_error(&e))?;
-        let first = job.job().plan().next(&state);
-        let kept = job.first_client_state();
+        let first_operation = job.job().plan().next(&state);
+        let initial_client_state = job.initial_client_state();
         let agencies = names.iter().zip(keys).zip(data).map(|((name, identity), data)| {
-            let mut agency = Agency::new(name, identity, data, kept.clone());
-            agency.accept(first);
+            let mut agency = Agency::new(name, identity, data, initial_client_state.clone());
+            agency.accept(first_operation);
             agency
         });
         Ok(Self {
             agencies: agencies.collect(),
             workers,
             faults: Faults::new(&setup.conditions.faults, names),
-            record: JobLog::begin(job.job(), aggregator)?,
+            job_log: JobLog::begin(job.job(), aggregator)?,
             evidence: Evidence { manifest: text, ..Evidence::default() },
             setup,
             job,
             state,
-            hash,
+            state_hash: hash,
             attempts: 0,
             attempt_policy: AttemptPolicy::default(),
             round_millis: Vec::new(),
-            last_round: Instant::now(),
+            last_round_end: Instant::now(),
         })
     }
 
     /// Returns the plan of the next round, or `None` once the job is over.
-    fn next(&self) -> Option<OperationPlan> {
+    fn next_operation(&self) -> Option<OperationPlan> {
         self.job.job().plan().next(&self.state).cloned()
     }
 
     /// Replays the saved rounds without recomputing their sums. Returns false if they belong to another run, in which
     /// case this federation must be discarded.
-    fn replay_saved(&mut self, kept: &mut SavedRounds) -> bool {
-        while let Some((millis, sum)) = kept.round(self.state.completed) {
-            let Some(operation) = self.next() else { return false };
+    fn replay_saved(&mut self, saved: &mut SavedRounds) -> bool {
+        while let Some((millis, sum)) = saved.round(self.state.completed) {
+            let Some(operation) = self.next_operation() else { return false };
             let Some(sum) = operation.unpack(sum) else { return false };
             let sum = operation.from_lanes(&sum);
-            let done = self.attempt(&operation, Some(&sum), &mut |_| {}, &mut |_| {});
-            if done.is_err() || !kept.matches_log(&self.record.lines) {
+            let done = self.run_attempt(&operation, Some(&sum), &mut |_| {}, &mut |_| {});
+            if done.is_err() || !saved.matches_log(&self.job_log.lines) {
                 return false;
             }
             // An aborted attempt records no duration.
@@ -133,7 +133,7 @@ impl<'a> Federation<'a> {
                 *last = *millis;
             }
         }
-        for (agency, agency_state) in self.agencies.iter_mut().zip(kept.resume()) {
+        for (agency, agency_state) in self.agencies.iter_mut().zip(saved.resume()) {
             agency.client_state = agency_state;
         }
         true
@@ -142,15 +142,15 @@ impl<'a> Federation<'a> {
     /// Saves the completed rounds if a save is due.
     fn save_if_due(
         &self,
-        kept: &mut SavedRounds,
+        saved: &mut SavedRounds,
         is_last_round: bool,
     ) -> Result<(), SimulationError> {
         // Aborted attempts cost nothing to replay.
-        if self.attempts > 0 || !kept.is_due(is_last_round) {
+        if self.attempts > 0 || !saved.is_due(is_last_round) {
             return Ok(());
         }
-        kept.save(&RunSnapshot {
-            record: &self.record.lines,
+        saved.save(&RunSnapshot {
+            record: &self.job_log.lines,
             sums: &self.evidence.sums,
             millis: &self.round_millis,
             client_states: self
@@ -161,12 +161,13 @@ impl<'a> Federation<'a> {
         })
     }
 
-    /// Runs one attempt of the next round, or waits for crashed agencies. A `known` sum is not recomputed.
-    fn attempt(
+    /// Runs one attempt of the next round, or waits for crashed agencies. `saved_sum`, if given, is the sum from an
+    /// interrupted run and is not recomputed.
+    fn run_attempt(
         &mut self,
         planned: &OperationPlan,
-        known: Option<&[i64]>,
-        observe: &mut dyn FnMut(&RoundEntry),
+        saved_sum: Option<&[i64]>,
+        on_round: &mut dyn FnMut(&RoundEntry),
         on_status: &mut dyn FnMut(&str),
     ) -> Result<(), SimulationError> {
         let (round, seed, conditions) =
@@ -182,75 +183,79 @@ impl<'a> Federation<'a> {
         let attempt = self.choose_attempt(planned, cohort.len())?;
         let (kind, operation) = (attempt.kind, &attempt.operation);
         cohort.iter().for_each(|i| self.agencies[*i].commit(&attempt));
-        // A scheduled crash happens before the upload grant. A random dropout happens after it, which costs more
-        // because the other agencies have been charged.
+        // A scheduled crash happens before the aggregator permits uploads. A random dropout happens afterwards, when
+        // the other agencies' privacy budgets have already been charged.
         let crashing = self.faults.crashing(round, &cohort);
         for i in &crashing {
             tracing::info!(target: LOG_TARGET, agency = %self.agencies[*i].name, round, "dies");
             self.agencies[*i].crash();
         }
         let needed = self.min_survivors().max(operation.min_survivors().into());
-        let granted = cohort.len().saturating_sub(crashing.len()) >= needed;
-        let mut lost = [conditions.participation.dropouts(&cohort, round, seed), crashing].concat();
-        lost.sort_unstable();
-        let survivors = without(&cohort, &lost);
+        let upload_granted = cohort.len().saturating_sub(crashing.len()) >= needed;
+        let mut dropouts =
+            [conditions.participation.dropouts(&cohort, round, seed), crashing].concat();
+        dropouts.sort_unstable();
+        let survivors = without(&cohort, &dropouts);
         if survivors.len() < needed {
-            // The others have made their vectors by then, and draw new noise afterwards.
+            // The survivors have already computed their vectors, so they consume that randomness and then sample new
+            // noise.
             for i in survivors.iter().filter(|_| kind != AttemptKind::Empty) {
-                self.agencies[*i].draws(operation);
-                self.agencies[*i].prepare(Some(planned));
+                self.agencies[*i].take_draws(operation);
+                self.agencies[*i].prepare_noise(Some(planned));
             }
-            return self.abort_attempt((kind, granted), (&cohort, &lost));
+            return self.abort_attempt((kind, upload_granted), (&cohort, &dropouts));
         }
         if kind == AttemptKind::Empty {
             let zeros = vec![0; operation.vector_len as usize];
-            return self.certify(&attempt, (&cohort, &survivors), &zeros, observe);
+            return self.certify(&attempt, (&cohort, &survivors), &zeros, on_round);
         }
-        let trains = operation.operation.is_training();
-        let groups = if trains { conditions.groups() } else { 1 };
+        let is_training = operation.operation.is_training();
+        let groups = if is_training { conditions.groups() } else { 1 };
         let task = |i: &usize| {
-            let draws = self.agencies[*i].draws(operation);
-            let group = if trains { conditions.group(&cohort, *i, round, seed) } else { 0 };
+            let draws = self.agencies[*i].take_draws(operation);
+            let group = if is_training { conditions.group(&cohort, *i, round, seed) } else { 0 };
             Task { agency: *i, group, draws }
         };
         // Roster order makes the result independent of the thread count.
         let tasks: Vec<Task> = survivors.iter().map(task).collect();
-        if let Some(sum) = known {
-            return self.certify(&attempt, (&cohort, &survivors), sum, observe);
+        if let Some(sum) = saved_sum {
+            return self.certify(&attempt, (&cohort, &survivors), sum, on_round);
         }
-        let first = self.round_millis.is_empty();
-        let mut done = |count: usize| {
-            if first {
+        let is_first_round = self.round_millis.is_empty();
+        let mut on_progress = |count: usize| {
+            if is_first_round {
                 on_status(&format!("agencies work on the first round: {count} of {}", tasks.len()));
             }
         };
-        let view = workers::AttemptInputs {
+        let inputs = workers::AttemptInputs {
             job: &self.job,
             state: &self.state,
-            hash: &self.hash,
+            hash: &self.state_hash,
             operation,
             setup: self.setup,
             agencies: &self.agencies,
         };
-        let (sums, kept) = self.workers.aggregate(&view, groups, &tasks, &mut done)?;
-        let mut members = vec![0; groups];
-        tasks.iter().for_each(|task| members[task.group] += 1);
-        let sum = if sums.len() == 1 { sums.concat() } else { conditions.combine(sums, &members) };
-        for (agency, value) in kept {
+        let (sums, client_state_updates) =
+            self.workers.aggregate(&inputs, groups, &tasks, &mut on_progress)?;
+        let mut group_sizes = vec![0; groups];
+        tasks.iter().for_each(|task| group_sizes[task.group] += 1);
+        let sum =
+            if sums.len() == 1 { sums.concat() } else { conditions.combine(sums, &group_sizes) };
+        for (agency, value) in client_state_updates {
             self.agencies[agency].client_state = Some(value);
         }
-        self.certify(&attempt, (&cohort, &survivors), &sum, observe)
+        self.certify(&attempt, (&cohort, &survivors), &sum, on_round)
     }
 
-    /// The attempt that an aggregator would choose.
+    /// Returns the plan of the attempt that a real aggregator would start next.
     fn choose_attempt(
         &mut self,
         operation: &OperationPlan,
         cohort: usize,
     ) -> Result<AttemptPlan, SimulationError> {
         let job = self.job.job();
-        let repeated = self.record.attempts().saturating_sub(self.state.completed);
-        let next = NextAttempt { operation, number: self.attempts, cohort, repeated };
+        let repeated = self.job_log.attempts().saturating_sub(self.state.completed);
+        let next = NextAttempt { operation, number: self.attempts, cohort_size: cohort, repeated };
         self.attempt_policy.begin(job, next).map_err(|e| federation_error(&e))
     }
 
@@ -260,7 +265,7 @@ impl<'a> Federation<'a> {
         AttemptPlan { kind, operation, .. }: &AttemptPlan,
         (cohort, survivors): (&[usize], &[usize]),
         sum: &[i64],
-        observe: &mut dyn FnMut(&RoundEntry),
+        on_round: &mut dyn FnMut(&RoundEntry),
     ) -> Result<(), SimulationError> {
         let job = self.job.job();
         let summands = Summands { kind: *kind, survivors: survivors.len() };
@@ -272,7 +277,7 @@ impl<'a> Federation<'a> {
             return Err(SimulationError::Federation(text));
         }
         let sum = operation.pack(&operation.to_lanes(sum));
-        self.hash = next.hash(&job.hash());
+        self.state_hash = next.hash(&job.hash());
         let names =
             |indices: &[usize]| indices.iter().map(|i| self.agencies[*i].name.clone()).collect();
         let dropped = without(cohort, survivors);
@@ -286,46 +291,46 @@ impl<'a> Federation<'a> {
             dropped: names(&dropped),
             ctx: String::new(),
             sum_root: String::new(),
-            state_hash: self.hash.to_string(),
+            state_hash: self.state_hash.to_string(),
             certificate: String::new(),
             bytes_up: (sum.len() * survivors.len()) as u64,
             millis: 0,
             late: Vec::new(),
             gone: Vec::new(),
         };
-        self.record.round(&entry)?;
+        self.job_log.append_round(&entry)?;
         self.evidence.sums.insert(entry.round, sum);
         self.state = next;
         self.attempts = 0;
         self.attempt_policy.record_certified(*kind, !dropped.is_empty());
-        let next = self.next();
+        let next = self.next_operation();
         let up = |agency: &&mut Agency| agency.is_up();
-        self.agencies.iter_mut().filter(up).for_each(|agency| agency.prepare(next.as_ref()));
-        self.round_millis.push(self.last_round.elapsed().as_secs_f64() * 1000.0);
-        self.last_round = Instant::now();
-        observe(&entry);
+        self.agencies.iter_mut().filter(up).for_each(|agency| agency.prepare_noise(next.as_ref()));
+        self.round_millis.push(self.last_round_end.elapsed().as_secs_f64() * 1000.0);
+        self.last_round_end = Instant::now();
+        on_round(&entry);
         Ok(())
     }
 
     /// Aborts an attempt with too few survivors.
     fn abort_attempt(
         &mut self,
-        (kind, granted): (AttemptKind, bool),
-        (cohort, lost): (&[usize], &[usize]),
+        (kind, upload_granted): (AttemptKind, bool),
+        (cohort, dropouts): (&[usize], &[usize]),
     ) -> Result<(), SimulationError> {
         let names =
             |indices: &[usize]| indices.iter().map(|i| self.agencies[*i].name.clone()).collect();
         let (round, version) = (self.state.completed, self.job.job().plan().main().version);
-        self.record.abort(&AbortEntry {
+        self.job_log.append_abort(&AbortEntry {
             round,
             attempt: self.attempts,
             cohort: names(cohort),
             late: Vec::new(),
-            gone: names(lost),
+            gone: names(dropouts),
             reason: "too few agencies were left".to_owned(),
-            unpaid: (kind == AttemptKind::Empty || !granted) && version.adapts_attempts(),
+            unpaid: (kind == AttemptKind::Empty || !upload_granted) && version.adapts_attempts(),
         })?;
-        self.attempt_policy.record_abort(kind, granted);
+        self.attempt_policy.record_abort(kind, upload_granted);
         self.attempts += 1;
         if self.attempts < self.job.job().plan().max_attempts {
             return Ok(());
@@ -345,15 +350,15 @@ impl<'a> Federation<'a> {
     fn end(mut self) -> Result<Outcome, SimulationError> {
         let job = self.job.job();
         let plan = job.plan();
-        let reason = if plan.is_settled(&self.state) {
+        let reason = if plan.is_ended_by_fairness_verdict(&self.state) {
             "the verdict on fairness left no gap to explain"
         } else if plan.stops_early(&self.state) {
             "the evaluations ended the job early"
         } else {
             "all rounds are done"
         };
-        let spent = self.record.end(self.state.completed, reason)?;
-        tracing::debug!(target: LOG_TARGET, attempts = spent, "the job is over");
+        let charged_attempts = self.job_log.end(self.state.completed, reason)?;
+        tracing::debug!(target: LOG_TARGET, attempts = charged_attempts, "the job is over");
         if job.plan().personal.is_some() {
             for agency in &self.agencies {
                 let Some(agency_state) = &agency.client_state else { continue };
@@ -363,14 +368,14 @@ impl<'a> Federation<'a> {
                 self.evidence.models.insert(agency.name.clone(), model);
             }
         }
-        self.evidence.record = self.record.lines;
+        self.evidence.record = self.job_log.lines;
         Ok(Outcome { evidence: self.evidence, round_millis: self.round_millis })
     }
 }
 
-/// Returns the members of `all` that are not in `sorted`. Both lists may have many thousands of entries.
-fn without(all: &[usize], sorted: &[usize]) -> Vec<usize> {
-    all.iter().copied().filter(|i| sorted.binary_search(i).is_err()).collect()
+/// Returns the members of `all` that are not in `sorted_excluded`. Both lists may have many thousands of entries.
+fn without(all: &[usize], sorted_excluded: &[usize]) -> Vec<usize> {
+    all.iter().copied().filter(|i| sorted_excluded.binary_search(i).is_err()).collect()
 }
 
 fn federation_error(problem: &dyn std::fmt::Display) -> SimulationError {

@@ -57,16 +57,16 @@ impl Workers {
         trainers.map(|made| made.map(worker)).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Returns each group's sum and the new client states. `done` receives the number of completed tasks.
+    /// Returns each group's sum and the new client states. `on_progress` receives the number of completed tasks.
     pub fn aggregate(
         &mut self,
         inputs: &AttemptInputs<'_>,
         groups: usize,
         tasks: &[Task],
-        done: &mut dyn FnMut(usize),
+        on_progress: &mut dyn FnMut(usize),
     ) -> Result<(Vec<Vec<i64>>, ClientStateUpdates), SimulationError> {
-        let busy = self.0.len().min(tasks.len().max(1));
-        let workers = &mut self.0[..busy];
+        let active_workers = self.0.len().min(tasks.len().max(1));
+        let workers = &mut self.0[..active_workers];
         for worker in workers.iter_mut() {
             worker.sums.resize_with(groups, Vec::new);
             for sum in &mut worker.sums {
@@ -77,19 +77,20 @@ impl Workers {
         let compute =
             |worker: &mut Worker, task: &Task| (task.agency, worker.compute(inputs, task));
         let mut results = if workers.iter().all(|worker| worker.trainer.supports_table_sums()) {
-            // Such a trainer caches each table's outputs. Keep each agency on one worker, so that only one cache needs
-            // updating.
-            let shares =
-                balanced_shares(tasks, busy, |task| inputs.agencies[task.agency].data.len());
+            // A trainer that supports table sums caches the model's outputs for each table. Keep each agency on one
+            // worker, so that only one cache needs updating.
+            let shares = balanced_shares(tasks, active_workers, |task| {
+                inputs.agencies[task.agency].data.len()
+            });
             let work = |(worker, share): (&mut Worker, Vec<&Task>)| {
                 share.into_iter().map(|task| compute(worker, task)).collect::<Vec<_>>()
             };
-            let progress = |shares: usize| done(shares * tasks.len() / busy);
-            let threads = NonZeroUsize::new(busy).unwrap_or(NonZeroUsize::MIN);
+            let progress = |shares: usize| on_progress(shares * tasks.len() / active_workers);
+            let threads = NonZeroUsize::new(active_workers).unwrap_or(NonZeroUsize::MIN);
             let results = parallel::map(threads, workers.iter_mut().zip(shares), work, progress);
             results.into_iter().flatten().collect()
         } else {
-            parallel::map_with(workers, tasks, compute, done)
+            parallel::map_with(workers, tasks, compute, on_progress)
         };
         results.sort_by_key(|(agency, _)| *agency);
         let mut client_states = Vec::new();
@@ -176,8 +177,8 @@ fn add(total: &mut [i64], values: &[i64]) {
     total.iter_mut().zip(values).for_each(|(total, value)| *total += value);
 }
 
-/// The agencies' tables, in the order of the roster, read on all cores.
-pub fn load(
+/// Loads the agencies' training tables in parallel, and returns them in roster order.
+pub fn load_tables(
     setup: &Setup<'_>,
     on_status: &mut dyn FnMut(&str),
 ) -> Result<Vec<Dataset>, SimulationError> {
@@ -187,9 +188,9 @@ pub fn load(
         let read = Dataset::load_csv(&setup.data.train(name), &setup.job.data, &assets);
         read.map_err(|e| SimulationError::Data(format!("{name}: {e}")))
     };
-    let done =
+    let on_progress =
         |count| on_status(&format!("agencies read their tables: {count} of {}", names.len()));
-    parallel::map(parallel::cores(), names, read, done).into_iter().collect()
+    parallel::map(parallel::cores(), names, read, on_progress).into_iter().collect()
 }
 
 #[cfg(test)]

@@ -42,7 +42,7 @@ impl NumberColumns {
 #[derive(Debug, Clone)]
 pub struct TableFile {
     pub(super) path: PathBuf,
-    pub(super) reading: ReadOptions,
+    pub(super) read_options: ReadOptions,
     pub(super) mapping: Mapping,
     is_plain: bool,
 }
@@ -50,15 +50,15 @@ pub struct TableFile {
 impl TableFile {
     /// A file in the default format for its name.
     pub(crate) fn plain(path: &Path) -> Self {
-        let reading = ReadOptions { format: format_of(path), ..ReadOptions::from_path(path) };
-        let is_plain = reading.format == Format::Csv
+        let read_options = ReadOptions { format: format_of(path), ..ReadOptions::from_path(path) };
+        let is_plain = read_options.format == Format::Csv
             && Container::detect(path).is_ok_and(|container| container == Container::Plain);
-        Self { is_plain, ..Self::new(path, reading, Mapping::default()) }
+        Self { is_plain, ..Self::new(path, read_options, Mapping::default()) }
     }
 
     /// A file with its format.
-    pub(super) fn new(path: &Path, reading: ReadOptions, mapping: Mapping) -> Self {
-        Self { path: path.to_owned(), reading, mapping, is_plain: false }
+    pub(super) fn new(path: &Path, read_options: ReadOptions, mapping: Mapping) -> Self {
+        Self { path: path.to_owned(), read_options, mapping, is_plain: false }
     }
 
     /// Replaces the mapping.
@@ -66,18 +66,18 @@ impl TableFile {
         Self { mapping, ..self }
     }
 
-    /// Sets the detected CSV dialect. Quoted texts end only at their closing quote, as during detection. A node's
-    /// protection against stray quotes would drop rows here.
-    pub(crate) fn with_csv_form(mut self, form: Option<CsvDialect>) -> Self {
-        if let Some(form) = form {
-            self.reading.csv = CsvDialect { multiline: None, text_rule: None, ..form };
+    /// Sets the detected CSV dialect. As during detection, a quoted cell extends to its closing quote, even across
+    /// lines. A node's safeguard against stray quotes is disabled, because it would drop rows here.
+    pub(crate) fn with_csv_dialect(mut self, dialect: Option<CsvDialect>) -> Self {
+        if let Some(dialect) = dialect {
+            self.read_options.csv = CsvDialect { multiline: None, text_rule: None, ..dialect };
         }
         self
     }
 
     /// Includes the rows whose cells are all empty.
     pub fn with_blank_rows(mut self) -> Self {
-        self.reading.keeps_blank_rows = true;
+        self.read_options.keeps_blank_rows = true;
         self
     }
 
@@ -118,12 +118,13 @@ impl TableFile {
 
     /// Opens the table without applying the mapping.
     pub fn open(&self) -> Result<Box<dyn Table>, DataError> {
-        source::open(&self.path, self.reading.clone())
+        source::open(&self.path, self.read_options.clone())
     }
 
     /// The bytes of the file, unpacked if it is compressed.
     pub fn bytes(&self) -> Result<impl BufRead + use<>, DataError> {
-        source::open_unpacked(&self.path, &self.reading.part).map(|file| BufReader::new(file.bytes))
+        source::open_unpacked(&self.path, &self.read_options.part)
+            .map(|file| BufReader::new(file.bytes))
     }
 
     /// An open table with its mapping applied.
@@ -134,7 +135,7 @@ impl TableFile {
     /// Checks every row against a job.
     ///
     /// # Errors
-    /// The first row that does not fit.
+    /// If a row does not match the job's data specification.
     pub(super) fn check(&self, spec: &DataSpec, assets: &Assets) -> Result<(), SimulationError> {
         let read = |table: Box<dyn Table>| {
             let mut table =
@@ -144,8 +145,8 @@ impl TableFile {
         self.open().and_then(read).map(drop).map_err(|e| self.explain_error(&e))
     }
 
-    /// Line numbers and classes of the rows that have a label. Numbers and counts are in ten groups by size, the smallest
-    /// first.
+    /// Returns the line number and class of each labelled row. For a continuous or count target, the class is the
+    /// value's decile, counted from 0.
     ///
     /// # Errors
     /// If the file cannot be read or has no such column.
@@ -154,8 +155,13 @@ impl TableFile {
         let label = LabelSpec { duration: None, exposure: None, ..label.clone() };
         let (spec, mut lines) = (DataSpec::new(label, Vec::new()), Vec::new());
         let read = self.open().and_then(|table| {
-            let seen = |row: &source::Row| lines.push(row.line());
-            Dataset::read_table_with_extra_columns(&mut self.apply_mapping(table), &spec, &[], seen)
+            let record_line = |row: &source::Row| lines.push(row.line());
+            Dataset::read_table_with_extra_columns(
+                &mut self.apply_mapping(table),
+                &spec,
+                &[],
+                record_line,
+            )
         });
         let (data, _) = read.map_err(|e| self.explain_error(&e))?;
         let labels = data.labels(&(0..data.len() as u32).collect::<Vec<_>>());
@@ -178,11 +184,11 @@ pub(super) fn format_of(path: &Path) -> Format {
 fn deciles(values: &[f32]) -> Vec<u32> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f32::total_cmp);
-    let tenth = |value: &f32| {
+    let decile = |value: &f32| {
         let below = sorted.partition_point(|other| other < value);
         (below * 10 / sorted.len().max(1)) as u32
     };
-    values.iter().map(tenth).collect()
+    values.iter().map(decile).collect()
 }
 
 #[cfg(test)]

@@ -32,13 +32,14 @@ impl OwnTables {
         Self { root, format, dataset: None }
     }
 
-    /// The same folder, in which the tables may be named after this dataset, as `synthesize` and `query` name them.
+    /// Also accepts tables that are named after `dataset`, the layout that the `synthesize` and `query` commands use.
     #[must_use]
     pub fn with_dataset(self, dataset: &str) -> Self {
         Self { dataset: Some(dataset.to_owned()), ..self }
     }
 
-    /// Returns each agency's table if the folder has the dataset's tables and no test records, which then are held out.
+    /// Returns the path of each agency's table if the folder has tables named after the dataset and no test table. Test
+    /// records must then be held out from these tables.
     pub fn unsplit_tables(&self, agencies: &[String]) -> Option<Vec<PathBuf>> {
         let dataset =
             self.dataset.as_ref().filter(|_| !is_table(&find_table(&self.root, "test")))?;
@@ -52,7 +53,7 @@ impl OwnTables {
         &self.format
     }
 
-    /// The folder itself, without copies.
+    /// Returns the user's folder, as opposed to the folder of converted copies.
     pub fn original_dir(&self) -> DataDir {
         DataDir::new(&self.root)
     }
@@ -67,10 +68,10 @@ impl OwnTables {
         trains.chain([find_table(&self.root, "test")]).collect()
     }
 
-    /// Checks that every table is there, without reading any.
+    /// Checks that every table exists, without reading any.
     ///
     /// # Errors
-    /// Names the first that is missing and how the folder must look.
+    /// If a table is missing. The message gives its path and the expected folder layout.
     pub fn check(&self, agencies: &[String]) -> Result<(), SimulationError> {
         if self.root.is_file() {
             let path = self.root.display();
@@ -81,13 +82,14 @@ impl OwnTables {
         absent.map_or(Ok(()), |path| Err(missing_table_error(&path)))
     }
 
-    /// Whether simulations can read all tables where they are. True also if they are missing: they may be on another
-    /// machine.
+    /// Returns whether all tables can be read in place, without conversion. Also returns true if tables are missing,
+    /// because they may be on another machine.
     pub fn are_plain(&self, job: &JobSpec) -> bool {
         let numbers = NumberColumns::from_spec(&job.data);
-        let is_plain =
-            |path: &Path| self.format.file(path, &numbers).is_ok_and(|file| file.is_plain());
-        let files = self.copies(&job.agencies, &self.original_dir());
+        let is_plain = |path: &Path| {
+            self.format.detect_file_format(path, &numbers).is_ok_and(|file| file.is_plain())
+        };
+        let files = self.copy_paths(&job.agencies, &self.original_dir());
         let is_split = self.unsplit_tables(&job.agencies).is_none();
         self.check(&job.agencies).is_err()
             || (is_split && files.iter().all(|(from, _)| is_plain(from)))
@@ -98,7 +100,7 @@ impl OwnTables {
     ///
     /// # Errors
     /// If a table is missing or cannot be read or written, or a copy would overwrite it.
-    pub fn data(
+    pub fn prepare_data(
         &self,
         job: &JobSpec,
         to: DataDir,
@@ -106,8 +108,8 @@ impl OwnTables {
     ) -> Result<DataDir, SimulationError> {
         self.check(&job.agencies)?;
         let (numbers, copies) =
-            (NumberColumns::from_spec(&job.data), self.copies(&job.agencies, &to));
-        let files = copies.iter().map(|(from, _)| self.format.file(from, &numbers));
+            (NumberColumns::from_spec(&job.data), self.copy_paths(&job.agencies, &to));
+        let files = copies.iter().map(|(from, _)| self.format.detect_file_format(from, &numbers));
         let files = files.collect::<Result<Vec<TableFile>, _>>()?;
         let is_split = self.unsplit_tables(&job.agencies).is_none();
         if is_split && !will_be_poisoned && files.iter().all(TableFile::is_plain) {
@@ -149,13 +151,13 @@ impl OwnTables {
     }
 
     /// Every table with the path of its copy, including agencies' own held-out records.
-    fn copies(&self, agencies: &[String], to: &DataDir) -> Vec<(PathBuf, PathBuf)> {
+    fn copy_paths(&self, agencies: &[String], to: &DataDir) -> Vec<(PathBuf, PathBuf)> {
         let agency_test_copy = |agency: &String| {
             let path = find_table(&self.root.join(agency), "test");
             is_table(&path).then(|| (path, to.train(agency).with_file_name("test.csv")))
         };
-        let places = agencies.iter().map(|agency| to.train(agency)).chain([to.test()]);
-        let all = self.paths(agencies).into_iter().zip(places);
+        let destinations = agencies.iter().map(|agency| to.train(agency)).chain([to.test()]);
+        let all = self.paths(agencies).into_iter().zip(destinations);
         all.chain(agencies.iter().filter_map(agency_test_copy)).collect()
     }
 }
@@ -163,13 +165,13 @@ impl OwnTables {
 /// The table of this name in a folder: CSV, or else Parquet, or else the only file of another format.
 fn find_table(folder: &Path, name: &str) -> PathBuf {
     let [csv, parquet] = ["csv", "parquet"].map(|ending| folder.join(format!("{name}.{ending}")));
-    let places = [csv.clone(), parquet, folder.join(name)];
+    let candidates = [csv.clone(), parquet, folder.join(name)];
     let other_format = || {
         let entries = std::fs::read_dir(folder).ok()?.flatten();
         let paths: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
         <[&PathBuf; 1]>::try_from(tables_named(&paths, name)).ok().map(|[only]| only.clone())
     };
-    places.into_iter().find(|path| is_table(path)).or_else(other_format).unwrap_or(csv)
+    candidates.into_iter().find(|path| is_table(path)).or_else(other_format).unwrap_or(csv)
 }
 
 /// Whether a path is a file, or a folder of Parquet files that are one table.
@@ -177,7 +179,7 @@ pub fn is_table(path: &Path) -> bool {
     path.is_file() || !parquet_parts(path).is_empty()
 }
 
-/// Unlike `fs::copy` it does not copy permissions: the original may be read-only.
+/// Copies a file without its permissions, unlike `fs::copy`, because the original may be read-only.
 fn copy(from: &Path, to: &Path) -> Result<(), SimulationError> {
     make_folder(to.parent().unwrap_or(Path::new(".")))?;
     let copied = File::create(to).and_then(|mut to| io::copy(&mut File::open(from)?, &mut to));

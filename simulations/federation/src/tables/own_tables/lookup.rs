@@ -6,10 +6,11 @@ use tributary_data::source::signature::StatisticalFormat;
 use tributary_data::source::{parquet_parts, table_name, unpacked_name};
 
 /// Extensions of plain tables.
-const PLAIN: [&str; 8] = ["csv", "tsv", "txt", "parquet", "pq", "jsonl", "ndjson", "json"];
+const PLAIN_EXTENSIONS: [&str; 8] =
+    ["csv", "tsv", "txt", "parquet", "pq", "jsonl", "ndjson", "json"];
 
 /// Extensions of workbooks and of fixed-width text.
-const OTHERS: [&str; 5] = ["xlsx", "xlsm", "dat", "asc", "fwf"];
+const OTHER_EXTENSIONS: [&str; 5] = ["xlsx", "xlsm", "dat", "asc", "fwf"];
 
 /// Returns a path's priority as a table, from 0 (best) for a plain table, or `None` if the path is not a table. A file
 /// that was unpacked, exported or converted ranks before its original, so both can stay in one folder.
@@ -18,13 +19,16 @@ fn rank(path: &Path) -> Option<u8> {
         return (!parquet_parts(path).is_empty()).then_some(0);
     }
     let name = unpacked_name(path);
-    let is_packed = Some(name.as_os_str()) != path.file_name();
+    let is_compressed = Some(name.as_os_str()) != path.file_name();
     let extension = name.extension().unwrap_or_default();
     let is_in = |list: &[&str]| list.iter().any(|known| extension.eq_ignore_ascii_case(known));
-    match is_packed {
+    match is_compressed {
         _ if is_in(&StatisticalFormat::EXTENSIONS) => Some(2),
-        false if is_in(&PLAIN) => Some(0),
-        _ => (is_in(&PLAIN) || is_in(&OTHERS) || (is_packed && extension.is_empty())).then_some(1),
+        false if is_in(&PLAIN_EXTENSIONS) => Some(0),
+        _ => (is_in(&PLAIN_EXTENSIONS)
+            || is_in(&OTHER_EXTENSIONS)
+            || (is_compressed && extension.is_empty()))
+        .then_some(1),
     }
 }
 
@@ -33,7 +37,8 @@ pub(crate) fn has_table_name(path: &Path) -> bool {
     rank(path).is_some()
 }
 
-/// Those of `paths` that hold the table `name`, in any case, and have the best rank. More than one is ambiguous.
+/// Returns the best-ranked `paths` whose table name is `name`, ignoring case. More than one result means that the name
+/// is ambiguous.
 pub(crate) fn tables_named<'a>(paths: &'a [PathBuf], name: &str) -> Vec<&'a PathBuf> {
     let named = paths.iter().filter(|path| table_name(path).to_lowercase() == name.to_lowercase());
     let ranked: Vec<(u8, &PathBuf)> = named.filter_map(|path| Some((rank(path)?, path))).collect();

@@ -74,10 +74,10 @@ impl TableFormat {
     /// Checks the settings.
     ///
     /// # Errors
-    /// The setting and what it must be.
+    /// If a setting is invalid. The message names the setting and its valid values.
     pub fn check(&self) -> Result<(), String> {
         if self.decimal.is_some_and(|mark| !matches!(mark, '.' | ',')) {
-            return Err("tables.decimal: \".\" or \",\"".into());
+            return Err("tables.decimal: must be \".\" or \",\"".into());
         }
         let describe_error = |MappingError { rule, problem }| match rule.as_str() {
             // The error is about an unknown key. Omit its location, which refers to generated text.
@@ -163,43 +163,48 @@ impl TableFormat {
     pub(crate) fn file_from_settings(&self, path: &Path) -> Result<TableFile, SimulationError> {
         let mapping =
             self.mapping("").map_err(|e| TableFile::plain(path).explain_error(&e.into()))?;
-        let mut reading = mapping.read_options(path);
-        reading.format = file::format_of(path);
-        // The file itself shows where the header is and whether texts have several lines.
-        reading.csv = CsvDialect { delimiter: reading.csv.delimiter, ..CsvDialect::default() };
+        let mut read_options = mapping.read_options(path);
+        read_options.format = file::format_of(path);
+        // Leave the header position and multiline cells to be detected from the file.
+        read_options.csv =
+            CsvDialect { delimiter: read_options.csv.delimiter, ..CsvDialect::default() };
         let Self { sheet, member, layout, lines_above, .. } = self.clone();
         // All agencies share these settings, so apply the layout only if the file's name does not indicate another
         // format.
         let extension = unpacked_name(path).extension().unwrap_or_default();
         let is_delimited = ["csv", "tsv"].iter().any(|name| extension.eq_ignore_ascii_case(name));
-        if layout.is_some() && reading.format == Format::Csv && !is_delimited {
-            reading.format = Format::Fixed;
+        if layout.is_some() && read_options.format == Format::Csv && !is_delimited {
+            read_options.format = Format::Fixed;
         }
-        reading.part = Part { sheet, member, layout, lines_above };
+        read_options.part = Part { sheet, member, layout, lines_above };
         // All agencies share these settings, so ignore the encoding for a file that is valid UTF-8.
-        let is_text = reading.encoding.is_some() && path.is_file();
+        let is_text = read_options.encoding.is_some() && path.is_file();
         if is_text {
-            let file = open_unpacked(path, &reading.part);
+            let file = open_unpacked(path, &read_options.part);
             let file = file.map_err(|error| TableFile::plain(path).explain_error(&error))?;
             if is_utf8(file.bytes).map_err(SimulationError::io(path))? {
-                reading.encoding = None;
+                read_options.encoding = None;
             }
         }
-        Ok(TableFile::new(path, reading, mapping))
+        Ok(TableFile::new(path, read_options, mapping))
     }
 
     /// Detects a file's format for a job with these numeric columns, by inspecting all of their cells.
     ///
     /// # Errors
     /// If it cannot be read, or its numbers are ambiguous.
-    pub fn file(&self, path: &Path, numbers: &NumberColumns) -> Result<TableFile, SimulationError> {
+    pub fn detect_file_format(
+        &self,
+        path: &Path,
+        numbers: &NumberColumns,
+    ) -> Result<TableFile, SimulationError> {
         let file = self.file_from_settings(path)?;
         let found =
             self.detect_number_formats(&file, numbers).map_err(|e| file.explain_error(&e))?;
-        if let Some(unclear) =
+        if let Some(ambiguous) =
             found.ambiguous.iter().find(|unresolved| is_about_decimals(unresolved))
         {
-            return Err(file.ambiguity_error(unclear));
+            return Err(file.ambiguity_error(ambiguous));
         }
         if found.column_formats.is_empty() && *self == Self::default() {
             return Ok(TableFile::plain(path));
@@ -210,7 +215,7 @@ impl TableFormat {
     /// Applies detected settings to a file.
     ///
     /// # Errors
-    /// If a column has a name that no mapping can have.
+    /// If a column's name is not valid in a mapping.
     pub fn apply_findings(
         &self,
         file: TableFile,
@@ -240,16 +245,17 @@ impl TableFormat {
 
     /// Restricts the findings to the given columns, and resolves their ambiguities from the settings.
     pub fn resolve_findings(&self, found: Findings, wanted_columns: &[String]) -> Findings {
-        let Findings { column_formats: written, ambiguous: mut unclear, decimals, .. } = found;
+        let Findings { column_formats: formats, ambiguous: mut ambiguous, decimals, .. } = found;
         let keys: HashMap<String, &String> =
             wanted_columns.iter().map(|name| (column_key(name), name)).collect();
-        let written = written.into_iter();
-        let written =
-            written.filter_map(|(n, how)| Some(((*keys.get(&column_key(&n))?).clone(), how)));
-        let mut written: BTreeMap<String, ColumnFormat> = written.collect();
+        let formats = formats.into_iter();
+        let formats = formats.filter_map(|(n, column_format)| {
+            Some(((*keys.get(&column_key(&n))?).clone(), column_format))
+        });
+        let mut formats: BTreeMap<String, ColumnFormat> = formats.collect();
         // A simulation has settings only for decimal marks and dates. Other ambiguous columns remain text, which a job
         // rejects where it expects numbers.
-        unclear.retain(|unresolved| {
+        ambiguous.retain(|unresolved| {
             keys.contains_key(&column_key(&unresolved.column))
                 && matches!(unresolved.setting, Setting::Decimal | Setting::Date)
         });
@@ -260,10 +266,10 @@ impl TableFormat {
                 .iter()
                 .filter(|name| !with_detected_mark.contains(&column_key(name)));
             unresolved
-                .for_each(|name| written.entry(name.clone()).or_default().decimal = Some(mark));
-            unclear.retain(|unresolved| unresolved.setting != Setting::Decimal);
+                .for_each(|name| formats.entry(name.clone()).or_default().decimal = Some(mark));
+            ambiguous.retain(|unresolved| unresolved.setting != Setting::Decimal);
         }
-        Findings { column_formats: written, ambiguous: unclear, ..Findings::default() }
+        Findings { column_formats: formats, ambiguous: ambiguous, ..Findings::default() }
     }
 
     /// Returns the error in the first file that the job cannot use, with that file's own line numbers.
@@ -274,7 +280,7 @@ impl TableFormat {
         assets: &Assets,
     ) -> Option<SimulationError> {
         let numbers = NumberColumns::from_spec(spec);
-        let check = |path: &PathBuf| self.file(path, &numbers)?.check(spec, assets);
+        let check = |path: &PathBuf| self.detect_file_format(path, &numbers)?.check(spec, assets);
         paths.iter().find_map(|path| check(path).err())
     }
 }
@@ -294,7 +300,7 @@ pub(crate) fn columns_to_survey(table: &dyn Table, wanted_columns: &[String]) ->
     names
 }
 
-/// Whether a finding asks for the decimal mark.
+/// Returns whether the ambiguity must be resolved by setting the decimal mark.
 fn is_about_decimals(unresolved: &Ambiguity) -> bool {
     unresolved.setting == Setting::Decimal && unresolved.asks_for_setting
 }

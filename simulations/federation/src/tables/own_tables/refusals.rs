@@ -25,28 +25,28 @@ fn encoding_advice() -> String {
 const DOS_ADVICE: &str = "text that is not UTF-8 and looks like an MS-DOS encoding, which is not supported: save the table as UTF-8";
 
 /// Advice for backslash-escaped quotes, as Spark and MySQL write them.
-const BACKSLASH_ADVICE: &str = "; within texts, quotation marks have a backslash before them, and CSV has them twice: let the program \
-                       write \"\" (Spark: .option(\"escape\", \"\\\"\")), or save the table as Parquet";
+const BACKSLASH_ADVICE: &str = "; quotation marks in cells are escaped with a backslash, but CSV doubles them: make the exporting program write \
+ \"\" (Spark: .option(\"escape\", \"\\\"\")), or save the table as Parquet";
 
 /// Advice for fixed-width columns.
 const FIXED_WIDTH_ADVICE: &str = "; columns that are aligned with several blanks are fixed-width text: name its layout with --layout";
 
-/// Advice for agencies, and what replaces it here.
-const ADVICE: [(&str, &str); 4] = [
+/// Pairs of advice that the data crate gives to agencies and its replacement for simulation users.
+const ADVICE_REPLACEMENTS: [(&str, &str); 4] = [
     (CONVERT_COMMAND, "simulate convert"),
-    (DATE_ADVICE, "date(column, 'DD.MM.YYYY') says how it is written"),
+    (DATE_ADVICE, "specify its format with date(column, 'DD.MM.YYYY')"),
     (PARQUET, "a Parquet file: its name should end in .parquet"),
     (JSON, "JSON: save the table as CSV or Parquet"),
 ];
 
-/// Where a setting for tables is written.
+/// The phrase that directs users to the scenario's table settings. [`with_options`] matches it.
 const IN_SCENARIO: &str = "in the scenario, under [tables]";
 
 /// Scenario settings that errors recommend, which commands without a scenario take as options.
 const OPTIONS: [&str; 3] = ["encoding", "delimiter", "decimal"];
 
 /// Pairs of advice that names a scenario setting and the equivalent advice for a command-line option.
-const REQUESTS: [(&str, &str); 2] = [
+const SETTING_TO_OPTION_ADVICE: [(&str, &str); 2] = [
     (Ambiguity::SET_DECIMAL, "use --decimal \".\" or \",\""),
     (Ambiguity::SET_DATE_ORDER, "use --date \"M/D/YYYY\" or \"D/M/YYYY\""),
 ];
@@ -57,7 +57,7 @@ pub fn with_options(error: SimulationError) -> SimulationError {
     for name in OPTIONS {
         text = text.replace(&format!("{IN_SCENARIO}: {name} = "), &format!("with --{name} "));
     }
-    for (setting, option) in REQUESTS {
+    for (setting, option) in SETTING_TO_OPTION_ADVICE {
         text = text.replace(&format!("{setting} {IN_SCENARIO}"), option);
     }
     SimulationError::Data(text)
@@ -71,16 +71,16 @@ impl TableFile {
     pub fn explain_error(&self, error: &DataError) -> SimulationError {
         let mut text = match error {
             DataError::Unreadable { line, .. } if error.is_not_utf8() => {
-                let what =
+                let advice =
                     if self.is_dos_encoded() { DOS_ADVICE.to_owned() } else { encoding_advice() };
-                format!("line {line}: {what}")
+                format!("line {line}: {advice}")
             }
             DataError::Mapping(MappingError { rule, problem }) => {
                 format!("tables.{rule}: {problem}")
             }
             _ => error.to_string(),
         };
-        for (agency_advice, replacement) in ADVICE {
+        for (agency_advice, replacement) in ADVICE_REPLACEMENTS {
             text = text.replace(agency_advice, replacement);
         }
         text += &self.hint_for(error).unwrap_or_default();
@@ -100,16 +100,16 @@ impl TableFile {
     fn hint_for(&self, error: &DataError) -> Option<String> {
         match error {
             DataError::Ragged { line, .. } | DataError::Unreadable { line, .. }
-                if self.reading.format == Format::Csv && self.has_backslashes(*line) =>
+                if self.read_options.format == Format::Csv && self.has_backslashes(*line) =>
             {
                 Some(BACKSLASH_ADVICE.to_owned())
             }
-            DataError::Ragged { .. } if self.reading.csv.delimiter == Some(b' ') => {
+            DataError::Ragged { .. } if self.read_options.csv.delimiter == Some(b' ') => {
                 Some(FIXED_WIDTH_ADVICE.to_owned())
             }
             DataError::MissingColumn { nearest, .. } => self.header_hint(nearest.is_none()),
             DataError::Ragged { expected, found, .. } if *found == expected + 1 => {
-                Some("; if R wrote it, leave out the names of rows: row.names = FALSE".to_owned())
+                Some("; if R wrote the file, omit the row names: row.names = FALSE".to_owned())
             }
             DataError::Label { line, column, .. } if self.cell(*line, column)?.is_empty() => {
                 let rows = format!("rows = \"not missing(`{column}`)\"");
@@ -122,7 +122,7 @@ impl TableFile {
         }
     }
 
-    /// Whether a backslash stands before a quotation mark in a line.
+    /// Returns whether a line of the file contains a backslash-escaped quotation mark.
     fn has_backslashes(&self, line: u64) -> bool {
         let Ok(file) = self.bytes() else { return false };
         let mut lines = file.split(b'\n').skip(line.saturating_sub(1) as usize);
@@ -140,17 +140,22 @@ impl TableFile {
     fn header_hint(&self, has_no_similar_name: bool) -> Option<String> {
         let names = self.open().ok()?.names()?;
         if names.iter().any(|name| name.contains(char::REPLACEMENT_CHARACTER)) {
-            return Some(format!("; it holds {}", encoding_advice()));
+            return Some(format!("; the header contains {}", encoding_advice()));
         }
         if let [name] = names.as_slice()
             && name.contains([' ', '"'])
         {
-            let one = format!("; all of it is one column, {name:?}");
-            return Some(match self.reading.csv.delimiter {
-                None if name.trim().contains("  ") => format!("{one}{FIXED_WIDTH_ADVICE}"),
-                Some(named) => format!("{one}, without {:?} between cells", char::from(named)),
+            let single_column_hint = format!("; the whole header was read as one column, {name:?}");
+            return Some(match self.read_options.csv.delimiter {
+                None if name.trim().contains("  ") => {
+                    format!("{single_column_hint}{FIXED_WIDTH_ADVICE}")
+                }
+                Some(delimiter) => format!(
+                    "{single_column_hint}, without {:?} between cells",
+                    char::from(delimiter)
+                ),
                 None => format!(
-                    "{one}. If something other than a comma, semicolon, tab or bar separates the cells, name it \
+                    "{single_column_hint}. If something other than a comma, semicolon, tab or bar separates the cells, name it \
                      {IN_SCENARIO}: delimiter = \" \""
                 ),
             });
@@ -167,16 +172,18 @@ impl TableFile {
         let mut hint = format!("; it is {cell:?}");
         let found = survey(self.open().ok()?.as_mut(), &self.mapping.missing()).ok()?;
         let is_this_column = |name: &String| column_key(name) == column_key(column);
-        let written = found.column_formats.iter().find(|(name, _)| is_this_column(name));
-        if let Some((_, written)) =
-            written.filter(|_| !self.mapping.column_formats().keys().any(is_this_column))
+        let column_format = found.column_formats.iter().find(|(name, _)| is_this_column(name));
+        if let Some((_, column_format)) =
+            column_format.filter(|_| !self.mapping.column_formats().keys().any(is_this_column))
         {
-            let how = match (written.decimal, &written.date) {
-                (Some(mark), _) => format!("has {mark:?} before decimals"),
+            let format_description = match (column_format.decimal, &column_format.date) {
+                (Some(mark), _) => format!("uses {mark:?} as its decimal mark"),
                 (_, Some(pattern)) => format!("holds dates like {pattern}"),
                 _ => "uses t and f for true and false".to_owned(),
             };
-            hint += &format!(" (the whole column {how}: save the table with plain numbers)");
+            hint += &format!(
+                " (the whole column {format_description}: save the table with plain numbers)"
+            );
         } else if cell.contains(',')
             && cell.bytes().all(|b| b.is_ascii_digit() || b",.-".contains(&b))
         {

@@ -15,7 +15,8 @@ use crate::tables::data::DataDir;
 const PLAIN: &str = "größe,stadt,zahl,ereignis,tage\n12.5,Köln,1204,TRUE,3.5\n7,Ulm,950,FALSE,11\n\
                      0.5,,2100,TRUE,0.25\n";
 
-/// The same as a spreadsheet saves it, with these separators of cells, decimals and thousands.
+/// Returns `PLAIN` as a spreadsheet would export it, with the given cell separator, decimal mark and thousands
+/// separator.
 fn spreadsheet_export(separator: &str, decimal: &str, thousands: &str) -> String {
     let cell = |cell: &str| {
         let text = match cell {
@@ -59,28 +60,28 @@ fn job() -> JobSpec {
 }
 
 /// A folder in which every table has this content.
-fn folder(root: &Path, ending: &str, content: &[u8], settings: &str) -> OwnTables {
+fn folder(root: &Path, extension: &str, content: &[u8], settings: &str) -> OwnTables {
     for agency in job().agencies {
         fs::create_dir_all(root.join(&agency)).unwrap();
-        fs::write(root.join(agency).join(format!("train.{ending}")), content).unwrap();
+        fs::write(root.join(agency).join(format!("train.{extension}")), content).unwrap();
     }
-    fs::write(root.join(format!("test.{ending}")), content).unwrap();
+    fs::write(root.join(format!("test.{extension}")), content).unwrap();
     let format: TableFormat = toml::from_str(settings).unwrap();
     format.check().unwrap();
     OwnTables::new(root.to_owned(), format)
 }
 
 /// Returns an agency's converted table as UTF-8, or the error.
-fn read(ending: &str, content: &[u8], settings: &str) -> Result<String, String> {
+fn read(extension: &str, content: &[u8], settings: &str) -> Result<String, String> {
     let (dir, job) = (tempfile::tempdir().unwrap(), job());
-    let own_tables = folder(&dir.path().join("own"), ending, content, settings);
-    let data = own_tables.data(&job, DataDir::new(dir.path().join("data")), false);
+    let own_tables = folder(&dir.path().join("own"), extension, content, settings);
+    let data = own_tables.prepare_data(&job, DataDir::new(dir.path().join("data")), false);
     let data = data.map_err(|e| e.to_string())?;
     assert_eq!(data == own_tables.original_dir(), own_tables.are_plain(&job));
-    let mistake = own_tables.find_error(&job.agencies, &job.data, &Assets::none());
+    let source_error = own_tables.find_error(&job.agencies, &job.data, &Assets::none());
     match data.load(&job.agencies, &job.data) {
-        Ok(_) => assert!(mistake.is_none()),
-        Err(error) => return Err(mistake.unwrap_or(error).to_string()),
+        Ok(_) => assert!(source_error.is_none()),
+        Err(error) => return Err(source_error.unwrap_or(error).to_string()),
     }
     Ok(fs::read_to_string(data.train("isle")).unwrap_or_default())
 }
@@ -150,7 +151,7 @@ fn settings_resolve_formats_that_cannot_be_detected() {
         assert!(table.contains(number), "{table}");
     }
     for (settings, expected) in [
-        ("decimal = \";\"", "tables.decimal: \".\" or \",\""),
+        ("decimal = \";\"", "tables.decimal: must be \".\" or \",\""),
         ("encoding = \"cp850\"", "tables.encoding: unknown encoding \"cp850\""),
         ("delimiter = \"ü\"", "tables.delimiter: must be one ASCII character"),
         ("timezone = \"Berlin\"", "tables.timezone: there is no time zone \"Berlin\""),
@@ -242,7 +243,7 @@ fn title_lines_are_skipped_and_a_later_header_is_reported() {
     }
     let grouped = format!("Maße,Ort,,Verlauf,\n{PLAIN}");
     let problem = read("csv", grouped.as_bytes(), "").unwrap_err();
-    assert!(problem.contains("and line 2 has one: if that is the header"), "{problem}");
+    assert!(problem.contains("but line 2 has one: if that is the header"), "{problem}");
 }
 
 #[test]
@@ -253,11 +254,11 @@ fn a_users_own_tables_are_copied_and_never_changed() {
     fs::create_dir(root.join("assets")).unwrap();
     fs::write(root.join("assets/tokenizer.json"), "{}").unwrap();
     fs::write(root.join("isle/test.csv"), PLAIN).unwrap();
-    let copy = own_tables.data(&job, DataDir::new(dir.path().join("data")), true).unwrap();
+    let copy = own_tables.prepare_data(&job, DataDir::new(dir.path().join("data")), true).unwrap();
     copy.check(&job.agencies).unwrap();
     assert!(copy.root().join("assets/tokenizer.json").is_file());
     assert!(copy.root().join("isle/test.csv").is_file());
-    let same = own_tables.data(&job, DataDir::new(dir.path().join("data/../own")), true);
+    let same = own_tables.prepare_data(&job, DataDir::new(dir.path().join("data/../own")), true);
     let problem = same.unwrap_err().to_string();
     assert!(problem.contains("your own tables: name another --out"), "{problem}");
     assert_eq!(fs::read_to_string(root.join("isle/train.csv")).unwrap(), PLAIN);

@@ -3,7 +3,8 @@
 //! This module works on row indices and does no I/O. Test rows are drawn from the seed first, so all partitions of a
 //! table with one seed are evaluated on the same records.
 //!
-//! The assigned units are single rows, or persons with all of their rows.
+//! A *unit* is assigned as a whole: a single row, or a person with all of their rows. A row's *partition key* is its
+//! label or its value in the partition column.
 
 use rand_chacha::ChaCha20Rng;
 
@@ -22,30 +23,32 @@ pub(super) fn assign_rows(
     rows: &Rows,
     by: &PartitionRule,
     names: &[String],
-    held_out: f64,
+    test_share: f64,
     seed: u64,
 ) -> Result<Vec<u32>, String> {
     let agencies = names.len();
-    let all = rows.units();
+    let unit_count = rows.units();
     let unit_name = if rows.has_persons() { "persons" } else { "records" };
-    if all == 0 {
+    if unit_count == 0 {
         return Err("it has no records".to_owned());
     }
     // If the partition column identifies persons, some of its values must be held out entirely.
-    let spare = match by {
-        PartitionRule::Column { .. } if rows.has_persons() => rows.kinds().saturating_sub(agencies),
+    let spare_keys = match by {
+        PartitionRule::Column { .. } if rows.has_persons() => {
+            rows.key_count().saturating_sub(agencies)
+        }
         _ => 0,
     };
-    let train = training_units(rows, spare, held_out, seed);
-    if held_out > 0.0 && train.len() == all {
+    let train = training_units(rows, spare_keys, test_share, seed);
+    if test_share > 0.0 && train.len() == unit_count {
         return Err(format!(
-            "of {all} {unit_name} none can be held out: raise test_share, use fewer agencies, or name a test table"
+            "of {unit_count} {unit_name} none can be held out: raise test_share, use fewer agencies, or name a test table"
         ));
     }
     if train.len() < agencies {
-        let left = train.len();
+        let remaining = train.len();
         return Err(format!(
-            "{left} {unit_name} to train on for {agencies} agencies: use at most {left}"
+            "{remaining} {unit_name} to train on for {agencies} agencies: use at most {remaining}"
         ));
     }
     let (mut assignment, rng) = (vec![HELD_OUT; rows.count()], &mut stream(seed, "dealt out", &[]));
@@ -63,9 +66,9 @@ pub(super) fn assign_rows(
         }
         PartitionRule::Quantity { alpha } => {
             let shares = dirichlet(&vec![*alpha; agencies], rng);
-            let mut left = train.iter();
+            let mut remaining = train.iter();
             for (agency, size) in sizes(&shares, train.len()).into_iter().enumerate() {
-                left.by_ref().take(size).for_each(|unit| assign(rows.unit_rows(unit), agency));
+                remaining.by_ref().take(size).for_each(|unit| assign(rows.unit_rows(unit), agency));
             }
         }
         PartitionRule::Column { column } => {
@@ -86,29 +89,29 @@ pub(super) fn assign_rows(
     Ok(assignment)
 }
 
-/// Returns the training units in random order. At most `spare` partition keys lose all their rows to the test set.
-fn training_units(rows: &Rows, mut spare: usize, held_out: f64, seed: u64) -> Vec<u32> {
+/// Returns the training units in random order. At most `spare_keys` partition keys lose all their rows to the test set.
+fn training_units(rows: &Rows, mut spare_keys: usize, test_share: f64, seed: u64) -> Vec<u32> {
     let mut order: Vec<u32> = (0..rows.units() as u32).collect();
     shuffle(&mut order, &mut stream(seed, "held out", &[]));
-    let mut left = rows.counts();
-    let mut wanted = (held_out * order.len() as f64).round() as usize;
+    let mut remaining = rows.counts();
+    let mut units_to_hold_out = (test_share * order.len() as f64).round() as usize;
     order.retain(|unit| {
-        if wanted == 0 {
+        if units_to_hold_out == 0 {
             return true;
         }
         let unit_rows = rows.unit_rows(unit);
         let is_last = |row: &&u32| {
-            let left = &mut left[rows.key(**row)];
-            *left -= 1;
-            *left == 0
+            let remaining = &mut remaining[rows.key(**row)];
+            *remaining -= 1;
+            *remaining == 0
         };
         let exhausted_keys = unit_rows.iter().filter(is_last).count();
-        if exhausted_keys > spare {
-            unit_rows.iter().for_each(|row| left[rows.key(*row)] += 1);
+        if exhausted_keys > spare_keys {
+            unit_rows.iter().for_each(|row| remaining[rows.key(*row)] += 1);
             return true;
         }
-        spare -= exhausted_keys;
-        wanted -= 1;
+        spare_keys -= exhausted_keys;
+        units_to_hold_out -= 1;
         false
     });
     order
@@ -116,13 +119,14 @@ fn training_units(rows: &Rows, mut spare: usize, held_out: f64, seed: u64) -> Ve
 
 /// Converts shares to row counts of at least 1.
 fn sizes(shares: &[f64], rows: usize) -> Vec<usize> {
-    let free = rows.saturating_sub(shares.len());
-    let (mut sum, mut before) = (0.0, 0);
+    let rows_to_distribute = rows.saturating_sub(shares.len());
+    let (mut sum, mut previous_cumulative_rows) = (0.0, 0);
     let size = |share: &f64| {
         sum += share;
         // Round the cumulative shares, which end at 1, so that no row is lost.
-        let upto = ((sum * free as f64).round() as usize).clamp(before, free);
-        1 + upto - std::mem::replace(&mut before, upto)
+        let cumulative_rows = ((sum * rows_to_distribute as f64).round() as usize)
+            .clamp(previous_cumulative_rows, rows_to_distribute);
+        1 + cumulative_rows - std::mem::replace(&mut previous_cumulative_rows, cumulative_rows)
     };
     shares.iter().map(size).collect()
 }
@@ -138,20 +142,20 @@ fn assign_by_value(
     agencies: &[String],
     rng: &mut ChaCha20Rng,
 ) -> Result<Vec<usize>, usize> {
-    let mut has_training_rows = vec![false; rows.kinds()];
+    let mut has_training_rows = vec![false; rows.key_count()];
     for row in train.iter().flat_map(|unit| rows.unit_rows(unit)) {
         has_training_rows[rows.key(*row)] = true;
     }
     let keys = rows.matching_agencies(agencies).into_iter().zip(has_training_rows);
     let keys: Vec<(Option<usize>, bool)> = keys.collect();
     let mut keys_matched_by_name = vec![0_usize; agencies.len()];
-    let namesakes = keys
+    let matching_agencies = keys
         .iter()
         .filter(|(_, has_training_rows)| *has_training_rows)
         .filter_map(|(agency, _)| *agency);
-    namesakes.for_each(|agency| keys_matched_by_name[agency] += 1);
-    let others = keys.iter().filter(|key| **key == (None, true)).count();
-    let limit = others + keys_matched_by_name.iter().filter(|keys| **keys > 0).count();
+    matching_agencies.for_each(|agency| keys_matched_by_name[agency] += 1);
+    let unmatched_keys = keys.iter().filter(|key| **key == (None, true)).count();
+    let limit = unmatched_keys + keys_matched_by_name.iter().filter(|keys| **keys > 0).count();
     if limit < agencies.len() {
         return Err(limit);
     }
@@ -160,7 +164,7 @@ fn assign_by_value(
     let order = (0..).flat_map(|limit| {
         (0..keys_matched_by_name.len()).filter(move |at| keys_matched_by_name[*at] <= limit)
     });
-    let mut order: Vec<usize> = order.take(others).collect();
+    let mut order: Vec<usize> = order.take(unmatched_keys).collect();
     shuffle(&mut order, rng);
     let mut order = order.into_iter();
     let agency = |key: (Option<usize>, bool)| match key {
@@ -180,7 +184,7 @@ fn assign_by_label(
     rng: &mut ChaCha20Rng,
     mut assign: impl FnMut(u32, usize),
 ) {
-    let mut units_by_label = vec![Vec::new(); rows.kinds()];
+    let mut units_by_label = vec![Vec::new(); rows.key_count()];
     for unit in train {
         let first = rows.unit_rows(unit).first().map_or(0, |row| rows.key(*row));
         units_by_label[first].push(*unit);
@@ -191,14 +195,14 @@ fn assign_by_label(
     for (agency, size) in sizes(&equal, train.len()).into_iter().enumerate() {
         let shares = dirichlet(&parameters, rng);
         let mut sums = cumulative_weights(&shares, &units_by_label);
-        let mut given = 0;
-        while given < size {
+        let mut assigned = 0;
+        while assigned < size {
             let at = uniform(rng) * sums.last().copied().unwrap_or_default();
             let key = sums.partition_point(|sum| *sum <= at);
             match units_by_label.get_mut(key).and_then(Vec::pop) {
                 Some(unit) => {
                     assign(unit, agency);
-                    given += 1;
+                    assigned += 1;
                 }
                 // This label is used up.
                 None => sums = cumulative_weights(&shares, &units_by_label),
@@ -210,7 +214,7 @@ fn assign_by_label(
 /// Returns the cumulative shares of the labels that have units left. If all of an agency's labels have run out, the
 /// others are weighted by their remaining units.
 fn cumulative_weights(shares: &[f64], units_by_label: &[Vec<u32>]) -> Vec<f64> {
-    let up_to = |weight: &dyn Fn(usize, &Vec<u32>) -> f64| {
+    let cumulative_sum = |weight: &dyn Fn(usize, &Vec<u32>) -> f64| {
         let mut sum = 0.0;
         let add = |(at, label_units): (usize, &Vec<u32>)| {
             sum += weight(at, label_units);
@@ -218,9 +222,10 @@ fn cumulative_weights(shares: &[f64], units_by_label: &[Vec<u32>]) -> Vec<f64> {
         };
         units_by_label.iter().enumerate().map(add).collect::<Vec<f64>>()
     };
-    let left = up_to(&|at, label_units| if label_units.is_empty() { 0.0 } else { shares[at] });
-    if left.last().is_some_and(|sum| *sum > 0.0) {
-        return left;
+    let remaining =
+        cumulative_sum(&|at, label_units| if label_units.is_empty() { 0.0 } else { shares[at] });
+    if remaining.last().is_some_and(|sum| *sum > 0.0) {
+        return remaining;
     }
-    up_to(&|_, label_units| label_units.len() as f64)
+    cumulative_sum(&|_, label_units| label_units.len() as f64)
 }

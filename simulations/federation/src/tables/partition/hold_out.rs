@@ -25,19 +25,19 @@ pub(crate) fn hold_out(
     let trains = job.agencies.iter().map(|agency| to.train(agency));
     let mut writer = TableWriter::new(trains.chain([to.test()]).collect(), &names)?;
     let mut rng = stream(0, "hold out", &[]);
-    let mut persons: HashMap<Vec<u8>, bool> = HashMap::new();
+    let mut held_out_by_person: HashMap<Vec<u8>, bool> = HashMap::new();
     let mut scratch = Vec::new();
     for (agency, table) in tables.iter().enumerate() {
         let mut reader = TextTable::open_columns(table, &columns)?;
         let person =
             job.data.person_column.as_ref().map(|name| reader.column_index(name)).transpose()?;
         while let Some(row) = reader.next()? {
-            let drawn = uniform(&mut rng) < DEFAULT_TEST_SHARE;
+            let is_drawn_for_test = uniform(&mut rng) < DEFAULT_TEST_SHARE;
             let is_held_out = match person {
-                Some(column) => {
-                    *persons.entry(row.cell(column).text(&mut scratch).to_owned()).or_insert(drawn)
-                }
-                None => drawn,
+                Some(column) => *held_out_by_person
+                    .entry(row.cell(column).text(&mut scratch).to_owned())
+                    .or_insert(is_drawn_for_test),
+                None => is_drawn_for_test,
             };
             writer.add(if is_held_out { job.agencies.len() } else { agency }, row)?;
         }

@@ -51,9 +51,9 @@ pub struct Partition {
 /// Where the held-out records come from.
 #[derive(Debug, Clone, PartialEq)]
 pub enum TestRecords {
-    /// This share of the table.
+    /// This fraction of the table is held out.
     Share(f64),
-    /// Another table.
+    /// A separate test table.
     Table(PathBuf),
 }
 
@@ -70,10 +70,10 @@ pub enum PartitionRule {
         /// Concentration. Smaller values make agencies differ more.
         alpha: f64,
     },
-    /// Records with one value of a column stay together: one value an agency, or several where there are more values. An
-    /// agency gets the value that is its name, if there is one.
+    /// All records with the same value in a column go to the same agency. Agencies get several values if there are more
+    /// values than agencies. A value that matches an agency's name goes to that agency.
     Column {
-        /// The column.
+        /// The column to split by.
         column: String,
     },
     /// Quantity skew: records go to random agencies, whose shares of the table are drawn from `Dir(alpha)` (Li, Diao,
@@ -118,7 +118,9 @@ impl PartitionSection {
     pub fn name_agencies(&self, job: &mut JobSpec) -> Result<(), String> {
         let Some(count) = self.agencies else { return Ok(()) };
         if !(3..=MAX_SIMULATED_AGENCIES).contains(&count) {
-            return Err(format!("partition.agencies: between 3 and {MAX_SIMULATED_AGENCIES}"));
+            return Err(format!(
+                "partition.agencies: must be between 3 and {MAX_SIMULATED_AGENCIES}"
+            ));
         }
         let default_thresholds = SecureAggregationSpec::for_agencies(job.agencies.len());
         if job.secure_aggregation == default_thresholds {
@@ -137,7 +139,7 @@ impl PartitionSection {
     /// Validates the section. Paths are relative to `folder`, and the tables have the given `format`.
     ///
     /// # Errors
-    /// The field and what it must be.
+    /// If a setting is invalid. The message names the setting and its valid values.
     pub fn resolve(
         self,
         job: &JobSpec,
@@ -156,7 +158,7 @@ impl PartitionSection {
         if let TestRecords::Share(share) = test
             && !(share > 0.0 && share < 1.0)
         {
-            return Err("partition.test_share: a share between 0 and 1".into());
+            return Err("partition.test_share: must be between 0 and 1".into());
         }
         let test_path = if let TestRecords::Table(test) = &test { Some(test) } else { None };
         for path in [&table].into_iter().chain(test_path) {
@@ -170,14 +172,14 @@ impl PartitionSection {
         }
         let canonical = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
         if test_path.is_some_and(|test| canonical(test) == canonical(&table)) {
-            return Err("partition.test: is the table that agencies train on, and a model looks better on records that \
-                        it has seen: leave it out, and test_share of the table is held out"
+            return Err("partition.test: is the table that agencies train on, which would inflate the test metrics: remove this \
+             setting to hold out test_share of the table"
                 .into());
         }
         let alpha = || {
             let alpha = self.alpha.filter(|alpha| (1e-3..=1e6).contains(alpha));
             alpha.ok_or(
-                "partition.alpha: between 0.001 and 1,000,000; smaller values make agencies differ more",
+                "partition.alpha: must be between 0.001 and 1,000,000; smaller values make agencies differ more",
             )
         };
         let labelled = job.data.has_label();
@@ -198,7 +200,9 @@ impl PartitionSection {
             },
         };
         if self.alpha.is_some() && matches!(self.by, RuleName::Iid | RuleName::Column) {
-            return Err("partition.alpha: only \"dirichlet\" and \"quantity\" have one".into());
+            return Err(
+                "partition.alpha: only \"dirichlet\" and \"quantity\" use this setting".into()
+            );
         }
         if self.column.is_some() && self.by != RuleName::Column {
             return Err("partition.column: needs by = \"column\"".into());
@@ -221,12 +225,12 @@ impl Partition {
         on_note: &mut dyn FnMut(String),
     ) -> Result<DataDir, SimulationError> {
         let agencies = &job.agencies;
-        let held_out = if let TestRecords::Share(share) = self.test { share } else { 0.0 };
+        let test_share = if let TestRecords::Share(share) = self.test { share } else { 0.0 };
         let numbers = NumberColumns::from_spec(&job.data);
-        let table = self.format.file(&self.table, &numbers)?;
-        let rows = self.rows(job, &table)?;
+        let table = self.format.detect_file_format(&self.table, &numbers)?;
+        let rows = self.read_row_keys(job, &table)?;
         let destination =
-            assign_rows(&rows, &self.by, agencies, held_out, self.seed).map_err(|problem| {
+            assign_rows(&rows, &self.by, agencies, test_share, self.seed).map_err(|problem| {
                 SimulationError::Data(format!("partition of {}: {problem}", self.table.display()))
             })?;
         if let PartitionRule::Column { column } = &self.by
@@ -236,11 +240,11 @@ impl Partition {
         }
         let mut reader = TextTable::open(&table)?;
         let paths = agencies.iter().map(|agency| root.train(agency));
-        let mut trains = TableWriter::new(paths.collect(), reader.names())?;
+        let mut train_writer = TableWriter::new(paths.collect(), reader.names())?;
         let tests = match &self.test {
             TestRecords::Share(_) => vec![root.test()],
             TestRecords::Table(path) => {
-                write_plain(&self.format.file(path, &numbers)?, &root.test())?;
+                write_plain(&self.format.detect_file_format(path, &numbers)?, &root.test())?;
                 Vec::new()
             }
         };
@@ -249,10 +253,10 @@ impl Partition {
             let Some(row) = reader.next()? else { break };
             match destination {
                 HELD_OUT => tests.add(0, row)?,
-                agency => trains.add(agency as usize, row)?,
+                agency => train_writer.add(agency as usize, row)?,
             }
         }
-        trains.flush()?;
+        train_writer.flush()?;
         tests.flush()?;
         Ok(root.with_person_column(self.keep_together.clone()))
     }
@@ -266,7 +270,7 @@ impl Partition {
             }
             PartitionRule::Column { column } => format!("by column {column:?}"),
             PartitionRule::Quantity { alpha } => {
-                format!("in quantities, Dirichlet with alpha {alpha}")
+                format!("with unequal sizes, Dirichlet with alpha {alpha}")
             }
         };
         let table = self.table.file_name().unwrap_or_default().to_string_lossy();
@@ -286,7 +290,7 @@ impl Partition {
     }
 
     /// Reads each row's partition key and person.
-    fn rows(&self, job: &JobSpec, table: &TableFile) -> Result<Rows, SimulationError> {
+    fn read_row_keys(&self, job: &JobSpec, table: &TableFile) -> Result<Rows, SimulationError> {
         let (column, classes) = match &self.by {
             PartitionRule::Iid | PartitionRule::Quantity { .. } => (None, Vec::new()),
             PartitionRule::Column { column } => (Some(column.as_str()), Vec::new()),
@@ -296,7 +300,7 @@ impl Partition {
         let columns: Vec<&str> = column.into_iter().chain(person).collect();
         let (mut reader, mut rows) = (TextTable::open_columns(table, &columns)?, Rows::default());
         let (mut classes, mut scratch) = (classes.into_iter().peekable(), Vec::new());
-        let at = usize::from(column.is_some());
+        let person_index = usize::from(column.is_some());
         while let Some(row) = reader.next()? {
             match classes.next_if(|(line, _)| *line == row.line()) {
                 Some((_, class)) => rows.add(&class.to_le_bytes()),
@@ -304,8 +308,8 @@ impl Partition {
                 None => rows.add(b""),
             }
             if person.is_some() {
-                let has_person = row.is_valid_identifier(at);
-                let text = row.cell(at).text(&mut scratch);
+                let has_person = row.is_valid_identifier(person_index);
+                let text = row.cell(person_index).text(&mut scratch);
                 rows.set_person(has_person.then_some(text));
             }
         }

@@ -13,7 +13,7 @@ use crate::error::join_truncated;
 #[derive(Debug, Default)]
 pub(super) struct Rows {
     /// Each row's partition key: its label, its value in a column, or a constant.
-    kinds: Vec<u32>,
+    key_count: Vec<u32>,
     key_by_text: HashMap<Box<[u8]>, u32>,
     /// The rows of each person. Empty if rows are not grouped by person.
     rows_by_person: Vec<Vec<u32>>,
@@ -28,12 +28,12 @@ impl Rows {
             self.key_by_text.insert(text.into(), next);
             next
         });
-        self.kinds.push(key);
+        self.key_count.push(key);
     }
 
     /// Sets the person of the last row. A row without a person forms its own unit.
     pub(super) fn set_person(&mut self, person: Option<&[u8]>) {
-        let row = self.kinds.len().saturating_sub(1) as u32;
+        let row = self.key_count.len().saturating_sub(1) as u32;
         let known = person.and_then(|person| self.person_by_id.get(person).copied());
         match known.and_then(|at| self.rows_by_person.get_mut(at)) {
             Some(person_rows) => person_rows.push(row),
@@ -47,30 +47,30 @@ impl Rows {
 
     /// Number of rows.
     pub(super) fn count(&self) -> usize {
-        self.kinds.len()
+        self.key_count.len()
     }
 
     /// Returns the number of distinct partition keys.
-    pub(super) fn kinds(&self) -> usize {
+    pub(super) fn key_count(&self) -> usize {
         self.key_by_text.len()
     }
 
     /// Returns a row's partition key.
     pub(super) fn key(&self, row: u32) -> usize {
-        self.kinds.get(row as usize).map_or(0, |kind| *kind as usize)
+        self.key_count.get(row as usize).map_or(0, |kind| *kind as usize)
     }
 
     /// Returns the number of rows per key.
     pub(super) fn counts(&self) -> Vec<usize> {
-        let mut counts = vec![0; self.kinds()];
-        self.kinds.iter().for_each(|key| counts[*key as usize] += 1);
+        let mut counts = vec![0; self.key_count()];
+        self.key_count.iter().for_each(|key| counts[*key as usize] += 1);
         counts
     }
 
     /// Returns, for each key, the agency of the same name, if any.
     pub(super) fn matching_agencies(&self, agencies: &[String]) -> Vec<Option<usize>> {
         let known: HashMap<&str, usize> = agencies.iter().map(String::as_str).zip(0..).collect();
-        let mut found = vec![None; self.kinds()];
+        let mut found = vec![None; self.key_count()];
         for (text, key) in &self.key_by_text {
             let name = agency_name(&String::from_utf8_lossy(text));
             found[*key as usize] = known.get(name.as_str()).copied();
@@ -78,35 +78,42 @@ impl Rows {
         found
     }
 
-    /// Describes the keys that were assigned to an agency of another name. `to` holds each row's agency.
-    pub(super) fn describe_mismatches(&self, to: &[u32], agencies: &[String]) -> Option<String> {
-        let namesakes = self.matching_agencies(agencies);
-        let mut others = vec![BTreeSet::new(); agencies.len()];
-        for (key, agency) in self.kinds.iter().zip(to) {
+    /// Describes the keys that were assigned to an agency of another name. `assignment` holds each row's agency.
+    pub(super) fn describe_mismatches(
+        &self,
+        assignment: &[u32],
+        agencies: &[String],
+    ) -> Option<String> {
+        let agency_by_key = self.matching_agencies(agencies);
+        let mut mismatched_keys = vec![BTreeSet::new(); agencies.len()];
+        for (key, agency) in self.key_count.iter().zip(assignment) {
             // Held-out rows belong to no agency.
-            if let Some(others) = others.get_mut(*agency as usize)
-                && namesakes[*key as usize] != Some(*agency as usize)
+            if let Some(mismatched_keys) = mismatched_keys.get_mut(*agency as usize)
+                && agency_by_key[*key as usize] != Some(*agency as usize)
             {
-                others.insert(*key);
+                mismatched_keys.insert(*key);
             }
         }
-        let mut texts = vec![String::new(); self.kinds()];
+        let mut texts = vec![String::new(); self.key_count()];
         for (text, key) in &self.key_by_text {
             texts[*key as usize] = format!("{:?}", String::from_utf8_lossy(text));
         }
-        let description = |(agency, kinds): (&String, &BTreeSet<u32>)| {
-            let kinds = kinds.iter().map(|key| texts[*key as usize].as_str());
-            format!("{agency} has {}", join_truncated(kinds, ", "))
+        let description = |(agency, keys): (&String, &BTreeSet<u32>)| {
+            let keys = keys.iter().map(|key| texts[*key as usize].as_str());
+            format!("{agency} has {}", join_truncated(keys, ", "))
         };
-        let description =
-            agencies.iter().zip(&others).filter(|(_, kinds)| !kinds.is_empty()).map(description);
+        let description = agencies
+            .iter()
+            .zip(&mismatched_keys)
+            .filter(|(_, keys)| !keys.is_empty())
+            .map(description);
         let description = join_truncated(description, "; ");
         (!description.is_empty()).then_some(description)
     }
 
-    /// Number of units: persons, or else rows.
+    /// Returns the number of units to assign: persons if rows are grouped by person, and otherwise rows.
     pub(super) fn units(&self) -> usize {
-        if self.has_persons() { self.rows_by_person.len() } else { self.kinds.len() }
+        if self.has_persons() { self.rows_by_person.len() } else { self.key_count.len() }
     }
 
     /// Whether rows of one person stay together.

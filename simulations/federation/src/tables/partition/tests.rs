@@ -56,7 +56,7 @@ fn partitioned_as(
     data.check(&job.agencies).unwrap();
     let expected_dir =
         DataDir::new(dir.path().join("data")).with_person_column(partition.keep_together.clone());
-    assert_eq!(data, expected_dir, "comparisons keep the same rows together");
+    assert_eq!(data, expected_dir, "the person column is passed on for the baselines");
     let read = |path: PathBuf| {
         let text = std::fs::read_to_string(path).unwrap();
         let mut lines = text.lines().map(|l| l.split(',').map(str::to_owned).collect::<Vec<_>>());
@@ -129,10 +129,13 @@ fn rows_of_one_person_share_a_split_and_an_agency() {
         let (agencies, test) = run_partition(3, by.clone()).unwrap();
         let held_out = writers(&test);
         assert_eq!((test.len(), held_out.len()), (100, 2), "{by:?}");
-        let each: Vec<_> = agencies.iter().map(writers).collect();
-        assert!(each.iter().all(|own| own.is_disjoint(&held_out)), "{by:?}: {each:?}");
-        let places: usize = each.iter().map(BTreeSet::len).sum();
-        assert_eq!(places == 8, is_at_one_agency, "{by:?}: {each:?}");
+        let writers_by_agency: Vec<_> = agencies.iter().map(writers).collect();
+        assert!(
+            writers_by_agency.iter().all(|own| own.is_disjoint(&held_out)),
+            "{by:?}: {writers_by_agency:?}"
+        );
+        let places: usize = writers_by_agency.iter().map(BTreeSet::len).sum();
+        assert_eq!(places == 8, is_at_one_agency, "{by:?}: {writers_by_agency:?}");
     }
     let error = run_partition(10, column("writer")).unwrap_err();
     assert!(error.contains("of 10 persons none can be held out"), "{error}");
@@ -156,10 +159,10 @@ fn test_records_are_independent_of_the_partition_rule() {
     assert_eq!(first, test(5, PartitionRule::Dirichlet { alpha: 1.0 }));
 }
 
-/// The share of the commonest label, on average over agencies: of the whole table it is three sevenths.
+/// Measures the fraction of each agency's most common label, averaged over agencies. In the whole table it is 3/7.
 #[test]
 fn small_dirichlet_alpha_skews_labels() {
-    let commonest = |alpha| {
+    let majority_label_share = |alpha| {
         let all = partitioned(4000, 20, PartitionRule::Dirichlet { alpha }).unwrap();
         assert!(sizes(&all).iter().all(|size| *size == 160), "equal sizes: {:?}", sizes(&all));
         let share = |rows: &Vec<Vec<String>>| {
@@ -169,7 +172,7 @@ fn small_dirichlet_alpha_skews_labels() {
         };
         all.0.iter().map(share).sum::<f64>() / 20.0
     };
-    let (skewed, even) = (commonest(0.05), commonest(1000.0));
+    let (skewed, even) = (majority_label_share(0.05), majority_label_share(1000.0));
     assert!(skewed > 0.75 && even < 0.55, "{skewed} {even}");
 }
 
@@ -181,10 +184,14 @@ fn values_of_a_column_stay_together() {
         let writers = |rows: &Vec<Vec<String>>| {
             rows.iter().map(|row| row[2].clone()).collect::<BTreeSet<String>>()
         };
-        let each: Vec<_> = all.iter().map(writers).collect();
-        assert_eq!(each.iter().map(BTreeSet::len).sum::<usize>(), 10, "{each:?}");
-        assert_eq!(each.iter().flatten().collect::<BTreeSet<_>>().len(), 10);
-        assert!(each.iter().all(|own| own.len() >= 10 / agencies));
+        let writers_by_agency: Vec<_> = all.iter().map(writers).collect();
+        assert_eq!(
+            writers_by_agency.iter().map(BTreeSet::len).sum::<usize>(),
+            10,
+            "{writers_by_agency:?}"
+        );
+        assert_eq!(writers_by_agency.iter().flatten().collect::<BTreeSet<_>>().len(), 10);
+        assert!(writers_by_agency.iter().all(|own| own.len() >= 10 / agencies));
     }
     let error = partitioned(500, 11, by()).unwrap_err();
     assert!(error.contains("has 10 values for 11 agencies: use at most 10"), "{error}");
@@ -232,11 +239,11 @@ fn quantity_skew_leaves_no_agency_empty() {
         assert_eq!(sizes.iter().sum::<usize>(), 1600);
         (sizes.iter().copied().min().unwrap(), sizes.iter().copied().max().unwrap())
     };
-    let ((least, most), (_, even)) = (spread(0.1), spread(1e5));
-    assert!(least >= 1 && most > 160 && even < 45, "{least} {most} {even}");
+    let ((smallest, largest), (_, even)) = (spread(0.1), spread(1e5));
+    assert!(smallest >= 1 && largest > 160 && even < 45, "{smallest} {largest} {even}");
 }
 
-/// More agencies than there may be open files, and a record or so for each.
+/// Uses more agencies than the usual limit on open files, with one or two records each.
 #[test]
 fn partition_supports_thousands_of_agencies() {
     let all = partitioned(2600, 2000, PartitionRule::Dirichlet { alpha: 0.5 }).unwrap();
@@ -288,21 +295,24 @@ fn spellings_of_one_label_share_a_partition_key() {
     job.data.label = LabelSpec::binary("y", "1", "0");
     let by = PartitionRule::Dirichlet { alpha: 1.0 };
     let partition = Partition { by, ..iid_partition(path.clone(), TestRecords::Share(0.2)) };
-    let rows = partition.rows(&job, &TableFile::plain(&path)).unwrap();
-    assert_eq!(rows.kinds(), 2);
+    let rows = partition.read_row_keys(&job, &TableFile::plain(&path)).unwrap();
+    assert_eq!(rows.key_count(), 2);
 }
 
 #[test]
 fn default_thresholds_follow_the_new_agency_count() {
     let section: PartitionSection = toml::from_str("table = \"t.csv\"\nagencies = 200").unwrap();
-    let mut usual = job(5);
-    let own = usual.secure_aggregation.clone();
-    section.name_agencies(&mut usual).unwrap();
-    assert_eq!(usual.secure_aggregation, own, "what a job says stays");
-    usual = job(5);
-    usual.secure_aggregation = SecureAggregationSpec::for_agencies(5);
-    section.name_agencies(&mut usual).unwrap();
-    assert_eq!(usual.secure_aggregation, SecureAggregationSpec::for_agencies(200));
+    let mut spec = job(5);
+    let explicit_thresholds = spec.secure_aggregation.clone();
+    section.name_agencies(&mut spec).unwrap();
+    assert_eq!(
+        spec.secure_aggregation, explicit_thresholds,
+        "thresholds that the job sets explicitly are kept"
+    );
+    spec = job(5);
+    spec.secure_aggregation = SecureAggregationSpec::for_agencies(5);
+    section.name_agencies(&mut spec).unwrap();
+    assert_eq!(spec.secure_aggregation, SecureAggregationSpec::for_agencies(200));
 }
 
 #[test]
@@ -323,13 +333,13 @@ fn validation_errors_name_the_field_and_its_constraint() {
     assert_eq!(partition.test, TestRecords::Share(0.2));
     assert_eq!((job.agencies[0].as_str(), job.agencies.len()), ("a0001", 1200));
     for (text, expected) in [
-        ("agencies = 2", "partition.agencies: between 3"),
+        ("agencies = 2", "partition.agencies: must be between 3"),
         ("test = \"/\"", "/: a table is one file (such as CSV, Parquet or Excel)"),
         ("test = \"u.csv\"\ntest_share = 0.1", "either test or test_share"),
         ("test = \"t.csv\"", "partition.test: is the table that agencies train on"),
-        ("test_share = 1.0", "partition.test_share: a share between 0 and 1"),
-        ("by = \"dirichlet\"", "partition.alpha: between 0.001"),
-        ("by = \"dirichlet\"\nalpha = 0.0", "partition.alpha: between 0.001"),
+        ("test_share = 1.0", "partition.test_share: must be between 0 and 1"),
+        ("by = \"dirichlet\"", "partition.alpha: must be between 0.001"),
+        ("by = \"dirichlet\"\nalpha = 0.0", "partition.alpha: must be between 0.001"),
         ("by = \"column\"", "partition.column: specify the column to split by"),
         ("alpha = 1.0", "partition.alpha: only"),
         ("column = \"x\"", "partition.column: needs by"),

@@ -1,5 +1,5 @@
-//! Trains a cell of the inventory and measures it agency by agency: many have too few descriptions to train alone, or
-//! to hold any out.
+//! Trains one sweep cell of the inventory benchmark, a text classifier for descriptions of AI use cases. Each agency is
+//! evaluated separately, because many have too few descriptions to train alone or to form a test set.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -10,7 +10,7 @@ use tributary_federation::trainers;
 use tributary_job::JobSpec;
 use tributary_training::Trainer;
 
-use super::predictions::{apply_offsets, fit_offset, predict_rows, quality};
+use super::predictions::{apply_offsets, compute_quality, fit_offset, predict_rows};
 use crate::cells::ProgressCallback;
 use crate::experiment::file::SweepCell;
 use crate::experiment::plan::TrainingMethod;
@@ -90,11 +90,11 @@ impl<'a> Agencies<'a> {
                 ),
             });
         }
-        let without_offsets = quality(&predictions, &can_train)?;
+        let without_offsets = compute_quality(&predictions, &can_train)?;
         (run.quality, run.auc, run.accuracy) =
             (Some(without_offsets), Some(without_offsets.auc), Some(without_offsets.accuracy));
         run.with_offsets = shared
-            .map(|_| quality(&apply_offsets(&predictions, &offsets), &can_train))
+            .map(|_| compute_quality(&apply_offsets(&predictions, &offsets), &can_train))
             .transpose()?;
         Ok(())
     }

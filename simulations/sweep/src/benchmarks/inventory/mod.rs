@@ -46,7 +46,7 @@ pub struct Options {
     /// Results folder.
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
-    /// Runs of each kind.
+    /// Number of seeds for each kind of run.
     #[arg(long, value_name = "N", default_value_t = 3)]
     pub seeds: u32,
     /// Run a smoke test with one seed and two rounds.
@@ -109,7 +109,7 @@ pub fn run(
         100.0 - 100.0 * positive.1 as f64 / test.max(1) as f64
     );
     let mut cells = built_in::runs_to_json(&runs, &cells);
-    // Null where each agency has its own model.
+    // Insert `with_offsets` as null where it is absent, that is, where each agency has its own model.
     cells.iter_mut().for_each(|cell| cell["with_offsets"] = cell["with_offsets"].clone());
     let document = json!({
         "agencies": count, "rows": [train, test], "positive": positive, "validation": options.validation, "cells": cells,
@@ -119,7 +119,7 @@ pub fn run(
     built_in::write(&written, (JSON, &document), texts, failure).map(|()| table)
 }
 
-/// The job of these agencies, with the encoder's files where nodes look for them.
+/// Builds the job for the prepared agencies, and copies the encoder's files to the assets folder that the nodes read.
 fn job(
     prepared: &TableStatistics,
     encoder: &Path,

@@ -17,7 +17,7 @@ use crate::experiment::results::{Quality, mean_and_deviation};
 /// Precision of the normal prior on an offset. It keeps the offset finite for an agency with only one class.
 const PRIOR_PRECISION: f64 = 0.3;
 
-/// Newton steps, which are more than enough for one number.
+/// Number of Newton iterations, which is ample for fitting a single scalar offset.
 const NEWTON_STEPS: u32 = 50;
 
 /// Probabilities and labels of an agency's descriptions.
@@ -26,20 +26,20 @@ pub type Predictions = (Vec<f32>, Vec<f32>);
 /// Computes the metrics of all agencies' predictions. `can_train` marks the agencies with enough data to train alone.
 ///
 /// # Errors
-/// If a figure is not defined: a model that is not finite, or rows of one kind only.
-pub fn quality(
+/// If a metric is undefined because predictions are not finite or all rows have the same class.
+pub fn compute_quality(
     predictions: &[Predictions],
     can_train: &[bool],
 ) -> Result<Quality, SimulationError> {
-    let measures =
+    let auc_and_accuracy =
         |(p, labels): &Predictions| metrics::auc(p, labels).zip(metrics::accuracy(p, labels));
     let (probabilities, labels): (Vec<_>, Vec<_>) = predictions.iter().cloned().unzip();
-    let all = measures(&(probabilities.concat(), labels.concat()));
+    let all = auc_and_accuracy(&(probabilities.concat(), labels.concat()));
     let per_agency = predictions.iter().zip(can_train).filter(|(_, can_train)| **can_train);
     let (aucs, accuracies): (Vec<f64>, Vec<f64>) =
-        per_agency.filter_map(|(per_agency, _)| measures(per_agency)).unzip();
+        per_agency.filter_map(|(per_agency, _)| auc_and_accuracy(per_agency)).unzip();
     let Some((auc, accuracy)) = all.filter(|_| !aucs.is_empty()) else {
-        let text = "the model is not finite, or the held-out descriptions are of one kind";
+        let text = "the model is not finite, or all held-out descriptions have the same class";
         return Err(SimulationError::Trainer(text.into()));
     };
     let (own_auc, own_accuracy) = (mean_and_deviation(&aucs).0, mean_and_deviation(&accuracies).0);
@@ -59,7 +59,7 @@ pub fn predict_rows(
     Ok((probabilities, table.labels(&rows)))
 }
 
-/// The offset that fits an agency's training rows best.
+/// Returns the maximum a posteriori logit offset for an agency's training rows.
 pub fn fit_offset((probabilities, labels): &Predictions) -> f64 {
     let mut offset = 0.0;
     for _ in 0..NEWTON_STEPS {
@@ -98,29 +98,30 @@ mod tests {
 
     #[test]
     fn quality_is_computed_overall_and_per_trainable_agency() {
-        // Within each agency half of the pairs are in order; over both, more.
+        // Only the first agency is trainable and has both classes. Its AUC is 0.5; the AUC over all agencies is
+        // higher.
         let predictions = vec![
             (vec![0.1, 0.2, 0.1, 0.2], vec![0.0, 0.0, 1.0, 1.0]),
             (vec![0.9, 0.8], vec![1.0, 1.0]),
             (vec![0.3, 0.4], vec![1.0, 0.0]),
             (Vec::new(), Vec::new()),
         ];
-        let measured = quality(&predictions, &[true, true, false, true]).unwrap();
-        assert_eq!((measured.own_auc, measured.own_accuracy), (0.5, 0.5));
-        assert!((measured.auc - (3.0 + 3.0 + 0.5 + 1.5 + 2.0) / 15.0).abs() < 1e-12);
-        assert_eq!(measured.accuracy, 5.0 / 8.0);
-        assert!(quality(&predictions, &[false; 4]).is_err());
+        let scores = compute_quality(&predictions, &[true, true, false, true]).unwrap();
+        assert_eq!((scores.own_auc, scores.own_accuracy), (0.5, 0.5));
+        assert!((scores.auc - (3.0 + 3.0 + 0.5 + 1.5 + 2.0) / 15.0).abs() < 1e-12);
+        assert_eq!(scores.accuracy, 5.0 / 8.0);
+        assert!(compute_quality(&predictions, &[false; 4]).is_err());
     }
 
     #[test]
     fn fitted_offset_follows_the_agency_positive_rate() {
         let labels: Vec<f32> = (0..100).map(|i| f32::from(u8::from(i < 80))).collect();
-        let half = (vec![0.5; 100], labels.clone());
-        let up = fit_offset(&half);
-        assert!((up - 4.0_f64.ln()).abs() < 0.05, "{up}");
-        assert!((apply_offsets(&[half], &[up])[0].0[0] - 0.8).abs() < 0.01);
-        let never = fit_offset(&(vec![0.5; 100], vec![0.0; 100]));
-        assert!((-9.0..-2.5).contains(&never), "{never}");
+        let uninformative = (vec![0.5; 100], labels.clone());
+        let positive_offset = fit_offset(&uninformative);
+        assert!((positive_offset - 4.0_f64.ln()).abs() < 0.05, "{positive_offset}");
+        assert!((apply_offsets(&[uninformative], &[positive_offset])[0].0[0] - 0.8).abs() < 0.01);
+        let offset_without_positives = fit_offset(&(vec![0.5; 100], vec![0.0; 100]));
+        assert!((-9.0..-2.5).contains(&offset_without_positives), "{offset_without_positives}");
         // Calibrated predictions need no offset.
         assert!(fit_offset(&(vec![0.8; 100], labels)).abs() < 0.01);
     }

@@ -10,13 +10,13 @@ use tributary_federation::error::{SimulationError, read_text};
 
 use super::tables::{Tables, line_error};
 
-/// Agencies that the writers are shared out to.
+/// Number of agencies among which the writers are partitioned.
 const AGENCIES: usize = 10;
-/// Pixels of an image's side.
+/// Width and height of an image in pixels.
 const SIDE: usize = 28;
-/// Pixels of a side that are summed into one input.
+/// Width and height of the sum-pooling window that yields one input feature.
 const POOL: usize = 2;
-/// Inputs of an image.
+/// Number of input features per image.
 const INPUTS: usize = (SIDE / POOL) * (SIDE / POOL);
 /// Maximum decompressed size of a file, in bytes.
 const MAX_UNPACKED_BYTES: u64 = 64 << 20;
@@ -38,7 +38,7 @@ pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
     let writers = read_text(&path)?;
     let writers = writers.lines().enumerate().map(writer).collect::<Result<Vec<_>, _>>()?;
     if images.len() != labels.len() * SIDE * SIDE || writers.len() != labels.len() {
-        let problem = "images, labels and writers do not fit together";
+        let problem = "the numbers of images, labels and writers differ";
         return Err(SimulationError::Data(format!("{}: {problem}", dir.display())));
     }
     let columns = (0..INPUTS).fold("writer,digit".to_owned(), |all, i| format!("{all},p{i}"));
@@ -47,7 +47,7 @@ pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
     let rows = images.chunks_exact(SIDE * SIDE).zip(&labels).zip(&writers);
     for (number, ((image, label), (digit, writer))) in rows.enumerate() {
         if u32::from(*label) != *digit {
-            return Err(line_error(&path, number, "has another digit than the label file"));
+            return Err(line_error(&path, number, "has a digit that differs from the label file"));
         }
         let digits: &mut u32 = seen.entry(*writer).or_default();
         *digits += 1;
@@ -62,17 +62,17 @@ pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
     Ok(tables)
 }
 
-/// The agency of each writer, in the order of their numbers: neighbours stay together, sizes are about equal.
+/// Maps each writer to an agency. Agencies get consecutive ranges of writer IDs with about equal numbers of images.
 fn assign_writers(writers: &[(u32, u32)]) -> BTreeMap<u32, usize> {
     let mut counts: BTreeMap<u32, usize> = BTreeMap::new();
     writers.iter().for_each(|(_, writer)| *counts.entry(*writer).or_default() += 1);
-    let mut before = 0;
-    let shared = counts.into_iter().map(|(writer, count)| {
-        let middle = 2 * before + count;
-        before += count;
-        (writer, (middle * AGENCIES / (2 * writers.len())).min(AGENCIES - 1))
+    let mut preceding_images = 0;
+    let assignments = counts.into_iter().map(|(writer, count)| {
+        let doubled_midpoint = 2 * preceding_images + count;
+        preceding_images += count;
+        (writer, (doubled_midpoint * AGENCIES / (2 * writers.len())).min(AGENCIES - 1))
     });
-    shared.collect()
+    assignments.collect()
 }
 
 /// Reads the data of a gzipped IDX file of unsigned bytes with the given number of dimensions.
@@ -83,12 +83,13 @@ fn read_idx(path: &Path, dimensions: u8) -> Result<Vec<u8>, SimulationError> {
     unpacked.map_err(SimulationError::io(path))?;
     let header = 4 + 4 * usize::from(dimensions);
     let size = |s: &[u8]| s.iter().fold(0, |n, byte| n << 8 | u64::from(*byte));
-    let fits = bytes.get(..header).is_some_and(|head| {
+    let header_is_valid = bytes.get(..header).is_some_and(|head| {
         let total = head.chunks_exact(4).skip(1).map(size).try_fold(1u64, u64::checked_mul);
         head.starts_with(&[0, 0, 8, dimensions]) && total == Some((bytes.len() - header) as u64)
     });
-    if !fits {
-        let text = format!("{}: no idx file of bytes in {dimensions} dimensions", path.display());
+    if !header_is_valid {
+        let text =
+            format!("{}: not an IDX file of bytes with {dimensions} dimensions", path.display());
         return Err(SimulationError::Data(text));
     }
     Ok(bytes.split_off(header))

@@ -1,5 +1,5 @@
 //! Heart disease at four hospitals (UCI, Janosi et al. 1988) by the protocol of FLamby (du Terrail
-//! et al. 2022, "FLamby", section 3 and its `fed_heart_disease`): ten columns, rows without gaps,
+//! et al. 2022, "FLamby", section 3 and its `fed_heart_disease`): ten columns, rows without missing values,
 //! the published split.
 
 use std::path::Path;
@@ -11,34 +11,36 @@ use super::tables::{Tables, line_error};
 /// The hospitals, in the order of the roster.
 const HOSPITALS: [&str; 4] = ["cleveland", "hungarian", "switzerland", "va"];
 
-/// The raw files have the first ten in front, and the diagnosis (0 to 4) last of fourteen.
+/// The columns of a prepared table. The ten features are the first ten of a raw file's fourteen columns; `disease` is
+/// derived from the last, the diagnosis (0 to 4).
 const COLUMNS: &str = "age,sex,cp,trestbps,chol,fbs,restecg,thalach,exang,oldpeak,disease";
 
 /// Reads `processed.<hospital>.data` and `flamby_split.csv` (center, 0-based line, train or test).
 ///
 /// # Errors
-/// A file that is missing or not as expected; the message repeats no cell.
+/// A file that is missing or not as expected; the message quotes no data values.
 pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
     let files = HOSPITALS.map(|name| dir.join(format!("processed.{name}.data")));
     let raw = files.iter().map(|file| read_text(file)).collect::<Result<Vec<_>, _>>()?;
     let path = dir.join("flamby_split.csv");
     let mut tables = Tables::new(HOSPITALS, COLUMNS, validation);
     for (number, line) in read_text(&path)?.lines().enumerate().skip(1) {
-        let wrong = |what| line_error(&path, number, what);
+        let split_error = |what| line_error(&path, number, what);
         let fields: Vec<&str> = line.split(',').collect();
-        let [center, at, set @ ("train" | "test")] = fields[..] else {
-            return Err(wrong("needs a hospital, a line number, and train or test"));
+        let [center, line_index, set @ ("train" | "test")] = fields[..] else {
+            return Err(split_error("needs a hospital, a line number, and train or test"));
         };
         let silo = HOSPITALS.iter().position(|hospital| *hospital == center);
-        let silo = silo.ok_or_else(|| wrong("names none of the four hospitals"))?;
-        let at: usize = at.parse().map_err(|_| wrong("has no line number"))?;
-        let record = raw[silo].lines().nth(at);
-        let record = record.ok_or_else(|| wrong("names a line beyond the end"))?;
-        let row = row(record).ok_or_else(|| {
+        let silo = silo.ok_or_else(|| split_error("names none of the four hospitals"))?;
+        let line_index: usize =
+            line_index.parse().map_err(|_| split_error("has no line number"))?;
+        let record = raw[silo].lines().nth(line_index);
+        let record = record.ok_or_else(|| split_error("names a line beyond the end"))?;
+        let row = convert_row(record).ok_or_else(|| {
             line_error(
                 &files[silo],
-                at,
-                "needs 14 columns, and no gap in the first ten and the last",
+                line_index,
+                "needs 14 columns, with no missing value in the first ten or the last",
             )
         })?;
         tables.push(silo, silo as u32, set == "test", &row);
@@ -46,7 +48,7 @@ pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
     Ok(tables)
 }
 
-fn row(record: &str) -> Option<String> {
+fn convert_row(record: &str) -> Option<String> {
     let cells: Vec<&str> = record.split(',').map(str::trim).collect();
     let [features @ .., _, _, _, diagnosis] = &cells[..] else { return None };
     let features =

@@ -12,36 +12,36 @@ use super::tables::{Tables, line_error};
 const STATES: [&str; 8] = ["co", "ct", "hi", "ia", "ks", "mo", "nv", "ut"];
 
 /// The columns of a raw file.
-const RAW: &str = "AGEP,COW,SCHL,MAR,OCCP,POBP,RELP,WKHP,SEX,RAC1P,PINCP";
+const RAW_COLUMNS: &str = "AGEP,COW,SCHL,MAR,OCCP,POBP,RELP,WKHP,SEX,RAC1P,PINCP";
 /// The columns of a prepared table.
 const COLUMNS: &str = "age,worker,school,married,occupation,born,relation,hours,sex,race,income";
 /// Number of consecutive occupation codes in one group.
-const OCCUPATIONS: u32 = 250;
+const OCCUPATION_GROUP_SIZE: u32 = 250;
 /// Codes of places of birth up to this one are states of the US.
 const LAST_STATE: u32 = 56;
 
 /// Reads `<STATE>.csv` of each state in `dir`.
 ///
 /// # Errors
-/// A file that is missing or not as expected; the message repeats no cell.
+/// A file that is missing or not as expected; the message quotes no data values.
 pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
     let mut tables = Tables::new(STATES, COLUMNS, validation);
     for (silo, state) in STATES.iter().enumerate() {
         let path = dir.join(format!("{}.csv", state.to_uppercase()));
         let text = read_text(&path)?;
-        if text.lines().next() != Some(RAW) {
+        if text.lines().next() != Some(RAW_COLUMNS) {
             return Err(line_error(&path, 0, "is not the header that was expected"));
         }
         for (number, line) in text.lines().enumerate().skip(1) {
             let problem = "needs ten whole numbers, and True or False";
-            let row = row(line).ok_or_else(|| line_error(&path, number, problem))?;
+            let row = convert_row(line).ok_or_else(|| line_error(&path, number, problem))?;
             tables.push(silo, silo as u32, number.is_multiple_of(5), &row);
         }
     }
     Ok(tables)
 }
 
-fn row(line: &str) -> Option<String> {
+fn convert_row(line: &str) -> Option<String> {
     let cells: Vec<&str> = line.split(',').collect();
     let [numbers @ .., income @ ("True" | "False")] = &cells[..] else { return None };
     let code = |cell: &&str| {
@@ -53,7 +53,7 @@ fn row(line: &str) -> Option<String> {
     else {
         return None;
     };
-    let (occupation, income) = (occupation / OCCUPATIONS, u8::from(*income == "True"));
+    let (occupation, income) = (occupation / OCCUPATION_GROUP_SIZE, u8::from(*income == "True"));
     let born = if born <= LAST_STATE { "us" } else { "abroad" };
     Some(format!(
         "{age},{worker},{school},{married},{occupation},{born},{relation},{hours},{sex},{race},{income}"

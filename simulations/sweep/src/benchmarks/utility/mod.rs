@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use crate::benchmarks::raw_files::{missing_files_error, raw_files};
+use crate::benchmarks::raw_files::{find_raw_folder, missing_files_error};
 use crate::cells::ProgressCallback;
 use crate::experiment::results::{self, Row, Run};
 use crate::experiment::runner::Runner;
@@ -42,7 +42,7 @@ const RESULTS: [&str; 7] = [
     "utility-income.svg",
 ];
 
-/// A problem, or all of them.
+/// The benchmark problem to run, or all problems.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Choice {
     /// Heart disease at four hospitals, the split of FLamby.
@@ -60,7 +60,7 @@ pub enum Choice {
 /// The options of `simulate utility`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// The problem.
+    /// The benchmark problem to run.
     #[arg(value_enum, default_value = "all")]
     pub problem: Choice,
     /// Folder with heart_disease, mnist_by_writer, flights-v1 and acs_income_states, or one of those itself.
@@ -72,7 +72,7 @@ pub struct Options {
     /// Runs of each mode and epsilon, with different noise.
     #[arg(long, value_name = "N", default_value_t = 3)]
     pub seeds: u32,
-    /// Cells that are trained at once.
+    /// Number of runs to train in parallel.
     #[arg(long, value_name = "N", default_value = "1")]
     pub jobs: NonZeroUsize,
     /// Run a smoke test with one seed, epsilon 1 and a tenth of the rounds.
@@ -100,17 +100,17 @@ struct Document<'a> {
 }
 
 /// Builds tables from the raw files in a folder. The flag selects the validation split.
-type Read = fn(&Path, bool) -> Result<Tables, SimulationError>;
+type TableReader = fn(&Path, bool) -> Result<Tables, SimulationError>;
 
-/// Where a problem comes from.
+/// A benchmark problem: its raw data and its sweep.
 struct Problem {
     choice: Choice,
     /// Folder of the raw files.
     folder: &'static str,
-    /// The sweep and its job.
+    /// The contents of the sweep file and of its job file.
     texts: [&'static str; 2],
-    /// Makes tables of the raw files; absent where they are tables already.
-    read: Option<Read>,
+    /// Converts the raw files to agency tables; `None` if they need no conversion.
+    read: Option<TableReader>,
 }
 
 static PROBLEMS: [Problem; 4] = [
@@ -155,14 +155,17 @@ static PROBLEMS: [Problem; 4] = [
 /// Builds a problem's tables under `root` from the files in `raw`. With `validation`, the test records are not used.
 ///
 /// # Errors
-/// A file that is missing or not as expected; the message repeats no cell.
+/// A file that is missing or not as expected; the message quotes no data values.
 pub fn tables(
     problem: Choice,
     raw: &Path,
     root: &Path,
     validation: bool,
 ) -> Result<DataDir, SimulationError> {
-    let read = PROBLEMS.iter().find(|one| one.choice == problem).and_then(|one| one.read);
+    let read = PROBLEMS
+        .iter()
+        .find(|candidate| candidate.choice == problem)
+        .and_then(|candidate| candidate.read);
     read.map_or(Ok(DataDir::new(raw)), |read| read(raw, validation)?.write(root))
 }
 
@@ -176,11 +179,11 @@ pub fn run(
     on_status: ProgressCallback<'_>,
 ) -> Result<(String, Vec<Target>), SimulationError> {
     let wanted = || PROBLEMS.iter().filter(|p| [p.choice, Choice::All].contains(&options.problem));
-    let (written, mut ready) =
+    let (written, mut sweeps) =
         (WrittenFiles::open_for_results("utility", &options.out, &RESULTS)?, Vec::new());
     for Problem { choice, folder, texts, read } in wanted() {
-        let Some(raw) = raw_files(&options.data, folder) else {
-            on_status(&format!("{folder} is not there: left out"));
+        let Some(raw) = find_raw_folder(&options.data, folder) else {
+            on_status(&format!("skipping {folder}: folder not found"));
             continue;
         };
         on_status(&format!("preparing {folder}"));
@@ -191,9 +194,9 @@ pub fn run(
             None => DataDir::new(&raw),
         };
         let seeds = if options.quick { 1 } else { options.seeds };
-        ready.push(built_in::load(&written, (&name, &data), *texts, (seeds, options.quick))?);
+        sweeps.push(built_in::load(&written, (&name, &data), *texts, (seeds, options.quick))?);
     }
-    if ready.is_empty() {
+    if sweeps.is_empty() {
         let folders: Vec<&str> = wanted().map(|problem| problem.folder).collect();
         return Err(missing_files_error(
             &options.data,
@@ -202,14 +205,14 @@ pub fn run(
         ));
     }
     let (mut runs, mut failure) = (Vec::new(), None);
-    for (sweep, cells) in &ready {
+    for (sweep, cells) in &sweeps {
         let is_wanted = |epsilon: f64| !options.quick || epsilon == 1.0;
         let cells: Vec<_> =
-            cells.iter().filter(|one| one.job.privacy.epsilon.is_none_or(is_wanted)).collect();
+            cells.iter().filter(|cell| cell.job.privacy.epsilon.is_none_or(is_wanted)).collect();
         let runner = Runner::new(sweep, &written, trainer)?;
         let (finished, failed) =
-            runner.run(&cells, options.jobs, (on_status, &|_| ()), |one, run, on_status| {
-                runner.train(one, run, on_status)
+            runner.run(&cells, options.jobs, (on_status, &|_| ()), |cell, run, on_status| {
+                runner.train(cell, run, on_status)
             })?;
         runs.extend(finished);
         failure = failure.or(failed);

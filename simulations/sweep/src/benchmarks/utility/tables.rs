@@ -14,7 +14,7 @@ pub struct Tables {
     validation: bool,
     /// Each agency's name, with its training and evaluation rows.
     silos: Vec<(String, [String; 2])>,
-    /// Rows so far that are not held out, by group.
+    /// Number of training rows seen so far in each group (a writer or an agency).
     training_counts: BTreeMap<u32, usize>,
 }
 

@@ -10,20 +10,21 @@ use crate::experiment::results::{Row, Run};
 pub struct Target {
     /// Description of the target.
     pub text: String,
-    /// The number that was reached.
+    /// The measured value.
     pub reached: f64,
     /// The minimum acceptable value.
     pub least: f64,
 }
 
 impl Target {
-    /// Whether it was reached.
+    /// Whether the measured value is at least the minimum.
     pub fn met(&self) -> bool {
         self.reached >= self.least
     }
 }
 
-/// `targets.toml`, which explains the fields.
+/// The contents of `targets.toml`. A rule requires the mean of the metric `figure` in the run named `of` to be at least
+/// `margin`, plus the mean in the run named `above` if one is given.
 #[derive(Debug, Deserialize)]
 struct Rules {
     targets: Vec<Rule>,

@@ -92,25 +92,29 @@ fn assert_evaluation_matches_direct_measurement(name: &str) {
         let parameters = &states[point.round as usize].parameters;
         let (mut nats, mut tokens, mut windows) = (0.0, 0.0, 0);
         for (_, table) in &tables.silos {
-            let held: Vec<u32> =
+            let held_out_rows: Vec<u32> =
                 (0..table.len() as u32).filter(|row| table.is_held_out(*row, HOLDOUT)).collect();
             let mut inputs = Vec::new();
-            table.features(&held, &Normalisation::identity(0), &mut inputs);
+            table.features(&held_out_rows, &Normalisation::identity(0), &mut inputs);
             let rows = Rows::new(&inputs, table.input_width()).unwrap();
             let measured = trainer.token_losses(parameters, rows).unwrap();
             nats += measured.nats;
             tokens += measured.tokens as f64;
-            windows += held.len();
+            windows += held_out_rows.len();
         }
         assert!(windows > 30, "{windows}");
-        let found = point.measured.unwrap();
-        let full = trainer.window_tokens() as f64;
-        assert!((found.records - tokens / full).abs() < 0.5, "{found:?}");
-        assert!((found.log_loss.value - nats / tokens).abs() < 0.01, "{found:?} {}", nats / tokens);
-        assert!(found.calibration_error.is_none() && found.auc.is_none());
+        let evaluation = point.measured.unwrap();
+        let tokens_per_window = trainer.window_tokens() as f64;
+        assert!((evaluation.records - tokens / tokens_per_window).abs() < 0.5, "{evaluation:?}");
+        assert!(
+            (evaluation.log_loss.value - nats / tokens).abs() < 0.01,
+            "{evaluation:?} {}",
+            nats / tokens
+        );
+        assert!(evaluation.calibration_error.is_none() && evaluation.auc.is_none());
     }
     let losses: Vec<f64> = points.iter().map(|p| p.measured.unwrap().log_loss.value).collect();
-    assert!(losses.is_sorted_by(|a, b| a > b), "it learns: {losses:?}");
+    assert!(losses.is_sorted_by(|a, b| a > b), "the loss must fall: {losses:?}");
     // The best model is released, and its card reports the loss in bits.
     let card = ModelCard::from_state(&replayed.job, &replayed.state, replayed.sums());
     let card = card.unwrap().to_string();

@@ -49,12 +49,12 @@ impl WrittenFiles {
         let written = Self::open(command, root)?;
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let document = names.first().map(|name| root.join(name));
-        if !written.list.exists() && document.is_some_and(|path| is_document(&path)) {
-            let mut made = names.clone();
+        if !written.list.exists() && document.is_some_and(|path| is_result_document(&path)) {
+            let mut generated = names.clone();
             for folder in FOLDERS {
-                made.extend(files(root, &root.join(folder))?);
+                generated.extend(files(root, &root.join(folder))?);
             }
-            written.add(&hashes(root, &made)?)?;
+            written.add(&hashes(root, &generated)?)?;
         }
         written.check(&names)?;
         Ok(written)
@@ -86,8 +86,8 @@ impl WrittenFiles {
         // Read the list after hashing the files, because writers list a file before they write it.
         let listed = self.listed()?;
         let problem = "is your own file, or was changed since it was written: move it away, or name another --out";
-        let other = existing.into_iter().find(|file| !listed.contains(file));
-        other.map_or(Ok(()), |(name, _)| {
+        let user_file = existing.into_iter().find(|file| !listed.contains(file));
+        user_file.map_or(Ok(()), |(name, _)| {
             Err(SimulationError::results(self.root.join(name), problem))
         })
     }
@@ -146,13 +146,13 @@ impl WrittenFiles {
         let folder = self.root.join(FOLDER);
         let staging = tempfile::tempdir_in(&folder).map_err(SimulationError::io(&folder))?;
         let result = make(staging.path())?;
-        let mut made = Contents::new();
+        let mut generated = Contents::new();
         for file in files(staging.path(), staging.path())? {
             let path = staging.path().join(&file);
             let content = fs::read(&path).map_err(SimulationError::io(&path))?;
-            made.insert(format!("{name}/{file}"), content);
+            generated.insert(format!("{name}/{file}"), content);
         }
-        self.put(&made)?;
+        self.put(&generated)?;
         Ok((DataDir::new(self.root.join(name)), result))
     }
 
@@ -161,7 +161,7 @@ impl WrittenFiles {
             Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
             text => text.map_err(SimulationError::io(&self.list))?,
         };
-        // A list from elsewhere must not reach files outside its folder.
+        // The list is untrusted, so ignore paths that lead outside the results folder.
         let is_below = |name: &str| {
             Path::new(name).components().all(|part| matches!(part, Component::Normal(_)))
         };
@@ -171,11 +171,12 @@ impl WrittenFiles {
     }
 }
 
-/// Where `utility`, `inventory` and `language` put jobs and tables.
+/// Subfolders in which the `simulate` subcommands `utility`, `inventory` and `language` write jobs and tables.
 const FOLDERS: [&str; 2] = ["data", "tables"];
 
-/// Returns whether `path` is the JSON document of `utility`, `inventory` or `language`, in which every run has a key.
-fn is_document(path: &Path) -> bool {
+/// Returns whether `path` is the JSON result of the `utility`, `inventory` or `language` subcommand, recognised by the
+/// `key` field of its first run.
+fn is_result_document(path: &Path) -> bool {
     let text = fs::read(path).unwrap_or_default();
     let document = serde_json::from_slice::<serde_json::Value>(&text).unwrap_or_default();
     ["runs", "cells"].iter().any(|runs| document[runs][0]["key"].is_string())
@@ -238,8 +239,8 @@ mod tests {
         fs::write(dir.path().join("data/toy/a/train.csv"), "mine").unwrap();
         let error = put("3").unwrap_err().to_string();
         assert!(error.contains("data/toy/a/train.csv: is your own file"), "{error}");
-        let left = fs::read_dir(dir.path().join(FOLDER)).unwrap().count();
-        assert_eq!(left, 1, "the list alone");
+        let remaining = fs::read_dir(dir.path().join(FOLDER)).unwrap().count();
+        assert_eq!(remaining, 1, "only the list of written files remains");
     }
 
     #[test]
