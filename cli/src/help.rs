@@ -6,11 +6,11 @@ use clap::builder::{StyledStr, Styles};
 
 pub(crate) const ABOUT: &str = "Train models and run queries on data that stays with its owners";
 
-pub(crate) const CLOSING: &str = "\
-Start with `tributary demo`. `tributary help COMMAND` explains a command.
+pub(crate) const FOOTER: &str =
+    "Start with `tributary demo`. `tributary help COMMAND` explains a command.
 
 Exit codes:
-  0  done, and everything that was checked holds
+  0  success; all checks passed
   1  something is missing, wrong or failed; the message says what to do
   2  the command line is wrong
   3  evidence was refused: changed, incomplete or of another job";
@@ -26,7 +26,7 @@ const SECTIONS: &[Section] = &[
             ("new", "Write a job and a scenario from a table of your own"),
             ("run", "Run a scenario, and write the model and its report"),
             ("sweep", "Run a scenario with several seeds and settings, and compare"),
-            ("predict", "Predict with a model: a line for each row of a table"),
+            ("predict", "Apply a model to a table, with one prediction per row"),
         ],
     ),
     (
@@ -36,14 +36,14 @@ const SECTIONS: &[Section] = &[
             ("query", "Run an SQL query at agencies or on local files"),
             ("regress", "Fit a regression with standard errors"),
             ("survival", "Estimate Kaplan-Meier curves, with a log-rank test"),
-            ("table1", "Describe groups in a Table 1"),
+            ("table1", "Summarise baseline characteristics by group (Table 1)"),
             ("synthesize", "Write synthetic tables for preparing analyses"),
             ("catalogue", "Search the agencies' datasets"),
             ("study", "Ask agencies to approve a study, and follow their answers"),
             ("job", "Write, submit, follow and evaluate training jobs"),
             ("project", "Manage projects, whose work only their members see"),
             ("notifications", "List your notifications, and choose where they are mailed"),
-            ("portal", "Open the aggregator's web pages, signed in"),
+            ("portal", "Sign in to the aggregator's web portal"),
         ],
     ),
     (
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn the_help_lists_exactly_the_documented_commands_within_80_columns() {
-        let mut command = crate::tree::documented();
+        let mut command = crate::tree::visible_command_tree();
         command.build();
         let documented: BTreeSet<&str> = command.get_subcommands().map(|c| c.get_name()).collect();
         assert_eq!(entries().map(|(name, _)| name).collect::<BTreeSet<_>>(), documented);

@@ -1,7 +1,8 @@
 //! The command `tributary`: the commands of `simulate`, `aggregator` and `agency-node` under one name.
 //!
 //! Each program declares its own commands and options, and runs them. This crate only decides where they appear
-//! (`routes`), assembles them into one tree (`tree`), and hands the parsed arguments back to their owner.
+//! (`routes`), assembles them into one tree (`tree`), and hands the parsed arguments back to the program that declares
+//! the command.
 
 mod help;
 mod parse;
@@ -31,11 +32,11 @@ pub fn run(arguments: Vec<OsString>) -> ExitCode {
         Invocation::Completions(shell) => {
             // The generator panics if it cannot write, for example into a closed pipe.
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut tree::documented(), NAME, &mut script);
+            clap_complete::generate(shell, &mut tree::visible_command_tree(), NAME, &mut script);
             exit_code(std::io::stdout().write_all(&script), "the completion script")
         }
         Invocation::ManualPages(folder) => exit_code(
-            clap_mangen::generate_to(tree::documented(), &folder),
+            clap_mangen::generate_to(tree::visible_command_tree(), &folder),
             &format!("manual pages into {}", folder.display()),
         ),
     }

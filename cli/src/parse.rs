@@ -23,7 +23,7 @@ pub enum Invocation {
     ManualPages(PathBuf),
 }
 
-/// Parses the arguments, the program's name first.
+/// Parses the arguments, of which the first is the program's name.
 ///
 /// # Errors
 /// If the command line is wrong, or asks for the help or the version.
@@ -32,7 +32,7 @@ pub fn parse(arguments: &[OsString]) -> Result<Invocation, Error> {
     let matches = command.try_get_matches_from_mut(arguments);
     let matches = matches.map_err(|error| suggest_new_spelling(error, arguments))?;
     let no_command = || tree::root().error(ErrorKind::MissingSubcommand, "give a command");
-    let (name, inner) = matches.subcommand().ok_or_else(no_command)?;
+    let (name, subcommand_matches) = matches.subcommand().ok_or_else(no_command)?;
 
     if SHELL_SUPPORT.contains(&name) {
         return Ok(match ShellSupport::from_arg_matches(&matches)? {
@@ -42,15 +42,16 @@ pub fn parse(arguments: &[OsString]) -> Result<Invocation, Error> {
     }
     if query::NAMES.contains(&name) {
         let merged = command.find_subcommand_mut(name).ok_or_else(no_command)?;
-        let program = query::choose(merged, inner)?;
+        let program = query::choose_program(merged, subcommand_matches)?;
         let definition = program.command().bin_name(crate::NAME);
         return Ok(Invocation::Command(program, definition.try_get_matches_from(arguments)?));
     }
-    // A program expects its command as the subcommand of the matches that it gets.
+    // Each program's `run_matches` expects the matches one level above its command.
     let daemon = Program::ALL.into_iter().find(|program| program.operator_group() == Some(name));
-    let member = inner.subcommand_name().and_then(|member| routes::owner(Some(name), member));
+    let member =
+        subcommand_matches.subcommand_name().and_then(|member| routes::owner(Some(name), member));
     if let Some(program) = daemon.or(member) {
-        return Ok(Invocation::Command(program, inner.clone()));
+        return Ok(Invocation::Command(program, subcommand_matches.clone()));
     }
     let program = routes::owner(None, name).ok_or_else(no_command)?;
     Ok(Invocation::Command(program, matches))

@@ -1,7 +1,7 @@
-//! `tributary query` and the analyses: the simulator's and the aggregator's command of the same name as one command.
+//! Merges the simulator's and the aggregator's versions of `query`, and of each analysis, into one `tributary` command.
 //!
-//! The arguments are parsed twice: with the options of both, to choose the program, and then by that program's own
-//! definition, so that its defaults and checks apply.
+//! The arguments are parsed twice: first with the options of both programs, to choose one, and then by that program's
+//! own definition, so that its defaults and checks apply.
 
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
@@ -22,13 +22,13 @@ const DATA: &str = "data";
 /// The option of `synthesize` that needs no data at all, by its id.
 const FROM_MEASUREMENT: &str = "from_measurement";
 /// The options that select an aggregator, by their ids.
-const TARGETS: [&str; 2] = ["identity", "data_dir"];
+const AGGREGATOR_OPTIONS: [&str; 2] = ["identity", "data_dir"];
 
 const USAGE: &str = "\
 tributary query --data <DATADIR> [OPTIONS] <SQL>
        tributary query --identity <DIR> [OPTIONS] <SQL>";
 
-const EXPLANATION: &str = "Each agency counts its own rows. Only the sum over all agencies is opened, with noise that limits what it reveals about any row, and each figure has a 95 % interval.
+const EXPLANATION: &str = "Each agency counts its own rows. Only the sum over all agencies is unmasked, with noise that limits what it reveals about any row, and each figure has a 95 % interval.
 
 With --data the query runs on local files: DATADIR/AGENCY/NAME.csv (or .parquet, .jsonl) is table NAME of one simulated agency. No privacy budget is spent, and --noise 0 gives the exact answer.
 
@@ -41,12 +41,9 @@ Examples:
   tributary query --identity ada --plan \"SELECT MEDIAN(dep_delay) FROM flights\"
   tributary query --identity ada --within 25 \"SELECT COUNT(*) FROM flights\"";
 
-const ANALYSIS_EXPLANATION: &str = "\
-With --data the analysis runs on local files: DATADIR/AGENCY/TABLE.csv is the table of one simulated agency. No privacy \
-budget is spent, and --epsilon none gives exact results.
+const ANALYSIS_EXPLANATION: &str = "With --data the analysis runs on local files: DATADIR/AGENCY/TABLE.csv is the table of one simulated agency. No privacy budget is spent, and --epsilon none gives exact results.
 
-With --identity it runs at real agencies and costs each of them --epsilon. Only sums over all agencies are opened, with \
-noise, and an analysis that was run before costs nothing. --plan shows the cost and the precision first.";
+With --identity it runs at real agencies and costs each of them --epsilon. Only sums over all agencies are unmasked, with noise, and an analysis that was run before costs nothing. --plan shows the cost and the precision first.";
 
 /// The positional arguments of each analysis, and its examples without the command's name.
 const ANALYSES: [(&str, &str, [&str; 2]); 4] = [
@@ -96,11 +93,11 @@ pub(crate) fn merge(
     aggregator: &Command,
 ) -> Option<Command> {
     let (local, remote) = (simulator.find_subcommand(name)?, aggregator.find_subcommand(name)?);
-    let has = |command: &Command, option: &Arg| {
+    let has_option = |command: &Command, option: &Arg| {
         command.get_arguments().any(|own| own.get_id() == option.get_id())
     };
-    let only = |own: &Command, other: &Command, heading: &'static str| -> Vec<Arg> {
-        let options = own.get_arguments().filter(|option| !has(other, option));
+    let exclusive_options = |own: &Command, other: &Command, heading: &'static str| -> Vec<Arg> {
+        let options = own.get_arguments().filter(|option| !has_option(other, option));
         options.map(|option| option.clone().required(false).help_heading(heading)).collect()
     };
     let about = crate::help::summary(name)?;
@@ -129,34 +126,40 @@ pub(crate) fn merge(
                 .filter(|group| local.get_groups().any(|own| own.get_id() == group.get_id()))
                 .cloned(),
         )
-        .args(remote.get_arguments().filter(|option| has(local, option)))
-        .args(only(local, remote, LOCAL_HEADING))
-        .args(only(remote, local, REMOTE_HEADING));
+        .args(remote.get_arguments().filter(|option| has_option(local, option)))
+        .args(exclusive_options(local, remote, LOCAL_HEADING))
+        .args(exclusive_options(remote, local, REMOTE_HEADING));
     Some(merged)
 }
 
-/// Chooses the program that answers. `merged` is the result of [`merge`], and `matches` what it has parsed.
-pub(crate) fn choose(merged: &mut Command, matches: &ArgMatches) -> Result<Program, Error> {
-    let is_typed = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
-    let first_typed = |heading: &str| {
+/// Chooses the simulator for local files and the aggregator for real agencies. `merged` is the result of [`merge`], and
+/// `matches` holds the arguments that it parsed.
+pub(crate) fn choose_program(merged: &mut Command, matches: &ArgMatches) -> Result<Program, Error> {
+    let is_on_command_line = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
+    let first_given_option = |heading: &str| {
         let mut options = merged.get_arguments();
         let typed = options.find(|option| {
-            option.get_help_heading() == Some(heading) && is_typed(option.get_id().as_str())
+            option.get_help_heading() == Some(heading)
+                && is_on_command_line(option.get_id().as_str())
         });
         typed.and_then(Arg::get_long)
     };
     let needs_no_data = merged.get_arguments().any(|option| option.get_id() == FROM_MEASUREMENT)
-        && is_typed(FROM_MEASUREMENT);
-    let (kind, problem) = if is_typed(DATA)
-        || (needs_no_data && first_typed(REMOTE_HEADING).is_none())
+        && is_on_command_line(FROM_MEASUREMENT);
+    let (kind, problem) = if is_on_command_line(DATA)
+        || (needs_no_data && first_given_option(REMOTE_HEADING).is_none())
     {
-        let Some(option) = first_typed(REMOTE_HEADING) else { return Ok(Program::Simulator) };
+        let Some(option) = first_given_option(REMOTE_HEADING) else {
+            return Ok(Program::Simulator);
+        };
         let problem = format!(
             "--data selects local files, and --{option} is for real agencies: leave out one of them"
         );
         (ErrorKind::ArgumentConflict, problem)
-    } else if TARGETS.iter().any(|id| matches.contains_id(id)) {
-        let Some(option) = first_typed(LOCAL_HEADING) else { return Ok(Program::Aggregator) };
+    } else if AGGREGATOR_OPTIONS.iter().any(|id| matches.contains_id(id)) {
+        let Some(option) = first_given_option(LOCAL_HEADING) else {
+            return Ok(Program::Aggregator);
+        };
         let problem = format!(
             "--{option} is for local files: leave it out to query real agencies, or select files with --data DATADIR"
         );

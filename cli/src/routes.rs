@@ -61,58 +61,59 @@ pub(crate) struct Route {
     pub group: Option<&'static str>,
 }
 
-const fn top(program: Program, name: &'static str) -> Route {
+const fn top_level(program: Program, name: &'static str) -> Route {
     Route { program, name, group: None }
 }
 
-const fn inside(group: &'static str, program: Program, name: &'static str) -> Route {
+const fn in_group(group: &'static str, program: Program, name: &'static str) -> Route {
     Route { program, name, group: Some(group) }
 }
 
-/// The researchers' commands. The daemons' other commands are only in their operator groups.
+/// The commands for researchers. The daemons' other commands appear only under `tributary aggregator` and
+/// `tributary node`.
 pub(crate) const ROUTES: &[Route] = &[
-    top(Simulator, "demo"),
-    top(Simulator, "new"),
-    top(Simulator, "run"),
-    top(Simulator, "sweep"),
-    top(Simulator, "predict"),
-    top(Simulator, "check-config"),
-    top(Simulator, "report"),
-    top(Simulator, "convert"),
-    top(Simulator, "privacy"),
-    inside("privacy", Simulator, "audit"),
-    inside("privacy", Simulator, "secagg"),
+    top_level(Simulator, "demo"),
+    top_level(Simulator, "new"),
+    top_level(Simulator, "run"),
+    top_level(Simulator, "sweep"),
+    top_level(Simulator, "predict"),
+    top_level(Simulator, "check-config"),
+    top_level(Simulator, "report"),
+    top_level(Simulator, "convert"),
+    top_level(Simulator, "privacy"),
+    in_group("privacy", Simulator, "audit"),
+    in_group("privacy", Simulator, "secagg"),
     // Each of these commands merges two definitions: see `query`.
-    top(Simulator, "query"),
-    top(Aggregator, "query"),
-    top(Simulator, "regress"),
-    top(Aggregator, "regress"),
-    top(Simulator, "synthesize"),
-    top(Aggregator, "synthesize"),
-    top(Simulator, "table1"),
-    top(Aggregator, "table1"),
-    top(Simulator, "survival"),
-    top(Aggregator, "survival"),
-    top(Aggregator, "connect"),
-    top(Aggregator, "catalogue"),
-    inside("catalogue", Simulator, "tables"),
-    top(Aggregator, "study"),
-    top(Aggregator, "project"),
-    top(Aggregator, "notifications"),
-    top(Aggregator, "portal"),
-    top(Aggregator, "job"),
-    inside("job", Simulator, "finish"),
-    top(Aggregator, "model"),
-    inside("model", Aggregator, "fairness"),
-    inside("model", Aggregator, "lineage"),
-    inside("model", Simulator, "verify"),
-    inside("model", Simulator, "generate"),
-    inside("model", Simulator, "pin"),
-    inside("model", Simulator, "tokenizer"),
+    top_level(Simulator, "query"),
+    top_level(Aggregator, "query"),
+    top_level(Simulator, "regress"),
+    top_level(Aggregator, "regress"),
+    top_level(Simulator, "synthesize"),
+    top_level(Aggregator, "synthesize"),
+    top_level(Simulator, "table1"),
+    top_level(Aggregator, "table1"),
+    top_level(Simulator, "survival"),
+    top_level(Aggregator, "survival"),
+    top_level(Aggregator, "connect"),
+    top_level(Aggregator, "catalogue"),
+    in_group("catalogue", Simulator, "tables"),
+    top_level(Aggregator, "study"),
+    top_level(Aggregator, "project"),
+    top_level(Aggregator, "notifications"),
+    top_level(Aggregator, "portal"),
+    top_level(Aggregator, "job"),
+    in_group("job", Simulator, "finish"),
+    top_level(Aggregator, "model"),
+    in_group("model", Aggregator, "fairness"),
+    in_group("model", Aggregator, "lineage"),
+    in_group("model", Simulator, "verify"),
+    in_group("model", Simulator, "generate"),
+    in_group("model", Simulator, "pin"),
+    in_group("model", Simulator, "tokenizer"),
     // The project's benchmarks, which the simulator hides from the help.
-    top(Simulator, "utility"),
-    top(Simulator, "inventory"),
-    top(Simulator, "language"),
+    top_level(Simulator, "utility"),
+    top_level(Simulator, "inventory"),
+    top_level(Simulator, "language"),
 ];
 
 /// The program that owns the command `name` in `group`.
@@ -121,7 +122,8 @@ pub(crate) fn owner(group: Option<&str>, name: &str) -> Option<Program> {
     route.map(|route| route.program)
 }
 
-/// The words between `tributary` and the arguments for a top-level command of a program, if it has a place.
+/// Returns the `tributary` subcommand path, such as `model verify`, of a program's top-level command, or `None` if
+/// `tributary` does not offer it.
 pub(crate) fn path(program: Program, name: &str) -> Option<String> {
     let group = match ROUTES.iter().find(|route| route.program == program && route.name == name) {
         Some(route) => route.group,

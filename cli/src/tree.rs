@@ -26,13 +26,13 @@ pub(crate) enum ShellSupport {
     },
 }
 
-/// The whole command line.
+/// Builds the full command tree, including hidden commands.
 pub(crate) fn command() -> Command {
     root().subcommands(subcommands())
 }
 
 /// The command line without its hidden top-level commands, which completion scripts would otherwise offer.
-pub(crate) fn documented() -> Command {
+pub(crate) fn visible_command_tree() -> Command {
     root().subcommands(subcommands().into_iter().filter(|command| !command.is_hide_set()))
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn root() -> Command {
         .version(tributary_daemon::fips::version())
         .about(help::ABOUT)
         .help_template(help::template())
-        .after_help(help::CLOSING)
+        .after_help(help::FOOTER)
         .subcommand_required(true)
         .arg_required_else_help(true)
 }
@@ -124,7 +124,7 @@ mod tests {
         for program in Program::ALL {
             for original in program.command().get_subcommands() {
                 let name = original.get_name();
-                // Only the workers of a cluster start it, as `simulate trainer`.
+                // This command is internal: only cluster workers run it, as `simulate trainer`.
                 if name == "trainer" {
                     continue;
                 }

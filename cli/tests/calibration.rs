@@ -17,9 +17,9 @@ fn simulate(folder: &Path, arguments: &str) -> (Option<i32>, String) {
 }
 
 fn succeed(folder: &Path, arguments: &str) -> String {
-    let (code, printed) = simulate(folder, arguments);
-    assert_eq!(code, Some(0), "{printed}");
-    printed
+    let (code, output_text) = simulate(folder, arguments);
+    assert_eq!(code, Some(0), "{output_text}");
+    output_text
 }
 
 fn read_json(path: &Path) -> Value {
@@ -51,10 +51,10 @@ const RUN: &str = "run job/scenario.toml --out out --no-comparisons";
 fn default_run_reports_calibration_without_warnings() {
     for epsilon in ["2", "none"] {
         let dir = project(&format!("--epsilon {epsilon} --family trees"));
-        let printed = succeed(dir.path(), RUN);
+        let output_text = succeed(dir.path(), RUN);
         assert!(
-            printed.contains("for a constant prediction") && printed.contains("% observed"),
-            "{printed}"
+            output_text.contains("for a constant prediction") && output_text.contains("% observed"),
+            "{output_text}"
         );
         let summary = read_json(&dir.path().join("out/summary.json"));
         assert_eq!((summary.get("remarks"), &summary["default_training"]), (None, &true.into()));
@@ -70,26 +70,27 @@ fn a_small_clip_norm_is_warned_of_in_the_summary_and_on_the_card() {
     let job =
         fs::read_to_string(&path).unwrap().replace("[privacy]\n", "[privacy]\nclip_norm = 0.3\n");
     fs::write(&path, job + "\n[evaluation]\nnoise_multiplier = 2.0\n").unwrap();
-    let printed = succeed(dir.path(), RUN);
-    assert!(printed.contains("warning    the model is miscalibrated"), "{printed}");
-    assert!(printed.contains("set training.calibration_rounds = "), "{printed}");
+    let output_text = succeed(dir.path(), RUN);
+    assert!(output_text.contains("warning    the model is miscalibrated"), "{output_text}");
+    assert!(output_text.contains("set training.calibration_rounds = "), "{output_text}");
     let page = fs::read_to_string(dir.path().join("out/model-card.md")).unwrap();
     assert!(page.contains("Warning: the model is miscalibrated"), "{page}");
     succeed(dir.path(), "verify out");
 
-    // A card from before calibration was reported verifies; one that denies the bias does not.
+    // A model card that denies the bias fails verification. A card without a calibration section verifies only for
+    // manifest versions up to 12.
     let path = dir.path().join("out/model-card.json");
     let mut card = read_json(&path);
     fs::remove_file(dir.path().join("out/model-card.md")).unwrap();
     card["calibration"]["measured"]["means"][0]["is_biased"] = false.into();
     fs::write(&path, card.to_string()).unwrap();
-    let (code, printed) = simulate(dir.path(), "verify out");
-    assert!(code == Some(3) && printed.contains("is_biased"), "{printed}");
+    let (code, output_text) = simulate(dir.path(), "verify out");
+    assert!(code == Some(3) && output_text.contains("is_biased"), "{output_text}");
     card.as_object_mut().unwrap().remove("calibration");
     fs::write(&path, card.to_string()).unwrap();
-    let is_older =
+    let is_legacy_manifest =
         read_json(&dir.path().join("out/run/manifest.json"))["version"].as_u64() <= Some(12);
-    assert_eq!(simulate(dir.path(), "verify out").0, Some(if is_older { 0 } else { 3 }));
+    assert_eq!(simulate(dir.path(), "verify out").0, Some(if is_legacy_manifest { 0 } else { 3 }));
 }
 
 #[test]
@@ -105,13 +106,16 @@ fn the_demo_is_calibrated_and_prints_no_warning() {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
-    let printed = succeed(dir.path(), "demo --out demo --no-comparisons");
-    assert!(!printed.contains("warning") && !printed.contains("still learning"), "{printed}");
+    let output_text = succeed(dir.path(), "demo --out demo --no-comparisons");
+    assert!(
+        !output_text.contains("warning") && !output_text.contains("still learning"),
+        "{output_text}"
+    );
     let summary = read_json(&dir.path().join("demo/summary.json"));
     assert_eq!((summary.get("remarks"), summary["trainer"].as_str()), (None, Some("trees")));
     let number = |pointer: &str| summary.pointer(pointer).and_then(Value::as_f64).unwrap();
     let mean = |name: &str| number(&format!("/calibration/means/0/overall/{name}"));
-    assert!((mean("predicted") / mean("observed") - 1.0).abs() < 0.1, "{printed}");
-    assert!(number("/test_log_loss") < 0.9 * number("/calibration/loss/constant"), "{printed}");
-    assert!(number("/test_auc") > 0.745, "{printed}");
+    assert!((mean("predicted") / mean("observed") - 1.0).abs() < 0.1, "{output_text}");
+    assert!(number("/test_log_loss") < 0.9 * number("/calibration/loss/constant"), "{output_text}");
+    assert!(number("/test_auc") > 0.745, "{output_text}");
 }

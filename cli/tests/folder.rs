@@ -74,14 +74,18 @@ fn old_results_are_removed_only_when_training_starts() {
     assert!(run_stderr(dir.path(), "bad.toml --out out").contains("bad.csv"));
     assert!(result_paths.iter().all(|path| path.exists()));
 
-    let mut long = command(dir.path(), "toy.toml --out out --rounds 10000 --progress json");
-    let mut long = long.stderr(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
-    let mut lines = BufReader::new(long.stderr.take().unwrap()).lines().map_while(Result::ok);
-    let begun = lines.any(|line| line.contains("\"event\":\"round\""));
-    let second = run_stderr(dir.path(), "toy.toml --out out");
-    long.kill().unwrap();
-    long.wait().unwrap();
-    assert!(begun && second.contains("another run is writing into this folder"), "{second}");
+    let mut long_run = command(dir.path(), "toy.toml --out out --rounds 10000 --progress json");
+    let mut long_run = long_run.stderr(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
+    let mut lines = BufReader::new(long_run.stderr.take().unwrap()).lines().map_while(Result::ok);
+    let has_started_training = lines.any(|line| line.contains("\"event\":\"round\""));
+    let second_run_stderr = run_stderr(dir.path(), "toy.toml --out out");
+    long_run.kill().unwrap();
+    long_run.wait().unwrap();
+    assert!(
+        has_started_training
+            && second_run_stderr.contains("another run is writing into this folder"),
+        "{second_run_stderr}"
+    );
     assert!(result_paths.iter().all(|path| !path.exists()));
     // Whether the other run got far enough to be resumable depends on timing.
     assert!(!run_stderr(dir.path(), "toy.toml --out out").contains("resuming"));
@@ -108,7 +112,7 @@ fn results_folder_records_the_scenario_and_options() {
     ] {
         assert!(report.contains(part), "{part}");
     }
-    // It is the run's own file, which the next run replaces.
+    // The scenario copy is generated output, so the next run replaces it.
     assert_eq!(run_stderr(dir.path(), "toy.toml --out split"), "");
     assert!(read("run/scenario.toml").ends_with(RECORDS));
 }
@@ -117,12 +121,12 @@ fn results_folder_records_the_scenario_and_options() {
 #[test]
 fn killed_run_resumes_with_bit_identical_results() {
     let dir = project();
-    let many = SCENARIO.to_owned() + &RECORDS.replace("records = 100", "records = 3000");
-    fs::write(dir.path().join("many.toml"), many).unwrap();
+    let large_scenario = SCENARIO.to_owned() + &RECORDS.replace("records = 100", "records = 3000");
+    fs::write(dir.path().join("many.toml"), large_scenario).unwrap();
     let arguments = |out: &str| format!("many.toml --rounds 400 --progress json --out {out}");
     assert!(!run_stderr(dir.path(), &arguments("whole")).contains("resuming"));
     let saved_rounds = dir.path().join("out/.simulate/rounds");
-    let killed_when = |word: &str| {
+    let run_and_kill_at = |word: &str| {
         let mut run = command(dir.path(), &arguments("out"));
         let mut run = run.stderr(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
         let lines = BufReader::new(run.stderr.take().unwrap()).lines().map_while(Result::ok);
@@ -137,14 +141,15 @@ fn killed_run_resumes_with_bit_identical_results() {
         run.wait().unwrap();
         stderr
     };
-    killed_when("\"event\":\"round\"");
-    let stderr = killed_when("verifying the job log");
+    run_and_kill_at("\"event\":\"round\"");
+    let stderr = run_and_kill_at("verifying the job log");
     assert!(stderr.contains("note: resuming from round"), "{stderr}");
     let stderr = run_stderr(dir.path(), &arguments("out"));
     assert!(stderr.contains("note: all 401 rounds were restored"), "{stderr}");
     for name in ["model.safetensors", "run/rounds.jsonl", "run/sums/0400.bin"] {
-        let [whole, out] = ["whole", "out"].map(|out| fs::read(dir.path().join(out).join(name)));
-        assert!(whole.unwrap() == out.unwrap(), "{name}");
+        let [uninterrupted, out] =
+            ["whole", "out"].map(|out| fs::read(dir.path().join(out).join(name)));
+        assert!(uninterrupted.unwrap() == out.unwrap(), "{name}");
     }
     // The saved rounds are removed, so the next run starts from the beginning.
     assert!(!dir.path().join("out/.simulate/rounds").exists());

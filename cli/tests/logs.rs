@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// Standard error of a short run in which one agency dies.
-fn logged(protocol: &str, filter: Option<&str>) -> String {
+fn run_and_capture_log(protocol: &str, filter: Option<&str>) -> String {
     let dir = tempfile::tempdir().unwrap();
     let job = Path::new(env!("CARGO_MANIFEST_DIR")).join("../simulations/scenarios/toy-job.toml");
     std::fs::copy(job, dir.path().join("job.toml")).unwrap();
@@ -26,11 +26,11 @@ fn logged(protocol: &str, filter: Option<&str>) -> String {
 }
 
 #[test]
-fn a_filter_selects_lines_by_their_released_targets() {
+fn log_filters_of_earlier_releases_still_select_lines() {
     let shows_death = |text: String| text.lines().any(|l| l.contains("INFO") && l.contains("dies"));
     let protocol = "tributary_simulations::federation::protocol=info";
-    assert!(shows_death(logged("sums", Some("tributary_simulations=info"))));
-    assert!(shows_death(logged("full", Some(protocol))));
-    assert!(!shows_death(logged("sums", Some(protocol))));
-    assert!(!shows_death(logged("sums", None)));
+    assert!(shows_death(run_and_capture_log("sums", Some("tributary_simulations=info"))));
+    assert!(shows_death(run_and_capture_log("full", Some(protocol))));
+    assert!(!shows_death(run_and_capture_log("sums", Some(protocol))));
+    assert!(!shows_death(run_and_capture_log("sums", None)));
 }

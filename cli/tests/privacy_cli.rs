@@ -41,13 +41,13 @@ fn statement() -> PrivacyStatement {
         room: None,
     });
     let job = JobPrivacy::new("training", training.unwrap(), 300, 1e-6);
-    let about = Identification {
+    let identification = Identification {
         unit: Unit::Record,
         job_hash: Some("<b>&".to_owned()),
         book_hash: None,
         audit_lower_bound: None,
     };
-    PrivacyStatement::for_job(&job, about).unwrap().with_estimates().unwrap()
+    PrivacyStatement::for_job(&job, identification).unwrap().with_estimates().unwrap()
 }
 
 fn write(dir: &Path, statement: &PrivacyStatement) -> PathBuf {
@@ -86,8 +86,8 @@ fn invalid_arguments_are_refused_with_a_remedy() {
         ("verify", 2, "STATEMENT.json"),
         ("verify nowhere.json", 1, "nowhere.json"),
     ] {
-        let (found, _, error) = run_line(line);
-        assert_eq!(found, code, "{line}: {error}");
+        let (actual_code, _, error) = run_line(line);
+        assert_eq!(actual_code, code, "{line}: {error}");
         assert!(error.contains(part), "{line}: {error}");
     }
     let (code, help, _) = run_line("--help");
@@ -111,9 +111,9 @@ fn verify_accepts_valid_and_rejects_tampered_statements() {
         |s| s.trust[0] = "nobody".to_owned(),
     ];
     for (i, forgery) in forgeries.into_iter().enumerate() {
-        let mut stated = statement();
-        forgery(&mut stated);
-        let path = write(dir.path(), &stated);
+        let mut tampered = statement();
+        forgery(&mut tampered);
+        let path = write(dir.path(), &tampered);
         let (code, _, error) = simulate(&["verify", path.to_str().unwrap()]);
         assert_eq!(code, 3, "{i}: {error}");
         assert!(error.contains("NOT VERIFIED"), "{i}: {error}");

@@ -41,9 +41,9 @@ fn forecast_for_agencies(agencies: usize) -> Forecast {
         Entry { report, card: Some(DatasetCard::from_toml(card, facts).unwrap()) }
     };
     let entries: Vec<Entry> = (0..agencies).map(entry).collect();
-    let question = ParsedQuery::parse(SQL).unwrap();
+    let query = ParsedQuery::parse(SQL).unwrap();
     let prepared =
-        PreparedQuery::new(None, None, &question, &entries, None, Noise::Multiplier(20.0)).unwrap();
+        PreparedQuery::new(None, None, &query, &entries, None, Noise::Multiplier(20.0)).unwrap();
     prepared.forecast(&prepared.connected_agencies()).unwrap()
 }
 

@@ -54,21 +54,22 @@ fn without_noise_the_answer_is_exact() {
 #[test]
 fn noisy_answer_merges_small_groups_and_is_reproducible_by_seed() {
     let folder = tables();
-    let ask = |seed: &str| {
+    let query_with_seed = |seed: &str| {
         let (code, json, stderr) =
             query(folder.path(), &["--seed", seed, "--format", "json", BY_ORIGIN]);
         assert_eq!(code, 0, "{stderr}");
         json
     };
-    let json = ask("7");
-    assert_eq!(json, ask("7"));
-    assert_ne!(json, ask("8"));
+    let json = query_with_seed("7");
+    assert_eq!(json, query_with_seed("7"));
+    assert_ne!(json, query_with_seed("8"));
     let rows: Vec<Value> = serde_json::from_str(&json).unwrap();
     assert!(!json.contains("ISP") && rows.len() == 3, "{json}");
     assert_eq!(rows[2]["origin"], "(other)");
     for row in &rows[..2] {
         let number = |name: &str| row[name].as_f64().unwrap();
-        // Five standard deviations of 31.6, and the interval's own width.
+        // The count is within five noise standard deviations (5 x 31.6), and its 95 % interval is 2 x 1.96 x 31.6 =
+        // 124 wide.
         assert!((number("n") - 1000.0).abs() < 158.0, "{json}");
         assert!((number("n_high") - number("n_low") - 124.0).abs() < 3.0, "{json}");
         assert!(number("late_low") < number("late") && number("late") < number("late_high"));
@@ -87,7 +88,7 @@ fn plan_shows_released_sums_cost_and_precision() {
     {
         assert!(plan.contains(part), "{part}: {plan}");
     }
-    // With half the noise: four times the cost.
+    // Halving the noise multiplier quadruples the privacy cost.
     let (code, plan, _) =
         query(folder.path(), &["--plan", "--noise", "10", "SELECT COUNT(*) FROM flights"]);
     assert!(code == 0 && plan.contains("1.44 %") && plan.contains("± 22"), "{plan}");
@@ -98,27 +99,30 @@ fn errors_name_the_agency_the_problem_and_the_remedy() {
     let folder = tables();
     let other = folder.path().join("agency4/flights.csv");
     std::fs::write(&other, "origin,late\nJFK,1\n").unwrap();
-    let fails = |arguments: &[&str], parts: &[&str]| {
+    let assert_fails = |arguments: &[&str], parts: &[&str]| {
         let (code, _, stderr) = query(folder.path(), arguments);
         assert_eq!(code, 1, "{stderr}");
         parts.iter().for_each(|part| assert!(stderr.contains(part), "{part}: {stderr}"));
     };
-    fails(&[BY_ORIGIN], &["agency4", "no column \"delay\""]);
-    fails(&["SELECT MAX(delay) FROM flights"], &["line 1, column 8: MAX shows a single record"]);
-    fails(
+    assert_fails(&[BY_ORIGIN], &["agency4", "no column \"delay\""]);
+    assert_fails(
+        &["SELECT MAX(delay) FROM flights"],
+        &["line 1, column 8: MAX shows a single record"],
+    );
+    assert_fails(
         &["SELECT COUNT(*) FROM flight"],
         &["no agency has a table flight; did you mean flights?"],
     );
-    fails(&["--noise", "0.01", "SELECT COUNT(*) FROM flights"], &["--noise must be 0, or"]);
-    fails(&["--plan", "--noise", "0", "SELECT COUNT(*) FROM flights"], &["--plan"]);
+    assert_fails(&["--noise", "0.01", "SELECT COUNT(*) FROM flights"], &["--noise must be 0, or"]);
+    assert_fails(&["--plan", "--noise", "0", "SELECT COUNT(*) FROM flights"], &["--plan"]);
     std::fs::write(folder.path().join("agency5/flights.jsonl"), "{}\n").unwrap();
-    fails(&["SELECT COUNT(*) FROM flights"], &["agency5 has flights.csv and flights.jsonl"]);
-    let two = tempfile::tempdir().unwrap();
+    assert_fails(&["SELECT COUNT(*) FROM flights"], &["agency5 has flights.csv and flights.jsonl"]);
+    let two_agencies = tempfile::tempdir().unwrap();
     for agency in ["a", "b"] {
-        std::fs::create_dir(two.path().join(agency)).unwrap();
-        std::fs::write(two.path().join(agency).join("t.csv"), "x\n1\n").unwrap();
+        std::fs::create_dir(two_agencies.path().join(agency)).unwrap();
+        std::fs::write(two_agencies.path().join(agency).join("t.csv"), "x\n1\n").unwrap();
     }
-    let (code, _, stderr) = query(two.path(), &["SELECT COUNT(*) FROM t"]);
+    let (code, _, stderr) = query(two_agencies.path(), &["SELECT COUNT(*) FROM t"]);
     assert!(code == 1 && stderr.contains("fewer than three"), "{stderr}");
-    assert_eq!(query(two.path(), &["--noise", "0", "SELECT COUNT(*) FROM t"]).0, 0);
+    assert_eq!(query(two_agencies.path(), &["--noise", "0", "SELECT COUNT(*) FROM t"]).0, 0);
 }

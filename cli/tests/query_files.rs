@@ -8,7 +8,7 @@ use std::process::Command;
 /// A table's file name and content.
 type File<'a> = (&'a str, Vec<u8>);
 
-/// Queries these tables without noise. Returns the CSV answer or the error, and the other output.
+/// Queries these tables without noise. Returns the CSV answer or the error, and standard error.
 fn run_query(files: &[File<'_>], arguments: &[&str]) -> (Result<String, String>, String) {
     let folder = tempfile::tempdir().unwrap();
     for (agency, (name, content)) in files.iter().enumerate() {
@@ -38,7 +38,7 @@ fn mixed_formats_and_encodings_give_a_consistent_answer() {
     let utf16 = "x\ttown\r\n1234,5\tKöln\r\n2\tBonn\r\n";
     let utf16 = [0xfeff].into_iter().chain(utf16.encode_utf16()).flat_map(u16::to_le_bytes);
     // The decimal comma appears only in late rows.
-    let late = format!("x,town\n{}\"1234,5\",Köln\n", "0,Bonn\n".repeat(1500));
+    let late_decimal_comma = format!("x,town\n{}\"1234,5\",Köln\n", "0,Bonn\n".repeat(1500));
     let files: [File<'_>; 6] = [
         ("t.csv", "x,town\n1234.5,Köln\n2,Bonn\n".into()),
         ("t.csv", "Auszug;\n;\nx;town\n1.234,50;Köln\n2;Bonn\n".into()),
@@ -48,7 +48,7 @@ fn mixed_formats_and_encodings_give_a_consistent_answer() {
             "t.jsonl",
             "{\"x\": \"1.234,5\", \"town\": \"Köln\"}\n{\"x\": 2, \"town\": \"Bonn\"}\n".into(),
         ),
-        ("t.csv", late.into()),
+        ("t.csv", late_decimal_comma.into()),
     ];
     let (answer, stderr) = run_query(&files, &["--encoding", "windows-1252", BY_TOWN]);
     assert_eq!(answer.as_deref(), Ok("town,x\nBonn,10\nKöln,7407\n"), "{stderr}");
@@ -63,8 +63,8 @@ fn mixed_formats_and_encodings_give_a_consistent_answer() {
 
 #[test]
 fn unreadable_row_is_an_error_and_is_never_skipped() {
-    let sum = "SELECT SUM(x) AS x FROM t";
-    let fine: File<'_> = ("t.csv", "x,town\n1,Bonn\n".into());
+    let sum_sql = "SELECT SUM(x) AS x FROM t";
+    let valid_file: File<'_> = ("t.csv", "x,town\n1,Bonn\n".into());
     for (name, content, sql, expected) in [
         (
             "t.csv",
@@ -79,34 +79,34 @@ fn unreadable_row_is_an_error_and_is_never_skipped() {
             "--encoding \"windows-1252\"",
         ),
         ("t.csv", b"x,town\n1,K\x94ln\n".to_vec(), BY_TOWN, "MS-DOS"),
-        ("t.csv", "x,town\n1,Bonn\n2\n".into(), sum, "line 3: 1 cells, the header has 2"),
-        ("t.tsv", "x\ttown\n1\t1\tBonn\n".into(), sum, "row.names = FALSE"),
-        ("t.jsonl", "{\"x\": 1}\n{\"x\": 2,}\n".into(), sum, "line 2: not a JSON object"),
-        ("t.json", "{\"x\": {\"0\": 1, \"1\": 2}}\n".into(), sum, "lines=True"),
-        ("t.csv", "x,town\n1,\"Bonn\n2,Ulm\n".into(), sum, "line 2: a quotation mark"),
+        ("t.csv", "x,town\n1,Bonn\n2\n".into(), sum_sql, "line 3: 1 cells, the header has 2"),
+        ("t.tsv", "x\ttown\n1\t1\tBonn\n".into(), sum_sql, "row.names = FALSE"),
+        ("t.jsonl", "{\"x\": 1}\n{\"x\": 2,}\n".into(), sum_sql, "line 2: not a JSON object"),
+        ("t.json", "{\"x\": {\"0\": 1, \"1\": 2}}\n".into(), sum_sql, "lines=True"),
+        ("t.csv", "x,town\n1,\"Bonn\n2,Ulm\n".into(), sum_sql, "line 2: a quotation mark"),
     ] {
-        let error = run_query(&[fine.clone(), (name, content)], &[sql]).0.unwrap_err();
+        let error = run_query(&[valid_file.clone(), (name, content)], &[sql]).0.unwrap_err();
         assert!(error.contains(expected), "{expected}: {error}");
         assert!(error.contains("agency1: ") && error.contains(name), "{error}");
         assert!(!error.contains("[tables]") && !error.contains("mapping"), "{error}");
     }
     // All rows are read if the query does not use the text column.
-    let foreign: File<'_> = ("t.csv", encode_windows_1252("x;town\n1,5;Köln\n2;Bonn\n"));
-    assert_eq!(run_query(&[foreign], &[sum]).0.as_deref(), Ok("x\n3.5\n"));
+    let non_utf8_file: File<'_> = ("t.csv", encode_windows_1252("x;town\n1,5;Köln\n2;Bonn\n"));
+    assert_eq!(run_query(&[non_utf8_file], &[sum_sql]).0.as_deref(), Ok("x\n3.5\n"));
 }
 
 #[test]
 fn ambiguous_formats_are_resolved_by_options() {
-    let sum = "SELECT SUM(x) AS x FROM t";
+    let sum_sql = "SELECT SUM(x) AS x FROM t";
     let thousands: File<'_> = ("t.csv", "x;y\n1.234;1\n2.345;2\n".into());
     let points: File<'_> = ("t.csv", "x,y\n1.234,1\n0.25,2\n0.25,2\n".into());
-    let error = run_query(&[points.clone(), thousands.clone()], &[sum]).0.unwrap_err();
+    let error = run_query(&[points.clone(), thousands.clone()], &[sum_sql]).0.unwrap_err();
     assert!(error.contains("agency1: ") && error.contains("column \"x\": 1,234 or"), "{error}");
     assert!(error.contains("use --decimal \".\" or \",\""), "{error}");
     // `--decimal` applies to the ambiguous file, even if another agency's file has a different decimal mark.
     for (mark, expected) in [(",", "x\n3580.734\n"), (".", "x\n5.313\n")] {
         let (answer, _) =
-            run_query(&[points.clone(), thousands.clone()], &["--decimal", mark, sum]);
+            run_query(&[points.clone(), thousands.clone()], &["--decimal", mark, sum_sql]);
         assert_eq!(answer.as_deref(), Ok(expected), "{mark}");
     }
     let days: [File<'_>; 1] = [("t.csv", "day\n3-4-2020\n5-6-2020\n".into())];
@@ -130,12 +130,12 @@ fn ambiguous_formats_are_resolved_by_options() {
         assert!(stderr.contains(part), "{part}: {stderr}");
     }
     let units: [File<'_>; 1] = [("t.csv", "x\n3 kg\n4 kg\n".into())];
-    let error = run_query(&units, &[sum]).0.unwrap_err();
+    let error = run_query(&units, &[sum_sql]).0.unwrap_err();
     assert!(
         error.contains("that is not a number is \"3 kg\"") && error.contains("line 2"),
         "{error}"
     );
-    let (answer, _) = run_query(&words, &["--missing", "unknown", sum]);
+    let (answer, _) = run_query(&words, &["--missing", "unknown", sum_sql]);
     assert_eq!(answer.as_deref(), Ok("x\n7\n"));
     let error = run_query(&words, &["SELECT AVG(y) AS y FROM t"]).0.unwrap_err();
     assert!(error.contains("no agency has a value in column y"), "{error}");
@@ -145,54 +145,59 @@ fn ambiguous_formats_are_resolved_by_options() {
 #[test]
 fn unusual_date_formats_are_resolved_by_options() {
     let by_day = "SELECT day, COUNT(*) AS n FROM t GROUP BY day";
-    let late = "SELECT COUNT(*) AS n FROM t WHERE day >= '2024-03-11'";
-    let oracle: [File<'_>; 2] = [
+    let date_filter_sql = "SELECT COUNT(*) AS n FROM t WHERE day >= '2024-03-11'";
+    let two_digit_years: [File<'_>; 2] = [
         ("t.csv", "day\n10-MAR-24\n11-MAR-24\n".into()),
         ("t.csv", "day\n2024-03-10\n2024-03-11\n".into()),
     ];
-    let stderr = run_query(&oracle, &[late]).1;
+    let stderr = run_query(&two_digit_years, &[date_filter_sql]).1;
     assert!(
         stderr.contains("--date \"D-MON-YY\"") && stderr.contains("--first-year 1930"),
         "{stderr}"
     );
     let century = ["--date", "D-MON-YY", "--first-year", "1930"];
-    let (answer, _) = run_query(&oracle, &[&century[..], &[late]].concat());
+    let (answer, _) = run_query(&two_digit_years, &[&century[..], &[date_filter_sql]].concat());
     assert_eq!(answer.as_deref(), Ok("n\n2\n"));
-    let error = run_query(&oracle, &["--date", "D-MON-YY", late]).0.unwrap_err();
+    let error =
+        run_query(&two_digit_years, &["--date", "D-MON-YY", date_filter_sql]).0.unwrap_err();
     assert!(error.contains("--first-year 1930 says") && !error.contains("first_year"), "{error}");
     // Together with other agencies' dates, these dates need no option.
-    let digits: [File<'_>; 2] = [("t.csv", "day\n20240310\n20240311\n".into()), oracle[1].clone()];
-    let two = Ok("day,n\n2024-03-10,2\n2024-03-11,2\n");
-    assert_eq!(run_query(&digits, &[by_day]).0.as_deref(), two);
-    let error = run_query(&digits[..1], &[late]).0.unwrap_err();
+    let digits: [File<'_>; 2] =
+        [("t.csv", "day\n20240310\n20240311\n".into()), two_digit_years[1].clone()];
+    let expected_counts = Ok("day,n\n2024-03-10,2\n2024-03-11,2\n");
+    assert_eq!(run_query(&digits, &[by_day]).0.as_deref(), expected_counts);
+    let error = run_query(&digits[..1], &[date_filter_sql]).0.unwrap_err();
     assert!(error.contains("--date YYYYMMDD"), "{error}");
-    let (answer, _) = run_query(&digits[..1], &["--date", "YYYYMMDD", late]);
+    let (answer, _) = run_query(&digits[..1], &["--date", "YYYYMMDD", date_filter_sql]);
     assert_eq!(answer.as_deref(), Ok("n\n1\n"));
-    let clocks: [File<'_>; 2] = [
+    let timestamps: [File<'_>; 2] = [
         ("t.csv", "seen\n2024-03-11T03:30:00Z\n".into()),
         ("t.jsonl", "{\"seen\": \"2024-03-10T23:30:00-04:00\"}\n".into()),
     ];
     let hour = "SELECT HOUR(seen) AS h, COUNT(*) AS n FROM t GROUP BY h";
-    assert_eq!(run_query(&clocks, &["--timezone", "-04:00", hour]).0.as_deref(), Ok("h,n\n23,2\n"));
+    assert_eq!(
+        run_query(&timestamps, &["--timezone", "-04:00", hour]).0.as_deref(),
+        Ok("h,n\n23,2\n")
+    );
 }
 
 /// Ambiguous cells are reported, and values that cannot be ordered match no range.
 #[test]
 fn cells_of_an_unexpected_type_are_reported() {
-    let late = "SELECT COUNT(*) AS n FROM t WHERE x >= '2024-03-11'";
-    let serial: [File<'_>; 2] = [
+    let date_filter_sql = "SELECT COUNT(*) AS n FROM t WHERE x >= '2024-03-11'";
+    let excel_serial_dates: [File<'_>; 2] = [
         ("t.csv", "x\n45361\n45362\n45363\n".into()),
         ("t.csv", "x\n2024-03-10\n2024-03-11\n".into()),
     ];
-    let (answer, stderr) = run_query(&serial, &[late]);
+    let (answer, stderr) = run_query(&excel_serial_dates, &[date_filter_sql]);
     assert_eq!(answer.as_deref(), Ok("n\n1\n"));
     assert!(stderr.contains("3 cells of x are not days"), "{stderr}");
     let money: [File<'_>; 1] = [("t.csv", "x\n100 JPY\n5 EUR\n".into())];
     let (answer, stderr) = run_query(&money, &["SELECT AVG(x) FROM t"]);
     assert!(answer.unwrap_err().contains("x has amounts in EUR and JPY"), "{stderr}");
-    let gaps: [File<'_>; 2] =
+    let missing_values: [File<'_>; 2] =
         [("t.csv", "x,y\nNA,1\nm,2\n".into()), ("t.csv", "x,y\n,1\nf,2\n".into())];
-    let stderr = run_query(&gaps, &["SELECT x, COUNT(*) FROM t GROUP BY x"]).1;
+    let stderr = run_query(&missing_values, &["SELECT x, COUNT(*) FROM t GROUP BY x"]).1;
     assert!(stderr.contains("use --missing NA"), "{stderr}");
     let blank: [File<'_>; 1] = [("t.csv", "x,y\n1,a\n,\n\n2,b\n,\n".into())];
     let (answer, stderr) = run_query(&blank, &["SELECT COUNT(*) AS n FROM t"]);
@@ -204,9 +209,9 @@ fn cells_of_an_unexpected_type_are_reported() {
         [("t.csv", "x,y\n\"=\"\"01001\"\"\",1\n".into()), ("t.csv", "x,y\n01001,2\n".into())];
     let (answer, stderr) = run_query(&excel_codes, &["SELECT x, COUNT(*) AS n FROM t GROUP BY x"]);
     assert_eq!(answer.as_deref(), Ok("x,n\n01001,2\n"), "{stderr}");
-    let marks: [File<'_>; 1] = [("t.csv", "x\n1-\n2\n2-\n3\n4\n".into())];
+    let trailing_minus_codes: [File<'_>; 1] = [("t.csv", "x\n1-\n2\n2-\n3\n4\n".into())];
     let (answer, stderr) =
-        run_query(&marks, &["SELECT x, COUNT(*) AS n FROM t GROUP BY x ORDER BY x"]);
+        run_query(&trailing_minus_codes, &["SELECT x, COUNT(*) AS n FROM t GROUP BY x ORDER BY x"]);
     assert_eq!(answer.as_deref(), Ok("x,n\n1-,1\n2,1\n2-,1\n3,1\n4,1\n"), "{stderr}");
 }
 
@@ -230,11 +235,11 @@ fn json_strings_that_look_numeric_stay_text() {
 
 #[test]
 fn rows_swallowed_by_a_stray_quote_are_reported() {
-    let sum = "SELECT SUM(x) AS x FROM t";
+    let sum_sql = "SELECT SUM(x) AS x FROM t";
     let swallowed: [File<'_>; 1] = [("t.csv", "x,y,z\n1,a,\"b\n2,c,d\n3,e,f\"\n4,g,h\n".into())];
-    let (answer, stderr) = run_query(&swallowed, &[sum]);
+    let (answer, stderr) = run_query(&swallowed, &[sum_sql]);
     let is_reported = stderr.contains("agency0: ") && stderr.contains("a stray quotation mark");
     assert!(is_reported, "{answer:?} {stderr}");
-    let letters: [File<'_>; 1] = [("t.csv", "x,y\n1,\"Dear Sir,\n\nyours\"\n2,b\n".into())];
-    assert_eq!(run_query(&letters, &[sum]).0.as_deref(), Ok("x\n3\n"));
+    let multiline_text: [File<'_>; 1] = [("t.csv", "x,y\n1,\"Dear Sir,\n\nyours\"\n2,b\n".into())];
+    assert_eq!(run_query(&multiline_text, &[sum_sql]).0.as_deref(), Ok("x\n3\n"));
 }

@@ -1,5 +1,5 @@
-//! Tests of fairness attribution and repair. Eight states train a model whose recall of high incomes is lower for women
-//! than for men, because two states' tables lack many such women.
+//! Tests of fairness attribution and repair. Eight US states train a model whose recall of high incomes is lower for
+//! women than for men, because two states' tables lack many such women.
 //!
 //! The test always runs on synthetic data, and 40 times on census data if those files are present.
 
@@ -36,7 +36,7 @@ const RUNS: u64 = 40;
 const MIN_DETECTIONS: usize = 34;
 
 /// Number of census runs whose attributions are compared with retraining.
-const RETRAINED: u64 = 5;
+const RETRAINING_RUNS: u64 = 5;
 
 fn scenario() -> Scenario {
     Scenario::load(
@@ -47,32 +47,33 @@ fn scenario() -> Scenario {
 
 /// Runs a whole federation and replays its evidence.
 fn run(job: &JobSpec, (data, tables): (&DataDir, &Tables), seed: u64) -> (Replay, Fairness) {
-    let declared = tables.declared(job.privacy.mode);
+    let declared = tables.declared_records(job.privacy.mode);
     let trainer = TrainerKind::Reference;
     let conditions = &Conditions::default();
     let setup = Setup { job, data, declared: &declared, trainer, seed, conditions };
     let outcome = rounds::run(&setup, &mut |_| ()).unwrap();
     let folder = tempfile::tempdir().unwrap();
     let replayed = Replay::verify(&outcome.evidence.write(folder.path()).unwrap()).unwrap();
-    let found = Fairness::from_state(&replayed.job, &replayed.state).unwrap();
-    (replayed, found)
+    let fairness = Fairness::from_state(&replayed.job, &replayed.state).unwrap();
+    (replayed, fairness)
 }
 
 /// Returns the job with the training exclusions that its fairness counts recommend.
-fn repaired(job: &JobSpec, found: &Fairness) -> JobSpec {
-    let file = repair::write_repair_job("income", &toml::to_string(job).unwrap(), found).unwrap();
+fn repair_job(job: &JobSpec, fairness: &Fairness) -> JobSpec {
+    let file =
+        repair::write_repair_job("income", &toml::to_string(job).unwrap(), fairness).unwrap();
     JobSpec::from_toml(&file).unwrap()
 }
 
 /// Returns whether the biased states are the two whose removal would shrink the gap most.
-fn biased_states_rank_first(found: &Fairness) -> bool {
-    let first = &found.attribution.as_ref().unwrap().agencies[..2];
-    first.iter().all(|part| BIASED_STATES.contains(&part.agency.as_str()))
+fn biased_states_rank_first(fairness: &Fairness) -> bool {
+    let first = &fairness.attribution.as_ref().unwrap().agencies[..2];
+    first.iter().all(|agency_effect| BIASED_STATES.contains(&agency_effect.agency.as_str()))
 }
 
 /// Returns the held-out accuracy, and the ratio of women's to men's true positive rate.
-fn accuracy_and_ratio(found: &Fairness) -> [f64; 2] {
-    let checked = found.checked.as_ref().unwrap();
+fn accuracy_and_ratio(fairness: &Fairness) -> [f64; 2] {
+    let checked = fairness.checked.as_ref().unwrap();
     let groups = || checked.figures[0].groups.iter().take(2);
     let accuracy = groups().map(|group| group.records * group.figures[&Metric::Accuracy].value);
     let accuracy = accuracy.sum::<f64>() / groups().map(|group| group.records).sum::<f64>();
@@ -89,8 +90,8 @@ fn accuracy_by_state<'a>(replayed: &Replay, tables: &'a Tables) -> Vec<(&'a str,
     let (mut trainer, released) = (trainer(replayed.job.spec()), replayed.released());
     let (parameters, norm) = (&released.parameters, &released.normalisation);
     let state_accuracy = |(agency, data): &'a (String, Dataset)| {
-        let measured = evaluate(trainer.as_mut(), parameters, data, &all_rows(data), norm);
-        (agency.as_str(), measured.unwrap().accuracy.unwrap())
+        let metrics = evaluate(trainer.as_mut(), parameters, data, &all_rows(data), norm);
+        (agency.as_str(), metrics.unwrap().accuracy.unwrap())
     };
     let mut all: Vec<_> = tables.silos.iter().map(state_accuracy).collect();
     all.sort_by(|one, other| one.1.total_cmp(&other.1));
@@ -117,42 +118,52 @@ fn attribution_ranks_biased_states_first_and_repair_closes_the_gap() {
     let (scenario, folder) = (scenario(), tempfile::tempdir().unwrap());
     let data = scenario.data(folder.path()).unwrap();
     let tables = data.load(&scenario.job.agencies, &scenario.job.data).unwrap();
-    let (replayed, found) = run(&scenario.job, (&data, &tables), scenario.seed);
-    assert!(found.verdict() == Some(Verdict::Fail) && biased_states_rank_first(&found), "{found}");
+    let (replayed, fairness) = run(&scenario.job, (&data, &tables), scenario.seed);
+    assert!(
+        fairness.verdict() == Some(Verdict::Fail) && biased_states_rank_first(&fairness),
+        "{fairness}"
+    );
     check_budget(&replayed);
     check_accuracy_shows_nothing(&accuracy_by_state(&replayed, &tables));
     // The attribution also shows the cause: the agency has hardly any women with a high income.
-    let agencies = &found.attribution.as_ref().unwrap().agencies;
-    let women = |place: usize| agencies[place].positives[1].unwrap();
-    assert!((2..8).all(|other| women(0).high.max(women(1).high) < women(other).low), "{found}");
+    let agencies = &fairness.attribution.as_ref().unwrap().agencies;
+    let positive_women = |rank: usize| agencies[rank].positives[1].unwrap();
+    assert!(
+        (2..8)
+            .all(|other| positive_women(0).high.max(positive_women(1).high)
+                < positive_women(other).low),
+        "{fairness}"
+    );
 
-    let next = repaired(&scenario.job, &found);
+    let next = repair_job(&scenario.job, &fairness);
     let (_, after) = run(&next, (&data, &tables), scenario.seed);
     assert!(after.passes() && after.attribution.is_none(), "{after}");
     let ([accuracy, ratio], [accuracy_after, ratio_after]) =
-        (accuracy_and_ratio(&found), accuracy_and_ratio(&after));
+        (accuracy_and_ratio(&fairness), accuracy_and_ratio(&after));
     assert!(ratio < 0.7 && ratio_after > 0.85, "{ratio} {ratio_after}");
     assert!(accuracy - accuracy_after < 0.04, "{accuracy} {accuracy_after}");
 }
 
 /// How much higher the model's mean probability is for men with a high income than for such women.
-fn gap(replayed: &Replay, tables: &Tables) -> f64 {
+fn probability_gap(replayed: &Replay, tables: &Tables) -> f64 {
     let (mut trainer, released) = (trainer(replayed.job.spec()), replayed.released());
     let (mut sums, mut features) = ([(0.0, 0.0); 2], Vec::new());
     for (_, data) in &tables.silos {
         for rows in all_rows(data).chunks(SUM_GROUP_ROWS) {
             data.features(rows, &released.normalisation, &mut features);
             let features = Rows::new(&features, data.input_width()).unwrap();
-            let found = trainer.predict(&released.parameters, features).unwrap();
-            for (row, p) in rows.iter().zip(found).filter(|(row, _)| data.label(**row) > 0.5) {
+            let probabilities = trainer.predict(&released.parameters, features).unwrap();
+            for (row, p) in
+                rows.iter().zip(probabilities).filter(|(row, _)| data.label(**row) > 0.5)
+            {
                 let (sum, records) = &mut sums[usize::from(data.groups(*row)[0])];
                 *sum += f64::from(p);
                 *records += 1.0;
             }
         }
     }
-    let [women, men] = sums.map(|(sum, records)| sum / records);
-    men - women
+    let [positive_women, men] = sums.map(|(sum, records)| sum / records);
+    men - positive_women
 }
 
 /// Returns the gap after retraining without `state`. Training is noiseless and full-batch, because noise changes the
@@ -165,12 +176,12 @@ fn gap_without(state: Option<&str>, job: &JobSpec, (data, tables): (&DataDir, &T
     job.fairness.as_mut().unwrap().attribution = false;
     job.validate().unwrap();
     let remaining_tables = data.load(&job.agencies, &job.data).unwrap();
-    gap(&run(&job, (data, &remaining_tables), 0).0, tables)
+    probability_gap(&run(&job, (data, &remaining_tables), 0).0, tables)
 }
 
 /// Writes census tables with the job's column names and values. Two states use variants that lack many women with a
 /// high income. Prints the reason and returns `None` in short test runs or if the files are missing.
-fn census(root: &Path, states: &[String]) -> Option<DataDir> {
+fn write_census_tables(root: &Path, states: &[String]) -> Option<DataDir> {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
         println!("skipped: long; `cargo xtask test --all` runs it");
         return None;
@@ -185,7 +196,8 @@ fn census(root: &Path, states: &[String]) -> Option<DataDir> {
         let kind = if BIASED_STATES.contains(&state.as_str()) { ".injected_attribute" } else { "" };
         let file = raw.join(format!("{}{kind}.csv", state.to_uppercase()));
         fs::create_dir_all(root.join(state)).unwrap();
-        fs::write(data.train(state), table(&fs::read_to_string(file).unwrap())).unwrap();
+        fs::write(data.train(state), convert_census_table(&fs::read_to_string(file).unwrap()))
+            .unwrap();
     }
     // Every data folder needs a test table, although this test does not use it.
     fs::copy(data.train(&states[0]), data.test()).unwrap();
@@ -193,7 +205,7 @@ fn census(root: &Path, states: &[String]) -> Option<DataDir> {
 }
 
 /// Converts a table with the columns AGEP, COW, SCHL, MAR, OCCP, POBP, RELP, WKHP, SEX, RAC1P and PINCP.
-fn table(raw: &str) -> String {
+fn convert_census_table(raw: &str) -> String {
     let mut out = "age,school,hours,occupation,married,sex,income\n".to_owned();
     for line in raw.lines().skip(1) {
         let cells: Vec<&str> = line.split(',').collect();
@@ -206,59 +218,66 @@ fn table(raw: &str) -> String {
     out
 }
 
-/// The figures of `docs/reference/accuracy.md`.
+/// Produces the detection rates that the documentation reports.
 #[test]
 fn attribution_finds_biased_states_in_most_census_runs() {
     let (job, folder) = (scenario().job, tempfile::tempdir().unwrap());
-    let Some(data) = census(folder.path(), &job.agencies) else { return };
+    let Some(data) = write_census_tables(folder.path(), &job.agencies) else { return };
     let tables = data.load(&job.agencies, &job.data).unwrap();
-    let (mut both, mut failed, mut per_run) = (0, 0, Vec::new());
+    let (mut detections, mut failed, mut per_run) = (0, 0, Vec::new());
     for seed in 0..RUNS {
-        let (replayed, found) = run(&job, (&data, &tables), seed);
-        both += usize::from(biased_states_rank_first(&found));
-        failed += usize::from(found.verdict() == Some(Verdict::Fail));
-        per_run.push(accuracy_and_ratio(&found));
+        let (replayed, fairness) = run(&job, (&data, &tables), seed);
+        detections += usize::from(biased_states_rank_first(&fairness));
+        failed += usize::from(fairness.verdict() == Some(Verdict::Fail));
+        per_run.push(accuracy_and_ratio(&fairness));
         if seed == 0 {
             let by_state = accuracy_by_state(&replayed, &tables);
-            println!("{found}\naccuracy by state: {by_state:.3?}");
+            println!("{fairness}\naccuracy by state: {by_state:.3?}");
             check_accuracy_shows_nothing(&by_state);
             check_budget(&replayed);
-            let (_, after) = run(&repaired(&job, &found), (&data, &tables), seed);
+            let (_, after) = run(&repair_job(&job, &fairness), (&data, &tables), seed);
             println!("repaired:\n{after}\naccuracy and ratio: {:.3?}", accuracy_and_ratio(&after));
             assert!(after.passes(), "{after}");
         }
     }
     println!("accuracy and ratio in each run: {per_run:.3?}");
-    println!("of {RUNS} runs {failed} say that the model fails, and {both} have both states first");
-    assert!(both >= MIN_DETECTIONS, "{both} of {RUNS}");
+    println!(
+        "of {RUNS} runs, {failed} fail the fairness gate and {detections} rank both biased states first"
+    );
+    assert!(detections >= MIN_DETECTIONS, "{detections} of {RUNS}");
 }
 
-/// The figures of `docs/reference/accuracy.md` about a clip norm that clips a quarter of the gradients.
+/// Produces the documented results for a clip norm that clips a quarter of the gradients.
 #[test]
 fn census_attribution_matches_leave_one_out_retraining() {
     let (mut job, folder) = (scenario().job, tempfile::tempdir().unwrap());
     // The prediction assumes that training has converged.
     (job.privacy.clip_norm, job.training.rounds) = (1.0, 60);
-    let Some(data) = census(folder.path(), &job.agencies) else { return };
+    let Some(data) = write_census_tables(folder.path(), &job.agencies) else { return };
     let tables = data.load(&job.agencies, &job.data).unwrap();
-    let both = (&data, &tables);
-    let whole = gap_without(None, &job, both);
-    let real = |state: &String| (state.clone(), gap_without(Some(state), &job, both) - whole);
-    let real: BTreeMap<String, f64> = job.agencies.iter().map(real).collect();
-    println!("by training again: {real:.4?}");
+    let inputs = (&data, &tables);
+    let baseline_gap = gap_without(None, &job, inputs);
+    let retrained_change =
+        |state: &String| (state.clone(), gap_without(Some(state), &job, inputs) - baseline_gap);
+    let retrained_change: BTreeMap<String, f64> =
+        job.agencies.iter().map(retrained_change).collect();
+    println!("gap changes from retraining: {retrained_change:.4?}");
     let (mut covered, mut product, mut square) = (0, 0.0, 0.0);
-    for seed in 0..RETRAINED {
-        let (_, found) = run(&job, both, seed);
-        for part in found.attribution.unwrap().agencies {
-            let (predicted, real) = (part.change.unwrap(), real[&part.agency]);
-            covered += usize::from(predicted.low <= real && real <= predicted.high);
-            product += predicted.value * real;
-            square += real * real;
+    for seed in 0..RETRAINING_RUNS {
+        let (_, fairness) = run(&job, inputs, seed);
+        for agency_effect in fairness.attribution.unwrap().agencies {
+            let (predicted, retrained_change) =
+                (agency_effect.change.unwrap(), retrained_change[&agency_effect.agency]);
+            covered += usize::from(
+                predicted.low <= retrained_change && retrained_change <= predicted.high,
+            );
+            product += predicted.value * retrained_change;
+            square += retrained_change * retrained_change;
         }
     }
-    let (ratio, all) = (product / square, RETRAINED as usize * job.agencies.len());
+    let (ratio, all) = (product / square, RETRAINING_RUNS as usize * job.agencies.len());
     println!(
-        "changes are {ratio:.2} of those by training again, and {covered} of {all} intervals hold"
+        "predicted changes are {ratio:.2} times those from retraining, and {covered} of {all} intervals cover them"
     );
     assert!((0.85..1.1).contains(&ratio) && 10 * covered >= 9 * all, "{ratio} {covered}");
 }

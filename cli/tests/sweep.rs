@@ -1,5 +1,5 @@
 //! Tests of `simulate sweep` on the toy scenario: splitting it across processes, resuming after a kill, and varying
-//! scenario settings.
+//! scenario settings. A cell is one point of the sweep's grid of settings and seeds.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -42,7 +42,7 @@ fn try_run(file: &Path, out: &Path, task: Option<&str>) -> Result<Option<String>
     experiment::run(&options, TrainerKind::Reference, &|_| ())
 }
 
-/// Every run, without the time that it took.
+/// Reads every run's result, with the timing fields cleared.
 fn runs(out: &Path) -> Vec<Value> {
     let text = std::fs::read_to_string(out.join("results.jsonl")).unwrap();
     let run = |line: &str| {
@@ -59,24 +59,24 @@ const MODES: &str = "[[vary]]\nmode = [\"none\", \"record\"]";
 fn parallel_tasks_give_the_same_results_as_one_run() {
     let dir = tempfile::tempdir().unwrap();
     let file = scenario(dir.path(), MODES);
-    let [alone, shared] = ["alone", "shared"].map(|name| dir.path().join(name));
-    let table = run(&file, &alone, None).unwrap();
+    let [single_process_out, parallel_out] = ["alone", "shared"].map(|name| dir.path().join(name));
+    let table = run(&file, &single_process_out, None).unwrap();
     // Both tasks start at once and need the same tables. The last to finish writes the results; both may do so.
     let reported = std::thread::scope(|scope| {
         let task = |task| {
-            let (file, shared) = (&file, &shared);
-            scope.spawn(move || run(file, shared, Some(task)))
+            let (file, parallel_out) = (&file, &parallel_out);
+            scope.spawn(move || run(file, parallel_out, Some(task)))
         };
         [task("0/2"), task("1/2")].map(|task| task.join().unwrap())
     });
     assert!(reported.contains(&Some(table.clone())), "{reported:?}");
-    assert_eq!(runs(&shared), runs(&alone));
-    assert_eq!(run(&file, &shared, None), Some(table));
+    assert_eq!(runs(&parallel_out), runs(&single_process_out));
+    assert_eq!(run(&file, &parallel_out, None), Some(table));
     for name in ["results.csv", "results.parquet", "rounds.parquet", "means.csv"] {
-        assert!(shared.join(name).is_file(), "{name}");
+        assert!(parallel_out.join(name).is_file(), "{name}");
     }
-    let left = std::fs::read_dir(shared.join("cells")).unwrap().count();
-    assert_eq!(left, 4, "a file for each cell, and nothing else");
+    let cell_files = std::fs::read_dir(parallel_out.join("cells")).unwrap().count();
+    assert_eq!(cell_files, 4, "a file for each cell, and nothing else");
 }
 
 /// Five agencies cannot form a sum that requires at least nine.
@@ -87,11 +87,11 @@ fn infeasible_cells_are_reported_before_training() {
     let out = dir.path().join("out");
     let mut program = Command::new(env!("CARGO_BIN_EXE_simulate"));
     program.args(["sweep", "--seeds", "2", "--trainer", "reference", "--progress", "json"]);
-    let done = program.arg("--out").arg(&out).arg(&file).output().unwrap();
-    let reported = String::from_utf8_lossy(&done.stderr);
+    let output = program.arg("--out").arg(&out).arg(&file).output().unwrap();
+    let reported = String::from_utf8_lossy(&output.stderr);
     let first = reported.lines().position(|line| line.contains("min-survivors-9-2 is left out"));
     let trained = reported.lines().position(|line| line.contains("\"event\":\"cell\""));
-    assert!(done.status.success() && first.is_some() && first < trained, "{reported}");
+    assert!(output.status.success() && first.is_some() && first < trained, "{reported}");
     assert_eq!(runs(&out).len(), 2);
     let table = std::fs::read_to_string(out.join("results.md")).unwrap();
     assert!(table.contains("Left out: toy-record-secure-aggregation"), "{table}");
@@ -101,11 +101,11 @@ fn infeasible_cells_are_reported_before_training() {
     assert!(problem.starts_with("2 of 2 cells failed; toy-"), "{problem}");
 }
 
-/// This learning rate causes an overflow.
+/// Two of the four cells fail, because their learning rate causes an overflow.
 #[test]
 fn the_last_task_writes_the_tables_although_cells_have_failed() {
     let dir = tempfile::tempdir().unwrap();
-    let file = diverging(dir.path());
+    let file = write_diverging_scenario(dir.path());
     for order in [["0/4", "1/4", "2/4", "3/4"], ["3/4", "2/4", "1/4", "0/4"]] {
         let out = dir.path().join(order[0].replace('/', "-of-"));
         let mut last = Ok(None);
@@ -150,7 +150,7 @@ fn killed_sweep_resumes_and_keeps_finished_cells() {
     assert!(finished_before.iter().all(|(path, text)| all.get(path) == Some(text)));
 }
 
-/// Otherwise the model would always predict the other value and score perfectly.
+/// If no row had the positive label, the model would always predict the negative one and score perfectly.
 #[test]
 fn a_label_that_no_row_has_is_refused() {
     let dir = tempfile::tempdir().unwrap();
@@ -167,15 +167,15 @@ fn a_label_that_no_row_has_is_refused() {
 #[test]
 fn diverged_model_fails_its_cell() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, out) = (diverging(dir.path()), dir.path().join("out"));
+    let (file, out) = (write_diverging_scenario(dir.path()), dir.path().join("out"));
     let problem = try_run(&file, &out, None).unwrap_err().to_string();
     assert!(problem.contains("2 of 4 cells failed"), "{problem}");
     assert!(problem.contains("the model has diverged"), "{problem}");
-    assert_eq!(runs(&out).len(), 2, "the others are trained and told");
+    assert_eq!(runs(&out).len(), 2, "the other cells are trained and reported");
 }
 
 /// A sweep over two learning rates of a model of several classes. With the second it diverges.
-fn diverging(folder: &Path) -> PathBuf {
+fn write_diverging_scenario(folder: &Path) -> PathBuf {
     let vary = "[[vary]]\nmode = \"none\"\nlearning_rate = [1, 1e30]";
     let (file, job) = (scenario(folder, vary), folder.join("toy-job.toml"));
     let text = std::fs::read_to_string(&job).unwrap();
@@ -218,7 +218,7 @@ fn a_folder_of_tables_with_decimal_commas_is_copied_once_for_all_cells() {
         let text = std::fs::read_to_string(from).unwrap();
         std::fs::write(to, text.replace(',', ";").replace('.', ",")).unwrap();
     }
-    let swept = |folder: &str| {
+    let sweep_folder = |folder: &str| {
         let (file, out) = (dir.path().join("own.toml"), dir.path().join(format!("{folder}-out")));
         let text = format!("job = \"toy-job.toml\"\nseed = 1\nrounds = 3\ndata = {folder:?}\n");
         std::fs::write(&file, text + "[[vary]]\nmode = \"none\"\n").unwrap();
@@ -227,6 +227,6 @@ fn a_folder_of_tables_with_decimal_commas_is_copied_once_for_all_cells() {
         let accuracies: Vec<Value> = runs(&out).iter().map(|run| run["accuracy"].clone()).collect();
         (accuracies, copies)
     };
-    let (own, copied) = (swept("data"), swept("commas"));
-    assert_eq!((own.0, own.1, copied.1), (copied.0, 0, 1));
+    let (uncopied, copied) = (sweep_folder("data"), sweep_folder("commas"));
+    assert_eq!((uncopied.0, uncopied.1, copied.1), (copied.0, 0, 1));
 }

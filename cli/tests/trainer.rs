@@ -19,9 +19,9 @@ fn worker_trainer_gets_the_same_filtered_environment_as_a_local_one() {
     let compute = serde_json::to_string(&Compute::default()).unwrap();
     let mut command = Command::new(&simulate);
     let output = command.args(["trainer", &compute]).env("PASSWORD", "1234").output().unwrap();
-    let given = String::from_utf8(output.stdout).unwrap();
+    let environment = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let has = |line: &str| given.lines().any(|given| given == line);
-    assert!(has("OMP_NUM_THREADS=1") && has("NVIDIA_TF32_OVERRIDE=0"), "{given}");
-    assert!(!given.contains("PASSWORD"), "{given}");
+    let has = |line: &str| environment.lines().any(|environment| environment == line);
+    assert!(has("OMP_NUM_THREADS=1") && has("NVIDIA_TF32_OVERRIDE=0"), "{environment}");
+    assert!(!environment.contains("PASSWORD"), "{environment}");
 }

@@ -51,8 +51,8 @@ fn write_base_model(folder: &Path) {
     let mut bytes = |count: usize, is_scale: bool| -> Vec<u8> {
         let value = |_| {
             number += 1.0;
-            let spread = 0.3 * (number * number * 0.37).sin();
-            if is_scale { 1.0 + spread } else { spread }
+            let deviation = 0.3 * (number * number * 0.37).sin();
+            if is_scale { 1.0 + deviation } else { deviation }
         };
         (0..count).map(value).flat_map(f32::to_le_bytes).collect()
     };
@@ -96,7 +96,7 @@ fn local_base_model_is_fine_tuned_and_generates_text() {
     let scenario =
         "job = \"job.toml\"\nseed = 1\n[partition]\ntable = \"notes.csv\"\ntest_share = 0.1\n";
     fs::write(folder.join("scenario.toml"), scenario).unwrap();
-    let losses = |privacy: &str, out: &str| {
+    let train_and_read_losses = |privacy: &str, out: &str| {
         let job = format!(
             "name = \"notes\"\ndescription = \"d\"\nagencies = [\"a\", \"b\", \"c\", \"d\", \"e\"]\ndataset = \"notes\"\n\
              [data.text]\nprompt = \"kind {{kind}} note\"\nanswer = \"note\"\ncontext = 24\n[model]\nbase = \"small\"\n\
@@ -118,14 +118,15 @@ fn local_base_model_is_fine_tuned_and_generates_text() {
                 .unwrap();
         let curve = summary["learning_curve"].as_array().unwrap();
         let loss = |point: &Value| point["test_log_loss"].as_f64().unwrap();
-        assert_eq!(curve[0]["round"], 0, "the base itself is measured first");
+        assert_eq!(curve[0]["round"], 0, "the base model is evaluated before round 1");
         (loss(&curve[0]), loss(curve.last().unwrap()), summary["epsilon"].as_f64())
     };
-    let (before, after, epsilon) = losses("mode = \"none\"\nsampling_rate = 0.2", "plain");
+    let (before, after, epsilon) =
+        train_and_read_losses("mode = \"none\"\nsampling_rate = 0.2", "plain");
     assert!(after < 0.5 * before && epsilon.is_none(), "{before} {after}");
     let private =
         "mode = \"record\"\nepsilon = 8.0\ndelta = 1e-5\nclip_norm = 1.0\nsampling_rate = 0.5";
-    let (private_before, private_after, epsilon) = losses(private, "private");
+    let (private_before, private_after, epsilon) = train_and_read_losses(private, "private");
     assert_eq!(private_before, before);
     assert!(
         private_after < 0.9 * before && private_after > after,
@@ -133,7 +134,7 @@ fn local_base_model_is_fine_tuned_and_generates_text() {
     );
     assert!(epsilon.unwrap() <= 8.0);
 
-    // PEFT finds the base by its name alone.
+    // PEFT locates the base model only through `base_model_name_or_path`.
     let config = fs::read(folder.join("plain/adapter_config.json")).unwrap();
     let config: Value = serde_json::from_slice(&config).unwrap();
     assert!(Path::new(config["base_model_name_or_path"].as_str().unwrap()).ends_with("small"));
@@ -148,8 +149,8 @@ fn local_base_model_is_fine_tuned_and_generates_text() {
     assert!(!refused.status.success() && stderr.contains("--ask \"kind=...\""), "{stderr}");
 }
 
-/// Everything that a command prints.
-fn printed(folder: &Path, arguments: &[&str]) -> String {
+/// Runs a command that must succeed, and returns its standard output followed by its standard error.
+fn run_and_capture(folder: &Path, arguments: &[&str]) -> String {
     let output = simulate(folder, arguments);
     output_text(&output) + &String::from_utf8_lossy(&output.stderr)
 }
@@ -173,7 +174,7 @@ fn conversations_are_drafted_checked_and_tuned() {
         json!({ "agency": agency, "messages": messages }).to_string() + "\n"
     };
     fs::write(folder.join("chats.jsonl"), (0..100).map(line).collect::<String>()).unwrap();
-    let new = [
+    let new_arguments = [
         "new",
         "chats.jsonl",
         "--base",
@@ -185,9 +186,9 @@ fn conversations_are_drafted_checked_and_tuned() {
         "job",
         "--epsilon",
     ];
-    let drafted = printed(folder, &[&new[..], &["0.1"]].concat());
+    let drafted = run_and_capture(folder, &[&new_arguments[..], &["0.1"]].concat());
     assert!(drafted.contains("Each conversation is one record"), "{drafted}");
-    let plan = printed(folder, &["check-config", "job/scenario.toml"]);
+    let plan = run_and_capture(folder, &["check-config", "job/scenario.toml"]);
     for words in [
         "cut to fit 32 tokens",
         "a role other than",
@@ -199,10 +200,10 @@ fn conversations_are_drafted_checked_and_tuned() {
     if !program_is_built() {
         return;
     }
-    printed(folder, &[&new[..], &["none"]].concat());
+    run_and_capture(folder, &[&new_arguments[..], &["none"]].concat());
     let job = fs::read_to_string(folder.join("job/job.toml")).unwrap();
     fs::write(folder.join("job/job.toml"), job + "[training]\nlearning_rate = 0.02\n").unwrap();
-    printed(folder, &["run", "job/scenario.toml", "--out", "out", "--no-comparisons"]);
+    run_and_capture(folder, &["run", "job/scenario.toml", "--out", "out", "--no-comparisons"]);
     let summary: Value =
         serde_json::from_slice(&fs::read(folder.join("out/summary.json")).unwrap()).unwrap();
     let curve = summary["learning_curve"].as_array().unwrap();
@@ -213,7 +214,7 @@ fn conversations_are_drafted_checked_and_tuned() {
     assert_ne!(tuned.trim(), base.trim());
     let card = fs::read_to_string(folder.join("out/model-card.md")).unwrap();
     assert!(card.contains("base model") && card.contains("licence of the base"), "{card}");
-    printed(folder, &["verify", "--run", "out"]);
+    run_and_capture(folder, &["verify", "--run", "out"]);
 }
 
 #[test]
@@ -227,12 +228,16 @@ fn folder_of_documents_is_read_as_a_text_dataset() {
         fs::write(agency.join(format!("{number}.txt")), "note is \"always\",\nthe same text")
             .unwrap();
     }
-    printed(folder, &["new", "documents", "--base", "small", "--site", "label", "--out", "job"]);
-    let plan = printed(folder, &["check-config", "job/scenario.toml"]);
+    run_and_capture(
+        folder,
+        &["new", "documents", "--base", "small", "--site", "label", "--out", "job"],
+    );
+    let plan = run_and_capture(folder, &["check-config", "job/scenario.toml"]);
     assert!(plan.contains("3 agencies, 24 declared records"), "{plan}");
 }
 
-/// A custom network's first layer is frozen at the weights of a public file, and only the head is transmitted.
+/// A custom network's first layer is frozen at the weights of a public file, and only the classification head is
+/// transmitted.
 #[test]
 fn head_trains_on_frozen_pretrained_weights() {
     if !program_is_built() {

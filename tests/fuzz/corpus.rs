@@ -1,4 +1,4 @@
-//! Writes real inputs of every target to `corpus/TARGET/`, where cargo-fuzz looks.
+//! Writes a seed corpus of valid inputs for every fuzz target to `corpus/TARGET/`, where cargo-fuzz reads it.
 
 #[path = "../../proto/secagg/tests/fuzz_targets/mod.rs"]
 mod targets;
@@ -9,11 +9,11 @@ use std::path::Path;
 
 fn main() -> io::Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus");
-    for (name, _) in targets::TARGETS {
+    for (name, _) in targets::AGGREGATOR_OPTIONS {
         let folder = root.join(name);
         fs::create_dir_all(&folder)?;
         for (number, input) in targets::corpus(name).into_iter().enumerate() {
-            fs::write(folder.join(format!("real-{number:03}")), input)?;
+            fs::write_table(folder.join(format!("real-{number:03}")), input)?;
         }
     }
     Ok(())

@@ -89,12 +89,12 @@ class Walk:
         self.picture("portal-catalogue", self.ada)
         self.ada.follow("b6/flights")
         self.ada.reads("GRU NCU", "Whether it arrived more than 15 minutes late", "waits for a data steward")
-        self.ada.press("Ask for access")
+        self.ada.press("Request access")
         self.ada.press("Send to the agencies")
         self.ada.reads("Nothing was sent", "title:")
         self.ada.fill({"Title": "Weather and delays", "Purpose": f"Find out {SCRIPT} about rain."})
         self.ada.press("Send to the agencies")
-        self.ada.follow("See what the agencies say")
+        self.ada.follow("View agency decisions")
         self.ada.reads(SCRIPT, "waits for a data steward there")
         self.ada.go(f"/studies/{self.study}")
         self.ada.waits_for("approved by 4 of 5")
@@ -138,13 +138,13 @@ class Walk:
         self.ada.waits_for("approved by 5 of 5")
         self.ada.press("Run a query under this study")
         self.ada.fill({"Question": "SELECT hour, AVG(layte) FROM flights GROUP BY hour"})
-        self.ada.press("See what it costs")
+        self.ada.press("Preview cost")
         self.ada.reads("Not possible: line 1, column 18")
         self.ada.fill({"Question": "SELECT hour, AVG(late), COUNT(*) FROM flights GROUP BY hour"})
-        self.ada.press("See what it costs")
+        self.ada.press("Preview cost")
         self.ada.reads("Cost to each agency", "of a budget of epsilon 4")
         self.picture("portal-ask", self.ada)
-        self.ada.press("Ask 5 agencies")
+        self.ada.press("Run query at 5 agencies")
         self.ada.waits_for("95 % interval of AVG(late)", reload=False)
         self.ada.reads("5 agencies, on ")
         assert self.ada.page.get_by_role("img", name="AVG(late) by hour").locator("path.band").count() > 0
@@ -154,10 +154,10 @@ class Walk:
             rows = json.loads(self.ada.download("JSON", pathlib.Path(folder)).read_text())
         assert len(rows) == len(lines) - 1, rows
         assert lines[0].startswith("hour,") and any(line.startswith("17,") for line in lines), lines
-        self.ada.press("Ask again, at the full cost")
+        self.ada.press("Run again, at the full cost")
         self.ada.follow("Back to the query")
-        self.ada.follow("Its job")
-        self.ada.reads("What it asks")
+        self.ada.follow("View job")
+        self.ada.reads("Query description")
 
     def draws(self) -> None:
         """Charts of two groupings, of figures below zero under a hostile name and of many groups; each as a file."""
@@ -165,10 +165,10 @@ class Walk:
             self.ada.follow("Ask")
             self.ada.fill({"Question": sql})
             self.ada.page.get_by_label("None", exact=True).check()
-            self.ada.press("See what it costs")
+            self.ada.press("Preview cost")
             self.ada.reads("covers this query")
             self.ada.press("Use this study")
-            self.ada.press("Ask 5 agencies")
+            self.ada.press("Run query at 5 agencies")
             self.ada.waits_for("Download:", reload=False)
             chart = self.ada.page.get_by_role("img")
             assert chart.locator(shape).count() > 0 and chart.locator("text", has_text=words).count() > 0, sql
@@ -182,7 +182,7 @@ class Walk:
         """A model with where it comes from, and its release, which whoever gets it can verify."""
         self.ada.go(f"/jobs/{self.job}")
         self.ada.waits_for("all rounds are certified")
-        self.ada.follow("Its model")
+        self.ada.follow("View model")
         self.ada.reads("Where it comes from", "no commercial use (from b6)", "auc")
         self.picture("portal-model", self.ada)
         with tempfile.TemporaryDirectory() as folder:
@@ -211,9 +211,9 @@ class Walk:
         operator.waits_for("at the current pace")
         assert 0 <= float(operator.page.get_by_role("progressbar").get_attribute("value") or 0) < 1
         operator.reads("This page reloads every 10 seconds", "of every agency's budget")
-        operator.follow("Its model")
-        operator.reads("This model does not leave the aggregator")
-        operator.follow("Its job")
+        operator.follow("View model")
+        operator.reads("This model cannot be exported")
+        operator.follow("View job")
         operator.press("Cancel this job")
         operator.press("Cancel the job")
         operator.waits_for("cancelled, round")

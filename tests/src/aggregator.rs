@@ -86,7 +86,7 @@ impl Aggregator {
         let status = self.wait_until(job, &format!("at round {round}"), SHORT_TIMEOUT, |s| {
             s["round"].as_u64() >= Some(round) || has_ended(s)
         });
-        assert_eq!(status["state"], "training", "over too early: {status}");
+        assert_eq!(status["state"], "training", "the job ended too early: {status}");
     }
 
     /// Waits until a job has completed or failed.
@@ -120,8 +120,8 @@ impl Aggregator {
     /// completed.
     pub fn cancel_after_progress(&self, job: &str) {
         let round = self.status(job)["round"].as_u64().unwrap_or(0);
-        let further = |s: &Value| s["round"].as_u64() >= Some(round + 3) || has_ended(s);
-        let status = self.wait_until(job, "a few rounds further", SHORT_TIMEOUT, further);
+        let has_advanced = |s: &Value| s["round"].as_u64() >= Some(round + 3) || has_ended(s);
+        let status = self.wait_until(job, "a few rounds further", SHORT_TIMEOUT, has_advanced);
         assert_ne!(status["state"], "failed", "{status}");
         let cancelled = self.call(&["job", "cancel", job]);
         if cancelled.code != Some(0) {

@@ -52,7 +52,7 @@ pub fn path(program: Program) -> PathBuf {
     static CHECKED: Mutex<BTreeMap<Program, PathBuf>> = Mutex::new(BTreeMap::new());
     // A panic in another test leaves the map valid.
     let mut checked = CHECKED.lock().unwrap_or_else(PoisonError::into_inner);
-    checked.entry(program).or_insert_with(|| up_to_date(program)).clone()
+    checked.entry(program).or_insert_with(|| build_if_stale(program)).clone()
 }
 
 /// The folder that has all programs of a federation, and `simulate`.
@@ -66,7 +66,7 @@ pub fn folder() -> PathBuf {
     folder.to_owned()
 }
 
-/// `target/debug` or `target/release`: two above this test's own executable.
+/// Returns `target/debug` or `target/release`, which is two levels above the test executable.
 ///
 /// # Panics
 /// If the test was not started from a cargo target folder.
@@ -79,7 +79,7 @@ pub fn target_folder() -> PathBuf {
         .to_owned()
 }
 
-fn up_to_date(program: Program) -> PathBuf {
+fn build_if_stale(program: Program) -> PathBuf {
     let folder = target_folder();
     let path = folder.join(program.name());
     let dep_info = folder.join(format!("{}.d", program.name()));
@@ -95,11 +95,11 @@ fn build(program: Program, folder: &Path) {
     let mut command = Command::new(cargo);
     // Include a small test, because dev-dependencies affect feature unification, and different features would rebuild
     // hundreds of crates.
-    let also = ["--workspace", "--exclude", "tributary-torch", "--test", "fuzz_smoke"];
+    let feature_arguments = ["--workspace", "--exclude", "tributary-torch", "--test", "fuzz_smoke"];
     command
         .current_dir(crate::root())
         .args(["build", "--quiet", "--bin", program.name()])
-        .args(also);
+        .args(feature_arguments);
     command.arg("--target-dir").arg(folder.parent().expect("a target folder"));
     if folder.ends_with("release") {
         command.arg("--release");
@@ -114,7 +114,7 @@ fn build(program: Program, folder: &Path) {
     );
 }
 
-/// Whether a binary is there and not older than any source that its dep-info names.
+/// Whether a binary exists and is at least as new as every source in its dep-info file.
 fn is_current(binary: &Path, dep_info: &Path) -> bool {
     let (Some(built_at), Ok(text)) = (modified(binary), std::fs::read_to_string(dep_info)) else {
         return false;
@@ -131,8 +131,8 @@ fn sources(dep_info: &str) -> Vec<PathBuf> {
     let Some((_, list)) = dep_info.lines().next().and_then(|line| line.split_once(": ")) else {
         return Vec::new();
     };
-    let hidden = list.replace("\\ ", "\0");
-    hidden.split_whitespace().map(|name| name.replace('\0', " ").into()).collect()
+    let escaped = list.replace("\\ ", "\0");
+    escaped.split_whitespace().map(|name| name.replace('\0', " ").into()).collect()
 }
 
 #[cfg(test)]
@@ -153,7 +153,7 @@ mod tests {
         let (source, binary) = (dir.path().join("a.rs"), dir.path().join("a"));
         let dep_info = dir.path().join("a.d");
         fs::write(&source, "").unwrap();
-        assert!(!is_current(&binary, &dep_info), "nothing there");
+        assert!(!is_current(&binary, &dep_info), "a missing binary is stale");
         fs::write(&binary, "").unwrap();
         fs::write(&dep_info, format!("{}: {}", binary.display(), source.display())).unwrap();
         assert!(is_current(&binary, &dep_info));

@@ -34,9 +34,9 @@ pub fn call(command: &mut Command) -> Outcome {
 /// If it cannot start, or does not end by itself in time.
 pub fn call_within(command: &mut Command, within: Duration) -> Outcome {
     let log = tempfile::NamedTempFile::new().expect("a temporary file");
-    let ran = tributary_launcher::run(command, log.path(), within).unwrap();
-    let (command, code) = (describe(command), ran.status.code());
-    Outcome { command, code, stdout: ran.stdout, stderr: ran.stderr }
+    let output = tributary_launcher::run(command, log.path(), within).unwrap();
+    let (command, code) = (describe(command), output.status.code());
+    Outcome { command, code, stdout: output.stdout, stderr: output.stderr }
 }
 
 impl Outcome {
@@ -55,7 +55,7 @@ impl Outcome {
     /// If it did not, or printed nothing.
     pub fn last_line(self) -> String {
         let stdout = self.ok();
-        stdout.lines().last().expect("it prints something").trim().to_owned()
+        stdout.lines().last().expect("the command should print at least one line").trim().to_owned()
     }
 
     /// Asserts that the command failed without crashing and that its error contains all of `words`. Returns the error

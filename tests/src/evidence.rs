@@ -38,11 +38,11 @@ impl Evidence {
     pub fn read(folder: &Path) -> Self {
         let text = fs::read_to_string(folder.join("manifest.json")).expect("a manifest");
         let job = Job::from_canonical(&text).expect("a canonical manifest with a plan");
-        let record = fs::read(folder.join("rounds.jsonl")).expect("a record");
+        let job_log = fs::read(folder.join("rounds.jsonl")).expect("a job log");
         let mut entries = Vec::new();
         let key = &job.roster().aggregator.0;
-        verify_lines(record.as_slice(), key, |entry| entries.push(entry.clone()))
-            .expect("the record's chain and signatures hold");
+        verify_lines(job_log.as_slice(), key, |entry| entries.push(entry.clone()))
+            .expect("the job log's hash chain and signatures are valid");
         let rounds: Vec<RoundEntry> = bodies(&entries, KIND_ROUND);
         let first = first_state(folder, &job);
         let state = replay_rounds(folder, &job, &rounds, first.clone());
@@ -55,8 +55,8 @@ impl Evidence {
     /// # Panics
     /// If the log has no end entry.
     pub fn end(&self) -> &Value {
-        let last = self.entries.last().expect("a record is never empty");
-        assert_eq!(last.kind, KIND_END, "the record has no end: {last:?}");
+        let last = self.entries.last().expect("a job log is never empty");
+        assert_eq!(last.kind, KIND_END, "the job log has no end entry: {last:?}");
         &last.body
     }
 
@@ -67,13 +67,13 @@ impl Evidence {
 
     /// Returns the number of each round that lacks this agency, and whether the agency was invited.
     pub fn rounds_without(&self, agency: &str) -> Vec<(u32, bool)> {
-        let without = self.rounds.iter().filter(|r| !self.survived(agency, r));
+        let missed_rounds = self.rounds.iter().filter(|r| !self.survived(agency, r));
         let aborts: Vec<AbortEntry> = bodies(&self.entries, KIND_ABORT);
         let was_invited = |entry: &RoundEntry| {
             let earlier = aborts.iter().filter(|abort| abort.round == entry.round);
             earlier.flat_map(|abort| &abort.cohort).chain(&entry.cohort).any(|name| name == agency)
         };
-        without.map(|r| (r.round, was_invited(r))).collect()
+        missed_rounds.map(|r| (r.round, was_invited(r))).collect()
     }
 }
 
@@ -85,11 +85,13 @@ fn bodies<B: serde::de::DeserializeOwned>(entries: &[Entry], kind: &str) -> Vec<
 /// Returns the initial state, from the job's seed or from the certified model of the job that it continues.
 fn first_state(folder: &Path, job: &Job) -> ModelState {
     let start = job.manifest().start.is_some().then(|| {
-        let [other, state, certificate] = ["manifest.json", "state.bin", "certificate.bin"]
-            .map(|name| fs::read(folder.join("start").join(name)).expect("a file of the start"));
-        let origin =
-            Predecessor::verify(job.manifest(), &other, &certificate).expect("a job that fits");
-        origin.model(&state).expect("its certified state")
+        let [predecessor_manifest, state, certificate] =
+            ["manifest.json", "state.bin", "certificate.bin"].map(|name| {
+                fs::read(folder.join("start").join(name)).expect("a file of the predecessor job")
+            });
+        let origin = Predecessor::verify(job.manifest(), &predecessor_manifest, &certificate)
+            .expect("a predecessor job that matches the manifest");
+        origin.model(&state).expect("the predecessor's certified state")
     });
     job.first_state(start).expect("a state to begin with")
 }
@@ -105,19 +107,24 @@ fn replay_rounds(
         assert_eq!(entry.round as usize, number, "rounds are certified in order");
         let qc = certificate(job, entry);
         let operation = job.plan().operation(entry.round).expect("a planned round");
-        let lanes = operation.unpack(&sum(folder, entry.round)).expect("a sum of the plan's shape");
-        let root = vector_root(VectorKind::Sum, &qc.context, operation.lanes(), &lanes);
+        let modular_sum =
+            operation.unpack(&sum(folder, entry.round)).expect("a sum of the plan's shape");
+        let root = vector_root(VectorKind::Sum, &qc.context, operation.lanes(), &modular_sum);
         assert_eq!(root, qc.sum_root, "round {number}: the sum is not the certified one");
-        let signed = operation.from_lanes(&lanes);
+        let signed_sum = operation.from_lanes(&modular_sum);
         let summands = Summands { kind: entry.attempt_kind, survivors: qc.survivors.len() };
-        let next = job.apply(&state, &signed, summands);
+        let next = job.apply(&state, &signed_sum, summands);
         state = next.expect("a sum of the planned length");
-        assert_eq!(state.hash(&job.hash()), qc.state_hash, "round {number}: another state");
+        assert_eq!(
+            state.hash(&job.hash()),
+            qc.state_hash,
+            "round {number}: the replayed state differs from the certified one"
+        );
     }
     state
 }
 
-/// A round's certificate, checked against the roster's keys and the rest of the entry.
+/// Decodes a round's quorum certificate (QC), and verifies it against the roster's keys and the rest of the log entry.
 fn certificate(job: &Job, entry: &RoundEntry) -> ResultQc {
     let bytes = hex::decode(&entry.certificate).expect("a certificate in hex");
     let qc = ResultQc::decode_verified(&bytes, job.roster());
@@ -125,11 +132,14 @@ fn certificate(job: &Job, entry: &RoundEntry) -> ResultQc {
     assert_eq!(qc.context.to_string(), entry.ctx);
     assert_eq!(qc.sum_root.to_string(), entry.sum_root);
     assert_eq!(qc.state_hash.to_string(), entry.state_hash);
-    let mut both = [entry.survivors.clone(), entry.dropped.clone()].concat();
+    let mut survivors_and_dropouts = [entry.survivors.clone(), entry.dropped.clone()].concat();
     let mut cohort = entry.cohort.clone();
-    both.sort();
+    survivors_and_dropouts.sort();
     cohort.sort();
-    assert_eq!(both, cohort, "a cohort is its survivors and the dropped");
+    assert_eq!(
+        survivors_and_dropouts, cohort,
+        "the cohort must equal the survivors plus the dropouts"
+    );
     assert_eq!(qc.survivors.len(), entry.survivors.len());
     qc
 }

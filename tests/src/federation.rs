@@ -24,14 +24,14 @@ pub struct Federation {
 }
 
 impl Federation {
-    /// An aggregator that serves, and a node for each agency, enrolled, with a policy and the
-    /// dataset `toy`, not running yet.
+    /// Starts an aggregator and enrols a node for each agency, with a policy and the dataset `toy`. The nodes are not
+    /// started.
     pub fn enrolled(agencies: &[&str]) -> Self {
         Self::configured(agencies, |_, _| None)
     }
 
-    /// As [`Federation::enrolled`]; `configure` gets the aggregator's data directory and configuration
-    /// before it starts, and may return another.
+    /// Like [`Federation::enrolled`], but first calls `configure` with the aggregator's data directory and
+    /// configuration text. The callback may return a replacement configuration.
     ///
     /// # Panics
     /// If the configuration cannot be read or written.

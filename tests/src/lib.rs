@@ -57,13 +57,16 @@ pub fn eventually<T, E: std::fmt::Display>(
     loop {
         match poll() {
             Ok(found) => return found,
-            Err(state) => assert!(Instant::now() < deadline, "not in time: {what}; but {state}"),
+            Err(state) => assert!(
+                Instant::now() < deadline,
+                "timed out waiting until {what}; last state: {state}"
+            ),
         }
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// All files below a folder with their contents, to see that nothing has changed.
+/// Reads all files below a folder, so that a test can check that none has changed.
 ///
 /// # Panics
 /// If one cannot be read.

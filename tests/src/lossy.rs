@@ -43,7 +43,7 @@ struct State {
 /// The requirements of the mock HTTP proxy.
 #[derive(Debug, Clone)]
 pub struct ProxyRule {
-    /// Value of `Proxy-Authorization`, if one is wanted.
+    /// The required value of `Proxy-Authorization`, if any.
     pub authorization: Option<String>,
 }
 
@@ -137,7 +137,7 @@ impl Drop for LossyRelay {
     fn drop(&mut self) {
         self.state.closed.store(true, Ordering::Relaxed);
         self.state.cut();
-        // Wakes the thread that accepts.
+        // Unblock the listener thread so that it exits.
         let _ = TcpStream::connect(self.address);
     }
 }
@@ -150,49 +150,59 @@ impl State {
         }
     }
 
-    fn relay(self: Arc<Self>, mut down: TcpStream, to: SocketAddr) {
+    fn relay(self: Arc<Self>, mut downstream: TcpStream, to: SocketAddr) {
         let to = match &self.proxy {
             None => to,
-            Some(rule) => match self.admit(&mut down, rule) {
+            Some(rule) => match self.admit(&mut downstream, rule) {
                 Some(to) => to,
                 None => return,
             },
         };
-        let Ok(up) = TcpStream::connect(to) else { return };
+        let Ok(upstream) = TcpStream::connect(to) else { return };
         self.connections.fetch_add(1, Ordering::Relaxed);
-        let _ = (down.set_nodelay(true), up.set_nodelay(true));
-        let (Ok(down_again), Ok(up_again)) = (down.try_clone(), up.try_clone()) else { return };
-        if let (Ok(a), Ok(b)) = (down.try_clone(), up.try_clone()) {
+        let _ = (downstream.set_nodelay(true), upstream.set_nodelay(true));
+        let (Ok(downstream_clone), Ok(upstream_clone)) =
+            (downstream.try_clone(), upstream.try_clone())
+        else {
+            return;
+        };
+        if let (Ok(a), Ok(b)) = (downstream.try_clone(), upstream.try_clone()) {
             self.open_streams.lock().unwrap_or_else(PoisonError::into_inner).extend([a, b]);
         }
         let other = self.clone();
-        let back = std::thread::spawn(move || other.forward(up_again, down_again, false));
-        self.forward(down, up, true);
+        let back =
+            std::thread::spawn(move || other.forward(upstream_clone, downstream_clone, false));
+        self.forward(downstream, upstream, true);
         let _ = back.join();
     }
 
-    fn forward(&self, mut from: TcpStream, to: TcpStream, upwards: bool) {
-        let (line, arriving) = mpsc::sync_channel(IN_FLIGHT);
-        let Ok(again) = from.try_clone() else { return };
+    fn forward(&self, mut from: TcpStream, to: TcpStream, to_aggregator: bool) {
+        let (sender, arriving) = mpsc::sync_channel(IN_FLIGHT);
+        let Ok(source_clone) = from.try_clone() else { return };
         std::thread::scope(|scope| {
             scope.spawn(move || {
-                self.deliver(arriving, to, upwards);
-                let _ = again.shutdown(Shutdown::Both);
+                self.deliver(arriving, to, to_aggregator);
+                let _ = source_clone.shutdown(Shutdown::Both);
             });
             let mut chunk = vec![0; CHUNK_BYTES];
             while let Ok(length @ 1..) = from.read(&mut chunk) {
                 let delay = Duration::from_millis(self.delay_millis.load(Ordering::Relaxed));
-                if line.send((Instant::now() + delay, chunk[..length].to_vec())).is_err() {
+                if sender.send((Instant::now() + delay, chunk[..length].to_vec())).is_err() {
                     break;
                 }
             }
-            drop(line);
+            drop(sender);
         });
     }
 
     /// Forwards each chunk when its delay has elapsed.
-    fn deliver(&self, line: mpsc::Receiver<(Instant, Vec<u8>)>, mut to: TcpStream, upwards: bool) {
-        for (due, chunk) in line {
+    fn deliver(
+        &self,
+        chunks: mpsc::Receiver<(Instant, Vec<u8>)>,
+        mut to: TcpStream,
+        to_aggregator: bool,
+    ) {
+        for (due, chunk) in chunks {
             std::thread::sleep(due.saturating_duration_since(Instant::now()));
             let length = chunk.len();
             let rate = self.rate.load(Ordering::Relaxed);
@@ -203,13 +213,13 @@ impl State {
                 std::thread::sleep(POLL_INTERVAL);
             }
             let mut data = chunk.as_slice();
-            if upwards {
+            if to_aggregator {
                 self.bytes_up.fetch_add(length as u64, Ordering::Relaxed);
                 let cut_budget = self.bytes_until_cut.load(Ordering::SeqCst);
                 if cut_budget != u64::MAX {
-                    let left = cut_budget.saturating_sub(length as u64);
-                    self.bytes_until_cut.store(left, Ordering::SeqCst);
-                    if left == 0 {
+                    let remaining = cut_budget.saturating_sub(length as u64);
+                    self.bytes_until_cut.store(remaining, Ordering::SeqCst);
+                    if remaining == 0 {
                         // Cut at the exact byte, regardless of frame boundaries.
                         data = &data[..(cut_budget as usize).min(length)];
                         let _ = to.write_all(data);
@@ -237,8 +247,9 @@ impl State {
         let head = String::from_utf8_lossy(&head).into_owned();
         let first = head.lines().next()?.to_owned();
         self.proxy_requests.lock().unwrap_or_else(PoisonError::into_inner).push(first.clone());
-        let wanted = rule.authorization.as_ref().map(|a| format!("Proxy-Authorization: {a}"));
-        if wanted.is_some_and(|line| !head.lines().any(|l| l == line)) {
+        let required_header =
+            rule.authorization.as_ref().map(|a| format!("Proxy-Authorization: {a}"));
+        if required_header.is_some_and(|line| !head.lines().any(|l| l == line)) {
             let refusal = "HTTP/1.1 407 Proxy Authentication Required\r\n\r\n";
             let _ = stream.write_all(refusal.as_bytes());
             return None;
@@ -256,7 +267,7 @@ mod tests {
     #[test]
     fn relay_forwards_bytes_and_cuts_at_the_requested_offset() {
         let echo = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        let line = LossyRelay::to(echo.local_addr().unwrap());
+        let relay = LossyRelay::to(echo.local_addr().unwrap());
         std::thread::spawn(move || {
             for stream in echo.incoming().flatten() {
                 std::thread::spawn(move || {
@@ -265,19 +276,19 @@ mod tests {
                 });
             }
         });
-        let mut stream = TcpStream::connect(line.address()).unwrap();
+        let mut stream = TcpStream::connect(relay.address()).unwrap();
         let mut answer = [0; 5];
         stream.write_all(b"hello").unwrap();
         stream.read_exact(&mut answer).unwrap();
-        assert_eq!((&answer, line.bytes_up()), (b"hello", 5));
-        line.cut_after(3);
+        assert_eq!((&answer, relay.bytes_up()), (b"hello", 5));
+        relay.cut_after(3);
         stream.write_all(b"world").unwrap();
         let mut rest = Vec::new();
         let _ = stream.read_to_end(&mut rest);
         assert!(rest.len() <= 3, "{rest:?}");
-        let mut again = TcpStream::connect(line.address()).unwrap();
+        let mut again = TcpStream::connect(relay.address()).unwrap();
         again.write_all(b"again").unwrap();
         again.read_exact(&mut answer).unwrap();
-        assert_eq!((&answer, line.connections()), (b"again", 2));
+        assert_eq!((&answer, relay.connections()), (b"again", 2));
     }
 }

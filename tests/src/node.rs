@@ -48,7 +48,7 @@ impl Node {
         self.daemon.write_permissive_policy(datasets, min_survivors).unwrap();
     }
 
-    /// Lets every job wait for the data steward `jane`, and registers her; returns her key file.
+    /// Makes every job require approval, and registers the data steward `jane`. Returns the steward's key file.
     pub fn require_approval(&self) -> PathBuf {
         self.edit("policy.toml", |t| t.replace("required = false", "required = true"));
         let key = self.dir().with_extension("steward");
@@ -63,7 +63,7 @@ impl Node {
         self.call(&["peers", "import", peers.to_str().expect("a path in UTF-8")]).ok();
     }
 
-    /// Waits until a job waits here for an approval; returns its hash.
+    /// Waits until a job is pending approval at this node, and returns the job's hash.
     pub fn wait_for_request(&self) -> String {
         eventually(&format!("a job waits at {}", self.agency()), SHORT_TIMEOUT, || {
             let all = self.daemon.json(&["requests", "list"]).unwrap();
@@ -80,7 +80,7 @@ impl Node {
         entries(&self.call(&["audit", "export"]).ok())
     }
 
-    /// Registers a table under a name; `terms` are further options.
+    /// Registers a CSV table as a dataset; `terms` are additional options of `dataset add`.
     pub fn add_dataset(&self, name: &str, table: &str, terms: &[&str]) {
         let path = self.dir().join(format!("{name}.csv"));
         fs::write(&path, table).expect("a table");
@@ -101,7 +101,7 @@ impl Node {
         self.command(&["serve"])
     }
 
-    /// Starts the daemon; does not wait for its session.
+    /// Starts the daemon without waiting for it to connect to the aggregator.
     pub fn serve(&mut self) {
         self.serve_with(&[]);
     }
@@ -116,7 +116,7 @@ impl Node {
         call(&mut self.serve_command())
     }
 
-    /// Waits until its session is open.
+    /// Waits until the node has connected to the aggregator.
     pub fn wait_for_session(&mut self) {
         self.process().wait_for_log("session with the aggregator is open", SHORT_TIMEOUT);
     }
@@ -129,10 +129,14 @@ impl Node {
     /// Like [`Node::budget`], but waits until no reservation remains. A node learns of a job's end shortly after the
     /// aggregator records it.
     pub fn settled_budget(&self, dataset: &str) -> Value {
-        eventually(&format!("{} holds nothing back", self.agency()), SHORT_TIMEOUT, || {
-            let budget = self.budget(dataset);
-            if budget["spent"] == budget["committed"] { Ok(budget) } else { Err(budget) }
-        })
+        eventually(
+            &format!("{} has no budget reservation left", self.agency()),
+            SHORT_TIMEOUT,
+            || {
+                let budget = self.budget(dataset);
+                if budget["spent"] == budget["committed"] { Ok(budget) } else { Err(budget) }
+            },
+        )
     }
 
     /// Runs `budget verify` and returns the entries of the budget ledger.

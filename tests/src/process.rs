@@ -65,7 +65,7 @@ impl Process {
 
     /// Returns the resident memory in KiB.
     pub fn resident_kib(&self) -> u64 {
-        memory(&self.id().to_string(), "VmRSS:").expect("what Linux says about a process") / 1024
+        memory(&self.id().to_string(), "VmRSS:").expect("the process's status in /proc") / 1024
     }
 }
 
@@ -81,7 +81,7 @@ pub fn memory(process: &str, what: &str) -> Option<u64> {
 /// Processor time that a process has taken so far, seconds: fields 14 and 15 of proc_pid_stat(5), in ticks of 10 ms.
 pub fn processor_time(process: &str) -> Option<f64> {
     let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
-    // The name may hold spaces; what follows does not.
+    // Skip the process name, which is the only field that may contain spaces.
     let fields = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(2);
     fields.map(|ticks| Some(ticks.parse::<f64>().ok()? / 100.0)).sum()
 }

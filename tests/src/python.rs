@@ -24,7 +24,7 @@ pub fn interpreter_with(module: &str, requirements: &str, temporary: &Path) -> O
     }
 }
 
-/// The folder of the scripts.
+/// Returns the folder of the Python test scripts.
 pub fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("python")
 }
@@ -33,19 +33,19 @@ pub fn folder() -> PathBuf {
 ///
 /// # Errors
 /// If `python3` fails.
-pub fn environment(home: &Path) -> Result<Command, String> {
+pub fn environment(venv_dir: &Path) -> Result<Command, String> {
     let pip = |python: &Path| {
         let mut pip = Command::new(python);
         pip.args(["-m", "pip", "--disable-pip-version-check"]);
         pip
     };
     // Unpacking a separate pip takes seconds. Since 22.3, the system's pip can install into another environment.
-    let (system, venv_python) = (Path::new("python3"), interpreter(home));
+    let (system, venv_python) = (Path::new("python3"), interpreter(venv_dir));
     let help = pip(system).arg("--help").output().map_err(|error| format!("python3: {error}"))?;
     let uses_system_pip = String::from_utf8_lossy(&help.stdout).contains("--python ");
     let mut venv = Command::new(system);
-    venv.args(["-m", "venv"]).args(uses_system_pip.then_some("--without-pip")).arg(home);
-    succeeds(&mut venv, "python3 makes no virtual environment")?;
+    venv.args(["-m", "venv"]).args(uses_system_pip.then_some("--without-pip")).arg(venv_dir);
+    run_checked(&mut venv, "python3 failed to create a virtual environment")?;
     let mut install = pip(if uses_system_pip { system } else { &venv_python });
     if uses_system_pip {
         install.arg("--python").arg(&venv_python);
@@ -55,8 +55,8 @@ pub fn environment(home: &Path) -> Result<Command, String> {
     Ok(install)
 }
 
-fn interpreter(home: &Path) -> PathBuf {
-    home.join(if cfg!(windows) { "Scripts/python.exe" } else { "bin/python3" })
+fn interpreter(venv_dir: &Path) -> PathBuf {
+    venv_dir.join(if cfg!(windows) { "Scripts/python.exe" } else { "bin/python3" })
 }
 
 fn find(module: &str, requirements: &str, temporary: &Path) -> Result<PathBuf, String> {
@@ -69,12 +69,12 @@ fn find(module: &str, requirements: &str, temporary: &Path) -> Result<PathBuf, S
     let lock = File::create(temporary.join(format!("{requirements}.lock")));
     let lock = lock.map_err(|e| e.to_string())?;
     lock.lock().map_err(|error| error.to_string())?;
-    let home = temporary.join(format!("{requirements}.venv"));
-    let venv_python = interpreter(&home);
+    let venv_dir = temporary.join(format!("{requirements}.venv"));
+    let venv_python = interpreter(&venv_dir);
     if !can_import(&venv_python, module) {
-        let mut install = environment(&home)?;
+        let mut install = environment(&venv_dir)?;
         install.arg("-r").arg(folder().join("requirements").join(requirements));
-        succeeds(&mut install, "pip does not install the library")?;
+        run_checked(&mut install, "pip failed to install the library")?;
         if !can_import(&venv_python, module) {
             return Err(format!("{requirements} is installed, and {module} cannot be imported"));
         }
@@ -83,10 +83,10 @@ fn find(module: &str, requirements: &str, temporary: &Path) -> Result<PathBuf, S
 }
 
 fn can_import(python: &Path, module: &str) -> bool {
-    succeeds(Command::new(python).args(["-c", &format!("import {module}")]), "").is_ok()
+    run_checked(Command::new(python).args(["-c", &format!("import {module}")]), "").is_ok()
 }
 
-fn succeeds(command: &mut Command, failure_message: &str) -> Result<(), String> {
+fn run_checked(command: &mut Command, failure_message: &str) -> Result<(), String> {
     match command.output() {
         Ok(output) if output.status.success() => Ok(()),
         Ok(output) => {

@@ -33,7 +33,7 @@ pub enum Received {
     Nothing,
 }
 
-/// A hello of this protocol version with the dataset `toy`.
+/// Returns a `Hello` frame with this protocol version that announces the dataset `toy`.
 ///
 /// # Panics
 /// Never: the names are valid.
@@ -50,13 +50,14 @@ pub fn hello(protocol_version: u32) -> Hello {
         training_jobs: 1,
         other_jobs: Vec::new(),
         withdrawals: Vec::new(),
-        // Longer than any ledger that the aggregator has seen, so it does not count as rolled back.
+        // Claim a budget ledger longer than any that the aggregator has seen, so that it does not count as rolled
+        // back.
         ledger: Some(LedgerMark { entries: 1_000_000, mark: [1; 32] }),
     }
 }
 
 impl RawSession {
-    /// Connects with the credentials in a node's data directory and says hello.
+    /// Connects with the credentials in a node's data directory and sends the `Hello` frame.
     ///
     /// # Panics
     /// If the aggregator does not open the session.
@@ -75,7 +76,7 @@ impl RawSession {
         Self { runtime, frames, incoming }
     }
 
-    /// As [`RawSession::open`] with an ordinary hello, past the welcome.
+    /// Like [`RawSession::open`] with a default `Hello`, but also consumes the aggregator's `Welcome` frame.
     ///
     /// # Panics
     /// If the aggregator does not open the session.
@@ -83,7 +84,7 @@ impl RawSession {
         let mut session = Self::open(url, node, hello(PROTOCOL_VERSION));
         match session.receive() {
             Received::Frame(ToNode::Welcome(_)) => session,
-            other => panic!("no welcome but {other:?}"),
+            other => panic!("expected a Welcome frame, got {other:?}"),
         }
     }
 
@@ -131,7 +132,7 @@ impl RawSession {
                     Some(refused) => return refused,
                     None => panic!("the session ended without a reason: {words:?}"),
                 },
-                Received::Nothing => panic!("the session goes on ({refused:?})"),
+                Received::Nothing => panic!("the session is still open ({refused:?})"),
             }
         }
     }

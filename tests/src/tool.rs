@@ -20,7 +20,7 @@ fn search(name: &str, with_installed: bool) -> Option<PathBuf> {
     let found = places.find(|program| program.is_file());
     if found.is_none() {
         println!(
-            "skipped: {name} is not on the PATH; `cargo xtask test --all` brings it if it can"
+            "skipped: {name} is not on the PATH; `cargo xtask test --all` installs it if possible"
         );
     }
     found

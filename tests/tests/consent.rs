@@ -22,7 +22,7 @@ fn fingerprints(federation: &Federation) -> PathBuf {
     file
 }
 
-fn kinds(node: &Node) -> Vec<String> {
+fn audit_event_kinds(node: &Node) -> Vec<String> {
     node.audit().into_iter().map(|entry| entry.kind).collect()
 }
 
@@ -36,10 +36,10 @@ fn job_waits_for_steward_approval_and_the_audit_log_records_it() {
     federation.serve_nodes();
     let job = federation.aggregator.submit(&federation.job(4));
 
-    // The aggregator knows who has yet to approve, and waits.
+    // The job's status at the aggregator names the agency whose approval is pending.
     let hash = federation.node("south").wait_for_request();
-    let waits = |s: &Value| s.to_string().contains("south (not-approved)");
-    federation.aggregator.wait_until(&job, "waiting for south", SHORT_TIMEOUT, waits);
+    let awaits_south = |s: &Value| s.to_string().contains("south (not-approved)");
+    federation.aggregator.wait_until(&job, "waiting for south", SHORT_TIMEOUT, awaits_south);
     let south = federation.node("south");
     let page = south.call(&["requests", "show", &hash[..12]]).ok();
     let words = [
@@ -57,17 +57,21 @@ fn job_waits_for_steward_approval_and_the_audit_log_records_it() {
     expect_words("status", &south.call(&["status"]).ok(), &["waiting for a data steward: toy"]);
 
     // Approval fails with an unregistered key, or with too long a validity period.
-    let stranger = federation.root().join("stranger");
-    let stranger = stranger.to_str().unwrap();
+    let unregistered_key = federation.root().join("stranger");
+    let unregistered_key = unregistered_key.to_str().unwrap();
     let south = federation.node("south");
-    south.call(&["steward", "add", "joe", "--key", stranger, "--no-passphrase"]).ok();
+    south.call(&["steward", "add", "joe", "--key", unregistered_key, "--no-passphrase"]).ok();
     south.call(&["steward", "remove", "joe"]).ok();
-    let approve = |node: &Node, key: &str, span: &str| {
-        node.call(&["requests", "approve", &hash, "--key", key, "--expires", span])
+    let approve = |node: &Node, key: &str, validity: &str| {
+        node.call(&["requests", "approve", &hash, "--key", key, "--expires", validity])
     };
-    approve(south, stranger, "1d").refused(&["joe", "not registered"]);
+    approve(south, unregistered_key, "1d").refused(&["joe", "not registered"]);
     approve(south, &key, "91d").refused(&["90 days"]);
-    assert_eq!(federation.aggregator.status(&job)["state"], "training", "it still waits");
+    assert_eq!(
+        federation.aggregator.status(&job)["state"],
+        "training",
+        "the job must still be waiting for approval"
+    );
 
     // An approval made while the daemon runs takes effect in the same session.
     approve(federation.node("south"), &key, "1d").ok();
@@ -82,12 +86,12 @@ fn job_waits_for_steward_approval_and_the_audit_log_records_it() {
     assert_eq!(log.matches("session with the aggregator is open").count(), 1, "{log}");
 
     check_audit_log(south, &hash, evidence.rounds.len());
-    check_end_while_away(&mut federation);
+    check_job_ended_while_offline(&mut federation);
     check_tampering(&federation);
 }
 
 /// Checks that a request is closed if its job ended while the node was offline.
-fn check_end_while_away(federation: &mut Federation) {
+fn check_job_ended_while_offline(federation: &mut Federation) {
     let job = federation.aggregator.submit(&federation.job(1));
     let south = federation.node("south");
     south.wait_for_request();
@@ -123,16 +127,16 @@ fn check_audit_log(node: &Node, hash: &str, rounds: usize) {
 
     let text = node.call(&["audit", "export"]).ok();
     let table = fs::read_to_string(node.dir().join("toy.csv")).unwrap();
-    let number = |c: char| !(c.is_ascii_digit() || c == '.' || c == '-');
-    let numbers: BTreeSet<_> = text.split(number).collect();
+    let is_separator = |c: char| !(c.is_ascii_digit() || c == '.' || c == '-');
+    let numbers: BTreeSet<_> = text.split(is_separator).collect();
     let cells = table.lines().skip(1).flat_map(|line| line.split(',').take(2));
     for cell in cells {
-        assert!(!numbers.contains(cell), "a cell of the table is in the record: {cell}");
+        assert!(!numbers.contains(cell), "the audit log contains a data value: {cell}");
     }
     for secret in ["signing-key.hex", "key.pem"] {
         let secret = fs::read_to_string(node.dir().join(secret)).unwrap();
         let line = secret.lines().find(|line| !line.starts_with('-')).unwrap();
-        assert!(!text.contains(&line[line.len() - 24..]), "a key is in the record");
+        assert!(!text.contains(&line[line.len() - 24..]), "the audit log contains a private key");
     }
 }
 
@@ -140,31 +144,31 @@ fn check_audit_log(node: &Node, hash: &str, rounds: usize) {
 fn check_tampering(federation: &Federation) {
     let node = &federation.nodes[2];
     let status: Value = serde_json::from_str(&node.call(&["status", "--json"]).ok()).unwrap();
-    let public = status["signing_key"].as_str().unwrap();
+    let public_key = status["signing_key"].as_str().unwrap();
     let text = node.call(&["audit", "export"]).ok();
     let lines: Vec<_> = text.lines().map(str::to_owned).collect();
     let file = federation.root().join("audit.jsonl");
     let path = file.to_str().unwrap();
-    let verify = |lines: &[String], more: &[&str]| {
+    let verify = |lines: &[String], extra_arguments: &[&str]| {
         fs::write(&file, lines.join("\n") + "\n").unwrap();
-        node.call(&[&["audit", "verify", path][..], more].concat())
+        node.call(&[&["audit", "verify", path][..], extra_arguments].concat())
     };
-    let output = verify(&lines, &["--key", public]).ok();
+    let output = verify(&lines, &["--key", public_key]).ok();
     let head = output.split("head ").nth(1).unwrap().split_whitespace().next().unwrap().to_owned();
     verify(&lines, &[]).ok();
-    verify(&lines[..5], &["--key", public]).ok();
-    verify(&lines[..5], &["--key", public, "--head", &head])
+    verify(&lines[..5], &["--key", public_key]).ok();
+    verify(&lines[..5], &["--key", public_key, "--head", &head])
         .refused(&["does not contain the head"]);
     let mut changed = lines.clone();
     changed[3] = changed[3].replace("\"by\":\"", "\"by\":\"not ");
     assert_ne!(changed, lines);
-    verify(&changed, &["--key", public]).refused(&["line 4", "does not match its hash"]);
+    verify(&changed, &["--key", public_key]).refused(&["line 4", "does not match its hash"]);
     let mut missing = lines.clone();
     missing.remove(4);
-    verify(&missing, &["--key", public]).refused(&["line 5", "does not follow"]);
+    verify(&missing, &["--key", public_key]).refused(&["line 5", "does not follow"]);
     let mut moved = lines.clone();
     moved.swap(4, 5);
-    verify(&moved, &["--key", public]).refused(&["line 5", "does not follow"]);
+    verify(&moved, &["--key", public_key]).refused(&["line 5", "does not follow"]);
     verify(&lines, &["--key", &"ab".repeat(32)]).refused(&["not by the expected key"]);
 }
 
@@ -185,13 +189,17 @@ fn revoked_approval_stops_the_agency_before_its_next_charge() {
     let charges = west.charges().len();
     assert!(charges < 120);
     // The other agencies continue. The job log names the agency that withdrew, but not its reason.
-    let without = |s: &Value| !s["survivors_last"].to_string().contains("west");
-    federation.aggregator.wait_until(&job, "without west", SHORT_TIMEOUT, without);
+    let excludes_west = |s: &Value| !s["survivors_last"].to_string().contains("west");
+    federation.aggregator.wait_until(&job, "without west", SHORT_TIMEOUT, excludes_west);
     federation.aggregator.cancel_after_progress(&job);
-    assert_eq!(federation.node("west").charges().len(), charges, "it paid after the revocation");
-    let record = fs::read_to_string(federation.export(&job).join("rounds.jsonl")).unwrap();
-    assert!(record.contains("approval-refused") && !record.contains("withdrew"), "{record}");
-    let kinds = kinds(federation.node("west"));
+    assert_eq!(
+        federation.node("west").charges().len(),
+        charges,
+        "budget was charged after the revocation"
+    );
+    let job_log = fs::read_to_string(federation.export(&job).join("rounds.jsonl")).unwrap();
+    assert!(job_log.contains("approval-refused") && !job_log.contains("withdrew"), "{job_log}");
+    let kinds = audit_event_kinds(federation.node("west"));
     let position_of = |kind: &str| kinds.iter().position(|k| k == kind).unwrap();
     assert!(
         position_of("approved") < position_of("revoked")
@@ -206,15 +214,18 @@ fn roster_with_an_unpinned_agency_is_refused() {
     let peers = fingerprints(&federation);
     let all = fs::read_to_string(&peers).unwrap();
     // North and south have pinned each other's keys, but not east's.
-    let known: Vec<_> = all.lines().filter(|line| !line.starts_with("east")).collect();
+    let pinned_lines: Vec<_> = all.lines().filter(|line| !line.starts_with("east")).collect();
     let east =
         all.lines().find(|line| line.starts_with("east")).unwrap().split(' ').nth(1).unwrap();
-    fs::write(&peers, known.join("\n")).unwrap();
+    fs::write(&peers, pinned_lines.join("\n")).unwrap();
     federation.node("south").pin(&peers);
     federation.serve_nodes();
     let job = federation.aggregator.submit(&federation.job(2));
     let reason = federation.aggregator.wait_until_failed(&job);
-    assert_eq!(reason, "south refuses the job: policy-roster", "a code and no word more");
+    assert_eq!(
+        reason, "south refuses the job: policy-roster",
+        "the aggregator must learn only the refusal code"
+    );
     let south = federation.node("south");
     expect_words("status", &south.call(&["status"]).ok(), &["policy-roster", "east", east]);
     south.process().wait_for_log(east, SHORT_TIMEOUT);

@@ -14,7 +14,7 @@ use tributary_tests::{Federation, Node, SHORT_TIMEOUT, python};
 
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 
-/// A page's status line and body.
+/// Sends an HTTP GET request and returns the status line and body.
 pub(crate) fn get(address: SocketAddr, path: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nhost: {address}\r\n\r\n").unwrap();
@@ -46,7 +46,7 @@ pub(crate) fn unused_address() -> SocketAddr {
     TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap()
 }
 
-/// A federation whose aggregator and first node have a listener for metrics each.
+/// Returns a federation, and the metrics addresses of its aggregator and its first node.
 fn monitored_federation() -> (Federation, SocketAddr, SocketAddr) {
     let mut federation = Federation::enrolled(&AGENCIES);
     let (aggregator_metrics, node_metrics) = (unused_address(), unused_address());
@@ -74,43 +74,50 @@ fn metrics_health_and_readiness_follow_a_job() {
     federation.aggregator.wait_until_done(&job);
     federation.nodes.iter().for_each(|node| drop(node.settled_budget("toy")));
 
-    let line = |text: &str, name: &str| -> f64 {
+    let metric_value = |text: &str, name: &str| -> f64 {
         let found = text.lines().find_map(|l| l.strip_prefix(&format!("{name} ")));
         found.unwrap_or_else(|| panic!("no {name} in {text}")).parse().unwrap()
     };
     let (_, text) = get(aggregator_metrics, "/metrics");
-    assert_eq!(line(&text, "tributary_aggregator_sessions"), 3.0);
-    assert_eq!(line(&text, "tributary_aggregator_rounds_certified_total"), 5.0);
-    assert_eq!(line(&text, "tributary_aggregator_jobs_ended_total{outcome=\"completed\"}"), 1.0);
-    assert!(line(&text, "tributary_aggregator_received_bytes_total") > 1000.0);
+    assert_eq!(metric_value(&text, "tributary_aggregator_sessions"), 3.0);
+    assert_eq!(metric_value(&text, "tributary_aggregator_rounds_certified_total"), 5.0);
+    assert_eq!(
+        metric_value(&text, "tributary_aggregator_jobs_ended_total{outcome=\"completed\"}"),
+        1.0
+    );
+    assert!(metric_value(&text, "tributary_aggregator_received_bytes_total") > 1000.0);
     let phase = "tributary_aggregator_phase_duration_seconds_count{phase=\"uploading\"}";
-    assert!(line(&text, phase) >= 5.0);
-    let end =
+    assert!(metric_value(&text, phase) >= 5.0);
+    let expiry_metric =
         "tributary_aggregator_certificate_not_after_timestamp_seconds{certificate=\"server\"}";
-    assert!(line(&text, end) > 1.7e9);
+    assert!(metric_value(&text, expiry_metric) > 1.7e9);
 
     let (_, node) = get(node_metrics, "/metrics");
-    assert_eq!(line(&node, "tributary_node_charges_total"), 5.0);
+    assert_eq!(metric_value(&node, "tributary_node_charges_total"), 5.0);
     let budget = federation.nodes[0].budget("toy");
-    let left = line(&node, "tributary_node_budget_epsilon_left{dataset=\"toy\"}");
-    assert!((left - budget["left"].as_f64().unwrap()).abs() < 1e-9, "{left} {budget}");
+    let remaining_epsilon =
+        metric_value(&node, "tributary_node_budget_epsilon_left{dataset=\"toy\"}");
+    assert!(
+        (remaining_epsilon - budget["left"].as_f64().unwrap()).abs() < 1e-9,
+        "{remaining_epsilon} {budget}"
+    );
 
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let module = "prometheus_client.openmetrics.parser";
     if let Some(python) = python::interpreter_with(module, "metrics.txt", temporary) {
         for (text, min_samples) in [(&text, 40), (&node, 20)] {
-            let samples = parse(&python, text).unwrap_or_else(|e| panic!("{e}\n{text}"));
+            let samples = parse_metrics(&python, text).unwrap_or_else(|e| panic!("{e}\n{text}"));
             assert!(samples.as_array().unwrap().len() >= min_samples, "{samples}");
         }
         // Negative control: the parser rejects malformed input.
-        assert!(parse(&python, text.trim_end_matches("# EOF\n")).is_err());
+        assert!(parse_metrics(&python, text.trim_end_matches("# EOF\n")).is_err());
     }
 
     // Some metrics have samples only while a job is open.
-    let open = federation.aggregator.submit(&federation.job(900));
-    federation.aggregator.wait_for_round(&open, 1);
+    let running_job = federation.aggregator.submit(&federation.job(900));
+    federation.aggregator.wait_for_round(&running_job, 1);
     federation.nodes[2].kill();
-    let paused = format!("job_paused{{job_id=\"{open}\",reason=\"too-few-agencies\"}} 1");
+    let paused = format!("job_paused{{job_id=\"{running_job}\",reason=\"too-few-agencies\"}} 1");
     poll_until(aggregator_metrics, "/metrics", "a paused job", |(_, body)| body.contains(&paused));
     let with_job = get(aggregator_metrics, "/metrics").1;
     crate::deployment::monitoring::assert_rules_use_exported_metrics(
@@ -128,7 +135,7 @@ fn metrics_health_and_readiness_follow_a_job() {
     poll_until(node_metrics, "/readyz", "ready again", |(status, _)| status.contains("200"));
 }
 
-fn parse(python: &Path, text: &str) -> Result<Value, String> {
+fn parse_metrics(python: &Path, text: &str) -> Result<Value, String> {
     let mut child = Command::new(python)
         .arg(python::folder().join("parse_metrics.py"))
         .stdin(Stdio::piped())
@@ -148,14 +155,14 @@ fn parse(python: &Path, text: &str) -> Result<Value, String> {
 #[test]
 fn logs_and_metrics_hold_no_records_and_no_secrets() {
     let (mut federation, aggregator_metrics, node_metrics) = monitored_federation();
-    // One cell with a unique value, and one that is not a number.
+    // Plant two values that would be recognisable in a log: a unique number, and text in a numeric column.
     let table = format!(
         "{}1.23456789,0.5,red,1\nzebra-7731,0.1,blue,0\n",
         tributary_tests::table::table(8, 50)
     );
     federation.nodes[0].add_dataset("odd", &table, &[]);
     federation.nodes[0].write_policy(&["toy", "odd"], 3);
-    let debug = |node: &Node| {
+    let trace_command = |node: &Node| {
         let mut command = node.serve_command();
         command.env(
             "RUST_LOG",
@@ -165,8 +172,9 @@ fn logs_and_metrics_hold_no_records_and_no_secrets() {
         command
     };
     let log = federation.root().join("loud.log");
-    let mut command = debug(&federation.nodes[0]);
-    let verbose_node = tributary_tests::Process::spawn("the loud node", &mut command, &log);
+    let mut command = trace_command(&federation.nodes[0]);
+    let verbose_node =
+        tributary_tests::Process::spawn("the node with trace logging", &mut command, &log);
     for node in &mut federation.nodes[1..] {
         node.serve();
     }
@@ -177,11 +185,12 @@ fn logs_and_metrics_hold_no_records_and_no_secrets() {
     odd.dataset = "odd".into();
     odd.agencies = vec!["north".into(), "east".into(), "south".into()];
     let waiting = federation.aggregator.submit(&odd);
-    let named = |s: &Value| s["reason"].as_str().is_some_and(|r| r.contains("east, south"));
-    federation.aggregator.wait_until(&waiting, "waiting", SHORT_TIMEOUT, named);
+    let names_missing_agencies =
+        |s: &Value| s["reason"].as_str().is_some_and(|r| r.contains("east, south"));
+    federation.aggregator.wait_until(&waiting, "waiting", SHORT_TIMEOUT, names_missing_agencies);
     // A job that is queued behind a waiting job still runs.
-    let behind = federation.aggregator.submit(&federation.job(2));
-    federation.aggregator.wait_until_done(&behind);
+    let queued_job = federation.aggregator.submit(&federation.job(2));
+    federation.aggregator.wait_until_done(&queued_job);
     federation.aggregator.call(&["job", "cancel", &waiting]).ok();
 
     let mut outputs = vec![verbose_node.log(), federation.aggregator.process().log()];
@@ -196,15 +205,15 @@ fn logs_and_metrics_hold_no_records_and_no_secrets() {
     let pem: String = read("key.pem").lines().filter(|l| !l.starts_with('-')).collect();
     let token = federation.aggregator.token("fresh");
     assert!(key.len() > 60 && pem.len() > 60 && token.len() > 40);
-    let cells: Vec<String> = read("toy.csv").lines().skip(1).map(str::to_owned).collect();
+    let rows: Vec<String> = read("toy.csv").lines().skip(1).map(str::to_owned).collect();
     for text in &outputs {
-        assert!(text.len() > 100, "nothing was said: {text}");
+        assert!(text.len() > 100, "the output is too short to check: {text}");
         for secret in ["zebra-7731", "1.23456789", &key, &pem, &token[5..]] {
-            assert!(!text.contains(secret), "{secret} was said: {text}");
+            assert!(!text.contains(secret), "the output leaks {secret}: {text}");
         }
-        // The output contains neither a row of the table nor that row's first number.
-        for line in &cells {
-            assert!(!text.contains(line.as_str()), "a record was said: {line}");
+        // The output contains no row of the table.
+        for line in &rows {
+            assert!(!text.contains(line.as_str()), "the output leaks a record: {line}");
         }
     }
 }
@@ -245,8 +254,8 @@ fn status_and_health_follow_daemon_session_and_files() {
 #[test]
 fn pending_approval_is_counted_and_runs_the_on_request_hook_once() {
     let (mut federation, _, node_metrics) = monitored_federation();
-    let called = federation.root().join("called");
-    let file = called.to_str().unwrap().to_owned();
+    let hook_output = federation.root().join("called");
+    let file = hook_output.to_str().unwrap().to_owned();
     let north = &federation.nodes[0];
     let key = north.require_approval();
     let script = "echo \\\"$TRIBUTARY_JOB $TRIBUTARY_JOB_NAME\\\" >> \\\"$0\\\"";
@@ -261,12 +270,12 @@ fn pending_approval_is_counted_and_runs_the_on_request_hook_once() {
     };
     waiting(1);
     let status = federation.nodes[0].call(&["status"]).ok();
-    let named = format!("toy ({})", &hash[..12]);
-    assert!(status.contains(&named), "{status}");
+    let job_label = format!("toy ({})", &hash[..12]);
+    assert!(status.contains(&job_label), "{status}");
     assert!(status.contains("waits: not-approved: waits for jane"), "{status}");
     let deadline = Instant::now() + SHORT_TIMEOUT;
-    while !called.exists() {
-        assert!(Instant::now() < deadline, "nobody is called");
+    while !hook_output.exists() {
+        assert!(Instant::now() < deadline, "the on_request hook did not run");
         std::thread::sleep(Duration::from_millis(50));
     }
 
@@ -280,7 +289,7 @@ fn pending_approval_is_counted_and_runs_the_on_request_hook_once() {
     federation.nodes[0].call(&approve).ok();
     waiting(0);
     federation.aggregator.wait_until_done(&job);
-    assert_eq!(std::fs::read_to_string(&called).unwrap(), format!("{hash} toy\n"));
+    assert_eq!(std::fs::read_to_string(&hook_output).unwrap(), format!("{hash} toy\n"));
 }
 
 #[test]
@@ -296,10 +305,11 @@ fn retired_dataset_gets_no_job_until_retirement_is_undone() {
         SHORT_TIMEOUT,
     );
     let job = federation.aggregator.submit(&federation.job(2));
-    let named = |s: &Value| s["reason"].as_str().is_some_and(|r| r.contains("dataset toy: north"));
-    federation.aggregator.wait_until(&job, "waiting for north", SHORT_TIMEOUT, named);
+    let names_north =
+        |s: &Value| s["reason"].as_str().is_some_and(|r| r.contains("dataset toy: north"));
+    federation.aggregator.wait_until(&job, "waiting for north", SHORT_TIMEOUT, names_north);
     let north = &federation.nodes[0];
-    assert_eq!(north.budget("toy"), budget, "it stays");
+    assert_eq!(north.budget("toy"), budget, "retirement must not change the budget");
     north.call(&["dataset", "retire", "--name", "toy", "--undo"]).ok();
     federation.aggregator.wait_until_done(&job);
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::Result;
 use clap::Args;
 
-use crate::support::command::show;
+use crate::support::command::run_in_terminal;
 use crate::support::repo::Repo;
 use crate::support::venv::Venv;
 
@@ -28,9 +28,15 @@ pub fn run(repo: &Repo, args: &DocsArgs) -> Result<()> {
     let tools = SiteTools::install(repo)?;
     if args.serve {
         let address = format!("--dev-addr=127.0.0.1:{}", args.port);
-        return show(&mut tools.command(&["mkdocs", "serve", "--livereload", CONFIG, &address]));
+        return run_in_terminal(&mut tools.command(&[
+            "mkdocs",
+            "serve",
+            "--livereload",
+            CONFIG,
+            &address,
+        ]));
     }
-    show(&mut tools.build_command())?;
+    run_in_terminal(&mut tools.build_command())?;
     println!("The site is in target/site. To browse and search it: cargo xtask docs --serve");
     Ok(())
 }
@@ -48,7 +54,8 @@ impl SiteTools {
         let requirements = &[root.join("docs/site/requirements.txt")];
         let venv =
             Venv { name: "MkDocs", requirements, no_deps_package: None, probe: "import mkdocs" };
-        let python = venv.ensure(&root.join("target/docs-venv"), |_, command| show(command))?;
+        let python =
+            venv.ensure(&root.join("target/docs-venv"), |_, command| run_in_terminal(command))?;
         Ok(Self { root, python })
     }
 

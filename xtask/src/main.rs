@@ -27,10 +27,9 @@ use support::repo::Repo;
     bin_name = "cargo xtask",
     version,
     about = "Set-up, demo and tests of Tributary",
-    after_help = "The first two commands to type:\n  \
-        cargo xtask demo    ten agencies train one model on this machine, with privacy\n  \
-        cargo xtask test    format, lints, every test, documentation\n\n\
-        Both do the set-up they need and repeat nothing that is already there."
+    after_help = "The first two commands to type:\n  cargo xtask demo    ten agencies train one model on this machine, with \
+     privacy\n  cargo xtask test    format, lints, every test, documentation\n\n\
+     Both run the set-up that they need, and skip steps that are already done."
 )]
 struct Cli {
     #[command(subcommand)]
@@ -44,9 +43,9 @@ enum Task {
     Setup(setup::SetupArgs),
     /// Run a federation of real processes on this machine and report what it achieved.
     Demo(demo::DemoArgs),
-    /// Kill processes of a real federation over and over, and check that nothing is lost.
+    /// Repeatedly kill processes of a real federation, and check that no round or budget charge is lost.
     Chaos(chaos::ChaosArgs),
-    /// Measure secure aggregation on this machine, optionally beside Flower.
+    /// Run benchmarks on this machine, optionally in comparison with other systems such as Flower.
     Bench(bench::BenchArgs),
     /// Build a Python wheel, and Debian packages of the node and the aggregator.
     Package(package::PackageArgs),

@@ -11,7 +11,7 @@ use std::ffi::OsString;
 use clap::ArgMatches;
 use tributary_cli::{Invocation, Program};
 
-/// Parses a command line of `tributary`: the program that runs it, and the arguments that the program gets.
+/// Parses a `tributary` command line. Returns the program that runs it and the arguments that the program receives.
 fn parse(line: &str) -> Result<(Program, ArgMatches), clap::Error> {
     let words: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
     match tributary_cli::parse(&words)? {

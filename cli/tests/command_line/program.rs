@@ -1,4 +1,4 @@
-//! The program `tributary` as its users call it: help, mistakes, hints, and the two kinds of `query`.
+//! End-to-end tests of `tributary`: help, usage errors, hints, and `query` on local files and at agencies.
 
 use std::fs;
 use std::path::Path;
@@ -7,11 +7,11 @@ use std::process::Command;
 const TRIBUTARY: &str = env!("CARGO_BIN_EXE_tributary");
 const SIMULATE: &str = env!("CARGO_BIN_EXE_simulate");
 
-const COUNT: &str = "SELECT/**/COUNT(*)/**/FROM/**/visits";
+const COUNT_SQL: &str = "SELECT/**/COUNT(*)/**/FROM/**/visits";
 
 /// Runs a program in a folder. Leading words of the form `NAME=value` set environment variables, as in a shell.
 /// Returns the exit code, and standard output followed by standard error.
-fn call(program: &str, folder: &Path, line: &str) -> (i32, String) {
+fn run_program(program: &str, folder: &Path, line: &str) -> (i32, String) {
     let mut command = Command::new(program);
     for variable in ["TRIBUTARY_IDENTITY", "TRIBUTARY_AGGREGATOR_DIR", "TRIBUTARY_NODE_DIR"] {
         command.env_remove(variable);
@@ -27,11 +27,11 @@ fn call(program: &str, folder: &Path, line: &str) -> (i32, String) {
 
 /// Checks the exit code of `tributary`, and that its output contains all of `expected`.
 #[track_caller]
-fn expect(folder: &Path, line: &str, code: i32, expected: &[&str]) -> String {
-    let (found, text) = call(TRIBUTARY, folder, line);
+fn assert_output(folder: &Path, line: &str, code: i32, expected: &[&str]) -> String {
+    let (actual_code, text) = run_program(TRIBUTARY, folder, line);
     assert!(
-        found == code && expected.iter().all(|part| text.contains(part)),
-        "{line}: {found}\n{text}"
+        actual_code == code && expected.iter().all(|part| text.contains(part)),
+        "{line}: {actual_code}\n{text}"
     );
     text
 }
@@ -52,9 +52,9 @@ fn folder_with_tables() -> tempfile::TempDir {
 fn every_program_prints_its_release_and_commit() {
     let working_dir = Path::new(".");
     let version = concat!(env!("CARGO_PKG_VERSION"), " (commit ");
-    expect(working_dir, "--version", 0, &[version]);
+    assert_output(working_dir, "--version", 0, &[version]);
     for line in ["--version", "agency-node --version", "aggregator --version"] {
-        let (code, output) = call(SIMULATE, working_dir, line);
+        let (code, output) = run_program(SIMULATE, working_dir, line);
         assert!(code == 0 && output.contains(version), "{line}: {output}");
     }
 }
@@ -62,26 +62,39 @@ fn every_program_prints_its_release_and_commit() {
 #[test]
 fn help_and_version_name_tributary() {
     let working_dir = Path::new(".");
-    let help =
-        expect(working_dir, "--help", 0, &["Usage: tributary <COMMAND>", "Operate a federation:"]);
-    assert_eq!(expect(working_dir, "help", 0, &[]), help);
-    expect(working_dir, "", 2, &["Operate a federation:"]);
+    let help = assert_output(
+        working_dir,
+        "--help",
+        0,
+        &["Usage: tributary <COMMAND>", "Operate a federation:"],
+    );
+    assert_eq!(assert_output(working_dir, "help", 0, &[]), help);
+    assert_output(working_dir, "", 2, &["Operate a federation:"]);
     let version = concat!("tributary ", env!("CARGO_PKG_VERSION"));
-    expect(working_dir, "--version", 0, &[version]);
-    expect(
+    assert_output(working_dir, "--version", 0, &[version]);
+    assert_output(
         working_dir,
         "help node dataset add",
         0,
         &["Usage: tributary node dataset add", "<DATASET>"],
     );
-    expect(working_dir, "help node", 0, &["tributary node setup INVITATION"]);
-    expect(working_dir, "help aggregator", 0, &["--data-dir /var/lib/tributary-aggregator"]);
-    expect(working_dir, "help query", 0, &["Local files:", "Agencies:", "TRIBUTARY_IDENTITY"]);
-    let verify =
-        expect(working_dir, "model verify -h", 0, &["tributary model verify --run evidence"]);
+    assert_output(working_dir, "help node", 0, &["tributary node setup INVITATION"]);
+    assert_output(working_dir, "help aggregator", 0, &["--data-dir /var/lib/tributary-aggregator"]);
+    assert_output(
+        working_dir,
+        "help query",
+        0,
+        &["Local files:", "Agencies:", "TRIBUTARY_IDENTITY"],
+    );
+    let verify = assert_output(
+        working_dir,
+        "model verify -h",
+        0,
+        &["tributary model verify --run evidence"],
+    );
     assert!(!verify.contains("--identity"), "{verify}");
-    // The wheel's script calls it this way.
-    assert_eq!(call(SIMULATE, working_dir, "tributary --help"), (0, help));
+    // The `tributary` script in the Python wheel runs `simulate tributary ...`.
+    assert_eq!(run_program(SIMULATE, working_dir, "tributary --help"), (0, help));
 }
 
 #[test]
@@ -89,8 +102,12 @@ fn benchmark_commands_exist_but_are_hidden_from_help() {
     let working_dir = Path::new(".");
     for benchmark in ["utility", "inventory", "language"] {
         for program in [TRIBUTARY, SIMULATE] {
-            assert!(!call(program, working_dir, "--help").1.contains(&format!("\n  {benchmark} ")));
-            assert_eq!(call(program, working_dir, &format!("{benchmark} --help")).0, 0);
+            assert!(
+                !run_program(program, working_dir, "--help")
+                    .1
+                    .contains(&format!("\n  {benchmark} "))
+            );
+            assert_eq!(run_program(program, working_dir, &format!("{benchmark} --help")).0, 0);
         }
     }
 }
@@ -98,13 +115,18 @@ fn benchmark_commands_exist_but_are_hidden_from_help() {
 #[test]
 fn usage_errors_suggest_tributary_commands() {
     let working_dir = Path::new(".");
-    expect(working_dir, "swep", 2, &["'sweep'", "Usage: tributary <COMMAND>"]);
-    expect(working_dir, "model verfy", 2, &["'verify'", "Usage: tributary model"]);
-    expect(working_dir, "run s.toml", 2, &["Usage: tributary run --out <DIR>"]);
-    expect(working_dir, "verify release", 2, &["use `tributary model verify`"]);
-    expect(working_dir, "help verify", 2, &["use `tributary model verify`"]);
-    expect(working_dir, "simulate run", 2, &["use `tributary run`"]);
-    expect(working_dir, "serve", 2, &["`tributary node serve` or `tributary aggregator serve`"]);
+    assert_output(working_dir, "swep", 2, &["'sweep'", "Usage: tributary <COMMAND>"]);
+    assert_output(working_dir, "model verfy", 2, &["'verify'", "Usage: tributary model"]);
+    assert_output(working_dir, "run s.toml", 2, &["Usage: tributary run --out <DIR>"]);
+    assert_output(working_dir, "verify release", 2, &["use `tributary model verify`"]);
+    assert_output(working_dir, "help verify", 2, &["use `tributary model verify`"]);
+    assert_output(working_dir, "simulate run", 2, &["use `tributary run`"]);
+    assert_output(
+        working_dir,
+        "serve",
+        2,
+        &["`tributary node serve` or `tributary aggregator serve`"],
+    );
 }
 
 #[test]
@@ -112,18 +134,20 @@ fn hints_name_the_program_that_was_called() {
     let folder = tempfile::tempdir().unwrap();
     let working_dir = folder.path();
     let init = "aggregator init --host localhost --data-dir";
-    expect(
+    assert_output(
         working_dir,
         &format!("{init} one"),
         0,
         &["next: tributary aggregator serve --data-dir"],
     );
-    expect(working_dir, "job status none --data-dir one", 1, &["`tributary job list`"]);
-    expect(working_dir, "node status --data-dir none", 1, &["`tributary node enrol`"]);
+    assert_output(working_dir, "job status none --data-dir one", 1, &["`tributary job list`"]);
+    assert_output(working_dir, "node status --data-dir none", 1, &["`tributary node enrol`"]);
     assert!(
-        call(SIMULATE, working_dir, &format!("{init} two")).1.contains("next: aggregator serve")
+        run_program(SIMULATE, working_dir, &format!("{init} two"))
+            .1
+            .contains("next: aggregator serve")
     );
-    let (_, text) = call(SIMULATE, working_dir, "aggregator job status none --data-dir two");
+    let (_, text) = run_program(SIMULATE, working_dir, "aggregator job status none --data-dir two");
     assert!(text.contains("`aggregator job list`"), "{text}");
 }
 
@@ -131,36 +155,61 @@ fn hints_name_the_program_that_was_called() {
 fn a_query_goes_to_local_files_or_to_agencies() {
     let folder = folder_with_tables();
     let working_dir = folder.path();
-    let local = format!("query --data tables --noise 0 --format csv {COUNT}");
-    expect(working_dir, &local, 0, &["\n120\n"]);
-    expect(working_dir, &format!("TRIBUTARY_IDENTITY=ada {local}"), 0, &["\n120\n"]);
+    let local = format!("query --data tables --noise 0 --format csv {COUNT_SQL}");
+    assert_output(working_dir, &local, 0, &["\n120\n"]);
+    assert_output(working_dir, &format!("TRIBUTARY_IDENTITY=ada {local}"), 0, &["\n120\n"]);
 
-    expect(working_dir, "aggregator init --host localhost --data-dir central", 0, &[]);
+    assert_output(working_dir, "aggregator init --host localhost --data-dir central", 0, &[]);
     let no_dataset = ["no agency has a dataset visits", "`tributary catalogue search`"];
-    expect(working_dir, &format!("query --data-dir central {COUNT}"), 1, &no_dataset);
-    expect(working_dir, &format!("TRIBUTARY_AGGREGATOR_DIR=central query {COUNT}"), 1, &no_dataset);
+    assert_output(working_dir, &format!("query --data-dir central {COUNT_SQL}"), 1, &no_dataset);
+    assert_output(
+        working_dir,
+        &format!("TRIBUTARY_AGGREGATOR_DIR=central query {COUNT_SQL}"),
+        1,
+        &no_dataset,
+    );
     let no_identity = ["ada", "create an identity with `tributary connect`"];
-    expect(working_dir, &format!("query --identity ada {COUNT}"), 1, &no_identity);
-    expect(working_dir, &format!("TRIBUTARY_IDENTITY=ada query {COUNT}"), 1, &no_identity);
+    assert_output(working_dir, &format!("query --identity ada {COUNT_SQL}"), 1, &no_identity);
+    assert_output(
+        working_dir,
+        &format!("TRIBUTARY_IDENTITY=ada query {COUNT_SQL}"),
+        1,
+        &no_identity,
+    );
     // An option outranks the environment.
-    let both = format!("TRIBUTARY_IDENTITY=ada query --data-dir central {COUNT}");
-    expect(working_dir, &both, 1, &no_dataset);
-    expect(working_dir, "TRIBUTARY_IDENTITY=ada job --data-dir central list", 0, &["no job yet"]);
-    expect(working_dir, "TRIBUTARY_IDENTITY=ada job list --data-dir central", 0, &["no job yet"]);
+    let both = format!("TRIBUTARY_IDENTITY=ada query --data-dir central {COUNT_SQL}");
+    assert_output(working_dir, &both, 1, &no_dataset);
+    assert_output(
+        working_dir,
+        "TRIBUTARY_IDENTITY=ada job --data-dir central list",
+        0,
+        &["no job yet"],
+    );
+    assert_output(
+        working_dir,
+        "TRIBUTARY_IDENTITY=ada job list --data-dir central",
+        0,
+        &["no job yet"],
+    );
 }
 
 #[test]
 fn query_needs_exactly_one_data_source() {
     let working_dir = Path::new(".");
-    expect(
+    assert_output(
         working_dir,
         "query q",
         2,
         &["--data DATADIR", "--identity DIR", "Usage: tributary query"],
     );
-    expect(working_dir, "query q --data d --identity i", 2, &["--identity is for real agencies"]);
-    expect(working_dir, "query q --data d --study s", 2, &["--study is for real agencies"]);
-    expect(working_dir, "query q --identity i --seed 1", 2, &["--seed is for local files"]);
+    assert_output(
+        working_dir,
+        "query q --data d --identity i",
+        2,
+        &["--identity is for real agencies"],
+    );
+    assert_output(working_dir, "query q --data d --study s", 2, &["--study is for real agencies"]);
+    assert_output(working_dir, "query q --identity i --seed 1", 2, &["--seed is for local files"]);
 }
 
 #[test]
@@ -168,13 +217,17 @@ fn completions_and_manual_pages_describe_tributary() {
     let folder = tempfile::tempdir().unwrap();
     let working_dir = folder.path();
     for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
-        let script =
-            expect(working_dir, &format!("completions {shell}"), 0, &["tributary", "share-budget"]);
+        let script = assert_output(
+            working_dir,
+            &format!("completions {shell}"),
+            0,
+            &["tributary", "share-budget"],
+        );
         assert!(!script.contains("inventory"), "{shell}");
     }
-    expect(working_dir, "man --out .", 0, &[]);
+    assert_output(working_dir, "man --out .", 0, &[]);
     for page in ["tributary", "tributary-model-verify", "tributary-node-study-approve"] {
         assert!(working_dir.join(format!("{page}.1")).is_file(), "{page}");
     }
-    expect(working_dir, "man --out missing", 1, &["cannot write manual pages into missing"]);
+    assert_output(working_dir, "man --out missing", 1, &["cannot write manual pages into missing"]);
 }

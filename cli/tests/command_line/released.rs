@@ -5,7 +5,8 @@ use tributary_cli::respell_commands;
 
 use super::{flatten_matches, parse, parse_separate};
 
-/// Each command line of `released.txt`, and whether it is complete. The others may lack or contradict another option.
+/// Returns each command line of `released.txt`, and whether it is valid as it stands. A line with an appended option
+/// may require or conflict with another option.
 fn released_lines() -> Vec<(String, bool)> {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/command_line/released.txt");
     let text = std::fs::read_to_string(path).unwrap();
@@ -40,7 +41,7 @@ fn tributary_hands_the_same_arguments_to_the_same_program() {
     let mut failures = Vec::new();
     for (mut line, _) in released_lines() {
         let command = line.split(' ').nth(1).unwrap();
-        // These describe or serve the separate program itself.
+        // These commands are specific to each executable, so `tributary` does not forward them.
         if ["completions", "man", "trainer"].contains(&command) {
             continue;
         }

@@ -18,8 +18,8 @@ def open_result(scene: Scene, *command: str) -> Person:
     )["job"]
     bob = scene.sign_in("operator/bob")
     assert bob.go(f"/jobs/{job}") == 200
-    bob.follow("Its answer")
-    bob.reads("What was asked", "Cost to each agency")
+    bob.follow("View answer")
+    bob.reads("Query description", "Cost to each agency")
     with tempfile.TemporaryDirectory() as folder:
         assert (
             json.loads(bob.download("JSON", pathlib.Path(folder)).read_text())["job"]

@@ -97,7 +97,7 @@ def set_up(stack):
     assert "the provider refuses the client" in call("node", "check-config")
     secret.write_text("s3cret")
     assert "sign_in" not in call("node", "check-config")
-    start(stack, "desk", command("node", "desk", "--service"), "the desk serves")
+    start(stack, "desk", command("node", "desk", "--service"), "the desk is listening")
     details = [
         "--full-name",
         SCRIPT,

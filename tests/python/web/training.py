@@ -51,15 +51,15 @@ def trains_from_the_form(scene: Scene) -> None:
     ada.page.get_by_label("Target", exact=True).select_option("late")
     ada.page.get_by_role("checkbox", name="humid").uncheck()
     ada.fill({"Epsilon": "0,5", "Purpose": f"Predict {SCRIPT} delays"})
-    ada.press("See what it costs")
+    ada.press("Preview cost")
     ada.reads("Nothing was submitted", "Not possible: enter a positive number")
     # The study allows epsilon 1.
     ada.fill({"Epsilon": "3"})
-    ada.press("See what it costs")
+    ada.press("Preview cost")
     assert ada.page.get_by_role("button", name="Submit to").count() == 0, ada.said()
     ada.fill({"Epsilon": "0.5"})
     ada.page.get_by_role("radio", name="None", exact=True).check()
-    ada.press("See what it costs")
+    ada.press("Preview cost")
     ada.reads(
         "At most epsilon 0.", SCRIPT, "distance, hour, month, origin, precip, visib"
     )
@@ -108,7 +108,7 @@ def trains_from_a_file(scene: Scene) -> None:
     ada.reads("Nothing was submitted", "datset")
     editor = ada.page.get_by_label("Text of the job file")
     editor.fill(editor.input_value().replace("datset", "dataset"))
-    ada.press("See what it costs")
+    ada.press("Preview cost")
     ada.press("Submit to 5 agencies")
     # Its model's documents name the agencies, which no policy lets pass by itself.
     ada.waits_for("It waits for a data steward at ")

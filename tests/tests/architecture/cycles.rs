@@ -36,7 +36,11 @@ const KNOWN_CYCLES: &[&str] = &[
 #[test]
 fn no_import_cycle_has_more_than_three_files() {
     let found = in_every_crate(oversized_cycles);
-    assert!(found.is_empty(), "move what several need below them:\n{}\n", found.join("\n"));
+    assert!(
+        found.is_empty(),
+        "break these cycles by moving shared items to a lower-level module:\n{}\n",
+        found.join("\n")
+    );
 }
 
 #[test]
@@ -68,19 +72,23 @@ fn modules(src: &Path) -> Modules {
             |part: &&str| part.ends_with("tests") || ["fixtures", "conformance"].contains(part);
         if !parts.iter().any(is_test) {
             parts.pop_if(|last| ["mod", "lib", "main"].contains(last));
-            found.insert(parts.join("::"), code(&std::fs::read_to_string(&file).unwrap()));
+            found.insert(
+                parts.join("::"),
+                production_code(&std::fs::read_to_string(&file).unwrap()),
+            );
         }
     }
     found
 }
 
 /// Strips comments and the trailing test module.
-fn code(text: &str) -> String {
+fn production_code(text: &str) -> String {
     let lines: Vec<&str> = text.lines().collect();
-    let is_marked =
+    let is_cfg_test =
         |line: &str| line.starts_with("#[cfg(test)]") || line.starts_with("#[cfg(all(test");
-    let opens_tests =
-        |two: &[&str]| is_marked(two[0]) && two[1].contains("mod ") && two[1].ends_with('{');
+    let opens_tests = |line_pair: &[&str]| {
+        is_cfg_test(line_pair[0]) && line_pair[1].contains("mod ") && line_pair[1].ends_with('{')
+    };
     let lines = lines[..lines.windows(2).position(opens_tests).unwrap_or(lines.len())].iter();
     lines.map(|line| line.split("//").next().unwrap_or_default()).collect::<Vec<_>>().join("\n")
 }
@@ -95,16 +103,16 @@ fn paths(code: &str) -> Vec<(bool, String)> {
             continue;
         };
         let is_public = rest.trim_end().ends_with("pub") || rest.trim_end().ends_with(')');
-        expand("", tree, &mut |path| found.push((is_public, path)));
+        expand_use_tree("", tree, &mut |path| found.push((is_public, path)));
         rest += after;
     }
-    let is_part = |c: char| c.is_alphanumeric() || c == '_' || c == ':';
-    let words = rest.split(|c| !is_part(c)).filter(|word| word.contains("::"));
+    let is_path_char = |c: char| c.is_alphanumeric() || c == '_' || c == ':';
+    let words = rest.split(|c| !is_path_char(c)).filter(|word| word.contains("::"));
     found.extend(words.map(|word| (false, word.to_owned())));
     found
 }
 
-fn expand(before: &str, tree: &str, each: &mut impl FnMut(String)) {
+fn expand_use_tree(prefix: &str, tree: &str, on_path: &mut impl FnMut(String)) {
     let (mut depth, mut start) = (0, 0);
     for (at, c) in tree.char_indices().chain([(tree.len(), ',')]) {
         match c {
@@ -116,12 +124,13 @@ fn expand(before: &str, tree: &str, each: &mut impl FnMut(String)) {
                 match part.split_once('{') {
                     Some((head, inner)) => {
                         let inner = inner.rsplit_once('}').map_or(inner, |(inner, _)| inner);
-                        expand(&format!("{before}{}", head.trim()), inner, each);
+                        expand_use_tree(&format!("{prefix}{}", head.trim()), inner, on_path);
                     }
                     None if part.is_empty() => {}
-                    None => {
-                        each(format!("{before}{}", part.split(" as ").next().unwrap_or_default()))
-                    }
+                    None => on_path(format!(
+                        "{prefix}{}",
+                        part.split(" as ").next().unwrap_or_default()
+                    )),
                 }
             }
             _ => {}
@@ -129,28 +138,28 @@ fn expand(before: &str, tree: &str, each: &mut impl FnMut(String)) {
     }
 }
 
-/// The module that a path from `from` leads to, and the name in it.
+/// Resolves a path written in module `from` to its target module and the item's name in that module.
 fn resolve(modules: &Modules, from: &str, path: &str) -> Option<(String, String)> {
-    let mut at: Vec<&str> = from.split("::").filter(|part| !part.is_empty()).collect();
+    let mut module_path: Vec<&str> = from.split("::").filter(|part| !part.is_empty()).collect();
     let mut names = path.split("::").map(str::trim).peekable();
     match names.peek()? {
-        &"crate" => at.clear(),
+        &"crate" => module_path.clear(),
         &"self" | &"super" => {}
-        first if modules.contains_key(&[&at[..], &[first]].concat().join("::")) => {}
+        first if modules.contains_key(&[&module_path[..], &[first]].concat().join("::")) => {}
         _ => return None,
     }
     names.next_if_eq(&"crate");
     while let Some(step) = names.next_if(|name| ["self", "super"].contains(name)) {
         if step == "super" {
-            at.pop();
+            module_path.pop();
         }
     }
     while let Some(name) =
-        names.next_if(|name| modules.contains_key(&[&at[..], &[name]].concat().join("::")))
+        names.next_if(|name| modules.contains_key(&[&module_path[..], &[name]].concat().join("::")))
     {
-        at.push(name);
+        module_path.push(name);
     }
-    Some((at.join("::"), names.next().unwrap_or_default().to_owned()))
+    Some((module_path.join("::"), names.next().unwrap_or_default().to_owned()))
 }
 
 /// Returns the cycles that have too many files.
@@ -212,9 +221,10 @@ fn cycles(edges: &Edges, max_size: usize) -> Vec<Vec<String>> {
     };
     let reached: BTreeMap<&String, BTreeSet<String>> =
         edges.keys().map(|at| (at, reach(at))).collect();
-    let component_of = |one: &String| {
-        let back = |other: &&String| reached.get(other).is_some_and(|all| all.contains(one));
-        reached[one].iter().filter(back).cloned().collect::<Vec<_>>()
+    let component_of = |module: &String| {
+        let reaches_back =
+            |other: &&String| reached.get(other).is_some_and(|all| all.contains(module));
+        reached[module].iter().filter(reaches_back).cloned().collect::<Vec<_>>()
     };
     let all: BTreeSet<Vec<String>> = edges.keys().map(component_of).collect();
     all.into_iter().filter(|cycle| cycle.len() > max_size).collect()
@@ -223,7 +233,7 @@ fn cycles(edges: &Edges, max_size: usize) -> Vec<Vec<String>> {
 #[test]
 fn cycle_detection_ignores_imports_from_ancestors() {
     let cycles_in = |files: &[(&str, &str)]| {
-        let modules = files.iter().map(|(name, text)| ((*name).to_owned(), code(text)));
+        let modules = files.iter().map(|(name, text)| ((*name).to_owned(), production_code(text)));
         oversized_cycles(&modules.collect())
     };
     let ring = [
@@ -235,8 +245,8 @@ fn cycle_detection_ignores_imports_from_ancestors() {
         ("d::e", "use crate::{x, a::A};"),
     ];
     assert_eq!(cycles_in(&ring), [["a", "b", "c", "d::e"]]);
-    let cut = [&ring[..5], &[("d::e", "// use crate::a::A;\nuse super::D;")]].concat();
-    assert!(cycles_in(&cut).is_empty());
+    let broken_ring = [&ring[..5], &[("d::e", "// use crate::a::A;\nuse super::D;")]].concat();
+    assert!(cycles_in(&broken_ring).is_empty());
 }
 
 #[test]
@@ -250,7 +260,7 @@ fn a_cycle_of_folders_is_found_where_no_files_form_one() {
         ("b::y", "use crate::a::y::Y;"),
     ];
     let mut modules: Modules =
-        files.iter().map(|(name, text)| ((*name).to_owned(), code(text))).collect();
+        files.iter().map(|(name, text)| ((*name).to_owned(), production_code(text))).collect();
     assert!(cycles(&imports(&modules), 1).is_empty());
     assert_eq!(top_level_cycles(&modules), [["a", "b"]]);
     modules.remove("b::y");

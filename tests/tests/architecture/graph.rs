@@ -47,18 +47,18 @@ struct Resolve {
 #[derive(Deserialize)]
 struct Node {
     id: String,
-    deps: Vec<Used>,
+    deps: Vec<ResolvedDependency>,
     features: BTreeSet<String>,
 }
 
 #[derive(Deserialize)]
-struct Used {
+struct ResolvedDependency {
     pkg: String,
-    dep_kinds: Vec<Kind>,
+    dep_kinds: Vec<DependencyKind>,
 }
 
 #[derive(Deserialize)]
-struct Kind {
+struct DependencyKind {
     kind: Option<String>,
 }
 
@@ -97,40 +97,42 @@ pub fn resolved(metadata: &Metadata) -> Edges {
     let packages: BTreeMap<_, _> = metadata.packages.iter().map(|p| (p.id.as_str(), p)).collect();
     let mut edges = Edges::new();
     for node in &metadata.resolve.nodes {
-        let user = packages[node.id.as_str()];
+        let dependent = packages[node.id.as_str()];
         let built = node.deps.iter().filter(|used| {
             used.dep_kinds.iter().any(|dependency| dependency.kind.as_deref() != Some("dev"))
         });
         let names = built.map(|used| packages[used.pkg.as_str()].name.clone());
         // Two versions of one package count as one: a rule names a package.
-        let uses: &mut BTreeSet<_> = edges.entry(user.name.clone()).or_default();
-        uses.extend(names.filter(|name| is_switched_on(user, name, &node.features)));
+        let uses: &mut BTreeSet<_> = edges.entry(dependent.name.clone()).or_default();
+        uses.extend(names.filter(|name| is_enabled(dependent, name, &node.features)));
     }
     edges
 }
 
-/// Whether a dependency that is listed is really built: cargo also lists an optional one that is
-/// only named weakly (`name?/feature`) by a feature that is on.
-fn is_switched_on(user: &Package, used: &str, active: &BTreeSet<String>) -> bool {
-    let declared: Vec<_> = user.dependencies.iter().filter(|d| d.name == used).collect();
+/// Whether a listed dependency is actually built. Cargo also lists an optional dependency that an enabled feature
+/// references only weakly (`name?/feature`).
+fn is_enabled(dependent: &Package, used: &str, active: &BTreeSet<String>) -> bool {
+    let declared: Vec<_> = dependent.dependencies.iter().filter(|d| d.name == used).collect();
     declared.iter().any(|dependency| {
         let name = dependency.rename.as_deref().unwrap_or(used);
-        let (whole, part) = (format!("dep:{name}"), format!("{name}/"));
-        let switches = |what: &String| *what == name || *what == whole || what.starts_with(&part);
-        let features = user.features.iter().filter(|(feature, _)| active.contains(*feature));
-        !dependency.optional || features.flat_map(|(_, on)| on).any(switches)
+        let (dep_entry, feature_prefix) = (format!("dep:{name}"), format!("{name}/"));
+        let enables = |entry: &String| {
+            *entry == name || *entry == dep_entry || entry.starts_with(&feature_prefix)
+        };
+        let features = dependent.features.iter().filter(|(feature, _)| active.contains(*feature));
+        !dependency.optional || features.flat_map(|(_, entries)| entries).any(enables)
     })
 }
 
 /// Returns a package's transitive dependencies, each with the package through which it was reached.
 pub fn transitive_dependencies(edges: &Edges, from: &str) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
-    let mut open = VecDeque::from([from.to_owned()]);
-    while let Some(user) = open.pop_front() {
-        for used in edges.get(&user).into_iter().flatten() {
+    let mut queue = VecDeque::from([from.to_owned()]);
+    while let Some(dependent) = queue.pop_front() {
+        for used in edges.get(&dependent).into_iter().flatten() {
             if used != from && !found.contains_key(used) {
-                found.insert(used.clone(), user.clone());
-                open.push_back(used.clone());
+                found.insert(used.clone(), dependent.clone());
+                queue.push_back(used.clone());
             }
         }
     }
@@ -140,8 +142,8 @@ pub fn transitive_dependencies(edges: &Edges, from: &str) -> BTreeMap<String, St
 /// Formats the dependency path to `to` for an error message.
 pub fn format_path(reached: &BTreeMap<String, String>, to: &str) -> String {
     let mut steps = vec![to];
-    while let Some(user) = reached.get(*steps.last().unwrap()) {
-        steps.push(user);
+    while let Some(dependent) = reached.get(*steps.last().unwrap()) {
+        steps.push(dependent);
     }
     steps.reverse();
     steps.join(" -> ")
@@ -151,7 +153,7 @@ pub fn format_path(reached: &BTreeMap<String, String>, to: &str) -> String {
 fn transitive_dependencies_record_their_path() {
     let set = |names: &[&str]| names.iter().map(|n| (*n).to_owned()).collect::<BTreeSet<_>>();
     let edges: Edges = [("a", set(&["b"])), ("b", set(&["c", "a"])), ("d", set(&["a"]))]
-        .map(|(user, uses)| (user.to_owned(), uses))
+        .map(|(dependent, uses)| (dependent.to_owned(), uses))
         .into();
     let reached = transitive_dependencies(&edges, "a");
     assert_eq!(reached.keys().collect::<Vec<_>>(), ["b", "c"]);

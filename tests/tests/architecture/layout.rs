@@ -5,7 +5,7 @@ use std::process::Command;
 
 use tributary_tests::call::call;
 
-/// The most entries that a folder may list.
+/// Maximum number of entries in a folder.
 const MAX_ENTRIES: usize = 22;
 
 /// The folders of the root, apart from hidden ones.

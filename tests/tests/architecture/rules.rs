@@ -6,17 +6,17 @@ use super::graph::{
     Edges, declared, format_path, metadata, resolved, top_folders, transitive_dependencies,
 };
 
-/// A crate may use these crates of the workspace and no other.
+/// Each entry is a crate, the only workspace crates that it may depend on directly, and the reason.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
-    ("tributary-secagg", &[], "the protocol is proved and reviewed by itself"),
-    ("tributary-ledger", &[], "an auditor reads a record without knowing what it is about"),
-    ("tributary-value", &[], "what a text means must not depend on where it stands"),
-    ("tributary-settings", &[], "it reads any settings file and must know no particular one"),
+    ("tributary-secagg", &[], "the protocol must be reviewable in isolation"),
+    ("tributary-ledger", &[], "hash-chained logs are verified independently of their content"),
+    ("tributary-value", &[], "values must be parsed identically in every crate"),
+    ("tributary-settings", &[], "the settings parser is generic over all settings files"),
     ("tributary-dp", &[], "the privacy argument must not depend on who calls it"),
     (
         "tributary-analyses",
         &[],
-        "every party derives the same round from it, so it knows no file, noise, key or job",
+        "all parties derive identical rounds, independently of files, noise, keys and jobs",
     ),
     (
         "tributary-statistics",
@@ -29,7 +29,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "tributary-value",
             "tributary-files",
         ],
-        "a result is the same for local files and real agencies: it knows no record and no service",
+        "local and federated analyses share this crate, so it uses no records or services",
     ),
     (
         "tributary-job",
@@ -41,25 +41,25 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "tributary-ledger",
             "tributary-dp",
         ],
-        "node, aggregator, simulator and auditor derive one plan: it may rest on nothing of theirs",
+        "node, aggregator, simulator and auditor all use this crate to derive the plan",
     ),
     (
         "tributary-model-files",
         &["tributary-files", "tributary-job", "tributary-render"],
-        "a released model is read where nothing else is installed",
+        "released models must be readable without the rest of the system",
     ),
-    ("tributary-files", &[], "what is in a file must not decide how it is written"),
+    ("tributary-files", &[], "file handling is independent of file contents"),
     ("tributary-commit", &[], "it runs inside the compiler and needs only git"),
     ("tributary-proxy", &[], "the proxy variables mean the same to every client"),
     (
         "tributary-hub-client",
         &["tributary-files", "tributary-proxy"],
-        "public models are the same whoever asks for them",
+        "downloading public models is independent of the caller",
     ),
     (
         "tributary-process",
         &["tributary-files"],
-        "daemons and the simulator share it, so it may bring nothing of either",
+        "daemons and the simulator share this crate, so it must depend on neither",
     ),
     (
         "tributary-daemon",
@@ -72,7 +72,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "tributary-secagg",
             "tributary-transport",
         ],
-        "both daemons rest on it: it may rest on nothing of theirs",
+        "both daemons use this crate, so it must depend on neither",
     ),
     (
         "tributary-transport",
@@ -83,12 +83,12 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "tributary-wire",
             "tributary-secagg",
         ],
-        "TLS carries frames; no claim of the protocol may rest on it, nor it on a job",
+        "TLS only carries frames: it is independent of jobs and of the protocol's security",
     ),
     (
         "tributary-data",
         &["tributary-settings", "tributary-value", "tributary-job"],
-        "what a dataset is must not depend on who trains on it, and it has no way to send records",
+        "datasets are independent of trainers, and this crate must be unable to send records",
     ),
     (
         "tributary-convert",
@@ -98,12 +98,12 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     (
         "tributary-training",
         &["tributary-data", "tributary-job", "tributary-dp"],
-        "a trainer sees records: it must have no way to anybody who could send them",
+        "a trainer reads records, so it must not depend on code that could send them",
     ),
     (
         "tributary-torch",
         &["tributary-commit", "tributary-training", "tributary-data", "tributary-job"],
-        "libtorch is behind one trait, in a program that has no way to anybody",
+        "libtorch is isolated behind one trait, in a program without network code",
     ),
     (
         "tributary-engine",
@@ -118,7 +118,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "tributary-data",
             "tributary-training",
         ],
-        "what leaves an agency is decided without IO, so that the simulator drives the very same engine",
+        "the engine performs no IO, so that the simulator can run the production engine",
     ),
     (
         "tributary-coordinator",
@@ -130,7 +130,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "tributary-dp",
             "tributary-wire",
         ],
-        "the coordinator is free of IO, so that the simulator drives the very same one",
+        "the coordinator performs no IO, so that the simulator can run the production one",
     ),
     (
         "tributary-evidence",
@@ -141,49 +141,45 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "tributary-coordinator",
             "tributary-dp",
         ],
-        "whoever checks a job believes its files: it has no way to a service that could say otherwise",
+        "verification must rely only on a job's evidence files, never on a service",
     ),
     (
         "tributary-sql",
         &["tributary-settings", "tributary-value", "tributary-job", "tributary-dp"],
-        "a question is the same whoever asks it, and from where: it knows no agency and no service",
+        "query compilation is independent of agencies and services",
     ),
     (
         "tributary-store",
         &["tributary-daemon", "tributary-files"],
-        "the store keeps opaque bytes: it must not know what a round is",
+        "the store holds opaque bytes and is independent of the round protocol",
     ),
-    (
-        "tributary-render",
-        &["tributary-value"],
-        "how a page looks must not depend on what it is about",
-    ),
-    ("tributary-flights", &[], "public tables are made before anything of a federation is there"),
+    ("tributary-render", &["tributary-value"], "rendering is independent of a page's subject"),
+    ("tributary-flights", &[], "preparing the public tables needs no federation code"),
     (
         "tributary-launcher",
         &[],
-        "it starts the programs as operators do, and `cargo xtask` is compiled before it says a word",
+        "the launcher uses only command lines, and `cargo xtask` must compile quickly",
     ),
     (
         "xtask",
         &["tributary-flights", "tributary-launcher"],
-        "set-up and demo use the command lines that operators use, and no code",
+        "set-up and demo must use the operators' command lines, not library code",
     ),
 ];
 
-/// A crate must not reach these crates of the workspace, not even through others.
+/// Each entry is a crate, the workspace crates that it must not depend on even transitively, and the reason.
 const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     (
         "tributary-wire",
         &["tributary-transport", "tributary-coordinator", "tributary-node", "tributary-server"],
-        "what is said on the wire is the same whoever carries it",
+        "the wire format is independent of the transport and the daemons",
     ),
     ("tributary-node", AGGREGATOR, "an agency installs none of the aggregator's code"),
-    ("tributary-node", TRAINER, "libtorch is in one program, which others start"),
+    ("tributary-node", TRAINER, "only the separate trainer program links libtorch"),
     (
         "tributary-control-plane",
         &["tributary-portal", "tributary-commands", "tributary-server"],
-        "an operation is the same whether a page, a command or a call asks for it",
+        "the portal, the command line and RPCs share the control plane's operations",
     ),
     (
         "tributary-portal",
@@ -196,11 +192,11 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         "commands reach jobs through the control plane, never through running rounds",
     ),
     ("tributary-server", AGENCY, "the aggregator holds no code that touches records"),
-    ("simulate", TRAINER, "libtorch is in one program, which others start"),
+    ("simulate", TRAINER, "only the separate trainer program links libtorch"),
     (
         "tributary-federation",
         &["tributary-scenario-loader", "tributary-hub-client"],
-        "it runs what it is given, and downloads nothing",
+        "the simulated federation neither loads scenarios nor downloads files",
     ),
     (
         "tributary-scenario-loader",
@@ -210,7 +206,7 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     (
         "tributary-analysis",
         &["tributary-scenario-loader", "tributary-results"],
-        "what is measured of a model must not depend on how it is reported",
+        "model evaluation is independent of reporting",
     ),
     (
         "tributary-results",
@@ -225,7 +221,7 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     (
         "tributary-audit",
         &["tributary-scenario-loader", "tributary-results"],
-        "it measures a pipeline on records of its own",
+        "the privacy audit uses its own records, not scenarios or results",
     ),
     (
         "tributary-drafting",
@@ -235,15 +231,15 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     (
         "tributary-inference",
         &["tributary-sweep", "tributary-audit", "tributary-drafting"],
-        "it needs a released model and nothing of how that was made",
+        "inference needs only a released model, not the tools that produced it",
     ),
     (
         "tributary-simulator",
         DAEMONS,
-        "it drives their cores, and has no use for their files and sockets",
+        "the simulator runs the engine and coordinator without the daemons' files and sockets",
     ),
-    ("tributary-tests", TRAINER, "libtorch is in one program, which others start"),
-    ("tributary-benchmarks", TRAINER, "libtorch is in one program, which others start"),
+    ("tributary-tests", TRAINER, "only the separate trainer program links libtorch"),
+    ("tributary-benchmarks", TRAINER, "only the separate trainer program links libtorch"),
 ];
 
 /// Everything below `aggregator/`.
@@ -293,24 +289,28 @@ const USERS_OF_BOTH_SIDES: &[&str] = &["simulate", "tributary-tests", "tributary
 
 /// Crates on which only the listed workspace crates may depend directly.
 const RESTRICTED_CRATES: &[(&str, &[&str], &str)] = &[
-    ("tch", &["tributary-torch"], "whoever links libtorch cannot be built without it"),
-    ("torch-sys", &["tributary-torch"], "whoever links libtorch cannot be built without it"),
+    ("tch", &["tributary-torch"], "a crate that links libtorch cannot be built without it"),
+    ("torch-sys", &["tributary-torch"], "a crate that links libtorch cannot be built without it"),
     ("prost", &["tributary-wire"], "messages are parsed once, at the edge"),
     ("tonic-prost", &["tributary-transport"], "one crate carries messages"),
-    ("opendp", &["tributary-dp"], "one crate answers for noise and accounting"),
+    ("opendp", &["tributary-dp"], "one crate is responsible for noise and accounting"),
     (
         "rustls",
         &["tributary-transport", "tributary-daemon", "tributary-hub-client"],
-        "one crate decides who is let in; one shows web pages to all who come, one asks for public models",
+        "TLS is used only to authenticate members, serve web pages and download public models",
     ),
-    ("lettre", &["tributary-daemon"], "one follower sends notices, for both daemons"),
+    ("lettre", &["tributary-daemon"], "one crate sends notifications for both daemons"),
     (
         "ureq",
         &["tributary-proxy", "tributary-hub-client", "tributary-daemon", "tributary-store"],
-        "a person's command asks for public models; daemons call only whom their settings name",
+        "only user commands download models; daemons contact only configured hosts",
     ),
-    ("sqlx", &["tributary-daemon", "tributary-node", "tributary-store"], "state has two owners"),
-    ("sqlparser", &["tributary-sql"], "agencies get typed questions and never a text to parse"),
+    (
+        "sqlx",
+        &["tributary-daemon", "tributary-node", "tributary-store"],
+        "only node and aggregator have databases",
+    ),
+    ("sqlparser", &["tributary-sql"], "agencies receive compiled queries, never SQL text"),
     (
         "parquet",
         &["tributary-data", "tributary-convert", "tributary-sweep"],
@@ -331,12 +331,12 @@ const RESTRICTED_CRATES: &[(&str, &[&str], &str)] = &[
             "tributary-audit",
             "tributary-simulator",
         ],
-        "pages are for people: nothing that parties agree on may depend on them",
+        "rendered pages are for users; no protocol data may depend on them",
     ),
     (
         "tributary-launcher",
         &["xtask", "tributary-simulator", "tributary-tests", "tributary-benchmarks"],
-        "it starts the programs, as a person does: the demos end in a federation, and nothing that runs in one needs it",
+        "the launcher starts federations for demos and tests; the daemons must not need it",
     ),
     (
         "maud",
@@ -348,16 +348,16 @@ const RESTRICTED_CRATES: &[(&str, &[&str], &str)] = &[
             "tributary-node",
             "tributary-results",
         ],
-        "HTML is written where pages are",
+        "only the crates that define pages generate HTML",
     ),
     (
         "axum",
         &["tributary-daemon", "tributary-portal", "tributary-node"],
-        "HTML is served where pages are, by one listener with its limits",
+        "only the crates that define pages serve HTML, through one listener with its limits",
     ),
 ];
 
-/// A crate must not be built with these outside crates, not even through others.
+/// Each entry is a list of crates, the external crates that they must not depend on even transitively, and the reason.
 const FORBIDDEN_EXTERNAL_CRATES: &[(&[&str], &[&str], &str)] = &[
     (
         &[
@@ -375,24 +375,24 @@ const FORBIDDEN_EXTERNAL_CRATES: &[(&[&str], &[&str], &str)] = &[
     (
         &["tributary-data", "tributary-convert", "tributary-training", "tributary-torch"],
         &["tokio", "tonic", "hyper", "rustls", "socket2"],
-        "it sees records and must have no way to a network",
+        "this crate reads records, so it must have no network access",
     ),
     (SIMULATOR, &["tokio", "tonic", "sqlx"], "a simulation has no network and no database"),
     (
         &["tributary-render"],
         &["tokio", "hyper", "sqlx"],
-        "it writes text and has no way to anybody",
+        "this crate only produces text and needs no network access",
     ),
     (
         &["xtask"],
         &["tokio", "rustls", "aws-lc-sys", "sqlx"],
-        "somebody waits for it to be compiled before anything is said",
+        "users wait for this crate to compile before they see any output",
     ),
 ];
 
-/// Outside crates that nothing may be built with.
+/// External crates that must not appear in any build.
 const BANNED_CRATES: &[(&str, &str)] = &[
-    ("ring", "one provider of cryptography: with two in one program rustls panics at its start"),
+    ("ring", "rustls panics at start-up if a program has two cryptography providers"),
     ("openssl", "TLS is rustls with aws-lc; no second stack to patch"),
     ("openssl-sys", "TLS is rustls with aws-lc; no system library to match"),
     ("native-tls", "it would bring OpenSSL"),
@@ -401,10 +401,10 @@ const BANNED_CRATES: &[(&str, &str)] = &[
 /// Returns a description of every broken rule.
 fn broken_rules(declared: &Edges, resolved: &Edges) -> Vec<String> {
     let mut found = Vec::new();
-    let inside = |name: &str| declared.contains_key(name);
+    let is_workspace_crate = |name: &str| declared.contains_key(name);
     for (user, allowed, why) in ALLOWED_DEPENDENCIES {
         let uses = declared.get(*user).into_iter().flatten();
-        for used in uses.filter(|u| inside(u) && !allowed.contains(&u.as_str())) {
+        for used in uses.filter(|u| is_workspace_crate(u) && !allowed.contains(&u.as_str())) {
             found.push(format!("{user} must not use {used}: {why}"));
         }
     }
@@ -424,13 +424,16 @@ fn broken_rules(declared: &Edges, resolved: &Edges) -> Vec<String> {
         let reached = transitive_dependencies(declared, user);
         let touches = |side: &[&str]| side.iter().any(|s| s == user || reached.contains_key(*s));
         if touches(AGGREGATOR) && touches(AGENCY) {
-            found.push(format!("{user} uses both sides: only simulations and tests may"));
+            found.push(format!(
+                "{user} uses both agency and aggregator crates: only simulations and tests may"
+            ));
         }
     }
     for (used, users, why) in RESTRICTED_CRATES {
         let others = declared.iter().filter(|(u, _)| !users.contains(&u.as_str()));
         for (user, _) in others.filter(|(_, uses)| uses.contains(*used)) {
-            found.push(format!("only {} may name {used}, not {user}: {why}", users.join(", ")));
+            found
+                .push(format!("only {} may depend on {used}, not {user}: {why}", users.join(", ")));
         }
     }
     for (users, forbidden, why) in FORBIDDEN_EXTERNAL_CRATES {
@@ -438,7 +441,7 @@ fn broken_rules(declared: &Edges, resolved: &Edges) -> Vec<String> {
             let reached = transitive_dependencies(resolved, user);
             for used in forbidden.iter().filter(|f| reached.contains_key(**f)) {
                 found.push(format!(
-                    "{user} must do without {used} ({}): {why}",
+                    "{user} must not depend on {used} ({}): {why}",
                     format_path(&reached, used)
                 ));
             }
@@ -482,7 +485,7 @@ fn folders_depend_on_each_other_the_right_way() {
     let (declared, folders) = (declared(&metadata), top_folders(&metadata));
     let found = broken_between_folders(&declared, &folders);
     assert!(found.is_empty(), "\n{}\n", found.join("\n"));
-    // Each rule is broken once, to see that it is noticed.
+    // Negative control: break each rule once and check that the violation is reported.
     for (user, used, expected) in [
         ("tributary-process", "tributary-ledger", "only daemon may use proto/"),
         ("tributary-launcher", "tributary-daemon", "only daemon may use proto/"),
@@ -504,34 +507,40 @@ fn dependencies_point_the_right_way() {
     let found = broken_rules(&declared, &resolved);
     assert!(found.is_empty(), "\n{}\n", found.join("\n"));
     // A rule about a renamed crate would pass vacuously.
-    let ruled =
+    let crates_in_rules =
         ALLOWED_DEPENDENCIES.iter().map(|r| r.0).chain(FORBIDDEN_DEPENDENCIES.iter().map(|r| r.0));
-    let ruled = ruled.chain(
+    let crates_in_rules = crates_in_rules.chain(
         AGGREGATOR.iter().chain(AGENCY).chain(USERS_OF_BOTH_SIDES).chain(SIMULATOR).copied(),
     );
-    for name in ruled {
-        assert!(declared.contains_key(name), "a rule names {name}, which is no crate any more");
+    for name in crates_in_rules {
+        assert!(declared.contains_key(name), "a rule names {name}, which is not a workspace crate");
     }
     for used in ["prost", "tch", "rustls"] {
-        assert!(resolved.contains_key(used), "{used} is not in the tree: was it looked at?");
+        assert!(
+            resolved.contains_key(used),
+            "{used} is missing from the resolved graph, so its rules would pass vacuously"
+        );
     }
 }
 
 #[test]
 fn every_crate_has_a_dependency_rule() {
     for name in declared(&metadata()).keys() {
-        let ruled = ALLOWED_DEPENDENCIES.iter().any(|r| r.0 == name)
+        let has_rule = ALLOWED_DEPENDENCIES.iter().any(|r| r.0 == name)
             || FORBIDDEN_DEPENDENCIES.iter().any(|r| r.0 == name);
-        assert!(ruled, "{name}: say here what it may use");
+        assert!(
+            has_rule,
+            "{name} needs an entry in ALLOWED_DEPENDENCIES or FORBIDDEN_DEPENDENCIES"
+        );
     }
 }
 
-/// Each kind of rule is broken once, to see that it is noticed.
+/// Negative control: breaks each kind of rule once and checks that the violation is reported.
 #[test]
 fn a_broken_rule_is_noticed() {
     let metadata = metadata();
     let (declared, resolved) = (declared(&metadata), resolved(&metadata));
-    for (user, used, in_tree, expected) in [
+    for (user, used, in_resolved_graph, expected) in [
         ("tributary-secagg", "tributary-dp", false, "must not use tributary-dp"),
         ("tributary-node", "tributary-store", false, "must not use tributary-store"),
         ("tributary-training", "tributary-torch", false, "must not use tributary-torch"),
@@ -543,7 +552,7 @@ fn a_broken_rule_is_noticed() {
             "-> tributary-transport -> tributary-coordinator",
         ),
         ("tributary-training", "tributary-store", false, "only simulations and tests may"),
-        ("tributary-server", "tch", false, "only tributary-torch may name tch"),
+        ("tributary-server", "tch", false, "only tributary-torch may depend on tch"),
         ("tributary-job", "tokio", true, "tributary-coordinator -> tributary-job -> tokio"),
         ("tributary-wire", "tokio", true, "tributary-engine -> tributary-wire -> tokio"),
         (
@@ -552,11 +561,16 @@ fn a_broken_rule_is_noticed() {
             false,
             "tributary-simulator must not use tributary-node",
         ),
-        ("tributary-results", "tributary-daemon", true, "tributary-simulator must do without sqlx"),
+        (
+            "tributary-results",
+            "tributary-daemon",
+            true,
+            "tributary-simulator must not depend on sqlx",
+        ),
         ("rustls", "ring", true, "rustls -> ring"),
     ] {
         let (mut declared, mut resolved) = (declared.clone(), resolved.clone());
-        let edges = if in_tree { &mut resolved } else { &mut declared };
+        let edges = if in_resolved_graph { &mut resolved } else { &mut declared };
         edges.entry(user.to_owned()).or_default().insert(used.to_owned());
         let found = broken_rules(&declared, &resolved);
         assert!(found.iter().any(|f| f.contains(expected)), "{user} -> {used}: {found:?}");

@@ -1,4 +1,4 @@
-//! Every sample file of the repository is read by the parser that it is a sample for.
+//! Checks that every sample configuration, job and scenario file is accepted by its parser.
 
 use std::fs;
 use std::path::PathBuf;
@@ -63,7 +63,7 @@ fn sample_configurations_are_valid() {
             mapping if mapping.starts_with("mapping-") => {
                 Records::new(path.clone(), Kind::File, Some(&text)).map(drop)
             }
-            _ => Err("no test knows what this is a sample of".into()),
+            _ => Err("this test has no parser for this sample file".into()),
         };
         outcome.unwrap_or_else(|problem| panic!("{name}: {problem}"));
     }
@@ -76,7 +76,10 @@ fn the_sample_policy_allows_the_demo() {
     assert!(policy.datasets.contains(&job.dataset) && policy.modes.contains(&job.privacy.mode));
     assert!(job.privacy.epsilon.unwrap() <= policy.max_epsilon_per_job);
     assert!(job.privacy.delta <= policy.max_delta);
-    assert!(job.training.rounds < policy.max_rounds, "the statistics round comes on top");
+    assert!(
+        job.training.rounds < policy.max_rounds,
+        "max_rounds must leave room for the additional statistics round"
+    );
 }
 
 #[test]

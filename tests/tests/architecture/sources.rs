@@ -1,17 +1,18 @@
 //! Checks that source files are small and start with a module comment, that all database migrations are listed, and
-//! that only a few folders name the kinds of release.
+//! that only a few folders name the variants of `Operation` (the kinds of differentially private release).
 
 use std::path::{Path, PathBuf};
 
 /// Maximum number of lines in a source file.
 const MAX_LINES: usize = 800;
 
-/// The folders that may name a kind of release: one defines it and its cost, the other computes a node's contribution.
+/// The folders that may name a variant of `Operation`: one defines the variants and their privacy costs, and the other
+/// computes a node's contribution.
 const RELEASE_KIND_FOLDERS: [&str; 2] =
     ["proto/job/src/release/", "agency-node/engine/src/contribution/"];
 
-/// Folders that hold no source of ours.
-const NOT_OURS: [&str; 4] = ["target", ".git", ".cache", "gen"];
+/// Folders without handwritten project sources.
+const SKIPPED_FOLDERS: [&str; 4] = ["target", ".git", ".cache", "gen"];
 
 #[test]
 fn source_files_are_small_and_have_module_docs() {
@@ -32,24 +33,26 @@ fn source_files_are_small_and_have_module_docs() {
 /// An unlisted migration would never be applied.
 #[test]
 fn every_database_migration_is_listed() {
-    let owners =
+    let crates =
         [("agency-node/node", "src/state/schema.rs"), ("aggregator/store", "src/schema/mod.rs")];
     // rustfmt spreads a long entry over several lines and adds a trailing comma.
     let compact = |code: &str| code.split_whitespace().collect::<String>().replace(",)", ")");
-    for (owner, schema) in owners {
-        let owner = tributary_tests::root().join(owner);
-        let files = std::fs::read_dir(owner.join("migrations")).unwrap();
+    for (crate_dir, schema) in crates {
+        let crate_dir = tributary_tests::root().join(crate_dir);
+        let files = std::fs::read_dir(crate_dir.join("migrations")).unwrap();
         let mut files: Vec<_> =
             files.map(|file| file.unwrap().file_name().into_string().unwrap()).collect();
         files.sort();
-        let up = "../".repeat(schema.matches('/').count());
+        let to_crate_root = "../".repeat(schema.matches('/').count());
         let line = |file: &String| {
             let (number, name) = file.strip_suffix(".sql").unwrap().split_once('_').unwrap();
             let (number, name) = (number.parse::<i64>().unwrap(), name.replace('_', " "));
-            compact(&format!("({number}, \"{name}\", include_str!(\"{up}migrations/{file}\")),"))
+            compact(&format!(
+                "({number}, \"{name}\", include_str!(\"{to_crate_root}migrations/{file}\")),"
+            ))
         };
         let wanted: Vec<String> = files.iter().map(line).collect();
-        let schema = std::fs::read_to_string(owner.join(schema)).unwrap();
+        let schema = std::fs::read_to_string(crate_dir.join(schema)).unwrap();
         assert!(compact(&schema).contains(&wanted.concat()), "expected in order: {wanted:#?}");
         assert_eq!(schema.matches("include_str!").count(), wanted.len());
     }
@@ -68,27 +71,32 @@ fn operation_variants_are_named_only_in_designated_folders() {
             found.extend(lines_naming_an_operation(&text).map(|line| format!("{name}:{line}")));
         }
     }
-    assert!(found.is_empty(), "a new kind would be forgotten here:\n{}\n", found.join("\n"));
+    assert!(
+        found.is_empty(),
+        "Operation variants are named outside RELEASE_KIND_FOLDERS, where a new one could be missed:\n{}\n",
+        found.join("\n")
+    );
 }
 
-/// Lines that name a kind (`Operation::Training`, not `Operation::ALL`), tests at the end left out.
+/// Returns the numbers of the lines that name a variant (`Operation::Training`, but not `Operation::ALL`), ignoring the
+/// test module.
 fn lines_naming_an_operation(text: &str) -> impl Iterator<Item = usize> {
     let code = text.split("mod tests {").next().unwrap_or_default();
-    let names = |line: &str| {
+    let names_variant = |line: &str| {
         line.match_indices("Operation::").any(|(at, found)| {
             let mut next = line[at + found.len()..].chars();
             next.next().is_some_and(char::is_uppercase)
                 && next.next().is_some_and(char::is_lowercase)
         })
     };
-    code.lines().enumerate().filter(move |(_, line)| names(line)).map(|(i, _)| i + 1)
+    code.lines().enumerate().filter(move |(_, line)| names_variant(line)).map(|(i, _)| i + 1)
 }
 
 fn problems(text: &str) -> Vec<String> {
     let mut found = Vec::new();
     let lines = text.lines().count();
     if lines > MAX_LINES {
-        found.push(format!("{lines} lines: more than {MAX_LINES} are too many ideas for one file"));
+        found.push(format!("{lines} lines exceed the limit of {MAX_LINES}; split the file"));
     }
     if !text.starts_with("//!") {
         found
@@ -104,7 +112,7 @@ pub fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
         let (path, name) = (entry.path(), entry.file_name());
         // Follow symbolic links, but skip folders that hold no project sources.
         if path.is_dir() {
-            if !NOT_OURS.iter().any(|n| name == *n) {
+            if !SKIPPED_FOLDERS.iter().any(|n| name == *n) {
                 found.extend(files(&path, extension));
             }
         } else if extension.is_empty() || path.extension().is_some_and(|e| e == extension) {

@@ -1,7 +1,7 @@
-//! No logic reads English: product code does not search a text for a literal phrase.
+//! Checks that product code never branches on the wording of a message by searching it for a literal phrase.
 //!
-//! A message can then be reworded without changing behaviour. The check is a heuristic over source lines: it finds phrases
-//! that are written into the call, which is how such matches usually begin.
+//! A message can then be reworded without changing behaviour. The check is a heuristic over source lines: it finds
+//! phrases that are written into the call, which is how such matches usually begin.
 
 use super::sources::files;
 
@@ -27,7 +27,7 @@ const SEARCHES: [&str; 18] = [
     ".partition(\"",
 ];
 
-/// Paths that are not the product.
+/// Path fragments that identify tests and examples, which are exempt.
 const EXEMPT: [&str; 6] =
     ["tests/", "tests.rs", "fixtures", "conformance/", "kill.rs", "examples/"];
 

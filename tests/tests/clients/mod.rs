@@ -1,4 +1,5 @@
-//! The Python package, its example notebook and the R guide against real daemons, and the Python package on local files.
+//! Tests the Python package, its example notebook and the R guide against real daemons, and the Python package on local
+//! files.
 //!
 //! The Python scripts are beside this file. They find the federation in environment variables.
 
@@ -16,24 +17,24 @@ use tributary_tests::{Federation, SHORT_TIMEOUT, eventually, python, root, tool}
 use crate::identity::help::{call_with_identity, person};
 
 /// Time limit for one script, on a machine that is busy with other tests.
-const LIMIT: Duration = Duration::from_secs(600);
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The folders that `visits.py` writes.
 const AGENCIES: [&str; 3] = ["east", "north", "south"];
 
-/// What the scripts import, and the file that installs it.
+/// The modules that the scripts import, and the requirements file that installs them.
 const PANDAS: (&str, &str) = ("pandas, matplotlib", "results.txt");
 const KERNEL: (&str, &str) = ("pandas, matplotlib, nbclient, ipykernel", "notebook.txt");
 
 #[test]
 fn python_federation_api_works_on_local_files() {
     let Some(python) = interpreter(PANDAS) else { return };
-    call_within(&mut script(&python, "test_local.py"), LIMIT).ok();
+    call_within(&mut script(&python, "test_local.py"), SCRIPT_TIMEOUT).ok();
 }
 
 #[test]
 fn the_notebook_goes_from_the_catalogue_to_a_published_table_and_figure() {
-    if !runs_all() {
+    if !is_full_test_run() {
         return println!("skipped: starts a kernel and daemons; `cargo xtask test --all` runs it");
     }
     let Some(python) = interpreter(KERNEL) else { return };
@@ -42,7 +43,7 @@ fn the_notebook_goes_from_the_catalogue_to_a_published_table_and_figure() {
 
 #[test]
 fn python_reattaches_to_jobs_and_studies_at_real_agencies() {
-    if !runs_all() {
+    if !is_full_test_run() {
         return println!("skipped: trains at real agencies; `cargo xtask test --all` runs it");
     }
     let Some(python) = interpreter(PANDAS) else { return };
@@ -51,7 +52,7 @@ fn python_reattaches_to_jobs_and_studies_at_real_agencies() {
 
 #[test]
 fn the_r_guide_runs_at_real_agencies() {
-    if !runs_all() {
+    if !is_full_test_run() {
         return println!("skipped: needs R; `cargo xtask test --all` runs it");
     }
     let (Some(rscript), Some(python)) = (tool::find("Rscript"), interpreter(PANDAS)) else {
@@ -73,10 +74,10 @@ fn the_r_guide_runs_at_real_agencies() {
     let mut command = Command::new(rscript);
     command.arg(&file).current_dir(clinics.federation.root());
     command.env("PATH", env::join_paths(path).unwrap());
-    call_within(command.env("TRIBUTARY_IDENTITY", &clinics.identity), LIMIT).ok();
+    call_within(command.env("TRIBUTARY_IDENTITY", &clinics.identity), SCRIPT_TIMEOUT).ok();
 }
 
-/// Three running agencies with the dataset `visits` and its card, and a connected researcher.
+/// Three running agencies with the dataset `visits` and its dataset card, and a connected researcher.
 struct Clinics {
     federation: Federation,
     identity: PathBuf,
@@ -121,11 +122,11 @@ impl Clinics {
         if let Some((node, key)) = &self.steward {
             command.env("TEST_STEWARD_NODE", node).env("TEST_STEWARD_KEY", key);
         }
-        call_within(&mut command, LIMIT).ok();
+        call_within(&mut command, SCRIPT_TIMEOUT).ok();
     }
 }
 
-fn runs_all() -> bool {
+fn is_full_test_run() -> bool {
     env::var_os("TRIBUTARY_ALL").is_some()
 }
 
@@ -137,7 +138,7 @@ fn interpreter((modules, requirements): (&str, &str)) -> Option<PathBuf> {
     python::interpreter_with(modules, requirements, Path::new(env!("CARGO_TARGET_TMPDIR")))
 }
 
-/// A script of this folder, with the package from its sources and the program of this test run.
+/// Builds the command for a script in this folder. It uses the Python package's sources and this test run's `simulate`.
 fn script(python: &Path, name: &str) -> Command {
     let mut command = Command::new(python);
     command.arg(folder().join(name)).env("PYTHONPATH", root().join("python/src"));

@@ -52,24 +52,25 @@ fn the_charts_are_of_this_version_and_share_their_helpers() {
     }
 }
 
-/// The kubelet's layout: `key` leads to `..data/key`, and `..data` to the folder of the newest version.
+/// Reproduces the kubelet's layout: `key` is a symlink to `..data/key`, and `..data` is a symlink to the newest
+/// version's folder.
 #[test]
 fn permissions_of_a_symlinked_secret_are_checked_on_its_target() {
     let volume = tempfile::tempdir().unwrap();
-    let at = |name: &str| volume.path().join(name);
-    symlink("..data/key", at("key")).unwrap();
+    let volume_path = |name: &str| volume.path().join(name);
+    symlink("..data/key", volume_path("key")).unwrap();
     for mode in [0o440, 0o400, 0o644, 0o444, 0o460] {
         let version = format!("..{mode:o}");
-        fs::create_dir(at(&version)).unwrap();
-        let file = at(&version).join("key");
+        fs::create_dir(volume_path(&version)).unwrap();
+        let file = volume_path(&version).join("key");
         fs::write(&file, &version).unwrap();
         fs::set_permissions(&file, fs::Permissions::from_mode(mode)).unwrap();
-        symlink(&version, at("..next")).unwrap();
-        fs::rename(at("..next"), at("..data")).unwrap();
+        symlink(&version, volume_path("..next")).unwrap();
+        fs::rename(volume_path("..next"), volume_path("..data")).unwrap();
         let wanted = match mode {
             0o440 | 0o400 => Ok(version),
-            _ => Err(FileError::Exposed { path: at("key"), mode }),
+            _ => Err(FileError::Exposed { path: volume_path("key"), mode }),
         };
-        assert_eq!(read_secret(&at("key")).map(|text| text.as_str().to_owned()), wanted);
+        assert_eq!(read_secret(&volume_path("key")).map(|text| text.as_str().to_owned()), wanted);
     }
 }

@@ -1,5 +1,6 @@
-//! The FIPS build beside the ordinary one. Its programs take long to build, so tests take those in the folder that
-//! `TRIBUTARY_FIPS_BINARIES` names: after `cargo xtask package --fips` that is `target/fips/release`.
+//! Tests the FIPS build and its interoperability with the ordinary build. The FIPS programs are slow to build, so the
+//! tests use prebuilt ones from the folder in `TRIBUTARY_FIPS_BINARIES`. `cargo xtask package --fips` writes them to
+//! `target/fips/release`.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -29,7 +30,7 @@ fn require_fips(settings: &Path) {
     fs::write(settings, format!("require_fips = true\n{text}")).unwrap();
 }
 
-/// No other build compiles these packages, so nothing else notices what `cargo update` does to them.
+/// Only the FIPS build compiles these packages, so no other test detects when `cargo update` breaks them.
 #[test]
 fn the_lock_file_fits_the_fips_build() {
     let text = fs::read_to_string(tributary_tests::root().join("Cargo.lock")).unwrap();
@@ -37,12 +38,20 @@ fn the_lock_file_fits_the_fips_build() {
     let packages = lock["package"].as_array().unwrap();
     let package = |name| packages.iter().find(|p| p["name"].as_str() == Some(name)).unwrap();
     let module = package("aws-lc-fips-sys")["version"].as_str();
-    assert_eq!(module, Some("0.14.6"), "docs/trust/fips.md names release and certificate");
+    assert_eq!(
+        module,
+        Some("0.14.6"),
+        "on a version change, update the release and certificate in docs/trust/fips.md"
+    );
     let syn = |name| {
         let needs = package(name)["dependencies"].as_array().unwrap();
         needs.iter().filter_map(toml::Value::as_str).find(|need| need.starts_with("syn")).unwrap()
     };
-    assert_eq!(syn("bindgen"), syn("prettyplease"), "give both the same one in Cargo.lock");
+    assert_eq!(
+        syn("bindgen"),
+        syn("prettyplease"),
+        "bindgen and prettyplease must use the same syn version in Cargo.lock"
+    );
 }
 
 #[test]
@@ -66,7 +75,8 @@ fn fips_and_ordinary_programs_finish_secure_rounds_together() {
     let program = |program: Program, is_fips: bool| {
         if is_fips { fips.join(program.name()) } else { binaries::path(program) }
     };
-    // Nodes of both kinds in each: shares are opened and masks cancelled across the builds.
+    // Each federation mixes FIPS and ordinary nodes, so secret shares must decrypt and masks must cancel across the
+    // two builds.
     for (is_aggregator_fips, nodes_are_fips) in
         [(false, [true, true, false]), (true, [false, false, true])]
     {

@@ -1,4 +1,4 @@
-//! Packages, units, charts and alert rules, checked by the tools that consume them.
+//! Checks the packages, systemd units, Helm charts and alert rules with the tools that consume them.
 
 mod charts;
 mod fips;

@@ -10,7 +10,7 @@ use tributary_tests::call::call;
 use tributary_tests::{python, tool};
 
 fn check(arguments: &[&OsStr]) {
-    // The standard library is enough.
+    // The script needs only Python's standard library.
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let Some(python) = python::interpreter_with("json", "metrics.txt", temporary) else { return };
     call(Command::new(python).arg(python::folder().join("monitoring.py")).args(arguments)).ok();

@@ -1,5 +1,6 @@
-//! Bucket, token service, sign-in and web hooks choose their proxy as the node's own connection does. The hosts are of
-//! the reserved domain `invalid`, and the proxy is a mock that refuses every tunnel.
+//! Checks that the clients for S3, the token service (STS), single sign-on and webhooks select their proxy as the
+//! node's connection does. The hosts are in the reserved domain `invalid`, and the proxy is a mock that refuses every
+//! tunnel.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

@@ -63,7 +63,7 @@ impl Slurm {
         let daemons =
             [daemon("slurmctld", &["-D", "-c"]), daemon("slurmd", &["-D", "-N", "localhost"])];
         let slurm = Self { folder: folder.to_owned(), _daemons: daemons };
-        eventually("a node that waits for work", SHORT_TIMEOUT, || {
+        eventually("the Slurm node is idle", SHORT_TIMEOUT, || {
             let state = call(&mut slurm.command("sinfo", &["-h", "-o", "%T"])).stdout;
             if state.trim() == "idle" { Ok(()) } else { Err(state) }
         });
@@ -87,8 +87,8 @@ impl Drop for Slurm {
         // Cancel the Slurm node's jobs before stopping it.
         let _ = self.command("scancel", &["--user=root"]).status();
         for _ in 0..100 {
-            let left = self.command("squeue", &["-h"]).output();
-            if left.is_ok_and(|left| left.stdout.is_empty()) {
+            let queued_jobs = self.command("squeue", &["-h"]).output();
+            if queued_jobs.is_ok_and(|queued_jobs| queued_jobs.stdout.is_empty()) {
                 break;
             }
             std::thread::sleep(std::time::Duration::from_millis(100));
@@ -96,8 +96,8 @@ impl Drop for Slurm {
     }
 }
 
-/// The process whose command line ends like this.
-fn process(ending: &str) -> Option<String> {
+/// Returns the PID of a process whose command line ends with `ending`.
+fn find_pid(ending: &str) -> Option<String> {
     fs::read_dir("/proc").unwrap().flatten().find_map(|entry| {
         let line = fs::read(entry.path().join("cmdline")).ok()?;
         let line = String::from_utf8_lossy(&line).replace('\0', " ");
@@ -112,7 +112,8 @@ fn slurm_runs_a_sweep_and_requeues_a_killed_task() {
         println!("skipped: long; `cargo xtask test --all` runs it");
         return;
     }
-    // Without a configuration even `sbatch -V` looks for a cluster in the network.
+    // Search the `PATH` instead of running the programs: without a configuration, even `sbatch -V` looks for a cluster
+    // on the network.
     let path = std::env::var_os("PATH").unwrap_or_default();
     let has_slurm = ["sbatch", "slurmctld", "slurmd"]
         .iter()
@@ -137,19 +138,19 @@ fn slurm_runs_a_sweep_and_requeues_a_killed_task() {
         stdout.split_whitespace().skip_while(|word| *word != "job").nth(1).unwrap().to_owned();
     assert!(stdout.contains("in 2 tasks"), "{stdout}");
 
-    let killed = eventually("start the second task", SHORT_TIMEOUT, || {
-        process("--task 1/2").ok_or_else(|| slurm.queue())
+    let task_pid = eventually("the second task has started", SHORT_TIMEOUT, || {
+        find_pid("--task 1/2").ok_or_else(|| slurm.queue())
     });
-    call(Command::new("kill").args(["-KILL", &killed])).ok();
-    // Slurm lets two minutes pass before it starts a job again.
+    call(Command::new("kill").args(["-KILL", &task_pid])).ok();
+    // Slurm delays a requeued job by two minutes, so reset the task's start time below.
     let task = format!("{array}_1");
-    eventually("queue the killed task again", SHORT_TIMEOUT, || {
+    eventually("the killed task is requeued", SHORT_TIMEOUT, || {
         let queue = slurm.queue();
         if queue.contains(&format!("{task} PENDING")) { Ok(()) } else { Err(queue) }
     });
-    let now = ["update", &format!("jobid={task}"), "starttime=now"];
-    call(&mut slurm.command("scontrol", &now)).ok();
-    eventually("finish the sweep", JOB_TIMEOUT, || {
+    let start_now = ["update", &format!("jobid={task}"), "starttime=now"];
+    call(&mut slurm.command("scontrol", &start_now)).ok();
+    eventually("the sweep has finished", JOB_TIMEOUT, || {
         let queue = slurm.queue();
         if queue.is_empty() { Ok(()) } else { Err(queue) }
     });

@@ -6,7 +6,8 @@
 use std::fs;
 use std::process::Command;
 
-/// Unit, guide, and the exposure that the guide states, in tenths: 0 is closed, 100 is open.
+/// Each systemd unit, its guide, and the `systemd-analyze security` exposure score that the guide states, in tenths: 0
+/// is fully sandboxed and 100 is unrestricted.
 const UNITS: [(&str, &str, u32); 2] =
     [("agency-node.service", "agency-it.md", 14), ("aggregator.service", "central-team.md", 12)];
 
@@ -45,7 +46,7 @@ fn units_are_valid_and_expose_no_more_than_the_guides_say() {
         let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(output.status.success(), "{unit}: {stdout}\n{stderr}");
-        // A line that systemd does not understand is ignored, with a complaint.
+        // systemd ignores an unrecognised directive and only warns, with "Unknown" or "unknown".
         assert!(!stderr.contains("nknown"), "{unit}: {stderr}");
         let stated = format!("exposure level {}.{}", tenths / 10, tenths % 10);
         let text = fs::read_to_string(root.join("docs").join(guide)).unwrap();

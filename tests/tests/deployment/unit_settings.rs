@@ -1,5 +1,5 @@
-//! The settings that the guides and samples show, against the directives of the units. No systemd runs: the directives
-//! are interpreted by systemd.exec(5) and systemd.resource-control(5).
+//! Checks that the systemd units permit the ports and paths that the guides and sample configurations use. The test
+//! does not run systemd; it interprets the directives according to systemd.exec(5) and systemd.resource-control(5).
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -8,7 +8,7 @@ use std::path::Path;
 
 use tributary_tests::root;
 
-/// Each unit with its daemon's folder of guides, and its sample.
+/// Each systemd unit with its daemon's folder of guides and sample configuration.
 const DAEMONS: [(&str, &str, &str); 2] = [
     ("aggregator.service", "docs/central", "deploy/config/aggregator.toml"),
     ("agency-node.service", "docs/agency", "deploy/config/node.toml"),
@@ -16,7 +16,7 @@ const DAEMONS: [(&str, &str, &str); 2] = [
 
 /// A permission that a setting requires from the unit.
 #[derive(Debug, PartialEq)]
-enum Need {
+enum Permission {
     Listen(u16),
     Write(String),
     Read(String),
@@ -32,45 +32,46 @@ impl Unit {
     }
 
     /// The words of all assignments of a directive.
-    fn words(&self, directive: &str) -> Vec<&str> {
+    fn directive_values(&self, directive: &str) -> Vec<&str> {
         let values =
             self.0.lines().filter_map(|line| line.strip_prefix(directive)?.strip_prefix('='));
         values.flat_map(str::split_whitespace).collect()
     }
 
-    fn is(&self, directive: &str, value: &str) -> bool {
-        self.words(directive).last() == Some(&value)
+    fn has_value(&self, directive: &str, value: &str) -> bool {
+        self.directive_values(directive).last() == Some(&value)
     }
 
-    fn allows(&self, need: &Need) -> bool {
+    fn allows(&self, need: &Permission) -> bool {
         match need {
             // Lower ports need a capability.
-            Need::Listen(port) => {
-                *port >= 1024 && self.words("SocketBindAllow").contains(&&*format!("tcp:{port}"))
+            Permission::Listen(port) => {
+                *port >= 1024
+                    && self.directive_values("SocketBindAllow").contains(&&*format!("tcp:{port}"))
             }
-            Need::Write(path) => {
+            Permission::Write(path) => {
                 let places = [
                     ("StateDirectory", "/var/lib"),
                     ("LogsDirectory", "/var/log"),
                     ("ReadWritePaths", "/"),
                 ];
                 places.iter().any(|(directive, parent)| {
-                    let holds = |allowed_path: &&str| {
+                    let contains_path = |allowed_path: &&str| {
                         Path::new(path).starts_with(
                             Path::new(parent).join(allowed_path.trim_start_matches('-')),
                         )
                     };
-                    self.words(directive).iter().any(holds)
+                    self.directive_values(directive).iter().any(contains_path)
                 })
             }
-            Need::Read(path) => {
+            Permission::Read(path) => {
                 let hidden = [
                     ("ProtectHome", ["/home", "/root", "/run/user"].as_slice()),
                     ("PrivateTmp", &["/tmp", "/var/tmp"]),
                     ("PrivateDevices", &["/dev"]),
                 ];
                 !hidden.iter().any(|(directive, folders)| {
-                    self.is(directive, "yes")
+                    self.has_value(directive, "yes")
                         && folders.iter().any(|folder| Path::new(path).starts_with(folder))
                 })
             }
@@ -79,18 +80,18 @@ impl Unit {
 }
 
 /// Collects the required permissions from every `key = "value"` in a text, including prose and comments.
-fn needs(text: &str) -> Vec<Need> {
+fn required_permissions(text: &str) -> Vec<Permission> {
     let pieces: Vec<&str> = text.split(" = \"").collect();
     let need = |pair: &[&str]| {
         let key = pair[0].rsplit(|c: char| !c.is_alphanumeric() && c != '_').next()?;
         let value = pair[1].split('"').next()?;
         match key {
             "listen" | "metrics" | "address" if !value.contains("://") => {
-                Some(Need::Listen(value.rsplit_once(':')?.1.parse().ok()?))
+                Some(Permission::Listen(value.rsplit_once(':')?.1.parse().ok()?))
             }
-            "objects" if value.starts_with('/') => Some(Need::Write(value.to_owned())),
-            "to" => value.strip_prefix("file:").map(|path| Need::Write(path.to_owned())),
-            _ => value.starts_with('/').then(|| Need::Read(value.to_owned())),
+            "objects" if value.starts_with('/') => Some(Permission::Write(value.to_owned())),
+            "to" => value.strip_prefix("file:").map(|path| Permission::Write(path.to_owned())),
+            _ => value.starts_with('/').then(|| Permission::Read(value.to_owned())),
         }
     };
     pieces.windows(2).filter_map(need).collect()
@@ -100,30 +101,35 @@ fn needs(text: &str) -> Vec<Need> {
 fn the_units_allow_every_port_and_path_of_the_guides() {
     let mut all = Vec::new();
     for (name, guides, sample) in DAEMONS {
-        // The node's guides also describe the desk, which has a unit of its own.
+        // The node's guides also describe the desk (the stewards' web interface), which has its own systemd unit.
         let desk = (guides == "docs/agency").then_some("agency-node-desk.service");
         let unit = Unit::load(&[name].into_iter().chain(desk).collect::<Vec<_>>());
         let pages = fs::read_dir(root().join(guides)).unwrap().map(|entry| entry.unwrap().path());
-        // The examples of these two pages are the node's.
+        // These two shared pages use node settings in their examples.
         let shared = ["docs/notices.md", "docs/operations.md"]
             .into_iter()
             .filter(|_| guides == "docs/agency");
         for file in pages.chain(shared.chain([sample]).map(|file| root().join(file))) {
-            for need in needs(&fs::read_to_string(&file).unwrap()) {
+            for need in required_permissions(&fs::read_to_string(&file).unwrap()) {
                 assert!(unit.allows(&need), "{name} forbids {need:?} of {}", file.display());
                 all.push(need);
             }
         }
-        for other in
-            [Need::Listen(7445), Need::Write("/srv/other".into()), Need::Read("/home/a".into())]
-        {
+        for other in [
+            Permission::Listen(7445),
+            Permission::Write("/srv/other".into()),
+            Permission::Read("/home/a".into()),
+        ] {
             assert!(!unit.allows(&other), "{name} allows {other:?}");
         }
     }
-    let log = Need::Write("/var/log/tributary-node/audit.jsonl".into());
-    for expected in
-        [Need::Listen(7444), Need::Listen(9444), Need::Write("/srv/tributary".into()), log]
-    {
+    let log = Permission::Write("/var/log/tributary-node/audit.jsonl".into());
+    for expected in [
+        Permission::Listen(7444),
+        Permission::Listen(9444),
+        Permission::Write("/srv/tributary".into()),
+        log,
+    ] {
         assert!(all.contains(&expected), "{expected:?} was not found in the guides");
     }
 }
@@ -133,25 +139,28 @@ fn units_restart_without_limit_and_can_read_meminfo() {
     for (name, ..) in DAEMONS {
         let unit = Unit::load(&[name]);
         assert!(
-            unit.is("Restart", "on-failure") && unit.is("StartLimitIntervalSec", "0"),
+            unit.has_value("Restart", "on-failure") && unit.has_value("StartLimitIntervalSec", "0"),
             "{name}"
         );
-        assert!(!unit.is("ProcSubset", "pid"), "{name} hides /proc/meminfo");
+        assert!(!unit.has_value("ProcSubset", "pid"), "{name} hides /proc/meminfo");
     }
 }
 
 #[test]
 fn gpu_drop_in_allows_devices_and_jit_compilation() {
-    let gpu = Need::Read("/dev/nvidia0".into());
+    let gpu = Permission::Read("/dev/nvidia0".into());
     assert!(!Unit::load(&["agency-node.service"]).allows(&gpu));
     let unit = Unit::load(&["agency-node.service", "agency-node-gpu.conf"]);
     assert!(
         unit.allows(&gpu)
-            && unit.is("ProtectClock", "no")
-            && unit.is("MemoryDenyWriteExecute", "no")
+            && unit.has_value("ProtectClock", "no")
+            && unit.has_value("MemoryDenyWriteExecute", "no")
     );
-    assert!(unit.words("DevicePolicy").is_empty() && unit.words("DeviceAllow").is_empty());
+    assert!(
+        unit.directive_values("DevicePolicy").is_empty()
+            && unit.directive_values("DeviceAllow").is_empty()
+    );
     // Threads of torch and CUDA set their affinity and memory policy.
-    let filter = unit.words("SystemCallFilter");
+    let filter = unit.directive_values("SystemCallFilter");
     assert!(!filter.iter().any(|group| group.ends_with("@resources")), "{filter:?}");
 }

@@ -24,7 +24,8 @@ what then holds. Samples with comments are in [deploy/config](../../../deploy/co
 |---|---|
 ";
 
-/// The daemon that describes a file, its name for `reference` and its page, its title, and what it is.
+/// For each settings file: the daemon that documents it, its name (as `reference` argument and page name), its title
+/// and its description.
 const FILES: [(&str, &str, &str, &str); 7] = [
     ("node", "node", "node.toml", "In the node's data directory; `tributary node enrol` makes it."),
     (

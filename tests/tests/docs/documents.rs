@@ -9,8 +9,9 @@ use std::path::{Component, Path, PathBuf};
 
 use crate::architecture::files;
 
-/// Pages that name paths of the source, which leave out `src/`.
-const WITH_PATHS: [&str; 3] = ["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/developers/"];
+/// Pages that mention source paths. Those paths may omit `src/`.
+const PAGES_WITH_SOURCE_PATHS: [&str; 3] =
+    ["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/developers/"];
 
 /// Every page of the project by its path from the root, with its text.
 pub fn pages() -> BTreeMap<String, String> {
@@ -46,16 +47,16 @@ fn every_link_leads_somewhere() {
         for link in links(&without_code(text)) {
             let anchor = link.split_once('#').map_or("", |(_, anchor)| anchor);
             let target = target(page, link);
-            let is_there = match anchors.get(target.as_str()) {
+            let exists = match anchors.get(target.as_str()) {
                 Some(anchors) => anchor.is_empty() || anchors.contains(anchor),
                 None => tributary_tests::root().join(&target).exists(),
             };
-            if !is_there {
+            if !exists {
                 found.push(format!("{page}: {link}"));
             }
         }
     }
-    assert!(found.is_empty(), "links that lead nowhere:\n{}\n", found.join("\n"));
+    assert!(found.is_empty(), "broken links:\n{}\n", found.join("\n"));
 }
 
 #[test]
@@ -73,7 +74,10 @@ fn every_guide_is_found_from_the_readme() {
     }
     let guides = pages.keys().filter(|page| page.starts_with("docs/"));
     let unreachable_pages: Vec<_> = guides.filter(|page| !found.contains(*page)).collect();
-    assert!(unreachable_pages.is_empty(), "no way from README.md leads to {unreachable_pages:?}");
+    assert!(
+        unreachable_pages.is_empty(),
+        "not reachable by links from README.md: {unreachable_pages:?}"
+    );
 }
 
 #[test]
@@ -91,17 +95,18 @@ fn every_source_path_in_developer_docs_exists() {
         }
     }
     let mut found = Vec::new();
-    for (page, text) in pages().iter().filter(|(p, _)| WITH_PATHS.iter().any(|w| p.starts_with(w)))
+    for (page, text) in
+        pages().iter().filter(|(p, _)| PAGES_WITH_SOURCE_PATHS.iter().any(|w| p.starts_with(w)))
     {
         let text = without_code(text);
         let quoted = text.split('`').skip(1).step_by(2).filter(|word| is_path(word));
-        for word in quoted.flat_map(alternatives) {
+        for word in quoted.flat_map(expand_braces) {
             if !known.contains(word.trim_end_matches('/')) {
                 found.push(format!("{page}: {word}"));
             }
         }
     }
-    assert!(found.is_empty(), "paths that lead nowhere:\n{}\n", found.join("\n"));
+    assert!(found.is_empty(), "source paths that do not exist:\n{}\n", found.join("\n"));
 }
 
 /// Returns whether a code span is a source path rather than a command, placeholder, pattern or generated file.
@@ -114,7 +119,7 @@ fn is_path(word: &str) -> bool {
 }
 
 /// Expands `a/{b,c}.rs` to `a/b.rs` and `a/c.rs`.
-fn alternatives(word: &str) -> Vec<String> {
+fn expand_braces(word: &str) -> Vec<String> {
     let inner = word.split_once('{').and_then(|(before, rest)| {
         let (inner, after) = rest.split_once('}')?;
         Some((before, inner, after))
@@ -123,12 +128,12 @@ fn alternatives(word: &str) -> Vec<String> {
         None => vec![word.to_owned()],
         Some((before, inner, after)) => inner
             .split(',')
-            .flat_map(|one| alternatives(&format!("{before}{one}{after}")))
+            .flat_map(|one| expand_braces(&format!("{before}{one}{after}")))
             .collect(),
     }
 }
 
-/// The path from the root to which a link leads from a page.
+/// Resolves a link on `page` to a path relative to the repository root.
 fn target(page: &str, link: &str) -> String {
     let path = link.split('#').next().unwrap();
     if path.is_empty() {
@@ -166,10 +171,10 @@ fn anchors(text: &str) -> BTreeSet<String> {
         let slug_chars =
             words.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
         let name: String = slug_chars.map(|c| if c == ' ' { '-' } else { c }).collect();
-        // The second heading of a name is `name-1`.
+        // A repeated heading gets the anchor `name-1`, then `name-2`, and so on.
         let names = std::iter::once(name.clone()).chain((1..).map(|n| format!("{name}-{n}")));
-        let free = names.into_iter().find(|name| !anchors.contains(name));
-        anchors.extend(free);
+        let unused_anchor = names.into_iter().find(|name| !anchors.contains(name));
+        anchors.extend(unused_anchor);
     }
     anchors
 }
@@ -182,7 +187,7 @@ fn links_anchors_and_paths_are_parsed() {
     assert_eq!(links("[a](b.md#c) [d](https://e) [f](#g)").collect::<Vec<_>>(), ["b.md#c", "#g"]);
     assert_eq!(target("docs/a/b.md", "../c.md#d"), "docs/c.md");
     assert_eq!(target("a/b.md", "#d"), "a/b.md");
-    assert_eq!(alternatives("x/{a,b}/{c,d}.rs").len(), 4);
+    assert_eq!(expand_braces("x/{a,b}/{c,d}.rs").len(), 4);
     assert!(
         is_path("proto/job/") && is_path("plan.rs") && !is_path("cargo test") && !is_path("plan")
     );

@@ -13,7 +13,7 @@ use std::process::Command;
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::python;
 
-/// The page's ports, for agencies and for web pages; free ones take their places.
+/// The tutorial's ports for nodes and for the web portal. The test replaces them with free ports.
 const PORTS: [&str; 2] = [":7443", ":8443"];
 
 /// Prefix of a chapter's title in the script's output.
@@ -90,7 +90,7 @@ fn tutorial_runs_from_start_to_finish() {
     let release = chapter(&stdout, "3. A study and a signed release");
     assert_eq!(release.matches("Everything that was checked holds.").count(), 2, "{release}");
 
-    // The two agencies whose tables lack women come first.
+    // The fairness attribution ranks first the two agencies whose tables lack women.
     let gap = chapter(&stdout, "4. A gap between women and men");
     let (_, agencies) = gap.split_once("\n  without  ").unwrap();
     let first = agencies.lines().skip(1).take(2).filter_map(|line| line.split_whitespace().next());
@@ -126,7 +126,8 @@ fn a_project_is_made_joined_used_and_closed() {
     }
 }
 
-/// Writes an agency's table of the tutorial in a format of its own, and registers that in place of the CSV file.
+/// Shell code that converts each agency's tutorial table to a different file format, and registers it instead of the
+/// CSV file.
 const OTHER_FORMATS: &str = r#"
   options=$(python3 - $agency <<'PYTHON'
 import sys, pandas
@@ -207,25 +208,27 @@ fn run_page(page: &str, dir: &Path) -> String {
     let script = script(page).replace("source ../docs/", &docs);
     assert!(script.contains("aggregator init") && !script.contains("cargo build"));
     // Bind all ports before releasing any, so that they are distinct.
-    let taken = PORTS.map(|port| (port, TcpListener::bind("127.0.0.1:0").unwrap()));
-    let script = taken.iter().fold(script, |script, (port, free)| {
-        script.replace(port, &format!(":{}", free.local_addr().unwrap().port()))
+    let listeners = PORTS.map(|port| (port, TcpListener::bind("127.0.0.1:0").unwrap()));
+    let script = listeners.iter().fold(script, |script, (port, listener)| {
+        script.replace(port, &format!(":{}", listener.local_addr().unwrap().port()))
     });
-    drop(taken);
+    drop(listeners);
     run_script(&script, dir)
 }
 
 /// Runs a bash script in a folder with this test run's programs; returns what it printed.
 pub(super) fn run_script(script: &str, dir: &Path) -> String {
     let folder = binaries::path(Program::Tributary).parent().unwrap().to_owned();
-    let search = std::env::var_os("PATH").unwrap_or_default();
-    let search = std::env::join_paths([folder].into_iter().chain(std::env::split_paths(&search)));
+    let search_path = std::env::var_os("PATH").unwrap_or_default();
+    let search_path =
+        std::env::join_paths([folder].into_iter().chain(std::env::split_paths(&search_path)));
     // Background processes are also stopped when a command fails.
-    let safe = format!("set -eu\ntrap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n{script}");
+    let guarded_script =
+        format!("set -eu\ntrap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n{script}");
     let output = Command::new("timeout")
-        .args(["300", "bash", "-c", &safe])
+        .args(["300", "bash", "-c", &guarded_script])
         .current_dir(dir)
-        .env("PATH", search.unwrap())
+        .env("PATH", search_path.unwrap())
         .env_remove("TRIBUTARY_IDENTITY")
         .env_remove("TRIBUTARY_NODE_DIR")
         .env_remove("TRIBUTARY_AGGREGATOR_DIR")
@@ -244,12 +247,12 @@ pub(super) fn run_script(script: &str, dir: &Path) -> String {
 /// Joins all plain `sh` fences into a script that prints each chapter's title before its commands.
 pub(super) fn script(guide: &str) -> String {
     let mut out = String::new();
-    let mut inside = false;
+    let mut in_fence = false;
     for line in guide.lines() {
         match line {
-            "```sh" => inside = true,
-            "```" => inside = false,
-            _ if inside => {
+            "```sh" => in_fence = true,
+            "```" => in_fence = false,
+            _ if in_fence => {
                 out += line;
                 out.push('\n');
             }

@@ -50,7 +50,7 @@ fn every_command_in_the_readme_exists() {
 fn the_python_example_of_the_readme_prints_what_it_shows() {
     let root = tributary_tests::root();
     if !root.join(".cache/data/flights-v1").is_dir() {
-        println!("skipped: no flights data; `cargo xtask setup` brings it");
+        println!("skipped: no flights data; `cargo xtask setup` downloads it");
         return;
     }
     // numpy is the package's only dependency.
@@ -83,12 +83,14 @@ fn check(lines: impl IntoIterator<Item = (String, Line)>) {
     for (file, line) in lines {
         let key = (line.program, line.words.clone());
         let help = helps.entry(key).or_insert_with(|| help(line.program, &line.words));
-        let shown = format!("{} {}", line.program.name(), line.words.join(" "));
+        let command_text = format!("{} {}", line.program.name(), line.words.join(" "));
         match help {
-            Err(problem) => found.push(format!("{file}: `{shown}`: {problem}")),
+            Err(problem) => found.push(format!("{file}: `{command_text}`: {problem}")),
             Ok(help) => {
                 let unknown = line.options.iter().filter(|option| !has_option(help, option));
-                found.extend(unknown.map(|option| format!("{file}: `{shown}` has no {option}")));
+                found.extend(
+                    unknown.map(|option| format!("{file}: `{command_text}` has no {option}")),
+                );
             }
         }
     }
@@ -110,12 +112,12 @@ fn has_option(help: &str, option: &str) -> bool {
 
 /// The command lines of our programs in a document's code fences.
 fn command_lines(text: &str) -> BTreeSet<Line> {
-    let mut inside = false;
+    let mut in_fence = false;
     let mut code = String::new();
     for line in text.lines() {
         if line.trim_start().starts_with("```") {
-            inside = !inside;
-        } else if inside {
+            in_fence = !in_fence;
+        } else if in_fence {
             code.push_str(line);
             code.push('\n');
         }
@@ -124,7 +126,7 @@ fn command_lines(text: &str) -> BTreeSet<Line> {
 }
 
 fn command_line(text: &str) -> Option<Line> {
-    // A comment, a redirection or a pipe ends what our program sees.
+    // The program's arguments end at a comment, redirection or pipe.
     let end = [" #", " >", " |", " <"].iter().filter_map(|stop| text.find(stop)).min();
     let text = text.get(..end.unwrap_or(text.len()))?;
     let words: Vec<&str> = text.trim().trim_start_matches("$ ").split_whitespace().collect();
@@ -137,10 +139,10 @@ fn command_line(text: &str) -> Option<Line> {
     {
         return None;
     }
-    let before = rest.iter().take_while(|w| !w.starts_with('-')).map(|w| (*w).to_owned());
+    let subcommand_words = rest.iter().take_while(|w| !w.starts_with('-')).map(|w| (*w).to_owned());
     let options = rest.iter().filter(|w| w.starts_with("--") && w.len() > 2);
     let options = options.map(|w| w.split('=').next().unwrap().to_owned());
-    Some(Line { program, words: before.collect(), options: options.collect() })
+    Some(Line { program, words: subcommand_words.collect(), options: options.collect() })
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Runs the agency guide's commands for backups, lost state and migration. A backup is restored with an outdated
-//! export, the newest state is then recovered, and no budget charge is lost.
+//! Runs the agency guide's commands for backups, lost state and migration. A backup is restored with an outdated export
+//! of the privacy budget ledger, the newest state is then recovered, and no budget charge is lost.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -15,21 +15,21 @@ use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
 const PRELUDE: &str = "set -eu\ntributary() { \"$TRIBUTARY\" \"$@\"; }\nchown() { :; }\n\
                        install() { mkdir -p \"${@: -1}\"; }\n";
 
-/// The `sh` fences of a section.
+/// Returns the `sh` code blocks of a section of the agency guide.
 fn fences(page: &str, section: &str) -> Vec<String> {
     let page = tributary_tests::root().join("docs/agency").join(page);
     let text = fs::read_to_string(page).unwrap();
     let (_, text) = text.split_once(&format!("\n## {section}\n")).unwrap();
     let text = text.split("\n## ").next().unwrap();
-    let (mut all, mut inside) = (Vec::new(), false);
+    let (mut all, mut in_fence) = (Vec::new(), false);
     for line in text.lines().map(str::trim_start) {
         match line {
             "```sh" => all.push(String::new()),
             "```" => {}
-            _ if inside => *all.last_mut().unwrap() += &format!("{line}\n"),
+            _ if in_fence => *all.last_mut().unwrap() += &format!("{line}\n"),
             _ => {}
         }
-        inside = line == "```sh" || (inside && line != "```");
+        in_fence = line == "```sh" || (in_fence && line != "```");
     }
     assert!(!all.is_empty(), "{section}");
     all
@@ -42,7 +42,7 @@ struct Machine<'a> {
 }
 
 impl Machine<'_> {
-    /// Runs the commands of a fence, with the test's node as the service.
+    /// Runs the commands of a code block, translating `systemctl` calls into starting or stopping the test's node.
     fn run_fence(&mut self, fence: &str) {
         let mut lines = String::new();
         for line in fence.lines() {
@@ -91,13 +91,13 @@ fn documented_recovery_procedures_preserve_all_budget_charges() {
     let mut federation = Federation::start(&["north", "east", "isle"]);
     let backup = federation.root().join("backup");
     let (dir, old) = (federation.node("isle").dir().to_owned(), federation.root().join("old"));
-    let spend = |federation: &mut Federation| {
+    let run_job_and_list_charges = |federation: &mut Federation| {
         let job = federation.aggregator.submit(&federation.job(1));
         federation.aggregator.wait_until_done(&job);
         federation.node("isle").settled_budget("toy");
         federation.node("isle").charges()
     };
-    let before = spend(&mut federation);
+    let charges_at_backup = run_job_and_list_charges(&mut federation);
     let [back_up, restore] =
         ["Back up", "Restore"].map(|section| fences("backup-and-move.md", section).remove(0));
     let stale_ledger_fences = fences("budget.md", "The ledger is older than its head file");
@@ -106,9 +106,9 @@ fn documented_recovery_procedures_preserve_all_budget_charges() {
     };
     isle(&mut federation, &|isle| isle.run_fence(&back_up));
 
-    // The export predates this job, so the procedure has to find the newest state.
-    let later = spend(&mut federation);
-    assert!(later.len() > before.len());
+    // The backup's ledger export predates this job, so the procedure has to find the newest state.
+    let later_charges = run_job_and_list_charges(&mut federation);
+    assert!(later_charges.len() > charges_at_backup.len());
     isle(&mut federation, &|isle| {
         isle.node.terminate();
         let lines: Vec<&str> =
@@ -117,15 +117,15 @@ fn documented_recovery_procedures_preserve_all_budget_charges() {
         isle.node.try_serve().refused(&["Restore the newest node.db"]);
         isle.run_fence(&stale_ledger_fences[0]);
         isle.serve();
-        assert_eq!(isle.node.charges(), later);
+        assert_eq!(isle.node.charges(), later_charges);
         // The same procedure works with a new export.
         isle.run("tributary node budget export > /srv/backup/book.jsonl").ok();
         isle.run_fence(&restore);
-        assert_eq!(isle.node.charges(), later);
+        assert_eq!(isle.node.charges(), later_charges);
     });
 
     // The state is lost, and the export is found only after the restore.
-    let newest = spend(&mut federation);
+    let newest_charges = run_job_and_list_charges(&mut federation);
     isle(&mut federation, &|isle| {
         isle.node.terminate();
         isle.run(
@@ -137,13 +137,13 @@ fn documented_recovery_procedures_preserve_all_budget_charges() {
         assert!(restored.contains("the node does not start yet"), "{restored}");
         isle.run_fence(&stale_ledger_fences[1]);
         isle.serve();
-        assert_eq!(isle.node.charges(), newest);
+        assert_eq!(isle.node.charges(), newest_charges);
         // Move the node to another machine.
         let [from, to] = &fences("backup-and-move.md", "Another machine")[..] else { panic!() };
         isle.run_fence(from);
         fs::rename(&dir, &old).unwrap();
         isle.run_fence(to);
-        assert_eq!(isle.node.charges(), newest);
+        assert_eq!(isle.node.charges(), newest_charges);
     });
-    assert!(spend(&mut federation).len() > newest.len());
+    assert!(run_job_and_list_charges(&mut federation).len() > newest_charges.len());
 }

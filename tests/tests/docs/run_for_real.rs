@@ -1,5 +1,6 @@
-//! The README's "Run it for real", by its own commands: each party works in a folder of its own, and each agency answers the
-//! questions of `node setup` on a terminal. No file is edited, and every command of every party is counted.
+//! Runs the commands of the README's section "Run it for real": each party works in a folder of its own, and each
+//! agency answers the questions of `node setup` on a terminal. No file is edited, and every command of every party is
+//! counted.
 
 #![allow(clippy::unwrap_used)]
 
@@ -16,7 +17,7 @@ use crate::identity::setup::{free_port, shell};
 
 const AGENCIES: [&str; 5] = ["nih", "va", "doe", "hhs", "usda"];
 
-/// The questions of `node setup` before the roster, each with its answer.
+/// The prompts of `node setup` that precede the roster confirmation, each with its answer.
 const DIALOGUE: [(&str, &str); 20] = [
     ("The table's file", "visits.csv"),
     ("[visits]", ""),
@@ -60,7 +61,7 @@ impl Terminal {
         Self { child, log, seen: 0 }
     }
 
-    /// Waits for words, and returns what was shown before them.
+    /// Waits until `words` appear on the terminal, and returns the output that preceded them.
     fn expect(&mut self, words: &str) -> String {
         let shown = eventually(words, SHORT_TIMEOUT, || {
             let log = String::from_utf8_lossy(&fs::read(&self.log).unwrap()).into_owned();
@@ -107,13 +108,13 @@ fn five_agencies_give_a_first_answer_after_eleven_commands() {
         root.path().join(name)
     };
     let central = folder("central");
-    let hand_over = |name: &str| {
+    let deliver_invitation = |name: &str| {
         let file = format!("{name}.invitation");
         fs::rename(central.join("invitations").join(&file), folder(name).join(&file)).unwrap();
         folder(name)
     };
     let mut commands = 0;
-    let mut counted = |line: &str| {
+    let mut count_command = |line: &str| {
         assert!(
             !line.contains([';', '|', '$', '>']) && !line.contains("&&"),
             "one command: {line}"
@@ -122,17 +123,17 @@ fn five_agencies_give_a_first_answer_after_eleven_commands() {
         line.to_owned()
     };
 
-    call(&mut shell(&counted(init), &central)).ok();
-    let mut serve = shell(&counted(serve.strip_suffix('&').unwrap()), &central);
+    call(&mut shell(&count_command(init), &central)).ok();
+    let mut serve = shell(&count_command(serve.strip_suffix('&').unwrap()), &central);
     let mut aggregator = Process::spawn("aggregator", &mut serve, &central.join("log"));
-    call(&mut shell(&counted(invite), &central)).ok();
+    call(&mut shell(&count_command(invite), &central)).ok();
     aggregator.wait_for_log("aggregator serves", SHORT_TIMEOUT);
 
     let mut terminals = AGENCIES.map(|agency| {
-        let folder = hand_over(agency);
+        let folder = deliver_invitation(agency);
         let rows = "heart,4,a\nlung,12,b\n".repeat(1000);
         fs::write(folder.join("visits.csv"), format!("ward,days,name\n{rows}")).unwrap();
-        Terminal::start(&counted(&setup.replace("nih", agency)), &folder)
+        Terminal::start(&count_command(&setup.replace("nih", agency)), &folder)
     });
     for (question, answer) in DIALOGUE {
         for terminal in &mut terminals {
@@ -140,8 +141,8 @@ fn five_agencies_give_a_first_answer_after_eleven_commands() {
             terminal.type_line(answer);
         }
     }
-    // The confirmation call: all parties read out the same fingerprint.
-    let confirmed = call(&mut shell(&counted(roster), &central)).last_line();
+    // Simulate the out-of-band check in which all parties compare the roster's fingerprint.
+    let confirmed = call(&mut shell(&count_command(roster), &central)).last_line();
     assert!(confirmed.starts_with("5:"), "{confirmed}");
     for terminal in &mut terminals {
         let shown = terminal.expect("The fingerprint that they all have confirmed");
@@ -153,8 +154,8 @@ fn five_agencies_give_a_first_answer_after_eleven_commands() {
         assert!(!fs::read_to_string(&terminal.log).unwrap().contains(PASSPHRASE));
     }
     // `doctor` changes nothing. Polling it replaces the time that human operators would take.
-    let is_ready = |party: &str, data_dir: &str, folder: &Path| {
-        eventually("nothing prevents work", SHORT_TIMEOUT, || {
+    let wait_until_ready = |party: &str, data_dir: &str, folder: &Path| {
+        eventually("`doctor` reports no problem", SHORT_TIMEOUT, || {
             let doctor = call(&mut shell(
                 &format!("tributary {party} doctor --data-dir {data_dir}"),
                 folder,
@@ -162,12 +163,12 @@ fn five_agencies_give_a_first_answer_after_eleven_commands() {
             (doctor.code == Some(0)).then_some(()).ok_or(doctor.stdout)
         });
     };
-    is_ready("aggregator", "aggregator", &central);
-    is_ready("node", "node", &folder("nih"));
+    wait_until_ready("aggregator", "aggregator", &central);
+    wait_until_ready("node", "node", &folder("nih"));
 
-    let researcher = hand_over("ada");
-    call(&mut shell(&counted(connect), &researcher)).ok();
-    let answer = call_within(&mut shell(&counted(query), &researcher), JOB_TIMEOUT).ok();
+    let researcher = deliver_invitation("ada");
+    call(&mut shell(&count_command(connect), &researcher)).ok();
+    let answer = call_within(&mut shell(&count_command(query), &researcher), JOB_TIMEOUT).ok();
     assert!(answer.contains("5 agencies. Cost to each agency"), "{answer}");
     let heart = answer.lines().find_map(|line| line.trim_start().strip_prefix("heart")).unwrap();
     let count: f64 = heart.split_whitespace().next().unwrap().replace(',', "").parse().unwrap();

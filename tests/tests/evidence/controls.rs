@@ -1,5 +1,5 @@
-//! The controls of NIST SP 800-53 that the programs help to meet, from `controls.toml`: as a page, and as an OSCAL
-//! component definition. A control without tests, or with one that is gone, is noticed.
+//! Generates a documentation page and an OSCAL component definition from `controls.toml`, which lists the NIST SP
+//! 800-53 controls that the programs help to meet. Every control must cite tests that exist.
 
 use std::path::Path;
 use std::process::Command;
@@ -42,7 +42,7 @@ struct Control {
     /// The identifier as in the catalog: `sc-8.1` for SC-8(1).
     id: String,
     title: String,
-    /// Names of components.
+    /// Names of the components that implement the control. `does` describes how they do so.
     of: Vec<String>,
     does: String,
     /// The organisation's remaining responsibility.
@@ -57,16 +57,18 @@ fn every_control_has_tests_that_exist() {
     let tests = super::tests();
     let mut page = table.head.clone();
     page += "\n| control | in | what the program does | what is left to you | tests |\n|---|---|---|---|---|\n";
-    for Control { id, title, of, does, left, tests: named } in &table.control {
+    for Control { id, title, of, does, left, tests: test_names } in &table.control {
         let is_known = |name: &String| table.component.iter().any(|known| known.name == *name);
         assert!(!of.is_empty() && of.iter().all(is_known), "{id}: of {of:?}");
-        assert!(!named.is_empty(), "{id} is claimed without a test");
+        assert!(!test_names.is_empty(), "{id} is claimed without a test");
         let link = |name: &String| {
             let folder = tests.get(name).unwrap_or_else(|| panic!("{id}: there is no test {name}"));
             format!("[`{name}`](../../{folder}/)")
         };
-        let links = named.iter().map(link).collect::<Vec<_>>().join(", ");
-        let label = id.split_once('.').map_or(id.clone(), |(base, more)| format!("{base}({more})"));
+        let links = test_names.iter().map(link).collect::<Vec<_>>().join(", ");
+        let label = id
+            .split_once('.')
+            .map_or(id.clone(), |(base, enhancement)| format!("{base}({enhancement})"));
         let (label, of) = (label.to_uppercase(), of.join(", "));
         page += &format!("| {label} {title} | {of} | {does} | {left} | {links} |\n");
     }

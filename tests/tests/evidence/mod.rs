@@ -50,7 +50,7 @@ struct Part {
 struct Claim {
     /// The guarantee or attack.
     what: String,
-    /// The mechanism that keeps the promise or stops the attack.
+    /// The mechanism that enforces the guarantee or stops the attack.
     by: String,
     /// Names of tests. Empty if software cannot enforce the claim.
     tests: Vec<String>,
@@ -68,7 +68,7 @@ fn every_promise_has_tests_that_exist() {
             page += &format!("\n{}\n", part.about);
         }
         page += "\n| guarantee or attack | safeguard | tests |\n|---|---|---|\n";
-        for Claim { what, by, tests: named } in part.claim {
+        for Claim { what, by, tests: test_names } in part.claim {
             let link = |name: &String| match tests.get(name) {
                 Some(folder) => format!("[`{name}`](../../{folder}/)"),
                 None => {
@@ -76,11 +76,11 @@ fn every_promise_has_tests_that_exist() {
                     String::new()
                 }
             };
-            let links: Vec<_> = named.iter().map(link).collect();
+            let links: Vec<_> = test_names.iter().map(link).collect();
             page += &format!("| {what} | {by} | {} |\n", links.join(", "));
         }
     }
-    assert!(missing.is_empty(), "tests that promises rest on do not exist: {missing:?}");
+    assert!(missing.is_empty(), "tests cited for a guarantee do not exist: {missing:?}");
     assert_page_is_current("docs/trust/evidence.md", &page, "evidence");
 }
 
@@ -101,7 +101,7 @@ fn tests() -> BTreeMap<String, String> {
     tests
 }
 
-/// Functions below `#[test]` or `#[tokio::test]`.
+/// Returns the names of the functions marked `#[test]` or `#[tokio::test]`.
 fn tests_in(code: &str) -> Vec<&str> {
     let (mut found, mut is_test) = (Vec::new(), false);
     for line in code.lines().map(str::trim) {

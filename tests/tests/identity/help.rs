@@ -50,7 +50,7 @@ pub fn serial(node: &Node) -> String {
 pub fn wait_for(what: &str, holds: impl Fn() -> bool) {
     let deadline = Instant::now() + SHORT_TIMEOUT;
     while !holds() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(100));
     }
 }

@@ -1,4 +1,5 @@
-//! Agencies with certificates of their own authority, which two of them may share.
+//! Tests of agencies whose node certificates come from their own certificate authority (CA), which two agencies may
+//! share.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,9 +14,9 @@ use zeroize::Zeroizing;
 
 use crate::identity::help::{check_renewal_often, configured, try_connect, wait_for};
 
-const NAME: &str = "spiffe://nih.example/tributary-node";
+const NODE_URI: &str = "spiffe://nih.example/tributary-node";
 
-/// An agency's own authority.
+/// An agency's own certificate authority.
 struct Authority {
     pem: String,
     issuer: Issuer<'static, KeyPair>,
@@ -89,7 +90,8 @@ fn agency_can_use_a_certificate_from_its_own_ca() {
     let pki = root.path();
     let mut federation = configured(&["east", "south"], |dir, text| {
         fs::write(dir.join("nih.pem"), &nih.pem).unwrap();
-        let entry = format!("agency = \"north\"\nauthority = \"nih.pem\"\nname = \"URI:{NAME}\"");
+        let entry =
+            format!("agency = \"north\"\nauthority = \"nih.pem\"\nname = \"URI:{NODE_URI}\"");
         Some(format!("{text}\n[[pki]]\n{entry}\n"))
     });
     let aggregator = &federation.aggregator;
@@ -105,14 +107,18 @@ fn agency_can_use_a_certificate_from_its_own_ca() {
     enrol(&node, &token, &other).refused(&["names no agency of this federation"]);
     let impersonating = nih.issue("spiffe://tributary/agency/east", &pki.join("posing"));
     enrol(&node, &token, &impersonating).refused(&["names no agency of this federation"]);
-    let foreign = Authority::new().issue(NAME, &pki.join("foreign"));
+    let foreign = Authority::new().issue(NODE_URI, &pki.join("foreign"));
     enrol(&node, &token, &foreign).refused(&["does not accept the authority"]);
-    let good = nih.issue(NAME, &pki.join("good"));
-    let wrong = aggregator.token("west");
-    enrol(&Node::new("west", federation.root()), &wrong, &good).refused(&["token is for west"]);
-    // None of that used the token up.
-    enrol(&node, &token, &good).ok();
-    assert!(!node.dir().join("key.pem").exists(), "no second key");
+    let valid_certificate = nih.issue(NODE_URI, &pki.join("good"));
+    let west_token = aggregator.token("west");
+    enrol(&Node::new("west", federation.root()), &west_token, &valid_certificate)
+        .refused(&["token is for west"]);
+    // The failed attempts did not consume the token.
+    enrol(&node, &token, &valid_certificate).ok();
+    assert!(
+        !node.dir().join("key.pem").exists(),
+        "enrolment must not generate a second private key"
+    );
     node.edit("node.toml", |t| t.replace("max_backoff_seconds = 30", "max_backoff_seconds = 1"));
     check_renewal_often(&node);
     node.write_policy(&["toy"], 3);
@@ -121,12 +127,12 @@ fn agency_can_use_a_certificate_from_its_own_ca() {
     assert!(node.call(&["status"]).stdout.contains("the agency's own authority"));
     node.call(&["renew"]).refused(&["agency's own authority", "node.toml"]);
 
-    // A job of all three, while the agency renews at its own authority.
+    // Run a job with all three agencies while north gets a new certificate from its own CA.
     federation.nodes.push(node);
     federation.serve_nodes();
     let job = federation.aggregator.submit(&federation.job(5));
-    let before = nih.issue(NAME, &pki.join("good"));
-    assert_eq!(before, good, "under the same path");
+    let reissued = nih.issue(NODE_URI, &pki.join("good"));
+    assert_eq!(reissued, valid_certificate, "the new certificate must overwrite the old files");
     let process = federation.node("north").process();
     process.wait_for_log("the data directory has a new certificate", SHORT_TIMEOUT);
     process.wait_for_log("reconnecting with the fresh certificate", SHORT_TIMEOUT);
@@ -138,7 +144,7 @@ fn agency_can_use_a_certificate_from_its_own_ca() {
     let line = list.lines().find(|l| l.contains("north") && l.contains("valid")).unwrap();
     let serial = line.split_whitespace().next().unwrap().to_owned();
     aggregator.call(&["certificate", "revoke", &serial]).ok();
-    let revoked = credentials(&federation.nodes[2], &good);
+    let revoked = credentials(&federation.nodes[2], &valid_certificate);
     let endpoint = aggregator.address().to_string();
     wait_for("the certificate is refused", || {
         try_connect(&federation.aggregator, &revoked)
@@ -147,8 +153,8 @@ fn agency_can_use_a_certificate_from_its_own_ca() {
     federation.aggregator.process().wait_for_log("end=Revoked", SHORT_TIMEOUT);
     // A new certificate from the same authority is accepted, because only the old one was revoked.
     let log_offset = federation.node("north").process().log_len();
-    nih.issue(NAME, &pki.join("good"));
-    let next = credentials(&federation.nodes[2], &good);
+    nih.issue(NODE_URI, &pki.join("good"));
+    let next = credentials(&federation.nodes[2], &valid_certificate);
     assert_eq!(try_connect(&federation.aggregator, &next), None);
 
     // After the whole agency is revoked, it needs a token and a certificate with a new key to rejoin.
@@ -158,8 +164,8 @@ fn agency_can_use_a_certificate_from_its_own_ca() {
     federation.aggregator.call(&["node", "revoke", "north"]).ok();
     federation.node("north").process().wait_for_more_log(log_offset, "is revoked", SHORT_TIMEOUT);
     assert_eq!(federation.node("north").terminate(), Some(0));
-    nih.issue(NAME, &pki.join("good"));
-    // The certificate alone opens no session.
+    nih.issue(NODE_URI, &pki.join("good"));
+    // Without a token, the new certificate cannot open a session.
     federation.node("north").serve();
     federation.node("north").process().wait_for_log("north is revoked", SHORT_TIMEOUT);
     assert_eq!(federation.node("north").terminate(), Some(0));
@@ -178,7 +184,7 @@ fn invalid_crl_blocks_only_one_of_two_agencies_sharing_a_ca() {
         fs::write(dir.join("shared.pem"), &shared.pem).unwrap();
         fs::write(dir.join("north.crl"), shared.empty_crl()).unwrap();
         let entry = |agency: &str| {
-            let name = format!("{NAME}/{agency}");
+            let name = format!("{NODE_URI}/{agency}");
             format!(
                 "[[pki]]\nagency = \"{agency}\"\nauthority = \"shared.pem\"\nname = \"URI:{name}\""
             )
@@ -188,7 +194,7 @@ fn invalid_crl_blocks_only_one_of_two_agencies_sharing_a_ca() {
     });
     let member = |agency: &str| {
         let certificate_and_key =
-            shared.issue(&format!("{NAME}/{agency}"), &root.path().join(agency));
+            shared.issue(&format!("{NODE_URI}/{agency}"), &root.path().join(agency));
         let (node, token) =
             (Node::new(agency, federation.root()), federation.aggregator.token(agency));
         enrol(&federation.aggregator, &node, &token, &certificate_and_key).ok();

@@ -1,4 +1,4 @@
-//! Certificates that renew themselves: the nodes', and the service's own.
+//! Tests of automatic and manual certificate renewal, for the nodes and the aggregator.
 
 use std::time::{Duration, SystemTime};
 
@@ -39,12 +39,15 @@ fn nodes_and_the_service_renew_by_themselves_while_jobs_run() {
         assert!(line.is_some_and(|l| l.contains(node.agency())), "{list}");
     }
 
-    // Past the end of all first certificates, the service's own included: the job goes on, and a new one runs.
-    // (The last second of a certificate counts.)
-    let end = old.not_after().unwrap() + Duration::from_secs(1);
-    wait_for("the first certificates have ended", || SystemTime::now() > end);
+    // After all initial certificates have expired, including the aggregator's, the job continues and a new job runs. A
+    // certificate is still valid during its `notAfter` second.
+    let expiry = old.not_after().unwrap() + Duration::from_secs(1);
+    wait_for("the initial certificates have expired", || SystemTime::now() > expiry);
     federation.aggregator.cancel_after_progress(&job);
-    assert!(try_connect(&federation.aggregator, &old).is_some(), "an ended certificate");
+    assert!(
+        try_connect(&federation.aggregator, &old).is_some(),
+        "an expired certificate must be rejected"
+    );
     let fresh = NodeCredentials::load(federation.nodes[0].dir()).unwrap();
     assert_eq!(try_connect(&federation.aggregator, &fresh), None);
     let job = federation.aggregator.submit(&federation.job(3));

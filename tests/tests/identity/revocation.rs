@@ -25,9 +25,12 @@ fn a_stolen_certificate_is_cut_off_and_stays_refused_after_its_agency_is_back() 
     revoke("00ff").refused(&["no certificate 00ff", "certificate list"]);
     revoke("north").refused(&["not a serial number", "certificate list"]);
     let stdout = revoke(&serial(&federation.nodes[0])).ok();
-    assert!(stdout.contains(": 2"), "the thief's goes with it: {stdout}");
+    assert!(
+        stdout.contains(": 2"),
+        "the thief's renewed certificate must be revoked too: {stdout}"
+    );
     let process = federation.nodes[0].process();
-    process.wait_for_log("this certificate of it, is revoked", SHORT_TIMEOUT);
+    process.wait_for_log("this agency or its certificate is revoked", SHORT_TIMEOUT);
     let endpoint = federation.aggregator.address().to_string();
     let refused = Some(TransportError::Revoked { endpoint });
     assert_eq!(try_connect(&federation.aggregator, &renewed), refused);
@@ -51,16 +54,16 @@ fn a_stolen_certificate_is_cut_off_and_stays_refused_after_its_agency_is_back() 
     assert_eq!(federation.aggregator.terminate(), Some(0));
     federation.aggregator.serve();
     assert_eq!(try_connect(&federation.aggregator, &renewed), refused);
-    let present = NodeCredentials::load(federation.nodes[0].dir()).unwrap();
-    assert_eq!(try_connect(&federation.aggregator, &present), None);
+    let current_credentials = NodeCredentials::load(federation.nodes[0].dir()).unwrap();
+    assert_eq!(try_connect(&federation.aggregator, &current_credentials), None);
 }
 
 /// Revokes a whole agency. A new token readmits it, and earlier tokens do not.
 fn revoke_and_readmit_east(federation: &mut Federation) {
     federation.aggregator.call(&["node", "revoke", "nobody"]).refused(&["nobody", "node list"]);
-    let unused = federation.aggregator.token("east");
+    let earlier_token = federation.aggregator.token("east");
     federation.aggregator.call(&["node", "revoke", "east"]).ok();
-    // Its live session is closed, and it is told why when it comes back.
+    // The node's session is closed, and the aggregator gives the reason when the node reconnects.
     let east = federation.node("east");
     east.process().wait_for_log(
         "is revoked; ask an operator of the aggregator for a new token",
@@ -71,11 +74,11 @@ fn revoke_and_readmit_east(federation: &mut Federation) {
     let revoked = |line: &str| line.starts_with("east") && line.contains("revoked");
     assert!(list.lines().any(revoked), "{list}");
 
-    let mut again = Node::new("east-again", federation.root());
+    let mut readmitted_node = Node::new("east-again", federation.root());
     let url = federation.aggregator.url();
-    again.try_enrol(&url, &unused).refused(&["void", "was revoked", "new one"]);
-    again.try_enrol(&url, &federation.aggregator.token("east")).ok();
-    again.write_policy(&["toy"], 3);
-    again.serve();
-    again.wait_for_session();
+    readmitted_node.try_enrol(&url, &earlier_token).refused(&["void", "was revoked", "new one"]);
+    readmitted_node.try_enrol(&url, &federation.aggregator.token("east")).ok();
+    readmitted_node.write_policy(&["toy"], 3);
+    readmitted_node.serve();
+    readmitted_node.wait_for_session();
 }

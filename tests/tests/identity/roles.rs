@@ -56,18 +56,18 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     assert_eq!(relative(&out), relative(&federation.export(&id)));
 
     // Actions that the other roles may not perform.
-    let nowhere = root.join("nowhere");
-    let nowhere = nowhere.to_str().unwrap();
-    let evidence = ["job", "export", &id, "--out", nowhere];
+    let unused_path = root.join("nowhere");
+    let unused_path = unused_path.to_str().unwrap();
+    let evidence = ["job", "export", &id, "--out", unused_path];
     call_with_identity(&ada, &evidence).refused(&["trains a model", "an operator or an auditor"]);
-    let fetch = ["model", "export", &id, "--out", nowhere];
+    let fetch = ["model", "export", &id, "--out", unused_path];
     call_with_identity(&carl, &fetch).refused(&["FetchModel is for", "auditor/carl"]);
     call_with_identity(&carl, &["job", "submit", file])
         .refused(&["SubmitJob is for", "researcher"]);
     call_with_identity(&ada, &["node", "revoke", "north"]).refused(&["Revoke is for an operator"]);
     let token = ["enrol", "token", "--agency", "west"];
     call_with_identity(&carl, &token).refused(&["IssueToken is for an operator"]);
-    // A node's certificate is not a person's.
+    // A node's certificate grants no user role.
     let as_node = root.join("as-node");
     std::fs::create_dir(&as_node).unwrap();
     for name in ["key.pem", "chain.pem", "ca.pem"] {
@@ -84,13 +84,16 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     std::fs::write(file, Job::new(["north", "east", "west"], 3).to_toml()).unwrap();
     let first = call_with_identity(&ada, &["job", "submit", file]).last_line();
     let second = call_with_identity(&ada, &["job", "submit", file]).last_line();
-    let cancel = |who: &std::path::Path, id: &str| call_with_identity(who, &["job", "cancel", id]);
-    let arrange = |who: &std::path::Path, how: &str| call_with_identity(who, &["job", how, &first]);
-    arrange(&bob, "hold").refused(&["submitted by researcher/ada", "an operator"]);
-    arrange(&carl, "hold").refused(&["ArrangeJob is for"]);
-    arrange(&ada, "hold").ok();
-    arrange(&ada, "first").refused(&["only an operator"]);
-    arrange(&olga, "first").ok();
+    let cancel =
+        |identity: &std::path::Path, id: &str| call_with_identity(identity, &["job", "cancel", id]);
+    let change_queue = |identity: &std::path::Path, action: &str| {
+        call_with_identity(identity, &["job", action, &first])
+    };
+    change_queue(&bob, "hold").refused(&["submitted by researcher/ada", "an operator"]);
+    change_queue(&carl, "hold").refused(&["ArrangeJob is for"]);
+    change_queue(&ada, "hold").ok();
+    change_queue(&ada, "first").refused(&["only an operator"]);
+    change_queue(&olga, "first").ok();
     assert_eq!(aggregator.status(&first)["held"], true);
     cancel(&bob, &first).refused(&["submitted by researcher/ada", "an operator"]);
     cancel(&carl, &first).refused(&["CancelJob is for"]);

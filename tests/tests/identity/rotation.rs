@@ -26,15 +26,15 @@ fn the_authority_is_replaced_while_a_federation_works() {
     let west = Node::new("west", &root);
     west.enrol(&federation.aggregator);
     check_renewal_often(&west);
-    let both = NodeCredentials::load(west.dir()).unwrap();
-    assert_eq!(both.authorities().unwrap().len(), 2);
+    let west_credentials = NodeCredentials::load(west.dir()).unwrap();
+    assert_eq!(west_credentials.authorities().unwrap().len(), 2);
     // That node is not running, so it has not reported which authorities it trusts.
     federation.aggregator.call(&["ca", "retire"]).refused(&["not ready", "west", "ca status"]);
     federation.aggregator.call(&["node", "revoke", "west"]).ok();
 
     let status = || federation.aggregator.call(&["ca", "status"]).ok();
     wait_for("every agency is ready", || status().contains("every agency is ready"));
-    assert!(status().contains("researcher/ada"), "people are named, too: {}", status());
+    assert!(status().contains("researcher/ada"), "the status must also list users: {}", status());
     // The user's next command adopts the new authority.
     crate::identity::help::call_with_identity(&ada, &["job", "list"]).ok();
     crate::identity::help::call_with_identity(&ada, &["job", "list"]).ok();
@@ -49,8 +49,8 @@ fn the_authority_is_replaced_while_a_federation_works() {
     });
     federation.aggregator.cancel_after_progress(&job);
     // All members keep working under the new authority alone, also after a restart.
-    for who in [&ada, &bob] {
-        crate::identity::help::call_with_identity(who, &["job", "list"]).ok();
+    for identity in [&ada, &bob] {
+        crate::identity::help::call_with_identity(identity, &["job", "list"]).ok();
     }
     assert_eq!(federation.nodes[0].terminate(), Some(0));
     federation.nodes[0].serve();

@@ -1,4 +1,5 @@
-//! `invite`, `node setup` without a terminal, `peers pin` and both doctors, when things go wrong.
+//! Tests the error handling of `invite`, non-interactive `node setup`, `peers pin`, and the `doctor` commands of node
+//! and aggregator.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -21,11 +22,12 @@ const ANSWERS: &str =
 /// One command line, run in a folder with this test run's programs.
 pub(crate) fn shell(line: &str, folder: &Path) -> Command {
     let programs = binaries::path(Program::Tributary).parent().unwrap().to_owned();
-    let search = std::env::var_os("PATH").unwrap_or_default();
-    let search = std::env::join_paths([programs].into_iter().chain(std::env::split_paths(&search)));
+    let search_path = std::env::var_os("PATH").unwrap_or_default();
+    let search_path =
+        std::env::join_paths([programs].into_iter().chain(std::env::split_paths(&search_path)));
     let mut command = Command::new("bash");
     // Bash replaces itself with a single command, so signals reach the program.
-    command.args(["-c", line]).current_dir(folder).env("PATH", search.unwrap());
+    command.args(["-c", line]).current_dir(folder).env("PATH", search_path.unwrap());
     for name in ["TRIBUTARY_IDENTITY", "TRIBUTARY_NODE_DIR", "TRIBUTARY_AGGREGATOR_DIR"] {
         command.env_remove(name);
     }
@@ -84,14 +86,14 @@ impl SetupFixture {
         aggregator
     }
 
-    fn setup(&self, agency: &str, folder: &str, more: &str) -> Outcome {
+    fn setup(&self, agency: &str, folder: &str, extra_options: &str) -> Outcome {
         self.run(&format!(
             "tributary node setup {agency}.invitation --data-dir {folder} --file setup.toml --steward-key {folder}.key \
-             --no-serve {more}"
+             --no-serve {extra_options}"
         ))
     }
 
-    /// The doctor's problems, each as its name and its fix.
+    /// Runs `doctor` and returns each problem as the name of the failed check and the suggested fix.
     fn problems(&self, party: &str, folder: &str) -> Vec<(String, String)> {
         let outcome =
             self.run(&format!("tributary {party} doctor --data-dir {folder} --format json"));
@@ -102,7 +104,7 @@ impl SetupFixture {
         problems.iter().map(|problem| (text(&problem["check"]), text(&problem["fix"]))).collect()
     }
 
-    fn checks(&self, party: &str, folder: &str) -> String {
+    fn failed_checks(&self, party: &str, folder: &str) -> String {
         let checks: Vec<String> =
             self.problems(party, folder).into_iter().map(|(check, _)| check).collect();
         checks.join(" ")
@@ -121,7 +123,8 @@ fn interrupted_setup_resumes_and_a_bad_invitation_changes_nothing() {
     fixture.run("tributary aggregator invite --data-dir central --out . d E").refused(&["\"E\""]);
     assert!(!fixture.0.path().join("d.invitation").exists());
 
-    // The copy is a node that has sent its request and never stored the reply.
+    // Enrolling from the copy `lost` leaves `a` in the state of a node that sent its enrolment request but never
+    // stored the reply.
     fixture.setup("a", "a", "").refused(&["is the aggregator running"]);
     fixture.run("cp -a a lost").ok();
     let _aggregator = fixture.serve();
@@ -137,14 +140,16 @@ fn interrupted_setup_resumes_and_a_bad_invitation_changes_nothing() {
     fixture.setup("b", "a", "").refused(&["the node of a", "nothing was changed"]);
 
     // The key file exists, as after an interruption before its registration.
-    let public =
+    let public_key =
         fixture.run("tributary node steward key jane --key a.key --no-passphrase").last_line();
     expect_words(
         "setup",
         &fixture.setup("a", "a", "").ok(),
         &["a draft card", "not enrolled yet: b, c", "[card:visits]"],
     );
-    assert!(fixture.run("tributary node steward list --data-dir a --json").ok().contains(&public));
+    assert!(
+        fixture.run("tributary node steward list --data-dir a --json").ok().contains(&public_key)
+    );
     fixture.write("a/visits.card.toml", "half written");
     let files = || {
         ["a/policy.toml", "a/visits.card.toml", "a.key", "a/signing-key.hex"]
@@ -177,18 +182,18 @@ fn interrupted_setup_resumes_and_a_bad_invitation_changes_nothing() {
 #[test]
 fn the_doctors_fixes_lead_to_a_working_node_and_a_changed_roster_is_not_pinned() {
     let fixture = SetupFixture::new();
-    assert_eq!(fixture.checks("node", "a"), "enrolment");
+    assert_eq!(fixture.failed_checks("node", "a"), "enrolment");
     let _aggregator = fixture.serve();
     fixture.setup("a", "a", "").ok();
     fixture.setup("b", "b", "--card card.toml").ok();
-    let early = fixture.run("tributary node peers roster --data-dir a").last_line();
+    let outdated_fingerprint = fixture.run("tributary node peers roster --data-dir a").last_line();
     assert_eq!(
-        fixture.checks("aggregator", "central"),
+        fixture.failed_checks("aggregator", "central"),
         "invitation connection connection too-few-agencies"
     );
     fixture.setup("c", "c", "--card card.toml").ok();
     fixture
-        .run(&format!("tributary node peers pin --data-dir a {early}"))
+        .run(&format!("tributary node peers pin --data-dir a {outdated_fingerprint}"))
         .refused(&["nothing was pinned", "3 agencies now"]);
 
     // The example policy has neither this dataset, nor its steward, nor queries.
@@ -199,32 +204,36 @@ fn the_doctors_fixes_lead_to_a_working_node_and_a_changed_roster_is_not_pinned()
         checks.join(" "),
         "card policy-dataset steward operation unpinned-keys too-few-agencies daemon"
     );
-    let confirmed = fixture.run("tributary node peers roster --data-dir b").last_line();
+    let confirmed_fingerprint = fixture.run("tributary node peers roster --data-dir b").last_line();
     let mut daemon = None;
     for (check, fix) in &problems {
         let fix = fix
             .replace("agency-node ", "tributary node ")
-            .replace("CONFIRMED-FINGERPRINT", &confirmed);
+            .replace("CONFIRMED-FINGERPRINT", &confirmed_fingerprint);
         match check.as_str() {
             "daemon" => daemon = Some(fixture.spawn("node", &fix)),
             _ => drop(fixture.run(&format!("EDITOR='cp card.toml'; {fix}")).ok()),
         }
     }
-    eventually("nothing prevents work", SHORT_TIMEOUT, || {
-        let checks = fixture.checks("node", "a");
+    eventually("`doctor` reports no problem", SHORT_TIMEOUT, || {
+        let checks = fixture.failed_checks("node", "a");
         checks.is_empty().then_some(()).ok_or(checks)
     });
 
     fixture.run("tributary aggregator invite --data-dir central --out . c --again").ok();
     fixture.setup("c", "new", "").ok();
     assert_eq!(
-        (fixture.checks("node", "a"), fixture.checks("node", "c").contains("certificate")),
+        (
+            fixture.failed_checks("node", "a"),
+            fixture.failed_checks("node", "c").contains("certificate")
+        ),
         ("changed-key".into(), true)
     );
     let pinned = fixture.run("tributary node peers list --data-dir a").ok();
-    let changed = fixture.run("tributary aggregator roster --data-dir central").last_line();
+    let changed_fingerprint =
+        fixture.run("tributary aggregator roster --data-dir central").last_line();
     fixture
-        .run(&format!("tributary node peers pin --data-dir a {changed}"))
+        .run(&format!("tributary node peers pin --data-dir a {changed_fingerprint}"))
         .refused(&["roster has changed", "peers remove c"]);
     assert_eq!(fixture.run("tributary node peers list --data-dir a").ok(), pinned);
     drop(daemon);
@@ -246,11 +255,12 @@ fn the_fix_for_a_readable_key_changes_its_mode_and_replaces_nothing() {
         let problems = fixture.problems(party, folder);
         assert!(problems.contains(&expected), "{problems:?}");
         fixture.run(&expected.1).ok();
-        assert!(!fixture.checks(party, folder).contains(check));
+        assert!(!fixture.failed_checks(party, folder).contains(check));
     }
 }
 
-/// A mock of an OpenID provider's description, keys and token endpoint (RFC 6749, 5.2), which knows the secret `right`.
+/// Starts a mock OpenID provider with a discovery document, keys and a token endpoint (RFC 6749, 5.2), and returns its
+/// issuer URL. The valid client secret is `right`.
 fn mock_provider() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let issuer = format!("http://{}", listener.local_addr().unwrap());
@@ -261,11 +271,11 @@ fn mock_provider() -> String {
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let (mut request, mut buffer) = (String::new(), [0; 4096]);
-            let is_whole = |request: &str| match request.split_once("\r\n\r\n") {
+            let is_complete = |request: &str| match request.split_once("\r\n\r\n") {
                 Some((head, body)) => head.starts_with("GET") || body.contains("client_secret="),
                 None => false,
             };
-            while !is_whole(&request) {
+            while !is_complete(&request) {
                 let Ok(length @ 1..) = stream.read(&mut buffer) else { break };
                 request += &String::from_utf8_lossy(&buffer[..length]);
             }
@@ -298,7 +308,7 @@ fn the_aggregators_doctor_finds_a_wrong_client_secret() {
     fixture.write("central/aggregator.toml", &(fixture.read("central/aggregator.toml") + &sign_in));
     for (secret, is_wrong) in [("right", false), ("wrong", true)] {
         fixture.run(&format!("umask 077; echo {secret} > central/secret")).ok();
-        let checks = fixture.checks("aggregator", "central");
+        let checks = fixture.failed_checks("aggregator", "central");
         assert!(checks.contains("service") && checks.contains("sign-in") == is_wrong, "{checks}");
     }
 }

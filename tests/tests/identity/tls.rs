@@ -17,7 +17,7 @@ fn s_client(aggregator: &Aggregator, args: &[&str]) -> Option<(bool, String)> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
         Err(error) => panic!("openssl: {error}"),
     };
-    // An end of input ends the connection.
+    // `Q` makes `s_client` close the connection.
     child.stdin.take().unwrap().write_all(b"Q\n").unwrap();
     let output = child.wait_with_output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

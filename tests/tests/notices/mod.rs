@@ -30,13 +30,13 @@ fn fences(language: &str) -> Vec<String> {
 
 /// Returns the guide's notification targets, pointed at the test's servers.
 fn guide_targets(servers: &Servers) -> String {
-    let at = servers.file("").display().to_string();
+    let servers_folder = servers.file("").display().to_string();
     let targets = fences("toml")[0]
-        .replace("/var/log/tributary-node/", &at)
+        .replace("/var/log/tributary-node/", &servers_folder)
         .replace("logs.example.gov:6514", &servers.address("tls"))
         .replace("mail.example.gov:587", &servers.address("starttls"))
         .replace("chat.example.gov", &servers.address("https"))
-        .replace("_file = \"", &format!("_file = \"{at}"));
+        .replace("_file = \"", &format!("_file = \"{servers_folder}"));
     assert_eq!(
         targets.matches("://").count(),
         targets.matches("://127.0.0.1:").count(),
@@ -45,7 +45,7 @@ fn guide_targets(servers: &Servers) -> String {
     targets
 }
 
-/// Runs commands of the guide where the system trusts the servers' authority.
+/// Runs a code block of the guide, with the test servers' certificate authority as the system trust store.
 fn run(fence: &str, node: &Node, servers: &Servers) -> String {
     let lines = fence.replace("/var/log/", "");
     let mut shell = Command::new("bash");
@@ -54,7 +54,8 @@ fn run(fence: &str, node: &Node, servers: &Servers) -> String {
     call(shell.env("SSL_CERT_FILE", servers.file("ca.pem")).current_dir(servers.file(""))).ok()
 }
 
-/// `[[follow]]` sections, a line each, in which `{server}` is that server's address and `~` their folder.
+/// Builds one `[[follow]]` section per entry of `lines`. In an entry, `; ` separates settings, `{server}` stands for
+/// that server's address, and `~` for the servers' folder.
 fn targets(servers: &Servers, lines: &[&str]) -> String {
     let text: String =
         lines.iter().map(|line| format!("\n[[follow]]\n{}\n", line.replace("; ", "\n"))).collect();
@@ -74,7 +75,7 @@ fn notifications_arrive_in_order_after_failures_and_log_copies_verify() {
     let settings = format!("metrics = \"{metrics}\"\n{}", fs::read_to_string(&file).unwrap());
     check_readable_portal_key_warning(&federation, &settings, &servers);
     check_untrusted_servers_receive_nothing(&federation, &settings, &servers);
-    let central = targets(
+    let aggregator_targets = targets(
         &servers,
         &[
             r#"to = "http://{http}/hangs"; name = "hangs""#,
@@ -89,12 +90,12 @@ fn notifications_arrive_in_order_after_failures_and_log_copies_verify() {
     );
     fs::write(
         &file,
-        format!("{settings}\n[notices]\nwaits_seconds = 1\naway_seconds = 1\n{central}"),
+        format!("{settings}\n[notices]\nwaits_seconds = 1\naway_seconds = 1\n{aggregator_targets}"),
     )
     .unwrap();
     federation.aggregator.serve();
 
-    // No node runs. The hook fails, the aggregator is killed, and its file is rotated.
+    // While no node is running, the webhook fails, the aggregator is killed, and its notification file is rotated.
     let job = federation.aggregator.submit(&federation.job(2));
     federation
         .aggregator
@@ -135,7 +136,7 @@ fn notifications_arrive_in_order_after_failures_and_log_copies_verify() {
         .wait_for_text("texts", &[&format!("tcp tributary-aggregator ended: job {job} is done")]);
     servers.wait_for_json("chat.jsonl", &["\"ended\"", &hash]);
 
-    // Untrusted text from other parties.
+    // Untrusted text, here a withdrawal reason, must be escaped in chat and mail notifications.
     north.call(&["dataset", "withdraw", "--name", "toy", "--reason", INJECTION_TEXT, "--yes"]).ok();
     let chat = servers.wait_for_json("chat.jsonl", &["\"withdrawn\""]).pop().unwrap();
     let text = chat["text"].as_str().unwrap();
@@ -152,7 +153,7 @@ fn notifications_arrive_in_order_after_failures_and_log_copies_verify() {
     );
     servers.wait_for_json("signed.jsonl", &["north has withdrawn toy"]);
 
-    // A job that fails because its researcher's access is revoked, and which the hub never sees.
+    // A job that fails because its researcher's access is revoked is also notified, although it never starts.
     let token =
         aggregator.call(&["role", "token", "--role", "researcher", "--name", "ada"]).last_line();
     tributary_files::save(&servers.file("ada.token"), token.as_bytes(), true).unwrap();
@@ -171,20 +172,24 @@ fn notifications_arrive_in_order_after_failures_and_log_copies_verify() {
     servers.wait_for_text("texts", &["mutual tributary-aggregator revoked: ", "researcher/ada"]);
 
     let delivered = servers.wait_for_json("signed.jsonl", &["\"failed\"", &revoked_job]);
-    let numbers: Vec<_> =
+    let sequence_numbers: Vec<_> =
         delivered.iter().map(|notice| notice["entry"]["sequence"].as_u64()).collect();
-    assert!(numbers.is_sorted(), "{numbers:?}");
+    assert!(sequence_numbers.is_sorted(), "{sequence_numbers:?}");
     let count = |kind: &str| delivered.iter().filter(|notice| notice["kind"] == kind).count();
-    assert_eq!([count("enrolled"), count("ended")], [1, 1], "none of the past, none twice");
+    assert_eq!(
+        [count("enrolled"), count("ended")],
+        [1, 1],
+        "events from before the target existed must not be sent, and none may be sent twice"
+    );
     assert!(count("agency-away") >= 3 && count("agency-back") >= 3, "{delivered:?}");
     let (_, text) = get(metrics, "/metrics");
     let pending = "tributary_aggregator_follow_pending_entries{target=\"hangs\"} ";
     assert!(text.contains(pending) && !text.contains(&format!("{pending}0\n")), "{text}");
     let list = aggregator.call(&["follow", "list"]).ok();
-    let due = list
+    let pending_count = list
         .lines()
         .find_map(|line| line.strip_prefix("hangs")?.split_whitespace().next()?.parse().ok());
-    assert!(due >= Some(delivered.len()), "{list}");
+    assert!(pending_count >= Some(delivered.len()), "{list}");
     check_copies_match_the_audit_log(&federation, &servers);
     let log = federation.aggregator.process().log() + &federation.nodes[0].process().log();
     assert!(
@@ -216,7 +221,7 @@ fn check_untrusted_servers_receive_nothing(
     servers: &Servers,
 ) {
     let mail = r#"to = "mailto:a@example.gov"; from = "t@example.gov"; user = "tributary""#;
-    let wrong = targets(
+    let misconfigured_targets = targets(
         servers,
         &[
             r#"name = "hook"; to = "https://{https}/chat/T0"; ca = "~/other-ca.pem""#,
@@ -234,8 +239,11 @@ fn check_untrusted_servers_receive_nothing(
             r#"name = "gone"; to = "http://{http}/chat/T0"; token_file = "~/gone""#,
         ],
     );
-    fs::write(federation.aggregator.dir().join("aggregator.toml"), format!("{settings}{wrong}"))
-        .unwrap();
+    fs::write(
+        federation.aggregator.dir().join("aggregator.toml"),
+        format!("{settings}{misconfigured_targets}"),
+    )
+    .unwrap();
     let checked = federation.aggregator.call(&["check-config"]);
     assert!(
         checked.code == Some(0) && checked.stderr.contains("[[follow]] gone: "),
@@ -262,22 +270,22 @@ fn check_untrusted_servers_receive_nothing(
 
 fn check_copies_match_the_audit_log(federation: &Federation, servers: &Servers) {
     let (aggregator, north) = (&federation.aggregator, &federation.nodes[0]);
-    let is_copy = |audit_log: &str, files: &[&str]| {
-        eventually(&format!("{files:?} have the record"), SHORT_TIMEOUT, || {
+    let wait_for_copy = |audit_log: &str, files: &[&str]| {
+        eventually(&format!("{files:?} contain the audit log"), SHORT_TIMEOUT, || {
             let text: String = files.iter().map(|name| servers.read(name)).collect();
             let mut seen = std::collections::BTreeSet::new();
-            let once: String =
+            let deduplicated: String =
                 text.split_inclusive('\n').filter(|line| seen.insert(*line)).collect();
-            if once.starts_with(audit_log) { Ok(()) } else { Err(text.clone()) }
+            if deduplicated.starts_with(audit_log) { Ok(()) } else { Err(text.clone()) }
         });
     };
     let audit_log = aggregator.call(&["audit", "export"]).ok();
-    is_copy(&audit_log, &["central-file.1", "central-file"]);
-    is_copy(&audit_log, &["central.jsonl"]);
-    is_copy(&audit_log, &["otlp.jsonl"]);
+    wait_for_copy(&audit_log, &["central-file.1", "central-file"]);
+    wait_for_copy(&audit_log, &["central.jsonl"]);
+    wait_for_copy(&audit_log, &["otlp.jsonl"]);
     let audit_log = north.call(&["audit", "export"]).ok();
-    is_copy(&audit_log, &["audit.jsonl"]);
-    is_copy(&audit_log, &["tributary.jsonl"]);
+    wait_for_copy(&audit_log, &["audit.jsonl"]);
+    wait_for_copy(&audit_log, &["tributary.jsonl"]);
     let last: Value = serde_json::from_str(audit_log.lines().last().unwrap()).unwrap();
     assert!(last["sequence"].as_u64() > Some(10), "{last}");
     let output = run(&fences("sh")[1], north, servers);

@@ -107,8 +107,8 @@ impl Servers {
     pub fn wait_for_text(&self, name: &str, words: &[&str]) -> String {
         eventually(&format!("{name} has {words:?}"), SHORT_TIMEOUT, || {
             let text = self.read(name);
-            let has = text.lines().any(|line| words.iter().all(|word| line.contains(word)));
-            if has && text.ends_with('\n') { Ok(text) } else { Err(text) }
+            let has_match = text.lines().any(|line| words.iter().all(|word| line.contains(word)));
+            if has_match && text.ends_with('\n') { Ok(text) } else { Err(text) }
         })
     }
 }
@@ -125,11 +125,11 @@ fn write_secrets(dir: &Path) {
         save(&format!("{name}.pem"), &authority.pem());
         authority
     };
-    let (ours, _) = (authority("ca"), authority("other-ca"));
+    let (trusted_ca, _) = (authority("ca"), authority("other-ca"));
     for name in ["server", "client"] {
         let (key, params) =
             (KeyPair::generate().unwrap(), CertificateParams::new(["127.0.0.1".to_owned()]));
-        save(&format!("{name}.pem"), &params.unwrap().signed_by(&key, &ours).unwrap().pem());
+        save(&format!("{name}.pem"), &params.unwrap().signed_by(&key, &trusted_ca).unwrap().pem());
         save(&format!("{name}.key"), &key.serialize_pem());
     }
     save("secret", "whsec_c2lnbnMgZWFjaCBjYWxsIG9mIHRoaXMgdGVzdA==\n");

@@ -21,7 +21,7 @@ const CHANGES: [(&str, &str); 3] = [
 ];
 
 /// Timeout for a whole simulation.
-const LIMIT: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 #[test]
 fn group_metrics_match_fairlearn() {
@@ -43,7 +43,7 @@ fn group_metrics_match_fairlearn() {
     fs::write(folder.path().join("states-job.toml"), job).unwrap();
     let mut run = Command::new(binaries::path(Program::Simulate));
     run.args(["run", "--trainer", "reference", "--out"]);
-    call_within(run.arg(&out).arg(&path), LIMIT).ok();
+    call_within(run.arg(&out).arg(&path), TIMEOUT).ok();
 
     let spec = Scenario::load(&path).unwrap().job;
     let tables = DataDir::new(out.join("data")).load(&spec.agencies, &spec.data).unwrap();

@@ -1,4 +1,4 @@
-//! Our results and the Python package, compared with libraries by other authors.
+//! Compares the project's results and its Python package with third-party libraries, which serve as test oracles.
 
 mod fairness;
 mod noise_targets;

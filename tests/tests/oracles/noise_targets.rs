@@ -9,7 +9,7 @@ use tributary_job::{AttemptKind, JobSpec, Plan};
 
 use crate::oracles::recompute_statement::{python, recompute};
 
-const COUNT: &str = r#"
+const COUNT_QUERY: &str = r#"
 [privacy]
 mode = "record"
 delta = 1e-6
@@ -31,7 +31,8 @@ delta = 1e-6
 [model]
 "#;
 
-/// The plans of a job for agencies of 10,000 records: with the defaults, and with everything paid in advance.
+/// Returns two plans of a job for agencies of 10,000 records: the default, and one that budgets for dropouts and
+/// retries in advance, as manifest version 12 did.
 fn plans(sections: &str, agencies: usize) -> [Plan; 2] {
     let names: Vec<String> = (0..agencies).map(|i| format!("a{i}")).collect();
     let head = format!("name = 'j'\ndescription = 'A job.'\ndataset = 'd'\nagencies = {names:?}");
@@ -44,27 +45,29 @@ fn plans(sections: &str, agencies: usize) -> [Plan; 2] {
     [spec, in_advance].map(|spec| Plan::expected(&spec, &declared, false).unwrap())
 }
 
-/// Checks the plan's epsilons with dp-accounting. Also checks that attempts for the fewest survivors stay within them.
+/// Checks the plan's epsilons with dp-accounting. Also checks that an attempt whose noise is calibrated for the minimum
+/// number of survivors (`u_min`) stays within them.
 fn check_with_another_accountant(plan: &Plan) {
     let Some(python) = python() else { return };
     let recomputed = |privacy: &JobPrivacy| {
-        let about = Identification {
+        let identification = Identification {
             unit: Unit::Record,
             job_hash: None,
             book_hash: None,
             audit_lower_bound: None,
         };
-        let statement = PrivacyStatement::for_job(privacy, about).unwrap();
+        let statement = PrivacyStatement::for_job(privacy, identification).unwrap();
         let output = recompute(&python, &serde_json::to_string(&statement).unwrap());
         let stdout = String::from_utf8(output.stdout).unwrap();
         assert!(output.status.success(), "{stdout}");
-        let figure = |line: &str| line.split("recomputed ").nth(1)?.split(',').next()?.parse().ok();
-        stdout.lines().map(|line| figure(line).unwrap()).collect::<Vec<f64>>()
+        let parse_epsilon =
+            |line: &str| line.split("recomputed ").nth(1)?.split(',').next()?.parse().ok();
+        stdout.lines().map(|line| parse_epsilon(line).unwrap()).collect::<Vec<f64>>()
     };
     let planned = plan.privacy.clone().unwrap();
     let mut tolerant = planned.clone();
-    for one in tolerant.others.iter_mut().chain([&mut tolerant.main]) {
-        one.release = one.release.for_survivors(plan.thresholds.u_min);
+    for series in tolerant.others.iter_mut().chain([&mut tolerant.main]) {
+        series.release = series.release.for_survivors(plan.thresholds.u_min);
     }
     let (planned, tolerant) = (recomputed(&planned), recomputed(&tolerant));
     assert_eq!((planned.len(), tolerant.len()), (4, 4));
@@ -74,7 +77,7 @@ fn check_with_another_accountant(plan: &Plan) {
 
 #[test]
 fn whole_cohort_attempt_narrows_a_count_interval_at_equal_cost() {
-    let [adaptive, in_advance] = plans(COUNT, 10);
+    let [adaptive, in_advance] = plans(COUNT_QUERY, 10);
     let half_width = |plan: &Plan, kind| {
         (1.96 * plan.main().for_attempt(kind, 10).noise_in_units(10)).round() as u32
     };
@@ -82,15 +85,16 @@ fn whole_cohort_attempt_narrows_a_count_interval_at_equal_cost() {
     assert_eq!(half_width(&adaptive, AttemptKind::WholeCohort), 44);
     assert_eq!(half_width(&adaptive, AttemptKind::Tolerant), 51);
     let terms = AccountTerms::new(4.0, 1e-6).unwrap();
-    let share = |release: Option<&Release>| terms.share_of(release.unwrap()).unwrap();
-    let ratio = share(adaptive.main().release()) / share(in_advance.main().release());
+    let budget_share = |release: Option<&Release>| terms.share_of(release.unwrap()).unwrap();
+    let ratio = budget_share(adaptive.main().release()) / budget_share(in_advance.main().release());
     assert!((ratio - 1.0).abs() < 1e-6, "{ratio}");
     check_with_another_accountant(&adaptive);
 }
 
 #[test]
 fn a_default_job_has_at_least_15_percent_less_noise_at_the_same_epsilon() {
-    // Trees are the default. A network has 350 rounds here, beside which ten spare attempts weigh less.
+    // Trees are the default. The neural network saves less, because ten spare attempts are a smaller share of its 350
+    // rounds.
     let (trees, network) = ("family = 'trees'", "family = 'mlp'\nhidden = [16]");
     for (model, agencies, min_saving) in [(trees, 5, 0.17), (trees, 10, 0.15), (network, 5, 0.14)] {
         let [adaptive, in_advance] = plans(&format!("{TRAINING}{model}"), agencies);
@@ -100,8 +104,8 @@ fn a_default_job_has_at_least_15_percent_less_noise_at_the_same_epsilon() {
             assert!((0.97..=1.0).contains(&epsilon), "{model}: {epsilon}");
         }
         let noise = |plan: &Plan| plan.main().noise_in_units(agencies);
-        let saved = 1.0 - noise(&adaptive) / noise(&in_advance);
-        assert!(saved >= min_saving, "{model}: {saved}");
+        let noise_reduction = 1.0 - noise(&adaptive) / noise(&in_advance);
+        assert!(noise_reduction >= min_saving, "{model}: {noise_reduction}");
         check_with_another_accountant(&adaptive);
     }
 }

@@ -1,6 +1,7 @@
-//! Simulations that Python starts, and the example notebook, with the program of this test run.
+//! Runs the Python package's tests and the example notebook against this test run's `simulate`.
 //!
-//! Cells run one after the other in plain Python; with `TRIBUTARY_ALL` in a kernel, whose packages take a while to install.
+//! By default, notebook cells run sequentially in plain Python. With `TRIBUTARY_ALL` they run in a Jupyter kernel,
+//! whose packages are slow to install.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -14,12 +15,12 @@ use tributary_tests::call::call_within;
 use tributary_tests::{python, root};
 
 /// Timeout for a few short simulations on a busy machine.
-const LIMIT: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 #[test]
 fn python_runs_simulations_and_sweeps() {
     let scripts = ["test_run.py", "test_sweep.py", "test_predictions.py", "test_fitting.py"];
-    check(&scripts, ("pandas, matplotlib", "results.txt"));
+    run_python_tests(&scripts, ("pandas, matplotlib", "results.txt"));
 }
 
 /// The modules that the interoperability tests import, and their requirements file.
@@ -27,12 +28,12 @@ const INTEROP: (&str, &str) = ("xgboost, shap, sklearn, pandas, polars, pyarrow"
 
 #[test]
 fn shap_explains_released_trees() {
-    check(&["test_xgboost.py"], INTEROP);
+    run_python_tests(&["test_xgboost.py"], INTEROP);
 }
 
 #[test]
 fn fit_takes_the_tables_of_other_libraries() {
-    check(&["test_frames.py"], INTEROP);
+    run_python_tests(&["test_frames.py"], INTEROP);
 }
 
 /// The modules that the file format tests import, and their requirements file.
@@ -40,23 +41,23 @@ pub const FILES: (&str, &str) = ("pandas, openpyxl, xlsxwriter, pyreadstat, pyar
 
 #[test]
 fn archives_workbooks_and_fixed_width_text_are_read_as_by_pandas() {
-    check(&["test_files.py"], FILES);
+    run_python_tests(&["test_files.py"], FILES);
 }
 
 #[test]
 fn files_of_sas_stata_and_spss_are_converted_as_pyreadstat_reads_them() {
-    check(&["test_convert.py"], FILES);
+    run_python_tests(&["test_convert.py"], FILES);
 }
 
 #[test]
 fn the_estimators_follow_scikit_learn() {
-    check(&["test_estimators.py"], INTEROP);
+    run_python_tests(&["test_estimators.py"], INTEROP);
 }
 
 #[test]
 fn custom_model_guide_produces_a_learning_curve() {
     if program_is_built() {
-        check(&["test_own_model.py"], ("pandas, matplotlib", "results.txt"));
+        run_python_tests(&["test_own_model.py"], ("pandas, matplotlib", "results.txt"));
     }
 }
 
@@ -66,7 +67,7 @@ fn dask_cluster_trains_the_same_model_as_one_machine() {
         return println!("skipped: starts a cluster of Dask; `cargo xtask test --all` runs it");
     }
     if program_is_built() {
-        check(&["test_cluster.py"], ("distributed", "cluster.txt"));
+        run_python_tests(&["test_cluster.py"], ("distributed", "cluster.txt"));
     }
 }
 
@@ -76,11 +77,11 @@ fn the_example_notebook_runs() {
         Some(_) => ("pandas, matplotlib, nbclient, ipykernel", "notebook.txt"),
         None => ("pandas, matplotlib", "results.txt"),
     };
-    check(&["test_notebook.py"], packages);
+    run_python_tests(&["test_notebook.py"], packages);
 }
 
 /// Runs tests of the Python package from its sources.
-fn check(scripts: &[&str], (modules, requirements): (&str, &str)) {
+fn run_python_tests(scripts: &[&str], (modules, requirements): (&str, &str)) {
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let Some(python) = python::interpreter_with(modules, requirements, temporary) else { return };
     let package = root().join("python");
@@ -88,6 +89,6 @@ fn check(scripts: &[&str], (modules, requirements): (&str, &str)) {
         let mut command = Command::new(&python);
         command.arg(package.join("tests").join(script)).env("PYTHONPATH", package.join("src"));
         command.env("TRIBUTARY_SIMULATE", binaries::path(Program::Simulate));
-        call_within(&mut command, LIMIT).ok();
+        call_within(&mut command, TIMEOUT).ok();
     }
 }

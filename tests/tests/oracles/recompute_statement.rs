@@ -1,7 +1,7 @@
-//! Privacy statements against an accountant by other authors (dp-accounting, in Python).
+//! Checks privacy statements against an independent accountant, the Python library dp-accounting.
 //!
-//! Needs `python3`, and once the network to install the library into a virtual environment that is
-//! kept; without them the test says so and passes, unless `TRIBUTARY_REQUIRE_PYTHON=1` is set.
+//! The tests need `python3` and, on first use, the network to install the library into a cached virtual environment.
+//! Without them they are skipped with a message, unless `TRIBUTARY_REQUIRE_PYTHON=1` is set.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -19,8 +19,8 @@ fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("python")
 }
 
-/// A Python that has dp-accounting; `None` if there is none and none is required. Only with `cargo xtask test
-/// --all`: the library and its own dependencies take minutes to install.
+/// Returns a Python interpreter with dp-accounting, or `None` if the test should be skipped. The library takes minutes
+/// to install, so only `cargo xtask test --all` uses it.
 pub(crate) fn python() -> Option<PathBuf> {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
         println!("skipped: long; `cargo xtask test --all` runs it");
@@ -47,26 +47,30 @@ fn find_python() -> Result<PathBuf, String> {
     // Several test programs may run this concurrently.
     let lock = File::create(temporary.join("accounting-venv.lock")).map_err(|e| e.to_string())?;
     lock.lock().map_err(|error| error.to_string())?;
-    let home = temporary.join("accounting-venv");
-    let venv_python = home.join(if cfg!(windows) { "Scripts/python.exe" } else { "bin/python3" });
+    let venv_dir = temporary.join("accounting-venv");
+    let venv_python =
+        venv_dir.join(if cfg!(windows) { "Scripts/python.exe" } else { "bin/python3" });
     if !has_library(&venv_python) {
         let mut venv = Command::new(&system);
-        succeeds(venv.args(["-m", "venv"]).arg(&home), "python3 makes no virtual environment")?;
+        run_checked(
+            venv.args(["-m", "venv"]).arg(&venv_dir),
+            "python3 failed to create a virtual environment",
+        )?;
         let mut pip = Command::new(&venv_python);
         pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "-r"]);
-        succeeds(
+        run_checked(
             pip.arg(folder().join("requirements/accounting.txt")),
-            "pip does not install the library",
+            "pip failed to install the library",
         )?;
     }
     Ok(venv_python)
 }
 
 fn has_library(python: &Path) -> bool {
-    succeeds(Command::new(python).args(["-c", "import dp_accounting.rdp"]), "").is_ok()
+    run_checked(Command::new(python).args(["-c", "import dp_accounting.rdp"]), "").is_ok()
 }
 
-fn succeeds(command: &mut Command, failure_message: &str) -> Result<(), String> {
+fn run_checked(command: &mut Command, failure_message: &str) -> Result<(), String> {
     match command.output() {
         Ok(output) if output.status.success() => Ok(()),
         Ok(output) => {
@@ -76,7 +80,8 @@ fn succeeds(command: &mut Command, failure_message: &str) -> Result<(), String> 
     }
 }
 
-/// A job of 20 agencies with statistics and training, the latter perhaps in compact encoding.
+/// Returns the privacy statement of a job of 20 agencies with statistics and training rounds. `compact` selects the
+/// compact vector encoding for training.
 fn statement(compact: Option<Compact>, accountant: Accountant) -> PrivacyStatement {
     let release = |dimension, noise_multiplier, sampling_rate, compact| {
         Release::derive(&ReleaseParameters {
@@ -117,13 +122,13 @@ fn statement(compact: Option<Compact>, accountant: Accountant) -> PrivacyStateme
 }
 
 fn statement_for(job: &JobPrivacy) -> PrivacyStatement {
-    let about = Identification {
+    let identification = Identification {
         unit: Unit::Record,
         job_hash: None,
         book_hash: None,
         audit_lower_bound: None,
     };
-    PrivacyStatement::for_job(job, about).unwrap()
+    PrivacyStatement::for_job(job, identification).unwrap()
 }
 
 pub(crate) fn recompute(python: &Path, statement: &str) -> Output {
@@ -152,17 +157,18 @@ fn another_accountant_agrees_within_one_per_cent() {
 
     // An epsilon that is understated by 2 % is detected for each adversary.
     for i in 0..4 {
-        let mut lie = statement.clone();
-        let claim = &mut lie.claims.as_mut().unwrap().adversaries[i];
+        let mut understated = statement.clone();
+        let claim = &mut understated.claims.as_mut().unwrap().adversaries[i];
         claim.guarantee.as_mut().unwrap().epsilon.epsilon *= 0.98;
-        let output = recompute(&python, &serde_json::to_string(&lie).unwrap());
+        let output = recompute(&python, &serde_json::to_string(&understated).unwrap());
         let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
         assert_eq!(output.status.code(), Some(1), "{i}: {stdout}");
         assert!(stdout.contains("DISAGREES"), "{i}: {stdout}");
     }
 }
 
-/// Epsilon against the colluding aggregator by the other accountant, which has to agree with the statement.
+/// Returns dp-accounting's epsilon against an aggregator with colluding agencies, after asserting that it agrees with
+/// the privacy statement.
 fn recomputed_epsilon(python: &Path, job: &JobPrivacy) -> f64 {
     let output = recompute(python, &serde_json::to_string(&statement_for(job)).unwrap());
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -175,10 +181,10 @@ fn recomputed_epsilon(python: &Path, job: &JobPrivacy) -> f64 {
 fn the_default_noise_of_measurements_divides_the_target_epsilon() {
     let Some(python) = python() else { return };
     let toy = include_str!("../../../simulations/scenarios/toy-job.toml");
-    let (before, _) = toy.split_once("[training]").unwrap();
+    let (job_prefix, _) = toy.split_once("[training]").unwrap();
     for target in [0.1, 0.3, 0.5, 2.0] {
         let privacy = format!("mode = \"record\"\nepsilon = {target:?}\ndelta = 1e-6");
-        let text = format!("{before}[privacy]\n{privacy}\n[evaluation]\nevery = 20\n");
+        let text = format!("{job_prefix}[privacy]\n{privacy}\n[evaluation]\nevery = 20\n");
         let spec = JobSpec::from_toml(&text).unwrap().with_resolved_defaults(&[2000; 5]);
         let job = Plan::expected(&spec, &[2000; 5], false).unwrap().privacy.unwrap();
         let [statistics, evaluation] =
@@ -187,12 +193,13 @@ fn the_default_noise_of_measurements_divides_the_target_epsilon() {
             let part = JobPrivacy { main: main.clone(), others: others.to_vec(), ..job.clone() };
             recomputed_epsilon(&python, &part) / target
         };
-        let whole = share(&job.main, &job.others);
-        assert!((0.95..=1.0).contains(&whole), "{target}: {whole}");
-        // 8 % of the budget in mu^2 are 28 % of mu, and a little less of epsilon. At epsilon 2 the round takes 4 %.
-        let first_round = share(&statistics, &[]);
-        assert!((0.16..=0.28).contains(&first_round), "{target}: {first_round}");
-        let held_out = share(&evaluation, &[statistics]);
-        assert!((0.95..=1.0).contains(&held_out), "{target}: {held_out}");
+        let total_share = share(&job.main, &job.others);
+        assert!((0.95..=1.0).contains(&total_share), "{target}: {total_share}");
+        // Gaussian mechanisms compose additively in mu^2, where mu is sensitivity over noise deviation. The statistics
+        // round's 8 % of mu^2 is 28 % of mu, and slightly less of epsilon. At epsilon 2 it takes 4 % of mu^2.
+        let statistics_share = share(&statistics, &[]);
+        assert!((0.16..=0.28).contains(&statistics_share), "{target}: {statistics_share}");
+        let held_out_share = share(&evaluation, &[statistics]);
+        assert!((0.95..=1.0).contains(&held_out_share), "{target}: {held_out_share}");
     }
 }

@@ -24,7 +24,7 @@ use tributary_tests::{python, root};
 const MODULES: &str = "cyclonedx, in_toto_attestation, model_signing, prov, securesystemslib";
 
 /// Timeout for a simulation of the toy job.
-const LIMIT: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 fn simulate(arguments: &[&str]) -> Command {
     let mut command = Command::new(binaries::path(Program::Simulate));
@@ -74,7 +74,7 @@ fn reference_validators_accept_a_release() {
     let (out, release) = (folder.path().join("toy"), folder.path().join("release"));
     let scenario = root().join("simulations/scenarios/toy.toml");
     let mut run = simulate(&["run", "--trainer", "reference", "--out"]);
-    call_within(run.arg(&out).arg(&scenario), LIMIT).ok();
+    call_within(run.arg(&out).arg(&scenario), TIMEOUT).ok();
 
     let run = RunDir::find(&out).unwrap();
     let replayed = Replay::verify(&run).unwrap();

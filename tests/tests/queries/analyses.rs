@@ -1,5 +1,6 @@
-//! Statistical analyses at real agencies: every round is charged, the result equals that of local files, `verify`
-//! recomputes it, and exact results and agency terms need each agency's consent.
+//! Tests statistical analyses with real daemons. Every round is charged to the privacy budget, the result agrees with
+//! that on local files, and `verify` recomputes it. Noiseless results and per-agency regression terms need each
+//! agency's consent.
 
 #![allow(clippy::unwrap_used)]
 
@@ -12,12 +13,12 @@ use tributary_tests::federation::RECORDS;
 use tributary_tests::table::table;
 use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
 
-use super::asking::{CARD, job_of};
+use super::at_agencies::{CARD, job_of};
 
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 const FORMULA: &str = "x1 ~ kind";
 
-/// Publishes a card and allows queries. `keys` are further lines of the policy.
+/// Publishes a dataset card and allows queries. `keys` holds additional policy settings.
 fn prepare(node: &Node, keys: &str) {
     let file = node.dir().join("card.toml");
     std::fs::write(&file, CARD.replace("min = -2, max = 2", "min = -8, max = 8")).unwrap();
@@ -25,19 +26,19 @@ fn prepare(node: &Node, keys: &str) {
     node.edit("policy.toml", |policy| {
         let is_replaced =
             |line: &&str| ["operations = ", "modes = "].iter().any(|key| line.starts_with(key));
-        let kept: Vec<&str> = policy.lines().filter(|line| !is_replaced(line)).collect();
+        let other_lines: Vec<&str> = policy.lines().filter(|line| !is_replaced(line)).collect();
         format!(
             "operations = [\"query\"]\nmodes = [\"record\", \"none\"]\n{keys}\n{}\n",
-            kept.join("\n")
+            other_lines.join("\n")
         )
     });
 }
 
 fn estimates_and_errors(result: &str) -> Vec<(f64, f64)> {
     let result: Value = serde_json::from_str(result).unwrap();
-    let figure =
+    let estimate_and_error =
         |term: &Value| (term["estimate"].as_f64().unwrap(), term["std_error"].as_f64().unwrap());
-    result["terms"].as_array().unwrap().iter().map(figure).collect()
+    result["terms"].as_array().unwrap().iter().map(estimate_and_error).collect()
 }
 
 #[test]
@@ -45,10 +46,10 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
     let mut federation = Federation::enrolled(&AGENCIES);
     federation.nodes.iter().for_each(|node| prepare(node, ""));
     federation.serve_nodes();
-    let regress = |more: &[&str]| {
-        federation.aggregator.call(&[&["regress", FORMULA, "toy"][..], more].concat())
+    let regress = |extra_arguments: &[&str]| {
+        federation.aggregator.call(&[&["regress", FORMULA, "toy"][..], extra_arguments].concat())
     };
-    eventually("every agency can be asked", SHORT_TIMEOUT, || {
+    eventually("every agency is available for queries", SHORT_TIMEOUT, || {
         let plan = regress(&["--plan"]);
         if plan.code == Some(0) && !plan.stderr.contains("without") {
             Ok(())
@@ -57,7 +58,7 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
         }
     });
 
-    // Mistakes that the cards show, and analyses without consent, cost nothing.
+    // No budget is spent on a formula that does not match the dataset cards, or on an analysis without consent.
     federation
         .aggregator
         .call(&["regress", "x1 ~ kinds", "toy"])

@@ -33,7 +33,7 @@ fn published_dataset_card_is_found_in_the_catalogue() {
         node.serve();
         node.wait_for_session();
     }
-    // Older software does not support dataset cards.
+    // West imitates an older node, which does not support dataset cards.
     let west = RawSession::welcomed(&federation.aggregator.url(), federation.nodes[2].dir());
     let Federation { aggregator, nodes, .. } = &federation;
     let ada = person(aggregator, federation.root(), "researcher", "ada");
@@ -46,8 +46,9 @@ fn published_dataset_card_is_found_in_the_catalogue() {
     wait_for_result("toy", "toy  3 agencies, 900 records: no card\n");
 
     let north = &nodes[0];
-    let card =
-        |what: &[&str]| north.call(&[&["dataset", "card", "--name", "toy"][..], what].concat());
+    let card = |arguments: &[&str]| {
+        north.call(&[&["dataset", "card", "--name", "toy"][..], arguments].concat())
+    };
     let file = federation.root().join("card.toml");
     let path = file.to_str().unwrap();
     let mut text = card(&["--new"]).ok();
@@ -58,9 +59,9 @@ fn published_dataset_card_is_found_in_the_catalogue() {
         "contact.email",
         "terms.permission",
     ]);
-    for (form, filled) in TEMPLATE_EDITS {
-        assert!(text.contains(form), "{form}: {text}");
-        text = text.replace(form, filled);
+    for (placeholder, filled) in TEMPLATE_EDITS {
+        assert!(text.contains(placeholder), "{placeholder}: {text}");
+        text = text.replace(placeholder, filled);
     }
     fs::write(&file, text.replace("Made-up", "\\u001b[2J")).unwrap();
     card(&["--set", path]).refused(&["title", "printable"]);
@@ -84,13 +85,13 @@ fn published_dataset_card_is_found_in_the_catalogue() {
     );
     show("west/toy", "croissant").refused(&["no dataset card"]);
     show("north/none", "text").refused(&["north does not offer a dataset none"]);
-    let whole: Value = serde_json::from_str(&show("north/toy", "json").ok()).unwrap();
-    assert_eq!(whole["card"]["facts"]["records"], 300);
-    assert_eq!(whole["signature"].as_str().map(str::len), Some(128));
+    let signed_card: Value = serde_json::from_str(&show("north/toy", "json").ok()).unwrap();
+    assert_eq!(signed_card["card"]["facts"]["records"], 300);
+    assert_eq!(signed_card["signature"].as_str().map(str::len), Some(128));
     let eve = person(aggregator, federation.root(), "auditor", "eve");
     call_with_identity(&eve, &["catalogue", "show", "north/toy"]).ok();
 
-    // Other catalogues can read it.
+    // The exports in DCAT-US and Croissant format are valid.
     let data = federation.root().join("data.json");
     let export = ["catalogue", "export", "--format", "dcat-us", "--out", data.to_str().unwrap()];
     assert!(aggregator.call(&export).ok().contains("no card: south/toy, west/toy"));

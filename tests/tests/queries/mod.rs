@@ -1,8 +1,8 @@
 //! The catalogue and SQL queries with real daemons.
 
+mod against_duckdb;
 mod analyses;
-mod asking;
+mod at_agencies;
 mod catalogue;
 mod postgres;
-mod questions;
 mod questions_during_training;

@@ -54,8 +54,11 @@ fn postgres_dataset_ignores_pg_variables_and_is_read_once() {
     let _pool = server.pool("transaction");
     let pooled = write("a.toml", "transaction", POOL_PORT, "SELECT id, dose FROM t");
     let before = server.query_count();
-    assert!(add("a", &pooled).ok().contains("a: 200 records"), "of the schema that is public");
-    // The dataset is counted and compared with the node's existing table.
+    assert!(
+        add("a", &pooled).ok().contains("a: 200 records"),
+        "the table must come from the public schema, despite PGOPTIONS"
+    );
+    // One database query suffices to count the records and to compare them with the node's existing dataset.
     assert_eq!(server.query_count(), before + 1);
     // The new dataset and the one that it is compared with are each read once.
     let other = write("b.toml", "", 5432, "SELECT id, dose + 1 AS dose FROM t");

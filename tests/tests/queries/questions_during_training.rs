@@ -1,5 +1,5 @@
-//! Tests that queries are answered during training without costing it an attempt, and while another query awaits
-//! approval. Datasets can also be registered during a job.
+//! Tests that queries are answered during training without forcing a training round to be retried, and while another
+//! query awaits approval. Datasets can also be registered during a job.
 
 #![allow(clippy::unwrap_used)]
 
@@ -40,9 +40,9 @@ fn queries_are_answered_between_training_rounds() {
     let aggregator = &federation.aggregator;
     let training = aggregator.submit(&federation.job(400));
     aggregator.wait_for_round(&training, 2);
-    let questions = [(); 2].map(|()| aggregator.try_submit(QUERY_JOB).last_line());
-    for question in &questions {
-        aggregator.wait_until_done(question);
+    let queries = [(); 2].map(|()| aggregator.try_submit(QUERY_JOB).last_line());
+    for query in &queries {
+        aggregator.wait_until_done(query);
     }
     let round = aggregator.status(&training)["round"].as_u64().unwrap();
     aggregator.wait_for_round(&training, round + 2);
@@ -52,9 +52,9 @@ fn queries_are_answered_between_training_rounds() {
     // No training round was repeated, and each query was charged once.
     let charges = node.charges();
     assert!(charges.iter().all(|(_, _, attempt)| *attempt == 0), "{charges:?}");
-    let charged = |job: &String| charges.iter().filter(|(other, ..)| other == job).count();
-    let once = charges.iter().filter(|(job, ..)| charged(job) == 1).count();
-    assert_eq!(once, questions.len(), "{charges:?}");
+    let charge_count = |job: &String| charges.iter().filter(|(other, ..)| other == job).count();
+    let jobs_charged_once = charges.iter().filter(|(job, ..)| charge_count(job) == 1).count();
+    assert_eq!(jobs_charged_once, queries.len(), "{charges:?}");
 }
 
 #[test]
@@ -77,11 +77,15 @@ fn query_awaiting_approval_does_not_block_others() {
     };
     approve("query-next");
     aggregator.wait_until_done(&next);
-    assert_eq!(aggregator.status(&first)["state"], "training", "it still waits");
+    assert_eq!(
+        aggregator.status(&first)["state"],
+        "training",
+        "the first query must still be waiting for approval"
+    );
     approve("query-first");
     aggregator.wait_until_done(&first);
     south.settled_budget("toy");
-    assert_eq!(south.charges().len(), 2, "each is one charge");
+    assert_eq!(south.charges().len(), 2, "each query must be charged once");
 }
 
 #[test]

@@ -57,7 +57,7 @@ fn a_job_beyond_the_datasets_limit_fails_and_names_the_agency() {
     }
     assert_eq!(federation.node("south").budget("spent"), before, "a refusal costs nothing");
 
-    // The same job runs where less is spent, and a small one fits into what is left.
+    // The same job runs on a dataset with unspent budget, and a smaller job fits the remaining budget.
     assert_eq!(submit(&federation, &job("fresh", "1.5"))["state"], "done");
     let small = Job { rounds: 2, ..job("spent", "0.5") };
     let status = submit(&federation, &small);

@@ -15,22 +15,22 @@ const HOUR: Duration = Duration::from_secs(3600);
 fn a_foreign_or_expired_certificate_does_not_get_in() {
     let mut federation = Federation::enrolled(&["north"]);
     let node_dir = federation.nodes[0].dir().to_owned();
-    let good = NodeCredentials::load(&node_dir).unwrap();
+    let valid_credentials = NodeCredentials::load(&node_dir).unwrap();
 
-    // A node of the same name in another federation, which trusts our server.
+    // Use the certificate of a same-named node from another federation, while still trusting this federation's CA.
     let other_root = tempfile::tempdir().unwrap();
     let mut other = Aggregator::init(other_root.path());
     other.serve();
-    let stranger = Node::new("north", other_root.path());
-    stranger.enrol(&other);
-    let mut foreign = NodeCredentials::load(stranger.dir()).unwrap();
-    foreign.ca_pem.clone_from(&good.ca_pem);
+    let foreign_node = Node::new("north", other_root.path());
+    foreign_node.enrol(&other);
+    let mut foreign = NodeCredentials::load(foreign_node.dir()).unwrap();
+    foreign.ca_pem.clone_from(&valid_credentials.ca_pem);
     foreign.save(&node_dir).unwrap();
     let words = ["does not accept the authority", "enrol with this aggregator"];
     federation.nodes[0].try_serve().refused(&words);
 
-    // The aggregator's certificate, too, must come from the authority of our own enrolment.
-    NodeCredentials::load(stranger.dir()).unwrap().save(&node_dir).unwrap();
+    // Conversely, the node rejects an aggregator whose certificate is not from the CA with which it enrolled.
+    NodeCredentials::load(foreign_node.dir()).unwrap().save(&node_dir).unwrap();
     // Only the aggregator can fix this, so the node keeps running and retrying.
     federation.nodes[0].serve();
     let process = federation.nodes[0].process();
@@ -38,15 +38,15 @@ fn a_foreign_or_expired_certificate_does_not_get_in() {
     process.wait_for_log("intercepting", SHORT_TIMEOUT);
     assert_eq!(federation.nodes[0].terminate(), Some(0));
 
-    expired(federation.aggregator.dir(), "north").save(&node_dir).unwrap();
+    expired_credentials(federation.aggregator.dir(), "north").save(&node_dir).unwrap();
     federation.nodes[0].try_serve().refused(&[
         "refused our certificate as expired",
         "renew",
         "clock",
     ]);
 
-    // With its own certificate back, it is let in: nothing else has changed.
-    good.save(&node_dir).unwrap();
+    // Positive control: with its original certificate, the node connects.
+    valid_credentials.save(&node_dir).unwrap();
     federation.nodes[0].serve();
     federation.nodes[0].wait_for_session();
     assert_eq!(federation.nodes[0].terminate(), Some(0));
@@ -65,7 +65,7 @@ fn a_key_that_others_may_read_is_not_used() {
 }
 
 /// Returns credentials from this aggregator's CA that expired an hour ago.
-fn expired(aggregator: &Path, agency: &str) -> NodeCredentials {
+fn expired_credentials(aggregator: &Path, agency: &str) -> NodeCredentials {
     let read = |name: &str| fs::read_to_string(aggregator.join(name)).unwrap();
     let domain = TrustDomain::default();
     let ca = CertificateAuthority::from_pem(&read("ca.pem"), &read("ca-key.pem"), domain).unwrap();

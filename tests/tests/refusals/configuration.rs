@@ -1,4 +1,4 @@
-//! Configuration, policy and job files, and a port in use.
+//! Tests of invalid configuration, policy and job files, and of a port that is in use.
 
 use std::fs;
 
@@ -71,35 +71,37 @@ fn a_job_file_is_checked_when_it_is_submitted() {
     let root = tempfile::tempdir().unwrap();
     let aggregator = Aggregator::init(root.path());
     let job = Job::new(["north", "east", "south"], 5);
-    let good = job.to_toml();
-    let with = |from: &str, to: &str| {
-        assert!(good.contains(from), "the test expects {from:?} in the job file");
-        aggregator.try_submit(&good.replacen(from, to, 1))
+    let valid_job = job.to_toml();
+    let submit_edited = |from: &str, to: &str| {
+        assert!(valid_job.contains(from), "the test expects {from:?} in the job file");
+        aggregator.try_submit(&valid_job.replacen(from, to, 1))
     };
-    with("momentum", "momentun").refused(&["job.toml", "momentun", "unknown field"]);
+    submit_edited("momentum", "momentun").refused(&["job.toml", "momentun", "unknown field"]);
     for (epsilon, rule) in
         [("0.0", "positive"), ("-1.0", "positive"), ("nan", "finite"), ("inf", "finite")]
     {
-        with("epsilon = 1.0", &format!("epsilon = {epsilon}"))
+        submit_edited("epsilon = 1.0", &format!("epsilon = {epsilon}"))
             .refused(&["job.toml", "privacy", "epsilon", rule]);
     }
     // This epsilon is positive, but no noise level achieves it.
-    with("epsilon = 1.0", "epsilon = 1e-9").refused(&[
+    submit_edited("epsilon = 1.0", "epsilon = 1e-9").refused(&[
         "the job cannot run",
         "privacy",
         "epsilon",
         "must be between",
     ]);
-    with("epsilon = 1.0", "epsilon = 1.0\nnoise_multiplier = 1.0")
+    submit_edited("epsilon = 1.0", "epsilon = 1.0\nnoise_multiplier = 1.0")
         .refused(&["privacy", "exactly one of epsilon and noise_multiplier"]);
-    with("delta = 1e-6", "delta = 0.5").refused(&["privacy.delta", "(0, 0.01)"]);
-    with("\"east\"", "\"north\"").refused(&["agencies", "north is listed twice"]);
-    with("rounds = 5", "rounds = 0").refused(&["training.rounds", "between 1 and 100,000"]);
-    with("column = \"x2\"", "column = \"y\"").refused(&["data.features", "y is the label"]);
+    submit_edited("delta = 1e-6", "delta = 0.5").refused(&["privacy.delta", "(0, 0.01)"]);
+    submit_edited("\"east\"", "\"north\"").refused(&["agencies", "north is listed twice"]);
+    submit_edited("rounds = 5", "rounds = 0")
+        .refused(&["training.rounds", "between 1 and 100,000"]);
+    submit_edited("column = \"x2\"", "column = \"y\"")
+        .refused(&["data.features", "y is the label"]);
     aggregator.try_submit("agencies = [").refused(&["job.toml"]);
     aggregator.call(&["job", "submit", "/nowhere/job.toml"]).refused(&["/nowhere/job.toml"]);
 
-    // None of them was queued; the good one is.
+    // None of the invalid jobs was queued, but the valid one is.
     assert_eq!(aggregator.call(&["job", "list"]).ok(), "");
     let id = aggregator.submit(&job);
     assert_eq!(aggregator.status(&id)["state"], "waiting");

@@ -19,11 +19,12 @@ fn aggregator_pauses_on_a_full_disk_and_resumes_automatically() {
     };
     // The aggregator's state moves to the small disk.
     assert_eq!(federation.aggregator.terminate(), Some(0));
-    let (dir, small) = (federation.aggregator.dir().to_owned(), disk.path().join("aggregator"));
-    let copied = Command::new("cp").arg("-a").arg(&dir).arg(&small).status().unwrap();
+    let (dir, small_disk_dir) =
+        (federation.aggregator.dir().to_owned(), disk.path().join("aggregator"));
+    let copied = Command::new("cp").arg("-a").arg(&dir).arg(&small_disk_dir).status().unwrap();
     assert!(copied.success());
     fs::remove_dir_all(&dir).unwrap();
-    std::os::unix::fs::symlink(&small, &dir).unwrap();
+    std::os::unix::fs::symlink(&small_disk_dir, &dir).unwrap();
     let metrics_address = crate::observe::unused_address();
     let config = dir.join("aggregator.toml");
     let text = fs::read_to_string(&config).unwrap();
@@ -33,11 +34,11 @@ fn aggregator_pauses_on_a_full_disk_and_resumes_automatically() {
     let job = federation.aggregator.submit(&federation.job(200));
     federation.aggregator.wait_for_round(&job, 2);
 
-    let wait_for_pause = |aggregator: &mut Aggregator, times: usize| {
+    let wait_for_pause = |aggregator: &mut Aggregator, pause_count: usize| {
         let deadline = Instant::now() + SHORT_TIMEOUT;
         loop {
             let log = aggregator.process().log();
-            if log.matches("All jobs pause").count() >= times {
+            if log.matches("All jobs pause").count() >= pause_count {
                 return log;
             }
             assert!(Instant::now() < deadline, "{log}");
@@ -48,7 +49,10 @@ fn aggregator_pauses_on_a_full_disk_and_resumes_automatically() {
     let log = wait_for_pause(&mut federation.aggregator, 1);
     let folder = format!("state database in {}", dir.display());
     assert!(log.contains(&folder) && log.contains("Free disk space"), "{log}");
-    assert!(!log.contains("backup"), "nothing is to be restored: {log}");
+    assert!(
+        !log.contains("backup"),
+        "a full disk must not lead to advice to restore a backup: {log}"
+    );
     // Every status source reports the same cause, and no agency is blamed.
     let (status, page) = crate::observe::get(metrics_address, "/readyz");
     assert!(status.contains("503") && page.contains("disk is full"), "{status} {page}");
@@ -58,8 +62,8 @@ fn aggregator_pauses_on_a_full_disk_and_resumes_automatically() {
     let status = federation.aggregator.status(&job);
     let step = status["step"].as_str().unwrap();
     assert!(step.contains("the aggregator cannot write its state, its disk is full"), "{status}");
-    for blamed in ["waiting_for", "missing"] {
-        assert_eq!(status[blamed], serde_json::json!([]), "{status}");
+    for field in ["waiting_for", "missing"] {
+        assert_eq!(status[field], serde_json::json!([]), "{status}");
     }
     disk.empty();
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
@@ -103,7 +107,7 @@ fn storage_failure_of_one_job_fails_only_that_job() {
     assert!(exit_status.success());
     let reason = federation.aggregator.wait_until_failed(&job);
     assert!(reason.contains("cannot be stored") && reason.contains("not this one"), "{reason}");
-    // Its agencies are free, and the service has never stopped.
+    // The agencies can run the next job, and the aggregator has kept running.
     let next = federation.aggregator.submit(&federation.job(2));
     federation.aggregator.wait_until_done(&next);
     assert!(federation.aggregator.process().exit_status().is_none());
@@ -114,8 +118,8 @@ fn damaged_aggregator_files_are_reported_and_left_unchanged() {
     let root = tempfile::tempdir().unwrap();
     let aggregator = Aggregator::init(root.path());
     let file = aggregator.dir().join("aggregator.db");
-    let good = fs::read(&file).unwrap();
-    let mut overwritten = good.clone();
+    let intact = fs::read(&file).unwrap();
+    let mut overwritten = intact.clone();
     overwritten[..4096].fill(0x5a);
     fs::write(&file, &overwritten).unwrap();
     aggregator.call(&["serve"]).refused(&[
@@ -124,8 +128,8 @@ fn damaged_aggregator_files_are_reported_and_left_unchanged() {
         "backup restore",
     ]);
     aggregator.call(&["job", "list"]).refused(&["file is not a database"]);
-    assert_eq!(fs::read(&file).unwrap(), overwritten, "the evidence of the damage is untouched");
-    fs::write(&file, &good).unwrap();
+    assert_eq!(fs::read(&file).unwrap(), overwritten, "the damaged file must stay unchanged");
+    fs::write(&file, &intact).unwrap();
 
     let config = aggregator.dir().join("aggregator.toml");
     let text = fs::read_to_string(&config).unwrap();
@@ -138,7 +142,7 @@ fn damaged_aggregator_files_are_reported_and_left_unchanged() {
     let secret = fs::read_to_string(&key).unwrap();
     fs::write(&key, &secret[..20]).unwrap();
     let message = aggregator.call(&["serve"]).refused(&["signing-key.hex"]);
-    assert!(!message.contains(&secret[..20]), "a secret was repeated: {message}");
+    assert!(!message.contains(&secret[..20]), "the error message leaks the secret: {message}");
     fs::write(&key, &secret).unwrap();
     aggregator.call(&["check-config"]).ok();
 }

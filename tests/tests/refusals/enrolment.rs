@@ -133,9 +133,9 @@ fn setting_up_twice_changes_nothing() {
     node.try_enrol(&aggregator.url(), &token).refused(&["already enrolled", "nothing was changed"]);
     assert_eq!(contents(node.dir()), before);
     check_rerun_changes_only_settings(&aggregator, &node, root.path());
-    // The token was not used up by that.
+    // The rejected enrolment did not consume the token.
     Node::new("fresh", root.path()).try_enrol(&aggregator.url(), &token).ok();
-    // However, it replaced north's signing key, so the operator must be warned.
+    // That enrolment replaced north's signing key, so the operator must be warned.
     let warning = "north was enrolled already, and has another signing key now";
     aggregator.process().wait_for_log(warning, SHORT_TIMEOUT);
 }

@@ -25,7 +25,7 @@ const HELLO: [u8; 9] = [0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc];
 fn stalled_handshakes_are_closed_and_do_not_block_a_job() {
     let mut federation = Federation::enrolled(&AGENCIES[..3]);
     let address = federation.aggregator.address();
-    let mut strangers: Vec<TcpStream> = (0..UNAUTHENTICATED_CONNECTIONS)
+    let mut stalled_connections: Vec<TcpStream> = (0..UNAUTHENTICATED_CONNECTIONS)
         .map(|i| {
             let mut stream = TcpStream::connect(address).unwrap();
             if i % 2 == 1 {
@@ -40,13 +40,13 @@ fn stalled_handshakes_are_closed_and_do_not_block_a_job() {
     let closed = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            for (i, stream) in strangers.iter_mut().enumerate() {
+            for (i, stream) in stalled_connections.iter_mut().enumerate() {
                 // A timeout alert may precede the end of the stream.
                 let mut rest = Vec::new();
                 match stream.read_to_end(&mut rest) {
                     Ok(_) => {}
                     Err(e) if e.kind() == ErrorKind::ConnectionReset => {}
-                    Err(e) => panic!("stranger {i} is still there: {e}"),
+                    Err(e) => panic!("unauthenticated connection {i} is still open: {e}"),
                 }
             }
             closed.store(true, Ordering::Relaxed);
@@ -77,14 +77,14 @@ fn random_bytes_on_the_port_do_not_disturb_a_job() {
     federation.aggregator.wait_for_round(&job, 2);
     // Send deterministic pseudorandom bytes: alone, after a TLS record header, and after a plaintext HTTP/2 preface.
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
-    let mut next = || {
+    let mut next_random = || {
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;
         state
     };
     for i in 0..300 {
-        let mut bytes: Vec<u8> = (0..next() % 2048).map(|_| next() as u8).collect();
+        let mut bytes: Vec<u8> = (0..next_random() % 2048).map(|_| next_random() as u8).collect();
         match i % 3 {
             0 => {}
             1 => bytes.splice(0..0, HELLO).for_each(drop),
@@ -129,8 +129,11 @@ fn flooding_member_neither_stalls_a_job_nor_exhausts_memory() {
         stop.store(true, Ordering::Relaxed);
         sent = flooding.join().unwrap();
     });
-    assert!(sent > 100, "that was no flood: {sent} frames");
+    assert!(sent > 100, "too few frames for a flood: {sent}");
     assert_eq!(federation.evidence(&job).rounds.len(), 41);
     let after = federation.aggregator.process().resident_kib();
-    assert!(after < before + 200 * 1024, "it grew from {before} to {after} KiB ({sent} frames)");
+    assert!(
+        after < before + 200 * 1024,
+        "memory grew from {before} to {after} KiB ({sent} frames)"
+    );
 }

@@ -29,14 +29,15 @@ fn a_member_that_sends_garbage_is_cut_off_and_named() {
     let job = federation.aggregator.submit(&federation.job(400));
     federation.aggregator.wait_for_round(&job, 2);
     federation.node("isle").kill();
-    // Frames are read only during an attempt, and a pause follows the one that lost the node.
+    // Wait for rounds to resume. The aggregator reads frames only during an attempt, and pauses after the attempt in
+    // which the node dropped out.
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 3);
     let (url, dir) = (federation.aggregator.url(), federation.node("isle").dir().to_owned());
     let hash = federation.evidence(&job).job.hash().0;
     let secagg = |frame: Vec<u8>| FromNode::Secagg(Secagg { job: hash, frame: frame.into() });
 
-    // Frames that are no message of the protocol, the second far longer than any can be.
+    // Send two malformed frames, the second far longer than any valid message.
     for garbage in [vec![0xff; 100], vec![1; 3 * 1024 * 1024]] {
         let mut session = RawSession::welcomed(&url, &dir);
         assert!(session.send(secagg(garbage)));
@@ -52,7 +53,7 @@ fn a_member_that_sends_garbage_is_cut_off_and_named() {
         assert!(refused.text.to_string().contains(&limit.to_string()), "{}", refused.text);
     }
 
-    // All that did not disturb the others.
+    // The other agencies were not affected.
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 2);
     // The real node comes back and takes part again.
@@ -82,7 +83,7 @@ fn a_member_that_sends_garbage_is_cut_off_and_named() {
 fn hello_with_duplicate_datasets_is_refused() {
     let federation = Federation::enrolled(&["north"]);
     let mut broken = hello(PROTOCOL_VERSION);
-    // Two datasets of one name are not an acceptable hello.
+    // A `Hello` frame must not list two datasets with the same name.
     broken.datasets.push(broken.datasets[0].clone());
     let dir = federation.nodes[0].dir();
     let mut session = RawSession::open(&federation.aggregator.url(), dir, broken);

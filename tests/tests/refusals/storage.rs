@@ -16,9 +16,9 @@ fn a_damaged_state_database_is_refused_and_left_as_it_is() {
     // After a clean shutdown, all state is in the database file.
     assert_eq!(node.terminate(), Some(0));
     let file = node.dir().join("node.db");
-    let good = fs::read(&file).unwrap();
+    let intact = fs::read(&file).unwrap();
 
-    let mut overwritten = good.clone();
+    let mut overwritten = intact.clone();
     overwritten[..4096].fill(0x5a);
     fs::write(&file, &overwritten).unwrap();
     // The lock file and the daemon's status file are expected to change.
@@ -31,19 +31,19 @@ fn a_damaged_state_database_is_refused_and_left_as_it_is() {
     let before = files(node);
     node.try_serve().refused(&["state", "file is not a database", "backup"]);
     node.call(&["budget", "show"]).refused(&["file is not a database"]);
-    assert!(files(node) == before, "the evidence of the damage is untouched");
+    assert!(files(node) == before, "the damaged files must stay unchanged");
 
     // A limit that is raised directly in the file breaks the budget ledger's hash chain.
     let (from, to) = (b"\"epsilon\":4.0", b"\"epsilon\":9.0");
-    let at = good.windows(from.len()).position(|w| w == from).expect("the registered limit");
-    let mut forged = good.clone();
+    let at = intact.windows(from.len()).position(|w| w == from).expect("the registered limit");
+    let mut forged = intact.clone();
     forged[at..at + to.len()].copy_from_slice(to);
     fs::write(&file, &forged).unwrap();
     node.try_serve().refused(&["budget ledger is damaged at entry 0", "backup"]);
     node.call(&["check-config"]).refused(&["budget ledger is damaged"]);
     assert_eq!(fs::read(&file).unwrap(), forged);
 
-    fs::write(&file, &good).unwrap();
+    fs::write(&file, &intact).unwrap();
     node.call(&["budget", "verify"]).ok();
     node.serve();
     node.wait_for_session();
@@ -72,7 +72,7 @@ fn node_sends_nothing_on_a_full_disk_and_resumes_automatically() {
         isle.call(&[command]).refused(&["there is no room left in", "isle"]);
     }
     isle.call(&["health", "--alive"]).ok();
-    // The others go on without it.
+    // The other agencies continue without this node.
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 3);
 
@@ -91,11 +91,14 @@ fn node_sends_nothing_on_a_full_disk_and_resumes_automatically() {
     let survived = evidence.rounds.iter().filter(|r| evidence.survived("isle", r));
     for round in survived {
         let attempt = (hash.clone(), u64::from(round.round), u64::from(round.attempt));
-        assert!(charges.contains(&attempt), "{attempt:?} is in a sum and in no book");
+        assert!(
+            charges.contains(&attempt),
+            "{attempt:?} is in a sum but has no charge in the budget ledger"
+        );
     }
 }
 
-/// A file system of a few megabytes, gone when dropped.
+/// A 12 MiB tmpfs mount, which is unmounted when dropped.
 pub(super) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
@@ -114,11 +117,11 @@ impl SmallDisk {
 
     /// Makes the file system read-only or writable.
     pub(super) fn read_only(&self, read_only: bool) {
-        let how = if read_only { "remount,ro" } else { "remount,rw" };
+        let mount_options = if read_only { "remount,ro" } else { "remount,rw" };
         // Remounting fails while a process is writing, so retry.
-        eventually(how, SHORT_TIMEOUT, || {
+        eventually(mount_options, SHORT_TIMEOUT, || {
             let mut mount = Command::new("mount");
-            let output = mount.args(["-o", how]).arg(&self.0).output().unwrap();
+            let output = mount.args(["-o", mount_options]).arg(&self.0).output().unwrap();
             let problem = String::from_utf8_lossy(&output.stderr).into_owned();
             if output.status.success() { Ok(()) } else { Err(problem) }
         });

@@ -14,15 +14,15 @@ fn malformed_or_duplicate_table_is_not_registered() {
     let federation = Federation::enrolled(&["north"]);
     let node = &federation.nodes[0];
     let list = node.call(&["dataset", "list"]).ok();
-    let ragged = with_line(5, "0.5,0.25,red");
-    add(node, &ragged).refused(&[
+    let ragged = table_with_line(5, "0.5,0.25,red");
+    try_add_dataset(node, &ragged).refused(&[
         "more.csv is not registered",
         "line 5",
         "3 cells",
         "header has 4",
     ]);
-    add(node, "").refused(&["more.csv is not registered", "empty"]);
-    add(node, &format!("{HEADER}\n")).refused(&["more.csv is not registered", "empty"]);
+    try_add_dataset(node, "").refused(&["more.csv is not registered", "empty"]);
+    try_add_dataset(node, &format!("{HEADER}\n")).refused(&["more.csv is not registered", "empty"]);
     // The same records under another name would have a second budget.
     let toy = node.dir().join("toy.csv");
     let toy = toy.to_str().unwrap();
@@ -34,7 +34,7 @@ fn malformed_or_duplicate_table_is_not_registered() {
         .refused(&["epsilon"]);
     // None of the invalid tables was registered; the corrected one is accepted.
     assert_eq!(node.call(&["dataset", "list"]).ok(), list);
-    add(node, &with_line(5, "0.5,0.25,red,1")).ok();
+    try_add_dataset(node, &table_with_line(5, "0.5,0.25,red,1")).ok();
     assert_eq!(node.ledger_entries().len(), 2, "one entry for each registered dataset");
 }
 
@@ -44,7 +44,7 @@ fn invalid_cell_is_reported_only_at_its_own_agency() {
     let job = Job { dataset: "odd".into(), ..federation.job(2) };
     let job_file = federation.root().join("odd.toml");
     fs::write(&job_file, job.to_toml()).unwrap();
-    let bad = [
+    let invalid_rows = [
         (10, "hot,0.25,red,1", "\"x1\" is not a finite number (leave it empty if missing)"),
         (20, "0.5,1e999,red,1", "\"x2\" is not a finite number"),
         (30, "0.5,cold,red,1", "\"x2\" is not a finite number"),
@@ -54,20 +54,22 @@ fn invalid_cell_is_reported_only_at_its_own_agency() {
         node.write_policy(&["odd"], 3);
         node.add_dataset("odd", &table(1, 60), &[]);
     }
-    // One at a time before the job: `check` finds it, names line and column and repeats no cell.
+    // Before the job, `dataset check` detects each invalid cell and reports its line and column, but not its value.
     let south = federation.node("south");
     let file = south.dir().join("odd.csv");
-    for (line, text, words) in bad {
-        fs::write(&file, with_line(line, text)).unwrap();
+    for (line, text, words) in invalid_rows {
+        fs::write(&file, table_with_line(line, text)).unwrap();
         let check = ["dataset", "check", "--name", "odd", "--job", job_file.to_str().unwrap()];
         let message = south.call(&check).refused(&[&format!("line {line}"), words]);
         assert!(!message.contains("cold") && !message.contains("maybe"), "{message}");
     }
-    let all = bad.into_iter().fold(table(1, 60), |t, (line, text, _)| replaced(&t, line, text));
-    fs::write(&file, all).unwrap();
+    let invalid_table = invalid_rows
+        .into_iter()
+        .fold(table(1, 60), |t, (line, text, _)| replace_line(&t, line, text));
+    fs::write(&file, invalid_table).unwrap();
 
-    // The daemon's reply must not depend on a cell, or every offer could query that cell. It skips unusable data, logs
-    // that locally, and takes part.
+    // The node's reply to a job offer must not depend on any cell, or offers could be used to probe that cell. The
+    // node therefore skips unusable data, logs this locally, and takes part.
     federation.serve_nodes();
     let id = federation.aggregator.submit(&job);
     federation.aggregator.wait_until_done(&id);
@@ -75,9 +77,9 @@ fn invalid_cell_is_reported_only_at_its_own_agency() {
     assert!(evidence.state.parameters.iter().all(|p| p.is_finite()));
     assert!(evidence.rounds.iter().all(|r| r.survivors == AGENCIES));
     let south = federation.node("south").process();
-    south.wait_for_log("parts of the table are left out", SHORT_TIMEOUT);
+    south.wait_for_log("unusable rows or cells were skipped", SHORT_TIMEOUT);
     south.wait_for_log("dataset check", SHORT_TIMEOUT);
-    assert!(!south.log().contains("cold"), "a log is no place for a record");
+    assert!(!south.log().contains("cold"), "the log must not contain data values");
     let north = federation.node("north").process().log();
     assert!(!north.contains("left out"), "{north}");
 }
@@ -101,18 +103,18 @@ fn missing_column_is_reported_and_spends_no_budget() {
     federation.aggregator.wait_until_done(&id);
 }
 
-fn add(node: &Node, table: &str) -> Outcome {
+fn try_add_dataset(node: &Node, table: &str) -> Outcome {
     let path = node.dir().join("more.csv");
     fs::write(&path, table).unwrap();
     node.call(&["dataset", "add", "--name", "more", "--path", path.to_str().unwrap()])
 }
 
 /// A good table with one line, counted from 1, replaced.
-fn with_line(number: usize, line: &str) -> String {
-    replaced(&table(1, 60), number, line)
+fn table_with_line(number: usize, line: &str) -> String {
+    replace_line(&table(1, 60), number, line)
 }
 
-fn replaced(text: &str, number: usize, line: &str) -> String {
+fn replace_line(text: &str, number: usize, line: &str) -> String {
     let mut lines: Vec<&str> = text.lines().collect();
     lines[number - 1] = line;
     lines.join("\n")

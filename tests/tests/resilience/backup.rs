@@ -1,6 +1,6 @@
 //! Tests of restoring backups. A restored aggregator resumes its job if nothing was lost, and waits for the newest
-//! state if the agencies are ahead. A node is restored with or without its newest budget ledger. No release is ever
-//! repeated.
+//! state if the agencies are ahead. A node is restored with or without its newest budget ledger. No differentially
+//! private release is ever repeated.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -28,7 +28,7 @@ fn restore(aggregator: &Aggregator, file: &Path) -> String {
 }
 
 /// Saves the aggregator's current database in a separate folder.
-fn set_aside(federation: &Federation) -> std::path::PathBuf {
+fn save_database(federation: &Federation) -> std::path::PathBuf {
     let folder = federation.root().join("newest");
     fs::create_dir(&folder).unwrap();
     for name in ["aggregator.db", "aggregator.db-wal", "aggregator.db-shm"] {
@@ -40,7 +40,7 @@ fn set_aside(federation: &Federation) -> std::path::PathBuf {
     folder
 }
 
-fn put_back(federation: &Federation, folder: &Path) {
+fn reinstate_database(federation: &Federation, folder: &Path) {
     for name in ["aggregator.db", "aggregator.db-wal", "aggregator.db-shm"] {
         let (from, to) = (folder.join(name), federation.aggregator.dir().join(name));
         if to.exists() {
@@ -52,10 +52,10 @@ fn put_back(federation: &Federation, folder: &Path) {
     }
 }
 
-fn backup(federation: &Federation, name: &str, more: &[&str]) -> std::path::PathBuf {
+fn backup(federation: &Federation, name: &str, extra_arguments: &[&str]) -> std::path::PathBuf {
     let file = federation.root().join(name);
     let mut args = vec!["backup", "create", "--out", file.to_str().unwrap()];
-    args.extend(more);
+    args.extend(extra_arguments);
     federation.aggregator.call(&args).ok();
     file
 }
@@ -105,8 +105,8 @@ fn stale_aggregator_backup_pauses_the_job_without_repeating_a_release() {
     let backup_round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, backup_round + 4);
     federation.aggregator.kill();
-    let before: Vec<_> = federation.nodes.iter().map(|node| node.charges()).collect();
-    let newest = set_aside(&federation);
+    let charges_before: Vec<_> = federation.nodes.iter().map(|node| node.charges()).collect();
+    let newest = save_database(&federation);
 
     let output = restore(&federation.aggregator, &file);
     for words in [" at 20", "In that case it waits", "or cancel it"] {
@@ -128,17 +128,17 @@ fn stale_aggregator_backup_pauses_the_job_without_repeating_a_release() {
         assert!(reason.contains(words), "{reason}");
     }
     // No agency has sent another vector.
-    for (node, before) in federation.nodes.iter().zip(&before) {
-        assert_eq!(node.charges(), *before, "{}", node.agency());
+    for (node, charges_before) in federation.nodes.iter().zip(&charges_before) {
+        assert_eq!(node.charges(), *charges_before, "{}", node.agency());
     }
-    // With the newest state the job goes on where it was.
+    // With the newest database restored, the job resumes where it stopped.
     federation.aggregator.kill();
-    put_back(&federation, &newest);
+    reinstate_database(&federation, &newest);
     federation.aggregator.serve();
     federation.aggregator.wait_for_round(&job, backup_round + 8);
     expect_no_double_charge(&federation);
 
-    // If that is lost the job is cancelled, and the agencies are free for the next one.
+    // If the newest database is lost, the operator cancels the job, which frees the agencies for the next one.
     federation.aggregator.kill();
     restore(&federation.aggregator, &file);
     federation.aggregator.serve();
@@ -152,15 +152,15 @@ fn stale_aggregator_backup_pauses_the_job_without_repeating_a_release() {
     federation.aggregator.wait_until_done(&next);
     // The agencies hold the aggregator's signed checkpoint, which proves that the job log was once longer.
     let evidence = federation.export(&job);
-    let cut =
+    let checkpoint_check =
         federation.nodes[0].call(&["job", "checkpoints", "--evidence", evidence.to_str().unwrap()]);
-    let output = cut.refused(&["the aggregator signed"]);
+    let output = checkpoint_check.refused(&["the aggregator signed"]);
     assert!(output.contains("truncated") || output.contains("rewritten"), "{output}");
-    let whole = federation.export(&next);
+    let complete_evidence = federation.export(&next);
     // Wait for three rounds and the end of the job, which the aggregator records before the agencies learn of it.
     let deadline = Instant::now() + SHORT_TIMEOUT;
     loop {
-        let args = ["job", "checkpoints", "--evidence", whole.to_str().unwrap()];
+        let args = ["job", "checkpoints", "--evidence", complete_evidence.to_str().unwrap()];
         let output = federation.nodes[0].call(&args).ok();
         if output.contains("matches all 4 checkpoints") {
             break;
@@ -175,8 +175,9 @@ fn node_restored_with_its_newest_ledger_repeats_no_release() {
     let mut federation = Federation::start(&AGENCIES);
     let job = federation.aggregator.submit(&federation.job(400));
     federation.aggregator.wait_for_round(&job, 3);
-    let text = |name: &str| federation.root().join(name).to_str().unwrap().to_owned();
-    let (file, ledger_export, lost) = (text("isle.tar"), text("book.jsonl"), text("lost"));
+    let path_in_root = |name: &str| federation.root().join(name).to_str().unwrap().to_owned();
+    let (file, ledger_export, lost) =
+        (path_in_root("isle.tar"), path_in_root("book.jsonl"), path_in_root("lost"));
     // Take a backup while the node runs.
     let isle = federation.node("isle");
     isle.call(&["backup", "create", "--with-keys", "--out", &file]).ok();
@@ -185,7 +186,7 @@ fn node_restored_with_its_newest_ledger_repeats_no_release() {
     let isle = federation.node("isle");
     isle.kill();
     fs::write(&ledger_export, isle.call(&["budget", "export"]).ok()).unwrap();
-    let (before, dir) = (isle.charges(), isle.dir().to_owned());
+    let (charges_before, dir) = (isle.charges(), isle.dir().to_owned());
     // The machine is lost, including the stored head of the budget ledger.
     fs::rename(&dir, &lost).unwrap();
     let restore = ["backup", "restore", &file];
@@ -195,18 +196,21 @@ fn node_restored_with_its_newest_ledger_repeats_no_release() {
     assert!(output.contains("the job in progress was ended here"), "{output}");
     assert!(output.contains(" at 20"), "the backup has a date: {output}");
     fs::copy(Path::new(&lost).join("toy.csv"), dir.join("toy.csv")).unwrap();
-    assert_eq!(isle.charges(), before);
+    assert_eq!(isle.charges(), charges_before);
     isle.serve();
     isle.wait_for_session();
     // The other agencies continue, and this node sends nothing more for that job.
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 5);
-    assert_eq!(federation.node("isle").charges(), before);
+    assert_eq!(federation.node("isle").charges(), charges_before);
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     federation.aggregator.wait_until_over(&job);
     let next = federation.aggregator.submit(&federation.job(2));
     federation.aggregator.wait_until_done(&next);
-    assert!(federation.node("isle").charges().len() > before.len(), "it is in the next job");
+    assert!(
+        federation.node("isle").charges().len() > charges_before.len(),
+        "the restored node must take part in the next job"
+    );
     expect_no_double_charge(&federation);
 }
 
@@ -229,14 +233,14 @@ fn node_detects_its_rollback_from_the_certificate_and_releases_nothing() {
         s["survivors_last"].as_array().unwrap().len() == 5 && s["round"].as_u64() > Some(round + 3)
     };
     federation.aggregator.wait_until(&job, "with isle again", SHORT_TIMEOUT, has_rejoined);
-    // The agency is in the newest sum when everything stops. A killed aggregator would keep the sum, but perhaps not
-    // the ledger head.
+    // Stop while this agency is a survivor of the newest round. Shut down cleanly, because a killed aggregator might
+    // not have stored the head of the agency's budget ledger.
     federation.aggregator.terminate();
     assert_eq!(federation.aggregator.status(&job)["survivors_last"].as_array().unwrap().len(), 5);
     federation.node("isle").kill();
     fs::remove_dir_all(&dir).unwrap();
     cp(&copy, &dir);
-    let before = federation.node("isle").charges();
+    let charges_before = federation.node("isle").charges();
     federation.node("isle").serve();
     federation.aggregator.serve();
     // The aggregator has seen a longer budget ledger. Even if the operator declares that nothing is missing, the
@@ -250,7 +254,11 @@ fn node_detects_its_rollback_from_the_certificate_and_releases_nothing() {
     isle.process().wait_for_log("restored from an older backup", SHORT_TIMEOUT);
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 5);
-    assert_eq!(federation.node("isle").charges(), before, "something left");
+    assert_eq!(
+        federation.node("isle").charges(),
+        charges_before,
+        "the rolled-back node made a release"
+    );
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     federation.aggregator.wait_until_over(&job);
 }

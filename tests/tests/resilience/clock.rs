@@ -13,7 +13,7 @@ use tributary_tests::Federation;
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 
 /// Finds libfaketime, which shifts a process's wall clock by an offset in a file.
-fn library() -> Option<PathBuf> {
+fn find_libfaketime() -> Option<PathBuf> {
     let folders = ["x86_64-linux-gnu", "aarch64-linux-gnu"];
     let found = folders
         .map(|folder| Path::new("/usr/lib").join(folder).join("faketime/libfaketimeMT.so.1"))
@@ -38,30 +38,30 @@ fn variables<'a>(library: &'a str, file: &'a str) -> [(&'a str, &'a str); 4] {
 /// Asserts that the entries' timestamps never decrease, and returns the number of entries.
 fn assert_timestamps_monotonic(lines: &str) -> usize {
     let entries: Vec<Entry> = lines.lines().map(|l| serde_json::from_str(l).unwrap()).collect();
-    assert!(entries.windows(2).all(|two| two[0].at <= two[1].at), "{lines}");
+    assert!(entries.windows(2).all(|pair| pair[0].at <= pair[1].at), "{lines}");
     entries.len()
 }
 
 #[test]
 fn clock_jumps_lose_no_round_and_keep_log_timestamps_monotonic() {
-    let Some(library) = library() else { return };
+    let Some(library) = find_libfaketime() else { return };
     let library = library.to_str().unwrap();
     let mut federation = Federation::enrolled(&AGENCIES);
-    let shift = federation.root().join("shift");
-    let set = |by: &str| {
+    let offset_file = federation.root().join("shift");
+    let set_clock_offset = |offset: &str| {
         // Replace the file atomically, because a partly written one is not a valid time.
-        let new = shift.with_extension("new");
-        fs::write(&new, by).unwrap();
-        fs::rename(&new, &shift).unwrap();
+        let new = offset_file.with_extension("new");
+        fs::write(&new, offset).unwrap();
+        fs::rename(&new, &offset_file).unwrap();
     };
-    set("+0");
-    let shift = shift.to_str().unwrap();
+    set_clock_offset("+0");
+    let offset_file = offset_file.to_str().unwrap();
     // The aggregator and one node use the same shifted clock, and the others use the real one.
     assert_eq!(federation.aggregator.terminate(), Some(0));
-    federation.aggregator.serve_with(&variables(library, shift));
+    federation.aggregator.serve_with(&variables(library, offset_file));
     for node in &mut federation.nodes {
         match node.agency() {
-            "isle" => node.serve_with(&variables(library, shift)),
+            "isle" => node.serve_with(&variables(library, offset_file)),
             _ => node.serve(),
         }
     }
@@ -70,8 +70,8 @@ fn clock_jumps_lose_no_round_and_keep_log_timestamps_monotonic() {
     federation.aggregator.wait_for_round(&job, 3);
     let mut round = 3;
     // One hour ahead, two days ahead, real time, one hour behind, and real time again.
-    for by in ["+1h", "+2d", "+0", "-1h", "+0"] {
-        set(by);
+    for offset in ["+1h", "+2d", "+0", "-1h", "+0"] {
+        set_clock_offset(offset);
         round += 6;
         federation.aggregator.wait_for_round(&job, round);
     }

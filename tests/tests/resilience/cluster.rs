@@ -1,4 +1,5 @@
-//! Several jobs at once, on several processes of one aggregator that are frozen, killed and left without their database.
+//! Tests concurrent jobs on a clustered aggregator whose processes are suspended, killed or cut off from their
+//! database. The process that runs a job is its owner, and processes hold time-limited leases in the database.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -25,10 +26,10 @@ struct TestCluster {
 }
 
 impl TestCluster {
-    fn begin() -> Option<Self> {
+    fn start() -> Option<Self> {
         let (postgres, root) = (Postgres::start().unwrap()?, tempfile::tempdir().unwrap());
-        let (programs, at) = (binaries::folder(), (root.path(), &*root.path().join("logs")));
-        let mut federation = Federation::cluster(&programs, at, postgres, (2, "")).unwrap();
+        let (programs, folders) = (binaries::folder(), (root.path(), &*root.path().join("logs")));
+        let mut federation = Federation::cluster(&programs, folders, postgres, (2, "")).unwrap();
         let file = root.path().join("toy.csv");
         fs::write(&file, table::table(1, 200)).unwrap();
         let set_up = |node: &tributary_launcher::Node| {
@@ -47,15 +48,19 @@ impl TestCluster {
         self.federation.aggregator.submit(&file).unwrap()
     }
 
-    /// Waits for some rounds more, or the end.
+    /// Waits until the job has completed two more rounds or is done.
     fn wait_for_progress(&self, job: &str) {
         let before = self.federation.status(job).unwrap().round;
         eventually("the job goes on", LONG_TIMEOUT, || {
             std::thread::sleep(Duration::from_millis(200));
-            let now = self.federation.status(job).unwrap();
-            assert!(now.state != State::Failed && now.round >= before, "{now:?}{}", self.logs());
-            let is_satisfied = now.round > before + 1 || now.state == State::Done;
-            if is_satisfied { Ok(()) } else { Err(format!("{now:?}{}", self.logs())) }
+            let status = self.federation.status(job).unwrap();
+            assert!(
+                status.state != State::Failed && status.round >= before,
+                "{status:?}{}",
+                self.logs()
+            );
+            let is_satisfied = status.round > before + 1 || status.state == State::Done;
+            if is_satisfied { Ok(()) } else { Err(format!("{status:?}{}", self.logs())) }
         });
     }
 
@@ -63,17 +68,17 @@ impl TestCluster {
         self.federation.owner(job).unwrap().unwrap()
     }
 
-    /// Ends a job, and has its evidence verified: one history, with every sum.
+    /// Cancels a job and verifies that its evidence is a single history with every round's sum.
     fn verify(&self, job: &str) {
         let (aggregator, out) = (&self.federation.aggregator, self.root.path().join(job));
         // The job may already have ended.
         let _ = aggregator.call(&["job", "cancel", job]);
         let ended = format!("\"job\":\"{job}\"");
-        eventually("its end is written down", LONG_TIMEOUT, || {
-            let record = aggregator.call(&["audit", "export"]).unwrap();
+        eventually("the job's end is in the audit log", LONG_TIMEOUT, || {
+            let audit_log = aggregator.call(&["audit", "export"]).unwrap();
             let is_satisfied =
-                record.lines().any(|line| line.contains("job-ended") && line.contains(&ended));
-            if is_satisfied { Ok(()) } else { Err(record) }
+                audit_log.lines().any(|line| line.contains("job-ended") && line.contains(&ended));
+            if is_satisfied { Ok(()) } else { Err(audit_log) }
         });
         aggregator.export(job, &out).unwrap();
         let mut verify = Command::new(binaries::path(Program::Simulate));
@@ -91,10 +96,11 @@ impl TestCluster {
 
 #[test]
 fn jobs_are_spread_handed_over_and_taken_from_a_process_that_is_frozen() {
-    let Some(mut cluster) = TestCluster::begin() else { return };
-    let (left, right) = (cluster.submit(&AGENCIES[..3], 900), cluster.submit(&AGENCIES[3..], 900));
-    [&left, &right].into_iter().for_each(|job| cluster.wait_for_progress(job));
-    assert_ne!(cluster.owner(&left), cluster.owner(&right), "{}", cluster.logs());
+    let Some(mut cluster) = TestCluster::start() else { return };
+    let (first_job, second_job) =
+        (cluster.submit(&AGENCIES[..3], 900), cluster.submit(&AGENCIES[3..], 900));
+    [&first_job, &second_job].into_iter().for_each(|job| cluster.wait_for_progress(job));
+    assert_ne!(cluster.owner(&first_job), cluster.owner(&second_job), "{}", cluster.logs());
     let status_text = cluster.federation.aggregator.call(&["status"]).unwrap();
     let names = cluster.federation.cluster.as_ref().unwrap().names.clone();
     expect_words(
@@ -104,29 +110,32 @@ fn jobs_are_spread_handed_over_and_taken_from_a_process_that_is_frozen() {
     );
 
     // A job that shares agencies with both jobs takes turns with them, in one process.
-    let both = cluster.submit(&AGENCIES[1..5], 1);
-    cluster.wait_for_progress(&both);
-    cluster.wait_for_progress(&right);
-    let owner = cluster.owner(&left);
-    assert_eq!(owner, cluster.owner(&right));
-    cluster.verify(&both);
-    let job_log = fs::read_to_string(cluster.root.path().join(&both).join("rounds.jsonl")).unwrap();
+    let overlapping_job = cluster.submit(&AGENCIES[1..5], 1);
+    cluster.wait_for_progress(&overlapping_job);
+    cluster.wait_for_progress(&second_job);
+    let owner = cluster.owner(&first_job);
+    assert_eq!(owner, cluster.owner(&second_job));
+    cluster.verify(&overlapping_job);
+    let job_log =
+        fs::read_to_string(cluster.root.path().join(&overlapping_job).join("rounds.jsonl"))
+            .unwrap();
     assert!(!job_log.contains("\"abort\""), "{job_log}");
 
     cluster.federation.freeze(owner, true).unwrap();
-    cluster.wait_for_progress(&left);
-    assert_ne!(cluster.owner(&left), owner);
+    cluster.wait_for_progress(&first_job);
+    assert_ne!(cluster.owner(&first_job), owner);
     // The process resumes in the middle of a round that has long ended, and writes nothing for it.
     cluster.federation.freeze(owner, false).unwrap();
-    [&left, &right].into_iter().for_each(|job| cluster.wait_for_progress(job));
-    [&left, &right].into_iter().for_each(|job| cluster.verify(job));
+    [&first_job, &second_job].into_iter().for_each(|job| cluster.wait_for_progress(job));
+    [&first_job, &second_job].into_iter().for_each(|job| cluster.verify(job));
     cluster.federation.aggregator.call(&["audit", "verify"]).unwrap();
     cluster.federation.nodes.iter().for_each(|node| drop(node.export_budget_ledger().unwrap()));
 
     // A process that does not match the others is rejected, and the error names the mismatch.
-    let third = &cluster.federation.aggregator;
-    fs::remove_file(third.dir().join("release-key.pem")).unwrap();
-    call(&mut third.command(&["serve"])).refused(&["release-key.pem is missing", "copy it"]);
+    let third_process = &cluster.federation.aggregator;
+    fs::remove_file(third_process.dir().join("release-key.pem")).unwrap();
+    call(&mut third_process.command(&["serve"]))
+        .refused(&["release-key.pem is missing", "copy it"]);
     cluster.federation.stop().unwrap();
 }
 
@@ -135,7 +144,7 @@ fn job_survives_a_database_outage_and_the_loss_of_its_process() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
         return println!("skipped: waits for several leases to end; TRIBUTARY_ALL=1 runs it");
     }
-    let Some(mut cluster) = TestCluster::begin() else { return };
+    let Some(mut cluster) = TestCluster::start() else { return };
     let job = cluster.submit(&AGENCIES[..3], 900);
     cluster.wait_for_progress(&job);
     let postgres = &cluster.federation.cluster.as_ref().unwrap().postgres;
@@ -154,12 +163,13 @@ fn job_survives_a_database_outage_and_the_loss_of_its_process() {
     assert_ne!(cluster.owner(&job), owner);
     cluster.verify(&job);
 
-    // A process without [cluster] cannot work beside another.
-    let third = &cluster.federation.aggregator;
-    let settings = third.dir().join("aggregator.toml");
+    // A process without a `[cluster]` section must refuse to share the database with another process.
+    let third_process = &cluster.federation.aggregator;
+    let settings = third_process.dir().join("aggregator.toml");
     let text = fs::read_to_string(&settings).unwrap();
     fs::write(&settings, text.split("[cluster]").next().unwrap()).unwrap();
-    call(&mut third.command(&["serve"])).refused(&["is served by the process", "[cluster]"]);
+    call(&mut third_process.command(&["serve"]))
+        .refused(&["is served by the process", "[cluster]"]);
 }
 
 #[test]

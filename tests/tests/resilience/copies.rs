@@ -1,6 +1,6 @@
 //! Tests of copies of a node's data directory: one moved to a new machine while the original still runs, and an older
-//! one that is restored. Each ledger lacks the other's charges, so only one copy may continue until an operator
-//! intervenes.
+//! one that is restored. Each copy's privacy budget ledger lacks the other's charges, so only one copy may continue
+//! until an operator intervenes.
 
 #![allow(clippy::unwrap_used)]
 
@@ -32,7 +32,7 @@ fn older_node_copy_stays_offline_until_it_absorbs_the_newer_ledger() {
     federation.aggregator.wait_until_done(&first);
     let moved = federation.root().join("moved");
     fs::create_dir(&moved).unwrap();
-    // Nothing writes while it is copied: otherwise the copy's files need not fit together.
+    // Stop the node during the copy, so that the copied files are consistent.
     let isle = federation.node("isle");
     // A copy made before the node has closed the job would have a shorter budget ledger.
     isle.settled_budget("toy");
@@ -49,8 +49,8 @@ fn older_node_copy_stays_offline_until_it_absorbs_the_newer_ledger() {
 
     let next = federation.aggregator.submit(&federation.job(2));
     federation.aggregator.wait_until_done(&next);
-    let charged = |node: &Node| node.charges().len();
-    assert_eq!(charged(&copy), 2 * charged(federation.node("isle")));
+    let charge_count = |node: &Node| node.charges().len();
+    assert_eq!(charge_count(&copy), 2 * charge_count(federation.node("isle")));
     // The old node's spending can be imported. Here the copy already has all of it.
     copy.terminate();
     let file = moved.join("old.jsonl");
@@ -88,10 +88,10 @@ fn rolled_back_node_spends_nothing_until_its_ledger_is_recovered() {
     isle.settled_budget("toy");
     // While the newer copy runs, the older one is rejected, and learns the reason before its first session ends.
     for copy in ["one", "two", "three"] {
-        let below = dir.with_extension(copy);
-        fs::create_dir(&below).unwrap();
-        copy_folder(&older, &below.join("isle"));
-        let mut copy = Node::new("isle", &below);
+        let copy_root = dir.with_extension(copy);
+        fs::create_dir(&copy_root).unwrap();
+        copy_folder(&older, &copy_root.join("isle"));
+        let mut copy = Node::new("isle", &copy_root);
         copy.serve();
         copy.process().wait_for_log(STOPPED_RECONNECTING, SHORT_TIMEOUT);
         let log = copy.process().log();

@@ -1,4 +1,4 @@
-//! Processes die without warning and come back: nothing is lost, nothing is counted twice.
+//! Tests that killing and restarting a node or the aggregator loses no round and charges no privacy budget twice.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -26,11 +26,11 @@ fn killed_node_is_logged_as_a_dropout_and_rejoins() {
     let mut is_dropout_logged = false;
     for _ in 0..8 {
         let round = die_in_mid_round(&mut federation, &job);
-        let lost = federation.evidence(&job).rounds_without("west");
-        is_dropout_logged = lost.contains(&(round, true));
+        let missed_rounds = federation.evidence(&job).rounds_without("west");
+        is_dropout_logged = missed_rounds.contains(&(round, true));
         assert!(
-            is_dropout_logged || lost.iter().any(|(r, _)| *r == round + 1),
-            "{round}: {lost:?}"
+            is_dropout_logged || missed_rounds.iter().any(|(r, _)| *r == round + 1),
+            "{round}: {missed_rounds:?}"
         );
         federation.node("west").serve();
         let has_rejoined = |s: &serde_json::Value| names(&s["survivors_last"]).contains("west");
@@ -39,14 +39,14 @@ fn killed_node_is_logged_as_a_dropout_and_rejoins() {
             break;
         }
     }
-    assert!(is_dropout_logged, "the record names it in no round that it had begun");
+    assert!(is_dropout_logged, "the job log never lists west as a dropout");
     federation.aggregator.cancel_after_progress(&job);
 
     let evidence = federation.evidence(&job);
     let last = evidence.rounds.last().unwrap();
-    assert!(evidence.survived("west", last), "it is in the last round: {last:?}");
+    assert!(evidence.survived("west", last), "west must be a survivor of the last round: {last:?}");
     for agency in AGENCIES.iter().filter(|a| **a != "west") {
-        assert_eq!(evidence.rounds_without(agency), [], "{agency} was there all the time");
+        assert_eq!(evidence.rounds_without(agency), [], "{agency} must not miss any round");
     }
     let log = federation.node("west").process().log();
     assert!(log.contains("caught up with the job at round"), "{log}");
@@ -57,8 +57,8 @@ fn killed_node_is_logged_as_a_dropout_and_rejoins() {
 fn the_aggregator_may_die_at_any_time() {
     let mut federation = Federation::start(&AGENCIES[..3]);
     let job = federation.aggregator.submit(&federation.job(40));
-    // Submitted in the same second, so that the queue has no order between the two: whichever has
-    // begun must be the one that goes on after a restart.
+    // Both jobs are submitted in the same second, so their queue order is undefined. After a restart, the job that has
+    // already started must resume.
     let next = federation.aggregator.submit(&federation.job(2));
     for round in [2, 10, 20] {
         federation.aggregator.wait_for_round(&job, round);
@@ -118,7 +118,7 @@ fn a_node_that_missed_the_end_is_free_for_the_next_job() {
     federation.aggregator.wait_until_done(&second);
     let evidence = federation.evidence(&second);
     assert!(evidence.rounds.iter().all(|r| r.survivors == AGENCIES));
-    // Both jobs are closed: what they had reserved beyond their cost is free again.
+    // Both jobs are closed, so their unused budget reservations are freed.
     assert!(federation.node("isle").settled_budget("toy")["spent"].as_f64() > Some(0.0));
 }
 
@@ -129,13 +129,13 @@ fn die_in_mid_round(federation: &mut Federation, job: &str) -> u32 {
     let round = stalled_at(federation, job);
     federation.node("west").kill();
     federation.aggregator.wait_for_round(job, round + 2);
-    let without = federation.aggregator.status(job);
-    assert!(!names(&without["survivors_last"]).contains("west"), "{without}");
-    assert!(names(&without["missing"]).contains("west"), "{without}");
+    let status = federation.aggregator.status(job);
+    assert!(!names(&status["survivors_last"]).contains("west"), "{status}");
+    assert!(names(&status["missing"]).contains("west"), "{status}");
     round as u32
 }
 
-/// Waits until no round has been certified for a while; returns how many are.
+/// Waits until the job stops making progress, and returns the number of certified rounds.
 fn stalled_at(federation: &Federation, job: &str) -> u64 {
     let mut round = None;
     loop {

@@ -20,8 +20,8 @@ fn federation_with_relays(agencies: &[&str]) -> (Federation, Vec<LossyRelay>) {
     let url = federation.aggregator.url();
     let to = federation.aggregator.address();
     let relays: Vec<_> = agencies.iter().map(|_| LossyRelay::to(to)).collect();
-    for (agency, line) in agencies.iter().zip(&relays) {
-        let relay_url = line.url();
+    for (agency, relay) in agencies.iter().zip(&relays) {
+        let relay_url = relay.url();
         federation.node(agency).edit("node.toml", |t| t.replace(&url, &relay_url));
     }
     (federation, relays)
@@ -47,10 +47,13 @@ fn interrupted_upload_resumes_at_the_next_chunk() {
         .collect::<String>()
         .parse()
         .unwrap();
-    assert!((1..5).contains(&chunk), "it started over, or there was nothing left: {chunk}");
-    assert_eq!(relays[0].connections(), 2, "cut once");
+    assert!(
+        (1..5).contains(&chunk),
+        "the upload must resume at an intermediate chunk, not at {chunk}"
+    );
+    assert_eq!(relays[0].connections(), 2, "the node must reconnect exactly once");
     let evidence = federation.evidence(&job);
-    assert_eq!(evidence.rounds_without("isle"), [], "no round went on without it");
+    assert_eq!(evidence.rounds_without("isle"), [], "isle must not miss any round");
     assert!(evidence.rounds.iter().all(|r| r.attempt == 0), "no attempt was lost");
     expect_one_charge_a_round(federation.node("isle"), evidence.rounds.len());
 }
@@ -81,11 +84,11 @@ fn silently_stalled_connection_times_out_and_the_job_continues() {
     assert_eq!(federation.aggregator.terminate(), Some(0));
     let config = federation.aggregator.dir().join("aggregator.toml");
     let text = std::fs::read_to_string(&config).unwrap();
-    let short = text
+    let short_timeouts = text
         .replace("step_seconds = 30", "step_seconds = 2")
         .replace("train_seconds = 900", "train_seconds = 3");
-    assert_ne!(text, short);
-    std::fs::write(&config, short).unwrap();
+    assert_ne!(text, short_timeouts);
+    std::fs::write(&config, short_timeouts).unwrap();
     federation.aggregator.serve();
     federation.serve_nodes();
     let job = federation.aggregator.submit(&federation.job(400));
@@ -113,13 +116,13 @@ fn silently_stalled_connection_times_out_and_the_job_continues() {
 #[test]
 fn an_agency_behind_a_proxy_takes_part_and_a_wrong_password_is_named() {
     let mut federation = Federation::enrolled(&AGENCIES);
-    // user:pass
+    // The credentials are `user:pass` in Base64.
     let rule = ProxyRule { authorization: Some("Basic dXNlcjpwYXNz".into()) };
     let proxy = LossyRelay::proxy(rule);
     let at = proxy.address();
-    let configured = |user: &str| format!("proxy = \"http://{user}@{at}\"\ndrain_seconds");
+    let proxy_setting = |user: &str| format!("proxy = \"http://{user}@{at}\"\ndrain_seconds");
     let isle = federation.node("isle");
-    isle.edit("node.toml", |t| t.replace("drain_seconds", &configured("user:wrong")));
+    isle.edit("node.toml", |t| t.replace("drain_seconds", &proxy_setting("user:wrong")));
     isle.serve();
     isle.process().wait_for_log("does not accept this user or password (407)", SHORT_TIMEOUT);
     let log = isle.process().log();
@@ -133,7 +136,7 @@ fn an_agency_behind_a_proxy_takes_part_and_a_wrong_password_is_named() {
     let requests = proxy.proxy_requests();
     let wanted = format!("CONNECT {} HTTP/1.1", federation.aggregator.address());
     assert!(requests.len() >= 2 && requests.iter().all(|line| *line == wanted), "{requests:?}");
-    assert_eq!(proxy.connections(), 1, "with the right password only");
+    assert_eq!(proxy.connections(), 1, "only the correct password may open a tunnel");
 }
 
 #[test]
@@ -154,7 +157,7 @@ fn user_commands_and_renewals_honour_proxy_variables() {
     let token = ["role", "token", "--role", "researcher", "--name", "ada"];
     let file = federation.root().join("ada.token");
     std::fs::write(&file, federation.aggregator.call(&token).last_line()).unwrap();
-    let person = |args: &[&str]| {
+    let user_command = |args: &[&str]| {
         let mut command = Command::new(binaries::path(Program::Aggregator));
         command.args(args).arg("--identity").arg(federation.root().join("ada"));
         command.env_remove("TRIBUTARY_AGGREGATOR_DIR");
@@ -162,13 +165,13 @@ fn user_commands_and_renewals_honour_proxy_variables() {
     };
     let url = federation.aggregator.url();
     let connect = ["connect", "--aggregator", &url, "--token-file", file.to_str().unwrap()];
-    let after_connect = run(&mut person(&connect), "ALL_PROXY", "10.0.0.0/8");
+    let after_connect = run(&mut user_command(&connect), "ALL_PROXY", "10.0.0.0/8");
     assert!(after_connect > 1);
     let list = ["agency", "list"];
-    let after_list = run(&mut person(&list), "https_proxy", "127.0.0.1:1");
+    let after_list = run(&mut user_command(&list), "https_proxy", "127.0.0.1:1");
     assert!(after_list > after_connect);
     // The proxy is bypassed if the aggregator is in an exempt network.
-    assert_eq!(run(&mut person(&list), "HTTPS_PROXY", "127.0.0.0/8"), after_list);
+    assert_eq!(run(&mut user_command(&list), "HTTPS_PROXY", "127.0.0.0/8"), after_list);
     assert_eq!(run(&mut north.command(&["renew"]), "HTTPS_PROXY", "127.0.0.0/8"), after_list);
 }
 

@@ -23,13 +23,14 @@ fn run(aggregator: &Aggregator, line: &str) -> Outcome {
     aggregator.call(&words.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
-/// Writes the settings with this folder of objects, or none, to `new.toml` beside the data directory.
+/// Writes a copy of the settings to `new.toml` beside the data directory, with `objects` as the object store's folder,
+/// or without an object store.
 fn settings_with(aggregator: &Aggregator, objects: Option<&str>) -> PathBuf {
     let text = fs::read_to_string(aggregator.dir().join("aggregator.toml")).unwrap();
     let store = objects.map(|folder| format!("\n[store]\nobjects = '{folder}'\n"));
     let file = aggregator.dir().with_file_name("new.toml");
-    let others = text.split("\n[store]").next().unwrap();
-    fs::write(&file, format!("{others}{}", store.unwrap_or_default())).unwrap();
+    let other_settings = text.split("\n[store]").next().unwrap();
+    fs::write(&file, format!("{other_settings}{}", store.unwrap_or_default())).unwrap();
     file
 }
 
@@ -38,8 +39,9 @@ fn use_objects(aggregator: &Aggregator, objects: Option<&str>) {
         .unwrap();
 }
 
-/// The object of a data directory that has the content of this file.
-fn object(data_dir: &Path, content: &Path) -> PathBuf {
+/// Returns the path of the stored object that has the same content as the file `content`. Objects are named by their
+/// SHA-256.
+fn find_object(data_dir: &Path, content: &Path) -> PathBuf {
     let folders = fs::read_dir(data_dir.join("objects")).unwrap().map(|e| e.unwrap().path());
     let name = sha256(&fs::read(content).unwrap());
     folders.map(|folder| folder.join(&name)).find(|file| file.is_file()).unwrap()
@@ -89,8 +91,8 @@ fn state_is_bound_to_its_object_store_and_survives_a_lost_object() {
     assert!(!aggregator.dir().join("typo").exists());
     use_objects(aggregator, Some("objects"));
     run(aggregator, "store check").ok();
-    let record = run(aggregator, "audit export").ok();
-    expect_words("the record", &record, &["state-copy-started", "state-copied"]);
+    let log = run(aggregator, "audit export").ok();
+    expect_words("the audit log", &log, &["state-copy-started", "state-copied"]);
 
     aggregator.serve();
     run(aggregator, "backup create --out @/earlier.tar").ok();
@@ -98,7 +100,7 @@ fn state_is_bound_to_its_object_store_and_survives_a_lost_object() {
         run(aggregator, &format!("job export {job} --out @/earlier/{job}")).ok();
     }
     aggregator.terminate();
-    let lost = object(aggregator.dir(), &sum);
+    let lost = find_object(aggregator.dir(), &sum);
     fs::remove_file(&lost).unwrap();
     aggregator.serve();
     aggregator.wait_until(&damaged, "marked", tributary_tests::SHORT_TIMEOUT, |status| {
@@ -116,27 +118,27 @@ fn state_is_bound_to_its_object_store_and_survives_a_lost_object() {
         &["lacks 1 lost object of", &damaged, "Keep the earlier"],
     );
     backup_outcome.ok();
-    fs::copy(object(&unpack_objects(aggregator, "earlier.tar"), &sum), &lost).unwrap();
+    fs::copy(find_object(&unpack_objects(aggregator, "earlier.tar"), &sum), &lost).unwrap();
     run(aggregator, "store check").ok();
     fs::remove_file(&lost).unwrap();
 
-    // An archive that has more than the state is never replaced.
+    // An existing archive is never replaced if it contains evidence that the aggregator's state lacks.
     let root = aggregator.dir().parent().unwrap().to_owned();
     run(aggregator, &format!("job archive {damaged} --out @/earlier --allow-incomplete"))
         .refused(&["has complete evidence"]);
-    let record = root.join(format!("earlier/{intact}/rounds.jsonl"));
-    let longer = fs::read_to_string(&record).unwrap() + "{}\n";
-    fs::write(&record, &longer).unwrap();
+    let log = root.join(format!("earlier/{intact}/rounds.jsonl"));
+    let extended_log = fs::read_to_string(&log).unwrap() + "{}\n";
+    fs::write(&log, &extended_log).unwrap();
     run(aggregator, &format!("job archive {intact} --out @/earlier")).refused(&["state lacks"]);
-    assert_eq!(fs::read_to_string(&record).unwrap(), longer);
+    assert_eq!(fs::read_to_string(&log).unwrap(), extended_log);
 
     let archive = format!("job archive {damaged} --out @/archive");
     run(aggregator, &archive).refused(&["is missing", "--allow-incomplete"]);
     let output = run(aggregator, &format!("{archive} --allow-incomplete")).ok();
     expect_words("archive", &output, &["INCOMPLETE"]);
-    // The model was intact, and the remaining sums cannot rebuild it.
+    // The archive includes the final model, which is intact but cannot be recomputed from the remaining sums.
     let last_state = root.join(format!("archive/{damaged}/last-state"));
-    object(aggregator.dir(), &last_state.join("state.bin"));
+    find_object(aggregator.dir(), &last_state.join("state.bin"));
     assert!(last_state.join("certificate.bin").is_file());
     run(aggregator, "store check").ok();
     run(aggregator, &format!("job unarchive {damaged}")).refused(&["incomplete"]);
@@ -154,7 +156,7 @@ fn state_is_bound_to_its_object_store_and_survives_a_lost_object() {
     let export = format!("model export {intact} --out @/model.safetensors");
     run(aggregator, &export).refused(&["is lost: ask an operator to run", "store check`"]);
 
-    // With its sums back, the advised commands rebuild the model.
+    // Once the rounds' sums are restored, the commands that `store check` suggests rebuild the model.
     let mut folders = fs::read_dir(aggregator.dir().join("objects")).unwrap();
     let folder = folders.find(|e| e.as_ref().unwrap().file_name() != "probe");
     let folder = folder.unwrap().unwrap().path();
@@ -209,7 +211,8 @@ fn archives_keep_lineage_and_a_restore_reports_dropped_audit_events() {
     let output = run(aggregator, "backup create --out @/backups/2.tar --base @/backups").ok();
     expect_words("backup", &output, &["incremental", "1.tar"]);
 
-    // A copy without its base verifies only through the original, and says so.
+    // If an incremental backup is copied without its base, verification uses the base at its original path and warns
+    // about that.
     fs::create_dir(root.join("copy")).unwrap();
     for (from, to, is_complete) in [("2.tar", "2.tar", false), ("1.tar", "renamed.tar", true)] {
         fs::copy(root.join("backups").join(from), root.join("copy").join(to)).unwrap();
@@ -224,8 +227,8 @@ fn archives_keep_lineage_and_a_restore_reports_dropped_audit_events() {
     federation.aggregator.terminate();
     let aggregator = &federation.aggregator;
     fs::write(root.join("audit.jsonl"), run(aggregator, "audit export").ok()).unwrap();
-    for end in ["", "-wal", "-shm"] {
-        _ = fs::remove_file(aggregator.dir().join(format!("aggregator.db{end}")));
+    for suffix in ["", "-wal", "-shm"] {
+        _ = fs::remove_file(aggregator.dir().join(format!("aggregator.db{suffix}")));
     }
     run(aggregator, "backup restore @/backups/2.tar").ok();
     let verified = run(aggregator, "audit verify @/audit.jsonl");
@@ -251,11 +254,11 @@ fn a_process_whose_settings_differ_from_its_cluster_is_refused() {
     let Some(postgres) = Postgres::start().unwrap() else { return };
     let root = tempfile::tempdir().unwrap();
     let (programs, logs) = (binaries::folder(), root.path().join("logs"));
-    let further =
+    let extra_settings =
         format!("objects = '{}/right'\n[timeouts]\nstep_seconds = 30\n", root.path().display());
-    let at = (root.path(), logs.as_path());
+    let folders = (root.path(), logs.as_path());
     let federation =
-        tributary_launcher::Federation::cluster(&programs, at, postgres, (1, &further));
+        tributary_launcher::Federation::cluster(&programs, folders, postgres, (1, &extra_settings));
     let mut federation = federation.unwrap();
     let other = &federation.aggregator;
     let file = other.dir().join("aggregator.toml");
@@ -266,11 +269,11 @@ fn a_process_whose_settings_differ_from_its_cluster_is_refused() {
     };
     try_with("/right", "/right/", "check-config").ok();
     try_with("/right", "/wrong", "serve").refused(&["does not belong to this state"]);
-    let differs = ["timeouts.step_seconds", "stop all processes"];
-    try_with("= 30", "= 31", "check-config").refused(&differs);
-    // The service first waits for the other process's lease, in case that was killed.
+    let expected_words = ["timeouts.step_seconds", "stop all processes"];
+    try_with("= 30", "= 31", "check-config").refused(&expected_words);
+    // This is slow: `serve` first waits for the other process's lease to expire, in case that process was killed.
     if std::env::var_os("TRIBUTARY_ALL").is_some() {
-        try_with("= 30", "= 31", "serve").refused(&differs);
+        try_with("= 30", "= 31", "serve").refused(&expected_words);
     }
     federation.stop().unwrap();
 }

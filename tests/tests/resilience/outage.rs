@@ -16,13 +16,13 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(120);
 fn every_cluster_process_reports_an_object_store_outage() {
     let Some(postgres) = Postgres::start().unwrap() else { return };
     let root = tempfile::tempdir().unwrap();
-    let [objects, away, logs, records, job] =
+    let [objects, moved_objects, logs, records, job] =
         ["objects", "away", "logs", "toy.csv", "job.toml"].map(|name| root.path().join(name));
     fs::create_dir(&objects).unwrap();
     let settings = format!("objects = {:?}\n", objects.to_str().unwrap());
-    let at = (root.path(), logs.as_path());
+    let folders = (root.path(), logs.as_path());
     let mut federation =
-        Federation::cluster(&binaries::folder(), at, postgres, (2, &settings)).unwrap();
+        Federation::cluster(&binaries::folder(), folders, postgres, (2, &settings)).unwrap();
     fs::write(&records, table::table(1, 200)).unwrap();
     let set_up = |node: &Node| {
         node.shorten_backoff()?;
@@ -35,18 +35,18 @@ fn every_cluster_process_reports_an_object_store_outage() {
     let jobs = [(); 2].map(|()| federation.aggregator.submit(&job).unwrap());
     let wait_for_progress = |job: &String| {
         let before = federation.status(job).unwrap().round;
-        eventually("the job goes on", LONG_TIMEOUT, || {
+        eventually("the job makes progress", LONG_TIMEOUT, || {
             let status = federation.aggregator.status(job).unwrap();
             if status["round"].as_u64() > Some(before.into()) { Ok(()) } else { Err(status) }
         });
     };
     jobs.iter().for_each(wait_for_progress);
 
-    fs::rename(&objects, &away).unwrap();
+    fs::rename(&objects, &moved_objects).unwrap();
     for member in &federation.cluster.as_ref().unwrap().members {
         // This includes the job that is only waiting for its turn.
         for job in &jobs {
-            eventually("the job stands still", LONG_TIMEOUT, || {
+            eventually("the job is paused", LONG_TIMEOUT, || {
                 let status = member.status(job).unwrap();
                 if status["pause_reason"]["code"] == "store-unavailable" {
                     Ok(())
@@ -59,7 +59,7 @@ fn every_cluster_process_reports_an_object_store_outage() {
         assert!(message.contains("object store"), "{message}");
     }
 
-    fs::rename(&away, &objects).unwrap();
+    fs::rename(&moved_objects, &objects).unwrap();
     jobs.iter().for_each(wait_for_progress);
     eventually("status succeeds again", LONG_TIMEOUT, || federation.aggregator.call(&["status"]));
 }

@@ -20,12 +20,12 @@ const CARD: &str = "title = \"Visits of the new year\"\ndescription = \"Visits o
                     terms = { permission = \"GRU\" }\n";
 
 /// Gives the agency `isle` these addresses of the aggregator.
-fn point_at(federation: &mut Federation, addresses: [String; 2]) {
+fn set_aggregator_urls(federation: &mut Federation, addresses: [String; 2]) {
     let (url, list) = (format!("{:?}", federation.aggregator.url()), format!("{addresses:?}"));
     federation.node("isle").edit("node.toml", |text| text.replace(&url, &list));
 }
 
-/// Runs the commands of the guide's first fence at the agency `isle`.
+/// Runs the commands of the guide's first code block at the agency `isle`.
 fn follow_guide(federation: &mut Federation) {
     let files = federation.root().to_owned();
     fs::write(files.join("visits-2027.csv"), table(20, 300)).unwrap();
@@ -50,7 +50,7 @@ fn new_data_reach_the_catalogue_and_the_running_job_loses_no_attempt() {
     // Add latency, so that the job runs long enough.
     let relay = LossyRelay::to(federation.aggregator.address());
     relay.delay(Duration::from_millis(20));
-    point_at(
+    set_aggregator_urls(
         &mut federation,
         [format!("https://{}", unresponsive.local_addr().unwrap()), relay.url()],
     );
@@ -68,7 +68,7 @@ fn new_data_reach_the_catalogue_and_the_running_job_loses_no_attempt() {
     assert!(isle.charges().iter().all(|(_, _, attempt)| *attempt == 0));
     assert_eq!(isle.budget("visits-2027")["limit"], 3.0);
     let starts = isle.audit().iter().filter(|entry| entry.kind == "policy-loaded").count();
-    assert_eq!(starts, 1, "it has not begun anew");
+    assert_eq!(starts, 1, "the daemon must not have restarted");
 
     // A job runs on the new dataset, using the budget ledger that the commands wrote.
     for node in &federation.nodes {
@@ -87,14 +87,14 @@ fn new_data_reach_the_catalogue_and_the_running_job_loses_no_attempt() {
 #[test]
 fn node_fails_over_to_the_second_address_when_the_first_stalls() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        eprintln!("skipped: waits 12 s for a silence; set TRIBUTARY_ALL=1");
+        eprintln!("skipped: waits 12 s for a connection timeout; set TRIBUTARY_ALL=1");
         return;
     }
     let mut federation = Federation::enrolled(&["north", "east", "isle"]);
     let relays = [(); 2].map(|()| LossyRelay::to(federation.aggregator.address()));
     relays.iter().for_each(|relay| relay.delay(Duration::from_millis(10)));
     relays[1].silence(true);
-    point_at(&mut federation, [relays[0].url(), relays[1].url()]);
+    set_aggregator_urls(&mut federation, [relays[0].url(), relays[1].url()]);
     let proxy = LossyRelay::proxy(ProxyRule { authorization: None });
     let proxy_setting = format!("proxy = \"http://{}\"\ndrain_seconds", proxy.address());
     federation.node("isle").edit("node.toml", |text| text.replace("drain_seconds", &proxy_setting));
@@ -119,7 +119,7 @@ fn two_jobs_take_turns_at_a_node_and_both_go_on_after_it_is_killed() {
     let mut federation = Federation::enrolled(&["north", "east", "isle"]);
     let relay = LossyRelay::to(federation.aggregator.address());
     relay.delay(Duration::from_millis(10));
-    point_at(&mut federation, [relay.url(), relay.url()]);
+    set_aggregator_urls(&mut federation, [relay.url(), relay.url()]);
     federation.serve_nodes();
     let jobs = ["one", "other"].map(|name| {
         federation.aggregator.submit(&Job { name: name.into(), ..federation.job(400) })
@@ -141,7 +141,7 @@ fn two_jobs_take_turns_at_a_node_and_both_go_on_after_it_is_killed() {
     federation.node("isle").settled_budget("toy");
 }
 
-/// Does what the guide says, and waits until the catalogue has the new card.
+/// Registers new data as the guide describes, and waits until the catalogue has the new dataset card.
 fn add_data(federation: &mut Federation) {
     follow_guide(federation);
     eventually("the card is in the catalogue", SHORT_TIMEOUT, || {

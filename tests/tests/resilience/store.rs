@@ -13,7 +13,7 @@ use tributary_tests::{Aggregator, Federation, SHORT_TIMEOUT};
 
 const PASSWORD: &str = "not-for-any-log";
 
-/// The guide's fences of one language.
+/// Returns the guide's code blocks in the given language.
 fn fences(language: &str) -> Vec<String> {
     let page = tributary_tests::root().join("docs/central/store.md");
     let page = fs::read_to_string(page).unwrap();
@@ -72,7 +72,11 @@ fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
         let (path, name) = (entry.path(), PathBuf::from(entry.file_name()));
         if path.is_dir() {
-            all.extend(files(&path).into_iter().map(|(below, bytes)| (name.join(below), bytes)));
+            all.extend(
+                files(&path)
+                    .into_iter()
+                    .map(|(relative_path, bytes)| (name.join(relative_path), bytes)),
+            );
         } else {
             all.insert(name, fs::read(path).unwrap());
         }
@@ -89,8 +93,8 @@ fn evidence(federation: &Federation, job: &str) -> BTreeMap<PathBuf, Vec<u8>> {
 
 fn remove_sqlite_files(dir: &Path) {
     fs::remove_file(dir.join("aggregator.db")).unwrap();
-    for beside in ["aggregator.db-wal", "aggregator.db-shm"] {
-        _ = fs::remove_file(dir.join(beside));
+    for companion_file in ["aggregator.db-wal", "aggregator.db-shm"] {
+        _ = fs::remove_file(dir.join(companion_file));
     }
 }
 
@@ -136,7 +140,7 @@ fn running_job_migrates_to_postgresql_and_back_despite_failures() {
         remove_sqlite_files(&dir);
         modify_objects(|bytes| bytes.push(0));
     });
-    // Objects that were changed are not used, and the job waits for them.
+    // Modified objects are rejected, and the job waits until they are restored.
     let aggregator = &mut federation.aggregator;
     aggregator.process().wait_for_log("was changed: its SHA-256 is not its name", SHORT_TIMEOUT);
     let backup = format!("{}/backup.tar", root.display());
@@ -184,34 +188,39 @@ fn running_job_migrates_to_postgresql_and_back_despite_failures() {
 
 /// Checks that access fails with a wrong or missing key, a wrong password, or a different CA.
 fn check_wrong_credentials_are_refused(federation: &Federation, settings: &str) {
-    let (original_dir, below) = (federation.aggregator.dir(), federation.root().join("stranger"));
-    fs::create_dir(&below).unwrap();
-    let stranger = Aggregator::init(&below);
-    let (dir, check) = (stranger.dir(), ["check-config"]);
+    let (original_dir, other_root) =
+        (federation.aggregator.dir(), federation.root().join("stranger"));
+    fs::create_dir(&other_root).unwrap();
+    let other_aggregator = Aggregator::init(&other_root);
+    let (dir, check) = (other_aggregator.dir(), ["check-config"]);
     fs::write(dir.join("aggregator.toml"), settings).unwrap();
     let unrelated = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     fs::write(dir.join("postgres-ca.pem"), unrelated.cert.pem()).unwrap();
     tributary_files::save(&dir.join("postgres-password"), b"hunter2", true).unwrap();
-    for (words, mended) in [
+    for (words, file_to_restore) in [
         ("certificate", "postgres-ca.pem"),
         ("password authentication failed", "postgres-password"),
     ] {
-        assert!(!stranger.call(&check).refused(&[words, "under [store]"]).contains("hunter2"));
-        fs::copy(original_dir.join(mended), dir.join(mended)).unwrap();
+        assert!(
+            !other_aggregator.call(&check).refused(&[words, "under [store]"]).contains("hunter2")
+        );
+        fs::copy(original_dir.join(file_to_restore), dir.join(file_to_restore)).unwrap();
     }
     for command in ["check-config", "serve"] {
-        stranger.call(&[command]).refused(&["the state of another federation"]);
+        other_aggregator.call(&[command]).refused(&["the state of another federation"]);
     }
-    // `init` does not leave an initialised directory behind.
-    let file = below.join("settings.toml");
+    // A rejected `init` does not leave an initialised directory behind.
+    let file = other_root.join("settings.toml");
     fs::rename(dir.join("aggregator.toml"), &file).unwrap();
     fs::remove_file(dir.join("ca-key.pem")).unwrap();
-    stranger.call(&["init", "--settings", file.to_str().unwrap()]).refused(&["another federation"]);
+    other_aggregator
+        .call(&["init", "--settings", file.to_str().unwrap()])
+        .refused(&["another federation"]);
     assert!(!dir.join("aggregator.toml").exists());
     fs::rename(&file, dir.join("aggregator.toml")).unwrap();
     fs::copy(original_dir.join("ca-key.pem"), dir.join("ca-key.pem")).unwrap();
     fs::remove_file(dir.join("signing-key.hex")).unwrap();
-    stranger.call(&["serve"]).refused(&["signing-key.hex"]);
+    other_aggregator.call(&["serve"]).refused(&["signing-key.hex"]);
 }
 
 #[test]

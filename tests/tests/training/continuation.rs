@@ -43,31 +43,39 @@ fn new_job_continues_from_the_model_of_a_cancelled_job() {
     let job = federation.job(2);
     submit(&federation, &job, &old).refused(&[&old, "is training", "job cancel"]);
     submit(&federation, &job, "toy-0").refused(&["no job toy-0", "job list"]);
-    let early = federation.root().join("early.safetensors");
-    let early = ["model", "export", &old, "--out", early.to_str().unwrap()];
-    aggregator.call(&early).refused(&[&old, "is training", "job cancel"]);
+    let premature_export = federation.root().join("early.safetensors");
+    let premature_export = ["model", "export", &old, "--out", premature_export.to_str().unwrap()];
+    aggregator.call(&premature_export).refused(&[&old, "is training", "job cancel"]);
     aggregator.call(&["job", "cancel", &old]).ok();
     let wider = Job { hidden: "[5]".into(), ..job.clone() };
     submit(&federation, &wider, &old).refused(&["model must be as in job toy"]);
 
     let next = submit(&federation, &job, &old).last_line();
     assert_eq!(aggregator.wait_until_done(&next)["from_job"], old.as_str());
-    let (before, after) = (federation.evidence(&old), federation.evidence(&next));
-    assert!(before.state.completed >= 4);
-    assert_eq!(after.first.parameters, before.state.parameters);
-    assert_eq!(after.first.normalisation, before.state.normalisation);
-    let operations: Vec<_> = after.rounds.iter().map(|r| r.operation.as_str()).collect();
-    assert_eq!(operations, ["training", "training"], "the statistics are known already");
+    let (old_evidence, next_evidence) = (federation.evidence(&old), federation.evidence(&next));
+    assert!(old_evidence.state.completed >= 4);
+    assert_eq!(next_evidence.first.parameters, old_evidence.state.parameters);
+    assert_eq!(next_evidence.first.normalisation, old_evidence.state.normalisation);
+    let operations: Vec<_> = next_evidence.rounds.iter().map(|r| r.operation.as_str()).collect();
+    assert_eq!(
+        operations,
+        ["training", "training"],
+        "a continued job must not repeat the statistics round"
+    );
     let run = federation.export(&next);
     let model = run.join("model.safetensors");
     aggregator.call(&["model", "export", &next, "--out", model.to_str().unwrap()]).ok();
     let stdout = verify(&run).ok();
-    assert!(stdout.contains(&format!("certified model of job {}", before.job.hash())), "{stdout}");
+    assert!(
+        stdout.contains(&format!("certified model of job {}", old_evidence.job.hash())),
+        "{stdout}"
+    );
     let card = fs::read_to_string(run.join("model-card.md")).unwrap();
-    assert!(card.contains(&format!("went on from the model of job `{}`", before.job.hash())));
-    let mut file = read_model(&model, &after.job.plan().layout).unwrap();
+    assert!(card.contains(&format!("went on from the model of job `{}`", old_evidence.job.hash())));
+    let mut file = read_model(&model, &next_evidence.job.plan().layout).unwrap();
     file.metadata.remove(KEY_FROM_JOB).unwrap();
-    write_model(&model, &after.job.plan().layout, &file.parameters, &file.metadata).unwrap();
+    write_model(&model, &next_evidence.job.plan().layout, &file.parameters, &file.metadata)
+        .unwrap();
     verify(&run).refused(&["NOT VERIFIED", KEY_FROM_JOB]);
 
     // The evidence of both jobs proves the model's origin.
@@ -89,11 +97,11 @@ fn new_job_continues_from_the_model_of_a_cancelled_job() {
     fs::write(&file, job.to_toml()).unwrap();
     let last = call_with_identity(&ada, &[&args[..], &[next.as_str()]].concat()).last_line();
     assert_eq!(aggregator.wait_until_done(&last)["from_job"], next.as_str());
-    assert_eq!(federation.evidence(&last).first.parameters, after.state.parameters);
+    assert_eq!(federation.evidence(&last).first.parameters, next_evidence.state.parameters);
     let run = federation.export(&last);
     verify(&run).ok();
 
-    // Another state or another job in its place is refused.
+    // Verification fails if the predecessor's state or manifest in the evidence is replaced.
     let state = run.join("start/state.bin");
     let certified = fs::read(&state).unwrap();
     let mut changed = certified.clone();

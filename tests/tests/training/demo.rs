@@ -1,8 +1,8 @@
-//! `cargo xtask demo`, shortened: five carriers, the reference trainer, one node killed and brought
-//! back. It needs the prepared flights data and is skipped without it.
+//! Runs a shortened `cargo xtask demo`: five airlines as agencies, the reference trainer, and one node that is killed
+//! and restarted. It needs the prepared flights data and is skipped without it.
 //!
-//! Checked: that it ends well, that every result is there and holds what is promised, and that
-//! nothing is left running. Not checked: how good the model is, which is the job of the full demo.
+//! The test checks that the demo succeeds, that all result files are complete, and that no process is left running.
+//! Only the full demo checks model quality.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -24,14 +24,17 @@ const ROUNDS: u64 = 60;
 const AGENCIES: [&str; 5] = ["ua", "b6", "ev", "dl", "aa"];
 
 /// Timeout for the run, including the training of the baselines.
-const LIMIT: Duration = Duration::from_secs(1200);
+const TIMEOUT: Duration = Duration::from_secs(1200);
 
 #[test]
 fn demo_survives_a_killed_node_and_writes_verifiable_results() {
     let root = tributary_tests::root();
     let data = root.join(".cache/data/flights-v1");
     if !data.join("MANIFEST").is_file() {
-        println!("skipped: no flights data in {}; `cargo xtask setup` brings it", data.display());
+        println!(
+            "skipped: no flights data in {}; `cargo xtask setup` downloads it",
+            data.display()
+        );
         return;
     }
     let folder = tempfile::tempdir().unwrap();
@@ -40,11 +43,11 @@ fn demo_survives_a_killed_node_and_writes_verifiable_results() {
     demo.current_dir(&root).args(["demo", "--trainer", "reference"]);
     demo.arg("--binaries").arg(binaries::folder());
     demo.args(["--rounds", &ROUNDS.to_string(), "--agencies", "5", "--out"]).arg(&out);
-    let stdout = call_within(&mut demo, LIMIT).ok();
+    let stdout = call_within(&mut demo, TIMEOUT).ok();
     assert!(stdout.contains("rounds went on without it, it is in the last one"), "{stdout}");
-    assert!(stdout.contains("the main job's bar does not apply"), "{stdout}");
+    assert!(stdout.contains("the full demo's targets do not apply"), "{stdout}");
 
-    assert_eq!(processes_mentioning(&out), Vec::<String>::new(), "left running");
+    assert_eq!(processes_mentioning(&out), Vec::<String>::new(), "processes were left running");
     assert!(!out.join("nodes").exists(), "keys and databases are removed");
 
     let text = fs::read_to_string(out.join("summary.json")).unwrap();
@@ -64,9 +67,9 @@ fn demo_survives_a_killed_node_and_writes_verifiable_results() {
             round.round
         );
     }
-    let lost: BTreeSet<_> =
+    let dropouts: BTreeSet<_> =
         AGENCIES.iter().filter(|a| !evidence.rounds_without(a).is_empty()).collect();
-    assert_eq!(lost.len(), 1, "one node was killed: {lost:?}");
+    assert_eq!(dropouts.len(), 1, "one node was killed: {dropouts:?}");
     let (_, parameters) = read_with_description(&out.join("model.safetensors")).unwrap();
     assert_eq!(parameters, evidence.state.parameters);
     let statement = fs::read_to_string(out.join("privacy-statement.json")).unwrap();
@@ -75,8 +78,11 @@ fn demo_survives_a_killed_node_and_writes_verifiable_results() {
     // The report stands alone: no script, style or image from elsewhere.
     let report = fs::read_to_string(out.join("report.html")).unwrap();
     assert!(report.contains("<svg") && report.contains("</html>"));
-    for outside in ["src=\"http", "href=\"http", "url(http", "@import"] {
-        assert!(!report.contains(outside), "the report loads something: {outside}");
+    for external_reference in ["src=\"http", "href=\"http", "url(http", "@import"] {
+        assert!(
+            !report.contains(external_reference),
+            "the report loads something: {external_reference}"
+        );
     }
     assert!(fs::read_to_string(out.join("rounds.jsonl")).unwrap().lines().count() as u64 > ROUNDS);
 
@@ -84,7 +90,7 @@ fn demo_survives_a_killed_node_and_writes_verifiable_results() {
     call(verify.args(["verify", "--run"]).arg(out.join("run"))).ok();
 }
 
-/// The federation of `--open` runs until it is told to stop, and then leaves nothing behind.
+/// The federation started by `--open` runs until SIGINT, and then leaves no processes, keys or databases behind.
 #[test]
 fn demo_open_serves_a_federation_until_interrupted() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
@@ -98,11 +104,11 @@ fn demo_open_serves_a_federation_until_interrupted() {
     // Do not open a real browser.
     demo.env("BROWSER", "true").env_remove("DISPLAY");
     let mut demo = Process::spawn("the demo", &mut demo, &folder.path().join("log"));
-    demo.wait_for_log("data steward  http://127.0.0.1:", LIMIT);
+    demo.wait_for_log("data steward  http://127.0.0.1:", TIMEOUT);
     assert!(out.join("report.html").is_file() && out.join("portal").is_dir());
     demo.signal(Signal::SIGINT).unwrap();
     assert_eq!(demo.wait(SHORT_TIMEOUT).unwrap().code(), Some(0), "{}", demo.log());
-    assert_eq!(processes_mentioning(&out), Vec::<String>::new(), "left running");
+    assert_eq!(processes_mentioning(&out), Vec::<String>::new(), "processes were left running");
     assert!(!out.join("portal").exists(), "keys and databases are removed");
 }
 
@@ -120,7 +126,8 @@ fn check_summary(summary: &Value) {
     assert!(epsilon > 0.0 && epsilon <= 2.0, "epsilon {epsilon}");
     assert!(summary["delta"].as_f64().unwrap() <= 1e-6);
     assert_eq!(summary["mode"], "record");
-    // A round of trees sends sums for its own trees alone, far fewer numbers than the forest has.
+    // Each boosting round uploads sums only for that round's trees, far fewer values than the whole ensemble has
+    // parameters.
     let bytes = summary["bytes_up_per_parameter"].as_f64().unwrap();
     assert!(bytes > 0.0 && bytes < 1.0, "{bytes} bytes a parameter");
     assert_eq!(summary["calibration"]["means"][0]["is_biased"], false);

@@ -1,4 +1,4 @@
-//! Five agencies train one model: real daemons, real mutual TLS, real noise, made-up records.
+//! Five agencies train one model on synthetic records, with real daemons, mutual TLS and privacy noise.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -37,7 +37,7 @@ fn five_agencies_train_one_model_and_everything_about_it_can_be_checked() {
     let mut verify = Command::new(binaries::path(Program::Simulate));
     call(verify.arg("verify").arg("--run").arg(&export)).ok();
 
-    // The released model is the state that the sums lead to.
+    // The exported model equals the state recomputed from the rounds' sums.
     let out = federation.root().join("model.safetensors");
     let text = out.to_str().unwrap();
     federation.aggregator.call(&["model", "export", &job, "--out", text]).ok();
@@ -52,7 +52,7 @@ fn five_agencies_train_one_model_and_everything_about_it_can_be_checked() {
     // Each agency was charged once per round, and all have spent the same.
     let planned = evidence.job.plan().epsilon().unwrap().unwrap().epsilon;
     let spent: BTreeSet<String> = federation.nodes.iter().map(|n| spent(n, planned)).collect();
-    assert_eq!(spent.len(), 1, "equal agencies paid differently: {spent:?}");
+    assert_eq!(spent.len(), 1, "identical agencies spent different budgets: {spent:?}");
 
     // All daemons shut down cleanly, in any order.
     let [first, rest @ ..] = federation.nodes.as_mut_slice() else { panic!("no nodes") };
@@ -71,8 +71,16 @@ fn spent(node: &Node, planned: f64) -> String {
     assert_eq!(charges, expected, "{}: one charge a round", node.agency());
     let kinds: Vec<_> = node.ledger_entries().into_iter().map(|e| e.kind).collect();
     assert_eq!(kinds.first().map(String::as_str), Some("budget-registered"));
-    assert_eq!(kinds.get(1).map(String::as_str), Some("budget-granted"), "granted first");
-    assert_eq!(kinds.last().map(String::as_str), Some("budget-closed"), "the rest is given back");
+    assert_eq!(
+        kinds.get(1).map(String::as_str),
+        Some("budget-granted"),
+        "budget must be reserved before the first charge"
+    );
+    assert_eq!(
+        kinds.last().map(String::as_str),
+        Some("budget-closed"),
+        "the unused reservation must be freed"
+    );
     let spent = budget["spent"].as_f64().unwrap();
     let limit = budget["limit"].as_f64().unwrap();
     assert!(spent > 0.0 && spent <= limit, "{budget}");

@@ -26,29 +26,33 @@ pub(super) fn publish(node: &Node, file: &PathBuf, card: &str) {
 #[test]
 fn job_drafted_from_cards_runs_at_agencies_with_complete_cards() {
     let mut federation = Federation::start(&["north", "east", "south", "west"]);
-    // One of them will have no part in the job.
+    // Allow three survivors, because one of the four agencies will be excluded from the job.
     federation.nodes.iter().for_each(|node| node.write_policy(&["toy"], 3));
     let ada = person(&federation.aggregator, federation.root(), "researcher", "ada");
     let card = federation.root().join("card.toml");
-    let new = |more: &[&str]| call_with_identity(&ada, &[&["job", "new"][..], more].concat());
+    let draft_job = |extra_arguments: &[&str]| {
+        call_with_identity(&ada, &[&["job", "new"][..], extra_arguments].concat())
+    };
 
     // Without dataset cards, the error names each agency and what it lacks. An unknown dataset is reported too.
-    new(&["toy", "--target", "y"]).refused(&["a job needs 3", "north: it publishes no card"]);
-    new(&["tyo", "--target", "y"]).refused(&["no agency offers a dataset \"tyo\"", "mean \"toy\""]);
+    draft_job(&["toy", "--target", "y"]).refused(&["a job needs 3", "north: it publishes no card"]);
+    draft_job(&["tyo", "--target", "y"])
+        .refused(&["no agency offers a dataset \"tyo\"", "mean \"toy\""]);
 
     let card_with_target = format!("{CARD}{TARGET}");
     federation.nodes.iter().take(3).for_each(|node| publish(node, &card, &card_with_target));
     publish(federation.node("west"), &card, CARD);
     let text = eventually("a job of three agencies", SHORT_TIMEOUT, || {
-        let drafted = new(&["toy", "--target", "Y", "--epsilon", "1"]);
+        let drafted = draft_job(&["toy", "--target", "Y", "--epsilon", "1"]);
         let has_all_cards =
             drafted.code == Some(0) && drafted.stderr.contains("without west: its card does");
         if has_all_cards { Ok(drafted.stdout) } else { Err(drafted.stderr) }
     });
     assert!(text.contains("agencies = [\"east\", \"north\", \"south\"]"), "{text}");
-    new(&["toy", "--target", "kin"]).refused(&["does not describe \"kin\", but \"kind\""]);
-    new(&["toy", "--target", "x1", "--kind", "count"]).refused(&["\"x1\" can be negative"]);
-    new(&["toy", "--target", "y", "--exposure", "x2"]).refused(&["no card describes \"x2\""]);
+    draft_job(&["toy", "--target", "kin"]).refused(&["does not describe \"kin\", but \"kind\""]);
+    draft_job(&["toy", "--target", "x1", "--kind", "count"]).refused(&["\"x1\" can be negative"]);
+    draft_job(&["toy", "--target", "y", "--exposure", "x2"])
+        .refused(&["no dataset card describes \"x2\""]);
 
     let job = federation.root().join("first.toml");
     fs::write(&job, text).unwrap();
@@ -64,8 +68,10 @@ fn table_derived_bounds_warn_researcher_steward_and_model_card() {
     federation.serve_nodes();
     let (file, unmarked) = (federation.root().join("marked.toml"), federation.job(2).to_toml());
     fs::write(&file, format!("{unmarked}\n[data]\nbounds_from = \"table\"\n")).unwrap();
-    let submit = |more: &[&str]| {
-        federation.aggregator.call(&[&["job", "submit", file.to_str().unwrap()], more].concat())
+    let submit = |extra_arguments: &[&str]| {
+        federation
+            .aggregator
+            .call(&[&["job", "submit", file.to_str().unwrap()], extra_arguments].concat())
     };
     let words = ["not covered by epsilon", "delete data.bounds_from"];
     let submitted = submit(&[]);
@@ -83,7 +89,7 @@ fn table_derived_bounds_warn_researcher_steward_and_model_card() {
     let card = fs::read_to_string(model.with_file_name("model-card.md")).unwrap();
     expect_words("the card", &card, &words[..1]);
 
-    // A job that continues the model has the same bounds, and so needs the same mark.
+    // A job that continues the model has the same bounds, so it must also set `bounds_from`.
     fs::write(&file, unmarked).unwrap();
     submit(&["--from-job", &job]).refused(&["data.bounds_from must be as in job"]);
 }

@@ -1,5 +1,5 @@
-//! The duration of a secure round of a short vector between real daemons, with and without network latency. A
-//! measurement, which asserts no time: see "Short rounds" in `docs/reference/results.md`.
+//! Measures the duration of a secure aggregation round with a short vector between real daemons, with and without
+//! network latency. No duration is asserted; see "Short rounds" in `docs/reference/results.md`.
 
 #![allow(clippy::unwrap_used)]
 
@@ -51,10 +51,10 @@ fn measure(round_trip: Option<Duration>) -> (f64, u64) {
 fn short_rounds() {
     let (mean, median) = measure(None);
     println!("loopback: {mean:.1} ms a round by the clock, median {median} ms");
-    let [near, far] = [50, 100].map(|millis| {
+    let [median_at_50_ms, median_at_100_ms] = [50, 100].map(|millis| {
         let (_, median) = measure(Some(Duration::from_millis(millis)));
         println!("round trips of {millis} ms: median {median} ms");
         median as f64
     });
-    println!("round trips a round: {:.1}", (far - near) / 50.0);
+    println!("round trips a round: {:.1}", (median_at_100_ms - median_at_50_ms) / 50.0);
 }

@@ -1,4 +1,5 @@
-//! Published limits from the policy to an accepted job, and the notifications of its researcher.
+//! Tests that agencies' published policy limits shape drafted jobs and reject others at submission, and that the
+//! researcher is notified. A study is an approved data access request with its own epsilon limit.
 
 #![allow(clippy::unwrap_used)]
 

@@ -83,7 +83,7 @@ fn queued_jobs_show_a_reason_and_follow_hold_and_first() {
     assert_eq!(aggregator.status(&held)["state"], "waiting");
     let deadline = Instant::now() + SHORT_TIMEOUT;
     while !aggregator.call(&["status"]).ok().contains("3 agencies connected") {
-        assert!(Instant::now() < deadline, "nobody is connected");
+        assert!(Instant::now() < deadline, "the three agencies did not connect in time");
     }
     aggregator.call(&["job", "release", &held]).ok();
     aggregator.wait_until_done(&held);

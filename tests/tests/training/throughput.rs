@@ -1,5 +1,5 @@
-//! How many rounds a second one aggregator certifies, by the number of jobs that train at once. A measurement, which asserts
-//! no time: see "Many jobs" in `docs/reference/results.md`.
+//! Measures the rounds per second that one aggregator certifies, by number of concurrent jobs. No duration is asserted;
+//! see "Many jobs" in `docs/reference/results.md`.
 
 #![allow(clippy::unwrap_used)]
 
@@ -37,7 +37,7 @@ fn many_jobs() {
     };
     let names: Vec<String> = (0..JOBS * AGENCIES).map(|i| format!("a{i}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    names.chunks(AGENCIES).for_each(|some| federation.enrol_all(some, set_up).unwrap());
+    names.chunks(AGENCIES).for_each(|agencies| federation.enrol_all(agencies, set_up).unwrap());
     (0..names.len()).for_each(|node| federation.start(Participant::Node(node)).unwrap());
 
     let process = federation.id(Participant::Aggregator).unwrap().to_string();
@@ -47,14 +47,14 @@ fn many_jobs() {
             status["jobs"].as_array().unwrap().iter().map(|job| job["round"].as_u64().unwrap());
         let rounds: Vec<u64> = rounds.collect();
         let has_begun = running || rounds.iter().all(|round| *round > 1);
-        let seen =
+        let sample =
             (rounds.iter().sum::<u64>() as f64, Instant::now(), processor_time(&process).unwrap());
-        has_begun.then_some(seen).ok_or(status["jobs"].to_string())
+        has_begun.then_some(sample).ok_or(status["jobs"].to_string())
     };
     let mut rosters = names.chunks(AGENCIES);
     println!("jobs  rounds a second  aggregator: memory, processor time a round");
-    for (more, jobs) in [(1, 1), (1, 2), (3, 5), (5, JOBS)] {
-        for roster in rosters.by_ref().take(more) {
+    for (additional_jobs, jobs) in [(1, 1), (1, 2), (3, 5), (5, JOBS)] {
+        for roster in rosters.by_ref().take(additional_jobs) {
             let job = Job { hidden: "[42]".into(), ..Job::new(roster.iter().copied(), 900) };
             fs::write(root.join("job.toml"), job.to_toml()).unwrap();
             federation.aggregator.submit(&root.join("job.toml")).unwrap();

@@ -1,4 +1,4 @@
-//! A model that needs libtorch, trained by real nodes whose trainer programs die.
+//! Tests that a libtorch model finishes training at real nodes although a node's trainer process is repeatedly killed.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -9,17 +9,17 @@ use tributary_federation::trainers::program_is_built;
 use tributary_tests::{Federation, Node};
 
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
-const POINTS: usize = 36;
+const PIXELS: usize = 36;
 
 /// Generates noisy images with a bright upper or lower half.
 fn images(seed: usize) -> String {
-    let columns: Vec<String> = (0..POINTS).map(|i| format!("p{i}")).collect();
+    let columns: Vec<String> = (0..PIXELS).map(|i| format!("p{i}")).collect();
     let mut out = format!("{},y\n", columns.join(","));
     for i in 0..200 {
         let upper = i % 2;
-        for point in 0..POINTS {
-            let noise = ((seed * 7919 + i * POINTS + point) as f64 * 0.618).fract();
-            let bright = usize::from(point < POINTS / 2) == upper;
+        for pixel in 0..PIXELS {
+            let noise = ((seed * 7919 + i * PIXELS + pixel) as f64 * 0.618).fract();
+            let bright = usize::from(pixel < PIXELS / 2) == upper;
             write!(out, "{:.2},", if bright { 0.5 + noise / 2.0 } else { noise / 2.0 }).unwrap();
         }
         writeln!(out, "{upper}").unwrap();
@@ -27,7 +27,7 @@ fn images(seed: usize) -> String {
     out
 }
 
-/// A network of the researcher's own, which needs the trainer program.
+/// A custom network, which needs the separate libtorch trainer program.
 const NETWORK: &str = r#"[model]
 family = "graph"
 inputs = [{ shape = [1, 36] }]
@@ -54,13 +54,13 @@ fn job(federation: &Federation, rounds: u32) -> String {
     let (before, rest) = text.split_once("[[data.features]]").unwrap();
     let (_, after) = rest.split_once("[training]").unwrap();
     format!(
-        "{before}[[data.features]]\nkind = \"block\"\nprefix = \"p\"\ncount = {POINTS}\nmin = 0.0\nmax = 1.0\n\n\
+        "{before}[[data.features]]\nkind = \"block\"\nprefix = \"p\"\ncount = {PIXELS}\nmin = 0.0\nmax = 1.0\n\n\
          {NETWORK}\n[training]{after}"
     )
 }
 
-/// The trainer program of a node, if it runs.
-fn trainer(node: &mut Node) -> Option<u32> {
+/// Returns the PID of a node's trainer process, if one is running.
+fn trainer_pid(node: &mut Node) -> Option<u32> {
     let node = node.process().id();
     let children = std::fs::read_dir(format!("/proc/{node}/task")).unwrap().flatten();
     let children =
@@ -85,7 +85,7 @@ fn a_killed_trainer_costs_a_node_nothing_but_time() {
     for round in [2, 6, 10] {
         federation.aggregator.wait_for_round(&job, round);
         let id =
-            trainer(federation.node("east")).expect("a trainer program in the middle of a job");
+            trainer_pid(federation.node("east")).expect("a trainer program in the middle of a job");
         killed += usize::from(
             Command::new("kill").args(["-9", &id.to_string()]).status().unwrap().success(),
         );
@@ -101,5 +101,5 @@ fn a_killed_trainer_costs_a_node_nothing_but_time() {
     let status = federation.node("east").call(&["status"]).ok();
     assert!(status.contains("larger models are trained on the CPU"), "{status}");
     // The trainer process exits when the job ends.
-    assert_eq!(trainer(federation.node("east")), None);
+    assert_eq!(trainer_pid(federation.node("east")), None);
 }

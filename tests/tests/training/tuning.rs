@@ -17,7 +17,7 @@ use tributary_tests::call::{call, call_within};
 
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 
-/// Sample reports of strikes that did and did not affect a flight.
+/// Sample reports of wildlife strikes on aircraft, indexed by label: whether the flight was affected.
 const REPORTS: [[&str; 4]; 2] = [
     [
         "no damage was found",
@@ -36,13 +36,14 @@ const REPORTS: [[&str; 4]; 2] = [
 fn texts(seed: usize) -> String {
     let mut table = "text,y\n".to_owned();
     for i in 0..200 {
-        let (label, said) = (i % 2, (i / 2 + seed) % 4);
-        writeln!(table, "\"flight {}{i}: {}\",{label}", seed + 1, REPORTS[label][said]).unwrap();
+        let (label, report_index) = (i % 2, (i / 2 + seed) % 4);
+        writeln!(table, "\"flight {}{i}: {}\",{label}", seed + 1, REPORTS[label][report_index])
+            .unwrap();
     }
     table
 }
 
-/// The tests' job with texts and a base in the place of columns and a network.
+/// Returns the standard test job with text input and a pretrained base model instead of its columns and network.
 fn job(federation: &Federation, rounds: u32, text: &str, base: &str) -> String {
     let toy = federation.job(rounds).to_toml().replace("dataset = \"toy\"", "dataset = \"texts\"");
     let (before, _) = toy.split_once("[[data.features]]").unwrap();
@@ -52,8 +53,9 @@ fn job(federation: &Federation, rounds: u32, text: &str, base: &str) -> String {
     )
 }
 
-/// Resolves a job's base model at the hub and returns its folder, or `None` if it is unavailable.
-fn resolved(root: &Path, job: &str, base: &str) -> Option<(String, PathBuf)> {
+/// Resolves a job's base model at the model hub. Returns the resolved job file and the model's folder, or `None` if the
+/// hub is unavailable.
+fn resolve_base_model(root: &Path, job: &str, base: &str) -> Option<(String, PathBuf)> {
     let (file, resolved, cache) =
         (root.join("named.toml"), root.join("job.toml"), root.join("cache"));
     fs::write(&file, job).unwrap();
@@ -72,13 +74,13 @@ fn resolved(root: &Path, job: &str, base: &str) -> Option<(String, PathBuf)> {
     Some((fs::read_to_string(resolved).unwrap(), folder))
 }
 
-/// Has the agencies train. Each steward reads the request and approves it before
-/// the base is there, so the job waits until the last agency has fetched it.
+/// Runs the job and returns its identifier. Each steward approves it before the base model is present, so the job waits
+/// until every agency has fetched the model. `expected` must appear in the approval request.
 fn train(federation: &mut Federation, job: &str, folder: &Path, expected: &str) -> String {
     train_on(federation, (job, texts), folder, expected).0
 }
 
-/// As [`train`], on each agency's `table`. Returns the job's number and its hash.
+/// Like [`train`], with `table` generating each agency's data. Returns the job's identifier and hash.
 fn train_on(
     federation: &mut Federation,
     (job, table): (&str, fn(usize) -> String),
@@ -109,7 +111,7 @@ fn train_on(
     }
     federation.aggregator.wait_until(
         &job,
-        "it waits for the base",
+        "waiting for the base model",
         Duration::from_secs(120),
         |status| {
             let mut deferrals = status["deferrals"].as_array().into_iter().flatten();
@@ -133,7 +135,7 @@ fn train_on(
     (job, hash)
 }
 
-/// Takes minutes, since the development profile does not optimise the trainer program, and 350 MB.
+/// This test downloads 350 MB and takes minutes, because the development profile does not optimise the trainer program.
 #[test]
 fn nodes_tune_a_decoder_to_write() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() || !program_is_built() {
@@ -146,14 +148,16 @@ fn nodes_tune_a_decoder_to_write() {
     let unresolved_job = job(&federation, 1, text, base);
     let (before, rest) = unresolved_job.split_once("[data.label]").unwrap();
     let unresolved_job = format!("{before}{}", &rest[rest.find("[data.text]").unwrap()..]);
-    let Some((text, folder)) = resolved(federation.root(), &unresolved_job, base) else { return };
+    let Some((text, folder)) = resolve_base_model(federation.root(), &unresolved_job, base) else {
+        return;
+    };
     let job = train(&mut federation, &text, &folder, "distilgpt2 (353 MB, licence apache-2.0");
     let model = federation.root().join("model.safetensors");
     federation.aggregator.call(&["model", "export", &job, "--out", model.to_str().unwrap()]).ok();
     let mut generate = Command::new(path(Program::Simulate));
     generate.arg("generate").arg(&model).arg("--assets").arg(&folder).args(["--ask", "y=1"]);
-    let written = call(&mut generate).ok();
-    assert!(written.contains("the base alone"), "{written}");
+    let generated_text = call(&mut generate).ok();
+    assert!(generated_text.contains("the base alone"), "{generated_text}");
 }
 
 #[test]
@@ -162,7 +166,7 @@ fn nodes_train_a_head_on_an_encoder_fetched_by_their_stewards() {
     let root = federation.root().to_owned();
     let base = "sentence-transformers/all-MiniLM-L6-v2";
     let unresolved_job = job(&federation, 12, "column = \"text\"\n", base);
-    let Some((text, folder)) = resolved(&root, &unresolved_job, base) else { return };
+    let Some((text, folder)) = resolve_base_model(&root, &unresolved_job, base) else { return };
     let job = train(&mut federation, &text, &folder, "all-MiniLM-L6-v2 (91 MB, licence apache-2.0");
     let [model, table, out] =
         ["model.safetensors", "new.csv", "said.csv"].map(|name| root.join(name));
@@ -172,12 +176,13 @@ fn nodes_train_a_head_on_an_encoder_fetched_by_their_stewards() {
     predict.arg("predict").arg(&table).arg("--out").arg(&out);
     predict.arg("--model").arg(&model).arg("--assets").arg(&folder);
     call(&mut predict).ok();
-    let said = fs::read_to_string(out).unwrap();
-    let said = said.lines().skip(1).map(|line| line.rsplit(',').next().unwrap().parse::<f64>());
-    let right = said
+    let predictions = fs::read_to_string(out).unwrap();
+    let predictions =
+        predictions.lines().skip(1).map(|line| line.rsplit(',').next().unwrap().parse::<f64>());
+    let correct = predictions
         .enumerate()
         .filter(|(i, probability)| (*probability.as_ref().unwrap() > 0.5) == (i % 2 == 1));
-    assert!(right.count() > 180, "of 200 texts");
+    assert!(correct.count() > 180, "more than 180 of 200 texts must be classified correctly");
 }
 
 /// One conversation in each row, as JSON text.
@@ -223,7 +228,9 @@ fn nodes_with_both_trainers_tune_smollm2_on_conversations_with_privacy() {
          [data.text]\nmessages = \"messages\"\ncontext = 64\n[model]\nbase = \"{base}\"\n[training]\nrounds = 2\n\
          [privacy]\nmode = \"record\"\nepsilon = 2.0\ndelta = 1e-6\nsampling_rate = 0.02\n"
     );
-    let Some((text, folder)) = resolved(federation.root(), &unresolved_job, base) else { return };
+    let Some((text, folder)) = resolve_base_model(federation.root(), &unresolved_job, base) else {
+        return;
+    };
     let (job, hash) =
         train_on(&mut federation, (&text, conversations), &folder, "SmolLM2-135M-Instruct");
     assert_eq!(federation.evidence(&job).rounds.len(), 2);

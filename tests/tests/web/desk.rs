@@ -1,4 +1,5 @@
-//! The desk as a service with the real programs, and what stewards and researchers learn of each other.
+//! Tests the desk (the data stewards' web interface) as a service, and which information passes between stewards and
+//! researchers.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -25,7 +26,8 @@ until = "2999-01-01"
 
 const MESSAGE: &str = "Send <b>ethics</b> approval: form 7";
 
-/// A federation in which a steward at `south` decides, with the files of a job and of a study.
+/// Starts a federation in which `south` requires a steward's approval. Also returns the paths of a job file and a study
+/// (data access request) file.
 fn federation() -> (Federation, [String; 2]) {
     let mut federation = Federation::enrolled(&AGENCIES);
     federation.node("south").require_approval();
@@ -53,7 +55,7 @@ fn steward_sees_the_requester_and_the_denial_reason_stays_internal() {
     };
     wait_for("knows no full name", &|| show(&hash));
 
-    // A description that comes after the request reaches the steward, too.
+    // The steward also sees requester details that are added after the request.
     let details = [
         "--full-name",
         "Central team",
@@ -87,7 +89,8 @@ fn steward_sees_the_requester_and_the_denial_reason_stays_internal() {
     );
 }
 
-/// `tests/python/web/desk.py` has the steps: npm's `oidc-provider`, TLS, and Chromium's virtual authenticator.
+/// The steps are in `tests/python/web/desk.py`. They use npm's `oidc-provider`, TLS, and Chromium's virtual
+/// authenticator.
 #[test]
 fn a_steward_signs_in_and_approves_by_passkey_in_a_browser() {
     let Some(walker) = super::walk::prepare() else { return };
@@ -109,6 +112,6 @@ fn a_steward_signs_in_and_approves_by_passkey_in_a_browser() {
         "job": job,
         "study": study,
     });
-    let walked = walker.run("web/desk.py", &description);
-    assert!(walked.is_ok(), "{}", walked.unwrap_err());
+    let outcome = walker.run("web/desk.py", &description);
+    assert!(outcome.is_ok(), "{}", outcome.unwrap_err());
 }

@@ -1,4 +1,4 @@
-//! The portal, the steward's desk and sign-in, in a real browser.
+//! Browser tests of the aggregator's web portal, the data stewards' web interface (the desk) and single sign-on.
 
 mod browser;
 mod desk;

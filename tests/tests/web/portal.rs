@@ -1,5 +1,5 @@
-//! Browser tests of the portal and the desk, as a researcher, a data steward, an operator and an auditor, with
-//! JavaScript disabled.
+//! Browser tests of the aggregator's portal and the desk (the data stewards' web interface), as a researcher, a data
+//! steward, an operator and an auditor, with JavaScript disabled.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -30,22 +30,29 @@ pub fn walk_through_showcase(script: &str) {
     let Some(walker) = walk::prepare() else { return };
     let data = tributary_tests::root().join(".cache/data/flights-v1");
     if !data.join("MANIFEST").is_file() {
-        println!("skipped: no flights data in {}; `cargo xtask setup` brings it", data.display());
+        println!(
+            "skipped: no flights data in {}; `cargo xtask setup` downloads it",
+            data.display()
+        );
         return;
     }
     let folder = tempfile::tempdir().unwrap();
-    let below = folder.path().join("federation");
-    let showcase = Showcase::launch(&binaries::folder(), &data, &below).unwrap();
+    let federation_dir = folder.path().join("federation");
+    let showcase = Showcase::launch(&binaries::folder(), &data, &federation_dir).unwrap();
     let description = json!({
         "aggregator": [binaries::path(Program::Aggregator), showcase.federation.aggregator.dir()],
         "simulate": binaries::path(Program::Simulate),
-        "desk": showcase.desk,
+        "desk": showcase.desk_link,
         "job": showcase.job,
         "study": showcase.study,
     });
     let failure = walker.run(script, &description).err();
-    let log = log_tail(&below.join("logs/aggregator.log"), 25);
+    let log = log_tail(&federation_dir.join("logs/aggregator.log"), 25);
     assert!(failure.is_none(), "{}\n{log}", failure.unwrap_or_default());
     drop(showcase);
-    assert_eq!(processes_mentioning(&below), Vec::<String>::new(), "left running");
+    assert_eq!(
+        processes_mentioning(&federation_dir),
+        Vec::<String>::new(),
+        "processes were left running"
+    );
 }

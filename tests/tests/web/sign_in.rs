@@ -1,5 +1,6 @@
-//! The organisation's sign-in against a provider by other authors, npm's `oidc-provider`, over TLS: by a plain HTTP client,
-//! and in a real browser. `tests/python/sign_in.py` has the steps, with the settings and commands of the guide.
+//! Tests single sign-on against a third-party OpenID provider, npm's `oidc-provider`, over TLS, with a plain HTTP
+//! client and with a real browser. The steps are in `tests/python/sign_in.py` and use the guide's settings and
+//! commands.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -14,10 +15,10 @@ use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::call_within;
 use tributary_tests::{python, tool};
 
-use super::walk::Walker;
+use super::walk::BrowserDriver;
 
 /// Timeout for the whole scenario on a busy machine.
-const LIMIT: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The lock file that lists the installed packages.
 const LOCK: &str = "package-lock.json";
@@ -25,16 +26,16 @@ const LOCK: &str = "package-lock.json";
 #[test]
 fn people_sign_in_by_a_real_provider_for_pages_and_commands() {
     let Some(python) = tool::find("python3") else { return };
-    walk(&python, &[]);
+    run_sign_in_script(&python, &[]);
 }
 
 #[test]
 fn people_sign_in_by_a_real_provider_in_a_browser() {
-    let Some(Walker { browser, python }) = super::walk::prepare() else { return };
-    walk(&python, &["--browser".as_ref(), browser.as_os_str()]);
+    let Some(BrowserDriver { browser, python }) = super::walk::prepare() else { return };
+    run_sign_in_script(&python, &["--browser".as_ref(), browser.as_os_str()]);
 }
 
-fn walk(python: &Path, options: &[&OsStr]) {
+fn run_sign_in_script(python: &Path, options: &[&OsStr]) {
     let Some(provider) = provider() else { return };
     let folder = tempfile::tempdir().unwrap();
     let names = ["localhost", "127.0.0.1"].map(str::to_owned);
@@ -42,16 +43,17 @@ fn walk(python: &Path, options: &[&OsStr]) {
     let (certificate, key) = (folder.path().join("own.pem"), folder.path().join("own.key"));
     tributary_files::save(&certificate, self_signed.cert.pem().as_bytes(), false).unwrap();
     tributary_files::save(&key, self_signed.signing_key.serialize_pem().as_bytes(), true).unwrap();
-    let mut walk = Command::new(python);
-    walk.arg(python::folder().join("sign_in.py")).arg(binaries::path(Program::Aggregator));
-    walk.args([provider, certificate, key]);
-    walk.args([(); 3].map(|()| free_address().unwrap().port().to_string())).args(options);
-    let outcome = call_within(&mut walk, LIMIT);
+    let mut command = Command::new(python);
+    command.arg(python::folder().join("sign_in.py")).arg(binaries::path(Program::Aggregator));
+    command.args([provider, certificate, key]);
+    command.args([(); 3].map(|()| free_address().unwrap().port().to_string())).args(options);
+    let outcome = call_within(&mut command, TIMEOUT);
     assert_eq!(outcome.code, Some(0), "{}{}", outcome.stdout, outcome.stderr);
     assert!(outcome.stdout.ends_with("nothing wrong\n"), "{}", outcome.stdout);
 }
 
-/// The provider's script, beside its packages in a folder that is kept. Needs the network once.
+/// Installs the OpenID provider's packages into a cached folder and returns the path of its script. The first run needs
+/// the network.
 pub fn provider() -> Option<PathBuf> {
     let (node, npm) = (tool::find("node")?, tool::find("npm")?);
     if !Command::new(node).args(["-e", "URL.parse('')"]).output().unwrap().status.success() {
@@ -59,25 +61,31 @@ pub fn provider() -> Option<PathBuf> {
         return None;
     }
     let source = tributary_tests::root().join("tests/provider");
-    let home = Path::new(env!("CARGO_TARGET_TMPDIR")).join("provider");
-    fs::create_dir_all(&home).unwrap();
+    let provider_dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("provider");
+    fs::create_dir_all(&provider_dir).unwrap();
     // Both tests may run this concurrently.
-    let lock_file = File::create(home.join("turn")).unwrap();
+    let lock_file = File::create(provider_dir.join("turn")).unwrap();
     lock_file.lock().unwrap();
     for name in ["package.json", LOCK, "provider.mjs"] {
-        tributary_files::save(&home.join(name), &fs::read(source.join(name)).unwrap(), false)
-            .unwrap();
+        tributary_files::save(
+            &provider_dir.join(name),
+            &fs::read(source.join(name)).unwrap(),
+            false,
+        )
+        .unwrap();
     }
-    let installed = home.join("node_modules").join(LOCK);
-    if fs::read(&installed).ok() != fs::read(home.join(LOCK)).ok() {
+    let installed = provider_dir.join("node_modules").join(LOCK);
+    if fs::read(&installed).ok() != fs::read(provider_dir.join(LOCK)).ok() {
         let mut install = Command::new(npm);
-        install.args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]).current_dir(&home);
-        let outcome = call_within(&mut install, LIMIT);
+        install
+            .args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"])
+            .current_dir(&provider_dir);
+        let outcome = call_within(&mut install, TIMEOUT);
         if outcome.code != Some(0) {
-            println!("skipped: npm does not install the provider: {}", outcome.stderr);
+            println!("skipped: npm failed to install the provider: {}", outcome.stderr);
             return None;
         }
-        fs::copy(home.join(LOCK), installed).unwrap();
+        fs::copy(provider_dir.join(LOCK), installed).unwrap();
     }
-    Some(home.join("provider.mjs"))
+    Some(provider_dir.join("provider.mjs"))
 }

@@ -1,6 +1,6 @@
-//! Runs a script of `tests/python/web` that walks through pages in Chromium and checks each of them with axe.
+//! Runs a script from `tests/python/web` that visits pages in Chromium and checks their accessibility with axe.
 //!
-//! `tests/python/web/harness.py` is the scripts' side of this.
+//! The scripts share the helpers in `tests/python/web/harness.py`.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -27,16 +27,17 @@ const BROWSERS: [&str; 4] =
 const PICTURES: &str = "TRIBUTARY_PICTURES";
 
 /// Time for one script, on a machine that is busy with other tests.
-const LIMIT: Duration = Duration::from_secs(900);
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Chromium, and a Python that can drive it.
-pub struct Walker {
+pub struct BrowserDriver {
     pub browser: PathBuf,
     pub python: PathBuf,
 }
 
-/// Finds both. Prints why the test is skipped and returns `None` if one is missing, or if long tests are not wanted.
-pub fn prepare() -> Option<Walker> {
+/// Finds Chromium and Python. Returns `None` and prints why the test is skipped if either is missing or long tests are
+/// disabled.
+pub fn prepare() -> Option<BrowserDriver> {
     if env::var_os("TRIBUTARY_ALL").is_none() {
         println!("skipped: long; `cargo xtask test --all` runs it");
         return None;
@@ -47,11 +48,12 @@ pub fn prepare() -> Option<Walker> {
     };
     let python =
         python::interpreter_with(MODULES, "portal.txt", Path::new(env!("CARGO_TARGET_TMPDIR")))?;
-    Some(Walker { browser, python })
+    Some(BrowserDriver { browser, python })
 }
 
-impl Walker {
-    /// Runs a script, named by its path below `tests/python`, which gets `description` as its scene.
+impl BrowserDriver {
+    /// Runs a script, named by its path below `tests/python`. The script receives `description`, the test's programs
+    /// and paths, as a JSON file.
     ///
     /// # Errors
     /// The script's output, if a step fails or a page has a fault.
@@ -59,13 +61,13 @@ impl Walker {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("scene.json");
         fs::write(&file, description.to_string()).unwrap();
-        let mut walk = Command::new(&self.python);
-        walk.arg(python::folder().join(script)).arg(file).arg(&self.browser);
-        walk.env("PYTHONPATH", python::folder());
+        let mut command = Command::new(&self.python);
+        command.arg(python::folder().join(script)).arg(file).arg(&self.browser);
+        command.env("PYTHONPATH", python::folder());
         if let Some(pictures) = env::var_os(PICTURES) {
-            walk.arg("--pictures").arg(tributary_tests::root().join(pictures));
+            command.arg("--pictures").arg(tributary_tests::root().join(pictures));
         }
-        let outcome = call_within(&mut walk, LIMIT);
+        let outcome = call_within(&mut command, SCRIPT_TIMEOUT);
         if outcome.code == Some(0) && outcome.stdout.ends_with("pages, nothing wrong\n") {
             print!("{}", outcome.stdout);
             return Ok(());
@@ -75,9 +77,9 @@ impl Walker {
 }
 
 fn browser() -> Option<PathBuf> {
-    let named = env::var_os(BROWSER).map(PathBuf::from);
+    let configured = env::var_os(BROWSER).map(PathBuf::from);
     let path = env::var_os("PATH").unwrap_or_default();
-    let mut known =
+    let mut candidates =
         env::split_paths(&path).flat_map(|folder| BROWSERS.map(|name| folder.join(name)));
-    named.or_else(|| known.find(|program| program.is_file()))
+    configured.or_else(|| candidates.find(|program| program.is_file()))
 }

@@ -23,13 +23,13 @@ const ALLOCATOR: (&str, &str) = (
 pub enum Program {
     /// `secagg-bench`.
     Secagg,
-    /// `load-bench`, with the aggregator beside it.
+    /// `load-bench`, which also needs the `aggregator` executable in the same folder.
     Load,
     /// `dp-bench`: our noise samplers and opendp's.
     Samplers,
     /// An example of the torch crate.
     Torch(&'static str),
-    /// A script in `benchmarks`, in a peer's environment.
+    /// A script in `benchmarks`, run in the virtual environment of a peer (a system that the benchmark compares with).
     Script(&'static Peer, &'static str),
 }
 

@@ -1,6 +1,7 @@
-//! A benchmark is a list of cells, each one call of one program, and a function from their lines to figures.
+//! Runs a benchmark, which consists of cells (single program invocations that print JSON lines) and a function that
+//! summarises their output.
 //!
-//! A cell that fails is named in the result, and the next one runs. Only Ctrl-C ends the whole.
+//! A failed cell is listed in the results and does not stop the others. Only Ctrl-C aborts the benchmark.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -31,18 +32,18 @@ pub struct Cell {
     /// The program's arguments, separated by spaces.
     pub arguments: String,
     /// The required output lines: the field values that identify each, and the name of its timing field.
-    wanted: Vec<(Value, &'static str)>,
+    required_lines: Vec<(Value, &'static str)>,
 }
 
 impl Cell {
     /// Creates a cell with no required output.
     pub fn new(name: impl Into<String>, program: Program, arguments: impl Into<String>) -> Self {
-        Self { name: name.into(), program, arguments: arguments.into(), wanted: Vec::new() }
+        Self { name: name.into(), program, arguments: arguments.into(), required_lines: Vec::new() }
     }
 
     /// Requires an output line with these fields and a time in `field`.
     pub fn require_line(mut self, fields: Value, field: &'static str) -> Self {
-        self.wanted.push((fields, field));
+        self.required_lines.push((fields, field));
         self
     }
 
@@ -53,7 +54,7 @@ impl Cell {
             serde_json::from_str(line).with_context(|| format!("this is not JSON: {line:.120}"))
         };
         let lines = lines.map(parse).collect::<Result<Vec<Value>>>()?;
-        for (fields, field) in &self.wanted {
+        for (fields, field) in &self.required_lines {
             let found = matching_lines(&lines, fields).any(|line| time(line, field).is_some());
             ensure!(found, "it printed no line with {fields} and a time in {field:?}");
         }
@@ -61,12 +62,12 @@ impl Cell {
     }
 }
 
-/// Builds and measures, writes `target/bench/NAME.json` and prints its figures. Fails if a cell failed.
+/// Builds and runs the cells, writes `target/bench/NAME.json` and prints its metrics. Fails if a cell failed.
 pub fn run(
     repo: &Repo,
     name: &str,
     cells: &[Cell],
-    sum_up: impl FnOnce(&[Value]) -> Value,
+    summarise: impl FnOnce(&[Value]) -> Value,
 ) -> Result<()> {
     let out = repo.root().join("target/bench");
     let logs = out.join("logs");
@@ -82,7 +83,7 @@ pub fn run(
         Ok(path) => Ok(program.command(path, repo, &out)),
         Err(error) => Err(anyhow!("{error:#}")),
     })?;
-    let mut file = sum_up(&lines);
+    let mut file = summarise(&lines);
     file["version"] = json!(1);
     file["machine"] = machine::describe();
     file["commit"] = json!(machine::commit(repo));
@@ -92,7 +93,7 @@ pub fn run(
 /// The name and error of a failed cell.
 type Failure = (String, String);
 
-/// Runs the cells one after the other; returns their lines.
+/// Runs the cells sequentially, and returns their JSON lines and the failures.
 fn measure(
     cells: &[Cell],
     logs: &Path,
@@ -102,16 +103,16 @@ fn measure(
     for (index, cell) in cells.iter().enumerate() {
         println!("  [{}/{}] {}: {}", index + 1, cells.len(), cell.name, cell.arguments);
         let start = Instant::now();
-        let measured = command(cell.program).and_then(|mut command| {
+        let result = command(cell.program).and_then(|mut command| {
             command.args(cell.arguments.split_whitespace());
             let output = child::run(&mut command, logs, &cell.name, TIMEOUT)?;
             cell.read(&output).with_context(|| format!("`{}` has no result", describe(&command)))
         });
         interrupt::check()?;
-        let end = if measured.is_ok() { "done in" } else { "FAILED after" };
-        println!("        {end} {}", ui::seconds(start.elapsed()));
-        match measured {
-            Ok(more) => lines.extend(more),
+        let status_text = if result.is_ok() { "done in" } else { "FAILED after" };
+        println!("        {status_text} {}", ui::seconds(start.elapsed()));
+        match result {
+            Ok(cell_lines) => lines.extend(cell_lines),
             Err(error) => failed.push((cell.name.clone(), format!("{error:#}"))),
         }
     }
@@ -122,14 +123,14 @@ fn measure(
 fn write_results(path: &Path, mut file: Value, failed: &[Failure]) -> Result<()> {
     file["failed"] =
         failed.iter().map(|(cell, error)| json!({"cell": cell, "error": error})).collect();
-    let file = file.as_object_mut().context("figures without names")?;
+    let file = file.as_object_mut().context("the results are not a JSON object")?;
     file.retain(|_, value| !value.is_null());
-    let part = path.with_extension("json.part");
-    files::write(&part, serde_json::to_string_pretty(file)? + "\n")?;
-    files::rename(&part, path)?;
+    let temporary_path = path.with_extension("json.part");
+    files::write(&temporary_path, serde_json::to_string_pretty(file)? + "\n")?;
+    files::rename(&temporary_path, path)?;
     ui::heading("Results");
     figures::table(file).iter().for_each(|line| println!("  {line}"));
-    println!("\n  all figures: {}", path.display());
+    println!("\n  all results: {}", path.display());
     let errors: String = failed.iter().map(|(cell, error)| format!("\n{cell}: {error}")).collect();
     ensure!(failed.is_empty(), "{} of the cells failed\n{errors}", failed.len());
     Ok(())

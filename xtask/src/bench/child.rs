@@ -2,7 +2,7 @@
 //!
 //! Each has a process group of its own. Ctrl-C therefore reaches this program alone, which then
 //! ends the whole group: a benchmark's node processes, or Ray's workers, must not stay behind and
-//! slow the next cell down.
+//! slow down the next measurement.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -24,7 +24,7 @@ const POLL: Duration = Duration::from_millis(20);
 
 /// Runs a command to its end and returns its standard output. Output goes to `NAME.out` and
 /// `NAME.log` (standard error) in `logs`; an error shows the end of the latter.
-pub fn run(command: &mut Command, logs: &Path, name: &str, limit: Duration) -> Result<String> {
+pub fn run(command: &mut Command, logs: &Path, name: &str, timeout: Duration) -> Result<String> {
     use std::os::unix::process::CommandExt;
     interrupt::check()?;
     let (out, log) = (logs.join(format!("{name}.out")), logs.join(format!("{name}.log")));
@@ -36,8 +36,8 @@ pub fn run(command: &mut Command, logs: &Path, name: &str, limit: Duration) -> R
         .spawn()
         .with_context(|| format!("cannot start `{}`", describe(command)))?;
     let mut group = Group { child };
-    let deadline = Instant::now() + limit;
-    let failed = |why: &str| {
+    let deadline = Instant::now() + timeout;
+    let failure_message = |why: &str| {
         format!(
             "`{}` {why}. The end of its log, {}",
             describe(command),
@@ -49,14 +49,14 @@ pub fn run(command: &mut Command, logs: &Path, name: &str, limit: Duration) -> R
             Some(status) => break status,
             None if Instant::now() >= deadline => {
                 drop(group);
-                bail!(failed(&format!("was stopped after {} s", limit.as_secs())));
+                bail!(failure_message(&format!("was stopped after {} s", timeout.as_secs())));
             }
             None => interrupt::sleep(POLL)?,
         }
     };
     drop(group);
     if !status.success() {
-        bail!(failed(&format!("failed ({status})")));
+        bail!(failure_message(&format!("failed ({status})")));
     }
     Ok(String::from_utf8_lossy(&files::read(&out)?).into_owned())
 }
@@ -94,14 +94,14 @@ mod tests {
 
     use super::*;
 
-    const LONG: Duration = Duration::from_secs(20);
+    const LONG_TIMEOUT: Duration = Duration::from_secs(20);
 
-    fn shell(dir: &Path, script: &str, limit: Duration) -> Result<String> {
-        run(Command::new("sh").args(["-c", script]), dir, "cell", limit)
+    fn shell(dir: &Path, script: &str, timeout: Duration) -> Result<String> {
+        run(Command::new("sh").args(["-c", script]), dir, "cell", timeout)
     }
 
-    /// Whether the process of that id ends soon: it may be a zombie that init has yet to reap.
-    fn ends(pid: i32) -> bool {
+    /// Returns whether the process exits within five seconds. A zombie that init has yet to reap counts as exited.
+    fn exits_soon(pid: i32) -> bool {
         let deadline = Instant::now() + Duration::from_secs(5);
         let state = || fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
         let gone = || {
@@ -116,8 +116,9 @@ mod tests {
     #[test]
     fn output_comes_back_and_errors_show_the_log() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(shell(dir.path(), "echo talk >&2; echo yes", LONG).unwrap(), "yes\n");
-        let error = shell(dir.path(), "echo no port >&2; exit 4", LONG).unwrap_err().to_string();
+        assert_eq!(shell(dir.path(), "echo talk >&2; echo yes", LONG_TIMEOUT).unwrap(), "yes\n");
+        let error =
+            shell(dir.path(), "echo no port >&2; exit 4", LONG_TIMEOUT).unwrap_err().to_string();
         assert!(error.contains("no port") && error.contains("exit status: 4"), "{error}");
         assert!(!error.contains("talk"), "{error}");
     }
@@ -129,15 +130,15 @@ mod tests {
         let error = shell(dir.path(), script, Duration::from_millis(300)).unwrap_err().to_string();
         assert!(error.contains("was stopped after"), "{error}");
         let pid = fs::read_to_string(dir.path().join("cell.out")).unwrap();
-        assert!(ends(pid.trim().parse().unwrap()));
+        assert!(exits_soon(pid.trim().parse().unwrap()));
     }
 
     #[test]
     fn orphaned_child_processes_are_killed() {
         let dir = tempfile::tempdir().unwrap();
         let start = Instant::now();
-        let pid = shell(dir.path(), "sleep 600 & echo $!", LONG).unwrap();
-        assert!(start.elapsed() < LONG);
-        assert!(ends(pid.trim().parse().unwrap()));
+        let pid = shell(dir.path(), "sleep 600 & echo $!", LONG_TIMEOUT).unwrap();
+        assert!(start.elapsed() < LONG_TIMEOUT);
+        assert!(exits_soon(pid.trim().parse().unwrap()));
     }
 }

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use tributary_flights::digest::has_digest;
 use tributary_flights::{archive, files};
 
-use crate::support::command::{capture, cargo, show};
+use crate::support::command::{capture, cargo, run_in_terminal};
 use crate::support::repo::Repo;
 
 /// The package.
@@ -32,7 +32,9 @@ pub fn run(repo: &Repo) -> Result<()> {
     // The development profile optimises reader and decoder: see the workspace's Cargo.toml.
     let mut command =
         cargo(repo, ["test", "--locked", "-p", "tributary-data", "--test", "three_million"]);
-    show(command.args(["--", "--ignored", "--nocapture"]).env("TRIBUTARY_FLIGHTS_3M", &file))
+    run_in_terminal(
+        command.args(["--", "--ignored", "--nocapture"]).env("TRIBUTARY_FLIGHTS_3M", &file),
+    )
 }
 
 fn fetch(work: &Path) -> Result<PathBuf> {

@@ -1,4 +1,4 @@
-//! `cargo xtask bench dp`: noise samplers beside opendp's, and a private training step beside Opacus's.
+//! `cargo xtask bench dp`: compares the noise samplers with opendp's, and a private training step with Opacus's.
 
 use anyhow::Result;
 use clap::Args;
@@ -12,11 +12,11 @@ use crate::support::repo::Repo;
 
 /// Noise scales at which the samplers are timed.
 const SIGMAS: [&str; 4] = ["10", "100", "1000", "100000"];
-/// The networks that both sides train.
+/// The networks that both Tributary and Opacus train.
 const MODELS: [&str; 3] = ["cnn", "mlp", "embedding"];
 
-/// Keys of the file, with the kind of line and the field that they come from.
-const FIGURES: [(&str, &str, &str); 8] = [
+/// Each key of `dp.json`, with the `bench` value of the output lines and the field that provide it.
+const METRICS: [(&str, &str, &str); 8] = [
     ("discrete_gaussian_ns", "discrete_gaussian", "ns"),
     ("opendp_ns", "opendp", "ns"),
     ("opendp_measurement_ns", "opendp_measurement", "ns"),
@@ -48,7 +48,7 @@ pub struct DpArgs {
 
 /// Measures and writes `dp.json`.
 pub fn run(repo: &Repo, args: &DpArgs) -> Result<()> {
-    cell::run(repo, "dp", &cells(args), |lines| figures(lines, args.quick))
+    cell::run(repo, "dp", &cells(args), |lines| summarise(lines, args.quick))
 }
 
 fn cells(args: &DpArgs) -> Vec<Cell> {
@@ -60,18 +60,22 @@ fn cells(args: &DpArgs) -> Vec<Cell> {
             samplers = samplers.require_line(json!({"bench": bench, "sigma": sigma}), "ns");
         }
     }
-    let ours = steps("dp_step", Program::Torch("dp_step"));
+    let tributary_steps = training_step_cell("dp_step", Program::Torch("dp_step"));
     if !args.peers {
-        return vec![samplers, ours];
+        return vec![samplers, tributary_steps];
     }
     let samplers = samplers.require_line(json!({"bench": "opendp_measurement"}), "ns");
-    vec![samplers, ours, steps("opacus_step", Program::Script(&OPACUS, "opacus_peer.py"))]
+    vec![
+        samplers,
+        tributary_steps,
+        training_step_cell("opacus_step", Program::Script(&OPACUS, "opacus_peer.py")),
+    ]
 }
 
-/// A cell that times training steps of every network.
-fn steps(bench: &str, program: Program) -> Cell {
+/// Returns a benchmark cell (one program invocation) that times the training steps of every network.
+fn training_step_cell(bench: &str, program: Program) -> Cell {
     let mut cell = Cell::new(bench, program, "");
-    for (.., field) in FIGURES.into_iter().filter(|(_, of, _)| *of == bench) {
+    for (.., field) in METRICS.into_iter().filter(|(_, source_bench, _)| *source_bench == bench) {
         for model in MODELS {
             cell = cell.require_line(json!({"bench": bench, "model": model}), field);
         }
@@ -79,15 +83,15 @@ fn steps(bench: &str, program: Program) -> Cell {
     cell
 }
 
-/// Medians: nanoseconds a sample by sigma, milliseconds a step by network.
-fn figures(lines: &[Value], quick: bool) -> Value {
+/// Summarises the output as medians: nanoseconds per sample by sigma, and milliseconds per step by network.
+fn summarise(lines: &[Value], quick: bool) -> Value {
     let sampler = |bench| times(lines, bench, "sigma", "ns");
     let ratio = ratios_by_key(&sampler("opendp"), &sampler("discrete_gaussian"));
     let (steps, samples): (Vec<_>, Vec<_>) =
         lines.iter().partition(|line| line["model"].is_string());
     let mut file =
         json!({"quick": quick, "opendp_ratio": ratio, "lines": samples, "training_lines": steps});
-    for (key, bench, field) in FIGURES {
+    for (key, bench, field) in METRICS {
         let medians = times(lines, bench, if field == "ns" { "sigma" } else { "model" }, field);
         file[key] = json!((!medians.is_empty()).then_some(medians));
     }
@@ -125,8 +129,8 @@ mod tests {
         ];
         let lines =
             cells.iter().zip(outputs).flat_map(|(cell, output)| cell.read(&output).unwrap());
-        let file = figures(&lines.collect::<Vec<_>>(), true);
-        for (key, of, expected) in [
+        let file = summarise(&lines.collect::<Vec<_>>(), true);
+        for (key, subkey, expected) in [
             ("discrete_gaussian_ns", "100000", 8.0),
             ("opendp_ns", "1000", 7200.0),
             ("opendp_ratio", "1000", 1800.0),
@@ -135,7 +139,7 @@ mod tests {
             ("opacus_ghost_ms", "embedding", 41.0),
             ("opacus_hooks_ms", "cnn", 900.0),
         ] {
-            assert_eq!(file[key][of], expected, "{key}");
+            assert_eq!(file[key][subkey], expected, "{key}");
         }
         assert_eq!(
             ["lines", "training_lines"].map(|key| file[key].as_array().unwrap().len()),
@@ -148,7 +152,7 @@ mod tests {
         let [without_peers, with_peers] =
             [false, true].map(|peers| cells(&DpArgs { peers, quick: false }));
         assert!(
-            figures(&without_peers[0].read(OUTPUT).unwrap(), false)["opacus_ghost_ms"].is_null()
+            summarise(&without_peers[0].read(OUTPUT).unwrap(), false)["opacus_ghost_ms"].is_null()
         );
         assert!(with_peers[0].read(OUTPUT).unwrap_err().to_string().contains("measurement"));
         for missing in ["\"opendp\"", "\"1000\""] {

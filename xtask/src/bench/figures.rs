@@ -1,10 +1,10 @@
-//! Derives figures from the output lines of any benchmark, and formats them for the terminal.
+//! Derives metrics from the JSON output lines of any benchmark, and formats them for the terminal.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-/// A figure for each size, model or parameter.
+/// A metric's value for each size, model or parameter.
 pub type ByKey = BTreeMap<String, f64>;
 
 /// The lines that have these fields with these values.
@@ -16,22 +16,25 @@ pub fn matching_lines<'a>(
     lines.iter().filter(move |line| fields.iter().all(|(name, value)| line[name] == *value))
 }
 
-/// A positive time: the field itself, or the median if several were taken.
+/// Returns the time in `field`, or its median if the field holds statistics. Returns `None` unless the time is
+/// positive.
 pub fn time(line: &Value, field: &str) -> Option<f64> {
     line[field].get("median").unwrap_or(&line[field]).as_f64().filter(|time| *time > 0.0)
 }
 
 /// Returns the times in `field` of the lines of `bench`, indexed by their `key` field.
 pub fn times(lines: &[Value], bench: &str, key: &str, field: &str) -> ByKey {
-    let kind = lines.iter().filter(|line| line["bench"] == bench);
-    kind.filter_map(|line| Some((line[key].as_str()?.to_owned(), time(line, field)?))).collect()
+    let bench_lines = lines.iter().filter(|line| line["bench"] == bench);
+    bench_lines
+        .filter_map(|line| Some((line[key].as_str()?.to_owned(), time(line, field)?)))
+        .collect()
 }
 
-/// Ratios for the keys that both have.
-pub fn ratios_by_key(theirs: &ByKey, ours: &ByKey) -> ByKey {
+/// Divides the compared system's values by Tributary's, for the keys that both maps have.
+pub fn ratios_by_key(peer: &ByKey, tributary: &ByKey) -> ByKey {
     let entry =
-        |(key, theirs): (&String, &f64)| Some((key.clone(), ratio(*theirs, *ours.get(key)?)?));
-    theirs.iter().filter_map(entry).collect()
+        |(key, peer): (&String, &f64)| Some((key.clone(), ratio(*peer, *tributary.get(key)?)?));
+    peer.iter().filter_map(entry).collect()
 }
 
 /// Returns the quotient rounded to three decimals, or `None` if it is not finite.
@@ -40,7 +43,7 @@ pub fn ratio(numerator: f64, denominator: f64) -> Option<f64> {
     quotient.is_finite().then(|| (quotient * 1000.0).round() / 1000.0)
 }
 
-/// A line for every number and every map of numbers in a result.
+/// Formats one line for every number and every map of numbers in a results file.
 pub fn table(file: &Map<String, Value>) -> Vec<String> {
     let figures = file.iter().filter(|(name, _)| *name != "version");
     let line = |(name, value): (&String, &Value)| {

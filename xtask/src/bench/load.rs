@@ -40,10 +40,10 @@ pub fn run(repo: &Repo, args: &LoadArgs) -> Result<()> {
     if args.agencies > 0 {
         cells.push(secagg::round(args.agencies.into(), args.parameters.into(), 1));
     }
-    cell::run(repo, "load", &cells, figures)
+    cell::run(repo, "load", &cells, summarise)
 }
 
-fn figures(lines: &[Value]) -> Value {
+fn summarise(lines: &[Value]) -> Value {
     let line = |bench: &str| {
         matching_lines(lines, &json!({"bench": bench})).next().unwrap_or(&Value::Null)
     };
@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn summary_has_idle_results_and_null_for_a_skipped_round() {
-        let file = figures(&[json!({"bench": "idle", "nodes": 5, "rss_bytes_after": 3 << 20})]);
+        let file = summarise(&[json!({"bench": "idle", "nodes": 5, "rss_bytes_after": 3 << 20})]);
         assert_eq!(
             (&file["idle"]["nodes"], &file["idle_mib"]["with sessions"]),
             (&json!(5), &json!(3.0))

@@ -34,11 +34,11 @@ enum Benchmark {
     Secagg(secagg::SecaggArgs),
     /// The aggregator under load: many idle sessions, and a round of many agencies.
     Load(load::LoadArgs),
-    /// Differential privacy: noise samplers, beside opendp's.
+    /// Differential privacy: noise samplers, compared with opendp's.
     Dp(dp::DpArgs),
-    /// Reading: three million rows of a Parquet file, time and memory.
+    /// Data loading: time and memory to read three million rows of a Parquet file.
     Data,
-    /// Training of language models: tokens a second, beside PyTorch and Opacus.
+    /// Language model training: tokens per second, compared with PyTorch and Opacus.
     Train(train::TrainArgs),
 }
 

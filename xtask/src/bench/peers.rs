@@ -11,7 +11,7 @@ use crate::support::repo::Repo;
 use crate::support::venv::Venv;
 
 /// Timeout for an installation. PyTorch and its libraries take several gigabytes.
-const INSTALL_LIMIT: Duration = Duration::from_secs(60 * 60);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 /// A system that is measured by scripts in `benchmarks`.
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -28,7 +28,7 @@ pub struct Peer {
     env: &'static [(&'static str, &'static str)],
 }
 
-/// Flower, with one thread for each client as for each of our nodes.
+/// Flower, limited to one thread per client to match Tributary's nodes.
 pub const FLOWER: Peer = Peer {
     name: "Flower",
     venv: "venv",
@@ -54,14 +54,14 @@ pub const OPACUS: Peer = Peer {
 };
 
 impl Peer {
-    /// Sets the environment up in `out`, unless it is there and complete; returns its Python.
+    /// Creates the virtual environment in `out` unless a complete one exists, and returns its Python interpreter.
     pub fn install(&self, repo: &Repo, out: &Path) -> Result<PathBuf> {
         let requirements = &[self.scripts(repo).join(self.requirements)];
         let venv = Venv { name: self.name, requirements, no_deps_package: None, probe: self.probe };
         venv.ensure(&out.join(self.venv), |step, command| {
             let name = format!("{}-{step}", self.venv);
-            let ran = child::run(command, &out.join("logs"), &name, INSTALL_LIMIT);
-            ran.map(drop).context("without --peers nothing is installed")
+            let result = child::run(command, &out.join("logs"), &name, INSTALL_TIMEOUT);
+            result.map(drop).context("omit --peers to skip this installation")
         })
     }
 
@@ -89,8 +89,8 @@ mod tests {
     use crate::support::venv::STAMP;
 
     fn requirements(peer: &Peer) -> String {
-        let here = Path::new(env!("CARGO_MANIFEST_DIR")).join("../benchmarks");
-        fs::read_to_string(here.join(peer.folder).join(peer.requirements)).unwrap()
+        let benchmarks_dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../benchmarks");
+        fs::read_to_string(benchmarks_dir.join(peer.folder).join(peer.requirements)).unwrap()
     }
 
     #[test]
@@ -103,7 +103,7 @@ mod tests {
                 "{text}"
             );
         }
-        // The same kernels on both sides.
+        // PyTorch must have libtorch's version, so that Opacus and Tributary use the same kernels.
         let text = requirements(&OPACUS);
         let torch = text.lines().find_map(|line| line.strip_prefix("torch==")).unwrap();
         let pinned = include_str!("../setup/packages.rs");
@@ -122,7 +122,8 @@ mod tests {
         );
     }
 
-    /// Without a folder for logs an installation fails before it starts anything.
+    /// The log folder is missing, so an attempted installation fails at once. An error therefore shows that one was
+    /// attempted.
     #[test]
     fn an_unfinished_environment_is_installed_again() {
         let dir = tempfile::tempdir().unwrap();
@@ -131,7 +132,8 @@ mod tests {
         fs::create_dir_all(venv.join("bin")).unwrap();
         fs::write(FLOWER.scripts(&repo).join(FLOWER.requirements), "flwr==1\n").unwrap();
         let install = || FLOWER.install(&repo, dir.path());
-        // The stamp is not sufficient: the environment's Python must also run.
+        // The stamp file, which records the installed requirements, is not sufficient: the environment's Python must
+        // also run.
         fs::write(venv.join(STAMP), "flwr==1\n").unwrap();
         assert!(install().unwrap_err().to_string().contains("cannot install Flower"));
         std::os::unix::fs::symlink("/bin/true", venv.join("bin/python")).unwrap();

@@ -11,7 +11,7 @@ use super::figures::times;
 use super::peers::OPACUS;
 use crate::support::repo::Repo;
 
-/// The decoders that both sides measure.
+/// The decoders, named by parameter count, that both Tributary and the compared systems train.
 const MODELS: [&str; 2] = ["1m", "25m"];
 
 /// Options of `cargo xtask bench train`.
@@ -50,11 +50,11 @@ pub fn run(repo: &Repo, args: &TrainArgs) -> Result<()> {
             "pytorch_tokens_per_second",
         ));
     }
-    cell::run(repo, "train", &cells, figures)
+    cell::run(repo, "train", &cells, summarise)
 }
 
-/// Keys of the file, with the bench and the field that they come from.
-const FIGURES: [(&str, &str, &str); 5] = [
+/// Each key of `train.json`, with the `bench` value of the output lines and the field that provide it.
+const METRICS: [(&str, &str, &str); 5] = [
     ("tokens_per_second", "lm_step", "plain_tokens_per_second"),
     ("private_tokens_per_second", "lm_step", "private_tokens_per_second"),
     ("pytorch_tokens_per_second", "lm_peer", "pytorch_tokens_per_second"),
@@ -63,9 +63,9 @@ const FIGURES: [(&str, &str, &str); 5] = [
 ];
 
 /// Collects the measurements into maps keyed by model.
-fn figures(lines: &[Value]) -> Value {
+fn summarise(lines: &[Value]) -> Value {
     let mut file = json!({"lines": lines});
-    for (key, bench, field) in FIGURES {
+    for (key, bench, field) in METRICS {
         let by_model = times(lines, bench, "model", field);
         file[key] = json!((!by_model.is_empty()).then_some(by_model));
     }
@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn lines_become_maps_by_model() {
-        let file = figures(&[
+        let file = summarise(&[
             json!({"bench": "lm_step", "model": "1m", "plain_tokens_per_second": 9.0}),
             json!({"bench": "lm_peer", "model": "1m", "opacus_tokens_per_second": 1.5}),
         ]);

@@ -15,7 +15,7 @@ use super::objects::{ObjectStore, Outage};
 /// Number of records per agency.
 const RECORDS: usize = 300;
 
-/// An aggregator and its nodes, some of them dead at the moment.
+/// An aggregator and its nodes, some of which may have been killed and be awaiting a restart.
 #[derive(Debug)]
 pub struct Federation {
     /// The federation's processes.
@@ -24,7 +24,7 @@ pub struct Federation {
     work: PathBuf,
     logs: PathBuf,
     /// The scheduled restarts.
-    due: Vec<(Instant, Participant)>,
+    scheduled_restarts: Vec<(Instant, Participant)>,
     /// Round-robin counter that selects the next aggregator process to kill.
     turn: usize,
     /// The object store, if the aggregator is a cluster.
@@ -55,8 +55,13 @@ impl Federation {
             objects = Some(store);
             let settings =
                 format!("{settings}[timeouts]\n{}\n{}\n", short_timeouts[0].1, short_timeouts[1].1);
-            let how = (aggregators, settings.as_str());
-            tributary_launcher::Federation::cluster(programs, (work, logs), postgres, how)?
+            let cluster_options = (aggregators, settings.as_str());
+            tributary_launcher::Federation::cluster(
+                programs,
+                (work, logs),
+                postgres,
+                cluster_options,
+            )?
         };
         for (seed, agency) in (0..).zip(AGENCIES) {
             let file = work.join(format!("{agency}.csv"));
@@ -76,7 +81,7 @@ impl Federation {
             simulate: programs.join("simulate"),
             work,
             logs,
-            due: Vec::new(),
+            scheduled_restarts: Vec::new(),
             turn: 0,
             objects,
             outage_ends: None,
@@ -120,9 +125,9 @@ impl Federation {
             Victim::All => aggregator_processes.into_iter().chain(nodes).collect(),
         };
         let mut killed = 0;
-        for who in targets {
-            if self.processes.kill(who)? {
-                self.due.push((restart_at, who));
+        for participant in targets {
+            if self.processes.kill(participant)? {
+                self.scheduled_restarts.push((restart_at, participant));
                 killed += 1;
             }
         }
@@ -136,8 +141,8 @@ impl Federation {
             self.objects.iter().try_for_each(|objects| objects.set_outage(None))?;
         }
         let is_due = |(when, _): &mut (Instant, Participant)| all || *when <= now;
-        let due: Vec<_> = self.due.extract_if(.., is_due).collect();
-        due.into_iter().try_for_each(|(_, who)| self.processes.start(who))
+        let due: Vec<_> = self.scheduled_restarts.extract_if(.., is_due).collect();
+        due.into_iter().try_for_each(|(_, participant)| self.processes.start(participant))
     }
 
     /// Submits a job file's text.
@@ -156,7 +161,7 @@ impl Federation {
         aggregator.call(&["model", "export", job, "--out", &model.to_string_lossy()])?;
         let mut verify = Command::new(&self.simulate);
         verify.args(["verify", "--run"]).arg(&out);
-        let refused = call(&mut verify, &self.logs.join("verify.log")).err();
-        Ok((out, refused.map(|e| format!("{e:#}"))))
+        let verification_error = call(&mut verify, &self.logs.join("verify.log")).err();
+        Ok((out, verification_error.map(|e| format!("{e:#}"))))
     }
 }

@@ -1,5 +1,5 @@
-//! The jobs of a chaos run. Their epsilon is small, so that many fit one budget. A wrong mask still shifts a sum by
-//! thousands, far more than the noise.
+//! The jobs of a chaos run. Their epsilon is small, so that many fit one privacy budget. A secure aggregation mask that
+//! fails to cancel is still detectable, because it shifts a sum by thousands, far more than the noise.
 
 use tributary_launcher::Job;
 

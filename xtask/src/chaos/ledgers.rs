@@ -52,14 +52,16 @@ impl BudgetLedger {
             let entry: Value =
                 serde_json::from_str(line).context("a line of a budget ledger is not JSON")?;
             let body = &entry["body"];
-            let (list, from) = match entry["kind"].as_str() {
+            let (list, fields) = match entry["kind"].as_str() {
                 Some("budget-charged") => (&mut ledger.charges, &body["charge"]),
                 Some("budget-sent") => (&mut ledger.sent, body),
                 _ => continue,
             };
-            let number = |key: &str| from[key].as_u64();
-            let job = from["job"].as_str().context("an entry names no job")?;
-            let (round, attempt) = number("round").zip(number("attempt")).context("no round")?;
+            let number = |key: &str| fields[key].as_u64();
+            let job = fields["job"].as_str().context("an entry names no job")?;
+            let (round, attempt) = number("round")
+                .zip(number("attempt"))
+                .context("an entry has no round or attempt")?;
             list.push((job.to_owned(), u32::try_from(round)?, u16::try_from(attempt)?));
         }
         Ok(ledger)
@@ -72,15 +74,17 @@ impl BudgetLedger {
 
     /// Returns descriptions of a job's overcharges and undercharges.
     pub fn check(&self, agency: &str, job: &str, rounds: &[Round]) -> (Vec<String>, Vec<String>) {
-        let (mut over, mut under) = (Vec::new(), Vec::new());
+        let (mut overcharges, mut undercharges) = (Vec::new(), Vec::new());
         let mut count: BTreeMap<(u32, u16), u32> = BTreeMap::new();
         for (_, round, attempt) in self.charges.iter().filter(|(j, ..)| j == job) {
             *count.entry((*round, *attempt)).or_default() += 1;
         }
         let certified: BTreeMap<u32, &Round> = rounds.iter().map(|r| (r.round, r)).collect();
-        for ((round, attempt), times) in &count {
-            if *times > 1 {
-                over.push(format!("{agency}: round {round}, attempt {attempt}: {times} charges"));
+        for ((round, attempt), charge_count) in &count {
+            if *charge_count > 1 {
+                overcharges.push(format!(
+                    "{agency}: round {round}, attempt {attempt}: {charge_count} charges"
+                ));
             }
             // A failed attempt is missing from the job log if the aggregator crashed during it.
             let is_possible = match certified.get(round) {
@@ -90,23 +94,23 @@ impl BudgetLedger {
             if !is_possible {
                 let text =
                     format!("{agency}: round {round}, attempt {attempt}: charged, but never run");
-                over.push(text);
+                overcharges.push(text);
             }
         }
         let survived_rounds = rounds.iter().filter(|r| r.survivors.iter().any(|s| s == agency));
         for r in survived_rounds.filter(|r| !count.contains_key(&(r.round, r.attempt))) {
             let (round, attempt) = (r.round, r.attempt);
-            under.push(format!(
+            undercharges.push(format!(
                 "{agency}: round {round}, attempt {attempt}: in the sum, not charged"
             ));
         }
         for (_, round, attempt) in self.sent.iter().filter(|(j, ..)| j == job) {
             if !count.contains_key(&(*round, *attempt)) {
-                under
+                undercharges
                     .push(format!("{agency}: round {round}, attempt {attempt}: sent, not charged"));
             }
         }
-        (over, under)
+        (overcharges, undercharges)
     }
 }
 
@@ -126,9 +130,9 @@ mod tests {
 
     fn check(lines: &[String]) -> (usize, usize) {
         let rounds = [round(0, 1), round(1, 0)];
-        let (over, under) =
+        let (overcharges, undercharges) =
             BudgetLedger::parse(&lines.join("\n")).unwrap().check("isle", "j", &rounds);
-        (over.len(), under.len())
+        (overcharges.len(), undercharges.len())
     }
 
     #[test]
@@ -142,8 +146,8 @@ mod tests {
             assert_eq!(check(&[good.clone(), vec![wrong]].concat()), (1, 0));
         }
         // A vector that is in the sum and logged as sent, but has no charge.
-        let short: Vec<_> = good.iter().filter(|l| **l != charge(1, 0)).cloned().collect();
-        assert_eq!(check(&short), (0, 2));
+        let missing_charge: Vec<_> = good.iter().filter(|l| **l != charge(1, 0)).cloned().collect();
+        assert_eq!(check(&missing_charge), (0, 2));
     }
 
     #[test]

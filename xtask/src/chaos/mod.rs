@@ -1,5 +1,5 @@
-//! `cargo xtask chaos`: repeatedly kills the processes of a real federation, and checks that nothing is lost, released
-//! twice or charged wrongly.
+//! `cargo xtask chaos`: repeatedly kills the processes of a real federation, and checks that no round is lost, no
+//! differentially private release is repeated and no privacy budget is charged wrongly.
 //!
 //! Two jobs overlap at the same agencies. At seeded random times, one or all processes get SIGKILL and are restarted,
 //! and a cluster's object store fails. Afterwards the evidence and every budget ledger are audited through the command
@@ -32,15 +32,15 @@ use summary::Summary;
 /// The entries that a run writes into its folder, and that the next run deletes.
 const OUTPUT_ENTRIES: [&str; 3] = ["federation", "logs", "summary.json"];
 
-/// Kill processes of a real federation until enough have died.
+/// Options of `cargo xtask chaos`.
 #[derive(Debug, Args)]
 pub struct ChaosArgs {
     /// Number of processes to kill.
     #[arg(long, value_name = "N", default_value_t = 200)]
     pub kills: u32,
-    /// Number of aggregator processes. Several share one PostgreSQL database, and the job's owner is also frozen or
-    /// kept down until another takes over. They also share a bucket (a folder without SeaweedFS) that fails
-    /// occasionally.
+    /// Number of aggregator processes. Several share one PostgreSQL database, and the process that runs a job is also
+    /// suspended or kept down until another takes over. They also share an S3 bucket that fails occasionally (a folder
+    /// if SeaweedFS is not installed).
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=8))]
     pub aggregators: u8,
     /// Seed for the targets and times of kills. Exact timing also depends on the machine.

@@ -28,15 +28,16 @@ fn parse(bytes: &[u8]) -> Result<Vec<f32>> {
         let (from, to) = offset(0).zip(offset(1)).context("a tensor has no offsets")?;
         let range = usize::try_from(from)?..usize::try_from(to)?;
         let part = data.get(range).with_context(|| format!("{name} is cut off"))?;
-        let (numbers, left) = part.as_chunks::<4>();
-        ensure!(left.is_empty(), "{name} ends within a number");
+        let (numbers, remainder) = part.as_chunks::<4>();
+        ensure!(remainder.is_empty(), "the size of {name} is not a multiple of 4 bytes");
         out.extend(numbers.iter().map(|n| f32::from_le_bytes(*n)));
     }
     ensure!(!out.is_empty(), "it has no parameters");
     Ok(out)
 }
 
-/// Largest difference between two models; infinite if one has a NaN.
+/// Returns the largest absolute difference between corresponding parameters, or infinity if the lengths differ or a
+/// value is not finite.
 pub fn distance(a: &[f32], b: &[f32]) -> f64 {
     if a.len() != b.len() || a.iter().chain(b).any(|x| !x.is_finite()) {
         return f64::INFINITY;

@@ -1,7 +1,7 @@
 //! The object store of a chaos run with several aggregators, and its outages.
 //!
-//! It is a bucket of SeaweedFS behind a relay on the loopback, which can cut or stall all connections. Without SeaweedFS it is a
-//! folder that is moved away.
+//! The store is a SeaweedFS bucket behind a loopback relay, which can cut or stall all connections. Without SeaweedFS
+//! it is a folder, which is renamed to simulate an outage.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -20,7 +20,7 @@ use tributary_launcher::S3;
 pub enum Outage {
     /// Every request fails at once.
     Refuses,
-    /// Requests get no answer until the outage is over. A folder refuses instead.
+    /// Requests hang until the outage is over. With a folder as the store, they fail at once instead.
     Stalls,
 }
 

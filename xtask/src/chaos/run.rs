@@ -31,8 +31,8 @@ const CONCURRENT_JOBS: usize = 2;
 /// Number of kills per object store outage. An outage lasts one second plus up to `MAX_EXTRA_OUTAGE_MS`.
 const KILLS_PER_OUTAGE: u32 = 12;
 const MAX_EXTRA_OUTAGE_MS: u64 = 6000;
-/// Maximum number of disturbances until a job certifies its next round. Each can cost it an attempt, and it has sixteen
-/// for a round, so kills at a fixed pace would fail it on a slow machine without any defect.
+/// Maximum number of injected faults between two certified rounds of a job. Each fault can use up one of the round's 16
+/// attempts, so without this limit a slow machine would fail the job although nothing is defective.
 const MAX_DISTURBANCES_PER_ROUND: u32 = 6;
 const POLL: Duration = Duration::from_millis(60);
 
@@ -48,9 +48,9 @@ pub fn run_undisturbed(federation: &mut Federation, rounds: u32) -> Result<Vec<f
             _ => interrupt::sleep(POLL)?,
         }
     }
-    let (folder, refused) = federation.export_and_verify(&id)?;
-    if let Some(refused) = refused {
-        bail!("the undisturbed job does not verify: {refused}");
+    let (folder, verification_error) = federation.export_and_verify(&id)?;
+    if let Some(verification_error) = verification_error {
+        bail!("the undisturbed job does not verify: {verification_error}");
     }
     model::parameters(&folder.join("model.safetensors"))
 }
@@ -61,9 +61,9 @@ struct OpenJob {
     watch: Watch,
     /// Number of certified rounds at the last poll.
     round: u32,
-    /// Whether it has certified a round while another job had rounds too.
+    /// Whether the job has certified a round while another job was also training.
     has_overlapped: bool,
-    /// Disturbances since its last certified round.
+    /// Faults injected since the job's last certified round.
     disturbances: u32,
 }
 
@@ -75,27 +75,30 @@ pub fn run_disturbed(
     summary: &mut Summary,
     reference: &[f32],
 ) -> Result<()> {
-    let (begun, mut submitted) = (Instant::now(), 0);
-    let mut open: Vec<OpenJob> = Vec::new();
-    let mut next = Instant::now() + rng.millis(MAX_KILL_INTERVAL_MS);
-    while summary.kills < args.kills || !open.is_empty() {
+    let (started_at, mut submitted) = (Instant::now(), 0);
+    let mut open_jobs: Vec<OpenJob> = Vec::new();
+    let mut next_fault_at = Instant::now() + rng.millis(MAX_KILL_INTERVAL_MS);
+    while summary.kills < args.kills || !open_jobs.is_empty() {
         let are_kills_done = summary.kills >= args.kills;
         federation.revive(are_kills_done)?;
         // The next job is offered in the middle of another's rounds.
-        let has_room = open.len() < CONCURRENT_JOBS && open.iter().all(|job| job.round > 0);
+        let has_room =
+            open_jobs.len() < CONCURRENT_JOBS && open_jobs.iter().all(|job| job.round > 0);
         if has_room && (!are_kills_done || submitted < CONCURRENT_JOBS) {
             submitted += 1;
             let id = federation.submit(&job::text(u32::try_from(submitted)?, args.rounds))?;
             let watch = Watch::new(&id, STALL_TIMEOUT);
-            open.push(OpenJob { id, watch, round: 0, has_overlapped: false, disturbances: 0 });
+            open_jobs.push(OpenJob { id, watch, round: 0, has_overlapped: false, disturbances: 0 });
         }
-        let are_overlapping = open.iter().filter(|job| job.round > 0).count() > 1;
-        for mut job in std::mem::take(&mut open) {
+        let are_overlapping = open_jobs.iter().filter(|job| job.round > 0).count() > 1;
+        for mut job in std::mem::take(&mut open_jobs) {
             let status = job.watch.status(&mut federation.processes)?;
             if status.round < job.round {
                 summary.lost_rounds += u64::from(job.round - status.round);
                 let (id, round) = (&job.id, job.round);
-                summary.findings.push(format!("{id}: back from round {round} to {}", status.round));
+                summary
+                    .findings
+                    .push(format!("{id}: regressed from round {round} to {}", status.round));
             }
             job.has_overlapped |= are_overlapping && status.round > job.round;
             if status.round > job.round {
@@ -107,23 +110,23 @@ pub fn run_disturbed(
                 federation.revive(true)?;
                 finish(federation, &job, &status, reference, summary)?;
             } else {
-                open.push(job);
+                open_jobs.push(job);
             }
         }
         let is_due = !are_kills_done
-            && Instant::now() >= next
-            && open.iter().all(|job| job.disturbances < MAX_DISTURBANCES_PER_ROUND);
-        if let Some(job) = open.first().filter(|_| is_due) {
+            && Instant::now() >= next_fault_at
+            && open_jobs.iter().all(|job| job.disturbances < MAX_DISTURBANCES_PER_ROUND);
+        if let Some(job) = open_jobs.first().filter(|_| is_due) {
             disturb(federation, &job.id, rng, summary)?;
-            open.iter_mut().for_each(|job| job.disturbances += 1);
-            next = Instant::now() + rng.millis(MAX_KILL_INTERVAL_MS);
+            open_jobs.iter_mut().for_each(|job| job.disturbances += 1);
+            next_fault_at = Instant::now() + rng.millis(MAX_KILL_INTERVAL_MS);
         }
         interrupt::sleep(POLL)?;
     }
     let reservations = remaining_reservations(&federation.processes.nodes)?;
     summary.overcharged += reservations.len() as u64;
     summary.findings.extend(reservations);
-    summary.seconds = begun.elapsed().as_secs_f64();
+    summary.seconds = started_at.elapsed().as_secs_f64();
     Ok(())
 }
 
@@ -144,9 +147,7 @@ fn disturb(
             if outage == Outage::Refuses
                 && federation.processes.aggregator.call(&["status"]).is_ok()
             {
-                summary
-                    .findings
-                    .push("`status` succeeds while the object store accepts nothing".into());
+                summary.findings.push("`status` succeeds during an object store outage".into());
             }
             return Ok(());
         }
@@ -207,10 +208,10 @@ fn check(
     summary: &mut Summary,
 ) -> Result<()> {
     let (round, hash) = (status.round, status.hash.as_deref().context("the job has no hash")?);
-    let (folder, refused) = federation.export_and_verify(id)?;
-    if let Some(refused) = refused {
+    let (folder, verification_error) = federation.export_and_verify(id)?;
+    if let Some(verification_error) = verification_error {
         summary.wrong_sums += 1;
-        summary.findings.push(format!("{id} does not verify: {refused}"));
+        summary.findings.push(format!("{id} does not verify: {verification_error}"));
     }
     let distance =
         model::distance(reference, &model::parameters(&folder.join("model.safetensors"))?);
@@ -234,17 +235,17 @@ fn check(
     };
     let ledgers: Vec<(String, BudgetLedger)> = nodes.iter().map(read).collect::<Result<_>>()?;
     for (agency, ledger) in &ledgers {
-        let (over, under) = ledger.check(agency, hash, &rounds);
+        let (overcharges, undercharges) = ledger.check(agency, hash, &rounds);
         summary.attempts += ledger.attempts(hash);
-        summary.overcharged += over.len() as u64;
-        summary.undercharged += under.len() as u64;
-        summary.findings.extend(over);
-        summary.findings.extend(under);
+        summary.overcharged += overcharges.len() as u64;
+        summary.undercharged += undercharges.len() as u64;
+        summary.findings.extend(overcharges);
+        summary.findings.extend(undercharges);
     }
     Ok(())
 }
 
-/// Returns the reservations that remain after the nodes have had time to learn that the jobs ended.
+/// Returns the privacy budget reservations that remain after the nodes have had time to learn that the jobs ended.
 fn remaining_reservations(nodes: &[Node]) -> Result<Vec<String>> {
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {
@@ -252,8 +253,9 @@ fn remaining_reservations(nodes: &[Node]) -> Result<Vec<String>> {
         for node in nodes {
             let budget = node.budget(DATASET)?;
             let number = |key: &str| budget[key].as_f64();
-            let (spent, committed) =
-                number("spent").zip(number("committed")).context("the budget has no numbers")?;
+            let (spent, committed) = number("spent")
+                .zip(number("committed"))
+                .context("the budget lacks `spent` or `committed`")?;
             if spent != committed {
                 found.push(format!("{}: {committed} committed, {spent} spent", node.agency()));
             }

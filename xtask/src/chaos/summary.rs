@@ -2,7 +2,8 @@
 
 use serde::Serialize;
 
-/// The figures of a run. `wrong_sums` to `undercharged` ought to be zero, and `findings` empty.
+/// The statistics of a run. In a successful run, `wrong_sums`, `lost_rounds`, `overcharged` and `undercharged` are zero
+/// and `findings` is empty.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Summary {
     /// The seed of all random choices.
@@ -11,7 +12,7 @@ pub struct Summary {
     pub kills: u32,
     /// Number of kills that hit the aggregator.
     pub kills_of_the_aggregator: u32,
-    /// Moments at which every process died at once.
+    /// Number of times that all processes were killed at once.
     pub kills_of_all_at_once: u32,
     /// Duration of each forced takeover, in which the job's owner was alternately frozen or killed. These do not count
     /// as kills.
@@ -54,8 +55,8 @@ impl Summary {
         let outages = (self.outages > 0)
             .then(|| format!("; {} outages of the {}", self.outages, self.object_store));
         format!(
-            "{} kills ({} of the aggregator, {} times all at once) in {} jobs ({} overlapping), {} rounds and \
-             {} paid attempts: {} wrong sums, {} lost rounds, {} overcharged, {} undercharged{}{}",
+            "{} kills ({} of the aggregator, {} times all at once) in {} jobs ({} overlapping), {} rounds and {} \
+             charged attempts: {} wrong sums, {} lost rounds, {} overcharged, {} undercharged{}{}",
             self.kills,
             self.kills_of_the_aggregator,
             self.kills_of_all_at_once,
@@ -75,6 +76,6 @@ impl Summary {
     /// Returns an error message if there are findings.
     pub fn fault(&self) -> Option<String> {
         (!self.findings.is_empty())
-            .then(|| format!("something is wrong: {}", self.findings.join("; ")))
+            .then(|| format!("the chaos run found problems: {}", self.findings.join("; ")))
     }
 }

@@ -1,4 +1,5 @@
-//! Forces a takeover: the process that owns a job stays killed or frozen until another has taken the job.
+//! Forces a takeover in a clustered aggregator: the process that runs a job (its owner) stays killed or suspended until
+//! another process has taken over the job.
 
 use std::time::{Duration, Instant};
 
@@ -14,8 +15,8 @@ const POLL: Duration = Duration::from_millis(200);
 /// Forces a takeover and returns the seconds until the next certified round, or `None` if the job has no owner or has
 /// already ended.
 pub fn force(processes: &mut Federation, job: &str, freeze: bool) -> Result<Option<f64>> {
-    // A process that has just been restarted still owns its jobs by name. Frozen in the middle of its start, it would fail
-    // to start, so wait until it has certified a round.
+    // A process that has just been restarted is still registered as the owner of its jobs. Suspending it during
+    // start-up would make the start-up fail, so first wait until a round has been certified.
     if !is_open(next_round(processes, job, Instant::now())?.1.state) {
         return Ok(None);
     }
@@ -25,11 +26,11 @@ pub fn force(processes: &mut Federation, job: &str, freeze: bool) -> Result<Opti
     } else {
         _ = processes.kill(owner)?;
     }
-    let begun = Instant::now();
+    let started_at = Instant::now();
     // A write that was in flight may still be stored.
     interrupt::sleep(POLL)?;
-    let (before, _) = next_round(processes, job, begun)?;
-    let seconds = begun.elapsed().as_secs_f64();
+    let (before, _) = next_round(processes, job, started_at)?;
+    let seconds = started_at.elapsed().as_secs_f64();
     if freeze {
         processes.freeze(owner, false)?
     } else {
@@ -41,13 +42,16 @@ pub fn force(processes: &mut Federation, job: &str, freeze: bool) -> Result<Opti
 /// Waits for the job's next round or its end; returns its status before and after.
 fn next_round(processes: &Federation, job: &str, since: Instant) -> Result<(JobStatus, JobStatus)> {
     let before = processes.status(job)?;
-    let mut now = before.clone();
-    while now.round == before.round && is_open(now.state) {
-        ensure!(since.elapsed() < TAKEOVER_TIMEOUT, "no process goes on with {job}: {now:?}");
+    let mut current = before.clone();
+    while current.round == before.round && is_open(current.state) {
+        ensure!(
+            since.elapsed() < TAKEOVER_TIMEOUT,
+            "no aggregator process has resumed {job}: {current:?}"
+        );
         interrupt::sleep(POLL)?;
-        now = processes.status(job)?;
+        current = processes.status(job)?;
     }
-    Ok((before, now))
+    Ok((before, current))
 }
 
 fn is_open(state: State) -> bool {

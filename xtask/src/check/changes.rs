@@ -21,28 +21,28 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    /// Compares the working tree in `root` with its newest commit that `base` has, too.
+    /// Compares the working tree in `root` with the merge base of `HEAD` and `base`.
     pub(super) fn since(root: &Path, base: Option<&str>) -> Result<Self> {
         let candidates = base.map_or(DEFAULT_BASES.to_vec(), |base| vec![base]);
-        let fork = |base: &&str| {
+        let merge_base = |base: &&str| {
             let commit = git(root, &["merge-base", "HEAD", "--end-of-options", base]).ok()?;
             Some(((*base).to_owned(), commit))
         };
-        let (base, commit) = candidates.iter().find_map(fork).with_context(|| {
+        let (base, commit) = candidates.iter().find_map(merge_base).with_context(|| {
             format!(
                 "git finds no commit that HEAD shares with {}: name the revision to compare with by --base",
                 candidates.join(" or ")
             )
         })?;
-        // A moved file changes the crate that it left, too.
+        // Disable rename detection, because moving a file also changes the crate that it came from.
         let tracked =
             git(root, &["diff", "--name-only", "--no-renames", "-z", commit.trim(), "--"])?;
         let untracked = git(root, &["ls-files", "--others", "--exclude-standard", "-z"])?;
         Ok(Self { base, files: paths(&tracked).chain(paths(&untracked)).collect() })
     }
 
-    /// Rust files that name a changed file of another kind, such as a sample job that they include or read. The search goes
-    /// by file name alone, so it finds too many rather than too few.
+    /// Returns the Rust files that mention a changed non-Rust file, such as a sample job that they include or read. The
+    /// search matches only the file name, so it errs towards false positives.
     pub(super) fn readers(&self, root: &Path) -> Result<Vec<PathBuf>> {
         let data =
             self.files.iter().filter(|file| file.extension().is_none_or(|kind| kind != "rs"));
@@ -53,7 +53,7 @@ impl Changes {
         }
         let mut search = Command::new("git");
         search.current_dir(root).args(["grep", "--untracked", "-l", "-z", "-F"]);
-        // The name ends a string literal. Comments mention pages that they do not read.
+        // Match the name only at the end of a string literal, to skip comments that merely mention a file.
         search.args(names.into_iter().flat_map(|name| ["-e".to_owned(), format!("{name}\"")]));
         let output = search.args(["--", "*.rs"]).output().context("cannot start git")?;
         // Status 1 means that nothing matches.

@@ -1,5 +1,5 @@
-//! `cargo xtask test`: everything that must hold before a change is accepted, in the order in
-//! which a mistake is found fastest.
+//! `cargo xtask test`: runs all checks that a change must pass, ordered so that mistakes are found as early as
+//! possible.
 
 mod changes;
 mod programs;
@@ -57,7 +57,7 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
     }
     let selection = args.quick.then(|| select(repo, args.base.as_deref())).transpose()?;
     setup::run(repo, &Plan { libtorch: !args.no_torch, data: true })?;
-    let mut took = Vec::new();
+    let mut elapsed = Vec::new();
     // Only the tests need these tools, and installation is mostly waiting, so it runs in the background.
     let (programs, has_databases) = std::thread::scope(|scope| -> Result<_> {
         let installed = scope.spawn(|| install(repo, args));
@@ -67,13 +67,13 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
             .chain(site)
             .chain(steps_before_tests(repo, args.no_torch))
         {
-            took.push((step.title, timed(&mut step)?));
+            elapsed.push((step.title, run_step(&mut step)?));
         }
         let (start, mut command) = (Instant::now(), all_programs(repo, args.no_torch));
         ui::heading(&format!("programs: {}", describe(&command)));
         let programs = programs::parse_cargo_messages(&build(&mut command)?)?;
-        took.push(("programs", start.elapsed()));
-        let failed = |_| anyhow!("installing what tests need has failed");
+        elapsed.push(("programs", start.elapsed()));
+        let failed = |_| anyhow!("installing the tools for the tests failed");
         Ok((programs, installed.join().map_err(failed)?))
     })?;
     let start = Instant::now();
@@ -81,9 +81,9 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
         selection.as_ref().is_none_or(|selection| selection.includes(package, test))
     };
     let passed = runner::run(&programs, &variables(args, has_databases), &includes)?;
-    took.push(("tests", start.elapsed()));
+    elapsed.push(("tests", start.elapsed()));
     for mut step in steps_after_tests(repo, args) {
-        took.push((step.title, timed(&mut step)?));
+        elapsed.push((step.title, run_step(&mut step)?));
     }
     if args.quick {
         println!(
@@ -92,18 +92,18 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
     } else if is_installed(cargo(repo, ["deny", "--version"])) {
         let title = "licences and advisories";
         let mut step = Step { title, command: cargo(repo, ["deny", "check"]) };
-        took.push((title, timed(&mut step)?));
+        elapsed.push((title, run_step(&mut step)?));
     } else {
         println!("\n== licences and advisories: skipped (cargo-deny is not installed)");
     }
     println!("\n{} checks passed:", if args.quick { "The quick" } else { "All" });
-    for (title, duration) in &took {
+    for (title, duration) in &elapsed {
         println!("  {title:26} {}", ui::seconds(*duration));
     }
     println!(
         "  {:26} {}",
         "all",
-        ui::seconds(took.iter().map(|(_, took)| *took).sum::<Duration>())
+        ui::seconds(elapsed.iter().map(|(_, elapsed)| *elapsed).sum::<Duration>())
     );
     println!("tests: {passed} passed, 0 failed");
     Ok(())
@@ -136,13 +136,13 @@ fn install(repo: &Repo, args: &TestArgs) -> bool {
 }
 
 /// A cargo command over the workspace.
-fn workspace(repo: &Repo, no_torch: bool, before: &[&str], after: &[&str]) -> Command {
+fn workspace(repo: &Repo, no_torch: bool, leading_arguments: &[&str], after: &[&str]) -> Command {
     let scope: &[&str] = if no_torch {
         &["--workspace", "--exclude", "tributary-torch", "--locked"]
     } else {
         &["--workspace", "--locked"]
     };
-    cargo(repo, [before, scope, after].concat())
+    cargo(repo, [leading_arguments, scope, after].concat())
 }
 
 fn site_steps(repo: &Repo) -> Result<Vec<Step>> {
@@ -154,7 +154,9 @@ fn site_steps(repo: &Repo) -> Result<Vec<Step>> {
 }
 
 fn steps_before_tests(repo: &Repo, no_torch: bool) -> Vec<Step> {
-    let workspace = |before: &[&str], after: &[&str]| workspace(repo, no_torch, before, after);
+    let workspace = |leading_arguments: &[&str], after: &[&str]| {
+        workspace(repo, no_torch, leading_arguments, after)
+    };
     vec![
         Step { title: "format", command: cargo(repo, ["fmt", "--all", "--check"]) },
         Step {
@@ -175,7 +177,8 @@ fn steps_after_tests(repo: &Repo, args: &TestArgs) -> Vec<Step> {
     if args.quick {
         return Vec::new();
     }
-    let workspace = |before: &[&str]| workspace(repo, args.no_torch, before, &[]);
+    let workspace =
+        |leading_arguments: &[&str]| workspace(repo, args.no_torch, leading_arguments, &[]);
     let mut doc = workspace(&["doc", "--no-deps"]);
     doc.env("RUSTDOCFLAGS", "-D warnings");
     reuse_clippy_artefacts(&mut doc);
@@ -186,12 +189,16 @@ fn steps_after_tests(repo: &Repo, args: &TestArgs) -> Vec<Step> {
     if args.all {
         // opendp, the oracle for samplers and conversions, has its own workspace. The target folder is shared with
         // `bench dp`, so opendp is built once.
-        let what = ["test", "--locked", "--manifest-path", "dp/oracle/Cargo.toml"];
-        let what = what.into_iter().chain(["--target-dir", "target/oracle"]);
-        steps.push(Step { title: "samplers against opendp", command: cargo(repo, what) });
+        let oracle_arguments = ["test", "--locked", "--manifest-path", "dp/oracle/Cargo.toml"];
+        let oracle_arguments =
+            oracle_arguments.into_iter().chain(["--target-dir", "target/oracle"]);
+        steps.push(Step {
+            title: "samplers against opendp",
+            command: cargo(repo, oracle_arguments),
+        });
         let schema = ["run", "--locked", "--manifest-path", "proto/wire/generate/Cargo.toml"];
         let schema = schema.into_iter().chain(["--", "--check"]);
-        steps.push(Step { title: "code of the schema", command: cargo(repo, schema) });
+        steps.push(Step { title: "generated protobuf code", command: cargo(repo, schema) });
     }
     steps
 }
@@ -201,7 +208,7 @@ fn steps_after_tests(repo: &Repo, args: &TestArgs) -> Vec<Step> {
 fn reuse_clippy_artefacts(command: &mut Command) {
     let linter = Path::new(command.get_program()).with_file_name("clippy-driver");
     if linter.is_file() {
-        // As `cargo clippy -- -D warnings` sets them.
+        // Set the same environment variables as `cargo clippy -- -D warnings`.
         command.env("RUSTC_WORKSPACE_WRAPPER", linter);
         command.env("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__");
     }
@@ -224,16 +231,16 @@ fn variables(args: &TestArgs, has_databases: bool) -> Vec<(&'static str, &'stati
     variables
 }
 
-fn timed(step: &mut Step) -> Result<Duration> {
+fn run_step(step: &mut Step) -> Result<Duration> {
     ui::heading(&format!("{}: {}", step.title, describe(&step.command)));
     let start = Instant::now();
     let outcome = step.command.status();
     interrupt::check()?;
     match outcome {
         Ok(status) if status.success() => {
-            let took = start.elapsed();
-            println!("-- {}: passed in {}", step.title, ui::seconds(took));
-            Ok(took)
+            let duration = start.elapsed();
+            println!("-- {}: passed in {}", step.title, ui::seconds(duration));
+            Ok(duration)
         }
         Ok(_) => bail!("{} failed; to repeat it:\n  {}", step.title, describe(&step.command)),
         Err(error) => bail!("cannot start `{}`: {error}", describe(&step.command)),
@@ -287,7 +294,7 @@ mod step_tests {
     fn a_failed_check_says_how_to_repeat_it() {
         let mut command = Command::new("sh");
         command.args(["-c", "exit 1"]);
-        let error = timed(&mut Step { title: "lints", command }).unwrap_err().to_string();
+        let error = run_step(&mut Step { title: "lints", command }).unwrap_err().to_string();
         assert!(error.contains("lints failed") && error.contains("sh -c 'exit 1'"), "{error}");
     }
 }

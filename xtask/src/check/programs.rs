@@ -44,7 +44,7 @@ pub fn parse_cargo_messages(messages: &str) -> Result<Vec<Program>> {
         let (true, Some(path)) = (is_test, text("/executable")) else { continue };
         let manifest = text("/manifest_path").context("a test program without a package")?;
         let folder = Path::new(manifest).parent().context("a manifest without a folder")?;
-        // `path+file:///folder#name@version`, or without the name where the folder has it.
+        // A package ID is `path+file:///folder#name@version`. The name is omitted if it equals the folder's name.
         let id = text("/package_id").unwrap_or_default();
         let id = id.rsplit_once('#').map_or("", |(_, name)| name);
         let package = match id.split_once('@') {

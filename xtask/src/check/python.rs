@@ -1,4 +1,5 @@
-//! The checks of Python code: ruff on every file that is newer than these checks, and mypy on the source files among them.
+//! Checks Python code. ruff runs on every file that is not listed in `tests/python/unchecked.txt`, and mypy on those of
+//! them that are not tests.
 
 use std::process::Command;
 
@@ -6,11 +7,11 @@ use anyhow::Result;
 use tributary_flights::files;
 
 use super::Step;
-use crate::support::command::{capture, show};
+use crate::support::command::{capture, run_in_terminal};
 use crate::support::repo::Repo;
 use crate::support::venv::Venv;
 
-/// Lists the files that are older than the checks, one per line.
+/// The file that lists the legacy files exempt from these checks, one per line.
 const UNCHECKED: &str = "tests/python/unchecked.txt";
 
 const REQUIREMENTS: &str = "tests/python/requirements/lint.txt";
@@ -20,7 +21,8 @@ pub(super) fn steps(repo: &Repo) -> Result<Vec<Step>> {
     let root = repo.root();
     let (requirements, probe) = (&[root.join(REQUIREMENTS)], "import mypy, ruff");
     let venv = Venv { name: "ruff and mypy", requirements, no_deps_package: None, probe };
-    let python = venv.ensure(&root.join("target/lint-venv"), |_, command| show(command))?;
+    let python =
+        venv.ensure(&root.join("target/lint-venv"), |_, command| run_in_terminal(command))?;
     let listing = ["ls-files", "--cached", "--others", "--exclude-standard", "*.py"];
     let all = capture(Command::new("git").args(listing).current_dir(root))?;
     let checked = checked_files(&all, &files::read_text(&root.join(UNCHECKED))?);
@@ -32,7 +34,7 @@ pub(super) fn steps(repo: &Repo) -> Result<Vec<Step>> {
     };
     Ok(vec![
         step("Python lints", &["ruff", "check", "--no-cache"], |_| true),
-        // Older modules give their types to the checked ones, but their own errors are not reported.
+        // mypy uses the types of imported exempt modules, but does not report errors in them.
         step("Python types", &["mypy", "--follow-imports=silent"], is_source),
     ])
 }

@@ -36,7 +36,7 @@ struct Batch<'a> {
 /// The result and duration of one test.
 #[derive(Debug, PartialEq, Eq)]
 struct TestTiming {
-    took: Duration,
+    duration: Duration,
     name: String,
     passed: bool,
 }
@@ -44,28 +44,27 @@ struct TestTiming {
 /// The result of a batch.
 #[derive(Default)]
 struct BatchResult {
-    timed: Vec<TestTiming>,
+    timings: Vec<TestTiming>,
     ignored: usize,
     /// The batch's output, if a test failed.
-    failed: Option<String>,
+    failure_output: Option<String>,
 }
 
 /// The accumulated results of all batches.
 #[derive(Default)]
 struct Outcome {
-    timed: Vec<TestTiming>,
+    timings: Vec<TestTiming>,
     ignored: usize,
     /// The output of each failed batch.
     failed: Vec<String>,
     first_error: Option<anyhow::Error>,
 }
 
-/// Runs the tests of these programs that `includes` wants, by package and name. Their environment gets these variables.
-///
-/// Returns how many passed.
+/// Runs the tests that `includes` selects by package and test name, with `variables` in their environment. Returns the
+/// number that passed.
 ///
 /// # Errors
-/// If a test fails, after all have run, with what it wrote.
+/// If any test fails. All tests still run, and the error contains the output of the failed batches.
 pub fn run(
     programs: &[Program],
     variables: &[(&str, &str)],
@@ -86,15 +85,15 @@ pub fn run(
     let (queue, outcome) = (Mutex::new(VecDeque::from(batches)), Mutex::new(Outcome::default()));
     let start = Instant::now();
     std::thread::scope(|scope| {
-        let takers = std::iter::repeat_n(VecDeque::pop_front as Take<'_>, workers);
-        for take in takers.chain([beside_federations as Take<'_>]) {
+        let strategies = std::iter::repeat_n(VecDeque::pop_front as TakeBatch<'_>, workers);
+        for take in strategies.chain([take_compute_bound_batch as TakeBatch<'_>]) {
             let (queue, outcome) = (&queue, &outcome);
             scope.spawn(move || {
                 loop {
                     let next = take(&mut queue.lock().unwrap_or_else(PoisonError::into_inner));
                     let Some(batch) = next.filter(|_| interrupt::check().is_ok()) else { return };
-                    let ran = batch.run(variables);
-                    outcome.lock().unwrap_or_else(PoisonError::into_inner).add_batch(ran);
+                    let batch_result = batch.run(variables);
+                    outcome.lock().unwrap_or_else(PoisonError::into_inner).add_batch(batch_result);
                 }
             });
         }
@@ -104,46 +103,46 @@ pub fn run(
     if let Some(error) = outcome.first_error {
         return Err(error);
     }
-    outcome.timed.sort_by_key(|test| std::cmp::Reverse(test.took));
-    println!("\n{} tests; the longest:", outcome.timed.len());
-    for TestTiming { took, name, .. } in outcome.timed.iter().take(SLOWEST_TESTS_SHOWN) {
-        println!("  {:>10}  {name}", ui::seconds(*took));
+    outcome.timings.sort_by_key(|test| std::cmp::Reverse(test.duration));
+    println!("\n{} tests; the longest:", outcome.timings.len());
+    for TestTiming { duration, name, .. } in outcome.timings.iter().take(SLOWEST_TESTS_SHOWN) {
+        println!("  {:>10}  {name}", ui::seconds(*duration));
     }
     println!("\n{}", outcome.result(start.elapsed()));
     if !outcome.failed.is_empty() {
         bail!("tests failed\n{}", outcome.failed.join("\n"));
     }
-    Ok(outcome.timed.len())
+    Ok(outcome.timings.len())
 }
 
 /// The function by which a worker takes its next batch.
-type Take<'a> = fn(&mut VecDeque<Batch<'a>>) -> Option<Batch<'a>>;
+type TakeBatch<'a> = fn(&mut VecDeque<Batch<'a>>) -> Option<Batch<'a>>;
 
 /// Takes a compute-bound batch, as long as federation tests are still queued.
-fn beside_federations<'a>(queue: &mut VecDeque<Batch<'a>>) -> Option<Batch<'a>> {
+fn take_compute_bound_batch<'a>(queue: &mut VecDeque<Batch<'a>>) -> Option<Batch<'a>> {
     queue.front().filter(|batch| batch.is_federation())?;
     queue.remove(queue.iter().position(Batch::is_compute_bound)?)
 }
 
 impl Outcome {
     /// Formats the totals as libtest's summary line, for tools that parse test output.
-    fn result(&self, took: Duration) -> String {
-        let failed = self.timed.iter().filter(|test| !test.passed).count();
+    fn result(&self, duration: Duration) -> String {
+        let failed = self.timings.iter().filter(|test| !test.passed).count();
         format!(
             "test result: {}. {} passed; {failed} failed; {} ignored; 0 measured; 0 filtered out; finished in {:.2}s",
             if self.failed.is_empty() { "ok" } else { "FAILED" },
-            self.timed.len() - failed,
+            self.timings.len() - failed,
             self.ignored,
-            took.as_secs_f64()
+            duration.as_secs_f64()
         )
     }
 
-    fn add_batch(&mut self, ran: Result<BatchResult>) {
-        match ran {
-            Ok(ran) => {
-                self.timed.extend(ran.timed);
-                self.ignored += ran.ignored;
-                self.failed.extend(ran.failed);
+    fn add_batch(&mut self, batch_result: Result<BatchResult>) {
+        match batch_result {
+            Ok(batch_result) => {
+                self.timings.extend(batch_result.timings);
+                self.ignored += batch_result.ignored;
+                self.failed.extend(batch_result.failure_output);
             }
             Err(error) => self.first_error = self.first_error.take().or(Some(error)),
         }
@@ -165,33 +164,38 @@ impl Batch<'_> {
         command.args(["--test-threads=1", "--exact"]).args(&self.tests);
         command.envs(variables.iter().copied()).stdin(Stdio::null()).stdout(Stdio::piped());
         // Merge both streams, because a crash is reported on standard error.
-        let (reader, writer) = std::io::pipe().context("a pipe")?;
-        command.stdout(writer.try_clone().context("a pipe")?).stderr(writer);
+        let (reader, writer) = std::io::pipe().context("cannot create a pipe")?;
+        command.stdout(writer.try_clone().context("cannot duplicate a pipe")?).stderr(writer);
         let mut child =
             command.spawn().with_context(|| format!("cannot start {package}'s tests"))?;
         // Close the command's ends of the pipe, or reading would never finish.
         drop(command);
-        let (mut ran, mut text, mut last) = (BatchResult::default(), String::new(), Instant::now());
+        let (mut batch_result, mut text, mut last) =
+            (BatchResult::default(), String::new(), Instant::now());
         for line in BufReader::new(reader).split(b'\n') {
-            let line = line.context("reading what tests write")?;
+            let line = line.context("reading the tests' output")?;
             let line = String::from_utf8_lossy(&line).into_owned();
             if let Some((name, result)) = parse_result_line(&line) {
-                let took = last.elapsed();
+                let duration = last.elapsed();
                 last = Instant::now();
                 if result == "ignored" {
-                    ran.ignored += 1;
+                    batch_result.ignored += 1;
                 } else {
-                    println!("test {package} {name} ... {result} <{:.3}s>", took.as_secs_f64());
+                    println!("test {package} {name} ... {result} <{:.3}s>", duration.as_secs_f64());
                     let name = format!("{package} {name}");
-                    ran.timed.push(TestTiming { took, name, passed: result == "ok" });
+                    batch_result.timings.push(TestTiming {
+                        duration,
+                        name,
+                        passed: result == "ok",
+                    });
                 }
             }
             text.push_str(&line);
             text.push('\n');
         }
         let success = child.wait().context("waiting for tests")?.success();
-        ran.failed = (!success).then(|| format!("== {package}\n{text}"));
-        Ok(ran)
+        batch_result.failure_output = (!success).then(|| format!("== {package}\n{text}"));
+        Ok(batch_result)
     }
 }
 
@@ -225,8 +229,9 @@ mod tests {
                 Program { package: package.into(), path: "p".into(), folder: "f".into() }
             });
         let batches = || programs.iter().map(|program| Batch { program, tests: Vec::new() });
-        let taken =
-            |mut queue: VecDeque<_>| std::iter::from_fn(|| beside_federations(&mut queue)).count();
+        let taken = |mut queue: VecDeque<_>| {
+            std::iter::from_fn(|| take_compute_bound_batch(&mut queue)).count()
+        };
         assert_eq!([taken(batches().collect()), taken(batches().skip(1).collect())], [2, 0]);
     }
 

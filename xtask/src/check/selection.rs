@@ -52,10 +52,10 @@ pub(super) struct Selection {
 impl Selection {
     /// Whether a test of a crate runs.
     pub(super) fn includes(&self, package: &str, test: &str) -> bool {
-        let is_in =
+        let is_in_module =
             |module: &String| test.strip_prefix(module).is_some_and(|rest| rest.starts_with("::"));
         self.crates.contains(package)
-            || (package == END_TO_END_PACKAGE && self.end_to_end.iter().any(is_in))
+            || (package == END_TO_END_PACKAGE && self.end_to_end.iter().any(is_in_module))
     }
 }
 
@@ -65,8 +65,8 @@ impl Workspace {
         serde_json::from_str(json).context("reading the output of `cargo metadata`")
     }
 
-    /// The tests for these changed files, and those of the crates in which `readers` name a changed file. Paths are relative
-    /// to the workspace's root.
+    /// Selects the tests affected by the `changed` files. `readers` are Rust files that read a changed data file; their
+    /// crates' tests are selected too. Paths are relative to the workspace's root.
     pub(super) fn select(&self, changed: &[PathBuf], readers: &[PathBuf]) -> Selection {
         let readers = readers.iter().filter_map(|file| self.owner(file));
         let mut touched: BTreeSet<&str> = readers.map(|(name, _)| name).collect();
@@ -74,10 +74,12 @@ impl Workspace {
         for file in changed {
             if BUILD_FILES.iter().any(|name| file.starts_with(name)) {
                 touched.extend(self.packages.iter().map(|package| package.name.as_str()));
-            } else if let Some((name, within)) = self.owner(file) {
+            } else if let Some((name, relative_path)) = self.owner(file) {
                 touched.insert(name);
                 // Dependants do not compile a crate's integration tests, benchmarks and examples.
-                if !["tests", "benches", "examples"].iter().any(|folder| within.starts_with(folder))
+                if !["tests", "benches", "examples"]
+                    .iter()
+                    .any(|folder| relative_path.starts_with(folder))
                 {
                     rebuilt.insert(name);
                 }
@@ -105,7 +107,7 @@ impl Workspace {
             let folder = package.manifest_path.parent()?.strip_prefix(&self.workspace_root).ok()?;
             Some((package.name.as_str(), file.strip_prefix(folder).ok()?))
         });
-        owners.min_by_key(|(_, within)| within.components().count())
+        owners.min_by_key(|(_, relative_path)| relative_path.components().count())
     }
 }
 
@@ -113,18 +115,18 @@ impl Package {
     /// Whether it depends directly on one of these crates.
     fn uses(&self, crates: &BTreeSet<&str>, with_dev: bool) -> bool {
         self.dependencies.iter().any(|dependency| {
-            let counts = with_dev || dependency.kind.as_deref() != Some("dev");
-            counts && crates.contains(dependency.name.as_str())
+            let is_relevant = with_dev || dependency.kind.as_deref() != Some("dev");
+            is_relevant && crates.contains(dependency.name.as_str())
         })
     }
 }
 
 /// The module of end-to-end tests that a file belongs to, such as `training::queue`. A data file belongs to its folder.
 fn end_to_end_module(file: &Path) -> Option<String> {
-    let within = file.strip_prefix(END_TO_END_FOLDER).ok()?.to_str()?;
-    let module = match within.strip_suffix(".rs") {
+    let relative_path = file.strip_prefix(END_TO_END_FOLDER).ok()?.to_str()?;
+    let module = match relative_path.strip_suffix(".rs") {
         Some(path) => path.strip_suffix("/mod").unwrap_or(path),
-        None => within.rsplit_once('/')?.0,
+        None => relative_path.rsplit_once('/')?.0,
     };
     (module != "all").then(|| module.replace('/', "::"))
 }

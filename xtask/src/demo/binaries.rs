@@ -18,13 +18,13 @@ pub fn find_or_build(repo: &Repo, folder: Option<&Path>, profile: Profile) -> Re
         return in_folder(folder);
     }
     ui::heading("Build");
-    println!("  cargo compiles what is not there yet and shows how far it is");
+    println!("  cargo is compiling the programs that are missing or out of date");
     let messages = command::build(&mut build_command(repo, profile))?;
     let program = executable(&messages, "simulate")?;
     in_folder(program.parent().context("cannot find the programs' folder")?)
 }
 
-/// A folder with programs that were built before.
+/// Checks that `folder` contains all three programs, and returns it.
 fn in_folder(folder: &Path) -> Result<PathBuf> {
     for program in PROGRAMS.map(|name| folder.join(name)) {
         ensure!(program.is_file(), "there is no {}", program.display());
@@ -32,8 +32,8 @@ fn in_folder(folder: &Path) -> Result<PathBuf> {
     Ok(folder.to_owned())
 }
 
-/// The three packages together ask for the features that plain `cargo build` and the tests ask for, so that they
-/// share everything that is compiled.
+/// Building the three packages together enables the same features as plain `cargo build` and the tests, so that
+/// compiled artefacts are shared.
 fn build_command(repo: &Repo, profile: Profile) -> std::process::Command {
     let mut args = vec!["build", "--locked", "--bins"];
     args.extend(["-p", "tributary-server", "-p", "tributary-node", "-p", "simulate"]);

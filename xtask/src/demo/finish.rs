@@ -1,4 +1,4 @@
-//! Evaluating a finished run: `simulate finish` computes the figures and writes the report.
+//! Evaluating a finished run: `simulate finish` computes the metrics and writes the report.
 
 use std::process::Command;
 
@@ -22,7 +22,7 @@ pub fn simulate(context: &DemoContext<'_>) -> Result<()> {
     command.arg("--out").arg(out.root());
     command.arg("--timings").arg(out.path("timings.json"));
     command.args(["--trainer", context.args.trainer.name()]);
-    println!("  evaluating on the held-out days, and training the comparisons without privacy");
+    println!("  evaluating on the held-out days, and training the baselines without privacy");
     call(&mut command, &out.logs().join("finish.log"))?;
     let missing: Vec<_> = RESULTS.iter().filter(|file| !out.path(file).is_file()).collect();
     if !missing.is_empty() {

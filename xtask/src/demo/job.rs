@@ -6,7 +6,7 @@ use toml::{Table, Value};
 use tributary_launcher::min_allowed_survivors;
 
 /// The default of `min_survivors` in a job file.
-const DEFAULT_FLOOR: i64 = 5;
+const DEFAULT_MIN_SURVIVORS: i64 = 5;
 
 /// The job as it will be submitted.
 #[derive(Debug)]
@@ -19,9 +19,11 @@ pub struct DemoJob {
     pub rounds: u32,
     /// Name of the dataset at every agency.
     pub dataset: String,
-    /// Smallest survivor set whose sum may be opened, as far as the job file decides it.
+    /// The job's `min_survivors`: the minimum number of agencies in a sum that may be unmasked. The protocol may
+    /// require more.
     pub survivor_floor: i64,
-    /// Whether the number of rounds or agencies was changed, in which case the main job's targets do not apply.
+    /// Whether the number of rounds or agencies was changed, in which case the full demo's accuracy and privacy targets
+    /// do not apply.
     pub is_shortened: bool,
 }
 
@@ -35,18 +37,18 @@ impl DemoJob {
         let File { agencies: mut names, dataset, training, secure_aggregation } = file;
         ensure!(names.len() >= 3, "the demo's job file must list at least three agencies");
         let floor = secure_aggregation.get("min_survivors").and_then(Value::as_integer);
-        let mut survivor_floor = floor.unwrap_or(DEFAULT_FLOOR);
-        let fewer = agencies.map(usize::from).filter(|count| *count < names.len());
-        if let Some(count) = fewer {
+        let mut survivor_floor = floor.unwrap_or(DEFAULT_MIN_SURVIVORS);
+        let reduced_count = agencies.map(usize::from).filter(|count| *count < names.len());
+        if let Some(count) = reduced_count {
             names.truncate(count);
-            survivor_floor = lowest_floor(count);
+            survivor_floor = lowest_min_survivors(count);
             table.insert("agencies".into(), names.clone().into());
             section(&mut table, "secure_aggregation")?
                 .insert("min_survivors".into(), survivor_floor.into());
         }
         let rounds = rounds.unwrap_or(training.rounds);
         section(&mut table, "training")?.insert("rounds".into(), rounds.into());
-        let is_shortened = fewer.is_some() || rounds != training.rounds;
+        let is_shortened = reduced_count.is_some() || rounds != training.rounds;
         let text = if is_shortened { toml::to_string_pretty(&table)? } else { template.to_owned() };
         Ok(Self { text, agencies: names, rounds, dataset, survivor_floor, is_shortened })
     }
@@ -68,8 +70,8 @@ struct Training {
 }
 
 /// Returns the smallest `min_survivors` that the protocol allows, capped at the default of 5.
-fn lowest_floor(agencies: usize) -> i64 {
-    (min_allowed_survivors(agencies) as i64).min(DEFAULT_FLOOR)
+fn lowest_min_survivors(agencies: usize) -> i64 {
+    (min_allowed_survivors(agencies) as i64).min(DEFAULT_MIN_SURVIVORS)
 }
 
 fn section<'a>(table: &'a mut Table, name: &str) -> Result<&'a mut Table> {
@@ -130,7 +132,7 @@ mod tests {
 
     #[test]
     fn min_survivors_allows_a_dropout_from_five_agencies() {
-        let floors: Vec<i64> = (3..=10).map(lowest_floor).collect();
+        let floors: Vec<i64> = (3..=10).map(lowest_min_survivors).collect();
         assert_eq!(floors, [3, 4, 4, 5, 5, 5, 5, 5]);
     }
 

@@ -6,10 +6,10 @@
 //! binaries' command lines and reads their JSON; it uses none of their code.
 
 pub mod binaries;
+mod crash_schedule;
 mod enrol;
 mod finish;
 mod job;
-mod mishap;
 mod output;
 mod report;
 mod training;

@@ -33,7 +33,7 @@ impl Output {
         let out = Self(root.to_owned());
         files::make_folder(&out.logs())?;
         out.write(MARKER, "Made by `cargo xtask demo`, which may delete this folder.\n")?;
-        // One spelling of the path for every process, whatever its current folder.
+        // Use the canonical path, so that it is valid in every process regardless of its working directory.
         let full = root.canonicalize().with_context(|| format!("no {}", root.display()))?;
         Ok(Self(full))
     }

@@ -6,14 +6,14 @@ use anyhow::{Context, Result};
 use serde::Deserialize;
 use tributary_flights::files;
 
-use super::mishap::CrashPlan;
+use super::crash_schedule::CrashPlan;
 use super::{DemoContext, Phases};
 use crate::support::ui;
 
-/// Largest distance to the pooled model that the main job may have.
+/// Target for the full demo: the maximum AUC gap to the pooled baseline.
 const MAX_AUC_GAP: f64 = 0.02;
 
-/// Largest epsilon of the main job.
+/// Target for the full demo: the maximum epsilon.
 const MAX_EPSILON: f64 = 2.0;
 
 /// The part of `summary.json` that is printed.
@@ -44,7 +44,7 @@ pub fn print(
         .with_context(|| format!("{} is not as expected", path.display()))?;
     println!("{}", summary.describe(context.job.agencies.len(), crash_plan));
     if context.job.is_shortened {
-        println!("  The run was shortened, so the main job's bar does not apply.");
+        println!("  The run was shortened, so the full demo's targets do not apply.");
     } else {
         println!("{}", summary.verdict());
     }
@@ -57,9 +57,8 @@ pub fn print(
     );
     println!("    total      {} ({run} after the build)", ui::seconds(phases.total()));
     println!(
-        "\n  Results: {}\n    \
-         report.html is the story, summary.json the figures, model.safetensors the model,\n    \
-         rounds.jsonl the signed record, privacy-statement.json what is promised to whom.",
+        "\n  Results: {}\n    report.html is the report, summary.json the metrics, model.safetensors the model,\n    \
+         rounds.jsonl the signed job log, privacy-statement.json the privacy guarantee.",
         context.out.root().display()
     );
     Ok(())
@@ -76,7 +75,7 @@ impl Summary {
             "  {agencies} agencies trained one model in {} secure rounds; no row left its agency.",
             self.survivors.len()
         )];
-        lines.push("\n  Test AUC on days that nobody trained on".into());
+        lines.push("\n  Test AUC on held-out days".into());
         lines.push(format!(
             "    federated, with privacy       {:.4}  (accuracy {:.4})",
             self.test_auc, self.test_accuracy
@@ -107,26 +106,26 @@ impl Summary {
         } = crash_plan;
         let absent = self.survivors.iter().filter(|round| !round.contains(agency));
         let is_back = self.survivors.last().is_some_and(|round| round.contains(agency));
-        let back = if is_back { "it is in the last one" } else { "it is NOT in the last one" };
+        let rejoin_text =
+            if is_back { "it is in the last one" } else { "it is NOT in the last one" };
         format!(
             "  The node of {agency} was killed after round {killed_after} and started again after \
-             round {restarted_after}: {} rounds went on without it, {back}.",
+             round {restarted_after}: {} rounds went on without it, {rejoin_text}.",
             absent.count()
         )
     }
 
     fn verdict(&self) -> String {
-        let private = self.epsilon.is_some_and(|epsilon| epsilon <= MAX_EPSILON);
+        let meets_epsilon = self.epsilon.is_some_and(|epsilon| epsilon <= MAX_EPSILON);
         let auc_gap = self.pooled_test_auc - self.test_auc;
-        let above = self.best_silo().is_some_and(|(_, best)| self.test_auc > best);
-        let word = |met: bool| if met { "met   " } else { "MISSED" };
+        let beats_best_agency = self.best_silo().is_some_and(|(_, best)| self.test_auc > best);
+        let status_word = |met: bool| if met { "met   " } else { "MISSED" };
         format!(
-            "\n  The bar of the main job\n    {} epsilon at most {MAX_EPSILON}\n    \
-             {} within {MAX_AUC_GAP} of the pooled model (distance {auc_gap:.4})\n    \
-             {} above the best single agency",
-            word(private),
-            word(auc_gap <= MAX_AUC_GAP),
-            word(above)
+            "\n  Targets of the full demo\n    {} epsilon at most {MAX_EPSILON}\n    {} within {MAX_AUC_GAP} of the \
+             pooled model (distance {auc_gap:.4})\n    {} above the best single agency",
+            status_word(meets_epsilon),
+            status_word(auc_gap <= MAX_AUC_GAP),
+            status_word(beats_best_agency)
         )
     }
 }

@@ -1,5 +1,5 @@
-//! Tests the demo's orchestration with stand-in scripts for the three programs, which have the same command lines and
-//! files. Processes, signals, ports and logs are real.
+//! Tests the demo's orchestration with mock scripts (stand-ins) that imitate the command lines and files of the three
+//! programs. Processes, signals, ports and logs are real.
 
 use std::fs;
 use std::process::Command;
@@ -47,8 +47,8 @@ impl DemoFixture {
         let source = dir.path().join("stand_in.py");
         fs::write(&source, format!("#!{} -IS\n{script}", *PYTHON)).unwrap();
         for name in ["aggregator", "agency-node", "simulate"] {
-            // Copied by another process: a child of a parallel test that inherits the open file
-            // for a moment would make it "busy", and it could not be started.
+            // Copy the script in another process. If this process wrote it, a child forked by a parallel test could
+            // briefly inherit the open file, and executing the script would fail with `ETXTBSY`.
             let mut install = Command::new("install");
             install.args(["-m", "755"]).arg(&source).arg(dir.path().join(name));
             assert!(install.status().unwrap().success());
@@ -110,7 +110,7 @@ fn a_whole_run_enrols_trains_kills_restarts_and_reports() {
     assert_eq!(count("enrolled"), 5, "{notes}");
     assert_eq!(count("dataset flights"), 5, "{notes}");
     assert_eq!(count("pinned"), 5, "{notes}");
-    // Five nodes, one of which was started twice and ended once only by SIGTERM.
+    // Five nodes start six times and shut down cleanly five times, because one is killed and restarted.
     assert_eq!(notes.lines().filter(|line| is_node(line, "up")).count(), 6, "{notes}");
     assert_eq!(count("node dl up"), 2, "{notes}");
     assert_eq!(notes.lines().filter(|line| is_node(line, "down")).count(), 5, "{notes}");
@@ -122,7 +122,7 @@ fn a_whole_run_enrols_trains_kills_restarts_and_reports() {
         assert!(!fixture.out.path(secret).exists(), "{secret} is left behind");
     }
     assert!(fixture.out.path("run/record").is_file());
-    assert!(processes_mentioning(fixture.dir.path()).is_empty(), "left running");
+    assert!(processes_mentioning(fixture.dir.path()).is_empty(), "processes were left running");
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn a_node_that_dies_is_named_with_its_log() {
     let fixture = DemoFixture::new("node dies");
     let error = fixture.failure();
     assert!(error.contains("the node of ev") && error.contains("budget exhausted"), "{error}");
-    assert!(processes_mentioning(fixture.dir.path()).is_empty(), "left running");
+    assert!(processes_mentioning(fixture.dir.path()).is_empty(), "processes were left running");
 }
 
 #[test]

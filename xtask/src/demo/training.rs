@@ -7,7 +7,7 @@ use indicatif::ProgressBar;
 use tributary_launcher::{Federation, JobStatus, State};
 
 use super::DemoContext;
-use super::mishap::{Action, CrashPlan};
+use super::crash_schedule::{Action, CrashPlan};
 use crate::support::watch::Watch;
 use crate::support::{interrupt, ui};
 
@@ -61,8 +61,8 @@ pub fn watch(
         crash_plan.take_if(|crash_plan| crash_plan.done != Some(Action::Restart))
     {
         println!(
-            "  note: the rounds were over before a node could be killed and brought back; more \
-             --rounds show that too"
+            "  note: the rounds were over before a node could be killed and brought back; increase --rounds to see \
+             this"
         );
         if unfinished.done.is_some() {
             federation.start(federation.node(&unfinished.victim)?)?;

@@ -11,7 +11,7 @@ pub struct Package {
     pub programs: &'static [&'static str],
     /// Whether the package includes the trainer, if it was built.
     pub trainer: bool,
-    /// Its unit below `deploy/systemd`.
+    /// The package's systemd unit, in `deploy/systemd`.
     pub unit: &'static str,
     /// The user that the unit runs as.
     pub user: &'static str,

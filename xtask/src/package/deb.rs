@@ -12,12 +12,12 @@ use flate2::write::GzEncoder;
 use tributary_flights::files;
 
 use super::contents::Package;
-use super::programs::{Programs, TRAINER, glibc};
+use super::programs::{Programs, TRAINER, required_glibc_version};
 use crate::demo::Profile;
 use crate::support::command::capture;
 use crate::support::repo::Repo;
 
-/// Where a shell looks for completions, and what the file is called there.
+/// Each shell with its completions folder, and the prefix and suffix of a completion file's name.
 const COMPLETIONS: [(&str, &str, &str, &str); 3] = [
     ("bash", "usr/share/bash-completion/completions", "", ""),
     ("zsh", "usr/share/zsh/vendor-completions", "_", ""),
@@ -38,21 +38,21 @@ pub fn make(
     let architecture = architecture.trim();
     let tree = out.join(package.name);
     files::remove_folder(&tree)?;
-    let staging = Tree { root: &tree, deploy: repo.root().join("deploy") };
-    let mut needed = Vec::new();
+    let staging = StagingTree { root: &tree, deploy: repo.root().join("deploy") };
+    let mut glibc_versions = Vec::new();
     for name in package.programs {
         let program = programs.path(name)?;
-        needed.push(glibc(&program)?);
-        staging.program(name, &program)?;
+        glibc_versions.push(required_glibc_version(&program)?);
+        staging.install_program(name, &program)?;
     }
     if let Some(trainer) = programs.trainer().filter(|_| package.trainer) {
         staging.install(&trainer, &format!("usr/bin/{TRAINER}"), 0o755)?;
     }
-    staging.documents(repo, package)?;
-    staging.unit(package)?;
+    staging.install_documents(repo, package)?;
+    staging.install_unit(package)?;
 
     let minor = |version: &String| version.rsplit('.').next().and_then(|m| m.parse::<u32>().ok());
-    let glibc = needed.iter().max_by_key(|version| minor(version)).context("no program")?;
+    let glibc = glibc_versions.iter().max_by_key(|version| minor(version)).context("no program")?;
     let values = [
         ("@VERSION@", version),
         ("@ARCHITECTURE@", architecture),
@@ -80,18 +80,18 @@ pub fn make(
 }
 
 /// The folder that is packed.
-struct Tree<'a> {
+struct StagingTree<'a> {
     root: &'a Path,
     deploy: PathBuf,
 }
 
-impl Tree<'_> {
+impl StagingTree<'_> {
     /// Installs a program with the manual pages and completions that it generates.
-    fn program(&self, name: &str, program: &Path) -> Result<()> {
+    fn install_program(&self, name: &str, program: &Path) -> Result<()> {
         self.install(program, &format!("usr/bin/{name}"), 0o755)?;
-        for (shell, folder, before, after) in COMPLETIONS {
+        for (shell, folder, prefix, suffix) in COMPLETIONS {
             let text = capture(Command::new(program).args(["completions", shell]))?;
-            self.write(&format!("{folder}/{before}{name}{after}"), text.as_bytes(), 0o644)?;
+            self.write(&format!("{folder}/{prefix}{name}{suffix}"), text.as_bytes(), 0o644)?;
         }
         let pages = self.folder("usr/share/man/man1")?;
         capture(Command::new(program).arg("man").arg("--out").arg(&pages))?;
@@ -105,7 +105,7 @@ impl Tree<'_> {
         Ok(())
     }
 
-    fn documents(&self, repo: &Repo, package: &Package) -> Result<()> {
+    fn install_documents(&self, repo: &Repo, package: &Package) -> Result<()> {
         let folder = format!("usr/share/doc/{}", package.name);
         self.install(&repo.root().join("LICENSE"), &format!("{folder}/copyright"), 0o644)?;
         let changes = self.folder(&folder)?.join("changelog.gz");
@@ -125,7 +125,7 @@ impl Tree<'_> {
     }
 
     /// Installs the systemd unit, with the package's paths in place of those of a manual installation.
-    fn unit(&self, package: &Package) -> Result<()> {
+    fn install_unit(&self, package: &Package) -> Result<()> {
         let path = self.deploy.join("systemd").join(package.unit);
         let text = files::read_text(&path)?;
         let documents = format!("/usr/share/doc/{}/", package.name);
@@ -145,7 +145,9 @@ impl Tree<'_> {
         values: &[(&str, &str)],
     ) -> Result<()> {
         let template = files::read_text(&self.deploy.join("debian").join(from))?;
-        let text = values.iter().fold(template, |text, (place, value)| text.replace(place, value));
+        let text = values
+            .iter()
+            .fold(template, |text, (placeholder, value)| text.replace(placeholder, value));
         self.write(to, text.as_bytes(), mode)
     }
 
@@ -158,8 +160,8 @@ impl Tree<'_> {
         let path = self.root.join(to);
         files::make_folder(path.parent().unwrap_or(self.root))?;
         files::write(&path, bytes)?;
-        let set = fs::set_permissions(&path, fs::Permissions::from_mode(mode));
-        set.with_context(|| files::failure_context("write", &path))
+        let result = fs::set_permissions(&path, fs::Permissions::from_mode(mode));
+        result.with_context(|| files::failure_context("write", &path))
     }
 
     fn folder(&self, name: &str) -> Result<PathBuf> {

@@ -10,7 +10,7 @@ use tributary_flights::python::runs;
 use crate::support::command::capture;
 
 /// Environment variable that names a prebuilt FIPS module, built from the source that its certificate specifies.
-const OWN_MODULE: &str = "AWS_LC_FIPS_SYS_SYSTEM_DIR";
+const PREBUILT_MODULE_VARIABLE: &str = "AWS_LC_FIPS_SYS_SYSTEM_DIR";
 
 /// Checks that the tools for building the FIPS module are installed.
 pub fn check_tools() -> Result<()> {
@@ -18,7 +18,7 @@ pub fn check_tools() -> Result<()> {
     let missing: Vec<_> =
         tools.iter().filter(|(tool, flag)| !runs(tool, &[*flag])).map(|(tool, _)| *tool).collect();
     ensure!(
-        missing.is_empty() || std::env::var_os(OWN_MODULE).is_some(),
+        missing.is_empty() || std::env::var_os(PREBUILT_MODULE_VARIABLE).is_some(),
         "the FIPS module is built with cmake, go and perl, and these do not run: {} (Debian: cmake golang-go perl)",
         missing.join(", ")
     );
@@ -30,7 +30,7 @@ pub fn with_module(build: &mut Command) {
     build.args(["--features", "tributary-node/fips,tributary-server/fips"]);
     // A separate target folder keeps FIPS programs apart from ordinary ones.
     build.args(["--target-dir", "target/fips"]).env("AWS_LC_FIPS_SYS_STATIC", "1");
-    if std::env::var_os(OWN_MODULE).is_none() {
+    if std::env::var_os(PREBUILT_MODULE_VARIABLE).is_none() {
         // Build from the pinned source, even if the library is installed on this machine.
         build.env("AWS_LC_FIPS_SYS_USE_SYSTEM", "0");
     }

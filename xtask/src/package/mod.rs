@@ -45,19 +45,19 @@ pub fn run(repo: &Repo, args: &PackageArgs) -> Result<()> {
     files::make_folder(&out)?;
     ui::heading("Programs");
     let programs = programs::Programs::build(repo, args.profile, args.fips)?;
-    let mut made = Vec::new();
+    let mut built_packages = Vec::new();
     if deb {
         ui::heading("Debian packages");
         for package in contents::ALL {
-            made.push(deb::make(repo, package, &programs, args.profile, &out)?);
+            built_packages.push(deb::make(repo, package, &programs, args.profile, &out)?);
         }
     }
     if wheel {
         ui::heading("Python wheel");
-        made.push(wheel::make(repo, args.profile, &out)?);
+        built_packages.push(wheel::make(repo, args.profile, &out)?);
     }
     println!();
-    for path in &made {
+    for path in &built_packages {
         println!("{} ({:.1} MB)", path.display(), path.metadata()?.len() as f64 / 1e6);
     }
     Ok(())

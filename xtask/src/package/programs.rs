@@ -11,7 +11,7 @@ use crate::demo::Profile;
 use crate::support::command::{build, cargo, executable};
 use crate::support::repo::Repo;
 
-/// The program that links libtorch: packed where libtorch is there to build it.
+/// The program that links libtorch. It is packaged only if libtorch is installed.
 pub const TRAINER: &str = "tributary-trainer";
 
 /// Environment variable that omits this machine's libtorch path from the trainer: see `agency-node/torch/build.rs`.
@@ -29,7 +29,7 @@ impl Programs {
         let trainer = repo.libtorch_link().join("lib").is_dir();
         if !trainer {
             println!(
-                "  without {TRAINER}: `cargo xtask setup` brings the libtorch that it is built with"
+                "  without {TRAINER}: `cargo xtask setup` downloads the libtorch that it is built with"
             );
         }
         let mut command = command(repo, profile, trainer);
@@ -64,7 +64,8 @@ impl Programs {
     }
 }
 
-/// The same packages as in `python/build`, so that the wheel finds everything built.
+/// Returns the build command. It selects the same packages as `python/build`, so that the wheel's build reuses the
+/// artefacts.
 fn command(repo: &Repo, profile: Profile, trainer: bool) -> Command {
     let mut args = vec!["build", "--locked", "--bins", "--profile", profile.name()];
     args.extend(["-p", "tributary-node", "-p", "tributary-server", "-p", "simulate"]);
@@ -80,8 +81,8 @@ fn command(repo: &Repo, profile: Profile, trainer: bool) -> Command {
     command
 }
 
-/// The newest version of glibc that a program asks for, as its table of symbols names it: `GLIBC_2.34`.
-pub fn glibc(program: &Path) -> Result<String> {
+/// Returns the newest glibc version that a program requires, such as `2.34` for the symbol version `GLIBC_2.34`.
+pub fn required_glibc_version(program: &Path) -> Result<String> {
     let bytes = files::read(program)?;
     let newest = newest_glibc(&bytes);
     newest.map(|minor| format!("2.{minor}")).with_context(|| {

@@ -7,12 +7,12 @@ use anyhow::{Context, Result};
 use tributary_flights::{files, python};
 
 use crate::demo::Profile;
-use crate::support::command::show;
+use crate::support::command::run_in_terminal;
 use crate::support::repo::Repo;
 
 /// Makes the wheel in `out`.
 pub fn make(repo: &Repo, profile: Profile, out: &Path) -> Result<PathBuf> {
-    let python = python::with_pip()
+    let python = python::find_with_pip()
         .map_err(|problem| anyhow::anyhow!("the wheel needs pip, but {problem}"))?;
     // Build into an empty folder, so that the only file in it is the wheel.
     let work = out.join("wheel.partial");
@@ -28,7 +28,7 @@ pub fn make(repo: &Repo, profile: Profile, out: &Path) -> Result<PathBuf> {
     };
     pip.env("MATURIN_PEP517_ARGS", arguments);
     let advice = "pip made no wheel; it needs a package index that has maturin (PIP_INDEX_URL names another one)";
-    show(&mut pip).context(advice)?;
+    run_in_terminal(&mut pip).context(advice)?;
     let is_wheel = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "whl");
     let built_wheel = files::list_recursively(&work)?.into_iter().find(is_wheel);
     let built_wheel = built_wheel

@@ -40,7 +40,7 @@ fn install_tools(root: &Path) {
     install_from_conda(&tools, "helm", "--help", &["kubernetes-helm"]);
     install_from_conda(&tools, "Rscript", "--version", &["r-base", "r-jsonlite"]);
     install_s3_server(root);
-    if lacks(&tools, "promtool", "--version") {
+    if is_missing(&tools, "promtool", "--version") {
         let unpacked = unpack("promtool", &tools).or_else(|_| unpack("prometheus", &tools));
         if let Err(problem) = unpacked.and_then(|()| link(&tools, "usr/bin/promtool")) {
             println!("  not installed: promtool, and its tests will be skipped: {problem:#}");
@@ -64,13 +64,13 @@ pub fn install_s3_server(root: &Path) {
 }
 
 /// Whether a tool is neither in `tools/bin` nor on the `PATH`. It must exit with success when called with `flag`.
-fn lacks(tools: &Path, tool: &str, flag: &str) -> bool {
+fn is_missing(tools: &Path, tool: &str, flag: &str) -> bool {
     !tools.join("bin").join(tool).exists() && !runs(tool, &[flag])
 }
 
 /// Installs a missing tool from conda-forge. This needs micromamba.
 fn install_from_conda(tools: &Path, tool: &str, flag: &str, packages: &[&str]) {
-    if !lacks(tools, tool, flag) {
+    if !is_missing(tools, tool, flag) {
         return;
     }
     let mut create = Command::new("micromamba");
@@ -101,19 +101,19 @@ fn link(tools: &Path, program: &str) -> Result<()> {
 
 /// Installs PostgreSQL and PgBouncer for the tests of database datasets. Returns whether both are available.
 pub fn install_databases() -> bool {
-    let are_there = || {
+    let are_installed = || {
         let initdb = Path::new("/usr/lib/postgresql").is_dir() || runs("initdb", &["--version"]);
         let pool = Path::new("/usr/sbin/pgbouncer").is_file() || runs("pgbouncer", &["--version"]);
         initdb && pool
     };
-    if are_there() {
+    if are_installed() {
         return true;
     }
     install_if_possible(
         "PostgreSQL and PgBouncer, for the tests of queries as datasets",
         &["postgresql", "pgbouncer"],
     );
-    are_there()
+    are_installed()
 }
 
 /// Installs rsyslog with TLS for the notification tests.
@@ -127,12 +127,12 @@ pub fn install_syslog() {
 }
 
 /// Installs packages if this process runs as root on Debian.
-fn install_if_possible(what: &str, packages: &[&str]) {
+fn install_if_possible(description: &str, packages: &[&str]) {
     if !(is_root() && is_debian()) {
-        println!("  not installed: {what}, which may be skipped");
+        println!("  not installed: {description}, which may be skipped");
         return;
     }
-    println!("  installing by apt: {what}");
+    println!("  installing by apt: {description}");
     if let Err(problem) = install(packages) {
         println!("  that failed, and tests will be skipped: {problem:#}");
     }

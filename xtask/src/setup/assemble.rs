@@ -36,7 +36,7 @@ const PARTS: [(Package, &[Pick]); 3] = [
 /// File that marks a finished folder; its text is [`stamp`].
 pub const STAMP: &str = "MADE-FROM";
 
-/// Makes libtorch in `home`, by way of `partial`, a folder beside it that is removed at the end.
+/// Assembles libtorch in the temporary sibling folder `partial`, moves it to `home`, and removes `partial`.
 pub fn make(home: &Path, partial: &Path) -> Result<()> {
     println!(
         "  making libtorch {} out of Python wheels: a download of 540 MB, 490 MB on disk",
@@ -53,7 +53,7 @@ pub fn make(home: &Path, partial: &Path) -> Result<()> {
         let bar = pip::bytes_bar("unpacking", 0);
         let count = wheel::unpack(&file, picks, &out, &bar)?;
         bar.finish_and_clear();
-        println!("  verified its SHA-256, took {count} files");
+        println!("  verified its SHA-256, extracted {count} files");
         fs::remove_dir_all(&download)
             .with_context(|| format!("cannot remove {}", download.display()))?;
     }

@@ -83,7 +83,8 @@ fn home(repo: &Repo) -> PathBuf {
 /// The user's libtorch, if `LIBTORCH` names one. Cargo sets `LIBTORCH` to the repository's own
 /// link where the user has not set it; that is not the user's choice.
 fn user_libtorch(variable: Option<PathBuf>, repo: &Repo) -> Result<Option<PathBuf>> {
-    let Some(path) = variable.filter(|p| !p.as_os_str().is_empty() && !is_link(p, repo)) else {
+    let Some(path) = variable.filter(|p| !p.as_os_str().is_empty() && !is_repo_link(p, repo))
+    else {
         return Ok(None);
     };
     if !is_usable(&path) {
@@ -105,7 +106,7 @@ fn linked_earlier(repo: &Repo) -> Option<PathBuf> {
 }
 
 /// Whether a path is the repository's own link, however it is spelled.
-fn is_link(path: &Path, repo: &Repo) -> bool {
+fn is_repo_link(path: &Path, repo: &Repo) -> bool {
     let link = repo.libtorch_link();
     let folder = |path: &Path| path.parent().and_then(|parent| parent.canonicalize().ok());
     *path == link
@@ -115,8 +116,8 @@ fn is_link(path: &Path, repo: &Repo) -> bool {
 
 fn is_usable(path: &Path) -> bool {
     let libraries = ["libtorch.so", "libtorch.dylib"];
-    let holds = |library: &&str| path.join("lib").join(library).is_file();
-    path.join("include").is_dir() && libraries.iter().any(holds)
+    let has_library = |library: &&str| path.join("lib").join(library).is_file();
+    path.join("include").is_dir() && libraries.iter().any(has_library)
 }
 
 /// Points `link` at `target`; replaces an older link, never a real folder.
@@ -137,10 +138,10 @@ fn link(link: &Path, target: &Path) -> Result<()> {
         _ => {}
     }
     // Replace the link atomically, so that a running build never finds it missing.
-    let fresh = link.with_extension("new");
-    let _ = fs::remove_file(&fresh);
-    std::os::unix::fs::symlink(target, &fresh)
-        .and_then(|()| fs::rename(&fresh, link))
+    let temporary_link = link.with_extension("new");
+    let _ = fs::remove_file(&temporary_link);
+    std::os::unix::fs::symlink(target, &temporary_link)
+        .and_then(|()| fs::rename(&temporary_link, link))
         .with_context(|| format!("cannot link {} to {}", link.display(), target.display()))
 }
 
@@ -186,9 +187,9 @@ mod tests {
         fs::write(user_path.join("lib/libtorch.so"), "").unwrap();
         link(&repo.libtorch_link(), &user_path).unwrap();
         assert_eq!(linked_earlier(&repo), Some(user_path.clone()));
-        // The same place under another name is still the link.
-        let spelled = repo.root().join(".cache/../.cache/libtorch");
-        assert_eq!(user_libtorch(Some(spelled), &repo).unwrap(), None);
+        // A differently spelled path to the repository's link is still recognised as that link.
+        let alternative_path = repo.root().join(".cache/../.cache/libtorch");
+        assert_eq!(user_libtorch(Some(alternative_path), &repo).unwrap(), None);
         fs::write(user_path.join(STAMP), stamp()).unwrap();
         assert_eq!(linked_earlier(&repo), None);
         fs::remove_dir_all(&user_path).unwrap();

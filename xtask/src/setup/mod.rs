@@ -21,7 +21,7 @@ use crate::support::ui;
 /// Options of `cargo xtask setup`.
 #[derive(Debug, Args)]
 pub struct SetupArgs {
-    /// `reference` leaves libtorch out.
+    /// The trainer to set up. With `reference`, libtorch is not fetched.
     #[arg(long, value_enum, default_value_t = Trainer::Auto)]
     trainer: Trainer,
     /// Fetch only the flights data.

@@ -17,7 +17,7 @@ pub fn check(needs_pip: bool) -> Result<()> {
         }
     }
     if needs_pip {
-        problems.extend(python::with_pip().err());
+        problems.extend(python::find_with_pip().err());
     }
     if problems.is_empty() {
         return Ok(());

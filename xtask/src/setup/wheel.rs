@@ -31,8 +31,8 @@ impl Pick {
     }
 }
 
-/// Unpacks what is picked and returns the number of files. Fails if a pick matches nothing.
-/// The bar is set to the size of what is unpacked.
+/// Extracts the files that `picks` select, and returns their number. Fails if a pick matches nothing. The progress bar
+/// counts extracted bytes.
 pub fn unpack(wheel: &Path, picks: &[Pick], out: &Path, bar: &ProgressBar) -> Result<usize> {
     let file = File::open(wheel).with_context(|| format!("cannot open {}", wheel.display()))?;
     let mut archive = ZipArchive::new(file)
@@ -55,7 +55,7 @@ pub fn unpack(wheel: &Path, picks: &[Pick], out: &Path, bar: &ProgressBar) -> Re
         }
     }
     if let Some((pick, _)) = picks.iter().zip(&matched).find(|(_, matched)| !**matched) {
-        bail!("{} holds nothing that fits {pick:?}", wheel.display());
+        bail!("{} contains no file that matches {pick:?}", wheel.display());
     }
     bar.set_length(total);
     for (index, target) in &chosen {

@@ -12,9 +12,9 @@ pub use tributary_launcher::command::{describe, log_tail};
 use super::interrupt;
 use super::repo::Repo;
 
-/// A `cargo` command in the repository's root. A `LIBTORCH` of the caller's is dropped: by then
-/// the link that `.cargo/config.toml` names points to it, and one spelling of the path keeps
-/// cargo from building everything twice.
+/// Returns a `cargo` command that runs in the repository's root. The caller's `LIBTORCH` is removed, because set-up has
+/// already pointed the link in `.cargo/config.toml` at it, and a second spelling of the path would make cargo rebuild
+/// everything.
 pub fn cargo<I, S>(repo: &Repo, args: I) -> Command
 where
     I: IntoIterator<Item = S>,
@@ -50,7 +50,7 @@ pub fn executable(messages: &str, name: &str) -> Result<PathBuf> {
 }
 
 /// Runs a command on the terminal.
-pub fn show(command: &mut Command) -> Result<()> {
+pub fn run_in_terminal(command: &mut Command) -> Result<()> {
     let status =
         command.status().with_context(|| format!("cannot start `{}`", describe(command)))?;
     interrupt::check()?;

@@ -21,7 +21,7 @@ impl Repo {
     pub fn locate() -> Result<Self> {
         let start = match env::var_os("CARGO_MANIFEST_DIR") {
             Some(dir) => PathBuf::from(dir),
-            None => env::current_dir().context("cannot tell the current folder")?,
+            None => env::current_dir().context("cannot determine the current folder")?,
         };
         let root = find_root(&start)?;
         Ok(Self { root, cache: Cache::locate()? })

@@ -14,7 +14,7 @@ const STEPS: &str = "  {prefix:8} [{bar:30}] {pos}/{len} {wide_msg}";
 /// A bar that counts steps, with a message. Hidden if the output is not a terminal.
 pub fn steps_bar(label: &str, total: u64) -> ProgressBar {
     let bar = ProgressBar::new(total);
-    // A template that does not parse (a test forbids it) leaves the plain bar.
+    // Fall back to the default style if the template is invalid; a test checks that it is valid.
     if let Ok(style) = ProgressStyle::with_template(STEPS) {
         bar.set_style(style.progress_chars("=> "));
     }

@@ -44,13 +44,13 @@ impl Venv<'_> {
         let install = || {
             let pip = ["-m", "pip", "install", "--disable-pip-version-check", "--no-input"];
             run("make", Command::new("python3").args(["-m", "venv", "--clear"]).arg(folder))?;
-            let listed =
+            let requirement_arguments =
                 self.requirements.iter().flat_map(|file| [Path::new("-r"), file.as_path()]);
-            run("pip", Command::new(&python).args(pip).args(listed))?;
-            let alone = |package| {
+            run("pip", Command::new(&python).args(pip).args(requirement_arguments))?;
+            let install_without_deps = |package| {
                 run("alone", Command::new(&python).args(pip).args(["--no-deps", package]))
             };
-            self.no_deps_package.map_or(Ok(()), alone)
+            self.no_deps_package.map_or(Ok(()), install_without_deps)
         };
         install().context(format!(
             "cannot install {name}; it needs Python 3.11 or newer with `venv` (Debian: python3-venv) and a package index \

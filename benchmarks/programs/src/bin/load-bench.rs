@@ -2,7 +2,7 @@
 //!
 //! Enrols agencies with one-time tokens, connects every one with a certificate of its own, keeps the
 //! sessions open with heartbeats for a while, and reads the aggregator's memory and processor time.
-//! One JSON object on standard output. The programs are taken from `TRIBUTARY_TEST_BINARIES`.
+//! Prints one JSON object on standard output. The programs are taken from `TRIBUTARY_TEST_BINARIES`.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -49,7 +49,7 @@ fn main() -> Result<()> {
     tributary_transport::install_provider();
     let root = tempfile::tempdir()?;
     let (programs, run_dir) = (binaries::path(Program::Aggregator), root.path());
-    let programs = programs.parent().context("a folder of programs")?;
+    let programs = programs.parent().context("the aggregator's executable has no parent folder")?;
     let mut federation = if args.aggregators > 1 {
         let postgres = Postgres::start()?.context("several aggregators need PostgreSQL")?;
         Federation::cluster(programs, (run_dir, run_dir), postgres, (args.aggregators, ""))?
@@ -66,7 +66,7 @@ fn main() -> Result<()> {
 
 async fn measure(args: &Args, federation: &Federation) -> Result<serde_json::Value> {
     let processes = (0..args.aggregators).map(Participant::Member).chain([Participant::Aggregator]);
-    let pids: Vec<u32> = processes.filter_map(|who| federation.id(who)).collect();
+    let pids: Vec<u32> = processes.filter_map(|participant| federation.id(participant)).collect();
     let (aggregator, started) = (&federation.aggregator, Instant::now());
     let url = |i| federation.cluster.as_ref().map_or(aggregator.url(), |cluster| cluster.urls(i));
     let mut credentials = Vec::new();
@@ -79,39 +79,42 @@ async fn measure(args: &Args, federation: &Federation) -> Result<serde_json::Val
     }
     let enrolment = started.elapsed();
     let before = Usage::from_pids(&pids)?;
-    let opening = Instant::now();
+    let connect_started = Instant::now();
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_CONNECTS));
     let mut sessions = tokio::task::JoinSet::new();
     for (i, credentials) in credentials.into_iter().enumerate() {
         let (permits, url) = (permits.clone(), url(i));
         sessions.spawn(async move {
             let _permit = permits.acquire_owned().await?;
-            open(&url, &credentials).await
+            open_session(&url, &credentials).await
         });
     }
-    let mut held = Vec::new();
+    let mut session_tasks = Vec::new();
     while let Some(session) = sessions.join_next().await {
-        held.push(session??);
+        session_tasks.push(session??);
     }
-    let connecting = opening.elapsed();
+    let connect_duration = connect_started.elapsed();
     let connected = Usage::from_pids(&pids)?;
     tokio::time::sleep(Duration::from_secs(args.hold)).await;
     let after = Usage::from_pids(&pids)?;
-    let open = held.iter().filter(|session| !session.is_finished()).count();
+    let open = session_tasks.iter().filter(|session| !session.is_finished()).count();
     ensure!(open == args.nodes, "{} of {} sessions were lost", args.nodes - open, args.nodes);
-    let per_node = after.resident.saturating_sub(before.resident) / args.nodes.max(1) as u64;
+    let per_node = after.rss_bytes.saturating_sub(before.rss_bytes) / args.nodes.max(1) as u64;
     Ok(serde_json::json!({
         "bench": "idle", "nodes": args.nodes, "aggregators": pids.len(), "hold_s": args.hold,
-        "enrol_s": enrolment.as_secs_f64(), "connect_s": connecting.as_secs_f64(),
-        "rss_bytes_before": before.resident, "rss_bytes_connected": connected.resident,
-        "rss_bytes_after": after.resident, "rss_bytes_per_node": per_node,
-        "peak_rss_bytes": after.peak,
-        "cpu_s_connecting": connected.cpu - before.cpu, "cpu_s_holding": after.cpu - connected.cpu,
+        "enrol_s": enrolment.as_secs_f64(), "connect_s": connect_duration.as_secs_f64(),
+        "rss_bytes_before": before.rss_bytes, "rss_bytes_connected": connected.rss_bytes,
+        "rss_bytes_after": after.rss_bytes, "rss_bytes_per_node": per_node,
+        "peak_rss_bytes": after.peak_rss_bytes,
+        "cpu_s_connecting": connected.cpu_seconds - before.cpu_seconds, "cpu_s_holding": after.cpu_seconds - connected.cpu_seconds,
     }))
 }
 
 /// Opens a session and returns a task that runs until the session ends.
-async fn open(url: &str, credentials: &NodeCredentials) -> Result<tokio::task::JoinHandle<()>> {
+async fn open_session(
+    url: &str,
+    credentials: &NodeCredentials,
+) -> Result<tokio::task::JoinHandle<()>> {
     let options = ClientOptions {
         connect_timeout: Duration::from_secs(60),
         handshake_timeout: Duration::from_secs(60),
@@ -120,10 +123,10 @@ async fn open(url: &str, credentials: &NodeCredentials) -> Result<tokio::task::J
     let channel = connect(url, credentials, &options).await?;
     let (frames, outgoing) = mpsc::channel::<NodeFrame>(4);
     let greeting: NodeFrame = FromNode::Hello(hello(PROTOCOL_VERSION)).into();
-    frames.send(greeting).await.context("an open channel")?;
+    frames.send(greeting).await.context("the session closed before the hello message was sent")?;
     let mut client = federation_client(channel);
     let mut incoming = client.session(ReceiverStream::new(outgoing)).await?.into_inner();
-    incoming.message().await?.context("no welcome")?;
+    incoming.message().await?.context("the aggregator sent no welcome message")?;
     Ok(tokio::spawn(async move {
         let mut beat = tokio::time::interval(HEARTBEAT);
         loop {
@@ -145,21 +148,21 @@ async fn open(url: &str, credentials: &NodeCredentials) -> Result<tokio::task::J
 
 /// Memory and processor time of a process, from `/proc`.
 struct Usage {
-    resident: u64,
-    peak: u64,
-    cpu: f64,
+    rss_bytes: u64,
+    peak_rss_bytes: u64,
+    cpu_seconds: f64,
 }
 
 impl Usage {
     /// Returns the total usage of the given processes.
     fn from_pids(pids: &[u32]) -> Result<Self> {
-        let mut all = Self { resident: 0, peak: 0, cpu: 0.0 };
+        let mut total = Self { rss_bytes: 0, peak_rss_bytes: 0, cpu_seconds: 0.0 };
         for pid in pids.iter().map(u32::to_string) {
             let size = |what| memory(&pid, what).with_context(|| format!("no {what} in /proc"));
-            all.resident += size("VmRSS:")?;
-            all.peak += size("VmHWM:")?;
-            all.cpu += processor_time(&pid).context("no processor time in /proc")?;
+            total.rss_bytes += size("VmRSS:")?;
+            total.peak_rss_bytes += size("VmHWM:")?;
+            total.cpu_seconds += processor_time(&pid).context("no processor time in /proc")?;
         }
-        Ok(all)
+        Ok(total)
     }
 }

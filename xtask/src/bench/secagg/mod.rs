@@ -1,6 +1,7 @@
-//! `cargo xtask bench secagg`: its cells, in the order in which they run, and its figures.
+//! `cargo xtask bench secagg`: defines the benchmark's cells (single program invocations) and summarises their output.
 //!
-//! Flower's cells follow the cell of ours that they are compared with, so that both see the machine in the same state.
+//! Each Flower cell runs right after the Tributary cell that it is compared with, so that both see the machine in the
+//! same state.
 
 use anyhow::{Result, bail};
 use clap::Args;
@@ -17,7 +18,7 @@ const MASKS: u64 = 9;
 /// Number of nodes in the rounds that are compared with Flower.
 const NODES: u64 = 10;
 /// Vector lengths at which Flower is also measured.
-const COMPARED: [u64; 2] = [1_000_000, 10_000_000];
+const COMPARED_DIMENSIONS: [u64; 2] = [1_000_000, 10_000_000];
 /// Name of the timing field in the mask kernel's output.
 const MASK_NS: &str = "ns_per_parameter_and_mask";
 
@@ -36,30 +37,32 @@ pub struct SecaggArgs {
     /// Also measure Flower, which pip installs into target/bench/venv.
     #[arg(long)]
     peers: bool,
-    /// Fewer and smaller cells.
+    /// Run fewer and smaller measurements (cells).
     #[arg(long)]
     quick: bool,
     /// Run only these cells, such as `10x1e6`, and their Flower counterparts. An unknown name lists all cells.
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     cells: Vec<String>,
-    /// Timed rounds of every cell that has rounds, instead of each cell's own number.
+    /// Number of timed rounds per cell, overriding each cell's default.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: Option<u32>,
 }
 
 /// Measures and writes `secagg.json`.
 pub fn run(repo: &Repo, args: &SecaggArgs) -> Result<()> {
-    cell::run(repo, "secagg", &select(plan(args), &args.cells)?, |lines| figures(lines, args.peers))
+    cell::run(repo, "secagg", &select(plan(args), &args.cells)?, |lines| {
+        summarise(lines, args.peers)
+    })
 }
 
 /// Returns a cell that measures Tributary's rounds over real connections.
 pub fn round(nodes: u64, dim: u64, rounds: u32) -> Cell {
     let arguments = format!("round --nodes {nodes} --dim {dim} --rounds {rounds}");
-    Cell::new(cohort(nodes, dim), Program::Secagg, arguments)
+    Cell::new(cell_name(nodes, dim), Program::Secagg, arguments)
         .require_line(json!({"bench": "round", "nodes": nodes, "dim": dim}), "round_s")
 }
 
-/// All cells of a run: each of ours, with those of Flower that are compared with it.
+/// Returns each Tributary cell with the Flower cells that it is compared with.
 fn plan(args: &SecaggArgs) -> Vec<(Cell, Vec<Cell>)> {
     let rounds = |full, short| args.rounds.unwrap_or(if args.quick { short } else { full });
     let peer_cells = |cells: [Cell; 2]| if args.peers { cells.to_vec() } else { Vec::new() };
@@ -67,8 +70,8 @@ fn plan(args: &SecaggArgs) -> Vec<(Cell, Vec<Cell>)> {
         .require_line(json!({"bench": "mask", "bits": 16}), MASK_NS)
         .require_line(json!({"bench": "mask", "bits": 32}), MASK_NS)
         .require_line(json!({"bench": "node"}), "total_s");
-    let mut cells = vec![(kernel, peer_cells(COMPARED.map(flower_node)))];
-    for dim in COMPARED.into_iter().take(if args.quick { 1 } else { 2 }) {
+    let mut cells = vec![(kernel, peer_cells(COMPARED_DIMENSIONS.map(flower_node)))];
+    for dim in COMPARED_DIMENSIONS.into_iter().take(if args.quick { 1 } else { 2 }) {
         let flower = [true, false].map(|secagg| flower_round(dim, secagg, rounds(3, 2)));
         cells.push((round(NODES, dim, rounds(5, 3)), peer_cells(flower)));
     }
@@ -77,53 +80,56 @@ fn plan(args: &SecaggArgs) -> Vec<(Cell, Vec<Cell>)> {
     for (nodes, dim, default_rounds) in large.into_iter().filter(|_| !args.quick) {
         cells.push((round(nodes, dim, rounds(default_rounds, 1)), Vec::new()));
     }
-    // One parameter each: what a round costs apart from its vectors.
+    // A vector of one parameter measures the fixed overhead of a round.
     cells.push((round(100, 1, rounds(5, 2)), Vec::new()));
     let (nodes, dim) = if args.quick { (200, 10_000) } else { (1000, 100_000) };
     let arguments = format!("virtual --nodes {nodes} --dim {dim} --dropout 0.05");
-    let many = Cell::new(format!("virtual-{}", cohort(nodes, dim)), Program::Secagg, arguments);
+    let virtual_cell =
+        Cell::new(format!("virtual-{}", cell_name(nodes, dim)), Program::Secagg, arguments);
     let exact = json!({"bench": "virtual", "nodes": nodes, "dim": dim, "exact": true});
-    cells.push((many.require_line(exact, "round_s"), Vec::new()));
+    cells.push((virtual_cell.require_line(exact, "round_s"), Vec::new()));
     cells
 }
 
-/// One node's computation in Flower's functions.
+/// Returns a cell that times one node's computation using Flower's functions.
 fn flower_node(dim: u64) -> Cell {
-    let name = format!("flower-node-{}", dimension(dim));
+    let name = format!("flower-node-{}", format_dimension(dim));
     Cell::new(name, Program::Script(&FLOWER, "flower_node.py"), format!("{dim} {MASKS} 5"))
         .require_line(json!({"bench": "flower_node", "d": dim}), "total_s")
 }
 
-/// Rounds of Flower's simulation, with SecAgg+ or plain.
+/// Returns a cell that times rounds of Flower's simulation, with or without SecAgg+.
 fn flower_round(dim: u64, secagg: bool, rounds: u32) -> Cell {
-    let name = format!("flower-{}-{}", if secagg { "secagg" } else { "plain" }, cohort(NODES, dim));
+    let name =
+        format!("flower-{}-{}", if secagg { "secagg" } else { "plain" }, cell_name(NODES, dim));
     let arguments = format!("{dim} {} {rounds}", u8::from(secagg));
     let line = json!({"bench": "flower_round", "nodes": NODES, "dim": dim, "secagg": secagg});
     Cell::new(name, Program::Script(&FLOWER, "flower_round.py"), arguments)
         .require_line(line, "round_s")
 }
 
-/// The cells that carry one of the names, or are compared with one that does; all if no name is given.
+/// Returns the named cells and their Flower counterparts, or all cells if `names` is empty.
 fn select(plan: Vec<(Cell, Vec<Cell>)>, names: &[String]) -> Result<Vec<Cell>> {
-    let (mut all, mut chosen) = (Vec::new(), Vec::new());
-    for (ours, theirs) in plan {
-        let whole = names.is_empty() || names.contains(&ours.name);
-        for cell in [ours].into_iter().chain(theirs) {
-            all.push(cell.name.clone());
-            chosen.extend((whole || names.contains(&cell.name)).then_some(cell));
+    let (mut all_names, mut chosen) = (Vec::new(), Vec::new());
+    for (tributary, flower_cells) in plan {
+        let selects_group = names.is_empty() || names.contains(&tributary.name);
+        for cell in [tributary].into_iter().chain(flower_cells) {
+            all_names.push(cell.name.clone());
+            chosen.extend((selects_group || names.contains(&cell.name)).then_some(cell));
         }
     }
-    if let Some(unknown) = names.iter().find(|name| !all.contains(name)) {
+    if let Some(unknown) = names.iter().find(|name| !all_names.contains(name)) {
         bail!(
             "there is no cell `{unknown}` in this run; --cells takes some of: {}",
-            all.join(", ")
+            all_names.join(", ")
         );
     }
     Ok(chosen)
 }
 
-/// The result file. Ratios are Flower's time over ours, memory is over the bytes of the model in float32.
-fn figures(lines: &[Value], peers: bool) -> Value {
+/// Builds the results. Time ratios are Flower's time divided by Tributary's. Memory is a multiple of the model's size
+/// in float32.
+fn summarise(lines: &[Value], peers: bool) -> Value {
     let seconds =
         |fields: Value| by_cohort(matching_lines(lines, &fields), |line| time(line, "round_s"));
     let round_seconds = seconds(json!({"bench": "round"}));
@@ -135,7 +141,7 @@ fn figures(lines: &[Value], peers: bool) -> Value {
     };
     let is_flower =
         |line: &&Value| line["bench"] == "flower_node" || line["bench"] == "flower_round";
-    let (flower, ours): (Vec<_>, Vec<_>) = lines.iter().partition(is_flower);
+    let (flower, tributary): (Vec<_>, Vec<_>) = lines.iter().partition(is_flower);
     let mut file = json!({
         "mask_ns_per_parameter_u16": mask_ns(lines, 16),
         "mask_ns_per_parameter_u32": mask_ns(lines, 32),
@@ -143,10 +149,10 @@ fn figures(lines: &[Value], peers: bool) -> Value {
         "peak_rss_over_model": memory("peak_rss_bytes"),
         "node_peak_rss_over_model": memory("node_peak_rss_bytes"),
         "bytes_up_per_parameter": by_cohort(large(), |line| line["bytes_up_per_parameter"].as_f64()),
-        "overhead_seconds_100_nodes": round_seconds.get(&cohort(100, 1)),
+        "overhead_seconds_100_nodes": round_seconds.get(&cell_name(100, 1)),
         "virtual_round_seconds": seconds(json!({"bench": "virtual"})),
         "virtual": matching_lines(lines, &json!({"bench": "virtual"})).last(),
-        "lines": ours,
+        "lines": tributary,
     });
     if peers {
         let rounds = |secagg| {
@@ -174,12 +180,13 @@ fn mask_ns(lines: &[Value], bits: u64) -> Option<f64> {
     at_largest.filter_map(|line| time(line, MASK_NS)).min_by(f64::total_cmp)
 }
 
-/// A node's computation with nine pairwise masks, by dimension. Of several lane widths the slowest counts.
+/// Returns a node's computation time with nine pairwise masks, by dimension. If several integer widths were measured,
+/// the slowest is used.
 fn node_seconds(lines: &[Value], bench: &str) -> ByKey {
     let mut seconds = ByKey::new();
     for line in matching_lines(lines, &json!({"bench": bench, "masks": MASKS})) {
         if let (Some(d), Some(total)) = (line["d"].as_u64(), time(line, "total_s")) {
-            let slowest = seconds.entry(dimension(d)).or_insert(total);
+            let slowest = seconds.entry(format_dimension(d)).or_insert(total);
             *slowest = slowest.max(total);
         }
     }
@@ -188,16 +195,16 @@ fn node_seconds(lines: &[Value], bench: &str) -> ByKey {
 
 fn by_cohort<'a>(
     lines: impl Iterator<Item = &'a Value>,
-    figure: impl Fn(&Value) -> Option<f64>,
+    metric: impl Fn(&Value) -> Option<f64>,
 ) -> ByKey {
     let entry = |line: &Value| {
-        Some((cohort(line["nodes"].as_u64()?, line["dim"].as_u64()?), figure(line)?))
+        Some((cell_name(line["nodes"].as_u64()?, line["dim"].as_u64()?), metric(line)?))
     };
     lines.filter_map(entry).collect()
 }
 
 /// A number of parameters: powers of ten from 10,000 on as `1e7`, everything else in digits.
-fn dimension(d: u64) -> String {
+fn format_dimension(d: u64) -> String {
     match d.checked_ilog10() {
         Some(exponent) if exponent >= 4 && 10_u64.checked_pow(exponent) == Some(d) => {
             format!("1e{exponent}")
@@ -207,8 +214,8 @@ fn dimension(d: u64) -> String {
 }
 
 /// Returns the cell name for `nodes` nodes and `dim` parameters, such as `10x1e6`.
-fn cohort(nodes: u64, dim: u64) -> String {
-    format!("{nodes}x{}", dimension(dim))
+fn cell_name(nodes: u64, dim: u64) -> String {
+    format!("{nodes}x{}", format_dimension(dim))
 }
 
 #[cfg(test)]

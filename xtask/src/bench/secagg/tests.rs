@@ -1,8 +1,8 @@
-//! Tests of cell selection, and of the figures derived from sample output.
+//! Tests of benchmark cell selection, and of the metrics derived from sample output.
 
 use super::*;
 
-const OURS: &str = r#"
+const TRIBUTARY_OUTPUT: &str = r#"
 {"bench":"mask","kernel":"vaes-avx2","bits":16,"d":1000000,"masks":9,"ns_per_parameter_and_mask":0.17,"gb_per_s":11.9}
 {"bench":"mask","kernel":"vaes-avx2","bits":32,"d":1000000,"masks":9,"ns_per_parameter_and_mask":0.34,"gb_per_s":11.9}
 {"bench":"mask","kernel":"portable","bits":32,"d":10000000,"masks":9,"ns_per_parameter_and_mask":2.1,"gb_per_s":1.9}
@@ -23,14 +23,14 @@ const FLOWER: &str = r#"
 {"bench":"flower_round","nodes":10,"dim":1000000,"secagg":false,"round_s":{"median":0.5}}
 "#;
 
-fn written(ours: &str, flower: &str, peers: bool) -> Value {
-    let lines = Cell::new("", Program::Secagg, "").read(&format!("{ours}{flower}"));
-    figures(&lines.unwrap(), peers)
+fn summarise_output(tributary: &str, flower: &str, peers: bool) -> Value {
+    let lines = Cell::new("", Program::Secagg, "").read(&format!("{tributary}{flower}"));
+    summarise(&lines.unwrap(), peers)
 }
 
 #[test]
 fn figures_are_derived_from_tributary_output() {
-    let file = written(OURS, "", false);
+    let file = summarise_output(TRIBUTARY_OUTPUT, "", false);
     assert_eq!(file["mask_ns_per_parameter_u16"], 0.17);
     assert_eq!(file["mask_ns_per_parameter_u32"], 0.36);
     assert_eq!(file["round_seconds"], json!({"10x1e7": 1.25, "100x1": 0.2}));
@@ -48,7 +48,7 @@ fn figures_are_derived_from_tributary_output() {
 
 #[test]
 fn ratios_are_flowers_time_over_ours() {
-    let file = written(OURS, FLOWER, true);
+    let file = summarise_output(TRIBUTARY_OUTPUT, FLOWER, true);
     assert_eq!(file["flower_node_ratio"], 12.0);
     assert_eq!(file["flower_node_ratios"], json!({"1e7": 12.0}));
     assert_eq!(file["flower_round_ratio"], json!({"10x1e7": 10.0}));
@@ -58,7 +58,7 @@ fn ratios_are_flowers_time_over_ours() {
 
 #[test]
 fn empty_output_gives_an_empty_result_file() {
-    let file = written("", "", true);
+    let file = summarise_output("", "", true);
     assert_eq!(file["round_seconds"], json!({}));
     assert_eq!(file["flower_round_ratio"], json!({}));
     for absent in ["mask_ns_per_parameter_u16", "virtual", "flower_node_ratio"] {
@@ -116,16 +116,16 @@ fn arguments_are_those_of_the_programs_and_rounds_apply_to_every_round() {
 #[test]
 fn inexact_sum_fails_the_cell() {
     let cell = cells(false, None, &["virtual-1000x1e5"]).unwrap().remove(0);
-    assert!(cell.read(OURS).is_ok());
-    assert!(cell.read(&OURS.replace("true", "false")).is_err());
+    assert!(cell.read(TRIBUTARY_OUTPUT).is_ok());
+    assert!(cell.read(&TRIBUTARY_OUTPUT.replace("true", "false")).is_err());
 }
 
 #[test]
 fn large_powers_of_ten_use_exponent_notation() {
     for (d, key) in [(10_000, "1e4"), (10_000_000, "1e7"), (10_000_000_000_000_000_000, "1e19")] {
-        assert_eq!(dimension(d), key);
+        assert_eq!(format_dimension(d), key);
     }
     for d in [0, 1, 9, 10, 1000, 9_999, 20_000, 999_999, 1_000_001, u64::MAX] {
-        assert_eq!(dimension(d), d.to_string());
+        assert_eq!(format_dimension(d), d.to_string());
     }
 }

@@ -24,7 +24,7 @@ pub struct RoundSize {
     /// Number of parameters in the vector.
     #[arg(long)]
     pub dim: u32,
-    /// Lane width in bits.
+    /// Width in bits of each vector element (lane).
     #[arg(long, default_value_t = 26, value_parser = clap::value_parser!(u8).range(1..=32))]
     pub bits: u8,
 }
@@ -40,11 +40,11 @@ pub struct Federation {
 }
 
 impl Federation {
-    /// A federation of `size.nodes` nodes that tolerates a share `gamma` of corrupt and a share
-    /// `delta` of missing ones.
+    /// Creates a federation of `size.nodes` nodes that tolerates a fraction `gamma` of corrupt nodes and a fraction
+    /// `delta` of dropouts.
     ///
     /// # Errors
-    /// If there are no such thresholds.
+    /// If no secure-aggregation thresholds satisfy both fractions.
     pub fn new(size: &RoundSize, gamma: f64, delta: f64, seed: Digest) -> Result<Self> {
         let thresholds = Thresholds::solve(size.nodes, gamma, delta, MIN_SURVIVORS.min(size.nodes))
             .with_context(|| {
@@ -57,7 +57,7 @@ impl Federation {
         Ok(Self { size: size.clone(), roster: Arc::new(roster), seed })
     }
 
-    /// The hash of the job, for frames.
+    /// Returns the job hash that every frame carries.
     pub fn job(&self) -> [u8; 32] {
         self.roster.job.0
     }
@@ -87,14 +87,15 @@ impl Federation {
     /// The aggregator's configuration.
     ///
     /// # Errors
-    /// Never, as the roster is our own.
+    /// Not in practice: the roster and the aggregator's key derive from the same seed.
     pub fn aggregator(&self, uploads: NonZeroUsize, threads: NonZeroUsize) -> Result<ServerConfig> {
         let identity = Arc::new(identity(&self.seed, u16::MAX)?);
         let config = ServerConfig::new(self.roster.clone(), identity)?;
         Ok(config.with_uploads(uploads).with_threads(threads))
     }
 
-    /// Returns the part of the round view that is the same in every round.
+    /// Returns the initial round view (the round parameters that all parties must agree on), from which later views are
+    /// derived.
     ///
     /// # Errors
     /// As [`Self::bits`].

@@ -1,5 +1,5 @@
-//! The `kernel` benchmark: nanoseconds per parameter and mask for every available kernel, with 16-bit and 32-bit lanes
-//! on one thread. It then runs the `node` benchmark.
+//! The `kernel` benchmark: nanoseconds per parameter and mask for every available masking kernel (CPU-specific
+//! implementation), with 16-bit and 32-bit lanes on one thread. It then runs the `node` benchmark.
 
 use std::num::NonZeroUsize;
 
@@ -27,7 +27,7 @@ pub struct KernelArgs {
     /// Sizes at which one node's whole computation is measured after the kernels.
     #[arg(long, value_delimiter = ',', default_value = "1000000,10000000")]
     node_dims: Vec<u32>,
-    /// Lane width in bits for the node's computation.
+    /// Width in bits of each vector element (lane) in the `node` benchmark.
     #[arg(long, default_value_t = 26)]
     bits: u8,
     /// Measure only the kernels.
@@ -62,21 +62,21 @@ pub fn masks(count: u16) -> Vec<(MaskKey, Sign)> {
     (0..count).map(|number| (key(number), sign(number))).collect()
 }
 
-fn measure<L: Lane>(which: Kernel, args: &KernelArgs) -> Value {
+fn measure<L: Lane>(candidate_kernel: Kernel, args: &KernelArgs) -> Value {
     let masks = masks(args.masks);
     let mut lanes = vec![L::default(); args.dim];
-    let mut once = || {
-        let work = || apply_all_with(which, &masks, 0, &mut lanes, NonZeroUsize::MIN);
+    let mut time_one_pass = || {
+        let work = || apply_all_with(candidate_kernel, &masks, 0, &mut lanes, NonZeroUsize::MIN);
         output::timed(work).1
     };
-    once();
-    let times: Vec<f64> = (0..REPETITIONS).map(|_| once()).collect();
+    time_one_pass();
+    let times: Vec<f64> = (0..REPETITIONS).map(|_| time_one_pass()).collect();
     let seconds_per_lane_and_mask =
         output::median(&times) / (args.dim.max(1) * masks.len().max(1)) as f64;
     json!({
         "bench": "mask",
-        "kernel": which.name(),
-        "in_use": which == kernel(),
+        "kernel": candidate_kernel.name(),
+        "in_use": candidate_kernel == kernel(),
         "bits": L::BYTES * 8,
         "d": args.dim,
         "masks": args.masks,

@@ -17,7 +17,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-/// Measures the secure-aggregation stack, one JSON object a line.
+/// Benchmarks secure aggregation and prints one JSON object per line.
 #[derive(Parser)]
 #[command(name = "secagg-bench")]
 struct Arguments {
@@ -27,7 +27,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Benchmark {
-    /// Every mask kernel of this machine, then one node's computation.
+    /// Time every masking kernel that this CPU supports, then one node's computation.
     Kernel(kernel::KernelArgs),
     /// One node's computation on one thread: quantise, mask, hash.
     Node(node_compute::NodeArgs),

@@ -26,13 +26,13 @@ pub struct NodeArgs {
     /// Number of pairwise masks, excluding the self mask.
     #[arg(long, default_value_t = 9)]
     pub masks: u16,
-    /// Lane width in bits.
+    /// Width in bits of each vector element (lane).
     #[arg(long, default_value_t = 26)]
     pub bits: u8,
 }
 
 /// Duration of each step of one repetition, in seconds.
-struct Times {
+struct StepDurations {
     quantise: f64,
     mask: f64,
     hash: f64,
@@ -43,20 +43,20 @@ struct Times {
 /// # Errors
 /// If the lane width is invalid, or the system provides no randomness.
 pub fn run(args: &NodeArgs) -> Result<()> {
-    eprintln!("node: {} parameters, {} pairwise masks and its own", args.dim, args.masks);
+    eprintln!("node: {} parameters, {} pairwise masks and the self mask", args.dim, args.masks);
     let bits = LaneBits::new(args.bits).context("a lane has 1 to 32 bits")?;
-    // Sums of gradients are in f64.
+    // The input is `f64`, like the gradient sums of a real node.
     let values: Vec<f64> = (0..args.dim).map(|i| f64::from(i % 2003) / 2003.0 - 0.5).collect();
     let masks = masks(args.masks.saturating_add(1));
     let mut rng = SecretRng::from_os()?;
     let mut times = Vec::new();
     for repetition in 0..=REPETITIONS {
-        let found = time_steps(&values, bits, &masks, &mut rng);
+        let durations = time_steps(&values, bits, &masks, &mut rng);
         if repetition > 0 {
-            times.push(found);
+            times.push(durations);
         }
     }
-    let median_of = |pick: &dyn Fn(&Times) -> f64| -> f64 {
+    let median_of = |pick: &dyn Fn(&StepDurations) -> f64| -> f64 {
         output::median(&times.iter().map(pick).collect::<Vec<_>>())
     };
     output::print(&json!({
@@ -77,13 +77,14 @@ pub fn run(args: &NodeArgs) -> Result<()> {
     }))
 }
 
-/// Times the steps of `contribution/mod.rs` and of an upload. Noise is omitted, because other systems add none.
+/// Times the steps by which a node prepares and uploads its contribution. Noise is omitted, because the compared
+/// systems add none.
 fn time_steps(
     values: &[f64],
     bits: LaneBits,
     masks: &[(MaskKey, Sign)],
     rng: &mut SecretRng,
-) -> Times {
+) -> StepDurations {
     // There is one node per mask, and the sum over all nodes must fit the ring.
     let clamp = ((1i64 << (bits.bits() - 1)) - 1) / masks.len().max(1) as i64;
     let scale = clamp as f64;
@@ -101,5 +102,5 @@ fn time_steps(
     });
     let (root, hash) = timed(|| vector_root(VectorKind::Masked, &Digest::ZERO, bits, &lanes));
     black_box(root);
-    Times { quantise, mask, hash }
+    StepDurations { quantise, mask, hash }
 }

@@ -32,7 +32,7 @@ impl Spread {
     }
 }
 
-/// The median of some times; zero if there are none.
+/// Returns the median of `times`, or zero if it is empty.
 pub fn median(times: &[f64]) -> f64 {
     Spread::from_times(times).median
 }
@@ -58,8 +58,8 @@ pub fn print(line: &impl Serialize) -> Result<()> {
 /// If the text is not JSON or cannot be written.
 pub fn print_json(text: &str) -> Result<()> {
     let text = text.trim();
-    let _: serde::de::IgnoredAny =
-        serde_json::from_str(text).with_context(|| format!("this is not a result: {text:?}"))?;
+    let _: serde::de::IgnoredAny = serde_json::from_str(text)
+        .with_context(|| format!("the benchmark result is not valid JSON: {text:?}"))?;
     let mut out = std::io::stdout().lock();
     writeln!(out, "{text}").and_then(|()| out.flush()).context("cannot write to standard output")
 }

@@ -16,7 +16,7 @@ use crate::usage::peak_rss_bytes;
 pub struct VirtualArgs {
     #[command(flatten)]
     size: RoundSize,
-    /// Fraction of the nodes that drop out after the upload grant.
+    /// Fraction of the nodes that drop out after the aggregator has invited them to upload.
     #[arg(long, default_value_t = 0.05)]
     dropout: f64,
     /// Fraction of the nodes that may be corrupt.

@@ -33,7 +33,7 @@ const QUEUE_CAPACITY: usize = 16;
 /// Connection timeout. It is long because processes that share few cores respond late.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Runs the aggregator of a run and prints its line.
+/// Runs the aggregator process and prints its measurements as one JSON line.
 ///
 /// # Errors
 /// If a node is lost or anything breaks the protocol.
@@ -47,11 +47,11 @@ pub fn run(args: &AggregatorProcessArgs) -> Result<()> {
     let server = runtime.block_on(listen(&args.dir, &federation, events, stopped))?;
     let hub = Hub::new(inbox, runtime.handle().clone());
     // The hub is dropped with the runner, which ends the sessions and therefore the nodes.
-    let line = measure(&plan, federation, hub, &args.dir)?;
+    let measurements = measure(&plan, federation, hub, &args.dir)?;
     // Sending fails only if the server has already stopped.
     let _ = stop.send(());
     runtime.block_on(server).context("the server failed")??;
-    output::print(&line)
+    output::print(&measurements)
 }
 
 async fn listen(
@@ -63,7 +63,12 @@ async fn listen(
     let credentials = ServerCredentials::load(&dir.join("aggregator"))?;
     let revoked = Revocations::new([]);
     let domain = TrustDomain::default();
-    let tls = ServerTls::new(&credentials, plan::authority(dir)?.as_str(), domain, revoked.list())?;
+    let tls = ServerTls::new(
+        &credentials,
+        plan::read_ca_certificate(dir)?.as_str(),
+        domain,
+        revoked.list(),
+    )?;
     let options = ServerOptions {
         handshake_timeout: TIMEOUT,
         keep_alive_interval: TIMEOUT,
@@ -92,17 +97,17 @@ fn measure(plan: &Plan, federation: Federation, mut hub: Hub, dir: &Path) -> Res
     hub.wait_for_nodes(size.nodes)?;
     let mut runner = Runner::new(plan, federation, hub, dir)?;
     let setup_s = runner.set_up()?;
-    let warm_up = runner.round()?;
+    let warm_up = runner.run_round()?;
     let (up, down) = (runner.hub.up, runner.hub.down);
-    let (own_cpu, started) = (CpuTime::current(), Instant::now());
-    let rounds = (0..plan.rounds).map(|_| runner.round()).collect::<Result<Vec<_>>>()?;
+    let (cpu_at_start, started) = (CpuTime::current(), Instant::now());
+    let rounds = (0..plan.rounds).map(|_| runner.run_round()).collect::<Result<Vec<_>>>()?;
     let wall = started.elapsed().as_secs_f64();
-    let counted = rounds.len();
-    let aggregator = (CpuTime::current() - own_cpu).divided_by(counted);
-    let mut all_nodes = CpuTime::default();
+    let timed_rounds = rounds.len();
+    let aggregator_cpu = (CpuTime::current() - cpu_at_start).divided_by(timed_rounds);
+    let mut all_nodes_cpu = CpuTime::default();
     for pair in [&warm_up].into_iter().chain(&rounds).collect::<Vec<_>>().windows(2) {
         if let [before, after] = pair {
-            all_nodes += after.nodes_cpu - before.nodes_cpu;
+            all_nodes_cpu += after.nodes_cpu - before.nodes_cpu;
         }
     }
     let rounds_s: Vec<f64> = rounds.iter().map(|round| round.round_s).collect();
@@ -113,13 +118,14 @@ fn measure(plan: &Plan, federation: Federation, mut hub: Hub, dir: &Path) -> Res
     let phases: BTreeMap<_, _> = names
         .map(|name| (*name, median(&|round| round.phases.get(name).copied().unwrap_or(0.0))))
         .collect();
-    let node_rounds = f64::from(size.nodes) * counted as f64;
-    let per_parameter =
+    let node_rounds = f64::from(size.nodes) * timed_rounds as f64;
+    let bytes_per_parameter =
         |bytes: FrameBytes| bytes.all as f64 / node_rounds / f64::from(size.dim.max(1));
-    let control = |bytes: FrameBytes| (bytes.all - bytes.vectors) as f64 / node_rounds;
+    let control_bytes_per_node =
+        |bytes: FrameBytes| (bytes.all - bytes.vectors) as f64 / node_rounds;
     let (up, down) = (runner.hub.up.since(up), runner.hub.down.since(down));
     let max_abs_error = rounds.iter().map(|round| round.error).fold(0.0, f64::max);
-    let quantisation_step = runner.step();
+    let quantisation_step = runner.quantisation_step();
     Ok(json!({
         "bench": "round",
         "nodes": size.nodes,
@@ -130,7 +136,7 @@ fn measure(plan: &Plan, federation: Federation, mut hub: Hub, dir: &Path) -> Res
         "quorum": quorum,
         "round_s": Spread::from_times(&rounds_s),
         "rounds_s": rounds_s,
-        "wall_s_per_round": wall / counted as f64,
+        "wall_s_per_round": wall / timed_rounds as f64,
         "phases": phases,
         // The part of `round_s` spent in the aggregator's state machine.
         "machine_s": median(&|round| round.machine_s),
@@ -138,12 +144,12 @@ fn measure(plan: &Plan, federation: Federation, mut hub: Hub, dir: &Path) -> Res
         "peak_rss_bytes": peak_rss_bytes(),
         "node_peak_rss_bytes": rounds.iter().filter_map(|round| round.node_peak_rss_bytes).max(),
         "model_bytes": 4 * u64::from(size.dim),
-        "bytes_up_per_parameter": per_parameter(up),
-        "bytes_down_per_parameter": per_parameter(down),
-        "control_bytes_up_per_node": control(up),
-        "control_bytes_down_per_node": control(down),
+        "bytes_up_per_parameter": bytes_per_parameter(up),
+        "bytes_down_per_parameter": bytes_per_parameter(down),
+        "control_bytes_up_per_node": control_bytes_per_node(up),
+        "control_bytes_down_per_node": control_bytes_per_node(down),
         "bytes_are": "frames of the protocol, without envelope, HTTP/2 and TLS",
-        "cpu_s_per_round": {"aggregator": aggregator, "all_nodes": all_nodes.divided_by(counted)},
+        "cpu_s_per_round": {"aggregator": aggregator_cpu, "all_nodes": all_nodes_cpu.divided_by(timed_rounds)},
         "transport": "mtls-loopback",
         "processes": u32::from(size.nodes) + 1,
         "max_abs_error": max_abs_error,

@@ -21,7 +21,7 @@ const FAILURE_GRACE_PERIOD: std::time::Duration = std::time::Duration::from_mill
 pub struct Children {
     program: PathBuf,
     dir: PathBuf,
-    all: Vec<ChildProcess>,
+    processes: Vec<ChildProcess>,
 }
 
 /// A process and how it ended.
@@ -40,7 +40,7 @@ impl Children {
     /// If this program cannot find its own file.
     pub fn new(dir: &Path) -> Result<Self> {
         let program = std::env::current_exe().context("cannot find this program's executable")?;
-        Ok(Self { program, dir: dir.to_owned(), all: Vec::new() })
+        Ok(Self { program, dir: dir.to_owned(), processes: Vec::new() })
     }
 
     /// Starts a process of this program.
@@ -62,7 +62,7 @@ impl Children {
             .stderr(file("err")?)
             .spawn()
             .with_context(|| format!("cannot start {name}"))?;
-        self.all.push(ChildProcess { name: name.to_owned(), child, status: None });
+        self.processes.push(ChildProcess { name: name.to_owned(), child, status: None });
         Ok(())
     }
 
@@ -70,17 +70,20 @@ impl Children {
     ///
     /// # Errors
     /// If processes have failed. The error names them and includes the end of their standard error.
-    pub fn check(&mut self) -> Result<bool> {
-        let first = self.poll_failures()?;
-        if first.is_empty() {
-            return Ok(self.all.iter().any(|process| process.status.is_none()));
+    pub fn poll_running(&mut self) -> Result<bool> {
+        let first_failures = self.poll_failures()?;
+        if first_failures.is_empty() {
+            return Ok(self.processes.iter().any(|process| process.status.is_none()));
         }
         std::thread::sleep(FAILURE_GRACE_PERIOD);
-        let then: Vec<_> =
-            self.poll_failures()?.into_iter().filter(|found| !first.contains(found)).collect();
-        let mut text = format!("a process failed\n{}", self.format_failures(&first));
-        if !then.is_empty() {
-            text = format!("{text}\nand after it\n{}", self.format_failures(&then));
+        let later_failures: Vec<_> = self
+            .poll_failures()?
+            .into_iter()
+            .filter(|failure| !first_failures.contains(failure))
+            .collect();
+        let mut text = format!("a process failed\n{}", self.format_failures(&first_failures));
+        if !later_failures.is_empty() {
+            text = format!("{text}\nlater failures\n{}", self.format_failures(&later_failures));
         }
         bail!(text)
     }
@@ -98,9 +101,9 @@ impl Children {
     /// those that exited.
     fn poll_failures(&mut self) -> Result<Vec<Failure>> {
         let mut failed = Vec::new();
-        for process in self.all.iter_mut().rev() {
+        for process in self.processes.iter_mut().rev() {
             if process.status.is_none() {
-                process.status = process.child.try_wait().context("cannot watch a process")?;
+                process.status = process.child.try_wait().context("cannot poll a child process")?;
             }
             if let Some(status) = process.status.filter(|status| !status.success()) {
                 failed.push((process.name.clone(), status));
@@ -128,11 +131,11 @@ impl Children {
 
 impl Drop for Children {
     fn drop(&mut self) {
-        for process in &mut self.all {
+        for process in &mut self.processes {
             // The process may already have exited.
             let _ = process.child.kill();
         }
-        for process in &mut self.all {
+        for process in &mut self.processes {
             let _ = process.child.wait();
         }
     }

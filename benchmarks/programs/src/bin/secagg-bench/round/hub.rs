@@ -17,7 +17,7 @@ use super::session::{Event, is_vector};
 /// A run counts as hung after this long without an event.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Bytes of frames, without envelope, HTTP/2 and TLS.
+/// Byte counts of secure-aggregation frames, excluding the session envelope, HTTP/2 and TLS.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
 pub struct FrameBytes {
     /// Total bytes.
@@ -38,8 +38,8 @@ pub struct Hub {
 }
 
 impl FrameBytes {
-    fn count(&mut self, bytes: usize, times: usize, vector: bool) {
-        let bytes = (bytes * times) as u64;
+    fn count(&mut self, bytes: usize, copies: usize, vector: bool) {
+        let bytes = (bytes * copies) as u64;
         self.all += bytes;
         self.vectors += if vector { bytes } else { 0 };
     }
@@ -63,32 +63,32 @@ impl Hub {
     /// If a node disconnects or the wait times out.
     pub fn wait_for_nodes(&mut self, nodes: u16) -> Result<()> {
         while self.outboxes.len() < usize::from(nodes) {
-            match self.event()? {
+            match self.next_event()? {
                 Event::Opened(node, outbox) => {
-                    let known = self.outboxes.insert(node, outbox);
-                    ensure!(known.is_none(), "node {node} connected twice");
+                    let previous_outbox = self.outboxes.insert(node, outbox);
+                    ensure!(previous_outbox.is_none(), "node {node} connected twice");
                 }
                 Event::Message(node, ..) => {
                     bail!("node {node} sent a message before the run started")
                 }
-                Event::Closed(node, why) => bail!("node {node} was lost: {why}"),
+                Event::Closed(node, reason) => bail!("node {node} was lost: {reason}"),
             }
         }
         Ok(())
     }
 
-    /// The next message of a node.
+    /// Waits for the next message from any node.
     ///
     /// # Errors
-    /// If a node is lost, or all are silent.
+    /// If a node disconnects or connects again, or the wait times out.
     pub fn next_message(&mut self) -> Result<(NodeIndex, NodeMessage)> {
-        match self.event()? {
+        match self.next_event()? {
             Event::Message(node, message, bytes) => {
                 self.up.count(bytes, 1, is_vector(message.kind()));
                 Ok((node, *message))
             }
             Event::Opened(node, _) => bail!("node {node} connected a second time"),
-            Event::Closed(node, why) => bail!("node {node} was lost: {why}"),
+            Event::Closed(node, reason) => bail!("node {node} was lost: {reason}"),
         }
     }
 
@@ -116,18 +116,20 @@ impl Hub {
         nodes.iter().try_for_each(|node| self.queue(node, bytes.clone()))
     }
 
-    fn encode(&mut self, message: &ServerMessage, times: usize) -> Bytes {
+    fn encode(&mut self, message: &ServerMessage, copies: usize) -> Bytes {
         let bytes = message.frame();
-        self.down.count(bytes.len(), times, is_vector(message.kind()));
+        self.down.count(bytes.len(), copies, is_vector(message.kind()));
         bytes
     }
 
     fn queue(&self, node: NodeIndex, bytes: Bytes) -> Result<()> {
         let outbox = self.outboxes.get(&node).with_context(|| format!("no node {node}"))?;
-        outbox.try_send(bytes).map_err(|_| anyhow::anyhow!("node {node} takes no more frames"))
+        outbox
+            .try_send(bytes)
+            .map_err(|_| anyhow::anyhow!("the outgoing queue of node {node} is full or closed"))
     }
 
-    fn event(&mut self) -> Result<Event> {
+    fn next_event(&mut self) -> Result<Event> {
         let next = async { timeout(IDLE_TIMEOUT, self.events.recv()).await };
         let event = self.runtime.block_on(next).context("timed out waiting for the nodes")?;
         event.context("the server has stopped")

@@ -74,20 +74,20 @@ async fn measure(args: Plan) -> Result<String> {
     let dir = folder.path();
     let plan = Plan { seed: plan::random_seed()?, ..args };
     let nodes = plan.size.nodes;
-    eprintln!("round: {nodes} nodes, {} parameters; keys and certificates", plan.size.dim);
+    eprintln!("round: {nodes} nodes, {} parameters; creating keys and certificates", plan.size.dim);
     plan.prepare(dir).context("cannot prepare the run")?;
     let mut children = Children::new(dir)?;
     children.start("aggregator", &["aggregator-process".into()])?;
     while plan::endpoint(dir).is_none() {
-        children.check()?;
+        children.poll_running()?;
         tokio::time::sleep(POLL).await;
     }
     for node in 0..nodes {
         let arguments = ["node-process".into(), "--node".into(), node.to_string()];
-        children.start(&plan::name(node), &arguments)?;
+        children.start(&plan::node_name(node), &arguments)?;
     }
     eprintln!("round: {} processes started", u32::from(nodes) + 1);
-    while children.check()? {
+    while children.poll_running()? {
         tokio::time::sleep(POLL).await;
     }
     children.output("aggregator")

@@ -11,9 +11,9 @@ use super::vectors::Arithmetic;
 /// Values smaller than this many bytes stay in memory, as in `aggregator serve`.
 const SPILL_THRESHOLD: usize = 1 << 20;
 
-/// Scratch files in the folder of a run.
+/// Creates the storage that spills large buffers to temporary files in the run's folder.
 pub fn scratch(dir: &Path) -> Scratch {
-    let folder = ScratchFolder::new(dir, |error| eprintln!("a scratch file: {error}"));
+    let folder = ScratchFolder::new(dir, |error| eprintln!("scratch file error: {error}"));
     Scratch::new(SPILL_THRESHOLD, move || folder.file())
 }
 
@@ -34,21 +34,22 @@ impl Model {
         Self { scratch, bytes }
     }
 
-    /// [`Arithmetic::apply`], chunk by chunk.
+    /// Replaces the model by the mean that `sum` encodes, calling [`Arithmetic::apply`] chunk by chunk. Returns the
+    /// largest absolute error.
     ///
     /// # Errors
     /// If the model cannot be read, or is shorter than the sum.
     pub fn apply(&mut self, arithmetic: &Arithmetic, sum: &PackedSum) -> Result<f64> {
-        let (mut next, mut largest) = (self.scratch.spool(self.bytes.size()), 0.0_f64);
+        let (mut next_model, mut max_error) = (self.scratch.spool(self.bytes.size()), 0.0_f64);
         for piece in sum.pieces() {
             let mut bytes = vec![[0; 4]; piece.len()];
-            self.bytes.read(next.size(), bytes.as_flattened_mut())?;
+            self.bytes.read(next_model.size(), bytes.as_flattened_mut())?;
             let mut values: Vec<f32> = bytes.into_iter().map(f32::from_le_bytes).collect();
-            largest = largest.max(arithmetic.apply(&piece, &mut values)?);
-            push(&mut next, values);
+            max_error = max_error.max(arithmetic.apply(&piece, &mut values)?);
+            push(&mut next_model, values);
         }
-        self.bytes = next;
-        Ok(largest)
+        self.bytes = next_model;
+        Ok(max_error)
     }
 }
 

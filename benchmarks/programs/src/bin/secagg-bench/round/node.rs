@@ -32,7 +32,7 @@ struct Training {
     dir: PathBuf,
     node: u16,
     arithmetic: Arithmetic,
-    /// The model plus this node's step.
+    /// The global model plus this node's simulated local update.
     parameters: Vec<f32>,
     rng: SecretRng,
     /// The buffer of the previous sum, kept for reuse.
@@ -50,7 +50,7 @@ impl Vectors for Training {
         Ok(lanes)
     }
 
-    fn opened(&mut self, sum: Lanes) -> party::Result<()> {
+    fn receive_sum(&mut self, sum: Lanes) -> party::Result<()> {
         self.arithmetic
             .update_parameters(&sum, &mut self.parameters, self.node)
             .map_err(party::trial_error)?;
@@ -59,7 +59,7 @@ impl Vectors for Training {
     }
 }
 
-/// Runs a node of a run.
+/// Runs one node process of the benchmark.
 ///
 /// # Errors
 /// If the connection breaks, or anything the aggregator sends is refused.
@@ -86,7 +86,7 @@ async fn session(args: &NodeProcessArgs) -> Result<()> {
     };
     let mut party = Party::new(federation.node(args.node)?, base, training)?;
 
-    let credentials = NodeCredentials::load(&dir.join(plan::name(args.node)))?;
+    let credentials = NodeCredentials::load(&dir.join(plan::node_name(args.node)))?;
     let options = ClientOptions {
         connect_timeout: TIMEOUT,
         handshake_timeout: TIMEOUT,
@@ -94,7 +94,7 @@ async fn session(args: &NodeProcessArgs) -> Result<()> {
         keep_alive_timeout: TIMEOUT,
         ..ClientOptions::default()
     };
-    let endpoint = plan::endpoint(dir).context("the aggregator has no address")?;
+    let endpoint = plan::endpoint(dir).context("the aggregator has not published its address")?;
     let channel = connect(&endpoint, &credentials, &options).await?;
     let (to_server, outgoing) = mpsc::channel::<NodeFrame>(QUEUE_CAPACITY);
     to_server.send(hello().into()).await.context("no connection")?;
@@ -126,9 +126,9 @@ async fn session(args: &NodeProcessArgs) -> Result<()> {
     }
     let expected_rounds = plan.rounds + 1;
     ensure!(
-        party.certified == expected_rounds,
+        party.certified_rounds == expected_rounds,
         "the session ended after {} rounds of {expected_rounds}",
-        party.certified
+        party.certified_rounds
     );
     Ok(())
 }

@@ -17,7 +17,7 @@ use tributary_transport::{
 use crate::federation::{Federation, RoundSize};
 
 /// Validity of the run's certificates.
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const CERTIFICATE_VALIDITY: Duration = Duration::from_secs(24 * 3600);
 
 const PLAN: &str = "plan.json";
 const AUTHORITY: &str = "ca.pem";
@@ -58,17 +58,19 @@ impl Plan {
         self.federation()?;
         let now = SystemTime::now();
         let domain = TrustDomain::default();
-        let (ca, _key) = CertificateAuthority::create("secagg-bench", domain, now, DAY)?;
+        let (ca, _key) =
+            CertificateAuthority::create("secagg-bench", domain, now, CERTIFICATE_VALIDITY)?;
         fs::write(dir.join(AUTHORITY), ca.certificate_pem())?;
-        let own = folder(dir, "aggregator")?;
-        ca.issue_server(&["127.0.0.1"], DAY, now)?.save(&own)?;
+        let aggregator_dir = create_folder(dir, "aggregator")?;
+        ca.issue_server(&["127.0.0.1"], CERTIFICATE_VALIDITY, now)?.save(&aggregator_dir)?;
         for node in 0..self.size.nodes {
-            let agency = AgencyName::new(name(node))?;
+            let agency = AgencyName::new(node_name(node))?;
             let request = CertificateRequest::generate()?;
-            let chain_pem = ca.issue_agency(&request.request_der, &agency, DAY, now)?;
+            let chain_pem =
+                ca.issue_agency(&request.request_der, &agency, CERTIFICATE_VALIDITY, now)?;
             let ca_pem = ca.certificate_pem().to_owned();
             let credentials = NodeCredentials { ca_pem, chain_pem, key_pem: request.key_pem };
-            credentials.save(&folder(dir, agency.as_str())?)?;
+            credentials.save(&create_folder(dir, agency.as_str())?)?;
         }
         write_json(&dir.join(PLAN), self)
     }
@@ -100,7 +102,7 @@ pub fn random_seed() -> Result<String> {
 }
 
 /// Returns the name of a node, used for its certificate and its folder.
-pub fn name(node: u16) -> String {
+pub fn node_name(node: u16) -> String {
     format!("node-{node}")
 }
 
@@ -113,8 +115,8 @@ pub fn parse_node_index(name: &AgencyName) -> Option<u16> {
 ///
 /// # Errors
 /// If it cannot be read.
-pub fn authority(dir: &Path) -> Result<String> {
-    fs::read_to_string(dir.join(AUTHORITY)).context("cannot read the authority")
+pub fn read_ca_certificate(dir: &Path) -> Result<String> {
+    fs::read_to_string(dir.join(AUTHORITY)).context("cannot read the CA certificate")
 }
 
 /// Publishes the aggregator's address for the nodes.
@@ -122,7 +124,7 @@ pub fn authority(dir: &Path) -> Result<String> {
 /// # Errors
 /// If it cannot be written.
 pub fn publish_endpoint(dir: &Path, endpoint: &str) -> Result<()> {
-    replace(&dir.join(ENDPOINT), endpoint.as_bytes())
+    write_atomically(&dir.join(ENDPOINT), endpoint.as_bytes())
 }
 
 /// Returns the aggregator's address, once it is listening.
@@ -132,7 +134,7 @@ pub fn endpoint(dir: &Path) -> Option<String> {
 
 /// Returns the path of a node's report on its contribution to a round.
 pub fn report_path(dir: &Path, node: u16, round: u32) -> PathBuf {
-    dir.join(name(node)).join(format!("round-{round}.json"))
+    dir.join(node_name(node)).join(format!("round-{round}.json"))
 }
 
 /// Writes a JSON file atomically, because other processes read it.
@@ -140,7 +142,7 @@ pub fn report_path(dir: &Path, node: u16, round: u32) -> PathBuf {
 /// # Errors
 /// If it cannot be written.
 pub fn write_json(path: &Path, value: &impl Serialize) -> Result<()> {
-    replace(path, &serde_json::to_vec(value)?)
+    write_atomically(path, &serde_json::to_vec(value)?)
 }
 
 /// Reads a JSON file.
@@ -152,14 +154,14 @@ pub fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T> {
     serde_json::from_slice(&bytes).with_context(|| format!("cannot parse {}", path.display()))
 }
 
-fn replace(path: &Path, bytes: &[u8]) -> Result<()> {
-    let fresh = path.with_extension("new");
-    fs::write(&fresh, bytes)
-        .and_then(|()| fs::rename(&fresh, path))
+fn write_atomically(path: &Path, bytes: &[u8]) -> Result<()> {
+    let temporary = path.with_extension("new");
+    fs::write(&temporary, bytes)
+        .and_then(|()| fs::rename(&temporary, path))
         .with_context(|| format!("cannot write {}", path.display()))
 }
 
-fn folder(dir: &Path, name: &str) -> Result<PathBuf> {
+fn create_folder(dir: &Path, name: &str) -> Result<PathBuf> {
     let folder = dir.join(name);
     fs::create_dir(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     Ok(folder)

@@ -1,5 +1,5 @@
-//! Runs and times the key epoch and the rounds at the aggregator. A round lasts from its opening to its certificate;
-//! later checks are not timed.
+//! Runs and times the key epoch (pairwise key agreement) and the rounds at the aggregator. A round lasts from its
+//! opening to its certificate; later checks are not timed.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -28,7 +28,7 @@ pub struct RoundMeasurement {
     pub phases: BTreeMap<&'static str, f64>,
     /// Seconds spent in the state machine.
     pub machine_s: f64,
-    /// The largest difference between the mean and the exact one.
+    /// Largest absolute difference between the decoded mean and the unquantised mean.
     pub error: f64,
     /// Whether the sum matches the checksums that the nodes reported.
     pub exact: bool,
@@ -60,8 +60,8 @@ struct ActiveRound {
     phase_began: Instant,
     phases: BTreeMap<&'static str, f64>,
     machine_s: f64,
-    opened: Option<(PackedSum, f64)>,
-    certified: Option<ResultQc>,
+    sum_and_error: Option<(PackedSum, f64)>,
+    certificate: Option<ResultQc>,
 }
 
 impl Runner {
@@ -93,14 +93,14 @@ impl Runner {
     /// Sets up the key epoch and returns the duration in seconds.
     ///
     /// # Errors
-    /// If any node fails in it.
+    /// If key agreement fails for any node.
     pub fn set_up(&mut self) -> Result<f64> {
         let began = Instant::now();
         let empty_set = NodeSet::new(self.federation.size.nodes);
         let (mut machine, mut outputs) = ServerEpoch::open(&self.config, 1, empty_set);
         loop {
             if let Some(other) = self.hub.send(outputs)?.first() {
-                bail!("the epoch failed: {other:?}");
+                bail!("key agreement failed: {other:?}");
             }
             if machine.is_complete() {
                 break;
@@ -110,76 +110,79 @@ impl Runner {
         }
         self.epoch = machine.facts().cloned();
         let members = self.epoch.as_ref().map_or(0, |facts| facts.members.len());
-        ensure!(members == usize::from(self.federation.size.nodes), "only {members} members");
-        eprintln!("epoch: {:.3} s", began.elapsed().as_secs_f64());
+        ensure!(
+            members == usize::from(self.federation.size.nodes),
+            "only {members} nodes completed key agreement"
+        );
+        eprintln!("key agreement: {:.3} s", began.elapsed().as_secs_f64());
         Ok(began.elapsed().as_secs_f64())
     }
 
     /// Returns the quantisation step.
-    pub fn step(&self) -> f64 {
-        self.arithmetic.step()
+    pub fn quantisation_step(&self) -> f64 {
+        self.arithmetic.quantisation_step()
     }
 
     /// Runs one round with all nodes.
     ///
     /// # Errors
     /// On any deviation from a normal round, which would invalidate the measurement.
-    pub fn round(&mut self) -> Result<RoundMeasurement> {
-        let epoch = self.epoch.as_ref().context("no epoch")?;
+    pub fn run_round(&mut self) -> Result<RoundMeasurement> {
+        let epoch = self.epoch.as_ref().context("key agreement has not run yet")?;
         let view = self.context.view(&self.base_view);
         let cohort = NodeSet::full(self.federation.size.nodes);
         let began = Instant::now();
         let (opened, machine_s) = timed(|| ServerRound::open(&self.config, epoch, view, cohort));
         let (machine, outputs) = opened?;
-        let mut running = ActiveRound {
+        let mut active_round = ActiveRound {
             phase: machine.phase(),
             machine,
             began,
             phase_began: began,
             phases: BTreeMap::new(),
             machine_s,
-            opened: None,
-            certified: None,
+            sum_and_error: None,
+            certificate: None,
         };
-        self.handle_outputs(&mut running, outputs)?;
-        while running.certified.is_none() {
+        self.handle_outputs(&mut active_round, outputs)?;
+        while active_round.certificate.is_none() {
             let (node, message) = self.hub.next_message()?;
-            let (outputs, seconds) = timed(|| running.machine.handle(node, message));
-            running.machine_s += seconds;
-            running.record_phase_time();
-            self.handle_outputs(&mut running, outputs?)?;
+            let (outputs, seconds) = timed(|| active_round.machine.handle(node, message));
+            active_round.machine_s += seconds;
+            active_round.record_phase_time();
+            self.handle_outputs(&mut active_round, outputs?)?;
         }
-        self.finish_round(running)
+        self.finish_round(active_round)
     }
 
     fn handle_outputs(
         &mut self,
-        running: &mut ActiveRound,
+        active_round: &mut ActiveRound,
         outputs: Vec<ServerOutput>,
     ) -> Result<()> {
         for output in self.hub.send(outputs)? {
             match output {
                 ServerOutput::Opened { sum, sum_root, .. } => {
                     let error = self.model.apply(&self.arithmetic, &sum)?;
-                    running.opened = Some((sum, error));
+                    active_round.sum_and_error = Some((sum, error));
                     let state = state_from_sum(&sum_root);
-                    let (more, seconds) = timed(|| running.machine.provide_state(state));
-                    running.machine_s += seconds;
-                    running.record_phase_time();
-                    self.handle_outputs(running, more)?;
+                    let (more, seconds) = timed(|| active_round.machine.provide_state(state));
+                    active_round.machine_s += seconds;
+                    active_round.record_phase_time();
+                    self.handle_outputs(active_round, more)?;
                 }
-                ServerOutput::Certified(quorum) => running.certified = Some(quorum),
+                ServerOutput::Certified(quorum) => active_round.certificate = Some(quorum),
                 other => bail!("round {} failed: {other:?}", self.context.round),
             }
         }
         Ok(())
     }
 
-    fn finish_round(&mut self, running: ActiveRound) -> Result<RoundMeasurement> {
-        let round_s = running.began.elapsed().as_secs_f64();
+    fn finish_round(&mut self, active_round: ActiveRound) -> Result<RoundMeasurement> {
+        let round_s = active_round.began.elapsed().as_secs_f64();
         let round = self.context.round;
-        let quorum = running.certified.context("no certificate")?;
-        let (sum, error) = running.opened.context("no sum")?;
+        let quorum = active_round.certificate.context("no certificate")?;
+        let (sum, error) = active_round.sum_and_error.context("no sum")?;
         self.context =
             RoundContext { round: round + 1, state: quorum.state_hash, previous: quorum.digest() };
         let (mut expected, mut nodes_cpu) = (Checksums::default(), CpuTime::default());
@@ -192,7 +195,7 @@ impl Runner {
         }
         let exact = self.arithmetic.checksums_of_sum(&sum) == expected;
         eprintln!("round {round}: {round_s:.3} s, exact: {exact}, error {error:.2e}");
-        let ActiveRound { phases, machine_s, .. } = running;
+        let ActiveRound { phases, machine_s, .. } = active_round;
         Ok(RoundMeasurement {
             round_s,
             phases,
@@ -212,13 +215,13 @@ impl ActiveRound {
         if phase != self.phase {
             let now = Instant::now();
             let seconds = now.duration_since(self.phase_began).as_secs_f64();
-            *self.phases.entry(name(self.phase)).or_default() += seconds;
+            *self.phases.entry(phase_name(self.phase)).or_default() += seconds;
             (self.phase, self.phase_began) = (phase, now);
         }
     }
 }
 
-fn name(phase: ServerPhase) -> &'static str {
+fn phase_name(phase: ServerPhase) -> &'static str {
     match phase {
         ServerPhase::Committing => "committing",
         ServerPhase::Training => "training",

@@ -21,7 +21,7 @@ use super::plan;
 
 /// Capacity of each node's outgoing queue: enough for the chunks of a 2^32-byte sum and the preceding frames. The
 /// queues share the bytes.
-pub const OUTBOX: usize = 20_000;
+pub const OUTBOX_CAPACITY: usize = 20_000;
 
 /// An event that a session sends to the state machine's thread.
 pub enum Event {
@@ -33,7 +33,7 @@ pub enum Event {
     Closed(NodeIndex, String),
 }
 
-/// The federation's service.
+/// The gRPC service that accepts the nodes' sessions.
 pub struct Sessions {
     /// Channel to the state machine's thread.
     pub events: mpsc::Sender<Event>,
@@ -49,7 +49,9 @@ pub struct NoEnrolment;
 #[tonic::async_trait]
 impl Enrolment for NoEnrolment {
     async fn enrol(&self, _: Request<EnrolRequest>) -> Result<Response<EnrolReply>, Status> {
-        Err(Status::unimplemented("the run's certificates are already made"))
+        Err(Status::unimplemented(
+            "enrolment is disabled: the benchmark issues all certificates in advance",
+        ))
     }
 }
 
@@ -67,7 +69,7 @@ impl Federation for Sessions {
         let Some(Ok(FromNode::Hello(_))) = hello else {
             return Err(Status::invalid_argument("the first frame must be a hello"));
         };
-        let (outbox, outgoing) = mpsc::channel(OUTBOX);
+        let (outbox, outgoing) = mpsc::channel(OUTBOX_CAPACITY);
         let stopping = |_| Status::unavailable("the aggregator is stopping");
         self.events.send(Event::Opened(node, outbox)).await.map_err(stopping)?;
         tokio::spawn(forward(node, incoming, self.events.clone(), self.limits));
@@ -86,7 +88,7 @@ async fn forward(
     events: mpsc::Sender<Event>,
     limits: Limits,
 ) {
-    let why = loop {
+    let reason = loop {
         let frame = match incoming.message().await {
             Ok(Some(frame)) => frame,
             Ok(None) => break "it closed the session".to_owned(),
@@ -94,20 +96,20 @@ async fn forward(
         };
         let event = match parse(node, frame, &limits) {
             Ok(event) => event,
-            Err(why) => break why,
+            Err(reason) => break reason,
         };
         if events.send(event).await.is_err() {
             return;
         }
     };
     // The receiver is dropped once the run is over.
-    let _ = events.send(Event::Closed(node, why)).await;
+    let _ = events.send(Event::Closed(node, reason)).await;
 }
 
 fn parse(node: NodeIndex, frame: NodeFrame, limits: &Limits) -> Result<Event, String> {
     let frame = match FromNode::try_from(frame) {
         Ok(FromNode::Secagg(Secagg { frame, .. })) => frame,
-        Ok(other) => return Err(format!("sent {other:?}")),
+        Ok(other) => return Err(format!("it sent an unexpected message: {other:?}")),
         Err(error) => return Err(error.to_string()),
     };
     let message = NodeMessage::decode(&frame, limits).map_err(|error| error.to_string())?;

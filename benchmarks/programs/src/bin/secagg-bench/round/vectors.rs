@@ -1,4 +1,5 @@
-//! The vectors of a benchmark round, and the conversion between parameters and lanes that all parties use.
+//! The vectors of a benchmark round, and the conversion between parameters and lanes (integers modulo `2^bits`) that
+//! all parties use.
 //!
 //! A node contributes the global model plus its own step, which alternates between 0.005 and 0.015 per parameter (0.01
 //! on average). The next model is the mean of the contributions. The aggregator can therefore compute the exact mean
@@ -56,15 +57,15 @@ impl Arithmetic {
     /// Chooses the finest quantisation step for which `rounds` rounds fit the ring.
     pub fn new(size: &RoundSize, bits: LaneBits, rounds: u32) -> Self {
         let clamp = ((1i64 << (bits.bits() - 1)) - 1) / i64::from(size.nodes.max(1));
-        // The first model lies within 0.1, and every round adds at most the larger step.
-        let largest = 0.1 + f64::from(rounds + 2) * f64::from(STEPS[1]);
-        let scale = clamp as f64 / largest;
+        // The initial parameters lie in `[-0.1, 0.1]`, and every round adds at most the larger step size.
+        let max_magnitude = 0.1 + f64::from(rounds + 2) * f64::from(STEPS[1]);
+        let scale = clamp as f64 / max_magnitude;
         let factor = 1.0 / (scale * f64::from(size.nodes.max(1)));
         Self { bits, nodes: size.nodes, clamp, scale, factor }
     }
 
     /// Returns the quantisation step.
-    pub fn step(&self) -> f64 {
+    pub fn quantisation_step(&self) -> f64 {
         1.0 / self.scale
     }
 
@@ -103,12 +104,16 @@ impl Arithmetic {
         (lanes, checks)
     }
 
-    /// Replaces a node's parameters by the mean that a sum stands for, plus its own step.
+    /// Replaces a node's parameters by the mean that `sum` encodes, plus the node's local step.
     ///
     /// # Errors
-    /// If the sum is of another length.
+    /// If the sum and the parameters differ in length.
     pub fn update_parameters(&self, sum: &Lanes, parameters: &mut [f32], node: u16) -> Result<()> {
-        ensure!(sum.len() == parameters.len(), "a sum of {} lanes", sum.len());
+        ensure!(
+            sum.len() == parameters.len(),
+            "the sum has an unexpected length of {} lanes",
+            sum.len()
+        );
         let steps = steps_of(node);
         match sum {
             Lanes::Narrow(words) => self.update_from_words(words, parameters, steps),
@@ -122,7 +127,11 @@ impl Arithmetic {
     /// # Errors
     /// If the sum and the model differ in length.
     pub fn apply(&self, sum: &Lanes, model: &mut [f32]) -> Result<f64> {
-        ensure!(sum.len() == model.len(), "a sum of {} lanes", sum.len());
+        ensure!(
+            sum.len() == model.len(),
+            "the sum has an unexpected length of {} lanes",
+            sum.len()
+        );
         Ok(match sum {
             Lanes::Narrow(words) => self.apply_words(words, model),
             Lanes::Wide(words) => self.apply_words(words, model),
@@ -147,13 +156,13 @@ impl Arithmetic {
 
     /// Adds another vector's checksums to `checks`.
     pub fn add_checksums(&self, checks: &mut Checksums, other: &Checksums) {
-        let mask = self.mask();
-        let pairs = |a: &mut Vec<u32>, b: &[u32]| {
+        let mask = self.lane_bitmask();
+        let add_elementwise = |a: &mut Vec<u32>, b: &[u32]| {
             a.resize(b.len(), 0);
             a.iter_mut().zip(b).for_each(|(a, b)| *a = a.wrapping_add(*b) & mask);
         };
-        pairs(&mut checks.chunks, &other.chunks);
-        pairs(&mut checks.samples, &other.samples);
+        add_elementwise(&mut checks.chunks, &other.chunks);
+        add_elementwise(&mut checks.samples, &other.samples);
     }
 
     fn update_from_words<W: Copy + Into<u32>>(
@@ -164,7 +173,7 @@ impl Arithmetic {
     ) {
         let (word_groups, last_words) = words.as_chunks::<GROUP>();
         let (value_groups, last_values) = parameters.as_chunks_mut::<GROUP>();
-        let next = |i: usize, word: W| self.mean(word.into()) as f32 + steps[i % 2];
+        let next = |i: usize, word: W| self.decode_mean(word.into()) as f32 + steps[i % 2];
         for (words, values) in word_groups.iter().zip(value_groups) {
             for i in 0..GROUP {
                 values[i] = next(i, words[i]);
@@ -191,10 +200,13 @@ impl Arithmetic {
         checks: &mut Checksums,
     ) {
         let total = |chunk: &[W]| chunk.iter().fold(0u32, |sum, w| sum.wrapping_add((*w).into()));
-        checks.chunks.extend(words.chunks(CHUNK_LANES).map(|chunk| total(chunk) & self.mask()));
+        checks
+            .chunks
+            .extend(words.chunks(CHUNK_LANES).map(|chunk| total(chunk) & self.lane_bitmask()));
         let count = SAMPLES.min(length);
-        let inside = (0..count).filter_map(|k| words.get((k * length / count).checked_sub(first)?));
-        checks.samples.extend(inside.map(|word| (*word).into() & self.mask()));
+        let sampled_words =
+            (0..count).filter_map(|k| words.get((k * length / count).checked_sub(first)?));
+        checks.samples.extend(sampled_words.map(|word| (*word).into() & self.lane_bitmask()));
     }
 
     /// Processes groups of eight parameters, so that the compiler vectorises the loop.
@@ -202,18 +214,18 @@ impl Arithmetic {
         let (word_groups, last_words) = words.as_chunks::<GROUP>();
         let (value_groups, last_values) = model.as_chunks_mut::<GROUP>();
         let weights = self.weights();
-        let mut largest = [0.0f64; GROUP];
+        let mut max_errors = [0.0f64; GROUP];
         for (words, values) in word_groups.iter().zip(value_groups) {
             for i in 0..GROUP {
                 let error = self.apply_word(words[i].into(), &mut values[i], weights[i % 2]);
-                largest[i] = if error > largest[i] { error } else { largest[i] };
+                max_errors[i] = if error > max_errors[i] { error } else { max_errors[i] };
             }
         }
         for (i, (word, value)) in last_words.iter().zip(last_values).enumerate() {
             let error = self.apply_word((*word).into(), value, weights[i % 2]);
-            largest[i] = largest[i].max(error);
+            max_errors[i] = max_errors[i].max(error);
         }
-        largest.into_iter().fold(0.0, f64::max)
+        max_errors.into_iter().fold(0.0, f64::max)
     }
 
     /// Returns the fraction of nodes that take each step, at even and at odd indices.
@@ -226,18 +238,18 @@ impl Arithmetic {
     fn apply_word(&self, word: u32, value: &mut f32, weights: [f64; 2]) -> f64 {
         let exact =
             weights[0] * f64::from(*value + STEPS[0]) + weights[1] * f64::from(*value + STEPS[1]);
-        let mean = self.mean(word);
+        let mean = self.decode_mean(word);
         *value = mean as f32;
         (mean - exact).abs()
     }
 
     #[inline(always)]
-    fn mean(&self, word: u32) -> f64 {
-        let unused = 32 - u32::from(self.bits.bits());
-        f64::from((word << unused) as i32 >> unused) * self.factor
+    fn decode_mean(&self, word: u32) -> f64 {
+        let unused_bits = 32 - u32::from(self.bits.bits());
+        f64::from((word << unused_bits) as i32 >> unused_bits) * self.factor
     }
 
-    fn mask(&self) -> u32 {
+    fn lane_bitmask(&self) -> u32 {
         u32::MAX >> (32 - u32::from(self.bits.bits()))
     }
 }
@@ -279,7 +291,7 @@ mod tests {
             };
             assert_eq!(arithmetic.checksums_of_sum(&PackedSum::from_lanes(bits, &sum)), expected);
             let mut next = model.clone();
-            assert!(arithmetic.apply(&sum, &mut next).unwrap() < arithmetic.step());
+            assert!(arithmetic.apply(&sum, &mut next).unwrap() < arithmetic.quantisation_step());
             for node in 0..2 {
                 let mut local_model = model.clone();
                 arithmetic.update_parameters(&sum, &mut local_model, node).unwrap();
@@ -289,7 +301,9 @@ mod tests {
                 words[69_999] = words[69_999].wrapping_add(30);
                 assert_ne!(arithmetic.checksums(&sum), expected);
                 next = model;
-                assert!(arithmetic.apply(&sum, &mut next).unwrap() > arithmetic.step());
+                assert!(
+                    arithmetic.apply(&sum, &mut next).unwrap() > arithmetic.quantisation_step()
+                );
             }
         }
     }

@@ -1,5 +1,5 @@
-//! Tests of SQL queries at real agencies: each is charged once, one whose policy forbids the query is left out, and the
-//! answer can be verified.
+//! Tests of SQL queries with real daemons: each agency's privacy budget is charged once, an agency whose policy forbids
+//! the query is excluded, and the answer can be verified.
 
 #![allow(clippy::unwrap_used)]
 
@@ -30,7 +30,7 @@ category = { values = ["red", "green", "blue"] }
 "#;
 
 /// Policy section that approves queries automatically.
-const AUTOMATIC: &str = r#"
+const AUTO_APPROVAL: &str = r#"
 [approval.auto]
 datasets = ["toy"]
 modes = ["record"]
@@ -58,12 +58,12 @@ fn prepare(node: &Node, allows_queries: bool) {
             }
         };
         let policy: String = policy.lines().map(line).collect();
-        policy.replace("required = false", "required = true") + AUTOMATIC
+        policy.replace("required = false", "required = true") + AUTO_APPROVAL
     });
 }
 
 /// Returns the row count and the sum of `x1` per kind, over the first `agencies` tables.
-fn truth(agencies: u64) -> BTreeMap<String, (f64, f64)> {
+fn exact_totals(agencies: u64) -> BTreeMap<String, (f64, f64)> {
     let mut kinds: BTreeMap<String, (f64, f64)> = BTreeMap::new();
     for seed in 0..agencies {
         for line in table(seed, RECORDS).lines().skip(1) {
@@ -76,7 +76,7 @@ fn truth(agencies: u64) -> BTreeMap<String, (f64, f64)> {
     kinds
 }
 
-/// The job that an answer names.
+/// Extracts the job identifier from a query's output.
 pub(super) fn job_of(output: &str) -> String {
     let words = output.split_whitespace().rev().filter(|word| word.starts_with("query-"));
     words.map(|word| word.trim_matches(['.', ',', ':'])).next().unwrap().to_owned()
@@ -90,16 +90,21 @@ fn agencies_answer_a_query_and_are_charged_once() {
     federation.serve_nodes();
     let root = federation.root().to_owned();
     let ada = person(&federation.aggregator, &root, "researcher", "ada");
-    let ask = |more: &[&str]| call_with_identity(&ada, &[&["query", QUERY][..], more].concat());
+    let ask = |extra_arguments: &[&str]| {
+        call_with_identity(&ada, &[&["query", QUERY][..], extra_arguments].concat())
+    };
 
     // Dataset cards and sessions appear shortly after the nodes start.
-    let plan = eventually("everybody can be asked", SHORT_TIMEOUT, || {
+    let plan = eventually("every agency is available for queries", SHORT_TIMEOUT, || {
         let Outcome { code, stdout, stderr, .. } = ask(&["--plan"]);
         let complete = code == Some(0) && !stderr.contains("without");
         if complete { Ok(stdout) } else { Err(stderr) }
     });
     expect_words("plan", &plan, &["for each kind (red, green, blue)", "0.36 % of a budget"]);
-    assert!(federation.nodes.iter().all(|node| node.charges().is_empty()), "a plan is free");
+    assert!(
+        federation.nodes.iter().all(|node| node.charges().is_empty()),
+        "--plan must not spend budget"
+    );
 
     let first = ask(&["--format", "json"]);
     let refused = "wary: it refuses (policy-operation";
@@ -107,14 +112,14 @@ fn agencies_answer_a_query_and_are_charged_once() {
     expect_words("query", &output, &["asking 6 agencies", refused, "asking 5 agencies"]);
     expect_words("query", &output, &["5 of 6 agencies. Cost to each agency: 0.36 %"]);
     let rows: Vec<Value> = serde_json::from_str(&json).unwrap();
-    let truth = truth(5);
+    let truth = exact_totals(5);
     for row in &rows[..3] {
         let (count, sum) = truth[row["kind"].as_str().unwrap()];
         for (name, exact) in [("n", count), ("x", sum / count)] {
-            let number = |end: &str| row[format!("{name}{end}")].as_f64().unwrap();
-            let half = (number("_high") - number("_low")) / 2.0;
+            let number = |suffix: &str| row[format!("{name}{suffix}")].as_f64().unwrap();
+            let half_width = (number("_high") - number("_low")) / 2.0;
             // A 95 % interval misses once in twenty times, so allow three times its width.
-            assert!((number("") - exact).abs() < 3.0 * half, "{name} is {exact}: {row}");
+            assert!((number("") - exact).abs() < 3.0 * half_width, "{name} is {exact}: {row}");
         }
     }
 
@@ -131,15 +136,15 @@ fn agencies_answer_a_query_and_are_charged_once() {
 
     // A repeated query is answered from the store, also for other users.
     let bob = person(&federation.aggregator, &root, "researcher", "bob");
-    let again = call_with_identity(&bob, &["query", "--format", "json", QUERY]);
-    expect_words("again", &again.stderr, &[&job, "the stored answer", "--again"]);
-    assert_eq!(again.ok(), json);
-    let back = federation.aggregator.call(&["query", "--job", &job, "--format", "json"]);
-    assert_eq!(back.ok(), json);
+    let cached = call_with_identity(&bob, &["query", "--format", "json", QUERY]);
+    expect_words("again", &cached.stderr, &[&job, "the stored answer", "--again"]);
+    assert_eq!(cached.ok(), json);
+    let fetched_by_id = federation.aggregator.call(&["query", "--job", &job, "--format", "json"]);
+    assert_eq!(fetched_by_id.ok(), json);
     assert!(federation.nodes.iter().all(|node| node.charges().len() <= 1));
-    let anew = ask(&["--again", "--format", "json"]);
-    assert_ne!(job_of(&anew.stderr), job);
-    assert_ne!(anew.ok(), json, "with other noise");
+    let rerun = ask(&["--again", "--format", "json"]);
+    assert_ne!(job_of(&rerun.stderr), job);
+    assert_ne!(rerun.ok(), json, "--again must use fresh noise");
     federation.node("north").settled_budget("toy");
     assert_eq!(federation.node("north").charges().len(), 2);
 }
@@ -157,10 +162,14 @@ fn rejected_query_reports_the_reason() {
     federation.serve_nodes();
     let ask = |sql: &str| federation.aggregator.call(&["query", sql]);
     ask("SELECT MAX(x1) FROM toy").refused(&["line 1, column 8: MAX shows a single record"]);
-    let few = ["1 agency can be asked about toy", "east: it has published no card"];
+    let expected_messages = ["1 agency can be queried for toy", "east: it has published no card"];
     eventually("one agency has a card", SHORT_TIMEOUT, || {
         let output = ask("SELECT COUNT(*) FROM toy").stderr;
-        if few.iter().all(|part| output.contains(part)) { Ok(()) } else { Err(output) }
+        if expected_messages.iter().all(|part| output.contains(part)) {
+            Ok(())
+        } else {
+            Err(output)
+        }
     });
     ask("SELECT COUNT(*) FROM tay").refused(&["no agency has a dataset tay; did you mean toy?"]);
 }

@@ -11,15 +11,15 @@ use tributary_tests::python;
 
 #[test]
 fn query_answers_match_duckdb() {
-    agrees("compare_duckdb.py");
+    assert_no_disagreement("compare_duckdb.py");
 }
 
 #[test]
 fn an_answer_does_not_depend_on_how_agencies_write_their_values() {
-    agrees("compare_spellings.py");
+    assert_no_disagreement("compare_spellings.py");
 }
 
-fn agrees(script: &str) {
+fn assert_no_disagreement(script: &str) {
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let Some(python) = python::interpreter_with("duckdb", "duckdb.txt", temporary) else { return };
     let script = python::folder().join(script);

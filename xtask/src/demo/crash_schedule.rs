@@ -5,7 +5,8 @@
 pub struct CrashPlan {
     /// The agency whose node is killed.
     pub victim: String,
-    /// Finished rounds when it is killed and when it is started again: as planned, and then as it happened.
+    /// Numbers of finished rounds at which the node is killed (`kill_at`) and restarted (`restart_at`). Each holds the
+    /// planned value until the action happens, and the actual value afterwards.
     pub kill_at: u32,
     pub restart_at: u32,
     /// The last action taken.
@@ -22,11 +23,10 @@ pub enum Action {
 }
 
 impl CrashPlan {
-    /// A plan for these agencies (largest first) and rounds; none if a round could not survive
-    /// the loss of one agency, or if there are too few rounds to see it leave and return.
+    /// Plans a crash for these agencies (largest first) and rounds. Returns `None` if a round could not tolerate one
+    /// dropout, or if there are too few rounds for the node to drop out and rejoin.
     ///
-    /// The victim is the smallest but one agency of at least five, so that the largest share of
-    /// the data keeps flowing.
+    /// The victim is the second smallest of at least five agencies, so that most of the data stays available.
     pub fn plan(agencies: &[String], rounds: u32) -> Option<Self> {
         if agencies.len() < 5 || rounds < 8 {
             return None;
