@@ -1,0 +1,154 @@
+//! Predictions and errors for numeric and count targets, in the label's original unit.
+//!
+//! Results computed on an agency's records are sensitive. This module is independent of rounds and noise.
+
+use tributary_job::evaluation::{REGRESSION_LEN, regression_contribution};
+use tributary_job::{LabelScale, Normalisation};
+
+use crate::scoring::evaluation::{Evaluation, predict};
+use crate::trainer::{Trainer, TrainerError};
+use tributary_data::dataset::Dataset;
+
+/// Regression errors on a set of records, in the label's original unit.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct RegressionErrors {
+    /// Mean absolute error.
+    pub absolute: f64,
+    /// Fraction of a constant model's loss that the model explains: R squared for a continuous target, or the explained
+    /// deviance relative to a constant rate for counts. `None` if the constant model's loss is zero.
+    pub explained: Option<f64>,
+    /// Mean loss of the constant model.
+    pub constant_loss: f64,
+}
+
+/// Labels and predictions of a set of records, with the label scale of the training data.
+struct Predictions {
+    scale: LabelScale,
+    exposures: Option<Vec<f64>>,
+    labels: Vec<f64>,
+    predicted: Vec<f64>,
+}
+
+impl Predictions {
+    fn compute(
+        trainer: &mut dyn Trainer,
+        parameters: &[f32],
+        dataset: &Dataset,
+        rows: &[u32],
+        normalisation: &Normalisation,
+    ) -> Result<Option<Self>, TrainerError> {
+        let Some(scale) = dataset.label_scale(normalisation) else { return Ok(None) };
+        let outputs = predict(trainer, parameters, dataset, rows, normalisation)?;
+        let exposures = dataset.exposures(rows);
+        let predicted = to_label_units(&scale, &outputs, exposures.as_deref());
+        let labels = dataset.labels(rows).into_iter().map(f64::from).collect();
+        Ok(Some(Self { scale, exposures, labels, predicted }))
+    }
+
+    fn exposure(&self, index: usize) -> Option<f64> {
+        self.exposures.as_ref()?.get(index).copied()
+    }
+}
+
+/// Converts model outputs to the label's original unit. With exposures, the results are expected counts.
+#[must_use]
+pub fn to_label_units(scale: &LabelScale, outputs: &[f32], exposures: Option<&[f64]>) -> Vec<f64> {
+    let exposure = |index: usize| exposures.and_then(|all| all.get(index)).copied();
+    outputs
+        .iter()
+        .enumerate()
+        .map(|(index, output)| scale.prediction(*output, exposure(index)))
+        .collect()
+}
+
+/// Returns a model's mean loss and [`RegressionErrors`] on records with a continuous or count target.
+///
+/// # Errors
+/// As [`Trainer::predict`].
+pub(crate) fn evaluate(
+    trainer: &mut dyn Trainer,
+    parameters: &[f32],
+    dataset: &Dataset,
+    rows: &[u32],
+    normalisation: &Normalisation,
+) -> Result<Evaluation, TrainerError> {
+    let predictions = Predictions::compute(trainer, parameters, dataset, rows, normalisation)?;
+    Ok(predictions.map_or_else(Evaluation::default, |predictions| compute_metrics(&predictions)))
+}
+
+/// Evaluates given predictions, which are in the label's original unit.
+pub(crate) fn evaluate_predictions(
+    dataset: &Dataset,
+    rows: &[u32],
+    predicted: Vec<f64>,
+) -> Evaluation {
+    let Some(scale) = dataset.label_scale(&Normalisation::identity(0)) else {
+        return Evaluation::default();
+    };
+    let labels = dataset.labels(rows).into_iter().map(f64::from).collect();
+    compute_metrics(&Predictions { scale, exposures: dataset.exposures(rows), labels, predicted })
+}
+
+fn compute_metrics(predictions: &Predictions) -> Evaluation {
+    let count = predictions.labels.len();
+    let mut evaluation = Evaluation { records: count, ..Evaluation::default() };
+    if count == 0 {
+        return evaluation;
+    }
+    // Fit the best constant to the evaluated records.
+    let exposure = |index: usize| predictions.exposure(index).unwrap_or(1.0);
+    let total_exposure: f64 = (0..count).map(exposure).sum();
+    let constant = predictions.labels.iter().sum::<f64>() / total_exposure;
+    let (mut absolute, mut loss, mut constant_loss) = (0.0, 0.0, 0.0);
+    for (index, (label, predicted)) in
+        predictions.labels.iter().zip(&predictions.predicted).enumerate()
+    {
+        let error = predictions.scale.error(*predicted, *label);
+        absolute += error.absolute;
+        loss += error.loss;
+        constant_loss += predictions.scale.error(constant * exposure(index), *label).loss;
+    }
+    let records = count as f64;
+    evaluation.log_loss = Some(loss / records);
+    let explained = (constant_loss > 0.0).then(|| 1.0 - loss / constant_loss);
+    evaluation.errors = Some(RegressionErrors {
+        absolute: absolute / records,
+        explained,
+        constant_loss: constant_loss / records,
+    });
+    evaluation
+}
+
+/// Returns each record's contribution to an evaluation round: see [`regression_contribution`].
+///
+/// # Errors
+/// As [`Trainer::predict`].
+pub(crate) fn contributions(
+    trainer: &mut dyn Trainer,
+    parameters: &[f32],
+    dataset: &Dataset,
+    rows: &[u32],
+    normalisation: &Normalisation,
+) -> Result<Vec<[f64; REGRESSION_LEN]>, TrainerError> {
+    let Some(predictions) =
+        Predictions::compute(trainer, parameters, dataset, rows, normalisation)?
+    else {
+        return Ok(Vec::new());
+    };
+    let (scale, loss_normaliser) = (predictions.scale, predictions.scale.loss_normaliser());
+    let records = predictions.labels.iter().zip(&predictions.predicted).enumerate();
+    let record_contribution = |(index, (label, predicted)): (usize, (&f64, &f64))| {
+        let error = scale.error(*predicted, *label);
+        let constant_error =
+            scale.error(scale.constant_prediction(predictions.exposure(index)), *label);
+        regression_contribution(
+            error.absolute / scale.deviation,
+            error.loss / loss_normaliser,
+            constant_error.loss / loss_normaliser,
+        )
+    };
+    Ok(records.map(record_contribution).collect())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,327 @@
+//! The `/ask` page for SQL queries. It shows a query's cost and accuracy first, and then a button that submits it.
+//!
+//! The form's input is part of the URL, so that users can return to it and edit it.
+
+use std::sync::Arc;
+
+use axum::Form;
+use axum::extract::Query;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Redirect, Response};
+use maud::{Markup, html};
+use tributary_control_plane::catalogue::{self, Entry};
+use tributary_control_plane::jobs::job_names;
+use tributary_control_plane::project_file::NO_PROJECT;
+use tributary_control_plane::query::driver::Reuse;
+use tributary_control_plane::query::{DEFAULT_NOISE, format_agency_count};
+use tributary_control_plane::studies::{self, StudyStatus};
+use tributary_render::forms::{self, Field};
+use tributary_render::radio_buttons;
+
+use super::{answer, preview, study_hint};
+use crate::content::query_form::{self, ANY_STUDY, NewQuery, QueryForm, QueryPreview};
+use crate::pages::fields::{field_with_error, hint, mark_invalid};
+use crate::pages::projects;
+use crate::request::error::{FieldError, PortalError};
+use crate::request::page_content::{ErrorPage, PageContent};
+use crate::request::throttle::run_throttled;
+use crate::request::visitor::Visitor;
+
+/// Maximum length of a query in the form, so that it fits in a URL.
+const MAX_SQL_CHARS: u32 = 4000;
+
+/// Renders the form, followed by the query's cost or its stored answer.
+///
+/// # Errors
+/// Fails if the store cannot be read.
+pub async fn page(
+    visitor: Visitor,
+    Query(fields): Query<Vec<(String, String)>>,
+    Query(input): Query<QueryForm>,
+) -> Result<PageContent, ErrorPage> {
+    // An empty `study` parameter is an explicit choice of no study; an absent one is not.
+    let is_study_unset = !fields.iter().any(|(name, _)| name == "study");
+    let (view, is_empty) = (visitor.view(), input.sql.trim().is_empty());
+    let studies = studies::all(&view).await?;
+    let entries = Arc::new(if is_empty { Vec::new() } else { catalogue::all(&view).await? });
+    let own_studies = approved_studies(&visitor, studies.clone());
+    let input = with_study(&own_studies, &entries, input, is_study_unset);
+    if is_empty {
+        return render_page(&visitor, &own_studies, &input, None, &intro_note()).await;
+    }
+    let (task_visitor, task_input, known) = (visitor.clone(), input.clone(), entries.clone());
+    let prepared = run_throttled(async move {
+        let prepared_query = query_form::prepare_query(&task_visitor, &task_input, &known).await?;
+        query_form::preview_query(&task_visitor, prepared_query, &known, Reuse::Allowed).await
+    });
+    let preview_markup = match prepared.await? {
+        Ok(QueryPreview::Known { job, is_done: true }) => {
+            let job = job_names::find_by_id(&visitor.view(), &job).await?;
+            let again = answer::repeat_button(&visitor, &job.id, answer::REPEAT_LABEL);
+            let known = answer::render_answer(&visitor, job, &entries).await?;
+            html! {
+                p { "This query was run before: here is the answer, at no further cost." }
+                (known)
+                (again)
+            }
+        }
+        Ok(QueryPreview::Known { job, .. }) => html! {
+            p { "This query has been submitted already: " a href={ "/answers/" (job) } { "wait for its answer" } "." }
+        },
+        Ok(QueryPreview::New(new_query)) => {
+            let study_suggestion = study_hint::before_submission(
+                &visitor,
+                &new_query.spec,
+                &input,
+                &studies,
+                &entries,
+            );
+            html! { (study_suggestion) (costs(&new_query, &input, visitor.require_member()?.1)) }
+        }
+        Err(PortalError::Field(field_error)) => {
+            return render_page(
+                &visitor,
+                &own_studies,
+                &input,
+                Some(&field_error),
+                &Markup::default(),
+            )
+            .await;
+        }
+        Err(PortalError::Other(problem)) => return Err(problem),
+    };
+    // The form's action scrolls to this anchor, which is below the fold in most windows.
+    let preview_markup = html! { div id="costs" { (preview_markup) } };
+    render_page(&visitor, &own_studies, &input, None, &preview_markup).await
+}
+
+/// Submits the query and redirects to its answer page.
+///
+/// # Errors
+/// If the user's queue quota is reached, or on a store error.
+pub async fn submit(visitor: Visitor, Form(input): Form<QueryForm>) -> Result<Response, ErrorPage> {
+    let (task_visitor, view, task_input) = (visitor.clone(), visitor.view(), input.clone());
+    let done = run_throttled(async move {
+        let prepared_query =
+            query_form::prepare_query(&task_visitor, &task_input, &catalogue::all(&view).await?)
+                .await?;
+        query_form::submit_query(&task_visitor, prepared_query, Reuse::Allowed).await
+    });
+    match done.await? {
+        Ok(job) => Ok(Redirect::to(&format!("/answers/{job}")).into_response()),
+        Err(PortalError::Field(field_error)) => {
+            let own_studies = approved_studies(&visitor, studies::all(&visitor.view()).await?);
+            let content =
+                render_page(&visitor, &own_studies, &input, Some(&field_error), &Markup::default())
+                    .await?;
+            Ok(PageContent { status: StatusCode::BAD_REQUEST, ..content }.into_response())
+        }
+        Err(PortalError::Other(problem)) => Err(problem),
+    }
+}
+
+/// Returns the URL of the form, prefilled with `sql`.
+pub fn form_url(sql: &str) -> String {
+    let percent_encode = |byte: u8| match byte {
+        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'_' | b'-' | b'.' => {
+            char::from(byte).to_string()
+        }
+        _ => format!("%{byte:02X}"),
+    };
+    format!("/ask?sql={}", sql.bytes().map(percent_encode).collect::<String>())
+}
+
+/// The visitor's own studies that some agency has approved.
+fn approved_studies(visitor: &Visitor, mut own_studies: Vec<StudyStatus>) -> Vec<StudyStatus> {
+    own_studies.retain(|study| {
+        !study.is_over && visitor.owns(&study.submitter) && !study.approved().is_empty()
+    });
+    own_studies
+}
+
+/// Preselects the study that covers the query, unless the user has made a choice.
+fn with_study(
+    own_studies: &[StudyStatus],
+    entries: &[Entry],
+    input: QueryForm,
+    is_study_unset: bool,
+) -> QueryForm {
+    if !is_study_unset && input.study != ANY_STUDY {
+        return input;
+    }
+    let study = if own_studies.is_empty() {
+        String::new()
+    } else if input.sql.trim().is_empty() {
+        ANY_STUDY.to_owned()
+    } else {
+        query_form::covering_study(own_studies, &input, entries)
+            .map(|study| study.hash.clone())
+            .unwrap_or_default()
+    };
+    QueryForm { study, ..input }
+}
+
+async fn render_page(
+    visitor: &Visitor,
+    own_studies: &[StudyStatus],
+    input: &QueryForm,
+    field_error: Option<&FieldError>,
+    preview_markup: &Markup,
+) -> Result<PageContent, ErrorPage> {
+    let problem = field_error
+        .filter(|field_error| field_error.field == "project")
+        .map(|field_error| field_error.problem.as_str());
+    let project = projects::field(&visitor.view(), &input.project, problem).await?;
+    Ok(PageContent::new(
+        "Run a query",
+        html! { (form(input, field_error, own_studies, &project)) (preview_markup) },
+    ))
+}
+
+fn intro_note() -> Markup {
+    html! {
+        p.note {
+            "The page of each dataset in the " a href="/catalogue" { "catalogue" }
+            " has its columns and an example query."
+        }
+    }
+}
+
+fn form(
+    input: &QueryForm,
+    field_error: Option<&FieldError>,
+    own_studies: &[StudyStatus],
+    project: &Markup,
+) -> Markup {
+    let problem = |field: &str| {
+        let field_error = field_error.filter(|field_error| field_error.field == field);
+        field_error.map(|field_error| field_error.problem.as_str())
+    };
+    let sql = Field {
+        name: "sql",
+        label: "Query",
+        hint: "One SELECT over one dataset: counts, sums, means and more, by groups. Single rows are never shown.",
+        value: &input.sql,
+    };
+    let within = Field {
+        name: "within",
+        label: "Accuracy in rows",
+        hint: "A count is this accurate with 95 % probability. Leave it empty for the default noise.",
+        value: &input.within,
+    };
+    let noise_hint = format!(
+        "{DEFAULT_NOISE} if both are empty. Twice the noise costs a quarter as much and doubles the error."
+    );
+    let noise = Field {
+        name: "noise",
+        label: "Or noise multiplier",
+        hint: &noise_hint,
+        value: &input.noise,
+    };
+    let person = Field {
+        name: "person",
+        label: "Column with the person identifier",
+        hint: "Ask the contact on the dataset card for its name.",
+        value: &input.person,
+    };
+    html! {
+        // This form changes nothing, so it needs no CSRF token.
+        form action="/ask#costs" {
+            (field_with_error(sql, problem("sql"), |field| field.limited_text_area(6, MAX_SQL_CHARS)))
+            (field_error.and_then(|field_error| highlight_error(&input.sql, field_error.position?)).unwrap_or_default())
+            (field_with_error(within, problem("within"), |field| field.text_input()))
+            (field_with_error(noise, problem("noise"), |field| field.text_input()))
+            @if !input.person.is_empty() || problem("person").is_some() {
+                (field_with_error(person, problem("person"), |field| field.text_input()))
+            }
+            (project)
+            @if !own_studies.is_empty() || !input.study.is_empty() {
+                (study(&input.study, problem("study"), own_studies))
+            }
+            button type="submit" { "Preview cost" }
+        }
+    }
+}
+
+/// Renders the study selector, with the visitor's approved studies, any study named in the request, and none.
+fn study(input: &str, problem: Option<&str>, own_studies: &[StudyStatus]) -> Markup {
+    let mut choices = vec![("", "None".to_owned())];
+    if input == ANY_STUDY {
+        choices.insert(0, (ANY_STUDY, "The one that covers the query".to_owned()));
+    }
+    choices.extend(own_studies.iter().map(|study| {
+        let (title, dataset, summary) = (&study.study.title, &study.study.dataset, study.summary());
+        (study.hash.as_str(), format!("{title}, about {dataset}: {summary}"))
+    }));
+    if !choices.iter().any(|(hash, _)| *hash == input) {
+        choices.push((input, format!("Study {input}")));
+    }
+    let choices: Vec<(&str, &str, bool)> =
+        choices.iter().map(|(hash, label)| (*hash, label.as_str(), *hash == input)).collect();
+    let full_hint = hint(
+        problem,
+        "Without a study, only agencies whose policies require no approval will answer.",
+    );
+    mark_invalid(problem, &radio_buttons("study", "Study", &full_hint, &choices))
+}
+
+/// Renders the SQL line that has an error, with the offending word highlighted.
+fn highlight_error(sql: &str, (line, character): (u64, u64)) -> Option<Markup> {
+    let line = sql.lines().nth(usize::try_from(line).ok()?.checked_sub(1)?)?;
+    let before = usize::try_from(character).ok()?.checked_sub(1)?;
+    let start = line.char_indices().nth(before).map_or(line.len(), |(at, _)| at);
+    let (before, rest) = line.split_at(start);
+    let is_word = |letter: char| letter.is_alphanumeric() || letter == '_';
+    let end = rest.find(|letter: char| !is_word(letter)).unwrap_or(rest.len());
+    // A symbol is highlighted by itself.
+    let end = if end == 0 { rest.chars().next().map_or(0, char::len_utf8) } else { end };
+    let (word, after) = rest.split_at(end);
+    Some(html! {
+        p.note { "The error is at the marked position:" }
+        pre.text { (before) mark { (if word.is_empty() { "(the end)" } else { word }) } (after) }
+    })
+}
+
+/// Renders a query's cost and the submit button.
+fn costs(new_query: &NewQuery, typed: &QueryForm, token: &str) -> Markup {
+    let QueryForm { sql, within, noise, person, study, .. } = typed;
+    let fields =
+        [("sql", sql), ("within", within), ("noise", noise), ("person", person), ("study", study)];
+    let hidden = html! {
+        @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
+        // Submit to the project that the preview showed.
+        input type="hidden" name="project" value=(new_query.spec.project.as_deref().unwrap_or(NO_PROJECT));
+    };
+    let button = format!("Run query at {}", format_agency_count(new_query.spec.agencies.len()));
+    html! {
+        section {
+            h2 { "Privacy cost" }
+            (preview::costs(new_query))
+            @if let Some(project) = &new_query.spec.project { p { "The query runs in project " (project) ", whose members see the answer." } }
+            (forms::post("/ask", token, &hidden, &button))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn word_at_the_error_position_is_highlighted() {
+        let marked =
+            |sql: &str, at| highlight_error(sql, at).map(Markup::into_string).unwrap_or_default();
+        let sql = "SELECT port,\r\n  AVG(delya) <b FROM flights";
+        assert!(marked(sql, (2, 7)).contains("  AVG(<mark>delya</mark>) &lt;b FROM"));
+        assert!(marked(sql, (2, 14)).contains("<mark>&lt;</mark>b FROM"));
+        assert!(marked("SELECT \u{e4}", (1, 8)).contains("<mark>\u{e4}</mark>"));
+        assert!(marked("SELECT", (1, 99)).contains("SELECT<mark>(the end)</mark>"));
+        assert_eq!(marked(sql, (9, 1)) + &marked(sql, (0, 0)), "");
+    }
+
+    #[test]
+    fn form_url_percent_encodes_the_sql() {
+        let sql = "SELECT \"a&b\", 100% FROM x_1";
+        assert_eq!(form_url(sql), "/ask?sql=SELECT%20%22a%26b%22%2C%20100%25%20FROM%20x_1");
+    }
+}

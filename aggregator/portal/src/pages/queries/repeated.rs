@@ -1,0 +1,120 @@
+//! The `/answers/JOB/again` page, which repeats a query at the full cost, without any agencies that prevented its
+//! answer.
+
+use axum::extract::Path;
+use axum::response::Redirect;
+use maud::{Markup, html};
+use tributary_control_plane::api::caller::required_owner;
+use tributary_control_plane::catalogue::{self, Entry};
+use tributary_control_plane::error::OperationError;
+use tributary_control_plane::jobs::{cancellation, job_names, queue};
+use tributary_control_plane::query::driver::Reuse;
+use tributary_control_plane::query::{PreparedQuery, WaitOutcome, format_agency_count};
+use tributary_control_plane::studies;
+use tributary_control_plane::view::View;
+use tributary_render::forms;
+
+use super::preview;
+use crate::content::answers;
+use crate::content::query_form::{self, NewQuery, QueryPreview};
+use crate::request::error::PortalError;
+use crate::request::page_content::{ErrorPage, PageContent};
+use crate::request::throttle::run_throttled;
+use crate::request::visitor::Visitor;
+
+/// An earlier query, prepared for resubmission.
+struct RepeatedQuery {
+    query: PreparedQuery,
+    /// Whether a stored answer may be reused. It is not if the earlier job succeeded, because the user then wants a
+    /// fresh answer.
+    reuse: Reuse,
+    /// Whether the earlier job is still waiting for an agency that is now omitted.
+    is_waiting: bool,
+    /// The catalogue entries from which the query was prepared.
+    entries: Vec<Entry>,
+}
+
+impl RepeatedQuery {
+    async fn load(view: &View, id: &str) -> Result<Self, PortalError> {
+        let job = job_names::find_by_id(view, id).await?;
+        let spec = answers::query_spec(&job)?;
+        let entries = catalogue::all(view).await?;
+        let study = match &spec.study {
+            Some(hash) => Some(studies::status(view, hash).await?),
+            None => None,
+        };
+        let not_found = || ErrorPage::not_found("This job is not a query.");
+        let mut prepared_query = PreparedQuery::from_earlier_job(spec, &entries, study.as_ref())
+            .ok_or_else(not_found)?;
+        let status = queue::status_of(view, &job).await?;
+        let ended = WaitOutcome::from_status(&status, true).unwrap_or_default();
+        if let Some((agencies, why)) = ended.as_ref().and_then(WaitOutcome::blocking_agencies) {
+            prepared_query.leave_out(&agencies, &why);
+        }
+        let reuse = if ended == Some(WaitOutcome::Done) { Reuse::Never } else { Reuse::Allowed };
+        Ok(Self {
+            query: prepared_query,
+            reuse,
+            entries,
+            is_waiting: matches!(ended, Some(WaitOutcome::Missing(_))),
+        })
+    }
+}
+
+/// Renders the cost and the submit button.
+///
+/// # Errors
+/// If the job is not a query or too few agencies remain, or on a store error.
+pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageContent, ErrorPage> {
+    let ((_, token), who, job_id) = (visitor.require_member()?, visitor.clone(), id.clone());
+    let prepared = run_throttled(async move {
+        let RepeatedQuery { query: prepared_query, entries, reuse, .. } =
+            RepeatedQuery::load(&who.view(), &job_id).await?;
+        query_form::preview_query(&who, prepared_query, &entries, reuse).await
+    });
+    let main = match prepared.await?? {
+        QueryPreview::Known { job, .. } => html! {
+            p { "This query was run before at these agencies: " a href={ "/answers/" (job) } { "see their answer" } "." }
+        },
+        QueryPreview::New(new) => costs(&new, &id, token),
+    };
+    let main = html! { (main) p { a href={ "/answers/" (id) } { "Back to the query" } } };
+    Ok(PageContent::new("Run the query again", main))
+}
+
+/// Submits the query and redirects to its answer page.
+///
+/// # Errors
+/// As [`page`], and if the user's queue quota is reached.
+pub async fn submit(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect, ErrorPage> {
+    let submission = run_throttled(async move {
+        let RepeatedQuery { query: prepared_query, reuse, is_waiting: waits, .. } =
+            RepeatedQuery::load(&visitor.view(), &id).await?;
+        let job = query_form::submit_query(&visitor, prepared_query, reuse).await?;
+        if waits && job != id {
+            let (owner, actor) = (required_owner(visitor.require_member()?.0), visitor.actor()?);
+            let ended =
+                cancellation::cancel(&visitor.portal.store, &id, actor.name(), owner, &actor);
+            match ended.await {
+                // Another user's job cannot be cancelled, and keeps waiting.
+                Ok(()) | Err(OperationError::Refused(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok::<_, PortalError>(job)
+    });
+    let job = submission.await??;
+    Ok(Redirect::to(&format!("/answers/{job}")))
+}
+
+fn costs(new: &NewQuery, id: &str, token: &str) -> Markup {
+    let (action, button) =
+        (format!("/answers/{id}/again"), format_agency_count(new.spec.agencies.len()));
+    html! {
+        section {
+            h2 { "Privacy cost" }
+            (preview::costs(new))
+            (forms::post(&action, token, &Markup::default(), &format!("Run query at {button}")))
+        }
+    }
+}

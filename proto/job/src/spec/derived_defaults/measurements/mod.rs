@@ -1,0 +1,198 @@
+//! The default noise multipliers of the statistics, evaluation and fairness rounds. A setting is "open" if the job file
+//! omits it.
+//!
+//! A job with a target epsilon has a budget of mu^2 in Gaussian differential privacy, and each attempt of a round with
+//! noise multiplier z spends 1 / z^2 of it (Dong, Roth and Su 2022, "Gaussian differential privacy", corollary 3.3).
+//! Each kind of round gets a share of that budget for all of its attempts, and the plan gives training the rest.
+//!
+//! The results are ordinary settings in the manifest, so agencies do not repeat this computation and need no newer
+//! software.
+
+use tributary_dp::account::AccountTerms;
+
+use super::JobSpec;
+use crate::fairness::ATTRIBUTION_NOISE_FACTOR;
+use crate::release::schedule::Schedule;
+use crate::version::{has_holdout_split, has_target_epsilon};
+
+/// Share of the privacy budget for feature means and variances, which raises the training noise by 4 %. On three tables
+/// of 4,000 to 9,000 records, half this share lowered the AUC of networks by up to 0.006, because more variances fell
+/// below the noise floor.
+const STATISTICS_SHARE: f64 = 0.08;
+
+/// Share of the budget for the two fairness attribution rounds (direction and attribution), which read training
+/// records.
+const ATTRIBUTION_SHARE: f64 = 0.08;
+
+/// Share of the budget for the evaluations, and separately for the fairness round, if their costs add to that of
+/// training.
+const COMPETING_SHARE: f64 = 0.1;
+
+/// Share of the budget that held-out records spend in all. The margin covers what the accountant adds for discrete noise
+/// and for samples of very large tables.
+const HELD_OUT_SHARE: f64 = 0.95;
+
+/// Cap on the epsilon from which the budget is computed. At this value, measurements are nearly exact, and the
+/// accountant's deductions from delta, which grow with exp(epsilon), are still negligible.
+const MAX_EPSILON: f64 = 10.0;
+
+/// Minimum epsilon for derived defaults. Below it no model can learn, so the fixed defaults are kept and planning
+/// rejects the target.
+const MIN_EPSILON: f64 = 0.001;
+
+/// Minimum noise multiplier of the statistics, reached at an epsilon of about 1.3. The rest of a larger budget goes to
+/// training.
+const MIN_STATISTICS_NOISE: f64 = 20.0;
+
+/// The noise multipliers of measurements that a job's file has left out.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct OpenNoise {
+    /// Not set for trees, whose first round has a default of its own.
+    statistics: bool,
+    evaluation: bool,
+    fairness: bool,
+    /// Whether the job may get a manifest version before 12, under which the privacy costs of evaluation and training
+    /// add up.
+    pub(super) composes_sequentially: bool,
+}
+
+impl OpenNoise {
+    /// Finds the noise multipliers that a job file omits. `lacks` reports whether the file omits a (section, key).
+    /// Without a target epsilon there is no budget to divide, and the sections keep their fixed defaults.
+    pub(super) fn new(job: &JobSpec, lacks: impl Fn(&str, &str) -> bool) -> Self {
+        let is_open = |section, key| has_target_epsilon(job) && lacks(section, key);
+        Self {
+            statistics: job.model.family().forest().is_none()
+                && is_open("privacy", "statistics_noise_multiplier"),
+            evaluation: job.evaluation.is_some() && is_open("evaluation", "noise_multiplier"),
+            fairness: job.fairness.is_some() && is_open("fairness", "noise_multiplier"),
+            composes_sequentially: false,
+        }
+    }
+
+    /// Whether a default depends on the rounds of training or on the agencies' software.
+    pub(super) fn is_pending(self) -> bool {
+        self.evaluation || self.fairness
+    }
+
+    /// Removes the settings that still await defaults from a job file.
+    pub(super) fn leave_out(self, file: &mut toml::Table) {
+        for (is_open, section, key) in [
+            (self.statistics, "privacy", "statistics_noise_multiplier"),
+            (self.evaluation, "evaluation", "noise_multiplier"),
+            (self.fairness, "fairness", "noise_multiplier"),
+        ] {
+            if let Some(section) = super::section(file, section).filter(|_| is_open) {
+                section.remove(key);
+            }
+        }
+    }
+
+    /// Copies the open settings from the resolved job that was run.
+    pub(super) fn take_from(self, job: &mut JobSpec, resolved: &JobSpec) {
+        if self.statistics {
+            job.privacy.statistics_noise_multiplier = resolved.privacy.statistics_noise_multiplier;
+        }
+        self.set_evaluation(job, resolved.evaluation.map(|section| section.noise_multiplier));
+        self.set_fairness(job, resolved.fairness.as_ref().map(|section| section.noise_multiplier));
+    }
+
+    /// Chooses the unset noise multipliers once the number of training rounds is known.
+    pub(super) fn fill(self, job: &mut JobSpec) {
+        let is_open = self.statistics || self.is_pending();
+        let Some(budget) = is_open.then(|| budget(job)).flatten() else { return };
+        let attempts = f64::from(job.secure_aggregation.max_attempts);
+        if self.statistics
+            && let Some(noise) = noise_for(attempts, STATISTICS_SHARE * budget, 2)
+        {
+            job.privacy.statistics_noise_multiplier = noise.max(MIN_STATISTICS_NOISE);
+        }
+        let has_attribution = job.fairness.as_ref().is_some_and(|section| section.attribution);
+        if has_attribution {
+            // `fairness.noise_multiplier` sets the noise of the fairness, direction and attribution rounds. The last
+            // two share their budget with training.
+            let releases = 2.0 * attempts / ATTRIBUTION_NOISE_FACTOR.powi(2);
+            self.set_fairness(job, noise_for(releases, ATTRIBUTION_SHARE * budget, 3));
+        }
+        let rest = Self { fairness: self.fairness && !has_attribution, ..self };
+        let budget_per_kind = if has_holdout_split(job) && !self.composes_sequentially {
+            rest.held_out_budget(job, budget)
+        } else {
+            COMPETING_SHARE * budget
+        };
+        rest.set_evaluation(job, noise_for(evaluation_attempts(job), budget_per_kind, 3));
+        rest.set_fairness(job, noise_for(attempts, budget_per_kind, 3));
+    }
+
+    /// Returns the budget of each kind of held-out round whose noise is unset: an equal part of the budget that remains
+    /// after the other rounds on those records. Training does not read them. The result is not positive if nothing
+    /// remains.
+    fn held_out_budget(self, job: &JobSpec, budget: f64) -> f64 {
+        let attempts = f64::from(job.secure_aggregation.max_attempts);
+        let mut spent = 0.0;
+        if Schedule::from_spec(job, false).statistics {
+            spent += attempts / job.privacy.statistics_noise_multiplier.powi(2);
+        }
+        if let Some(evaluation) = job.evaluation.filter(|_| !self.evaluation) {
+            spent += evaluation_attempts(job) / evaluation.noise_multiplier.powi(2);
+        }
+        if let Some(fairness) = job.fairness.as_ref().filter(|_| !self.fairness) {
+            spent += attempts / fairness.noise_multiplier.powi(2);
+            if fairness.attribution {
+                // The direction round reads all records, including held-out ones.
+                spent += attempts / (ATTRIBUTION_NOISE_FACTOR * fairness.noise_multiplier).powi(2);
+            }
+        }
+        // Explicit settings may have taken most of the margin, too.
+        let remaining = (HELD_OUT_SHARE * budget - spent).max((budget - spent) / 2.0);
+        if self.evaluation && self.fairness { remaining / 2.0 } else { remaining }
+    }
+
+    fn set_evaluation(self, job: &mut JobSpec, noise: Option<f64>) {
+        if let (true, Some(section), Some(noise)) = (self.evaluation, &mut job.evaluation, noise) {
+            section.noise_multiplier = noise;
+        }
+    }
+
+    fn set_fairness(self, job: &mut JobSpec, noise: Option<f64>) {
+        if let (true, Some(section), Some(noise)) = (self.fairness, &mut job.fairness, noise) {
+            section.noise_multiplier = noise;
+        }
+    }
+}
+
+/// The job's budget in mu^2; `None` without a valid target. The job has not been validated yet.
+fn budget(job: &JobSpec) -> Option<f64> {
+    let epsilon = job.privacy.epsilon.filter(|epsilon| *epsilon >= MIN_EPSILON)?.min(MAX_EPSILON);
+    let delta = Some(job.privacy.delta).filter(|delta| *delta > 0.0 && *delta < 1.0)?;
+    let limit = AccountTerms::new(epsilon, delta).and_then(|terms| terms.gaussian);
+    // Budget accounts do not support a delta below 1e-9, so such a job is calibrated with Renyi differential privacy.
+    Some(limit.map_or_else(|| concentrated_mu(epsilon, delta).powi(2), |limit| limit.mu_squared))
+}
+
+/// Solves `epsilon = mu^2 / 2 + mu sqrt(2 ln(1 / delta))` for mu (Bun and Steinke 2016, "Concentrated differential
+/// privacy", proposition 1.3, with rho = mu^2 / 2). It is a lower bound on what the target allows.
+pub(super) fn concentrated_mu(epsilon: f64, delta: f64) -> f64 {
+    let tail = 2.0 * (1.0 / delta.clamp(1e-300, 0.5)).ln();
+    (tail + 2.0 * epsilon).sqrt() - tail.sqrt()
+}
+
+/// Attempts of evaluation rounds that the plan charges in advance.
+fn evaluation_attempts(job: &JobSpec) -> f64 {
+    let section = &job.secure_aggregation;
+    let schedule = Schedule::from_spec(job, false);
+    f64::from(schedule.evaluation_attempts(section.max_attempts, section.spare_attempts))
+}
+
+/// The noise multiplier with which the given number of releases spend at most `budget`, rounded up to `digits`
+/// significant digits. `None` if there is no budget or no release; validation or the plan then names the setting at
+/// fault.
+fn noise_for(releases: f64, budget: f64, digits: i32) -> Option<f64> {
+    let exact = Some((releases / budget).sqrt()).filter(|noise| noise.is_normal())?;
+    let exponent = exact.log10().floor() as i32 + 1 - digits;
+    // Parsing gives the number that prints with these digits; multiplying by a power of ten would not.
+    format!("{}e{exponent}", (exact / 10f64.powi(exponent)).ceil()).parse().ok()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,334 @@
+//! Derived defaults. Rounds, optimiser, clip norm, sampling rate and measurement noise that a job file omits ("open"
+//! settings) are chosen from epsilon, the declared records and the model.
+//!
+//! A file is read before the record counts are known. Until [`JobSpec::resolve_defaults`], the job holds the values for
+//! [`PLACEHOLDER_RECORDS`], so every setting always has a value. Manifests and older nodes see only explicit values.
+
+mod measurements;
+mod networks;
+mod trees;
+
+use super::{JobSpec, ModelSpec, OptimiserKind, PrivacySpec, TrainingSpec};
+use crate::calibration;
+use crate::family::trees::Method;
+use crate::version::Version;
+use measurements::OpenNoise;
+use trees::OpenTreeSettings;
+
+/// Assumed records per agency until the declared counts are known.
+pub const PLACEHOLDER_RECORDS: u64 = 10_000;
+
+/// The default clip norm in mode `none`. It is large enough to clip few records, and small enough for fine
+/// quantisation.
+pub(super) const CLIP_NORM: f64 = 10.0;
+
+/// Without noise, sampling only makes gradients less accurate.
+pub(super) const SAMPLING_RATE: f64 = 1.0;
+
+/// The default hyperparameters of a job.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) struct DefaultSettings {
+    pub rounds: u32,
+    pub learning_rate: f32,
+    pub final_learning_rate: Option<f32>,
+    pub momentum: f32,
+    pub optimiser: OptimiserKind,
+    pub clip_norm: f64,
+    pub sampling_rate: f64,
+}
+
+impl DefaultSettings {
+    /// Valid placeholder values, for validating one section alone.
+    pub const PLACEHOLDER: Self = Self {
+        rounds: 1,
+        learning_rate: 1.0,
+        final_learning_rate: None,
+        momentum: 0.0,
+        optimiser: OptimiserKind::Sgd,
+        clip_norm: 1.0,
+        sampling_rate: 1.0,
+    };
+}
+
+/// The settings that a job file omits and that get derived defaults.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct OpenSettings {
+    rounds: bool,
+    learning_rate: bool,
+    /// Optimiser, momentum and final learning rate, if the file sets no optimiser setting at all.
+    optimiser: bool,
+    clip_norm: bool,
+    sampling_rate: bool,
+    /// Open only if the clip norm is omitted too. A job with an explicit clip norm is assumed to be tuned, and gets no
+    /// calibration rounds by default.
+    calibration_rounds: bool,
+    trees: OpenTreeSettings,
+    noise: OpenNoise,
+    /// Whether the defaults must avoid features that manifest version 13 introduced.
+    before_thirteen: bool,
+}
+
+/// Jobs with equal values are equal, whether those were explicit or defaults.
+impl PartialEq for OpenSettings {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl OpenSettings {
+    /// Finds the open settings. `lacks` reports whether the file omits a (section, key).
+    pub(super) fn from_model(model: &ModelSpec, lacks: impl Fn(&str, &str) -> bool) -> Self {
+        let optimiser_keys = ["final_learning_rate", "momentum", "optimiser", "optimizer"];
+        let forest = model.family().forest();
+        let update_rule_keys = ["learning_rate", "server", "local"];
+        Self {
+            rounds: lacks("training", "rounds"),
+            learning_rate: lacks("training", "learning_rate"),
+            optimiser: optimiser_keys
+                .into_iter()
+                .chain(update_rule_keys)
+                .all(|key| lacks("training", key)),
+            clip_norm: lacks("privacy", "clip_norm"),
+            sampling_rate: lacks("privacy", "sampling_rate"),
+            calibration_rounds: lacks("training", "calibration_rounds")
+                && lacks("privacy", "clip_norm"),
+            trees: forest.map(|trees| OpenTreeSettings::new(trees, &lacks)).unwrap_or_default(),
+            noise: OpenNoise::default(),
+            before_thirteen: false,
+        }
+    }
+
+    /// Finds the open settings of a whole job, including measurement noise.
+    pub(super) fn from_job(job: &JobSpec, lacks: impl Fn(&str, &str) -> bool) -> Self {
+        Self { noise: OpenNoise::new(job, &lacks), ..Self::from_model(&job.model, &lacks) }
+    }
+
+    /// Whether any default has yet to be derived.
+    #[must_use]
+    pub fn any(self) -> bool {
+        let Self { rounds, learning_rate, optimiser, clip_norm, sampling_rate, trees, .. } = self;
+        let training = rounds || learning_rate || optimiser || clip_norm || sampling_rate;
+        training || trees.histogram_bins || self.noise.is_pending()
+    }
+
+    /// Whether the learning rate is open.
+    #[must_use]
+    pub fn learning_rate(self) -> bool {
+        self.learning_rate
+    }
+
+    /// Returns the open settings as (section, key).
+    #[must_use]
+    pub fn names(self) -> Vec<(&'static str, &'static str)> {
+        let names = [
+            (self.rounds, "training", "rounds"),
+            (self.calibration_rounds, "training", "calibration_rounds"),
+            (self.learning_rate, "training", "learning_rate"),
+            (self.optimiser, "training", "final_learning_rate"),
+            (self.optimiser, "training", "momentum"),
+            (self.optimiser, "training", "optimiser"),
+            (self.clip_norm, "privacy", "clip_norm"),
+            (self.sampling_rate, "privacy", "sampling_rate"),
+        ];
+        names
+            .into_iter()
+            .filter(|(open, ..)| *open)
+            .map(|(_, section, name)| (section, name))
+            .collect()
+    }
+
+    /// Fills the open settings of the training section.
+    pub(super) fn fill_training(self, training: &mut TrainingSpec, defaults: &DefaultSettings) {
+        if self.rounds {
+            training.rounds = defaults.rounds;
+        }
+        if self.learning_rate {
+            training.learning_rate = defaults.learning_rate;
+        }
+        if self.optimiser {
+            training.final_learning_rate = defaults.final_learning_rate;
+            training.momentum = defaults.momentum;
+            training.optimiser = defaults.optimiser;
+        }
+    }
+
+    /// Fills the open settings of the privacy section.
+    pub(super) fn fill_privacy(self, privacy: &mut PrivacySpec, defaults: &DefaultSettings) {
+        if self.clip_norm {
+            privacy.clip_norm = defaults.clip_norm;
+        }
+        if self.sampling_rate {
+            privacy.sampling_rate = defaults.sampling_rate;
+        }
+    }
+}
+
+impl JobSpec {
+    /// Chooses the open settings from the declared records and returns a description of the choices. Explicit settings
+    /// are unchanged.
+    pub fn resolve_defaults(&mut self, declared: &[u64]) -> Option<String> {
+        self.fill_open(declared.iter().fold(0, |sum, records| sum.saturating_add(*records)));
+        let chosen = self.describe_defaults();
+        self.open = OpenSettings::default();
+        chosen
+    }
+
+    /// Serialises the job without its open settings.
+    ///
+    /// # Errors
+    /// If it cannot be expressed in TOML.
+    pub fn to_toml(&self) -> Result<String, toml::ser::Error> {
+        let text = self.to_full_toml()?;
+        let Ok(mut file) = toml::from_str::<toml::Table>(&text) else { return Ok(text) };
+        for (name, key) in self.open.names() {
+            section(&mut file, name).map(|section| section.remove(key));
+        }
+        self.open.trees.leave_out(self, &mut file);
+        self.open.noise.leave_out(&mut file);
+        // A 0 is not serialised, so it would be read back as unset.
+        let was_explicit = self.open.clip_norm && !self.open.calibration_rounds;
+        if let Some(training) = section(&mut file, "training").filter(|_| was_explicit) {
+            training.entry("calibration_rounds").or_insert(0.into());
+        }
+        toml::to_string(&file)
+    }
+
+    /// Restricts [`Self::resolve_defaults`] to settings that this manifest version supports. Explicit settings are
+    /// kept, even if they need a newer version.
+    pub fn limit_defaults_to(&mut self, version: u32) {
+        self.open.before_thirteen = version < Version::THIRTEEN.number();
+        self.fill_open(PLACEHOLDER_RECORDS.saturating_mul(self.agencies.len() as u64));
+    }
+
+    /// Makes [`Self::resolve_defaults`] leave most of the privacy budget to training, for a job that may run under a
+    /// manifest version before 12. Those versions add the costs of evaluation and training, whereas later ones charge
+    /// only the larger.
+    pub fn assume_sequential_composition(&mut self) {
+        self.open.noise.composes_sequentially = true;
+        self.open.noise.fill(self);
+    }
+
+    /// Takes the method and the shape of trees from the job whose model this one continues, as far as the file has left
+    /// them open. Defaults differ between manifest versions, and a model can only be continued with its own settings.
+    pub fn inherit_defaults_from(&mut self, earlier: &Self) {
+        if self.privacy.mode.is_private() == earlier.privacy.mode.is_private() {
+            self.open.trees.inherit(&mut self.model, &earlier.model);
+            self.fill_open(PLACEHOLDER_RECORDS.saturating_mul(self.agencies.len() as u64));
+        }
+    }
+
+    /// Serialises the job with every setting, including open ones. The function is not generic, so that other crates do
+    /// not compile the serialiser again.
+    ///
+    /// # Errors
+    /// If it cannot be expressed in TOML.
+    pub fn to_full_toml(&self) -> Result<String, toml::ser::Error> {
+        toml::to_string(self)
+    }
+
+    /// Returns a copy with its defaults resolved.
+    #[must_use]
+    pub fn with_resolved_defaults(&self, declared: &[u64]) -> Self {
+        let mut job = self.clone();
+        job.resolve_defaults(declared);
+        job
+    }
+
+    /// Overrides the number of rounds and updates the defaults that depend on it.
+    pub fn choose_rounds(&mut self, rounds: u32) {
+        self.training.rounds = rounds;
+        self.open.rounds = false;
+        if let ModelSpec::Trees(model) = &mut self.model {
+            model.trees = model.trees.max(rounds.saturating_mul(model.trees_per_round));
+        }
+        self.fill_calibration();
+        self.open.noise.fill(self);
+    }
+
+    /// Copies the open settings from the resolved job that was run.
+    pub fn take_open_from(&mut self, resolved: &Self) {
+        let (training, privacy) = (&resolved.training, &resolved.privacy);
+        let chosen = DefaultSettings {
+            rounds: training.rounds,
+            learning_rate: training.learning_rate,
+            final_learning_rate: training.final_learning_rate,
+            momentum: training.momentum,
+            optimiser: training.optimiser,
+            clip_norm: privacy.clip_norm,
+            sampling_rate: privacy.sampling_rate,
+        };
+        self.fill(&chosen);
+        if self.open.calibration_rounds {
+            self.training.calibration_rounds = training.calibration_rounds;
+        }
+        self.open.trees.take_from(self, resolved);
+        self.open.noise.take_from(self, resolved);
+        self.open = OpenSettings::default();
+    }
+
+    /// Describes the chosen defaults in job file syntax.
+    fn describe_defaults(&self) -> Option<String> {
+        let (training, privacy) = (&self.training, &self.privacy);
+        let value = |(_, name): (&str, &str)| match name {
+            "rounds" => Some(format!("rounds = {}", training.rounds)),
+            "calibration_rounds" => (training.calibration_rounds > 0)
+                .then(|| format!("calibration_rounds = {}", training.calibration_rounds)),
+            "learning_rate" => Some(format!("learning_rate = {:?}", training.learning_rate)),
+            "final_learning_rate" => {
+                training.final_learning_rate.map(|rate| format!("final_learning_rate = {rate:?}"))
+            }
+            "momentum" => {
+                (training.momentum > 0.0).then(|| format!("momentum = {:?}", training.momentum))
+            }
+            "optimiser" => (training.optimiser == OptimiserKind::Adam)
+                .then(|| "optimiser = \"adam\"".to_owned()),
+            "clip_norm" => Some(format!("clip_norm = {:?}", privacy.clip_norm)),
+            _ => Some(format!("sampling_rate = {:?}", privacy.sampling_rate)),
+        };
+        // Without noise, the privacy defaults are constants and not worth listing.
+        let is_listed =
+            |(section, _): &(&str, &str)| *section == "training" || privacy.mode.is_private();
+        let values: Vec<String> =
+            self.open.names().into_iter().filter(is_listed).filter_map(value).collect();
+        let reason = "follow from the model, epsilon and the declared records";
+        (!values.is_empty()).then(|| format!("{} {reason}", values.join(", ")))
+    }
+
+    /// Fills in the open settings for this many records, but keeps them marked as open.
+    pub(super) fn fill_open(&mut self, records: u64) {
+        trees::fill_model(self, records);
+        if self.open.any() {
+            let defaults = match &self.model {
+                ModelSpec::None => return,
+                ModelSpec::Trees(model) => trees::default_settings(self, model, records),
+                _ => networks::default_settings(self, records),
+            };
+            self.fill(&defaults);
+            self.fill_calibration();
+            networks::widen_clip_norm(self);
+        }
+        self.open.noise.fill(self);
+    }
+
+    fn fill_calibration(&mut self) {
+        if self.open.calibration_rounds {
+            let is_random =
+                self.model.family().forest().is_some_and(|t| t.method == Method::Random);
+            let is_wanted = !self.open.before_thirteen && !is_random;
+            self.training.calibration_rounds =
+                if is_wanted { calibration::default_rounds(self) } else { 0 };
+        }
+    }
+
+    fn fill(&mut self, defaults: &DefaultSettings) {
+        self.open.fill_training(&mut self.training, defaults);
+        self.open.fill_privacy(&mut self.privacy, defaults);
+    }
+}
+
+fn section<'a>(file: &'a mut toml::Table, name: &str) -> Option<&'a mut toml::Table> {
+    file.get_mut(name).and_then(toml::Value::as_table_mut)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,301 @@
+//! Default rounds, learning rate, clip norm and sampling rate for networks, from epsilon, the declared records and the
+//! number of classes.
+//!
+//! The key quantity is the total step length, rounds times learning rate. Clipped gradients have norm at most 1, and a
+//! round's mean has noise of about `sqrt(rounds) / (mu records)` per weight, where mu is the job's Gaussian privacy
+//! parameter. Over all rounds each weight accumulates noise of `total_step / (mu records)`, and tabular models tolerate
+//! up to [`MAX_WEIGHT_NOISE`]. Without privacy, the same limit prevents overfitting on small tables.
+
+use super::measurements::concentrated_mu;
+use super::{CLIP_NORM, DefaultSettings, JobSpec, SAMPLING_RATE};
+use crate::family::ModelSpec;
+use crate::spec::{LabelValues, OptimiserKind, PrivacyMode, PrivacySpec};
+
+/// Noise that each weight may accumulate, as a standard deviation. Measured on tables of 5,000 to 50,000 records.
+const MAX_WEIGHT_NOISE: f64 = 0.15;
+
+/// Mean learning rate for which rounds are planned.
+const PLANNED_RATE: f64 = 4.0;
+
+/// Maximum initial learning rate without momentum, for clipped and for unclipped gradients.
+const MAX_RATE: (f64, f64) = (16.0, 4.0);
+
+/// Maximum effective learning rate for unclipped gradients with momentum: for binary or numeric labels, and for
+/// multiclass labels, whose classes share a gradient.
+const MAX_RATE_WITH_MOMENTUM: (f64, f64) = (10.0, 15.0);
+
+/// Momentum for training without noise, where it speeds convergence and damps oscillation (accuracy rose by 0.03 on a
+/// 12-class table of rodent species). With noise, momentum accumulates the noise, which outweighs that gain on small
+/// tables.
+const MOMENTUM: f32 = 0.9;
+
+/// Minimum and maximum default rounds. Each takes at least a fifth of a second.
+const DEFAULT_ROUNDS_RANGE: (f64, f64) = (100.0, 400.0);
+
+/// The final learning rate as a fraction of the first. The noise of the last steps remains in the model.
+const FINAL_RATE_FRACTION: f64 = 0.1;
+
+/// Batch size from which sampling error is small compared with the noise.
+const TARGET_BATCH_SIZE: f64 = 2000.0;
+
+/// Default hyperparameters for adapters. The base model needs little further training, and one text costs as much
+/// compute as thousands of table rows.
+struct AdapterDefaults {
+    /// Texts per round. Noise needs large batches.
+    batch: f64,
+    /// Expected passes over the data.
+    passes: f64,
+    /// Minimum number of rounds.
+    rounds: f64,
+    /// Adam's initial learning rate.
+    rate: f32,
+    /// Adam's momentum.
+    momentum: f32,
+    /// Clip norm in private modes.
+    clip: f64,
+}
+
+/// Defaults for text generation, without and with noise. The clip norm is below almost all gradient norms, so gradients
+/// are effectively normalised, and Adam scales the sum (Bu et al. 2022, "Automatic clipping"). With so few rounds the
+/// number of steps limits the result more than the noise does, so batches are moderate and momentum is low
+/// (`accuracy.md` compares the settings).
+const GENERATION: [AdapterDefaults; 2] = [
+    AdapterDefaults {
+        batch: 16.0,
+        passes: 1.0,
+        rounds: 20.0,
+        rate: 3e-3,
+        momentum: 0.9,
+        clip: CLIP_NORM,
+    },
+    AdapterDefaults {
+        batch: 256.0,
+        passes: 1.0,
+        rounds: 24.0,
+        rate: 1e-2,
+        momentum: 0.5,
+        clip: 0.05,
+    },
+];
+
+/// Defaults for classification, without and with noise.
+const CLASSIFICATION: [AdapterDefaults; 2] = [
+    AdapterDefaults {
+        batch: 64.0,
+        passes: 3.0,
+        rounds: 100.0,
+        rate: 5e-3,
+        momentum: 0.9,
+        clip: CLIP_NORM,
+    },
+    AdapterDefaults {
+        batch: 512.0,
+        passes: 10.0,
+        rounds: 60.0,
+        rate: 5e-3,
+        momentum: 0.9,
+        clip: 1.0,
+    },
+];
+
+/// Defaults for text pairs. A retrieval base model already does this task, so longer training would overfit.
+const PAIRS: [AdapterDefaults; 2] = [
+    AdapterDefaults {
+        batch: 64.0,
+        passes: 1.0,
+        rounds: 40.0,
+        rate: 2e-3,
+        momentum: 0.9,
+        clip: CLIP_NORM,
+    },
+    AdapterDefaults {
+        batch: 512.0,
+        passes: 3.0,
+        rounds: 20.0,
+        rate: 2e-3,
+        momentum: 0.9,
+        clip: 0.05,
+    },
+];
+
+/// Maximum default rounds for adapters.
+const MAX_ADAPTER_ROUNDS: f64 = 200.0;
+
+/// Initial learning rate of adapters with plain SGD.
+const ADAPTER_SGD_RATE: f32 = 0.5;
+
+/// Learning rate for adaptive optimisers, which scale each gradient themselves.
+const ADAPTIVE_RATE: f32 = 0.02;
+
+/// Returns the defaults for a job with this many records.
+pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
+    let (privacy, training) = (&job.privacy, &job.training);
+    let records = (records as f64).max(1.0);
+    let adapters = match &job.model {
+        ModelSpec::Encoder(model) if model.pairs => Some(&PAIRS),
+        ModelSpec::Encoder(model) if model.trains_adapters() => Some(&CLASSIFICATION),
+        ModelSpec::Transformers(model) if model.trains_head_alone() => None,
+        ModelSpec::Transformers(model) if model.task().has_head() => Some(&CLASSIFICATION),
+        ModelSpec::Pretrained(_) | ModelSpec::Transformers(_) => Some(&GENERATION),
+        _ => None,
+    };
+    if let Some(adapters) = adapters.filter(|_| training.local.is_none()) {
+        return adapter_defaults(job, records, adapters);
+    }
+    let mut defaults = match &job.model {
+        ModelSpec::Mlp(_) => table_defaults(job, records),
+        // A head alone is a regression on frozen features.
+        ModelSpec::Encoder(model) if model.trains_head_alone() => table_defaults(job, records),
+        ModelSpec::Graph(model) if model.trains_head_alone() => table_defaults(job, records),
+        ModelSpec::Transformers(model) if model.trains_head_alone() => table_defaults(job, records),
+        other => family_defaults(other.family().name()),
+    };
+    if !privacy.mode.is_private() {
+        (defaults.clip_norm, defaults.sampling_rate) = (CLIP_NORM, SAMPLING_RATE);
+    }
+    if training.local.is_some() {
+        // A server learning rate of 1 gives plain federated averaging.
+        let step =
+            DefaultSettings { rounds: 30, learning_rate: 1.0, ..DefaultSettings::PLACEHOLDER };
+        return DefaultSettings { clip_norm: defaults.clip_norm, ..step };
+    }
+    if training.has_second_moment() && defaults.optimiser == OptimiserKind::Sgd {
+        defaults.learning_rate = ADAPTIVE_RATE;
+    }
+    defaults
+}
+
+/// Raises the default clip norm of a private tabular classifier, and lowers its learning rate by the same factor.
+///
+/// Gradients of a rare class have norms of several times 1, so clipping at 1 makes the model underestimate that class's
+/// probability severalfold. Calibration rounds correct the remaining bias, and so allow a smaller norm with less noise.
+pub(super) fn widen_clip_norm(job: &mut JobSpec) {
+    let uses_defaults =
+        job.open.clip_norm && job.open.learning_rate && job.training.local.is_none();
+    let is_clipped = job.privacy.mode.is_private() && job.privacy.adaptive_clip.is_none();
+    let is_classifier = matches!(job.model, ModelSpec::Mlp(_)) && !job.data.label.is_number();
+    if !(uses_defaults && is_clipped && is_classifier) {
+        return;
+    }
+    let factor = if job.training.calibration_rounds > 0 { 2.0 } else { 4.0 };
+    job.privacy.clip_norm *= f64::from(factor);
+    // Adaptive steps scale the gradient themselves.
+    if !job.training.has_second_moment() {
+        let final_rate = job.training.final_learning_rate.as_mut().filter(|_| job.open.optimiser);
+        final_rate.into_iter().for_each(|rate| *rate /= factor);
+        job.training.learning_rate /= factor;
+    }
+}
+
+fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
+    let training = &job.training;
+    let total_step = MAX_WEIGHT_NOISE * records * mu(job) * classes(job).sqrt();
+    let rounds = if job.open.rounds {
+        (total_step / PLANNED_RATE).clamp(DEFAULT_ROUNDS_RANGE.0, DEFAULT_ROUNDS_RANGE.1).round()
+    } else {
+        f64::from(training.rounds.max(1))
+    };
+    // This is the effective rate. It is scaled by `1 - momentum` below, because momentum lengthens every step.
+    let mean_rate = total_step / rounds;
+    let (decays, is_private) = (job.open.optimiser, job.privacy.mode.is_private());
+    let initial_rate =
+        if decays { 2.0 * mean_rate / (1.0 + FINAL_RATE_FRACTION) } else { mean_rate };
+    let momentum = if decays && !is_private { MOMENTUM } else { training.momentum };
+    let max_rate = if is_private {
+        MAX_RATE.0
+    } else {
+        let (binary_rate, multiclass_rate) = MAX_RATE_WITH_MOMENTUM;
+        let max_rate = if classes(job) > 2.0 { multiclass_rate } else { binary_rate };
+        // Momentum widens the stable range of step sizes by this factor (Polyak 1964).
+        max_rate.min(MAX_RATE.1 * f64::from((1.0 + momentum) / (1.0 - momentum)))
+    };
+    let initial_rate = initial_rate.min(max_rate) * f64::from(1.0 - momentum);
+    DefaultSettings {
+        rounds: rounds as u32,
+        learning_rate: round_to_two_digits(initial_rate) as f32,
+        final_learning_rate: decays
+            .then(|| round_to_two_digits(initial_rate * FINAL_RATE_FRACTION) as f32),
+        momentum,
+        sampling_rate: round_to_two_digits((TARGET_BATCH_SIZE / records).clamp(0.1, 1.0)),
+        ..DefaultSettings::PLACEHOLDER
+    }
+}
+
+fn adapter_defaults(
+    job: &JobSpec,
+    records: f64,
+    [noiseless, noisy]: &[AdapterDefaults; 2],
+) -> DefaultSettings {
+    let is_private = job.privacy.mode.is_private();
+    let AdapterDefaults { batch, passes, rounds, rate, momentum, clip } =
+        if is_private { noisy } else { noiseless };
+    let is_adaptive = job.open.optimiser || job.training.has_second_moment();
+    let rate = if is_adaptive { *rate } else { ADAPTER_SGD_RATE };
+    let rounds = (passes * records / batch).clamp(*rounds, MAX_ADAPTER_ROUNDS).round();
+    // A larger corpus gets larger batches, so that every text is still read once on average.
+    let batch = if job.open.rounds { batch.max(records / MAX_ADAPTER_ROUNDS) } else { *batch };
+    DefaultSettings {
+        rounds: rounds as u32,
+        learning_rate: rate,
+        final_learning_rate: Some(rate / 3.0),
+        momentum: *momentum,
+        optimiser: OptimiserKind::Adam,
+        clip_norm: *clip,
+        sampling_rate: round_to_two_digits((batch / records).min(1.0)),
+    }
+}
+
+/// Defaults for the other families, taken from the bundled example jobs.
+fn family_defaults(name: &str) -> DefaultSettings {
+    let adam = |rounds, rate: f32| DefaultSettings {
+        rounds,
+        learning_rate: rate,
+        final_learning_rate: Some(rate / 3.0),
+        momentum: 0.9,
+        optimiser: OptimiserKind::Adam,
+        sampling_rate: 0.1,
+        ..DefaultSettings::PLACEHOLDER
+    };
+    let sgd = |rate: f32, final_rate: f32| DefaultSettings {
+        learning_rate: rate,
+        final_learning_rate: Some(final_rate),
+        optimiser: OptimiserKind::Sgd,
+        ..adam(150, rate)
+    };
+    match name {
+        "cnn" => sgd(0.5, 0.1),
+        "cox" => DefaultSettings { clip_norm: 2.0, ..sgd(0.3, 0.05) },
+        "encoder" => adam(40, 0.03),
+        "decoder" => adam(100, 0.01),
+        _ => adam(100, 0.03),
+    }
+}
+
+/// Returns the job's Gaussian privacy parameter mu, capped at 1.
+pub(super) fn mu(job: &JobSpec) -> f64 {
+    let PrivacySpec { epsilon, delta, noise_multiplier, .. } = &job.privacy;
+    let mu_from_epsilon = |epsilon: f64| concentrated_mu(epsilon, *delta);
+    // Assume the minimum number of rounds at a sampling rate of 0.1.
+    let mu_from_noise = |noise: f64| 0.1 * DEFAULT_ROUNDS_RANGE.0.sqrt() / noise;
+    let mu = epsilon.map(mu_from_epsilon).or(noise_multiplier.map(mu_from_noise)).unwrap_or(1.0);
+    let mu = if mu.is_finite() { mu.clamp(1e-3, 1.0) } else { 1.0 };
+    match job.privacy.mode {
+        // Every agency adds the full noise.
+        PrivacyMode::RecordLocal => mu / (job.agencies.len().max(1) as f64).sqrt(),
+        _ => mu,
+    }
+}
+
+/// Returns the number of classes over whose weights a gradient is spread.
+fn classes(job: &JobSpec) -> f64 {
+    match &job.data.label.values {
+        LabelValues::Classes(classes) => classes.len().max(1) as f64,
+        _ => 1.0,
+    }
+}
+
+/// Rounds to two significant digits, for readability.
+fn round_to_two_digits(value: f64) -> f64 {
+    let text = format!("{value:.1e}");
+    text.parse().unwrap_or(value)
+}

@@ -1,0 +1,132 @@
+//! Tests that omitted settings are derived from the declared records and that explicit ones are kept.
+
+use super::*;
+use crate::manifest::Manifest;
+use crate::plan::Plan;
+use crate::plan::tests::JOB;
+
+const PRIVACY: &str = "mode = \"record\"\nepsilon = 2.0\ndelta = 1e-6\n";
+
+/// Returns the job with no `[training]` section and only a target epsilon.
+fn minimal_job() -> String {
+    let (before, rest) = JOB.split_once("[training]").unwrap();
+    let (_, thresholds) = rest.split_once("[secure_aggregation]").unwrap();
+    format!("{before}[privacy]\n{PRIVACY}[secure_aggregation]{thresholds}")
+}
+
+fn job_with(training: &str, privacy: &str) -> JobSpec {
+    let sections = format!("[training]\n{training}\n[privacy]\n{privacy}");
+    let text = minimal_job().replace("[privacy]\n", &sections);
+    JobSpec::from_toml(&text).unwrap()
+}
+
+#[test]
+fn job_needs_only_mode_epsilon_and_delta() {
+    let spec = JobSpec::from_toml(&minimal_job()).unwrap();
+    assert!(spec.open.any());
+    // The specification has valid values even before its defaults are derived.
+    spec.validate().unwrap();
+    let (few, many) =
+        (spec.with_resolved_defaults(&[300; 5]), spec.with_resolved_defaults(&[20_000; 5]));
+    assert!(!few.open.any() && few.training.rounds < many.training.rounds, "{few:?}");
+    assert!(few.training.learning_rate < many.training.learning_rate);
+    assert!(few.privacy.sampling_rate > many.privacy.sampling_rate);
+    for spec in [few, many] {
+        Plan::expected(&spec, &[300; 5], false).unwrap();
+        let file = toml::to_string(&spec).unwrap();
+        assert_eq!(
+            JobSpec::from_toml(&file).unwrap().with_resolved_defaults(&[7; 5]),
+            spec,
+            "resolved settings must not change again"
+        );
+    }
+}
+
+#[test]
+fn explicit_settings_are_kept_and_defaults_adapt() {
+    let resolve =
+        |training, privacy| job_with(training, privacy).with_resolved_defaults(&[2000; 5]);
+    let all_defaults = resolve("", "");
+    let rounds = resolve("rounds = 7", "");
+    assert_eq!(rounds.training.rounds, 7);
+    assert!(rounds.training.learning_rate > all_defaults.training.learning_rate);
+    let rate = resolve("learning_rate = 0.5", "clip_norm = 3.0\n");
+    assert_eq!((rate.training.learning_rate, rate.privacy.clip_norm), (0.5, 3.0));
+    // Setting only the learning rate keeps its original meaning: a constant rate without momentum.
+    assert_eq!((rate.training.final_learning_rate, rate.training.momentum), (None, 0.0));
+    let momentum = resolve("momentum = 0.9", "sampling_rate = 0.25\n");
+    assert_eq!((momentum.training.momentum, momentum.privacy.sampling_rate), (0.9, 0.25));
+    assert!(momentum.training.learning_rate < all_defaults.training.learning_rate / 4.0);
+    let adam = resolve("optimizer = \"adam\"", "");
+    assert!(adam.training.learning_rate < 0.1, "{:?}", adam.training);
+    let mut shorter = job_with("", "");
+    shorter.choose_rounds(9);
+    assert_eq!(shorter.with_resolved_defaults(&[2000; 5]).training.rounds, 9);
+}
+
+#[test]
+fn momentum_is_the_default_only_without_noise() {
+    let exact = minimal_job().replace(PRIVACY, "mode = \"none\"\n");
+    let step = |text: &str| {
+        let training =
+            JobSpec::from_toml(text).unwrap().with_resolved_defaults(&[20_000; 5]).training;
+        (training.momentum, training.learning_rate)
+    };
+    assert_eq!(step(&exact), (0.9, 1.0), "equivalent to a learning rate of 10 without momentum");
+    assert_eq!(step(&minimal_job()).0, 0.0);
+    // With momentum disabled, the default steps are small enough not to oscillate.
+    let plain = exact.replace("[privacy]", "[training]\nmomentum = 0.0\n[privacy]");
+    assert_eq!(step(&plain), (0.0, 4.0));
+}
+
+#[test]
+fn manifest_may_not_omit_derived_settings() {
+    let job = crate::plan::tests::manifest(&minimal_job());
+    let text = job.to_canonical().unwrap();
+    assert_eq!(Manifest::from_canonical(&text).unwrap(), job);
+    let rounds = format!("\"rounds\":{},", job.spec.training.rounds);
+    let without = text.replace(&rounds, "");
+    assert!(without.len() < text.len() && Manifest::from_canonical(&without).is_err());
+}
+
+#[test]
+fn rewritten_job_file_keeps_omitted_settings_omitted() {
+    let spec = job_with("seed = 4", "");
+    let reparsed = JobSpec::from_toml(&spec.to_toml().unwrap()).unwrap();
+    for records in [300, 20_000] {
+        assert_eq!(
+            reparsed.with_resolved_defaults(&[records; 5]),
+            spec.with_resolved_defaults(&[records; 5])
+        );
+    }
+    let mut copied = reparsed.clone();
+    copied.take_open_from(&spec.with_resolved_defaults(&[300; 5]));
+    assert_eq!(copied, spec.with_resolved_defaults(&[300; 5]));
+    let description = spec.clone().resolve_defaults(&[300; 5]).unwrap();
+    assert!(
+        description.contains("rounds = ") && description.contains("clip_norm = "),
+        "{description}"
+    );
+    assert_eq!(JobSpec::from_toml(JOB).unwrap().resolve_defaults(&[300; 5]), None);
+}
+
+#[test]
+fn tree_defaults_round_trip_and_capacity_follows_rounds() {
+    let text = minimal_job().replace("family = \"mlp\"\nhidden = [4]", "family = \"trees\"");
+    let mut spec = JobSpec::from_toml(&text).unwrap();
+    let file = spec.to_toml().unwrap();
+    assert!(!file.contains("trees = "), "{file}");
+    assert_eq!(JobSpec::from_toml(&file).unwrap(), spec);
+    spec.choose_rounds(spec.training.rounds + 1);
+    spec.resolve_defaults(&[1000; 5]);
+    Plan::expected(&spec, &[1000; 5], false).unwrap();
+    assert_eq!(spec.privacy.sampling_rate, 1.0);
+}
+
+#[test]
+fn parse_errors_do_not_demand_optional_settings() {
+    let text = minimal_job().replace("hidden = [4]\n", "").replace("delta = 1e-6", "delta = 2.0");
+    let error = JobSpec::from_toml(&text).unwrap_err().to_string();
+    assert!(error.contains("missing field `hidden`") && error.contains("delta"), "{error}");
+    assert!(!error.contains("rounds") && !error.contains("clip_norm"), "{error}");
+}

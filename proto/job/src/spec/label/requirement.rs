@@ -1,0 +1,18 @@
+//! Checks whether a model needs a label. This is separate from `data`, on which the families depend.
+
+use crate::spec::data::{DataSpec, NO_LABEL};
+use crate::spec::{ModelSpec, SpecError};
+
+impl DataSpec {
+    /// Checks that a job without a label has a model that needs none.
+    pub(crate) fn check_label_for(&self, model: &ModelSpec) -> Result<(), SpecError> {
+        if !self.learns_numbers() || model.family().learns_numbers() {
+            return Ok(());
+        }
+        let problem = match model.family().custom_network() {
+            Some(_) => format!("{NO_LABEL}; to predict numeric features, set `model.target`"),
+            None => NO_LABEL.to_owned(),
+        };
+        Err(SpecError::new("data.label", problem))
+    }
+}

@@ -1,0 +1,120 @@
+//! The job file syntax of a label, with errors that show the valid combinations of keys.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{LabelSpec, LabelValues};
+use crate::serde_defaults::is_default;
+
+/// The label. A binary label has `positive` and optionally `negative`; a multiclass label `classes`; a number `min` and
+/// `max`; a count `counts = true` and `max`.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct LabelFields {
+    /// The label column. A row is rejected if its cell is not a listed value or, for a numeric label, not a number.
+    column: String,
+    /// Cell text of a positive example.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    positive: Option<String>,
+    /// Cell text of a negative example. By default, every non-missing value other than `positive`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    negative: Option<String>,
+    /// For a multiclass label: one value per class, in the order of the logits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    classes: Option<Vec<String>>,
+    /// For a numeric label (regression): the public lower bound, given with `max`. Values outside the bounds are
+    /// clamped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    min: Option<f64>,
+    /// Public upper bound of a number or a count.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    max: Option<f64>,
+    /// Whether the label is a count: whole numbers from 0 to `max` (Poisson regression).
+    #[serde(default, skip_serializing_if = "is_default")]
+    counts: bool,
+    /// For a count: the exposure column, with the positive time or amount over which events were counted. Its logarithm
+    /// is an offset, so the model learns a rate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    exposure: Option<String>,
+    /// Training weights by class value, such as `{ yes = 5, no = 1 }`. Unlisted classes have weight 1. Only the ratios
+    /// matter: the largest weight is scaled to 1.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    class_weights: BTreeMap<String, f64>,
+    /// For a time to event, with `positive` and `negative`: the column with each record's non-negative follow-up time.
+    /// The label then marks an event at that time or censoring. Only the families `trees`, `cox` and `graph` support
+    /// it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    duration: Option<String>,
+}
+
+impl LabelFields {
+    /// Determines the label type. Errors show the valid combinations of keys.
+    fn values(&mut self) -> Result<LabelValues, String> {
+        let Self { positive, negative, classes, min, max, counts, .. } = self;
+        let is_number = min.is_some() || max.is_some() || *counts;
+        let column = &self.column;
+        let example = |rest: &str| format!("label = {{ column = {column:?}, {rest} }}");
+        match (positive.take(), negative.take(), classes.take(), is_number) {
+            (Some(positive), negative, None, false) => Ok(LabelValues::Binary { positive, negative }),
+            (None, None, Some(classes), false) => Ok(LabelValues::Classes(classes)),
+            (None, None, None, true) => match (*min, *max, *counts) {
+                (Some(min), Some(max), false) => Ok(LabelValues::Number { min, max }),
+                (None | Some(0.0), Some(max), true) => Ok(LabelValues::Count { max }),
+                (_, _, true) => Err(format!(
+                    "data.label: counts begin at 0 and need a maximum per record: {}",
+                    example("counts = true, max = 40")
+                )),
+                _ => Err(format!(
+                    "data.label: a number needs both of its public bounds: {}",
+                    example("min = 0, max = 250")
+                )),
+            },
+            (None, None, None, false) => Err(format!(
+                "data.label: what is in {column:?}? Two values: {}. One of several classes: {}. A number: {}. How \
+                 often something happened: {}. Bounds are public: choose them from domain knowledge, not from the \
+                 data",
+                example("positive = \"yes\""),
+                example("classes = [\"a\", \"b\", \"c\"]"),
+                example("min = 0, max = 250"),
+                example("counts = true, max = 40"),
+            )),
+            _ => Err("data.label: needs either positive (and negative, if not every other value is), or classes, or the \
+                      bounds of a number (min and max), or counts with max"
+                .to_owned()),
+        }
+    }
+}
+
+impl TryFrom<LabelFields> for LabelSpec {
+    type Error = String;
+
+    fn try_from(mut fields: LabelFields) -> Result<Self, Self::Error> {
+        let values = fields.values()?;
+        let LabelFields { column, duration, exposure, class_weights, .. } = fields;
+        if exposure.is_some() && !matches!(values, LabelValues::Count { .. }) {
+            return Err(
+                "data.label.exposure: is the observation period of a count, and needs counts = true"
+                    .into(),
+            );
+        }
+        Ok(Self { column, values, duration, exposure, class_weights })
+    }
+}
+
+impl From<LabelSpec> for LabelFields {
+    fn from(label: LabelSpec) -> Self {
+        let LabelSpec { column, values, duration, exposure, class_weights } = label;
+        let fields = Self { column, duration, exposure, class_weights, ..Self::default() };
+        match values {
+            LabelValues::Binary { positive, negative } => {
+                Self { positive: Some(positive), negative, ..fields }
+            }
+            LabelValues::Classes(classes) => Self { classes: Some(classes), ..fields },
+            LabelValues::Number { min, max } => Self { min: Some(min), max: Some(max), ..fields },
+            LabelValues::Count { max } => Self { max: Some(max), counts: true, ..fields },
+            LabelValues::NextToken => fields,
+        }
+    }
+}

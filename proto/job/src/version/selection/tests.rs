@@ -1,0 +1,166 @@
+//! Tests that counts fit from version 9, and that clamping under earlier versions is reported.
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::plan::OperationPlan;
+use crate::plan::tests::JOB;
+use crate::spec::PrivacyMode;
+
+/// Returns a job with every measurement operation, in the given privacy mode.
+fn job(mode: PrivacyMode, agencies: usize) -> JobSpec {
+    let mut spec =
+        JobSpec::from_toml(&crate::fairness::tests::text("attribution = true\n")).unwrap();
+    spec.agencies = (0..agencies).map(|i| format!("a{i}")).collect();
+    let secure = &mut spec.secure_aggregation;
+    // Thresholds for which a secure aggregation graph exists at every roster size.
+    (secure.corrupt_fraction, secure.dropout_fraction, secure.min_survivors) = (0.1, 0.1, 3);
+    (spec.privacy.mode, spec.privacy.noise_multiplier) = (mode, Some(1.0));
+    if mode == PrivacyMode::Person {
+        spec.data.person_column = Some("who".into());
+    }
+    spec
+}
+
+/// Returns the job's plan when every agency declares `records` records.
+fn plan(spec: &JobSpec, records: u64, version: Version) -> Plan {
+    let declared = vec![records; spec.agencies.len()];
+    Plan::derive(spec, &declared, version, false, [0; 32]).unwrap()
+}
+
+/// The most that an agency can add to one value, as a fraction of its record count.
+const SHARES: [(Operation, f64); 5] = [
+    (Operation::Statistics, 1.0),
+    (Operation::Evaluation, 0.2),
+    (Operation::Fairness, 0.2),
+    (Operation::Direction, 0.8),
+    (Operation::Attribution, 0.8),
+];
+
+/// The warning for a round in which every agency adds either the maximum or zero to the first coordinate.
+fn warning(operation: &OperationPlan, agencies: usize, is_full: bool) -> Option<String> {
+    let mut sum = vec![0; operation.vector_len as usize];
+    sum[0] = if is_full { agencies as i64 * operation.clamp() } else { 0 };
+    operation.clamping_warning(&operation.to_lanes(&sum))
+}
+
+#[test]
+fn before_version_9_only_clamped_counts_cause_a_warning() {
+    let text = format!("{JOB}\n[evaluation]\nnoise_multiplier = 10.0\nholdout = 0.2\n");
+    let mut spec = JobSpec::from_toml(&text).unwrap();
+    spec.agencies = (0..100).map(|i| format!("a{i}")).collect();
+    let [small, large] = [100_000, 1_000_000].map(|records| plan(&spec, records, Version::FRESH));
+    for kind in [Operation::Evaluation, Operation::Statistics] {
+        let warning_for =
+            |plan: &Plan, is_full| warning(plan.for_operation(kind).unwrap(), 100, is_full);
+        let found = warning_for(&large, true).unwrap();
+        let wanted = format!(
+            "results of the {} may be wrong, because counts were clamped: with 100 agencies",
+            kind.name()
+        );
+        assert!(found.starts_with(&wanted) && found.contains("upgraded"), "{found}");
+        assert_eq!(warning_for(&large, false), None, "{kind:?}: no value is that large");
+        assert_eq!(warning_for(&small, true), None, "{kind:?}: no table is that large");
+    }
+    assert_eq!(warning(large.main(), 100, true), None);
+    let newest = |records| Version::known_for(&spec, &[records; 100], false, 10);
+    assert_eq!([100_000, 1_000_000].map(newest), [Version::FRESH, Version::WITH_HEADROOM]);
+}
+
+/// Modes `silo` and `none` always had enough headroom.
+#[test]
+fn modes_silo_and_none_always_have_headroom() {
+    let records = MAX_RECORDS_PER_NODE;
+    for (mode, max_total) in [(PrivacyMode::Silo, 1.0), (PrivacyMode::None, records as f64)] {
+        let spec = job(mode, 2000);
+        let plan = plan(&spec, records, Version::NEWEST_WITH_GROUPS);
+        for planned in SHARES.map(|(kind, _)| plan.for_operation(kind).unwrap()) {
+            let kind = planned.operation;
+            assert!(planned.clamp() as f64 >= planned.scale() * max_total, "{mode:?}: {kind:?}");
+            assert_eq!(warning(planned, 2000, true), None, "{mode:?}: {kind:?}");
+        }
+        let newest = Version::known_for(&spec, &[records; 2000], false, 12);
+        assert_eq!(newest, Version::NEWEST_WITH_GROUPS, "{mode:?}");
+    }
+}
+
+/// Counts that determine a model must be exact. A continued job inherits its means.
+#[test]
+fn headroom_is_required_if_clamping_would_corrupt_model_or_verdict() {
+    let needs = |text: &str, records, is_continuation| {
+        let mut spec = JobSpec::from_toml(text).unwrap();
+        spec.agencies = (0..100).map(|i| format!("a{i}")).collect();
+        Version::needs_headroom(&spec, &[records; 100], is_continuation)
+    };
+    let unscaled = |text: &str| text.replace("max = 10.0 }", "max = 10.0, scaling = \"unit\" }");
+    let fair = unscaled(&crate::fairness::tests::text(""));
+    for text in [JOB, fair.as_str()] {
+        assert_eq!([100_000, 1_000_000].map(|records| needs(text, records, false)), [false, true]);
+    }
+    let evaluated = format!("{JOB}\n[evaluation]\n");
+    assert!(needs(&evaluated, 1_000_000, false) && !needs(&evaluated, 1_000_000, true));
+    assert!(!needs(&unscaled(&evaluated), 1_000_000, false));
+}
+
+#[test]
+fn person_level_query_gets_no_clamping_warning() {
+    let query_toml = r#"
+        name = "query-toy"
+        description = "How many rows there are."
+        agencies = ["a", "b", "c", "d", "e"]
+        dataset = "d"
+        [privacy]
+        mode = "person"
+        delta = 1e-6
+        [query]
+        columns = {}
+        tables = [{ rows = true }]
+        person = { column = "who", records = 4 }
+        noise_multiplier = 20.0
+        answer = { columns = [{ name = "n", formula = { rows = { table = 0 } } }] }
+    "#;
+    let spec = JobSpec::from_toml(query_toml).unwrap();
+    let plan = plan(&spec, 20_000, Version::WITH_QUERIES);
+    assert_eq!(warning(plan.main(), 5, true), None);
+}
+
+proptest! {
+    /// A sample six standard deviations above its mean size is not clamped, even if it all falls into one value.
+    #[test]
+    fn counts_are_never_clamped_from_version_9(
+        agencies in 3_usize..=2000, log_records in 3.0..8.0_f64, persons in any::<bool>(),
+    ) {
+        let records = (10.0_f64.powf(log_records) as u64).min(MAX_RECORDS_PER_NODE);
+        let mode = if persons { PrivacyMode::Person } else { PrivacyMode::Record };
+        let spec = job(mode, agencies);
+        let plan = plan(&spec, records, Version::WITH_HEADROOM);
+        for (kind, share) in SHARES {
+            let planned = plan.for_operation(kind).unwrap();
+            let mean = share * planned.sampling_rate() * records as f64;
+            // A person's records are sampled together, and contribute at most the clip norm.
+            let each = if persons { planned.clip_norm() } else { 1.0 };
+            let most = (mean + 6.0 * (each * mean).sqrt()).min(records as f64);
+            let room = planned.clamp() as f64 / planned.scale();
+            prop_assert!(room >= most, "{kind:?}: the clamp {room} is below the largest total {most}");
+            prop_assert_eq!(warning(planned, agencies, true), None);
+        }
+    }
+}
+
+#[test]
+fn version_12_queries_are_limited_only_by_lane_capacity() {
+    let agencies = ["a", "b", "c"].map(str::to_owned);
+    let spec = JobSpec::from_query(crate::query::tests::spec(), "d", &agencies, 1e-6).unwrap();
+    let derive = |rows: u64, known: u32| {
+        let version = Version::known_for(&spec, &[5, rows, 5], false, known);
+        Plan::derive(&spec, &[5, rows, 5], version, false, [0; 32]).map(|_| version.number())
+    };
+    assert_eq!(derive(MAX_RECORDS_PER_NODE, 12).unwrap(), 10);
+    assert_eq!(derive(100_000_000, 12).unwrap(), 12);
+    assert!(derive(100_000_000, 11).unwrap_err().to_string().contains("b declares"));
+    for too_many in [1 << 30, u64::MAX] {
+        assert!(derive(too_many, 12).is_err(), "{too_many}");
+    }
+    let training_job = job(PrivacyMode::Record, 3);
+    assert!(Plan::expected(&training_job, &[100_000_000; 3], false).is_err());
+}

@@ -1,0 +1,52 @@
+//! State that the aggregator passes from one phase to later phases.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::shared::AttemptState;
+use crate::identity::Signature;
+use crate::ids::{NodeIndex, NodeSet};
+use crate::messages::{RoundCommit, ShareRelay, SignedMessage as _};
+use crate::sum::Accumulator;
+
+pub(super) type Commits = BTreeMap<NodeIndex, RoundCommit>;
+
+/// The inputs of the share relays (the messages that forward secret shares to each node): all commits, the set of
+/// committed nodes and a quorum's signatures on the context. Signatures are deterministic, so a relay can be rebuilt
+/// from these when it is needed as evidence.
+pub(super) struct Relays {
+    pub(super) commits: Commits,
+    pub(super) committed: NodeSet,
+    pub(super) quorum: Vec<(NodeIndex, Signature)>,
+}
+
+impl Relays {
+    /// The commit of a node.
+    pub(super) fn commit(&self, node: NodeIndex) -> Option<&RoundCommit> {
+        self.commits.get(&node)
+    }
+
+    /// Builds and signs the share relay for a node.
+    pub(super) fn relay(&self, core: &AttemptState, node: NodeIndex) -> ShareRelay {
+        let parcel_from = |dealer: NodeIndex| {
+            let entry = self.commits.get(&dealer)?.entry(node)?;
+            Some(entry.parcel.clone())
+        };
+        ShareRelay {
+            context: core.ctx,
+            committed: self.committed.clone(),
+            parcels: core.graph.peers(node).iter().filter_map(parcel_from).collect(),
+            quorum: self.quorum.clone(),
+            signature: [0; 64],
+        }
+        .signed_by(&core.config.identity)
+    }
+}
+
+/// The sum of the survivors' masked vectors, with the data needed to unmask it.
+pub(super) struct MaskedSum {
+    pub(super) relays: Arc<Relays>,
+    pub(super) granted: NodeSet,
+    pub(super) survivors: NodeSet,
+    pub(super) sum: Accumulator,
+}

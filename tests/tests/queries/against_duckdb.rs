@@ -1,0 +1,30 @@
+//! Compares noiseless SQL queries with DuckDB on the pooled data.
+
+#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
+
+use std::path::Path;
+use std::process::Command;
+
+use tributary_tests::binaries::{self, Program};
+use tributary_tests::call::call;
+use tributary_tests::python;
+
+#[test]
+fn query_answers_match_duckdb() {
+    assert_no_disagreement("compare_duckdb.py");
+}
+
+#[test]
+fn an_answer_does_not_depend_on_how_agencies_write_their_values() {
+    assert_no_disagreement("compare_spellings.py");
+}
+
+fn assert_no_disagreement(script: &str) {
+    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let Some(python) = python::interpreter_with("duckdb", "duckdb.txt", temporary) else { return };
+    let script = python::folder().join(script);
+    let mut command = Command::new(python);
+    let outcome = call(command.arg(script).arg(binaries::path(Program::Simulate)));
+    assert_eq!(outcome.code, Some(0), "{}{}", outcome.stdout, outcome.stderr);
+    assert!(outcome.stdout.trim_end().ends_with(" questions, 0 disagree"), "{}", outcome.stdout);
+}

@@ -1,0 +1,175 @@
+//! Tests of SQL queries with real daemons: each agency's privacy budget is charged once, an agency whose policy forbids
+//! the query is excluded, and the answer can be verified.
+
+#![allow(clippy::unwrap_used)]
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+use tributary_tests::binaries::{self, Program};
+use tributary_tests::call::{call, expect_words};
+use tributary_tests::federation::RECORDS;
+use tributary_tests::table::table;
+use tributary_tests::{Federation, Node, Outcome, SHORT_TIMEOUT, eventually};
+
+use crate::identity::help::{call_with_identity, person};
+
+const QUERY: &str = "SELECT kind, COUNT(*) AS n, AVG(x1) AS x FROM toy GROUP BY kind ORDER BY kind";
+
+pub(super) const CARD: &str = r#"
+title = "Made-up visits"
+description = "Records that a test has drawn."
+contact = { name = "Data office", email = "data@agency.example" }
+terms = { permission = "GRU" }
+[columns.x1]
+number = { min = -2, max = 2 }
+[columns.kind]
+category = { values = ["red", "green", "blue"] }
+"#;
+
+/// Policy section that approves queries automatically.
+const AUTO_APPROVAL: &str = r#"
+[approval.auto]
+datasets = ["toy"]
+modes = ["record"]
+operations = ["query"]
+max_epsilon = 0.5
+max_rounds = 1
+"#;
+
+/// Publishes a dataset card, and either approves queries automatically or forbids them.
+fn prepare(node: &Node, allows_queries: bool) {
+    let file = node.dir().join("card.toml");
+    std::fs::write(&file, CARD).unwrap();
+    node.call(&["dataset", "card", "--name", "toy", "--set", file.to_str().unwrap()]).ok();
+    let operations = if allows_queries {
+        "operations = [\"statistics\", \"training\", \"query\"]"
+    } else {
+        "operations = [\"statistics\", \"training\"]"
+    };
+    node.edit("policy.toml", |policy| {
+        let line = |line: &str| {
+            if line.starts_with("operations = ") {
+                format!("{operations}\n")
+            } else {
+                format!("{line}\n")
+            }
+        };
+        let policy: String = policy.lines().map(line).collect();
+        policy.replace("required = false", "required = true") + AUTO_APPROVAL
+    });
+}
+
+/// Returns the row count and the sum of `x1` per kind, over the first `agencies` tables.
+fn exact_totals(agencies: u64) -> BTreeMap<String, (f64, f64)> {
+    let mut kinds: BTreeMap<String, (f64, f64)> = BTreeMap::new();
+    for seed in 0..agencies {
+        for line in table(seed, RECORDS).lines().skip(1) {
+            let cells: Vec<&str> = line.split(',').collect();
+            let (rows, sum) = kinds.entry(cells[2].to_owned()).or_default();
+            *rows += 1.0;
+            *sum += cells[0].parse::<f64>().unwrap();
+        }
+    }
+    kinds
+}
+
+/// Extracts the job identifier from a query's output.
+pub(super) fn job_of(output: &str) -> String {
+    let words = output.split_whitespace().rev().filter(|word| word.starts_with("query-"));
+    words.map(|word| word.trim_matches(['.', ',', ':'])).next().unwrap().to_owned()
+}
+
+#[test]
+fn agencies_answer_a_query_and_are_charged_once() {
+    let agencies = ["north", "east", "south", "west", "isle", "wary"];
+    let mut federation = Federation::enrolled(&agencies);
+    federation.nodes.iter().for_each(|node| prepare(node, node.agency() != "wary"));
+    federation.serve_nodes();
+    let root = federation.root().to_owned();
+    let ada = person(&federation.aggregator, &root, "researcher", "ada");
+    let ask = |extra_arguments: &[&str]| {
+        call_with_identity(&ada, &[&["query", QUERY][..], extra_arguments].concat())
+    };
+
+    // Dataset cards and sessions appear shortly after the nodes start.
+    let plan = eventually("every agency is available for queries", SHORT_TIMEOUT, || {
+        let Outcome { code, stdout, stderr, .. } = ask(&["--plan"]);
+        let complete = code == Some(0) && !stderr.contains("without");
+        if complete { Ok(stdout) } else { Err(stderr) }
+    });
+    expect_words("plan", &plan, &["for each kind (red, green, blue)", "0.36 % of a budget"]);
+    assert!(
+        federation.nodes.iter().all(|node| node.charges().is_empty()),
+        "--plan must not spend budget"
+    );
+
+    let first = ask(&["--format", "json"]);
+    let refused = "wary: it refuses (policy-operation";
+    let (output, json) = (first.stderr.clone(), first.ok());
+    expect_words("query", &output, &["asking 6 agencies", refused, "asking 5 agencies"]);
+    expect_words("query", &output, &["5 of 6 agencies. Cost to each agency: 0.36 %"]);
+    let rows: Vec<Value> = serde_json::from_str(&json).unwrap();
+    let truth = exact_totals(5);
+    for row in &rows[..3] {
+        let (count, sum) = truth[row["kind"].as_str().unwrap()];
+        for (name, exact) in [("n", count), ("x", sum / count)] {
+            let number = |suffix: &str| row[format!("{name}{suffix}")].as_f64().unwrap();
+            let half_width = (number("_high") - number("_low")) / 2.0;
+            // A 95 % interval misses once in twenty times, so allow three times its width.
+            assert!((number("") - exact).abs() < 3.0 * half_width, "{name} is {exact}: {row}");
+        }
+    }
+
+    // Every participating agency has recorded a charge, and the answer can be verified.
+    let job = job_of(&output);
+    for node in &federation.nodes {
+        let spent = node.settled_budget("toy")["spent"].as_f64().unwrap();
+        let charges = usize::from(node.agency() != "wary");
+        assert_eq!((node.charges().len(), spent > 0.0), (charges, charges == 1));
+        let status = node.call(&["status"]).ok();
+        expect_words("status", &status, &[&format!("epsilon {spent:.3} committed")]);
+    }
+    verify(&federation.export(&job));
+
+    // A repeated query is answered from the store, also for other users.
+    let bob = person(&federation.aggregator, &root, "researcher", "bob");
+    let cached = call_with_identity(&bob, &["query", "--format", "json", QUERY]);
+    expect_words("again", &cached.stderr, &[&job, "the stored answer", "--again"]);
+    assert_eq!(cached.ok(), json);
+    let fetched_by_id = federation.aggregator.call(&["query", "--job", &job, "--format", "json"]);
+    assert_eq!(fetched_by_id.ok(), json);
+    assert!(federation.nodes.iter().all(|node| node.charges().len() <= 1));
+    let rerun = ask(&["--again", "--format", "json"]);
+    assert_ne!(job_of(&rerun.stderr), job);
+    assert_ne!(rerun.ok(), json, "--again must use fresh noise");
+    federation.node("north").settled_budget("toy");
+    assert_eq!(federation.node("north").charges().len(), 2);
+}
+
+fn verify(evidence: &Path) {
+    let simulate = binaries::path(Program::Simulate);
+    let output = call(Command::new(simulate).args(["verify", "--run"]).arg(evidence)).ok();
+    expect_words("verify", &output, &["1 of 1 certified", "Everything that was checked holds."]);
+}
+
+#[test]
+fn rejected_query_reports_the_reason() {
+    let mut federation = Federation::enrolled(&["north", "east", "south"]);
+    prepare(&federation.nodes[0], true);
+    federation.serve_nodes();
+    let ask = |sql: &str| federation.aggregator.call(&["query", sql]);
+    ask("SELECT MAX(x1) FROM toy").refused(&["line 1, column 8: MAX shows a single record"]);
+    let expected_messages = ["1 agency can be queried for toy", "east: it has published no card"];
+    eventually("one agency has a card", SHORT_TIMEOUT, || {
+        let output = ask("SELECT COUNT(*) FROM toy").stderr;
+        if expected_messages.iter().all(|part| output.contains(part)) {
+            Ok(())
+        } else {
+            Err(output)
+        }
+    });
+    ask("SELECT COUNT(*) FROM tay").refused(&["no agency has a dataset tay; did you mean toy?"]);
+}
