@@ -31,7 +31,7 @@ const MEAT_ROUNDS: usize = 2;
 /// Strong effects need more full steps. Up to this many of the information rounds take them, and are not pooled.
 const MAX_EXTRA_STEPS: usize = 4;
 
-/// The matrix's share of a pooled round's squared sensitivity.
+/// The matrix's default share of a pooled round's squared sensitivity.
 const POOLED_MATRIX_SHARE: f64 = 0.35;
 
 /// What one round measures.
@@ -58,6 +58,9 @@ fn schedule(design: &Design) -> Vec<Phase> {
 
 fn shares(phase: Phase, newton: &Newton) -> Shares {
     match phase {
+        Phase::Pooled(kind @ MatrixKind::Information) => {
+            Shares { kind, matrix: newton.information_share, dispersion: 0.0 }
+        }
         Phase::Pooled(kind) => Shares { kind, matrix: POOLED_MATRIX_SHARE, dispersion: 0.0 },
         _ => Shares {
             kind: MatrixKind::Information,

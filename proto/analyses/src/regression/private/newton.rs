@@ -19,8 +19,15 @@ const MAX_PREDICTOR_STEP: f64 = 1.5;
 /// A step that changes the linear predictor by more than this began too far from the estimate to be pooled.
 const MAX_POOLED_STEP: f64 = 0.3;
 
-/// The clip norm rises until the scores that it is expected to remove amount to at most this many standard errors.
-const MAX_CLIPPING_BIAS: f64 = 1.2;
+/// The clip norm rises until the scores that it may remove amount to at most this many standard errors.
+const MAX_CLIPPING_BIAS: f64 = 1.5;
+
+/// Where noise dominates the score, the information's share of a pooled round shrinks, but not below this share, and
+/// only while the noise of the pooled whitened information stays below [`MAX_INFORMATION_NOISE`].
+const MIN_INFORMATION_SHARE: f64 = 0.12;
+
+/// The largest standard deviation of that noise. The whitened information is close to the identity matrix.
+const MAX_INFORMATION_NOISE: f64 = 0.025;
 
 /// The result reports a long tail if the tail raises the clip norm by more than this factor.
 const LONG_TAIL_FACTOR: f64 = 1.5;
@@ -72,9 +79,11 @@ pub(super) struct Newton {
     /// The largest total weight of a unit's rows, where the mean row has the weight 1.
     max_weight: f64,
     pub clip_norm: f64,
-    /// The expected total by which the units' norms exceed the final clip norm.
+    /// A cautious estimate of the total by which the units' norms exceed the final clip norm.
     pub clipped_excess: f64,
     pub has_long_tail: bool,
+    /// The information's share of the squared sensitivity of a pooled round. The score gets the rest.
+    pub information_share: f64,
     trace_clip: f64,
 }
 
@@ -139,6 +148,7 @@ impl Newton {
             clip_norm: 1.0,
             clipped_excess: 0.0,
             has_long_tail: false,
+            information_share: POOLED_MATRIX_SHARE,
             trace_clip: twice_size
                 .max((0.2 * twice_size.sqrt() * moments.units / information_noise).sqrt()),
         };
@@ -214,6 +224,13 @@ impl Newton {
         }
         if let Some(tail) = tail.filter(|_| self.is_dispersed) {
             self.cover_tail(&tail, break_even);
+        }
+        // With a clip norm this large, the score's noise is 1.5 times its sampling error and decides the widths.
+        if self.is_dispersed && self.clip_norm > 1.5 * break_even {
+            let ratio = self.noise * self.trace_clip / (self.units * MAX_INFORMATION_NOISE);
+            let sufficient_share =
+                POOLED_MATRIX_SHARE.min(ratio * ratio / INFORMATION_ROUNDS as f64);
+            self.information_share = sufficient_share.max(MIN_INFORMATION_SHARE);
         }
     }
 

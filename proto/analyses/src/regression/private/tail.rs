@@ -15,6 +15,10 @@ const FITTED_UNITS_PER_NOISE: f64 = 20.0;
 /// A first bin that adds this much to the chi-square belongs to the distribution's body, and is left out of the fit.
 const MAX_BIN_MISFIT: f64 = 6.0;
 
+/// The number of standard deviations that [`Tail::excess`] allows for. It is large because the extreme records of real
+/// tables follow a fitted tail only roughly.
+const EXCESS_DEVIATIONS: f64 = 4.0;
+
 /// A Pareto tail: `units * (start / norm)^index` units exceed a norm between `start` and `end`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Tail {
@@ -39,19 +43,13 @@ impl Tail {
                 || bins[bin - 1] < bins[*bin] - VISIBLE_COUNT * noise
         };
         let fit_from = |first: usize| {
-            // The indices run from 0.55 to 11.95, which avoids the pole of `excess` at 1.
-            let mut candidates = (5..120).map(|step| {
+            // The indices run from 0.55 to 11.95, which avoids the poles of `excess` at 1 and 2.
+            let candidates = (5..120).map(|step| {
                 let index = (f64::from(step) + 0.5) / 10.0;
                 let (units, misfit) = fit_units(&bins[first..], noise, index);
                 (Self { start: scale * norm_bin_end(first - 1), end, units, index }, misfit)
             });
-            let min_misfit =
-                candidates.clone().map(|(_, misfit)| misfit).fold(f64::INFINITY, f64::min);
-            // Underestimating the tail reduces the intervals' coverage, so choose the heaviest tail within a standard
-            // error of the best fit.
-            candidates
-                .find(|(_, misfit)| *misfit <= min_misfit + 1.0)
-                .map(|(tail, _)| (tail, min_misfit))
+            candidates.min_by(|a, b| a.1.total_cmp(&b.1))
         };
         let first = (1..=last).rfind(is_first).unwrap_or(1);
         let (mut tail, mut misfit) = fit_from(first)?;
@@ -64,13 +62,24 @@ impl Tail {
         Some(tail)
     }
 
-    /// Returns the expected total by which the norms exceed `clip_norm`. The summed score loses this much if all the
-    /// clipped scores point the same way.
+    /// Returns a cautious estimate of the total by which the norms exceed `clip_norm`. The summed score loses this much
+    /// if all the clipped scores point the same way.
+    ///
+    /// The total is a compound Poisson sum. The estimate is near its mean if many units exceed the clip norm slightly,
+    /// and near [`EXCESS_DEVIATIONS`] times its standard deviation if a few units may exceed it by far.
     pub fn excess(&self, clip_norm: f64) -> f64 {
-        let integral = |norm: f64| {
-            self.units * norm * libm::pow(self.start / norm, self.index) / (1.0 - self.index)
+        let clip_norm = clip_norm.min(self.end);
+        // Integrates `norm^(power - 1)` times the number of units above `norm`, from the clip norm to the tail's end.
+        let integral = |power: f64| {
+            let antiderivative = |norm: f64| {
+                let units_above = self.units * libm::pow(self.start / norm, self.index);
+                units_above * libm::pow(norm, power) / (power - self.index)
+            };
+            antiderivative(self.end) - antiderivative(clip_norm)
         };
-        (integral(self.end) - integral(clip_norm.min(self.end))).max(0.0)
+        let mean = integral(1.0);
+        let variance = 2.0 * (integral(2.0) - clip_norm * mean);
+        libm::hypot(mean.max(0.0), EXCESS_DEVIATIONS * variance.max(0.0).sqrt())
     }
 }
 
@@ -86,4 +95,18 @@ fn fit_units(bins: &[f64], noise: f64, index: f64) -> (f64, f64) {
         share *= ratio;
     }
     (products / shares, counts - products * products / shares)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn excess_combines_the_mean_and_deviation_of_the_clipped_total() {
+        // One unit is expected above the norm 2. Its excess has a Lomax distribution with shape 3 and scale 2, whose
+        // mean is 1 and whose mean square is 4.
+        let tail = Tail { start: 1.0, end: 1e12, units: 8.0, index: 3.0 };
+        assert!((tail.excess(2.0) - libm::hypot(1.0, 2.0 * EXCESS_DEVIATIONS)).abs() < 1e-9);
+        assert!(tail.excess(2e12).abs() < f64::EPSILON);
+    }
 }
