@@ -17,13 +17,14 @@ impl Version {
     #[must_use]
     pub fn known_for(spec: &JobSpec, declared: &[u64], is_continuation: bool, known: u32) -> Self {
         let is_known = |version: &Self| version.number() <= known;
-        let adapts_attempts =
-            spec.privacy.mode.is_private() && spec.secure_aggregation.adapts_attempts();
+        // The job of an older client keeps the attempt settings of version 12, and that client cannot read version 13.
+        let allows_thirteen =
+            spec.secure_aggregation.adapts_attempts() && is_known(&Self::THIRTEEN);
         // From version 13, truncation keeps part of the prompt before a long answer, and the model card names the base
         // model.
         let has_prompt = spec.data.text.as_ref().is_some_and(TextSpec::has_answers);
         let is_fine_tuning = has_prompt || matches!(spec.model, ModelSpec::Pretrained(_));
-        if (adapts_attempts || is_fine_tuning) && is_known(&Self::THIRTEEN) {
+        if allows_thirteen && (spec.privacy.mode.is_private() || is_fine_tuning) {
             return Self::THIRTEEN;
         }
         if let Some(version) = [Self::THIRTEEN, Self::TWELVE].into_iter().find(|v| needs(spec, *v))

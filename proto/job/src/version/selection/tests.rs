@@ -164,3 +164,19 @@ fn version_12_queries_are_limited_only_by_lane_capacity() {
     let training_job = job(PrivacyMode::Record, 3);
     assert!(Plan::expected(&training_job, &[100_000_000; 3], false).is_err());
 }
+
+#[test]
+fn fine_tuning_job_of_an_older_client_stays_below_version_13() {
+    let tuning =
+        JobSpec::from_toml(include_str!("../../family/transformers/llama-8b.toml")).unwrap();
+    let mut spec = JobSpec::from_toml(JOB).unwrap();
+    spec.data.text = tuning.data.text.map(|text| TextSpec {
+        prompt: Some("{question}".into()),
+        context: 64,
+        prefers_answer: false,
+        ..text
+    });
+    assert_eq!(Version::newest_for(&spec, &[1000; 5], false), Version::THIRTEEN);
+    spec.secure_aggregation.keep_attempts_of_version_12();
+    assert!(Version::newest_for(&spec, &[1000; 5], false) < Version::THIRTEEN);
+}
