@@ -8,15 +8,15 @@ const MONTHS: [&[&str]; 12] = [
     &["january", "januari", "janner", "janvier", "janeiro", "enero", "gennaio"],
     &["february", "februari", "fevrier", "fevereiro", "febrero", "febbraio"],
     &["march", "mars", "marts", "marzo", "marco", "marz", "mrz", "maerz", "maart", "mrt"],
-    &["april", "avril", "abril"],
+    &["april", "avril", "abril", "aprile"],
     &["may", "mai", "maj", "mei", "mayo", "maio", "maggio"],
-    &["june", "juni", "juin", "junho", "giugno"],
-    &["july", "juli", "juillet", "julho", "luglio"],
-    &["august", "aout", "agosto"],
+    &["june", "juni", "juin", "junho", "junio", "giugno"],
+    &["july", "juli", "juillet", "julho", "julio", "luglio"],
+    &["august", "aout", "agosto", "augustus", "augusti"],
     &["september", "septembre", "septiembre", "settembre", "setembro"],
-    &["october", "oktober", "octubre", "ottobre", "outubro"],
-    &["november", "novembre", "noviembre"],
-    &["december", "dezember", "dezembro", "desember", "diciembre", "dicembre"],
+    &["october", "oktober", "octobre", "octubre", "ottobre", "outubro"],
+    &["november", "novembre", "noviembre", "novembro"],
+    &["december", "decembre", "dezember", "dezembro", "desember", "diciembre", "dicembre"],
 ];
 
 /// Weekday names in the same languages. Prefixes also match.
@@ -88,6 +88,21 @@ mod tests {
         }
         for not_a_month in ["ja", "jui", "m", "", "foo", "marchx", "juno"] {
             assert_eq!(month(not_a_month), None, "{not_a_month}");
+        }
+    }
+
+    #[test]
+    fn every_month_is_recognised_in_every_language() {
+        for year in [
+            "Januar Februar März April Mai Juni Juli August September Oktober November Dezember",
+            "janvier février mars avril mai juin juillet août septembre octobre novembre décembre",
+            "enero febrero marzo abril mayo junio julio agosto septiembre octubre noviembre diciembre",
+            "gennaio febbraio marzo aprile maggio giugno luglio agosto settembre ottobre novembre dicembre",
+            "janeiro fevereiro março abril maio junho julho agosto setembro outubro novembro dezembro",
+            "januari februari maart april mei juni juli augustus september oktober november december",
+            "januari februari mars april maj juni juli augusti september oktober november december",
+        ] {
+            assert!(year.split(' ').map(month).eq((1..=12).map(Some)), "{year}");
         }
     }
 
