@@ -188,7 +188,7 @@ pub(super) fn not_covered(format: u32) -> Vec<String> {
 }
 
 const TIME: &str = "training time, insofar as it depends on anything other than the number of \
-    gradients; a node computes the same number of gradients for every sample";
+    gradients; a node computes the same number of gradients whichever units were sampled";
 
 const RECORD_LIMIT: &str = "records beyond a node's limit of 52,428,800: above that limit, adding \
     one record displaces another";

@@ -29,7 +29,7 @@ impl CurveSchedule {
             }
             _ => None,
         };
-        Self { reduced_points: reduced_points }
+        Self { reduced_points }
     }
 
     /// Returns whether the state after `completed` rounds is a point of the curve.

@@ -116,6 +116,7 @@ pub(super) fn summarise(
             .then(|| regression_metrics(data, final_evaluation, best_baselines))
             .transpose()?,
         mode: spec.privacy.mode.name().into(),
+        protects_persons: spec.unit() == tributary_dp::Unit::Person,
         epsilon: claims.map(|c| c.epsilon),
         delta: spec.privacy.delta,
         planned_epsilon: plan

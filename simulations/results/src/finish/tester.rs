@@ -51,7 +51,7 @@ impl ModelEvaluator {
         // agencies.
         let chunk_size =
             if has_base(&job.model) { WINDOW_BATCH_SIZE * cores().get() } else { CHUNK };
-        Ok(Self { trainer, chunk_size: chunk_size, cache: Vec::new() })
+        Ok(Self { trainer, chunk_size, cache: Vec::new() })
     }
 
     /// Evaluates a model on the test table, which must be the same in every call. `on_progress` receives the number of

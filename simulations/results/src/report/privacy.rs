@@ -52,6 +52,11 @@ pub fn guarantees(s: &Summary) -> Markup {
         return Markup::default();
     }
     let unit = privacy_unit(s);
+    let hidden_fact = if unit == "agency" {
+        "whether it contributed its model update or zeros, with the same noise"
+    } else {
+        "whether or not its data were in an agency's table"
+    };
     let columns = [
         Text("adversary"),
         Number("noise shares unknown to the adversary"),
@@ -84,12 +89,18 @@ pub fn guarantees(s: &Summary) -> Markup {
             h2 { "Who is protected against whom" }
             p {
                 (format!(
-                    "The guarantee is about one {unit}: whether or not that {unit}'s data were used. An adversary who \
+                    "The guarantee is about one {unit}: {hidden_fact}. An adversary who \
                      sees everything that this job released, and knows all other data, learns little about that \
-                     {unit}: the odds of participation change by a bounded factor, except with probability {:e}. The \
+                     {unit}: the odds of the two cases change by a bounded factor, except with probability {:e}. The \
                      factor depends on the adversary, because a colluding agency knows its own share of the noise.",
                     s.delta
                 ))
+            }
+            @if unit == "agency" {
+                p {
+                    "An agency's participation is public. Changing one record replaces one contribution with another, \
+                     which counts as two units, so a record's epsilon is that of a group of two."
+                }
             }
             (table("Epsilon by adversary", &columns, &rows))
             h3 { "Mechanism" }

@@ -6,7 +6,7 @@ use tributary_render::Column::{Number, Text};
 use tributary_render::{facts, table};
 
 use super::charts;
-use super::sentences::{format_gain, format_thousands, headline, result};
+use super::sentences::{format_gain, format_thousands, headline, privacy_unit, result};
 use super::strip::{self, Presence, presence_spans};
 use crate::summary::Summary;
 
@@ -61,7 +61,7 @@ pub fn figures(s: &Summary) -> Markup {
             (match s.epsilon {
                 Some(epsilon) => figure(
                     format!("\u{3b5} {epsilon:.2}"),
-                    format!("privacy spent per record, at delta {:e}", s.delta),
+                    format!("privacy spent per {}, at delta {:e}", privacy_unit(s), s.delta),
                 ),
                 None => figure("no \u{3b5}".into(), "secure sums only, no noise".into()),
             })

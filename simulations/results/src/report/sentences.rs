@@ -6,11 +6,11 @@ pub use tributary_value::number::format_thousands;
 use crate::summary::Summary;
 use crate::summary::trend::Convergence;
 
-/// Returns the noun for the privacy unit of the run's mode.
+/// Returns the noun for the run's privacy unit.
 pub fn privacy_unit(s: &Summary) -> &'static str {
     match s.mode.as_str() {
-        "person" => "person",
         "silo" => "agency",
+        mode if mode == "person" || s.protects_persons => "person",
         _ => "record",
     }
 }

@@ -59,6 +59,7 @@ pub fn example() -> Summary {
         amounts: None,
         squared_error: None,
         mode: "record".into(),
+        protects_persons: false,
         epsilon: Some(1.5),
         delta: 1e-6,
         planned_epsilon: Some(1.9),
@@ -171,12 +172,19 @@ fn report_has_every_section_and_lists_incidents() {
 
 #[test]
 fn privacy_sections_name_the_unit_of_the_mode() {
-    for (mode, unit) in [("record", "record"), ("person", "person"), ("silo", "agency")] {
-        let html = page(&Summary { mode: mode.into(), ..example() }, &record());
-        for phrase in ["guarantee for every", "epsilon per", "guarantee is about one"] {
+    for (mode, protects_persons, unit) in [
+        ("record", false, "record"),
+        ("person", false, "person"),
+        ("record-local", true, "person"),
+        ("silo", false, "agency"),
+    ] {
+        let html = page(&Summary { mode: mode.into(), protects_persons, ..example() }, &record());
+        for phrase in ["guarantee for every", "epsilon per", "spent per", "guarantee is about one"]
+        {
             assert!(html.contains(&format!("{phrase} {unit}")), "{mode}: {phrase}");
         }
         assert_eq!(html.contains("each record is protected separately"), mode == "record");
+        assert_eq!(html.contains("counts as two units"), mode == "silo");
     }
 }
 

@@ -140,6 +140,9 @@ pub struct Summary {
     pub squared_error: Option<Losses>,
     /// Privacy mode, as in the job.
     pub mode: String,
+    /// Whether the privacy unit is the person. Summaries from before 0.4.0 lack this field.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub protects_persons: bool,
     /// Epsilon of the statement: for every attempt the agencies reserved, against the aggregator
     /// with the tolerated colluders. Absent in mode `none`.
     pub epsilon: Option<f64>,
