@@ -195,6 +195,9 @@ impl ReleaseChecker<'_> {
     }
 
     fn check_card(&mut self, lineage: &Lineage, card: &ModelCard, same_documents_version: bool) {
+        let is_supported =
+            [card::FORMAT, crate::legacy::CARD_FORMAT].contains(&card.format.as_str());
+        self.require(is_supported, card::JSON, "has a format that this software does not support");
         let predecessor = lineage.earlier.first().map(|predecessor| &predecessor.job_hash);
         let matches =
             card.job_hash == lineage.job_hash && card.training.from_job.as_ref() == predecessor;

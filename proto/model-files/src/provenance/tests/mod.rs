@@ -233,6 +233,11 @@ fn inconsistent_release_is_refused_despite_valid_signatures() {
             "{name}, {from}: {found:?}"
         );
     }
+    let mut future_card: Value = serde_json::from_slice(&release["model-card.json"]).unwrap();
+    future_card["format"] = "tributary-model-card/3".into();
+    let problems = signed("model-card.json", serde_json::to_vec(&future_card).unwrap());
+    let unsupported = "model-card.json: has a format that this software does not support";
+    assert!(problems.contains(&unsupported.into()), "{problems:?}");
     let model = release[MODEL].clone();
     let hash = lineage["job_hash"].as_str().unwrap().as_bytes();
     let at = model.windows(hash.len()).position(|part| part == hash).unwrap();
