@@ -30,6 +30,7 @@ def change_metadata(path):
     """Makes the system calls that Python's library never uses. Raises PermissionError only if all are refused."""
     current_folder, name = -100, bytes(path)
     calls = [(466, current_folder, name, 0, b"user.x")]  # removexattrat
+    calls.append((469, current_folder, name, None, 0, 0))  # file_setattr
     if os.uname().machine == "x86_64":  # utime, utimes and futimesat
         calls += [(132, name, None), (235, name, None), (261, current_folder, name, None)]
     syscall = ctypes.CDLL(None, use_errno=True).syscall

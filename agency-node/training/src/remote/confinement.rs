@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 mod calls {
     /// System calls that fail with "not permitted": those that reach other programs, machines or processes' memory, and those
     /// that would get around the other restrictions.
-    pub(super) const REFUSED: [libc::c_long; 60] = [
+    pub(super) const REFUSED: [libc::c_long; 61] = [
         libc::SYS_socket,
         // An unconnected datagram socket of a pair could send to any socket in the file system.
         libc::SYS_socketpair,
@@ -71,10 +71,11 @@ mod calls {
         libc::SYS_lremovexattr,
         libc::SYS_fremovexattr,
         libc::SYS_utimensat,
-        // `fchmodat2`, `setxattrat` and `removexattrat`, which have these numbers on every architecture.
+        // `fchmodat2`, `setxattrat`, `removexattrat` and `file_setattr`, which have these numbers on every architecture.
         452,
         463,
         466,
+        469,
     ];
 
     /// Legacy variants of the refused calls, on architectures that have them.
