@@ -193,6 +193,7 @@ fn logs_and_metrics_hold_no_records_and_no_secrets() {
     federation.aggregator.wait_until_done(&queued_job);
     federation.aggregator.call(&["job", "cancel", &waiting]).ok();
 
+    let token = federation.aggregator.token("fresh");
     let mut outputs = vec![verbose_node.log(), federation.aggregator.process().log()];
     assert!(outputs.iter().all(|log| !log.contains('\u{1b}')), "colour codes in a file");
     outputs.push(get(aggregator_metrics, "/metrics").1);
@@ -203,7 +204,6 @@ fn logs_and_metrics_hold_no_records_and_no_secrets() {
     let read = |name: &str| std::fs::read_to_string(dir.join(name)).unwrap();
     let key = read("signing-key.hex").trim().to_owned();
     let pem: String = read("key.pem").lines().filter(|l| !l.starts_with('-')).collect();
-    let token = federation.aggregator.token("fresh");
     assert!(key.len() > 60 && pem.len() > 60 && token.len() > 40);
     let rows: Vec<String> = read("toy.csv").lines().skip(1).map(str::to_owned).collect();
     for text in &outputs {

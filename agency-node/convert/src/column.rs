@@ -51,7 +51,7 @@ impl Column {
             Temporal::from_format(format, &variable.format).filter(|_| storage_type != Type::Text);
         let mut column = Self {
             name: variable.name.clone(),
-            storage_type: storage_type,
+            storage_type,
             temporal,
             labels: HashMap::new(),
             missing_ranges: variable.missing.clone(),

@@ -300,7 +300,7 @@ fn query_counter(
         let records = records.as_ref().map_err(Clone::clone)?;
         let query_sums = records.compute_sums_at_source(spec, hidden, grid, rng);
         format_watch.check(records);
-        let QueryOutcome { sums: query_sums, covers_all_rows: covers_all_rows, received } =
+        let QueryOutcome { sums: query_sums, covers_all_rows, received } =
             query_sums.map_err(|error| dataset_problem(records.path(), error))?;
         if let Some(rows) = received {
             tracing::debug!(path = %records.path().display(), rows, "received rows from the database for a query");
@@ -386,7 +386,7 @@ mod tests {
         (source.version)().unwrap();
         let mut rng = SecretRng::danger_deterministic([1; 32]);
         let mut run_query = |hidden: &[String]| {
-            let job = crate::fixtures::questions::job();
+            let job = crate::fixtures::queries::job();
             let grid = job.plan().main().release().unwrap().grid().unwrap();
             let sums =
                 (source.compute_sums)(job.spec().query.as_ref().unwrap(), hidden, grid, &mut rng);

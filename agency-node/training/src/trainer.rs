@@ -244,9 +244,7 @@ pub trait Trainer: Send {
         windows: Rows<'_>,
     ) -> Result<TokenLosses, TrainerError> {
         let mut total = TokenLosses::default();
-        for TokenLosses { nats, tokens, correct: correct } in
-            self.window_losses(parameters, windows)?
-        {
+        for TokenLosses { nats, tokens, correct } in self.window_losses(parameters, windows)? {
             total.nats += nats;
             total.tokens += tokens;
             total.correct += correct;

@@ -31,12 +31,7 @@ impl Gathering {
     /// Starts gathering for a validated specification.
     pub fn new(spec: JobSpec) -> Self {
         let needs_headroom = OnceLock::new();
-        Self {
-            spec,
-            declared: BTreeMap::new(),
-            continues_job: false,
-            needs_headroom: needs_headroom,
-        }
+        Self { spec, declared: BTreeMap::new(), continues_job: false, needs_headroom }
     }
 
     /// Marks the job as continuing another job's model. The caller must set the manifest's `start`.
@@ -66,10 +61,12 @@ impl Gathering {
     /// Returns the agencies whose software lacks the manifest version that this job's guarantees need. The result is
     /// final once no agency is missing.
     pub fn outdated(&self) -> Vec<&str> {
-        let min_version = match self.continues_job {
-            _ if self.lacks_headroom() => Version::WITH_HEADROOM,
-            true => Version::minimum_for(&self.spec).max(Version::WITH_CONTINUATION),
-            false => Version::minimum_for(&self.spec),
+        let min_version = if self.lacks_headroom() {
+            Version::WITH_HEADROOM
+        } else if self.continues_job {
+            Version::minimum_for(&self.spec).max(Version::WITH_CONTINUATION)
+        } else {
+            Version::minimum_for(&self.spec)
         };
         let is_outdated = |declaration: &AgencyDeclaration| {
             Version::new(declaration.max_version)

@@ -97,8 +97,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     let cluster = member.as_ref().map(|member| member.cluster.clone());
     let cluster_relay =
         cluster.clone().zip(member.as_ref().and_then(|member| member.relay.clone()));
-    let federation =
-        FederationService { hub: to_hub, next_id: Arc::default(), cluster_relay: cluster_relay };
+    let federation = FederationService { hub: to_hub, next_id: Arc::default(), cluster_relay };
     let mut signals = StopSignals::listen()?;
     // Spawn a task, so that Ctrl-C is handled from now on.
     let stop = tokio::spawn(async move { signals.next().await });

@@ -28,7 +28,7 @@ impl FilterPair {
 
 impl From<Filter> for FilterPair {
     fn from(positive: Filter) -> Self {
-        Self { positive: positive, negation: None }
+        Self { positive, negation: None }
     }
 }
 
@@ -81,7 +81,7 @@ impl Builder<'_> {
             .then(|| combine_negations(parts.iter().map(FilterPair::negated).collect()));
         Ok(FilterPair {
             positive: combine_filters(parts.into_iter().map(|part| part.positive).collect()),
-            negation: negation,
+            negation,
         })
     }
 
@@ -99,12 +99,12 @@ impl Builder<'_> {
                 return refuse(name.location, problem);
             }
             Some(Remark::LikelyMistake(text) | Remark::Note(text)) => text,
-            None => return Ok(FilterPair { positive: is, negation: negation }),
+            None => return Ok(FilterPair { positive: is, negation }),
         };
         if !self.remarks.contains(&remark) {
             self.remarks.push(remark);
         }
-        Ok(FilterPair { positive: is, negation: negation })
+        Ok(FilterPair { positive: is, negation })
     }
 }
 

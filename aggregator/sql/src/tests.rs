@@ -229,8 +229,7 @@ fn dates_and_date_parts_are_grouping_keys() {
 fn surprising_comparisons_produce_remarks() {
     let remarks = |text: &str, allows_unknown_values| {
         let parsed = ParsedQuery::parse(&format!("SELECT COUNT(*) FROM f WHERE {text}")).unwrap();
-        let options =
-            Options { allows_unknown_values: allows_unknown_values, ..Options::default() };
+        let options = Options { allows_unknown_values, ..Options::default() };
         parsed.compile_with_remarks(&schema(), &options).unwrap().1
     };
     let notes = remarks("landed BETWEEN '2013-02-01' AND '2013-02-28'", false);

@@ -191,7 +191,7 @@ impl<V> Default for Commit<V> {
             progress,
             manifest,
             snapshot,
-            log_entries: log_entries,
+            log_entries,
             sum,
             certified,
             sources,

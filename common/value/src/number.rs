@@ -61,17 +61,15 @@ fn parse_finite(text: &str) -> Option<f64> {
 
 /// Normalises typographic minus signs and full-width digits, and removes a percent sign.
 fn normalize(text: &str) -> Cow<'_, str> {
-    let text = match text.is_ascii() {
-        true => Cow::Borrowed(text),
+    let text = if text.is_ascii() {
+        Cow::Borrowed(text)
+    } else if text.contains(['²', '³', '¹']) || text.contains(is_footnote_mark) {
         // A superscript is a footnote mark and must not become a digit.
-        false if text.contains(['²', '³', '¹']) || text.contains(is_footnote_mark) => {
-            return Cow::Borrowed(text);
-        }
-        false => {
-            let normal = ComposingNormalizerBorrowed::new_nfkc().normalize(text);
-            let normal = normal.replace('\u{2212}', "-");
-            Cow::Owned(normal.replace(['\u{2018}', '\u{2019}', '\u{2bc}'], "'"))
-        }
+        return Cow::Borrowed(text);
+    } else {
+        let normal = ComposingNormalizerBorrowed::new_nfkc().normalize(text);
+        let normal = normal.replace('\u{2212}', "-");
+        Cow::Owned(normal.replace(['\u{2018}', '\u{2019}', '\u{2bc}'], "'"))
     };
     let number = text.trim();
     match number.strip_suffix('%') {

@@ -51,7 +51,7 @@ impl JobPrivacy {
             Ok(SeriesCost { name: planned.kind.clone(), planned: count, part: planned.part, cost })
         });
         let kinds = kinds.collect::<Result<_, DpError>>()?;
-        Ok(RunningEpsilon { delta, kinds, job_bound: job_bound })
+        Ok(RunningEpsilon { delta, kinds, job_bound })
     }
 }
 

@@ -86,8 +86,7 @@ impl Persons {
         let row_matches = tables.map(require_identifier);
         match &mut self.limit {
             RowLimit::All { tables, cells } => {
-                for RowMatch { table, cell, once_per_person: once_per_person, holds } in row_matches
-                {
+                for RowMatch { table, cell, once_per_person, holds } in row_matches {
                     // Packed into one word to save memory with millions of persons.
                     let packed_key = (((person.number as usize * *tables + table) as u64)
                         << CELL_BITS)

@@ -150,9 +150,7 @@ impl Display for ReportDisplay<'_> {
 
 impl ReportDisplay<'_> {
     fn column(&self, f: &mut Formatter<'_>, column: &ColumnReport) -> fmt::Result {
-        let ColumnReport {
-            cells, missing, non_numeric: non_numeric, below, above, unlisted, ..
-        } = *column;
+        let ColumnReport { cells, missing, non_numeric, below, above, unlisted, .. } = *column;
         let format_count =
             |n: u64, applies: bool| if applies { format_thousands(n) } else { "-".to_owned() };
         let numeric = !column.is_category;

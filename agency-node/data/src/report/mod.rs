@@ -144,7 +144,7 @@ impl Report {
         // A numeric label has bounds, like a feature.
         let label = label_as_feature(&spec.label);
         let mut features = feature_counters(&spec.features, first);
-        features.extend(self::feature_counters(label.as_slice(), 0));
+        features.extend(feature_counters(label.as_slice(), 0));
         let mut grouping =
             spec.person_column.as_ref().map(|_| Grouping::new(spec.records_per_person()));
         let (mut row, mut cells, mut scratch) = (Row::default(), TypedRow::default(), Vec::new());

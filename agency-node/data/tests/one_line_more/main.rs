@@ -154,7 +154,7 @@ impl Table {
             Writer::Json => ("t.jsonl", String::new()),
             _ => ("t.csv", names.join(delimiter) + end),
         };
-        Self { name, header, rows, extra_row: extra_row, is_utf16: random.below(4) == 0 }
+        Self { name, header, rows, extra_row, is_utf16: random.below(4) == 0 }
     }
 
     /// Writes the file, optionally with an extra line after the given number of rows.
@@ -366,10 +366,10 @@ fn adversarial_text_cannot_inject_extra_rows() {
     {
         write_table(encode, "");
         let mapping = register(&path, "").unwrap();
-        assert_eq!(self::rows(&path, &mapping), 40);
+        assert_eq!(rows(&path, &mapping), 40);
         write_table(encode, extra);
-        assert_eq!(self::rows(&path, &mapping), 41, "{extra:.20?}");
+        assert_eq!(rows(&path, &mapping), 41, "{extra:.20?}");
         // A registration of the file with this line does not misread it either.
-        assert_eq!(self::rows(&path, &register(&path, "").unwrap()), 41);
+        assert_eq!(rows(&path, &register(&path, "").unwrap()), 41);
     }
 }

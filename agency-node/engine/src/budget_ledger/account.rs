@@ -319,7 +319,7 @@ impl BudgetAccount {
         let epsilon_after_job = self.limit.epsilon_at(&self.committed().plus(additional));
         BudgetError::Exhausted(Box::new(super::BudgetShortfall {
             dataset: dataset.to_owned(),
-            epsilon_after_job: epsilon_after_job,
+            epsilon_after_job,
             committed: status.committed,
             reserved: status.committed - status.spent,
             limit: status.limit,

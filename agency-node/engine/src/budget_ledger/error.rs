@@ -140,15 +140,7 @@ pub struct BudgetShortfall {
 
 impl std::fmt::Display for BudgetShortfall {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self {
-            dataset,
-            epsilon_after_job: epsilon_after_job,
-            committed,
-            reserved,
-            limit,
-            delta,
-            advice,
-        } = self;
+        let Self { dataset, epsilon_after_job, committed, reserved, limit, delta, advice } = self;
         let (remaining, required) = ((limit - committed).max(0.0), epsilon_after_job - committed);
         write!(
             f,

@@ -58,7 +58,7 @@ impl RetiredDatasets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::questions::ask;
+    use crate::fixtures::queries::ask;
     use crate::fixtures::{Federation, JOB};
     use tributary_wire::session::{JobDecision, RefusalCode};
 

@@ -134,7 +134,7 @@ impl DeskServer {
             key: None,
             host,
             sessions,
-            authentication: authentication,
+            authentication,
             audit_verifier: Default::default(),
         };
         Ok(Self { listener, tls, desk: Arc::new(desk) })

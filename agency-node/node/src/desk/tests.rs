@@ -14,7 +14,7 @@ use crate::commands::requests::studies;
 use crate::commands::support::context::CommandContext;
 use crate::consent::{Approval, Decision};
 use crate::fixtures::steward::{POLICY, offer, register, waiting, waiting_for};
-use crate::fixtures::{charge, cost, enrolled_data_dir, questions};
+use crate::fixtures::{charge, cost, enrolled_data_dir, queries};
 use crate::state::audit;
 
 const SCRIPT: &str = "<script>alert(1)</script>";
@@ -199,7 +199,7 @@ async fn every_page_answers_with_a_job_a_study_a_card_and_charges() {
     let key = root.path().join("steward.key");
     jane.save(&key, None).unwrap();
     let (storage, identity) = (dir.storage().await.unwrap(), dir.identity().unwrap());
-    let card = questions::card("x = { about = \"a number\" }").remove("d").unwrap();
+    let card = queries::card("x = { about = \"a number\" }").remove("d").unwrap();
     storage.publish_card("d", 1, &card).await.unwrap();
     let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await.unwrap()).unwrap();
     let (at, curve) = ("2026-01-03T00:00:00Z", tributary_dp::subsampled_gaussian(1.0, 20.0));
@@ -442,7 +442,7 @@ async fn study_text_is_html_escaped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn query_summary_is_listed_and_html_escaped() {
-    let question = questions::QUESTION.replace("\"1\"", &format!("\"{SCRIPT}\""));
+    let question = queries::QUESTION.replace("\"1\"", &format!("\"{SCRIPT}\""));
     let (_root, dir, _) = waiting_for(&question).await;
     let page = DeskClient::enter(&dir, None).await.get("/requests").await;
     assert!(

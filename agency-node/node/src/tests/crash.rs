@@ -10,7 +10,7 @@ use tributary_wire::session::{JobEnd, JobOutcome, ToNode};
 
 use super::disk::{Disk, Machine, daemon_driver, send_first_driver};
 use crate::budget_ledger::BudgetLedger;
-use crate::fixtures::questions::ask;
+use crate::fixtures::queries::ask;
 use crate::fixtures::wire::{charges, noted_as_sent};
 
 impl Machine {

@@ -267,14 +267,12 @@ fn clone_change(record: &StateChange) -> StateChange {
                 conflict: conflict.clone(),
             }
         }
-        StateChange::Ended { entry, job, outcome, keeps_tensors: keeps_tensors } => {
-            StateChange::Ended {
-                entry: entry.clone(),
-                job: job.clone(),
-                outcome: outcome.clone(),
-                keeps_tensors: *keeps_tensors,
-            }
-        }
+        StateChange::Ended { entry, job, outcome, keeps_tensors } => StateChange::Ended {
+            entry: entry.clone(),
+            job: job.clone(),
+            outcome: outcome.clone(),
+            keeps_tensors: *keeps_tensors,
+        },
         StateChange::RequestClosed { job, outcome } => {
             StateChange::RequestClosed { job: job.clone(), outcome: outcome.clone() }
         }

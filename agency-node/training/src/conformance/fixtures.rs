@@ -107,7 +107,7 @@ impl Case {
             width,
             values,
             labels: (0..count * label_width).map(label).collect(),
-            label_width: label_width,
+            label_width,
         }
     }
 
@@ -221,7 +221,7 @@ impl Case {
             width,
             values: vec![value; count * width],
             labels: vec![0.0; count * label_width],
-            label_width: label_width,
+            label_width,
         }
     }
 

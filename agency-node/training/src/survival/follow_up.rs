@@ -54,7 +54,7 @@ impl Intervals {
         let full_intervals = self.ends.partition_point(|end| *end < duration);
         let Some(end) = self.ends.get(full_intervals) else {
             return Some(FollowUp {
-                full_intervals: full_intervals,
+                full_intervals,
                 partial_fraction: 0.0,
                 event: None,
                 outcome_known: true,
@@ -65,7 +65,7 @@ impl Intervals {
         let fraction = ((duration - start) / (end - start)).clamp(0.0, 1.0);
         let reaches_last_end = full_intervals + 1 == self.ends.len() && fraction == 1.0;
         Some(FollowUp {
-            full_intervals: full_intervals,
+            full_intervals,
             partial_fraction: fraction,
             event: event.then_some(full_intervals),
             outcome_known: event || reaches_last_end,
@@ -131,7 +131,7 @@ mod tests {
         let intervals = Intervals::new(&[1.0, 3.0]).unwrap();
         let follow_up = |full_intervals, fraction, event, known| {
             Some(FollowUp {
-                full_intervals: full_intervals,
+                full_intervals,
                 partial_fraction: fraction,
                 event,
                 outcome_known: known,

@@ -94,12 +94,8 @@ impl SurvivalTimes {
     /// `(index, value)`: the end of its follow-up, interpolated between the two nearest interval ends, and the interval
     /// of its event.
     pub(crate) fn moments(&self, label: f32) -> Vec<(usize, f64)> {
-        let Some(FollowUp {
-            full_intervals: full_intervals,
-            partial_fraction: partial_fraction,
-            event,
-            ..
-        }) = self.0.follow_up(label)
+        let Some(FollowUp { full_intervals, partial_fraction, event, .. }) =
+            self.0.follow_up(label)
         else {
             return Vec::new();
         };

@@ -162,13 +162,7 @@ impl RoleCommand {
                         }
                     }
                     let account_details = accounts.get(name).map(|account| {
-                        let Account {
-                            display_name: display_name,
-                            subject,
-                            issuer,
-                            signed_in_at,
-                            ..
-                        } = account;
+                        let Account { display_name, subject, issuer, signed_in_at, .. } = account;
                         let day = format_utc_date(*signed_in_at);
                         format!(
                             "  {display_name:?}, subject {subject} of {issuer}, last seen {day}"

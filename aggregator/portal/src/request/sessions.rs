@@ -80,17 +80,11 @@ impl Sessions {
     ) -> Result<Option<Session<SessionUser>>, StoreError> {
         let Some(secret) = self.cookie.read(headers).map(Secret::new) else { return Ok(None) };
         let stored = self.store.session(&secret.hash(SESSION_HASH_DOMAIN), unix_now()).await?;
-        Ok(stored.and_then(
-            |StoredSession { member, since, is_single_sign_on: is_single_sign_on, .. }| {
-                let since = SystemTime::UNIX_EPOCH + Duration::from_secs(since.try_into().ok()?);
-                let user = SessionUser {
-                    member: member.parse().ok()?,
-                    since,
-                    is_single_sign_on: is_single_sign_on,
-                };
-                Some(Session { user: user, form_token: hex::encode(secret.hash("form")) })
-            },
-        ))
+        Ok(stored.and_then(|StoredSession { member, since, is_single_sign_on, .. }| {
+            let since = SystemTime::UNIX_EPOCH + Duration::from_secs(since.try_into().ok()?);
+            let user = SessionUser { member: member.parse().ok()?, since, is_single_sign_on };
+            Some(Session { user, form_token: hex::encode(secret.hash("form")) })
+        }))
     }
 
     /// Starts a session and sets its cookie on `response`, replacing the request's current session.
@@ -115,12 +109,7 @@ impl Sessions {
         let (seconds, is_single_sign_on) =
             (seconds.clamp(0, MAX_SESSION_SECONDS), matches!(method, SignInMethod::Provider(_)));
         let secret = Secret::generate().map_err(|problem| ErrorPage::internal(&problem))?;
-        let session = StoredSession {
-            member,
-            since,
-            ends_at: since + seconds,
-            is_single_sign_on: is_single_sign_on,
-        };
+        let session = StoredSession { member, since, ends_at: since + seconds, is_single_sign_on };
         self.store.put_session(&secret.hash(SESSION_HASH_DOMAIN), &session).await?;
         Ok(self.cookie.set(secret.reveal(), seconds, response))
     }

@@ -84,10 +84,10 @@ impl Site {
         Self {
             address,
             store,
-            revocations: revocations,
+            revocations,
             actor,
             key,
-            answered_query: answered_query,
+            answered_query,
             study,
             releases,
             _folder: folder,

@@ -166,7 +166,7 @@ async fn call(
     }
     macro_rules! one {
         ($call:ident, $message:expr) => {
-            match service.$call(by(who, $message)).await {
+            match service.$call(request_as(who, $message)).await {
                 Ok(reply) => format!("{:?}", reply.into_inner()),
                 Err(status) => format!("{:?}: {}", status.code(), status.message()),
             }
@@ -174,7 +174,7 @@ async fn call(
     }
     macro_rules! many {
         ($call:ident, $message:expr) => {
-            match service.$call(by(who, $message)).await {
+            match service.$call(request_as(who, $message)).await {
                 Ok(reply) => format!("{:?}", reply.into_inner().collect::<Vec<_>>().await),
                 Err(status) => format!("{:?}: {}", status.code(), status.message()),
             }

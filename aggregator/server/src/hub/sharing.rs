@@ -78,7 +78,7 @@ impl Hub {
             let (agencies, is_query) =
                 rosters.get(&job.job).map_or((&[][..], false), |r| (&r.0, r.1));
             let owner = job.owner.as_deref().filter(|owner| names.contains(owner));
-            OpenJob { agencies, is_query: is_query, has_started: job.has_started, owner }
+            OpenJob { agencies, is_query, has_started: job.has_started, owner }
         });
         let unfinished_jobs: Vec<OpenJob> = unfinished_jobs.collect();
         let sessions = connected

@@ -220,7 +220,7 @@ pub(super) fn commit_from_update(update: DurableUpdate) -> anyhow::Result<Commit
         reason_code: update.end_reason.as_ref().and_then(reasons::encode),
         progress,
         snapshot: update.snapshot,
-        log_entries: log_entries,
+        log_entries,
         sum,
         certified,
         ..Commit::default()

@@ -192,19 +192,18 @@ fn coordinator_inputs(
     predecessor_job: Option<&StoredPredecessor>,
 ) -> anyhow::Result<(Bridge, Option<StartModel>, Setup)> {
     let (writer, configured_timeouts) = (&context.writer, context.timeouts);
-    let timeouts = match job.spec().is_query() {
-        // An analysis round processes every row, so it keeps the training timeout.
-        true if job.plan().is_analysis => Timeouts {
-            rejoin: crate::turns::max_training_pause(configured_timeouts),
-            ..configured_timeouts
-        },
-        // A query does no training, and waits only briefly for a node to reconnect.
-        true => Timeouts {
-            train: configured_timeouts.step,
-            rejoin: crate::turns::max_training_pause(configured_timeouts),
-            ..configured_timeouts
-        },
-        false => configured_timeouts,
+    let timeouts = if job.spec().is_query() {
+        // An analysis round processes every row, so it keeps the training timeout. An SQL query gets a step's timeout.
+        let train = if job.plan().is_analysis {
+            configured_timeouts.train
+        } else {
+            configured_timeouts.step
+        };
+        // Both wait only briefly for a node to reconnect.
+        let rejoin = crate::turns::max_training_pause(configured_timeouts);
+        Timeouts { train, rejoin, ..configured_timeouts }
+    } else {
+        configured_timeouts
     };
     let scratch = super::scratch::in_folder(writer.scratch_folder.clone());
     let setup = Setup { identity: writer.identity.clone(), timeouts, scratch };

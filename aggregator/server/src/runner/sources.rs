@@ -116,10 +116,7 @@ async fn verify_and_queue(
     let card = find_card(store, &statement).await.unwrap_or_default();
     let awaited_card = statement.card.filter(|_| card.is_none());
     let row = source_row(agency, &SignedSource { card, ..source.clone() })?;
-    latest.insert(
-        agency.to_owned(),
-        LatestStatement { source, awaited_card, statement_count: statement_count },
-    );
+    latest.insert(agency.to_owned(), LatestStatement { source, awaited_card, statement_count });
     job.sources.pending.push(row);
     Ok(())
 }
@@ -142,10 +139,7 @@ async fn load_statements(
         let awaited_card = card_hash.filter(|_| card.is_none());
         let statement_count =
             latest.get(&stored.agency).map_or(0, |previous| previous.statement_count) + 1;
-        latest.insert(
-            stored.agency,
-            LatestStatement { source, awaited_card, statement_count: statement_count },
-        );
+        latest.insert(stored.agency, LatestStatement { source, awaited_card, statement_count });
     }
     Ok(latest)
 }

@@ -29,7 +29,7 @@ impl FakeJob {
         (!is_query || is_running || self.start_times.is_empty()).then(|| ScheduledJob {
             id: &self.id,
             agencies: &self.agencies,
-            is_query: is_query,
+            is_query,
             readiness: Some(if is_running { TurnReadiness::Running } else { TurnReadiness::Ready }),
             is_offered: self.start_times.is_empty(),
             last_attempt_millis: if self.start_times.len() > usize::from(is_running) {

@@ -67,7 +67,7 @@ impl Store {
             .fetch_all(&self.pool)
             .await?;
         map_rows(&rows, |(member, authorities, reported_at)| {
-            Ok(TrustedAuthorities { member, authorities, reported_at: reported_at })
+            Ok(TrustedAuthorities { member, authorities, reported_at })
         })
     }
 

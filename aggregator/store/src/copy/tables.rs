@@ -108,7 +108,7 @@ impl Table {
         }
         match key_column_count {
             0 => Err(StoreError::Corrupt("the schema: a table has no primary key")),
-            _ => Ok(Self { name, columns, key_column_count: key_column_count, first_piece }),
+            _ => Ok(Self { name, columns, key_column_count, first_piece }),
         }
     }
 

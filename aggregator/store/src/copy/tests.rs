@@ -19,12 +19,7 @@ pub(super) async fn populated_store(folder: &Path) -> Store {
     let mut log_entries: Vec<_> =
         (0..150).map(|number| (number, format!("line {number}"))).collect();
     log_entries[70].1 = "é".repeat(600_000);
-    let step = Commit {
-        certified,
-        log_entries: log_entries,
-        sum: Some((0, Vec::new())),
-        ..Commit::default()
-    };
+    let step = Commit { certified, log_entries, sum: Some((0, Vec::new())), ..Commit::default() };
     store.commit("large", &step).await.unwrap();
     store
 }

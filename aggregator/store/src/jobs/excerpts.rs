@@ -61,10 +61,7 @@ mod tests {
             assert_eq!(found.iter().map(|job| &job.id).collect::<Vec<_>>(), ["c", "a"]);
 
             let log_entries = (0..5).map(|number| (number, format!("line {number}"))).collect();
-            store
-                .commit("a", &Commit { log_entries: log_entries, ..Commit::default() })
-                .await
-                .unwrap();
+            store.commit("a", &Commit { log_entries, ..Commit::default() }).await.unwrap();
             assert_eq!(store.job_log_length("a").await.unwrap(), 5);
             assert_eq!(store.job_log_length("b").await.unwrap(), 0);
             assert_eq!(store.job_log_range("a", 1..3).await.unwrap(), ["line 1", "line 2"]);

@@ -81,10 +81,7 @@ async fn snapshot_is_consistent_during_concurrent_writes() {
     let writes = tokio::spawn(async move {
         for i in 0..200_u64 {
             let log_entries = vec![(i, format!("line {i}"))];
-            writer
-                .commit("j", &Commit { log_entries: log_entries, ..Commit::default() })
-                .await
-                .unwrap();
+            writer.commit("j", &Commit { log_entries, ..Commit::default() }).await.unwrap();
         }
     });
     let copy = dir.path().join("copy.db");

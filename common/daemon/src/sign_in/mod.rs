@@ -79,14 +79,7 @@ impl RelyingParty {
         let (begin_limiter, finish_limiter, logout_limiter) =
             (CallLimiter::new(), CallLimiter::new(), CallLimiter::new());
         let (redeemed, log_throttle) = (RedeemedSignIns::default(), RefusalLogThrottle::default());
-        Ok(Self {
-            provider,
-            begin_limiter: begin_limiter,
-            finish_limiter: finish_limiter,
-            logout_limiter: logout_limiter,
-            redeemed,
-            log_throttle: log_throttle,
-        })
+        Ok(Self { provider, begin_limiter, finish_limiter, logout_limiter, redeemed, log_throttle })
     }
 
     /// Checks that the provider responds, matches the configured issuer, has keys, and accepts the client. This call

@@ -57,11 +57,8 @@ impl ReloadingCertificate {
     fn load(certificate: PathBuf, key: PathBuf) -> Result<Self, String> {
         let modified_at = modification_times(&certificate, &key);
         let pair = Arc::new(pair(&certificate, &key)?);
-        let newest = Mutex::new(LoadedCertificate {
-            pair,
-            modified_at: modified_at,
-            checked_at: Instant::now(),
-        });
+        let newest =
+            Mutex::new(LoadedCertificate { pair, modified_at, checked_at: Instant::now() });
         Ok(Self { certificate, key, newest })
     }
 

@@ -169,12 +169,7 @@ impl Mark {
     /// Creates a mark whose label has `decimals` decimal places.
     pub fn new(group: impl Into<String>, value: f64, decimals: usize) -> Self {
         let value_label = format!("{value:.decimals$}");
-        Self {
-            group: group.into(),
-            value: Some(value),
-            value_label: value_label,
-            ..Self::default()
-        }
+        Self { group: group.into(), value: Some(value), value_label, ..Self::default() }
     }
 
     /// Adds an interval whose label starts with `prefix`.

@@ -114,13 +114,14 @@ fn infer_event_index(column: &str, [first, second]: [&str; 2]) -> Option<usize> 
 fn event_score(value: &str) -> i32 {
     let words = split_words(value);
     let score = words.iter().map(|word| word_score(word)).sum::<i32>().signum();
-    match words.iter().any(|word| NEGATIONS.contains(&word.as_str())) {
-        // "alive, no relapse" and "dead without relapse" depend on which event is studied.
-        true if words.iter().filter(|word| word_score(word) != 0).count() > 1 => 0,
-        true if score < 0 => 1,
-        true => -1,
-        false => score,
+    if !words.iter().any(|word| NEGATIONS.contains(&word.as_str())) {
+        return score;
     }
+    // "alive, no relapse" and "dead without relapse" depend on which event is studied.
+    if words.iter().filter(|word| word_score(word) != 0).count() > 1 {
+        return 0;
+    }
+    if score < 0 { 1 } else { -1 }
 }
 
 fn word_score(word: &str) -> i32 {

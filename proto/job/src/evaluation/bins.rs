@@ -44,10 +44,12 @@ impl Bins {
             let counts = matches!(spec.data.label.values, LabelValues::Count { .. });
             return Self::Regression { counts, exposed: spec.data.label.exposure.is_some() };
         }
-        match spec.data.output_width() == 1 {
-            true if version.counts_by_log_odds() => Self::LogOdds,
-            true => Self::Probability,
-            false => Self::Confidence,
+        if spec.data.output_width() != 1 {
+            Self::Confidence
+        } else if version.counts_by_log_odds() {
+            Self::LogOdds
+        } else {
+            Self::Probability
         }
     }
 

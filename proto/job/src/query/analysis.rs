@@ -74,7 +74,7 @@ impl QuerySpec {
     }
 
     /// Describes the analysis for a data steward, or returns `None` for an SQL query. The last line states what leaves
-    /// the agency; there, "opened" means unmasked and "what one row can change" is the sensitivity. Names and values
+    /// the agency. Names and values
     /// come from the researcher, so control characters are removed.
     pub(super) fn describe_analysis(&self, agencies: &[String]) -> Option<Vec<String>> {
         let (analysis, context) = self.analysis_at(agencies)?;
@@ -87,9 +87,9 @@ impl QuerySpec {
             lines.push("The result has an estimate for each agency, beside its name.".to_owned());
         }
         let vectors = match shape.rounds {
-            1 => format!("One masked vector of {} sums leaves", shape.length),
+            1 => format!("The node sends one masked vector of {} sums", shape.length),
             rounds => format!(
-                "In each of {rounds} rounds, one masked vector of {} sums leaves",
+                "In each of {rounds} rounds, the node sends one masked vector of {} sums",
                 shape.length
             ),
         };
@@ -100,9 +100,14 @@ impl QuerySpec {
         let protection = if context.is_exact {
             "WITHOUT NOISE: a researcher who compares such results can learn the values of single rows".to_owned()
         } else {
-            format!("with noise of {:.3} times what {unit} can change", self.noise_multiplier)
+            format!(
+                "with noise of {:.3} times the largest possible contribution of {unit}",
+                self.noise_multiplier
+            )
         };
-        lines.push(format!("{vectors}. Only the total over all agencies is opened, {protection}."));
+        lines.push(format!(
+            "{vectors}. Only the total over all agencies is unmasked, {protection}."
+        ));
         Some(lines.iter().map(|line| printable(line)).collect())
     }
 }

@@ -20,7 +20,7 @@ impl QuerySpec {
     /// Describes a query, with one line per table of sums and a final line on what leaves the agency.
     ///
     /// The text is for data stewards, and all but its last line becomes the description in the signed manifest. "Taken
-    /// to lie in" means clamped, "opened" means unmasked, and "what one row can change" is the sensitivity.
+    /// to lie in" means clamped.
     pub fn describe_query(&self) -> Vec<String> {
         let rows = match &self.filter {
             Some(filter) => format!("rows where {}", self.describe_condition(filter)),
@@ -50,8 +50,8 @@ impl QuerySpec {
             None => "one row".to_owned(),
         };
         lines.push(format!(
-            "One vector of {} sums leaves, masked. Only the total over the agencies is opened, with noise of {} times \
-             what {unit} can change.",
+            "The node sends one masked vector of {} sums. Only the total over all agencies is unmasked, with noise of {} times \
+             the largest possible contribution of {unit}.",
             self.layout().map_or(0, |layout| layout.len()),
             self.noise_multiplier
         ));
@@ -235,8 +235,8 @@ mod tests {
             description,
             [
                 "Of all rows: the number of rows; the sum of x (taken to lie in 0 to 10), how many lack x.",
-                "One vector of 3 sums leaves, masked. Only the total over the agencies is opened, with noise of 20 \
-                 times what one row can change."
+                "The node sends one masked vector of 3 sums. Only the total over all agencies is unmasked, with noise of 20 \
+                 times the largest possible contribution of one row."
             ]
         );
         let mut spec = by_port();

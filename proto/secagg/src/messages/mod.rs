@@ -91,7 +91,7 @@ macro_rules! direction {
             /// message of this direction within `limits`.
             pub fn decode(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
                 let mut reader = Reader::new(bytes);
-                let kind = open_frame(&mut reader, bytes.len(), limits)?;
+                let kind = read_frame_header(&mut reader, bytes.len(), limits)?;
                 let message = match kind {
                     $(kind if kind == <$variant as Wire>::KIND as u8 => {
                         Self::$variant(<$variant as Wire>::read(&mut reader, limits)?)

@@ -245,7 +245,7 @@ impl BaselineTrainer<'_> {
         let task = (&self.job.data, self.job.model.family().intervals());
         let model = BoostedTrees::fit(task, &training_sources, &validation, seed)?;
         let evaluations = tests.iter().map(|test| model.evaluate(test, &all_rows(test))).collect();
-        Some(BaselineResult { name: "boosted trees", evaluations: evaluations, loss: model.loss() })
+        Some(BaselineResult { name: "boosted trees", evaluations, loss: model.loss() })
     }
 }
 

@@ -117,7 +117,7 @@ impl Task {
         let release =
             release.ok_or_else(|| SimulationError::settings("the release has no noise"))?;
         let noise = release.sampler().map_err(SimulationError::settings)?;
-        Ok(Self { name, protects_persons: protects_persons, operation, work, noise, release })
+        Ok(Self { name, protects_persons, operation, work, noise, release })
     }
 
     /// The release that the plan describes.

@@ -36,8 +36,8 @@ impl<'a> StrictTable<'a> {
         let (had_batches, had_unreadable) = (false, false);
         Self {
             table,
-            has_number_overrides: has_number_overrides,
-            has_person_column: has_person_column,
+            has_number_overrides,
+            has_person_column,
             columns,
             first_unidentified,
             had_batches,

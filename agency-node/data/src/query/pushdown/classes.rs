@@ -126,7 +126,7 @@ fn number_classes(direct: &[DirectColumn<'_>], spec: &QuerySpec) -> Classes {
         cut_points::ordered(direct.iter().flat_map(|direct| direct.typed.codes.clone()).collect());
     let cuts = direct.iter().flat_map(|direct| cut_points::for_column(direct.name, spec));
     let cuts = cuts.chain(exact_values.iter().copied().flat_map(cut_points::around)).collect();
-    Classes::Numbers { cuts: cut_points::ordered(cuts), exact_values: exact_values }
+    Classes::Numbers { cuts: cut_points::ordered(cuts), exact_values }
 }
 
 fn time_classes(

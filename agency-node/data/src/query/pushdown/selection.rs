@@ -84,7 +84,7 @@ impl Selector<'_, '_> {
             (Some(typed), _) => {
                 let is_instant = typed.cell_type == CellType::Instant;
                 let margin = if is_instant { self.reader.zone.max_offset() } else { 0 };
-                let ranges = Ranges { query_column: query_column, typed, margin };
+                let ranges = Ranges { query_column, typed, margin };
                 Ok(match filter {
                     Filter::Compare { is: comparison, to: operand, .. } => {
                         ranges.select_comparison(*comparison, *operand, expected)

@@ -168,7 +168,7 @@ impl Term {
         let factor = |(name, power): (&String, u8)| {
             let (min, max) = spec.columns.get(name).and_then(Column::bounds).unwrap_or((-1.0, 1.0));
             let (middle, half_range) = (f64::midpoint(min, max), (max - min) / 2.0);
-            Factor { column: column_index(name, spec), middle, half_range: half_range, power }
+            Factor { column: column_index(name, spec), middle, half_range, power }
         };
         let factors: Vec<Factor> = columns.iter().zip(powers).map(factor).collect();
         let in_database =
@@ -195,15 +195,14 @@ impl Term {
             }
             Self::Product(factors, sum) => (factors, sum),
         };
-        let value =
-            |Factor { column, middle, half_range: half_range, power }: &Factor| match value_at(
-                cells, *column,
-            ) {
-                CellValue::Number(number) => {
-                    ((number - middle) / half_range).clamp(-1.0, 1.0).powi(i32::from(*power))
-                }
-                _ => f64::NAN,
-            };
+        let value = |Factor { column, middle, half_range, power }: &Factor| match value_at(
+            cells, *column,
+        ) {
+            CellValue::Number(number) => {
+                ((number - middle) / half_range).clamp(-1.0, 1.0).powi(i32::from(*power))
+            }
+            _ => f64::NAN,
+        };
         let value: f64 = factors.iter().map(value).product();
         match sum.and_then(|at| sums.get(at)) {
             _ if value.is_nan() => 0,

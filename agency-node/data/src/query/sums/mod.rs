@@ -95,7 +95,7 @@ impl<'a> Sums<'a> {
                 .map(|(tally, table_layout)| Table::new(tally, *table_layout, layout.width, spec))
                 .collect(),
         };
-        Some(Self { matcher: matcher, grid, sums: vec![0; layout.len()] })
+        Some(Self { matcher, grid, sums: vec![0; layout.len()] })
     }
 
     /// Adds a row to each table whose conditions hold.
@@ -252,7 +252,7 @@ impl Factor {
             Some((min, max)) => (f64::midpoint(min, max), (max - min) / 2.0),
             None => (0.0, f64::INFINITY),
         };
-        Self { column: column_index(name, spec), middle, half_range: half_range, power }
+        Self { column: column_index(name, spec), middle, half_range, power }
     }
 
     /// Returns the factor's value, or NaN if the cell is missing, even for a power of 0.

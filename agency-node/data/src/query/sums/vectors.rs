@@ -63,7 +63,7 @@ impl BatchAccumulator {
     pub(in crate::query) fn add(
         &mut self,
         columns: &Columns<'_>,
-        Sums { matcher: matcher, grid, sums }: &mut Sums<'_>,
+        Sums { matcher, grid, sums }: &mut Sums<'_>,
         rng: &mut dyn CryptoRng,
     ) {
         let Self { batch_matcher, measures, steps, rows_seen } = self;

@@ -238,15 +238,7 @@ fn resolve_columns(
     let declared: BTreeMap<String, (String, ColumnFormat)> = mapping.declared_formats();
     let is_inferred =
         |name: &String| mapping.infers_formats() && !declared.contains_key(&column_key(name));
-    let Findings {
-        column_formats: column_formats,
-        types,
-        typed,
-        optional,
-        ambiguous,
-        outliers,
-        ..
-    } = findings;
+    let Findings { column_formats, types, typed, optional, ambiguous, outliers, .. } = findings;
     // An optional format is redundant only if the column's type is stored as well, so it is kept for a column without
     // a stored type.
     let has_type =

@@ -10,7 +10,7 @@ fn privacy(noise_multiplier: f64, rounds: u32) -> JobPrivacy {
     let release = Release::derive(&ReleaseParameters {
         clip_norm: 1.0,
         dimension: 100,
-        noise_multiplier: noise_multiplier,
+        noise_multiplier,
         sampling_rate: 0.1,
         cohort: 10,
         min_survivors: 8,

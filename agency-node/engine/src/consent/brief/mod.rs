@@ -254,7 +254,7 @@ impl JobBrief {
                 dataset: spec.dataset.clone(),
                 version: inputs.version.clone(),
                 rows: inputs.rows,
-                declared_records: declared_records,
+                declared_records,
                 columns: description::describe_columns(spec),
                 unshown: unshown_columns(inputs.policy, spec, card),
                 has_card: card.is_some(),
@@ -301,7 +301,7 @@ fn summarise_privacy(job: &Job) -> PrivacySummary {
     };
     PrivacySummary {
         mode: spec.privacy.mode.name().to_owned(),
-        promise: spec.privacy.mode.guarantee().to_owned(),
+        promise: spec.privacy.mode.guarantee_in(job.wording()).to_owned(),
         unit: ProtectedUnit::from_job(spec, plan.main().version).map(|unit| unit.to_string()),
         delta: spec.privacy.delta,
         epsilon: Adversary::ALL.into_iter().filter_map(epsilon_against).collect(),

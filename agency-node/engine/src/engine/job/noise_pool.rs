@@ -206,7 +206,7 @@ mod tests {
             dataset_version,
             lanes,
             client_state: None,
-            digest: digest,
+            digest,
         });
         noise_pool.drop_stale_vector(3);
         assert!(noise_pool.cached(&seed, "v1").is_some());

@@ -182,7 +182,7 @@ impl ActiveJob {
             attempt,
             attempt_kind,
             operation,
-            params_hash: params_hash,
+            params_hash,
             provisional: None,
             client_state: None,
             vector_digest: String::new(),
@@ -417,7 +417,7 @@ impl ActiveJob {
                 dataset_version: dataset,
                 lanes,
                 client_state,
-                digest: digest,
+                digest,
             });
         }
         if vector.non_finite > 0 {

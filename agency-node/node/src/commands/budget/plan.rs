@@ -314,7 +314,7 @@ mod tests {
     fn query_is_forecast_like_any_job() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("question.toml");
-        std::fs::write(&path, crate::fixtures::questions::QUESTION).unwrap();
+        std::fs::write(&path, crate::fixtures::queries::QUESTION).unwrap();
         let request = Request::from_job_file(&path).unwrap();
         let ledger = new_ledger(&Identity::generate().unwrap());
         let account = &ledger.accounts()["flights"];

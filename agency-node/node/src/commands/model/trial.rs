@@ -230,10 +230,12 @@ fn synthetic_row(data: &DataSpec, row: usize) -> Vec<f32> {
         } else {
             text.pair.is_some()
         };
-        match is_input_only {
-            _ if text.pair.is_some() && position >= 2 * (width / 2) => tributary_data::PADDING,
-            true => tributary_data::input_only_token(token),
-            false => token as f32,
+        if text.pair.is_some() && position >= 2 * (width / 2) {
+            tributary_data::PADDING
+        } else if is_input_only {
+            tributary_data::input_only_token(token)
+        } else {
+            token as f32
         }
     };
     (0..width).map(value).collect()

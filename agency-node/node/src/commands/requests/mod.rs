@@ -167,7 +167,7 @@ impl Requests {
                     expected_version: dataset_version.as_deref(),
                 };
                 let context = CommandContext::open(&dir).await?;
-                let ApprovalReceipt { summary: summary, note } =
+                let ApprovalReceipt { summary, note } =
                     approve_request(&context, &job, &key, terms).await?;
                 note.iter().for_each(|note| println!("note: {note}"));
                 println_hint!("{summary}; `agency-node study revoke` revokes it");

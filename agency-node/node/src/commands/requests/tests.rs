@@ -9,7 +9,7 @@ use crate::consent::brief::JobBrief;
 use crate::data_dir::DataDir;
 use crate::engine::StateChange;
 use crate::fixtures::steward::{POLICY, offer, register, waiting, waiting_for};
-use crate::fixtures::{groups, questions, withdrawn};
+use crate::fixtures::{groups, queries, withdrawn};
 use crate::state::audit::Event;
 use crate::state::storage::{Change, Durable as _};
 
@@ -227,13 +227,13 @@ async fn brief_warns_that_attribution_publishes_per_agency_numbers() {
 
 #[tokio::test]
 async fn query_brief_shows_the_query_and_its_budget_share() {
-    let (_root, dir, hash) = waiting_for(questions::QUESTION).await;
+    let (_root, dir, hash) = waiting_for(queries::QUESTION).await;
     let context = context(&dir).await;
     let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
     let text = render(&context.brief(&job));
     for expected_text in [
         "WHAT IS ASKED\n  Of all rows, for each y (0, 1): the number of rows; the sum of x",
-        "One vector of 12 sums leaves, masked.",
+        "The node sends one masked vector of 12 sums.",
         "no row count except the declared one and the noisy counts above",
         "x (a number)",
         "y (one of 2 listed values)",
@@ -252,8 +252,7 @@ async fn query_brief_shows_the_query_and_its_budget_share() {
 /// The values in a query are untrusted text from the researcher.
 #[tokio::test]
 async fn listed_query_summary_has_no_control_characters() {
-    let (_root, dir, _) =
-        waiting_for(&questions::QUESTION.replace("\"1\"", "\"a\\u009b2Jb\"")).await;
+    let (_root, dir, _) = waiting_for(&queries::QUESTION.replace("\"1\"", "\"a\\u009b2Jb\"")).await;
     let rows = list_requests(&context(&dir).await, true).await.unwrap();
     let asks = rows[0].asks.as_ref().unwrap();
     assert!(asks.starts_with("Of all rows, for each y (0, ") && asks.contains("number of rows"));
@@ -264,7 +263,7 @@ async fn listed_query_summary_has_no_control_characters() {
 
 #[tokio::test]
 async fn steward_is_warned_of_columns_that_a_query_cannot_parse() {
-    let (root, dir, hash) = waiting_for(questions::QUESTION).await;
+    let (root, dir, hash) = waiting_for(queries::QUESTION).await;
     let context = context(&dir).await;
     let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
     let write = |text: String| std::fs::write(root.path().join("t.csv"), text).unwrap();
@@ -283,7 +282,7 @@ async fn steward_is_warned_of_columns_that_a_query_cannot_parse() {
 
 #[tokio::test]
 async fn a_steward_is_warned_of_a_table_that_does_not_fit_its_declared_number() {
-    for job in [questions::QUESTION, crate::fixtures::JOB] {
+    for job in [queries::QUESTION, crate::fixtures::JOB] {
         let (root, dir, hash) = waiting_for(job).await;
         let context = context(&dir).await;
         let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
@@ -330,7 +329,7 @@ async fn finished_requests_do_not_evict_a_pending_job() {
 
 #[tokio::test]
 async fn accepted_query_stays_viewable_after_its_request_is_evicted() {
-    let (_root, dir, hash) = waiting_for(questions::QUESTION).await;
+    let (_root, dir, hash) = waiting_for(queries::QUESTION).await;
     let storage = dir.storage().await.unwrap();
     let manifest = storage.requests().await.unwrap().remove(0).manifest;
     let accepted = StateChange::Accepted { entry: None, job: hash.clone(), manifest };

@@ -90,12 +90,12 @@ pub(crate) fn file_mode_warnings(dir: &DataDir, config: &Config) -> anyhow::Resu
     for found in file_modes::list_permissions(dir.path(), std::slice::from_ref(&policy))? {
         let FilePermissions { path, mode, user, directory_owner: owner } = found;
         let shown = path.display();
-        let (excess_bits, why) = match is_secret(&path, config) {
-            true => (mode & 0o077, "others may read or change it"),
-            false if path == policy => {
-                (mode & 0o022, "anyone who can write it decides what runs here")
-            }
-            false => (mode & 0o022, "others may change it"),
+        let (excess_bits, why) = if is_secret(&path, config) {
+            (mode & 0o077, "others may read or change it")
+        } else if path == policy {
+            (mode & 0o022, "anyone who can write it decides what runs here")
+        } else {
+            (mode & 0o022, "others may change it")
         };
         if excess_bits != 0 {
             let fix_command = format!("`chmod {:o} {}`", mode & !excess_bits, quoted(&path));

@@ -100,7 +100,7 @@ impl Overview {
             queries: open_queries,
             requests,
             roster,
-            policy_problem: policy_problem,
+            policy_problem,
             last_refusal_text: refused,
             checkpoint_conflicts,
             clock_problem,

@@ -302,7 +302,7 @@ pub async fn decide(
                 return ask_for_passkey(&desk_request, &context, &hash, &decision_form).await;
             }
             "approve" => {
-                let ApprovalReceipt { summary: summary, note } =
+                let ApprovalReceipt { summary, note } =
                     sign(&desk_request, &context, &hash, &decision_form).await?;
                 ("Approved", summary, note)
             }
@@ -490,7 +490,7 @@ pub(super) async fn submit(
     check_no_new_refusal(&context, hash, before)?;
     let submission = Submission::with_passkey(&context.consent, signed, actor(desk_request));
     let submission = submission.map_err(passkey::confirmation_error)?;
-    let ApprovalReceipt { summary: summary, note } =
+    let ApprovalReceipt { summary, note } =
         submit_approval(&context, submission).await.map_err(failure_page)?;
     Ok(confirmation_page("Approved", hash, &summary, note.as_deref()))
 }

@@ -182,7 +182,7 @@ async fn refusal_or_dataset_change_after_drafting_blocks_the_approval() {
 async fn records_are_checked_only_for_their_steward_in_a_session_that_the_passkey_has_unlocked() {
     let (_root, dir, job) = waiting().await;
     // The largest x in the table is 9.
-    let mut cards = crate::fixtures::questions::card("x = { number = { min = 0, max = 9 } }");
+    let mut cards = crate::fixtures::queries::card("x = { number = { min = 0, max = 9 } }");
     let card = tributary_job::catalogue::DatasetCard::from_canonical(&cards.remove("d").unwrap());
     let text = card.unwrap().to_toml().unwrap();
     let revealed = async |site: &DeskClient| {
@@ -225,8 +225,7 @@ async fn records_are_checked_only_for_their_steward_in_a_session_that_the_passke
 #[tokio::test(flavor = "multi_thread")]
 async fn a_card_changes_only_with_the_passkey() {
     let (_root, dir, _) = waiting().await;
-    let card =
-        crate::fixtures::questions::card("x = { about = \"a number\" }").remove("d").unwrap();
+    let card = crate::fixtures::queries::card("x = { about = \"a number\" }").remove("d").unwrap();
     load_context(&dir).await.storage.publish_card("d", 1, &card).await.unwrap();
     let jane = signed_in(&dir, "jane").await;
     let withdraw = async || jane.form("/cards/d", &[("what", "withdraw")]).await;

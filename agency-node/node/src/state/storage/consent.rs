@@ -246,12 +246,8 @@ impl Storage {
     pub async fn peers(&self) -> Result<Vec<PeerRow>, StorageError> {
         let select = "SELECT agency, fingerprint, how, added FROM peer ORDER BY agency";
         let rows = sqlx::query_as(select).fetch_all(&self.pool).await?;
-        let peer = |(agency, fingerprint, origin, added)| PeerRow {
-            agency,
-            fingerprint,
-            origin: origin,
-            added,
-        };
+        let peer =
+            |(agency, fingerprint, origin, added)| PeerRow { agency, fingerprint, origin, added };
         Ok(rows.into_iter().map(peer).collect())
     }
 

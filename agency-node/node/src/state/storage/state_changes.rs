@@ -73,7 +73,7 @@ pub(super) async fn apply(
                 .bind(to_sql_integer(*length, "length of a checkpoint")?);
             insert.bind(head.as_slice()).bind(signature.as_slice()).bind(conflict)
         }
-        StateChange::Ended { entry, job, outcome, keeps_tensors: keeps_tensors } => {
+        StateChange::Ended { entry, job, outcome, keeps_tensors } => {
             if let Some(entry) = entry {
                 insert_entry(connection, entry).await?;
             }

@@ -74,7 +74,7 @@ impl PretrainedDecoder {
             network,
             frozen_blocks: 0,
             frozen_cache: None,
-            kv_cache: kv_cache,
+            kv_cache,
         })
     }
 

@@ -22,9 +22,10 @@ proptest! {
         let weight = p.add("w", &[5], Init::Uniform(1.0)).unwrap();
         let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
             let value = linear.forward(t, &x[0])?;
-            let value = match rms {
-                true => t.rms_norm(&value, weight, 1e-6)?,
-                false => t.layer_norm(&value, weight, None, 1e-5)?,
+            let value = if rms {
+                t.rms_norm(&value, weight, 1e-6)?
+            } else {
+                t.layer_norm(&value, weight, None, 1e-5)?
             };
             let value = linear.forward(t, &value.narrow(2, 0, 1).expand([1, terms, width], false))?;
             Ok(value.sin().flatten(1, -1).sum_dim_intlist(1, false, None::<Kind>))

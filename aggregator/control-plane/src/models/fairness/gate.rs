@@ -154,9 +154,7 @@ pub async fn waive(
         return refuse(format!("was already waived{by}: its model can be exported"));
     }
     tracing::info!(job = %id, by = actor.name(), "a fairness gate was waived");
-    Ok(actor
-        .log_event(store, AuditEvent::ModelWaived { job: job.id.clone(), reason: reason })
-        .await?)
+    Ok(actor.log_event(store, AuditEvent::ModelWaived { job: job.id.clone(), reason }).await?)
 }
 
 /// Builds the refusal message. The remedy comes first, because the message may be truncated for remote clients.

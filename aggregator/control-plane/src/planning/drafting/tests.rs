@@ -43,7 +43,7 @@ fn draft_request(target: &str) -> DraftRequest {
 
 /// Drafts the job non-interactively, and returns the job file and the notes for the user.
 fn draft_job(request: &DraftRequest, entries: &[Entry]) -> Result<(String, Vec<String>), String> {
-    super::write(request, &Scope { entries, ..Scope::default() }, &mut |_| None)
+    write(request, &Scope { entries, ..Scope::default() }, &mut |_| None)
 }
 
 fn port_column_toml(values: &str) -> String {
@@ -241,7 +241,7 @@ fn entries_with_limits(limits: &[Limits]) -> [Entry; 5] {
 
 /// Drafts a job and asserts that no refusal is forecast.
 fn draft_accepted_job(request: &DraftRequest, scope: &Scope<'_>) -> (JobSpec, String) {
-    let (text, notes) = super::write(request, scope, &mut |_| None).unwrap();
+    let (text, notes) = write(request, scope, &mut |_| None).unwrap();
     let spec = JobSpec::from_toml(&text).unwrap();
     let declared = vec![20_000; spec.agencies.len()];
     let spec = spec.with_resolved_defaults(&declared);
@@ -310,7 +310,5 @@ fn a_draft_keeps_to_its_study() {
     assert_eq!((job.study, job.privacy.epsilon, job.agencies.len()), (None, Some(0.9), 5));
     let too_much =
         DraftRequest { epsilon: Some(EpsilonTarget(Some(2.0))), ..draft_request("late") };
-    assert!(
-        super::write(&too_much, &scope, &mut |_| None).unwrap_err().contains("allows epsilon 1,")
-    );
+    assert!(write(&too_much, &scope, &mut |_| None).unwrap_err().contains("allows epsilon 1,"));
 }

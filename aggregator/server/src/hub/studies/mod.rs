@@ -144,10 +144,12 @@ impl KnownStudy {
 
     /// Returns whether the node's software can parse the study. Older software rejects unknown fields.
     fn can_be_read(&self, hello: &Hello) -> bool {
-        let min_version = match self.study.columns.is_empty() {
-            _ if self.study.project.is_some() => Version::TWELVE,
-            true => Version::WITH_STUDY,
-            false => Version::WITH_STUDY_COLUMNS,
+        let min_version = if self.study.project.is_some() {
+            Version::TWELVE
+        } else if self.study.columns.is_empty() {
+            Version::WITH_STUDY
+        } else {
+            Version::WITH_STUDY_COLUMNS
         };
         hello.manifest_version >= min_version.number()
     }

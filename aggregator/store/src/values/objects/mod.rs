@@ -202,7 +202,7 @@ impl Objects {
     }
 
     fn new(address: String, backend: Backend) -> Self {
-        Self { address: address, prefix: String::new(), backend, marker: Arc::default() }
+        Self { address, prefix: String::new(), backend, marker: Arc::default() }
     }
 
     fn key(&self, name: &ObjectHash) -> String {

@@ -214,7 +214,7 @@ impl<'a> Criterion<'a> {
                 }
             }
         }
-        Self { spec, column, groups, worst, small_groups: small_groups }
+        Self { spec, column, groups, worst, small_groups }
     }
 
     /// Returns the verdict. A group with too few records prevents a pass, because it could differ from any other.

@@ -33,7 +33,10 @@ pub struct Decoder {
     #[serde(default = "default_rotary_base", skip_serializing_if = "is_default_rotary_base")]
     pub rotary_base: f64,
     /// Number of token sequences (windows) per microbatch. It bounds a node's memory use regardless of the batch size.
-    #[serde(default = "number::<MICROBATCH>", skip_serializing_if = "is_number::<MICROBATCH>")]
+    #[serde(
+        default = "number::<DEFAULT_MICROBATCH>",
+        skip_serializing_if = "is_number::<DEFAULT_MICROBATCH>"
+    )]
     pub microbatch: u32,
 }
 

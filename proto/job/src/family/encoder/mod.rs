@@ -68,7 +68,10 @@ pub struct Encoder {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pairs: bool,
     /// Texts per microbatch. It bounds a node's memory use regardless of the batch size.
-    #[serde(default = "number::<MICROBATCH>", skip_serializing_if = "is_number::<MICROBATCH>")]
+    #[serde(
+        default = "number::<DEFAULT_MICROBATCH>",
+        skip_serializing_if = "is_number::<DEFAULT_MICROBATCH>"
+    )]
     pub microbatch: u32,
 }
 

@@ -246,7 +246,7 @@ fn another_job_state_or_quorum_is_refused() {
     let next = old.continuation_manifest(JOB);
     let fresh = manifest(JOB);
     assert!(old.verification_error(&fresh).contains("names none"));
-    let other = self::predecessor_fixture(&JOB.replace("rounds = 10", "rounds = 11"));
+    let other = predecessor_fixture(&JOB.replace("rounds = 10", "rounds = 11"));
     let error = Predecessor::verify(&next, other.manifest_bytes(), &other.certificate)
         .unwrap_err()
         .to_string();

@@ -115,10 +115,12 @@ impl OpenTreeSettings {
 /// Chooses the open model settings and rounds of a tree job with this many records.
 pub(super) fn fill_model(job: &mut JobSpec, records: u64) {
     let open = job.open.trees;
-    let method = match job.privacy.mode.is_private() {
-        _ if job.open.before_thirteen => Method::Random,
-        true => Method::Centred,
-        false => Method::Greedy,
+    let method = if job.open.before_thirteen {
+        Method::Random
+    } else if job.privacy.mode.is_private() {
+        Method::Centred
+    } else {
+        Method::Greedy
     };
     let ModelSpec::Trees(model) = &mut job.model else { return };
     open.copy(&Trees { method, ..Trees::default() }, model);

@@ -22,13 +22,15 @@ fn rank(path: &Path) -> Option<u8> {
     let is_compressed = Some(name.as_os_str()) != path.file_name();
     let extension = name.extension().unwrap_or_default();
     let is_in = |list: &[&str]| list.iter().any(|known| extension.eq_ignore_ascii_case(known));
-    match is_compressed {
-        _ if is_in(&StatisticalFormat::EXTENSIONS) => Some(2),
-        false if is_in(&PLAIN_EXTENSIONS) => Some(0),
-        _ => (is_in(&PLAIN_EXTENSIONS)
+    if is_in(&StatisticalFormat::EXTENSIONS) {
+        Some(2)
+    } else if !is_compressed && is_in(&PLAIN_EXTENSIONS) {
+        Some(0)
+    } else {
+        (is_in(&PLAIN_EXTENSIONS)
             || is_in(&OTHER_EXTENSIONS)
             || (is_compressed && extension.is_empty()))
-        .then_some(1),
+        .then_some(1)
     }
 }
 

@@ -245,7 +245,7 @@ impl TableFormat {
 
     /// Restricts the findings to the given columns, and resolves their ambiguities from the settings.
     pub fn resolve_findings(&self, found: Findings, wanted_columns: &[String]) -> Findings {
-        let Findings { column_formats: formats, ambiguous: mut ambiguous, decimals, .. } = found;
+        let Findings { column_formats: formats, mut ambiguous, decimals, .. } = found;
         let keys: HashMap<String, &String> =
             wanted_columns.iter().map(|name| (column_key(name), name)).collect();
         let formats = formats.into_iter();
@@ -269,7 +269,7 @@ impl TableFormat {
                 .for_each(|name| formats.entry(name.clone()).or_default().decimal = Some(mark));
             ambiguous.retain(|unresolved| unresolved.setting != Setting::Decimal);
         }
-        Findings { column_formats: formats, ambiguous: ambiguous, ..Findings::default() }
+        Findings { column_formats: formats, ambiguous, ..Findings::default() }
     }
 
     /// Returns the error in the first file that the job cannot use, with that file's own line numbers.

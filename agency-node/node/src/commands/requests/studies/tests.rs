@@ -10,7 +10,7 @@ use crate::consent::Decision;
 use crate::data_dir::DataDir;
 use crate::engine::StateChange;
 use crate::fixtures::JOB;
-use crate::fixtures::questions::card;
+use crate::fixtures::queries::card;
 use crate::fixtures::steward::{offer, register, waiting, waiting_for};
 use crate::fixtures::studies::{canonical, study};
 use crate::state::storage::Durable as _;

@@ -95,7 +95,7 @@ impl Source<'_> {
         let (cell, of) = (format!("c{at}"), self.type_of(at));
         match classes {
             Classes::Texts => key(of.text_key(&cell)),
-            Classes::Numbers { cuts, exact_values: exact_values } => {
+            Classes::Numbers { cuts, exact_values } => {
                 // PostgreSQL sorts NaN above all numbers.
                 let cuts = list(cuts.iter().map(|cut| format!("{cut:e}")));
                 let cuts = format!("('{{-Infinity, {cuts}, Infinity, NaN}}'::float8[])");
@@ -204,7 +204,7 @@ fn sum(factors: &[Factor]) -> String {
 
 /// Returns the SQL that scales a number from its bounds to `[-1, 1]`. SQL's `LEAST` and `GREATEST` also turn NULL and
 /// NaN into numbers.
-fn scaled(Factor { column, middle, half_range: half_range, .. }: &Factor) -> String {
+fn scaled(Factor { column, middle, half_range, .. }: &Factor) -> String {
     let clamped = |expression: String, limit: f64| {
         format!(
             "least(greatest({expression}, {}), {})",
