@@ -1,4 +1,5 @@
-//! The top-level help of `tributary`, grouped by reader. clap itself lists subcommands under a single heading only.
+//! The top-level help of `tributary`, with the commands grouped by audience. clap itself lists subcommands under a
+//! single heading only.
 
 use std::fmt::Write as _;
 

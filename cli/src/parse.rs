@@ -57,7 +57,8 @@ pub fn parse(arguments: &[OsString]) -> Result<Invocation, Error> {
     Ok(Invocation::Command(program, matches))
 }
 
-/// If the unknown first word is a command of a separate program, suggests its `tributary` spelling.
+/// If the unknown first word is a command of `simulate`, `aggregator` or `agency-node`, suggests the equivalent
+/// `tributary` command.
 fn suggest_new_spelling(mut error: Error, arguments: &[OsString]) -> Error {
     let word = |index: usize| arguments.get(index).and_then(|word| word.to_str());
     let Some(ContextValue::String(unknown)) = error.get(ContextKind::InvalidSubcommand) else {

@@ -17,18 +17,18 @@ pub(crate) const NAMES: [&str; 5] = [QUERY, "regress", "survival", "table1", "sy
 const LOCAL_HEADING: &str = "Local files";
 const REMOTE_HEADING: &str = "Agencies";
 
-/// The option that selects local files, by its id.
+/// The clap id of the option that selects local files.
 const DATA: &str = "data";
-/// The option of `synthesize` that needs no data at all, by its id.
+/// The clap id of the `synthesize` option that reuses an earlier measurement and therefore needs no data.
 const FROM_MEASUREMENT: &str = "from_measurement";
-/// The options that select an aggregator, by their ids.
+/// The clap ids of the options that select an aggregator.
 const AGGREGATOR_OPTIONS: [&str; 2] = ["identity", "data_dir"];
 
 const USAGE: &str = "\
 tributary query --data <DATADIR> [OPTIONS] <SQL>
        tributary query --identity <DIR> [OPTIONS] <SQL>";
 
-const EXPLANATION: &str = "Each agency counts its own rows. Only the sum over all agencies is unmasked, with noise that limits what it reveals about any row, and each figure has a 95 % interval.
+const EXPLANATION: &str = "Each agency counts its own rows. Only the sum over all agencies is unmasked, with noise that limits what it reveals about any row, and each result has a 95 % interval.
 
 With --data the query runs on local files: DATADIR/AGENCY/NAME.csv (or .parquet, .jsonl) is table NAME of one simulated agency. No privacy budget is spent, and --noise 0 gives the exact answer.
 

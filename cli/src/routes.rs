@@ -1,4 +1,5 @@
-//! The positions of the separate programs' commands in the command tree of `tributary`.
+//! Maps the commands of `simulate`, `aggregator` and `agency-node` to their positions in the command tree of
+//! `tributary`.
 
 use std::process::ExitCode;
 
@@ -33,7 +34,8 @@ impl Program {
         }
     }
 
-    /// The subcommand of `tributary` that has all commands of a daemon.
+    /// Returns the name of the `tributary` subcommand that groups all commands of this daemon, or `None` for the
+    /// simulator.
     pub(crate) fn operator_group(self) -> Option<&'static str> {
         match self {
             Simulator => None,

@@ -1,6 +1,7 @@
-//! Rewrites mentions of the separate programs' commands, in help texts and hints, as commands of `tributary`.
+//! Rewrites commands of `simulate`, `aggregator` and `agency-node` in help texts and hints as commands of `tributary`.
 //!
-//! The sources name the separate programs, because every installation has those and Debian packages have no `tributary`.
+//! The source code names those three programs, because every installation has them and the Debian packages do not
+//! include `tributary`.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

@@ -1,4 +1,4 @@
-//! Assembles the command tree of `tributary` from the definitions of the separate programs.
+//! Assembles the command tree of `tributary` from the definitions of `simulate`, `aggregator` and `agency-node`.
 
 use std::path::PathBuf;
 

@@ -29,6 +29,7 @@ fn read_json(path: &Path) -> Value {
 /// A folder with a default job for 8,000 rows, of which about a seventh are positive.
 fn project(options: &str) -> tempfile::TempDir {
     let (dir, mut table) = (tempfile::tempdir().unwrap(), "dose,age,y\n".to_owned());
+    // A linear congruential generator yields reproducible values in `[0, 1)`.
     let mut state = 5_u64;
     let mut uniform = move || {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -102,7 +103,7 @@ fn the_demo_is_calibrated_and_prints_no_warning() {
         .into_iter()
         .any(|file| file.file_name().to_string_lossy().starts_with("nycflights13"))
     {
-        println!("skipped: the flights are not in the cache; `cargo xtask setup` brings them");
+        println!("skipped: the flights dataset is not cached; `cargo xtask setup` downloads it");
         return;
     }
     let dir = tempfile::tempdir().unwrap();

@@ -87,7 +87,8 @@ fn old_results_are_removed_only_when_training_starts() {
         "{second_run_stderr}"
     );
     assert!(result_paths.iter().all(|path| !path.exists()));
-    // Whether the other run got far enough to be resumable depends on timing.
+    // The killed run may have saved rounds, depending on timing. A run with different options must not resume from
+    // them.
     assert!(!run_stderr(dir.path(), "toy.toml --out out").contains("resuming"));
     assert!(result_paths.iter().all(|path| path.exists()));
 }

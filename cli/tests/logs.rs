@@ -27,7 +27,8 @@ fn run_and_capture_log(protocol: &str, filter: Option<&str>) -> String {
 
 #[test]
 fn log_filters_of_earlier_releases_still_select_lines() {
-    let shows_death = |text: String| text.lines().any(|l| l.contains("INFO") && l.contains("dies"));
+    let shows_death =
+        |text: String| text.lines().any(|l| l.contains("INFO") && l.contains("node crashes"));
     let protocol = "tributary_simulations::federation::protocol=info";
     assert!(shows_death(run_and_capture_log("sums", Some("tributary_simulations=info"))));
     assert!(shows_death(run_and_capture_log("full", Some(protocol))));

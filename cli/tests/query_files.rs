@@ -191,7 +191,7 @@ fn cells_of_an_unexpected_type_are_reported() {
     ];
     let (answer, stderr) = run_query(&excel_serial_dates, &[date_filter_sql]);
     assert_eq!(answer.as_deref(), Ok("n\n1\n"));
-    assert!(stderr.contains("3 cells of x are not days"), "{stderr}");
+    assert!(stderr.contains("3 cells of x are not dates"), "{stderr}");
     let money: [File<'_>; 1] = [("t.csv", "x\n100 JPY\n5 EUR\n".into())];
     let (answer, stderr) = run_query(&money, &["SELECT AVG(x) FROM t"]);
     assert!(answer.unwrap_err().contains("x has amounts in EUR and JPY"), "{stderr}");
@@ -221,7 +221,7 @@ fn rows_without_a_person_identifier_are_reported() {
         [("t.csv", "who\na\nb\n".into()), ("t.csv", "who,x\na,1\n,2\nNA,3\n".into())];
     let (answer, stderr) = run_query(&rows, &["--person", "who", "SELECT COUNT(*) AS n FROM t"]);
     assert_eq!(answer.as_deref(), Ok("n\n3\n"), "{stderr}");
-    assert!(stderr.contains("2 rows do not count: who does not identify their person"), "{stderr}");
+    assert!(stderr.contains("2 rows are excluded: who does not identify their person"), "{stderr}");
     assert!(stderr.contains("agency1: ") && stderr.contains("line 3"), "{stderr}");
 }
 

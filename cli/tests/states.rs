@@ -99,12 +99,13 @@ fn accuracy_by_state<'a>(replayed: &Replay, tables: &'a Tables) -> Vec<(&'a str,
 }
 
 /// Checks that accuracy alone does not reveal the biased states: both are in the better half.
-fn check_accuracy_shows_nothing(by_state: &[(&str, f64)]) {
+fn check_accuracy_does_not_reveal_bias(by_state: &[(&str, f64)]) {
     let suspects = &by_state[..by_state.len() / 2];
     let is_suspect = |state: &&str| suspects.iter().any(|(name, _)| name == state);
     assert!(!BIASED_STATES.iter().any(is_suspect), "{by_state:?}");
 }
 
+/// Checks that the job's privacy cost fits `BUDGET`, but not a quarter of it.
 fn check_budget(replayed: &Replay) {
     let (spec, plan) = (replayed.job.spec(), replayed.job.plan());
     let unit = ProtectedUnit::from_job(spec, plan.main().version).unwrap_or_default();
@@ -124,7 +125,7 @@ fn attribution_ranks_biased_states_first_and_repair_closes_the_gap() {
         "{fairness}"
     );
     check_budget(&replayed);
-    check_accuracy_shows_nothing(&accuracy_by_state(&replayed, &tables));
+    check_accuracy_does_not_reveal_bias(&accuracy_by_state(&replayed, &tables));
     // The attribution also shows the cause: the agency has hardly any women with a high income.
     let agencies = &fairness.attribution.as_ref().unwrap().agencies;
     let positive_women = |rank: usize| agencies[rank].positives[1].unwrap();
@@ -162,8 +163,8 @@ fn probability_gap(replayed: &Replay, tables: &Tables) -> f64 {
             }
         }
     }
-    let [positive_women, men] = sums.map(|(sum, records)| sum / records);
-    men - positive_women
+    let [women, men] = sums.map(|(sum, records)| sum / records);
+    men - women
 }
 
 /// Returns the gap after retraining without `state`. Training is noiseless and full-batch, because noise changes the
@@ -233,7 +234,7 @@ fn attribution_finds_biased_states_in_most_census_runs() {
         if seed == 0 {
             let by_state = accuracy_by_state(&replayed, &tables);
             println!("{fairness}\naccuracy by state: {by_state:.3?}");
-            check_accuracy_shows_nothing(&by_state);
+            check_accuracy_does_not_reveal_bias(&by_state);
             check_budget(&replayed);
             let (_, after) = run(&repair_job(&job, &fairness), (&data, &tables), seed);
             println!("repaired:\n{after}\naccuracy and ratio: {:.3?}", accuracy_and_ratio(&after));
@@ -275,6 +276,7 @@ fn census_attribution_matches_leave_one_out_retraining() {
             square += retrained_change * retrained_change;
         }
     }
+    // `ratio` is the least-squares slope, through the origin, of the predicted changes on the retrained changes.
     let (ratio, all) = (product / square, RETRAINING_RUNS as usize * job.agencies.len());
     println!(
         "predicted changes are {ratio:.2} times those from retraining, and {covered} of {all} intervals cover them"

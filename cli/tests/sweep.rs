@@ -110,7 +110,10 @@ fn the_last_task_writes_the_tables_although_cells_have_failed() {
         let out = dir.path().join(order[0].replace('/', "-of-"));
         let mut last = Ok(None);
         for task in order {
-            assert!(!out.join("results.csv").exists(), "{task}: not all are done");
+            assert!(
+                !out.join("results.csv").exists(),
+                "{task}: results were written before all tasks finished"
+            );
             last = try_run(&file, &out, Some(task));
         }
         let problem = last.unwrap_err().to_string();
@@ -174,7 +177,7 @@ fn diverged_model_fails_its_cell() {
     assert_eq!(runs(&out).len(), 2, "the other cells are trained and reported");
 }
 
-/// A sweep over two learning rates of a model of several classes. With the second it diverges.
+/// Writes a sweep over two learning rates for a multiclass model. Training diverges with the second rate.
 fn write_diverging_scenario(folder: &Path) -> PathBuf {
     let vary = "[[vary]]\nmode = \"none\"\nlearning_rate = [1, 1e30]";
     let (file, job) = (scenario(folder, vary), folder.join("toy-job.toml"));

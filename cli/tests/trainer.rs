@@ -21,7 +21,7 @@ fn worker_trainer_gets_the_same_filtered_environment_as_a_local_one() {
     let output = command.args(["trainer", &compute]).env("PASSWORD", "1234").output().unwrap();
     let environment = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let has = |line: &str| environment.lines().any(|environment| environment == line);
+    let has = |line: &str| environment.lines().any(|variable| variable == line);
     assert!(has("OMP_NUM_THREADS=1") && has("NVIDIA_TF32_OVERRIDE=0"), "{environment}");
     assert!(!environment.contains("PASSWORD"), "{environment}");
 }

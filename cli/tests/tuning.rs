@@ -47,6 +47,7 @@ fn write_base_model(folder: &Path) {
             tensors.push((format!("h.{block}.{name}.bias"), vec![WIDTH], false));
         }
     }
+    // Deterministic pseudo-random weights: around 1 for layer-norm scales, and around 0 otherwise.
     let mut number = 0.0f32;
     let mut bytes = |count: usize, is_scale: bool| -> Vec<u8> {
         let value = |_| {

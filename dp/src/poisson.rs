@@ -31,7 +31,7 @@ pub fn poisson_sample<R: RngCore + CryptoRng + ?Sized>(
     if q == 1.0 {
         return Ok((0..=last_index).collect());
     }
-    // Multiplying by a power of two is exact; the conversion truncates.
+    // The constant is 2^64. Multiplying by a power of two is exact; the conversion truncates.
     let threshold = (q * 18_446_744_073_709_551_616.0) as u64;
     if n > MAX_UNITS_FOR_FULL_WORDS {
         return Ok(sample_by_bytes(last_index, threshold, rng));

@@ -176,6 +176,7 @@ mod tests {
         let (b, c) = rest.split_at(4096);
         for (x, y) in [(a, b), (a, c), (b, c)] {
             let dot: f64 = x.iter().zip(y).map(|(x, y)| x * y).sum();
+            // The dot product of 4096 independent signs has a standard deviation of 64.
             assert!(dot.abs() < 6.0 * 64.0, "{dot}");
         }
     }
@@ -188,12 +189,12 @@ mod tests {
             let value = |i: usize| ((i as u64 * seed * 2_654_435_761) % 1009) as f64 - 504.0;
             let v: Vec<f64> = (0..len + 3).map(value).collect();
             let rotation = Rotation::new(len, key);
-            let mut turned = v.clone();
-            rotation.forward(&mut turned);
-            prop_assert_eq!(&turned[len..], &v[len..]);
-            prop_assert!((norm(&turned) - norm(&v)).abs() <= 1e-12 * norm(&v));
-            rotation.inverse(&mut turned);
-            let largest = turned.iter().zip(&v).fold(0.0_f64, |m, (a, b)| m.max((a - b).abs()));
+            let mut rotated = v.clone();
+            rotation.forward(&mut rotated);
+            prop_assert_eq!(&rotated[len..], &v[len..]);
+            prop_assert!((norm(&rotated) - norm(&v)).abs() <= 1e-12 * norm(&v));
+            rotation.inverse(&mut rotated);
+            let largest = rotated.iter().zip(&v).fold(0.0_f64, |m, (a, b)| m.max((a - b).abs()));
             prop_assert!(largest < 1e-9, "{largest}");
         }
     }

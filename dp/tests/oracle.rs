@@ -59,6 +59,7 @@ fn sensitivity(clip: f64, dimension: f64, beta: f64) -> f64 {
     deterministic.min((clip * clip + dimension / 4.0 + tail).sqrt())
 }
 
+/// Returns the Renyi curve for a row's mechanism and parameters, or `None` if this test has no curve for it.
 fn curve(mechanism: &str, p: &Value) -> Option<RdpCurve> {
     let per_release = match mechanism {
         "gaussian" => subsampled_gaussian(1.0, number(p, "sigma")).unwrap(),
@@ -75,7 +76,8 @@ fn curve(mechanism: &str, p: &Value) -> Option<RdpCurve> {
             let tau = discrete_sum_tau(sigma, nodes as u16);
             &gaussian + &discrete_correction(tau, number(p, "dim") as usize)
         }
-        // Not composed. A unit is in one node of each level of the tree; rho is 1 / (2 z^2).
+        // These two mechanisms are not composed over the steps. In tree aggregation, a privacy unit affects one node
+        // per level. For zCDP, `rho = 1 / (2 z^2)`.
         "tree_aggregation" => {
             let levels = (number(p, "steps") as u32).ilog2() + 1;
             return Some(subsampled_gaussian(1.0, number(p, "sigma")).unwrap().times(levels));
@@ -86,7 +88,7 @@ fn curve(mechanism: &str, p: &Value) -> Option<RdpCurve> {
     Some(per_release.times(number(p, "steps") as u32))
 }
 
-/// (mechanism parameters as in the table, delta, epsilon): rows D1 to D5 and DG2.
+/// Rows D1 to D5 and DG2 of the reference table, as (mechanism, parameters, delta, epsilon).
 const DISTRIBUTED: [(&str, &str, f64, f64); 6] = [
     (
         "distributed_discrete_gaussian",

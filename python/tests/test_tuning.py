@@ -116,7 +116,7 @@ class Tuning(unittest.TestCase):
         self.assertEqual(json.loads((adapter / "adapter_config.json").read_text())["r"], 2)
         card = json.loads((adapter / "model-card.json").read_text())["model"]["base"]
         self.assertIn("user\n{prompt}<|im_end|>", card["prompt"])
-        with self.assertRaisesRegex(tributary.SimulationError, "did not learn conversations"):
+        with self.assertRaisesRegex(tributary.SimulationError, "was not trained on conversations"):
             tuned.generate([{"role": "user", "content": "Flight 1?"}])
         with self.assertRaisesRegex(tributary.SimulationError, "target="):
             tributary.tune([{"a": "x", "b": "y"}], base)

@@ -9,11 +9,11 @@ use std::path::Path;
 
 fn main() -> io::Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus");
-    for (name, _) in targets::AGGREGATOR_OPTIONS {
+    for (name, _) in targets::TARGETS {
         let folder = root.join(name);
         fs::create_dir_all(&folder)?;
         for (number, input) in targets::corpus(name).into_iter().enumerate() {
-            fs::write_table(folder.join(format!("real-{number:03}")), input)?;
+            fs::write(folder.join(format!("real-{number:03}")), input)?;
         }
     }
     Ok(())

@@ -153,7 +153,7 @@ class Walk:
     def allow(self, window: Window, identity: str) -> str:
         command, code = self.office.connect(identity)
         window.open(self.office.portal + "/connect")
-        window.press("Go on", code=code.lower())
+        window.press("Continue", code=code.lower())
         window.reads(code, name_in(window), "for 12 hours", "in your name")
         window.press("Allow")
         assert command.wait(SOON) == 0, self.office.log("connect")
@@ -199,13 +199,13 @@ class Walk:
         left = calendar.timegm(time.strptime(self.until, "%Y-%m-%dT%H:%M:%SZ")) - time.time()
         assert 11 * 3600 < left <= 12 * 3600 and office.jobs("desk")[0], self.until
         ada.open(office.portal + "/connect")
-        ada.press("Go on", code=code)
+        ada.press("Continue", code=code)
         ada.reads("No command is waiting with this code")
         command, code = office.connect("other")
         # Codes and sessions are not in the process.
         stop(office.service)
         office.serve()
-        ada.press("Go on", code=code)
+        ada.press("Continue", code=code)
         ada.press("Deny")
         assert command.wait(SOON) == 1 and "denied" in office.log("connect")
         assert not (office.folder / "other").exists()

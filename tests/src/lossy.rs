@@ -28,7 +28,7 @@ struct State {
     delay_millis: AtomicU64,
     /// Bytes a second in each direction; 0 is no limit.
     rate: AtomicU64,
-    silent: AtomicBool,
+    stalled: AtomicBool,
     closed: AtomicBool,
     /// Bytes that may still pass towards the aggregator before all connections are cut. `u64::MAX` means no limit.
     bytes_until_cut: AtomicU64,
@@ -103,8 +103,8 @@ impl LossyRelay {
     }
 
     /// Stalls or resumes all traffic without closing the connections.
-    pub fn silence(&self, silent: bool) {
-        self.state.silent.store(silent, Ordering::Relaxed);
+    pub fn set_stalled(&self, stalled: bool) {
+        self.state.stalled.store(stalled, Ordering::Relaxed);
     }
 
     /// Cuts every connection after `bytes` more bytes towards the aggregator.
@@ -169,13 +169,15 @@ impl State {
         if let (Ok(a), Ok(b)) = (downstream.try_clone(), upstream.try_clone()) {
             self.open_streams.lock().unwrap_or_else(PoisonError::into_inner).extend([a, b]);
         }
-        let other = self.clone();
-        let back =
-            std::thread::spawn(move || other.forward(upstream_clone, downstream_clone, false));
+        let relay_state = self.clone();
+        let back = std::thread::spawn(move || {
+            relay_state.forward(upstream_clone, downstream_clone, false)
+        });
         self.forward(downstream, upstream, true);
         let _ = back.join();
     }
 
+    /// Copies one direction of a connection, and stamps each chunk with the time at which it is due.
     fn forward(&self, mut from: TcpStream, to: TcpStream, to_aggregator: bool) {
         let (sender, arriving) = mpsc::sync_channel(IN_FLIGHT);
         let Ok(source_clone) = from.try_clone() else { return };
@@ -209,7 +211,7 @@ impl State {
             if rate > 0 {
                 std::thread::sleep(Duration::from_secs_f64(length as f64 / rate as f64));
             }
-            while self.silent.load(Ordering::Relaxed) {
+            while self.stalled.load(Ordering::Relaxed) {
                 std::thread::sleep(POLL_INTERVAL);
             }
             let mut data = chunk.as_slice();

@@ -80,11 +80,11 @@ impl Node {
         entries(&self.call(&["audit", "export"]).ok())
     }
 
-    /// Registers a CSV table as a dataset; `terms` are additional options of `dataset add`.
-    pub fn add_dataset(&self, name: &str, table: &str, terms: &[&str]) {
+    /// Registers a CSV table as a dataset; `options` are additional options of `dataset add`.
+    pub fn add_dataset(&self, name: &str, table: &str, options: &[&str]) {
         let path = self.dir().join(format!("{name}.csv"));
         fs::write(&path, table).expect("a table");
-        self.daemon.add_dataset(name, &path, terms).unwrap();
+        self.daemon.add_dataset(name, &path, options).unwrap();
     }
 
     /// Changes a file of the data directory.

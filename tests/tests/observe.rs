@@ -329,5 +329,6 @@ fn closed_stdout_pipe_does_not_cause_a_panic() {
     let output = child.wait_with_output().unwrap();
     let outputs = String::from_utf8_lossy(&output.stderr);
     assert!(!outputs.contains("panicked"), "{outputs}");
+    // 141 is the conventional exit code for SIGPIPE.
     assert!(matches!(output.status.code(), Some(0 | 141)), "{:?}", output.status);
 }

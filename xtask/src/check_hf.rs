@@ -62,12 +62,13 @@ pub fn run(repo: &Repo) -> Result<()> {
     std::fs::write(&trainer, launcher)?;
     std::fs::set_permissions(&trainer, PermissionsExt::from_mode(0o755))?;
     run_in_terminal(&mut cargo(repo, ["build", "--locked", "--workspace", "--bins"]))?;
-    let mut daemons = cargo(repo, ["test", "--locked", "-p", "tributary-tests", "both_trainers"]);
-    run_in_terminal(daemons.env(TRAINER, &trainer))?;
-    let mut export = Command::new(&python);
-    export.env(TRAINER, &trainer);
-    export.args(["-W", "ignore", "-m", "unittest"]).args(PYTORCH_TESTS);
+    let mut daemon_tests =
+        cargo(repo, ["test", "--locked", "-p", "tributary-tests", "both_trainers"]);
+    run_in_terminal(daemon_tests.env(TRAINER, &trainer))?;
+    let mut python_tests = Command::new(&python);
+    python_tests.env(TRAINER, &trainer);
+    python_tests.args(["-W", "ignore", "-m", "unittest"]).args(PYTORCH_TESTS);
     run_in_terminal(
-        export.current_dir(package.join("tests")).env("PYTHONPATH", package.join("src")),
+        python_tests.current_dir(package.join("tests")).env("PYTHONPATH", package.join("src")),
     )
 }

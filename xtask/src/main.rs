@@ -82,6 +82,7 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.is::<Interrupted>() => {
             eprintln!("\ninterrupted: every process that was started has been stopped");
+            // The conventional exit code after SIGINT.
             ExitCode::from(130)
         }
         Err(error) => {

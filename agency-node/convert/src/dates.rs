@@ -166,6 +166,7 @@ fn without_leap_seconds(millis: i64) -> i64 {
     })
 }
 
+/// Formats a duration as `hh:mm:ss`. The hours may exceed 23.
 fn clock_text(millis: i64) -> String {
     let (sign, seconds) = (if millis < 0 { "-" } else { "" }, millis.unsigned_abs() / 1000);
     format!("{sign}{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60)

@@ -173,6 +173,7 @@ fn write_cells<P: DataType, T>(
     physical: impl Fn(&T) -> P::T,
 ) -> Result<(), ParquetError> {
     let values: Vec<P::T> = cells.iter().flatten().map(physical).collect();
+    // Parquet definition levels: 1 for a present value, 0 for a missing one.
     let levels: Vec<i16> = cells.iter().map(|cell| i16::from(cell.is_some())).collect();
     writer.write_batch(&values, Some(&levels), None).map(drop)
 }

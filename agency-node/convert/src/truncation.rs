@@ -5,6 +5,7 @@ use std::io::{self, BufReader, Read};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+/// The fixed record length of a SAS transport file.
 const RECORD_BYTES: usize = 80;
 
 /// Checks that a file of Stata 13 or later has its closing tag. Value labels come last, and would be lost without an error.
@@ -14,6 +15,7 @@ pub(crate) fn check_stata(path: &Path) -> Result<(), String> {
         let (file, mut first, mut last) = (File::open(path)?, [0], [0; END.len()]);
         file.read_exact_at(&mut first, 0)?;
         file.read_exact_at(&mut last, file.metadata()?.len().saturating_sub(END.len() as u64))?;
+        // Files of older Stata versions have no tags, and do not start with `<`.
         Ok(first != *b"<" || last == END)
     };
     if is_complete().map_err(|error| error.to_string())? {

@@ -91,6 +91,7 @@ fn spec() -> DataSpec {
 fn write_table(path: &Path, rows: u64) -> std::io::Result<()> {
     let mut file = BufWriter::with_capacity(1 << 20, File::create(path)?);
     writeln!(file, "a,b,c,d,kind,place,y")?;
+    // The state of a linear congruential generator, which supplies the cell values.
     let mut state = rows;
     for _ in 0..rows {
         state =

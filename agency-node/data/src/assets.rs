@@ -65,9 +65,9 @@ impl Assets {
     /// # Errors
     /// [`AssetError`].
     pub fn find(&self, what: &'static str, sha256: &str) -> Result<PathBuf, AssetError> {
-        let owned = || sha256.to_owned();
+        let owned_hash = || sha256.to_owned();
         let Some(folder) = &self.0 else {
-            return Err(AssetError::NoFolder { what, sha256: owned() });
+            return Err(AssetError::NoFolder { what, sha256: owned_hash() });
         };
         let to_io_error = |source| AssetError::Io { path: folder.clone(), source };
         let mut paths = Vec::new();
@@ -96,7 +96,7 @@ impl Assets {
         if let Some(error) = read_error {
             return Err(error);
         }
-        Err(AssetError::Missing { what, sha256: owned(), folder: folder.clone() })
+        Err(AssetError::Missing { what, sha256: owned_hash(), folder: folder.clone() })
     }
 }
 

@@ -99,6 +99,7 @@ impl ContentHash {
     }
 
     fn finish(self) -> u32 {
+        // The SplitMix64 finaliser.
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -246,6 +246,7 @@ impl DataDir {
     }
 }
 
+/// Returns a registered dataset's name and the callbacks with which the engine reads the dataset.
 fn dataset_source(
     row_count_watch: RowCountWatch,
     row: &DatasetRow,
@@ -255,7 +256,7 @@ fn dataset_source(
     let (path, records) = (PathBuf::from(&row.path), row.records());
     let format_watch = Arc::new(FormatWatch::new(&row.name));
     let row_count_watch = Arc::new(row_count_watch);
-    let count = query_counter(records.clone(), row_count_watch.clone(), format_watch.clone());
+    let count = query_sum_computer(records.clone(), row_count_watch.clone(), format_watch.clone());
     let read_analysis = analysis_reader(records.clone(), row_count_watch, format_watch.clone());
     let load = Box::new(move |spec: &_| {
         let records = records.as_ref().map_err(Clone::clone)?;
@@ -291,7 +292,7 @@ fn dataset_problem(path: &Path, error: DataError) -> DatasetProblem {
     }
 }
 
-fn query_counter(
+fn query_sum_computer(
     records: Result<Records, String>,
     row_count_watch: Arc<RowCountWatch>,
     format_watch: Arc<FormatWatch>,

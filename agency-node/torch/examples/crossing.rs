@@ -50,6 +50,7 @@ fn fastest_step_seconds(
     outputs: usize,
 ) -> Result<f64, TrainerError> {
     let parameters = ParameterLayout::from_model(model, inputs, outputs).initial_parameters(1);
+    // Deterministic pseudorandom pixel values; the two constants are arbitrary primes.
     let value = |i: usize| ((i * 7919 % 10_007) as f32 / 10_007.0).powi(2);
     let values: Vec<f32> = (0..ROWS * inputs).map(value).collect();
     let labels: Vec<f32> = (0..ROWS).map(|i| (i % outputs.max(2)) as f32).collect();

@@ -48,6 +48,7 @@ fn measure() -> Result<(), TrainerError> {
         };
         let parameters = model.layout(CONTEXT + 1, VOCABULARY_SIZE).initial_parameters(1);
         let mut trainer = LanguageTrainer::new(&model, CONTEXT + 1, VOCABULARY_SIZE)?;
+        // Arbitrary deterministic tokens.
         let token = |i: usize| ((i * i * 31 + 7 * i) % VOCABULARY_SIZE) as f32;
         let values: Vec<f32> = (0..windows * (CONTEXT + 1)).map(token).collect();
         let labels = vec![0.0; windows];

@@ -54,6 +54,7 @@ fn measure() -> Result<(), Failure> {
     let mut trainer =
         PretrainedTrainer::from_pretrained(&model, width, vocabulary, &Assets::new(&folder))?;
     let parameters = model.layout(width, vocabulary).initial_parameters(1);
+    // Arbitrary deterministic tokens.
     let token = |i: usize| ((i * i * 31 + 7 * i) % vocabulary) as f32;
     let values: Vec<f32> = (0..records * width).map(token).collect();
     let labels = vec![0.0; records];

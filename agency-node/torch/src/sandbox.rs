@@ -87,12 +87,14 @@ fn filter_calls_with(
     let files = match (lock.is_enforced, lock.allows_gpu) {
         (true, false) => "no files but base models",
         (true, true) => "no files but base models, libraries and the GPU",
-        (false, _) => "files as its user",
+        (false, _) => "its user's full file access",
     };
     match filter_result {
         Ok(()) => Ok(format!("no network, no other programs, {files}")),
         // A container may forbid the filter itself.
-        Err(_) if lock.is_enforced => Ok(format!("{files}; network and programs as its user")),
+        Err(_) if lock.is_enforced => {
+            Ok(format!("{files}; network and other programs are not restricted"))
+        }
         Err(error) => Err(error),
     }
 }
@@ -105,6 +107,7 @@ fn readable_asset_paths(assets: Option<&Path>) -> Vec<PathBuf> {
     links.filter(|path| path.is_file()).chain([folder.to_owned()]).collect()
 }
 
+/// Builds the seccomp filter, under which forbidden system calls fail with `EPERM` and all others are allowed.
 fn build_seccomp_filter() -> Result<BpfProgram, seccompiler::BackendError> {
     let Confinement { refused_calls, own_calls, .. } = Confinement::new(false);
     let refused = refused_calls.into_iter().map(|call| (call, Vec::new()));

@@ -50,13 +50,13 @@ impl<N: Network> TrainerCore<N> {
     pub(crate) fn new(
         network: N,
         parameters: Parameters,
-        shape: BatchingSpec,
+        batching_spec: BatchingSpec,
         layout: &ParameterLayout,
     ) -> Result<Self, TrainerError> {
         let actual = parameters.trainable().map(|(_, name, value)| (name, value.size()));
         let expected = layout.tensors().iter().map(|tensor| {
-            let shape = tensor.shape.iter().map(|size| *size as i64).collect();
-            (tensor.name.as_str(), shape)
+            let batching_spec = tensor.shape.iter().map(|size| *size as i64).collect();
+            (tensor.name.as_str(), batching_spec)
         });
         if !actual.eq(expected) {
             return Err(crate::backend_error(
@@ -64,8 +64,8 @@ impl<N: Network> TrainerCore<N> {
             ));
         }
         let configured = crate::compute::settings().microbatch;
-        let microbatch = configured.unwrap_or(shape.microbatch as usize).max(1);
-        Ok(Self { network, parameters, microbatch, batching: shape })
+        let microbatch = configured.unwrap_or(batching_spec.microbatch as usize).max(1);
+        Ok(Self { network, parameters, microbatch, batching: batching_spec })
     }
 
     /// As [`Network::cache`].

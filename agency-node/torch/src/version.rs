@@ -11,6 +11,7 @@ fn loaded_version() -> (u64, u64) {
     }
     // SAFETY: a function of libtorch's C interface without arguments, which returns a constant.
     let version = unsafe { aoti_torch_abi_version() };
+    // The top byte is the major version, and the next byte the minor version.
     (version >> 56, version >> 48 & 0xff)
 }
 
@@ -26,8 +27,8 @@ fn check_version(found: (u64, u64)) -> Result<(), String> {
     let (major, minor) = REQUIRED_VERSION;
     match found {
         REQUIRED_VERSION => Ok(()),
-        (a, b) => Err(format!(
-            "found libtorch {a}.{b}, and this program needs {major}.{minor}: \
+        (found_major, found_minor) => Err(format!(
+            "found libtorch {found_major}.{found_minor}, and this program needs {major}.{minor}: \
              `pip install \"torch=={major}.{minor}.*\"`, or set LIBTORCH to a folder with that version"
         )),
     }

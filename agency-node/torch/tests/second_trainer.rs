@@ -433,7 +433,7 @@ fn a_job_that_misstates_its_base_is_refused_when_the_model_is_opened() {
     let (process, job) = (fixture.process(Compute::default()), fixture.job("olmo2", None));
     let other = fixture.folder.join("gpt2/model.safetensors");
     let outside = Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml");
-    let is_locked = process.ensure_running().unwrap().sandbox.contains("no files");
+    let restricts_file_access = process.ensure_running().unwrap().sandbox.contains("no files");
     let changes: [(Change<'_>, &str); 5] = [
         (&|request| request.allowed_types = Some(vec!["llama".into()]), "transformers_model_types"),
         (
@@ -444,7 +444,7 @@ fn a_job_that_misstates_its_base_is_refused_when_the_model_is_opened() {
         (&|request| request.weights = vec![other.clone()], "missing or misshapen"),
         (
             &|request| request.config.clone_from(&outside),
-            if is_locked { "Permission denied" } else { "JSON" },
+            if restricts_file_access { "Permission denied" } else { "JSON" },
         ),
     ];
     for (change, expected) in changes {

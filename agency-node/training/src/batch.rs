@@ -163,26 +163,26 @@ impl<'a> Iterator for Microbatches<'a> {
         if labels.is_empty() {
             return None;
         }
-        let (mut taken, mut count) = (0, 0);
+        let (mut row_count, mut unit_count) = (0, 0);
         for length in units.unwrap_or_default() {
-            if taken + *length as usize > MICROBATCH {
+            if row_count + *length as usize > MICROBATCH {
                 break;
             }
-            taken += *length as usize;
-            count += 1;
+            row_count += *length as usize;
+            unit_count += 1;
         }
         if units.is_none() {
-            taken = records.min(MICROBATCH);
+            row_count = records.min(MICROBATCH);
         }
-        let (labels, other_labels) = labels.split_at(taken * label_width);
-        let (values, other_values) = rows.values.split_at(taken * rows.width);
+        let (labels, other_labels) = labels.split_at(row_count * label_width);
+        let (values, other_values) = rows.values.split_at(row_count * rows.width);
         let width = rows.width;
         self.rest = Batch {
             rows: Rows { values: other_values, width },
             labels: other_labels,
-            units: units.map(|lengths| &lengths[count..]),
+            units: units.map(|lengths| &lengths[unit_count..]),
         };
-        let units = units.map(|lengths| &lengths[..count]);
+        let units = units.map(|lengths| &lengths[..unit_count]);
         Some(Batch { rows: Rows { values, width }, labels, units })
     }
 }

@@ -15,7 +15,7 @@ use safetensors::tensor::{Metadata, TensorInfo};
 use tributary_job::family::EncoderKind;
 
 /// Maximum header size in bytes, as in the official safetensors reader.
-const MAX_HEADER: u64 = 100_000_000;
+const MAX_HEADER_BYTES: u64 = 100_000_000;
 
 /// Current tensor name suffixes, each with its equivalent in the original TensorFlow checkpoints.
 const LEGACY_SUFFIXES: [(&str, &str); 2] =
@@ -74,7 +74,7 @@ impl Shard {
         let not_safetensors = |why: String| refuse(format!("not a safetensors file: {why}"));
         file.read_exact(&mut length).map_err(|e| not_safetensors(e.to_string()))?;
         let length = u64::from_le_bytes(length);
-        if length > MAX_HEADER {
+        if length > MAX_HEADER_BYTES {
             return Err(not_safetensors("no header".to_owned()));
         }
         let mut header = vec![0; length as usize];

@@ -57,7 +57,7 @@ pub trait Trainer: Send {
     }
 
     /// Number of outputs: 1 for binary and numeric targets, the number of classes for a multiclass model, and 0 for a
-    /// model that predicts values of the row itself.
+    /// model that predicts values of its own input row instead of a label.
     fn outputs(&self) -> usize;
 
     /// Sum over the batch of the units' gradients, each clipped to `clip_norm` in L2 (Abadi et

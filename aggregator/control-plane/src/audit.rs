@@ -407,8 +407,8 @@ impl Actor {
         self.log_event_once(store, event, dedup_key).await.map(drop)
     }
 
-    /// Marks `dedup_key` as logged and appends the event in one transaction. Returns false if there was nothing to
-    /// mark.
+    /// Marks `dedup_key` as logged and appends the event in one transaction. Returns false, and appends nothing, if the
+    /// key has no pending event.
     pub(crate) async fn log_event_once(
         &self,
         store: &Store,

@@ -150,6 +150,7 @@ async fn open_work(store: &Store) -> Result<BTreeMap<Member, Vec<OpenWork>>, Sto
     Ok(work_by_member)
 }
 
+/// Ends the part of a member's open work for which they have lost the role or the project membership.
 async fn end_work_of(
     store: &Store,
     settings: Option<&SignInConfig>,

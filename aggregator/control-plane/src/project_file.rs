@@ -119,7 +119,7 @@ impl Project {
             };
             let text = charter.to_canonical().map_err(|error| error.to_string())?;
             if text.len() > MAX_STUDY_BYTES {
-                return Err("agencies: too many to be sent".to_owned());
+                return Err("agencies: the list is too long for the project's charter".to_owned());
             }
             // Validate the charter by parsing it as agencies will.
             Study::from_canonical(&text).map(|_| text).map_err(|error| {

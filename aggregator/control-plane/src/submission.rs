@@ -106,6 +106,7 @@ pub async fn preview(
     let view = &View::for_submitter(store, submitter);
     let (mut resolved_spec, mut default_notes, mut notes) = (spec.clone(), Vec::new(), Vec::new());
     let versions = store.manifest_versions().await?;
+    // `open` lists the settings that the job file omits, for which defaults are chosen here.
     if spec.open.any() {
         // A parent job without a manifest is rejected below, by `check_can_continue`.
         if let Some(parent_job) = from_job
@@ -133,8 +134,8 @@ pub async fn preview(
         find_by_id(view, parent_job).await?;
         predecessor::check_can_continue(store, parent_job, spec).await?;
         notes.push(format!(
-            "note: it continues from the model of {parent_job}; for records that are in both jobs their costs add up, and \
-             the plan covers only this job"
+            "note: the job continues from the model of {parent_job}; for records that are in both jobs the privacy \
+             costs add up, and the plan covers only this job"
         ));
     }
     let mut refusals = Vec::new();
@@ -160,7 +161,7 @@ pub async fn preview(
         possible_refusals
             .iter()
             .take(MAX_WARNINGS)
-            .map(|possible_refusal| format!("warning: it may be refused {possible_refusal}")),
+            .map(|possible_refusal| format!("warning: the job may be refused {possible_refusal}")),
     );
     let planned_epsilon = plan.epsilon().map_err(invalid)?;
     if let Some(epsilon) = &planned_epsilon {
@@ -255,7 +256,7 @@ pub async fn request_study(
     let study = projects::check_study(view, study).await?;
     let end_date_note = (study.until != requested_end_date).then(|| {
         format!(
-            "note: it ends with its project on {}, and not on {requested_end_date}",
+            "note: the study ends with its project on {}, and not on {requested_end_date}",
             study.until
         )
     });

@@ -54,12 +54,14 @@ pub struct NextAttempt<'a> {
 pub enum AttemptError {
     /// More charged attempts have failed than the job's plan allows.
     #[error(
-        "all {0} spare attempts of the plan are spent: {0} training rounds stayed empty, and one more failed after \
-         agencies had paid for it"
+        "all {0} spare attempts of the plan are spent: {0} training rounds left the model unchanged, and one more \
+         failed after agencies had charged privacy budget for it"
     )]
     SpareAttemptsSpent(u32),
     /// This many consecutive charged attempts failed.
-    #[error("training failed {0} times in a row after agencies had paid for the attempt")]
+    #[error(
+        "training failed {0} times in a row after agencies had charged privacy budget for the attempt"
+    )]
     FailsRepeatedly(u16),
     /// The attempt's parameters cannot be derived from the plan.
     #[error(transparent)]

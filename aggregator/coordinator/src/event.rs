@@ -78,7 +78,7 @@ impl Default for Capacity {
 pub struct Resume {
     /// The number of rounds applied to the node's state; `None` if the node does not know the job.
     pub completed: Option<u32>,
-    /// The key epoch whose keys the node holds.
+    /// The key epoch (numbered key agreement) whose pairwise keys the node holds.
     pub epoch: Option<u32>,
     /// The context hash of an attempt whose masked vector the node still holds, so that an interrupted upload can
     /// resume.

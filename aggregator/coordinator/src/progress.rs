@@ -12,7 +12,7 @@ pub enum JobPhase {
     /// Agencies are considering the offer.
     #[default]
     Offering,
-    /// Agencies agree on the epoch's keys.
+    /// Agencies are agreeing on the pairwise keys of a key epoch.
     Keying,
     /// A secure round runs.
     Round,

@@ -7,7 +7,7 @@ use tributary_job::{AttemptKind, Summands};
 pub const KIND_MANIFEST: &str = "manifest";
 /// Kind of the second entry of a simulation without masking or signatures, whose sums are not certified.
 pub const KIND_UNMASKED: &str = "unmasked";
-/// Kind of an epoch's entry.
+/// Kind of the entry that records a completed key agreement (key epoch).
 pub const KIND_EPOCH: &str = "epoch";
 /// Kind of a certified round.
 pub const KIND_ROUND: &str = "round";
@@ -22,7 +22,7 @@ pub const KIND_END: &str = "end";
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RoundEntry {
-    /// Secure round, from 0.
+    /// The round number, from 0.
     pub round: u32,
     /// Attempt that succeeded, from 0.
     pub attempt: u16,

@@ -8,6 +8,7 @@ use tributary_coordinator::{Event, Refusal};
 use tributary_secagg::NodeIndex;
 use tributary_wire::reasons::released::parse_refusal;
 
+/// An event limit that is high enough to drain the queue.
 const ALL_EVENTS: usize = 100_000;
 
 fn deferral(i: u16, why: &str) -> Event {
@@ -91,7 +92,7 @@ fn an_approval_that_does_not_come_ends_the_job_with_the_reason() {
     let mut f = with_one_deferring("not-approved");
     f.advance_clock(TIMEOUTS.gather + 1);
     let Some((false, reason)) = &f.finished else { panic!("{:?}", f.finished) };
-    assert!(reason.contains("missing: e; not yet: e (not-approved)"), "{reason}");
+    assert!(reason.contains("missing: e; deferred by e (not-approved)"), "{reason}");
 }
 
 #[test]

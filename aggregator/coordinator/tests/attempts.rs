@@ -15,8 +15,8 @@ fn is_ready(message: &NodeMessage) -> bool {
     matches!(message, NodeMessage::Ready(_))
 }
 
-fn connected_federation(rounds: u32, lines: &str) -> Federation {
-    let mut f = Federation::with_noise(rounds, lines);
+fn connected_federation(rounds: u32, extra_settings: &str) -> Federation {
+    let mut f = Federation::with_noise(rounds, extra_settings);
     f.connect_all();
     f
 }
@@ -62,13 +62,17 @@ fn charged_attempts(f: &Federation) -> u64 {
 #[test]
 fn without_dropouts_every_round_has_the_noise_of_its_whole_cohort() {
     assert_eq!(attempt_kinds(&mut connected_federation(6, "")), "WWWWWWW");
-    for lines in ["always_allow_dropouts = true", "max_attempts = 2"] {
-        assert_eq!(attempt_kinds(&mut connected_federation(6, lines)), "TTTTTTT", "{lines}");
+    for extra_settings in ["always_allow_dropouts = true", "max_attempts = 2"] {
+        assert_eq!(
+            attempt_kinds(&mut connected_federation(6, extra_settings)),
+            "TTTTTTT",
+            "{extra_settings}"
+        );
     }
 }
 
 #[test]
-fn a_dropout_before_the_grant_costs_nothing_and_makes_the_next_rounds_tolerant() {
+fn dropout_before_uploads_costs_no_budget_and_makes_the_next_rounds_dropout_tolerant() {
     let mut f = connected_federation(8, "");
     restart_node_before(&mut f, 2, is_ready);
     assert_eq!(attempt_kinds(&mut f), "WWTTTTWWW");
@@ -84,7 +88,7 @@ fn a_lost_upload_leaves_its_round_empty_and_is_not_charged_twice() {
     restart_node_before(&mut f, 2, is_upload);
     assert_eq!(attempt_kinds(&mut f), "WWETTTWWW");
     assert_eq!(charged_attempts(&f), 9);
-    let reason = "all rounds are certified; training rounds that stayed empty: 1";
+    let reason = "all rounds are certified; training rounds that left the model unchanged: 1";
     assert_eq!(f.finished, Some((true, reason.to_owned())));
 }
 

@@ -7,6 +7,7 @@ use tributary_coordinator::Event;
 use tributary_coordinator::record::{KIND_ABORT, KIND_AGENCY, KIND_END, KIND_MANIFEST, KIND_ROUND};
 use tributary_secagg::NodeIndex;
 
+/// An event limit that is high enough to drain the queue.
 const ALL_EVENTS: usize = 100_000;
 
 #[allow(clippy::unwrap_used)]
@@ -45,7 +46,7 @@ fn a_refusal_ends_the_job_and_names_the_agency() {
 }
 
 #[test]
-fn an_agency_that_never_comes_is_named() {
+fn agency_that_never_connects_is_named_in_the_end_reason() {
     let mut f = Federation::new();
     (0..4).for_each(|i| f.connect(i));
     f.run(ALL_EVENTS);

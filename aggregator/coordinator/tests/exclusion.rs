@@ -9,6 +9,7 @@ use tributary_secagg::messages::SignedMessage;
 use tributary_secagg::{Digest, NodeIndex, NodeMessage};
 use tributary_wire::reasons::released::parse_refusal;
 
+/// An event limit that is high enough to drain the queue.
 const ALL_EVENTS: usize = 100_000;
 
 #[allow(clippy::unwrap_used)]
@@ -96,7 +97,7 @@ fn a_missing_state_is_sent_again_whatever_attempt_the_report_names() {
         let mut f = in_round_one();
         f.restart();
         f.connect_all();
-        f.queue_event(report(1, 7, lacks_state, "as the bridge has it"));
+        f.queue_event(report(1, 7, lacks_state, "any report text"));
         f.run(ALL_EVENTS);
         assert_done(&mut f);
         assert_eq!(f.states.iter().filter(|(node, _)| node.0 == 1).count(), expected_transfers);

@@ -9,6 +9,7 @@ use common::{Federation, TIMEOUTS};
 use tributary_coordinator::Event;
 use tributary_coordinator::record::{KIND_MANIFEST, KIND_ROUND};
 
+/// An event limit that is high enough to drain the queue.
 const ALL_EVENTS: usize = 100_000;
 
 /// Returns a federation whose job was cancelled after its statistics round and two training rounds.
@@ -73,5 +74,8 @@ fn predecessors_model_is_resent_after_an_aggregator_crash() {
         assert_completed(&f);
         resent += usize::from(before > 0 && f.sent_start_model.len() > before);
     }
-    assert!(resent > 0, "no crash came between the model and the first certificate");
+    assert!(
+        resent > 0,
+        "at least one crash must fall between sending the model and the first certificate"
+    );
 }

@@ -6,6 +6,7 @@ use common::{Federation, TIMEOUTS};
 use tributary_coordinator::TurnReadiness;
 use tributary_coordinator::record::{KIND_ABORT, KIND_ROUND};
 
+/// An event limit that is high enough to drain the queue.
 const ALL_EVENTS: usize = 100_000;
 
 fn is_complete(f: &Federation) -> bool {

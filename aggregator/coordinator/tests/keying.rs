@@ -8,6 +8,7 @@ use tributary_coordinator::{Event, JobPhase, Refusal};
 use tributary_secagg::{MAX_EPOCHS, NodeIndex};
 use tributary_wire::reasons::released::parse_refusal;
 
+/// An event limit that is high enough to drain the queue.
 const ALL_EVENTS: usize = 100_000;
 
 #[allow(clippy::unwrap_used)]

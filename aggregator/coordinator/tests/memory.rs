@@ -9,6 +9,7 @@ use tributary_secagg::{CHUNK_LANES, NodeMessage};
 use crate::common::memory::{UNREADABLE, take_peak_bytes};
 use crate::common::{Federation, TIMEOUTS};
 
+/// An event limit that is high enough to drain the queue.
 const ALL_EVENTS: usize = 100_000;
 
 #[test]

@@ -8,6 +8,7 @@ use common::{Federation, TIMEOUTS};
 use tributary_coordinator::record::{KIND_ABORT, KIND_END, KIND_ROUND};
 use tributary_secagg::NodeMessage;
 
+/// An event limit that is high enough to drain the queue.
 const ALL_EVENTS: usize = 100_000;
 
 /// Hidden layer widths that make a vector four chunks long.
@@ -123,7 +124,7 @@ fn up_to_c_agencies_ahead_sit_out_and_more_halt_the_job() {
     let reason = f.coordinator.progress().step;
     for expected in [
         "restored from a backup",
-        "up to 5 certified rounds, here 1",
+        "up to 5 certified rounds, the aggregator has 1",
         "Agencies that are ahead: a, b",
     ] {
         assert!(reason.contains(expected), "{reason}");

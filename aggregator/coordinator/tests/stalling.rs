@@ -1,4 +1,5 @@
-//! Tests of agencies that delay an attempt: deadline extensions, lateness and additional upload turns.
+//! Tests of agencies that delay an attempt: deadline extensions, lateness and additional upload turns. A turn is a
+//! node's permission to upload.
 
 use crate::common;
 
@@ -7,6 +8,7 @@ use tributary_coordinator::record::{KIND_ABORT, KIND_ROUND};
 use tributary_coordinator::{Event, JobPhase};
 use tributary_secagg::{NodeIndex, NodeMessage};
 
+/// An event limit that is high enough to drain the queue.
 const ALL_EVENTS: usize = 100_000;
 
 /// Hidden layer widths that make a vector four chunks long.
@@ -165,7 +167,7 @@ fn late_agency_is_logged_and_suspended_for_the_next_round() {
     f.nodes[1].mute = false;
     assert_done(&mut f);
     let rounds = f.entries(KIND_ROUND);
-    assert_eq!(rounds[0].get("late"), None, "nobody");
+    assert_eq!(rounds[0].get("late"), None, "no agency is late in the first round");
     assert_eq!(names(&rounds[1]["late"]), ["b"]);
     assert_eq!(names(&rounds[2]["cohort"]), ["a", "c", "d", "e"]);
     assert_eq!(names(&rounds[3]["cohort"]), ["a", "b", "c", "d", "e"]);

@@ -7,6 +7,7 @@ use crate::common;
 use common::{Federation, TIMEOUTS};
 use tributary_coordinator::record::{KIND_END, KIND_ROUND};
 
+/// An event limit that is high enough to drain the queue.
 const ALL_EVENTS: usize = 100_000;
 
 /// Settings for three training rounds, each followed by an evaluation. The nodes send zeros, so the metric never

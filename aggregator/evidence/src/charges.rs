@@ -104,7 +104,7 @@ fn cumulative_epsilons(
 }
 
 /// Counts the possibly charged attempts of each certified round and the next: the highest logged attempt number plus
-/// one, minus those logged as unpaid. The count is at most one where [`Plan::pays_once`] holds.
+/// one, minus those logged as uncharged (`unpaid`). The count is at most one where [`Plan::pays_once`] holds.
 fn charged_attempts(log: &JobLog, plan: &Plan) -> Vec<u32> {
     let rounds = log.rounds.iter().map(|r| (r.entry.round, r.entry.attempt));
     let aborts = log.aborts.iter().map(|a| (a.round, a.attempt));

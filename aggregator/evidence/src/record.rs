@@ -20,7 +20,7 @@ use tributary_secagg::VerifyingKey;
 
 use crate::error::EvidenceError;
 
-/// An epoch's entry.
+/// The job log entry for a completed key agreement (key epoch).
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EpochEntry {
@@ -126,7 +126,8 @@ impl JobLog {
         let (empty, rounds) = (self.empty_rounds(), plan.schedule.training);
         (empty > 0).then(|| {
             format!(
-                "{empty} of {rounds} training rounds stayed empty, because an attempt failed that agencies may have paid for"
+                "{empty} of {rounds} training rounds left the model unchanged, because an attempt failed after \
+                 agencies may have charged privacy budget for it"
             )
         })
     }
@@ -216,9 +217,10 @@ impl JobLogReader {
         record.last_entry_at.clone_from(&entry.at);
         if entry.sequence == 0 {
             let recorded = canonical_json(&entry.body).map_err(|e| e.to_string())?;
-            let other = "does not begin with this run's manifest: it is the log of another job";
+            let mismatch_message =
+                "does not begin with this run's manifest: it is the log of another job";
             let matches_manifest = entry.kind == KIND_MANIFEST && recorded == manifest;
-            return if matches_manifest { Ok(()) } else { Err(other.into()) };
+            return if matches_manifest { Ok(()) } else { Err(mismatch_message.into()) };
         }
         if record.end.is_some() {
             return Err(format!("line {}: an entry after the end", entry.sequence + 1));
@@ -246,7 +248,12 @@ impl JobLogReader {
                 record.incidents.push(incident);
             }
             KIND_END => record.end = Some(parse_body(entry)?),
-            other => return Err(format!("line {}: unknown kind {other:?}", entry.sequence + 1)),
+            mismatch_message => {
+                return Err(format!(
+                    "line {}: unknown kind {mismatch_message:?}",
+                    entry.sequence + 1
+                ));
+            }
         }
         Ok(())
     }

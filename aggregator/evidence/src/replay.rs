@@ -28,7 +28,7 @@ pub struct Replay {
     pub job_log: JobLog,
     /// The state after the last certified round.
     pub state: ModelState,
-    /// Published sums of the evaluation rounds, packed lanes by round.
+    /// The published sum of each evaluation round, as packed integers (lanes), by round number.
     pub evaluations: BTreeMap<u32, Vec<u8>>,
     /// Warnings about the sums, such as variances that they do not reveal and counts that may have been truncated.
     pub remarks: BTreeSet<String>,
@@ -111,10 +111,10 @@ pub fn replay_with<E: From<EvidenceError>>(
     let job = Job::from_canonical(run.read_manifest()?.trim_end())
         .map_err(|e| EvidenceError::refused(MANIFEST, e))?;
     let (plan, key) = (job.plan(), &job.roster().aggregator);
-    let record = record::read(&run.job_log_path(), job.text(), &key.0)?;
-    if record.unmasked && !job.manifest().is_simulated() {
+    let job_log = record::read(&run.job_log_path(), job.text(), &key.0)?;
+    if job_log.unmasked && !job.manifest().is_simulated() {
         let problem = "says that nothing was masked or certified, but the job is not a simulation";
-        return Err(EvidenceError::refused("record", problem).into());
+        return Err(EvidenceError::refused("job log", problem).into());
     }
     let mut state = first_state(run, &job)?;
     let (mut previous, mut evaluations) = (Digest::ZERO, BTreeMap::new());
@@ -122,12 +122,12 @@ pub fn replay_with<E: From<EvidenceError>>(
     visit(plan, &state)?;
     let indices = job.manifest().roster.iter().map(|entry| entry.agency.as_str()).zip(0..);
     let indices: BTreeMap<&str, u16> = indices.collect();
-    for (number, round) in (1..).zip(&record.rounds) {
+    for (number, round) in (1..).zip(&job_log.rounds) {
         let step = RoundReplay { job: &job, indices: &indices, state: &state, round };
         let round_error = |problem: String| {
             EvidenceError::refused(format!("round {}", round.entry.round), problem)
         };
-        let certified = if record.unmasked {
+        let certified = if job_log.unmasked {
             None
         } else {
             Some(step.verify_certificate(previous).map_err(round_error)?)
@@ -137,7 +137,7 @@ pub fn replay_with<E: From<EvidenceError>>(
             Some(certificate) => step.apply_certified(certificate, &sum),
             None => step.apply_uncertified(
                 &sum,
-                hashes == StateHashes::Every || number == record.rounds.len(),
+                hashes == StateHashes::Every || number == job_log.rounds.len(),
             ),
         };
         let next = next.map_err(round_error)?;
@@ -155,19 +155,19 @@ pub fn replay_with<E: From<EvidenceError>>(
         state = next;
         visit(plan, &state)?;
     }
-    check_end(plan, &record, &state)?;
-    if record.empty_rounds() > plan.max_empty_rounds {
+    check_end(plan, &job_log, &state)?;
+    if job_log.empty_rounds() > plan.max_empty_rounds {
         let problem = "shows more empty rounds than the plan allows";
-        return Err(EvidenceError::refused("record", problem).into());
+        return Err(EvidenceError::refused("job log", problem).into());
     }
-    remarks.extend(record.remark_on_empty_rounds(plan));
-    for accusation in &record.accusations {
+    remarks.extend(job_log.remark_on_empty_rounds(plan));
+    for accusation in &job_log.accusations {
         check_accusation(&job, accusation).map_err(|problem| {
             let what = format!("the evidence against {}", accusation.agency);
             EvidenceError::refused(what, problem)
         })?;
     }
-    Ok(Replay { job, job_log: record, state, evaluations, remarks })
+    Ok(Replay { job, job_log: job_log, state, evaluations, remarks })
 }
 
 /// Returns the state before the first round. If the job continues another job, this is that job's verified model.
@@ -221,7 +221,9 @@ impl RoundReplay<'_> {
             previous,
         };
         if certificate.context != context(self.job.roster(), &transcript, &view, &cohort) {
-            return Err("its context does not follow from plan, state and cohort".into());
+            return Err(
+                "the certificate's context does not follow from plan, state and cohort".into()
+            );
         }
         for (what, stated, certified) in [
             ("context", &entry.ctx, certificate.context),
@@ -246,7 +248,9 @@ impl RoundReplay<'_> {
             return Err("cohort, survivors and dropped are inconsistent".into());
         }
         if entry.attempt_kind == AttemptKind::WholeCohort && survivors != cohort {
-            return Err("its noise was for the whole cohort, and an agency dropped out".into());
+            return Err(
+                "the noise was calibrated for the whole cohort, but an agency dropped out".into()
+            );
         }
         let plan = self.job.plan();
         if !plan.allows(self.operation()?, entry.attempt_kind, cohort.len()) {
@@ -312,10 +316,10 @@ impl RoundReplay<'_> {
         }
         let plan = self.job.plan();
         if plan.stops_early(self.state) {
-            return Err("the evaluations before it have ended the job".into());
+            return Err("early stopping had already ended the job".into());
         }
         if plan.is_ended_by_fairness_verdict(self.state) {
-            return Err("the fairness verdict before it has ended the job".into());
+            return Err("the fairness verdict had already ended the job".into());
         }
         let operation = plan.operation(self.round.entry.round);
         operation.ok_or_else(|| format!("the plan has only {} rounds", plan.rounds))
@@ -342,15 +346,15 @@ fn check_accusation(job: &Job, accusation: &Accusation) -> Result<(), String> {
     let (party, what) = evidence.verify(job.roster()).map_err(|e| e.to_string())?;
     let index = job.manifest().index_of(&accusation.agency);
     if index.map(|index| Party::Node(NodeIndex(index))) != Some(party) {
-        return Err(format!("it is {party} who {what}"));
+        return Err(format!("it implicates another party: {party} {what}"));
     }
     Ok(())
 }
 
-fn check_end(plan: &Plan, record: &JobLog, state: &ModelState) -> Result<(), EvidenceError> {
-    let certified = record.rounds.len() as u32;
-    let refuse = |problem: String| Err(EvidenceError::refused("record", problem));
-    match &record.end {
+fn check_end(plan: &Plan, job_log: &JobLog, state: &ModelState) -> Result<(), EvidenceError> {
+    let certified = job_log.rounds.len() as u32;
+    let refuse = |problem: String| Err(EvidenceError::refused("job log", problem));
+    match &job_log.end {
         Some(end) if end.rounds != certified => refuse(format!(
             "its last entry reports {} rounds, but {certified} are certified",
             end.rounds

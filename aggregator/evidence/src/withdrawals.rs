@@ -16,16 +16,16 @@ pub const WITHDRAWALS: &str = "withdrawals.jsonl";
 /// # Errors
 /// [`EvidenceError::Refused`] for a line that no agency of the job has signed about its dataset.
 pub fn withdrawals(run: &RunDir, job: &Job) -> Result<Vec<SignedWithdrawal>, EvidenceError> {
-    let one = |(line, text): (usize, &str)| {
+    let parse_line = |(line, text): (usize, &str)| {
         let refuse = |problem: String| {
             EvidenceError::refused(WITHDRAWALS, format!("line {}: {problem}", line + 1))
         };
-        let one: SignedWithdrawal =
+        let withdrawal: SignedWithdrawal =
             serde_json::from_str(text).map_err(|e| refuse(e.to_string()))?;
-        one.verify_in(job).map_err(refuse)?;
-        Ok(one)
+        withdrawal.verify_in(job).map_err(refuse)?;
+        Ok(withdrawal)
     };
-    run.read_optional(WITHDRAWALS)?.lines().enumerate().map(one).collect()
+    run.read_optional(WITHDRAWALS)?.lines().enumerate().map(parse_line).collect()
 }
 
 #[cfg(test)]

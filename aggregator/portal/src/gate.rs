@@ -44,6 +44,7 @@ pub async fn gate(State(portal): State<Arc<Portal>>, request: Request, next: Nex
     apply_layout(&visitor, &address, response)
 }
 
+/// Checks the access rule of the request's route and, for a posted form, the CSRF token.
 async fn admit(visitor: &Visitor, request: Request) -> Result<Request, ErrorPage> {
     let path = request.extensions().get::<MatchedPath>().map(|path| path.as_str().to_owned());
     let rule = path.as_deref().and_then(Rule::for_path);
@@ -58,7 +59,7 @@ async fn admit(visitor: &Visitor, request: Request) -> Result<Request, ErrorPage
             Some(_) => ErrorPage::new(
                 StatusCode::FORBIDDEN,
                 "Access denied",
-                "Your role does not allow it: ask an operator of the aggregator.",
+                "Your role does not allow this page: ask an operator of the aggregator.",
             ),
         });
     }

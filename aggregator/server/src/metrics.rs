@@ -312,7 +312,10 @@ impl MonitoringSource for Metrics {
         let since_heartbeat =
             self.started.elapsed().saturating_sub(Duration::from_millis(heartbeat_millis));
         if since_heartbeat > MAX_HUB_SILENCE {
-            return Err(format!("the hub has been silent for {} s", since_heartbeat.as_secs()));
+            return Err(format!(
+                "the scheduler has not responded for {} s",
+                since_heartbeat.as_secs()
+            ));
         }
         Ok(())
     }

@@ -28,7 +28,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// only this node.
 const MAX_PENDING_FRAMES: usize = 4;
 
-/// Carries frames between sessions and the hub.
+/// Carries frames between node sessions and the hub, the task that routes frames and schedules jobs.
 #[derive(Clone)]
 pub struct FederationService {
     pub(crate) hub: mpsc::Sender<Message>,
@@ -69,8 +69,9 @@ impl Federation for FederationService {
         let mut incoming = request.into_inner();
         let hello = tokio::time::timeout(HELLO_TIMEOUT, incoming.message())
             .await
-            .map_err(|_| Status::deadline_exceeded("no hello in time"))??;
-        let hello = hello.ok_or_else(|| Status::invalid_argument("no hello"))?;
+            .map_err(|_| Status::deadline_exceeded("the node sent no hello frame in time"))??;
+        let hello =
+            hello.ok_or_else(|| Status::invalid_argument("the node sent no hello frame"))?;
         let hello = match FromNode::try_from(hello) {
             Ok(FromNode::Hello(hello)) => hello,
             Ok(_) => {

@@ -174,6 +174,7 @@ fn distinct_upper_bound(min: f64, max: f64) -> f64 {
     if max > min { max } else { min + 1.0 }
 }
 
+/// Returns the name of the derived column for a date part, such as `extract(year, day)`.
 fn derived_name(part: TimePart, column: &str) -> String {
     match part {
         TimePart::Unit(unit) => {

@@ -74,6 +74,7 @@ pub(crate) fn compare(
                 );
                 return refuse(name.location, problem);
             }
+            // Adding 0.0 normalises a negative zero.
             let contains_operand = |values: &Vec<f64>| values.contains(&(operand + 0.0));
             let is_listed =
                 comparison != Comparison::Equal || values.as_ref().is_none_or(contains_operand);

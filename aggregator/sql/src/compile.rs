@@ -200,6 +200,7 @@ impl<'a> Builder<'a> {
                     Ok(Key::Numbers { column, values: values.clone() })
                 }
                 Kind::Number { min, max, .. } => {
+                    // Suggest a width that gives at most about 20 bands.
                     let width = round_bin_width((max - min) / 20.0);
                     let bands = if width == 1.0 {
                         format!("FLOOR({column})")
@@ -229,6 +230,7 @@ impl<'a> Builder<'a> {
                 Ok(Key::Bands { column, width, first, count, times: group_key.multiplier })
             }
             None => {
+                // Suggest a width that gives at most about 20 bands.
                 let suggested_width = round_bin_width((max - min) / 20.0);
                 let problem = format!(
                     "more than {max_values} bands between {min} and {max}: make them wider, {suggested_width} for example"
@@ -458,6 +460,7 @@ impl<'a> Builder<'a> {
             }
             _ => return refuse(name.location, "a quantile needs numbers"),
         };
+        // A caller that allows more values than agencies accept gets exact quantiles up to its own limit.
         let exact = self.options.max_values > MAX_VALUES;
         let is_within_limit = |values: &&Vec<f64>| {
             values.len() <= if exact { self.options.max_values } else { QUANTILE_BINS as usize }
@@ -486,6 +489,7 @@ fn sorted_pair(x: &str, y: &str) -> Vec<String> {
 fn bin_range(min: f64, max: f64, width: f64) -> Option<(i64, u32)> {
     let (first, last) = ((min / width).floor(), (max / width).floor());
     let count = last - first + 1.0;
+    // These limits keep the conversions to integers exact.
     let fits = first.abs() < 1e15 && (1.0..1e9).contains(&count);
     fits.then_some((first as i64, count as u32))
 }

@@ -96,8 +96,10 @@ impl Schema {
                 Ok((name.as_str(), kind))
             }
             (None, Some(_), Some(_)) => {
-                let problem =
-                    format!("two columns are called {}: write it as it is in the table", name.text);
+                let problem = format!(
+                    "several columns match {} if case is ignored: write the name exactly as in the table",
+                    name.text
+                );
                 refuse(name.location, problem)
             }
             (None, None, _) => {

@@ -305,7 +305,7 @@ fn parse_order_by(query: &Query, outputs: &[Output], scope: &Scope) -> Result<Ve
                 None => {
                     return refuse(
                         at,
-                        format!("ORDER BY {number}: the answer has {} columns", outputs.len()),
+                        format!("ORDER BY {number}: give a position from 1 to {}", outputs.len()),
                     );
                 }
             },

@@ -378,7 +378,7 @@ fn unsupported_sql_is_refused_with_a_remedy() {
         ("SELECT FLOOR(distance), COUNT(*) FROM f GROUP BY 1", "make them wider"),
         ("SELECT tail, COUNT(*) FROM f GROUP BY tail", "too many for groups"),
         ("SELECT COUNT(*) FROM f GROUP BY 2", "GROUP BY 2: no column"),
-        ("SELECT COUNT(*) FROM f ORDER BY 2", "the answer has 1 columns"),
+        ("SELECT COUNT(*) FROM f ORDER BY 2", "give a position from 1 to 1"),
         ("SELECT COUNT(*) FROM f LIMIT 1.5", "whole number"),
         ("SELECT COUNT(*) AS n, SUM(distance) AS n_low FROM f", "two columns are called"),
         ("SELECT MEDIAN(dep_delay, 1) FROM f", "MEDIAN has 1 argument"),

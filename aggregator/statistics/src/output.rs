@@ -64,9 +64,11 @@ impl AnalysisOutput {
             ),
             None => "No privacy budget is spent, and nothing is protected.".to_owned(),
         };
-        let released = query.describe(&agencies);
-        report.json.insert("releases".to_owned(), json!(released));
-        report.sections.insert(0, Section::new("What leaves each agency").paragraphs(released));
+        let release_descriptions = query.describe(&agencies);
+        report.json.insert("releases".to_owned(), json!(release_descriptions));
+        report
+            .sections
+            .insert(0, Section::new("What leaves each agency").paragraphs(release_descriptions));
         report.sections.insert(0, Section::new("Cost").paragraph(cost_line));
         let footer =
             format!("{} agencies. Nothing was run, and no budget was spent.", agencies.len());

@@ -189,6 +189,7 @@ fn locate_in_condition(refusal: Refusal) -> Refusal {
     Refusal { line: refusal.line.saturating_sub(1), ..refusal }
 }
 
+/// Converts an SQL column type to an analysis column type. Returns `None` if the column cannot be analysed.
 fn column_kind(kind: &Kind, max_listed: usize) -> Option<ColumnKind> {
     match kind {
         Kind::Number { min, max, values } => Some(ColumnKind::Number {

@@ -30,7 +30,8 @@ impl FailureCause {
             sqlx::Error::Io(_) => return Self::Io,
             _ => return Self::Operation,
         };
-        // https://www.sqlite.org/rescode.html: the low byte is the primary code.
+        // The low byte is the primary result code (https://www.sqlite.org/rescode.html): 13 is FULL; 3, 8 and 14 are
+        // PERM, READONLY and CANTOPEN; 10 is IOERR; 11 and 26 are CORRUPT and NOTADB.
         match error.code().and_then(|code| code.parse::<u32>().ok()).map(|code| code & 0xff) {
             Some(13) => Self::Full,
             Some(3 | 8 | 14) => Self::ReadOnly,

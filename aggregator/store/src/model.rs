@@ -277,7 +277,7 @@ pub enum StoreError {
     },
     /// The connection ended while a transaction was being committed.
     #[error(
-        "{database}: {error}, and it is unknown whether the change was stored. Check that when the server is back"
+        "{database}: {error}, and it is unknown whether the change was stored. Check this when the server is reachable again"
     )]
     CommitUnconfirmed {
         /// The database's display name.

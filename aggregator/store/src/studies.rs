@@ -97,7 +97,8 @@ impl Store {
         })
     }
 
-    /// Replaces an agency's answer to a study. Returns false if the study does not exist.
+    /// Replaces an agency's answer to a study. Returns false if the study does not exist. Resetting `noted` and
+    /// `notified` makes the new answer pending for the audit log and for notifications.
     pub async fn put_answer(
         &self,
         study: &[u8; 32],

@@ -1,4 +1,5 @@
-//! The command `tributary`: old command lines, new spellings, and the program as its users call it.
+//! Tests of the `tributary` command: compatibility with released command lines, alternative spellings, and end-to-end
+//! use.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a panic in a test is a failing test")]
 
@@ -20,7 +21,7 @@ fn parse(line: &str) -> Result<(Program, ArgMatches), clap::Error> {
     }
 }
 
-/// Parses a command line of one of the separate programs.
+/// Parses a command line of `simulate`, `aggregator` or `agency-node`.
 fn parse_separate(line: &str) -> Result<(Program, ArgMatches), clap::Error> {
     let name = line.split(' ').next().unwrap();
     let mut programs = Program::ALL.into_iter().map(|program| (program, program.command()));

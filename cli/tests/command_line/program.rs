@@ -7,6 +7,7 @@ use std::process::Command;
 const TRIBUTARY: &str = env!("CARGO_BIN_EXE_tributary");
 const SIMULATE: &str = env!("CARGO_BIN_EXE_simulate");
 
+/// SQL comments replace the spaces, because `run_program` splits the command line at whitespace.
 const COUNT_SQL: &str = "SELECT/**/COUNT(*)/**/FROM/**/visits";
 
 /// Runs a program in a folder. Leading words of the form `NAME=value` set environment variables, as in a shell.

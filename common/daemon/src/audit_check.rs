@@ -65,7 +65,7 @@ impl AuditLogCheck {
                 "the file is not the beginning of this {daemon_name}'s audit log"
             );
             println!(
-                "it is the beginning of this {daemon_name}'s audit log, which has {} entries",
+                "the file is the beginning of this {daemon_name}'s audit log, which has {} entries",
                 local_lines.len()
             );
         }

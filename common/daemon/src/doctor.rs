@@ -21,7 +21,7 @@ pub struct DoctorOptions {
     /// The same as `--format json`.
     #[arg(long, conflicts_with = "format")]
     json: bool,
-    /// Downgrade an intended problem to a note. Give the name that the report shows in brackets, such as
+    /// Downgrade a problem that you accept to a note. Give the name that the report shows in brackets, such as
     /// `operation:query`, or its part before the colon. May be repeated.
     #[arg(long, value_name = "CHECK", value_delimiter = ',')]
     ignore: Vec<String>,
@@ -96,18 +96,18 @@ impl Report {
         push(&mut self.notes, check, &message)
     }
 
-    /// Adds a problem that involves a private key. If other users can read its file, the fix changes the mode. `otherwise`
-    /// is the fix for any other cause.
+    /// Adds a problem that involves a private key. If other users can read its file, the fix changes the mode.
+    /// `fallback_fix` is the fix for any other cause.
     pub fn key_problem(
         &mut self,
         check: &'static str,
         message: impl Display,
         key_file: &Path,
-        otherwise: String,
+        fallback_fix: String,
     ) {
         let fix = match tributary_files::read_secret(key_file) {
             Err(FileError::Exposed { .. }) => format!("chmod 600 {}", quoted(key_file)),
-            _ => otherwise,
+            _ => fallback_fix,
         };
         self.problem(check, message, fix);
     }

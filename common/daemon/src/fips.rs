@@ -28,8 +28,8 @@ pub fn check_requirement(required: bool) -> Result<()> {
     let module = module_name();
     ensure!(
         module.is_some() || !required,
-        "the settings say `require_fips = true`, and this program has no FIPS module: install the package that \
-         `cargo xtask package --fips` makes, or remove that line"
+        "`require_fips = true` is set, but this program has no FIPS module: install the package that `cargo xtask \
+         package --fips` makes, or remove that line"
     );
     if let Some(module) = module {
         tracing::info!(module, "cryptography in FIPS mode");
@@ -48,8 +48,8 @@ pub(crate) fn check_build() -> Result<()> {
 fn check(built_for_fips: bool) -> Result<()> {
     ensure!(
         !built_for_fips || module_name().is_some(),
-        "this program was built for FIPS mode, and its cryptographic module or its TLS is not in that mode: make it \
-         again with `cargo xtask package --fips`"
+        "this program was built for FIPS mode, but its cryptographic module or TLS provider is not in that mode: \
+         rebuild it with `cargo xtask package --fips`"
     );
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! The monitoring listener, which serves `/metrics`, `/healthz` and `/readyz` over plain HTTP/1.1, for GET and HEAD
 //! only.
 //!
-//! It has its own address and limits, and is independent of the pages' contents and of the federation's port,
-//! certificates and frames. Requests have no side effects.
+//! The listener has its own address and limits, and shares no port or certificate with the federation protocol. Each
+//! daemon supplies the content through `MonitoringSource`. Requests have no side effects.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;

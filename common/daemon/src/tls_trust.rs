@@ -50,18 +50,19 @@ pub fn explain(error: &(dyn Error + 'static), ca_setting: &str) -> Option<String
 }
 
 fn explain_certificate(fault: &CertificateError, ca_setting: &str) -> String {
-    // PostgreSQL's manual shows how to make certificates with each of the first two faults, and libpq accepts them.
-    let replace = format!(
+    // The first two cases below are common: PostgreSQL's manual shows commands that create such certificates, and
+    // libpq accepts them.
+    let remedy = format!(
         "It must name the host as subjectAltName and must not be a CA certificate: `openssl req -new -x509 -days 365 \
          -nodes -out server.crt -keyout server.key -subj /CN=HOST -addext subjectAltName=DNS:HOST -addext \
          basicConstraints=critical,CA:FALSE` makes one, and `{ca_setting} = \"server.crt\"` trusts it"
     );
     match fault {
         CertificateError::Other(_) => format!(
-            "the server's certificate is a CA certificate, has X.509 version 1, or is otherwise unfit for a server. {replace}"
+            "the server's certificate is a CA certificate, has X.509 version 1, or is otherwise unfit for a server. {remedy}"
         ),
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            format!("the server's certificate is not for this host: {fault}. {replace}")
+            format!("the server's certificate is not for this host: {fault}. {remedy}")
         }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => format!(
             "the server's certificate is from an authority that is not trusted here ({fault:?}). `{ca_setting}` names a \
@@ -73,7 +74,7 @@ fn explain_certificate(fault: &CertificateError, ca_setting: &str) -> String {
         | CertificateError::NotValidYetContext { .. } => format!(
             "the server's certificate has expired or is not valid yet: {fault}. Renew it, or correct this machine's clock"
         ),
-        _ => format!("the server's certificate is refused: {fault}. {replace}"),
+        _ => format!("the server's certificate is refused: {fault}. {remedy}"),
     }
 }
 

@@ -18,7 +18,7 @@ pub use partial::PartialFile;
 pub use scratch::{ScratchFile, ScratchFolder};
 pub use secret::read_secret;
 
-/// One file of a group.
+/// One of the files that `save_group` replaces together.
 pub struct Entry<'a> {
     /// Name within the folder.
     pub name: &'a str,

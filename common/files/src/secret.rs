@@ -33,6 +33,7 @@ pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, FileError> {
 fn refuse_exposed(path: &Path, metadata: &Metadata) -> Result<(), FileError> {
     use std::os::unix::fs::MetadataExt;
     let mode = metadata.mode() & 0o777;
+    // 0o037 covers the group's write and execute bits and all bits of other users. 0o077 adds the group's read bit.
     let is_trusted_group_access =
         mode & 0o037 == 0 && has_trusted_owner(metadata.uid(), metadata.gid());
     if mode & 0o077 == 0 || is_trusted_group_access {
@@ -42,7 +43,7 @@ fn refuse_exposed(path: &Path, metadata: &Metadata) -> Result<(), FileError> {
 }
 
 #[cfg(not(unix))]
-fn refuse_exposed(_path: &Path, _about: &Metadata) -> Result<(), FileError> {
+fn refuse_exposed(_path: &Path, _metadata: &Metadata) -> Result<(), FileError> {
     Ok(())
 }
 

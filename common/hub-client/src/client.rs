@@ -91,19 +91,21 @@ impl Client {
                 return Ok(model);
             }
         }
-        let (commit, licence) = match self.describe(name, revision.unwrap_or("main"), on_progress) {
-            Err(error @ (HubError::Http { .. } | HubError::Offline { .. })) => {
-                let last_download = last_download.filter(|_| revision.is_none()).ok_or(error)?;
-                if !self.http.settings.is_offline {
-                    on_progress(&format!(
-                        "{} cannot be reached; using the last download",
-                        self.endpoint()
-                    ));
+        let (commit, licence) =
+            match self.fetch_commit_and_licence(name, revision.unwrap_or("main"), on_progress) {
+                Err(error @ (HubError::Http { .. } | HubError::Offline { .. })) => {
+                    let last_download =
+                        last_download.filter(|_| revision.is_none()).ok_or(error)?;
+                    if !self.http.settings.is_offline {
+                        on_progress(&format!(
+                            "{} cannot be reached; using the last download",
+                            self.endpoint()
+                        ));
+                    }
+                    return Ok(last_download);
                 }
-                return Ok(last_download);
-            }
-            described => described?,
-        };
+                described => described?,
+            };
         let folder = model_dir.join(&commit);
         std::fs::create_dir_all(&folder).map_err(|e| HubError::file(&folder, e))?;
         self.fetch((name, &commit, CONFIG), &folder.join(CONFIG), None, on_progress)?;
@@ -145,7 +147,7 @@ impl Client {
     }
 
     /// Queries the hub for the commit hash and the licence of a model at a revision.
-    pub(crate) fn describe(
+    pub(crate) fn fetch_commit_and_licence(
         &self,
         name: &str,
         revision: &str,
@@ -171,9 +173,10 @@ impl Client {
             serde_json::from_slice(&text).map_err(|e| invalid(e.to_string()))?;
         let commit =
             model_info.get("sha").and_then(Value::as_str).filter(|sha| crate::is_commit(sha));
-        let commit = commit.ok_or_else(|| invalid("the answer names no commit".to_owned()))?;
+        let commit =
+            commit.ok_or_else(|| invalid("the hub's response names no commit".to_owned()))?;
         if crate::is_commit(revision) && revision != commit {
-            return Err(invalid(format!("the answer describes another commit, {commit}")));
+            return Err(invalid(format!("the hub's response describes another commit, {commit}")));
         }
         let licence = model_info.pointer("/cardData/license").and_then(Value::as_str);
         Ok((commit.to_owned(), licence.map(str::to_owned)))

@@ -33,7 +33,7 @@ pub(crate) enum Failure {
 pub(crate) struct Body {
     /// The position of its first byte in the file; 0 if the server ignored the range.
     pub offset: u64,
-    /// The length of the whole file, if this is a range of it.
+    /// The length of the whole file, if the response holds only a byte range.
     pub total: Option<u64>,
     chunks: Receiver<io::Result<Vec<u8>>>,
     timeout: Duration,

@@ -163,7 +163,9 @@ pub fn find(
     // `from_pretrained` does not download the model card. A job with a fixed model revision already states the
     // licence.
     if let (None, None, Some(commit)) = (&model.licence, revision, &model.revision) {
-        match Client::from_env().and_then(|client| client.describe(name, commit, on_progress)) {
+        match Client::from_env()
+            .and_then(|client| client.fetch_commit_and_licence(name, commit, on_progress))
+        {
             Ok((_, licence)) => model.licence = licence,
             Err(_) => on_progress(&format!(
                 "the licence of {name} is unknown, because the hub could not be queried"
@@ -228,7 +230,7 @@ pub fn list_weight_files(folder: &Path) -> Result<Vec<String>, HubError> {
     } else {
         Err(HubError::file(
             folder,
-            "has no model.safetensors; a model in another format is converted by transformers: \
+            "has no model.safetensors; convert a model in another format with transformers: \
              `model.save_pretrained(FOLDER)`",
         ))
     }

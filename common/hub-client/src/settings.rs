@@ -29,7 +29,7 @@ impl Settings {
     fn from_variables(variable: &dyn Fn(&str) -> Option<String>) -> Self {
         let endpoint = variable("HF_ENDPOINT").unwrap_or_else(|| DEFAULT_ENDPOINT.to_owned());
         let stored_token = || {
-            let default_path = || Some(home(variable)?.join("token"));
+            let default_path = || Some(hugging_face_home(variable)?.join("token"));
             let path = variable("HF_TOKEN_PATH").map(PathBuf::from).or_else(default_path)?;
             std::fs::read_to_string(path).ok()
         };
@@ -51,15 +51,18 @@ impl Settings {
 
 /// The folder in which Hugging Face's clients cache models.
 pub(crate) fn cache_folder() -> Option<PathBuf> {
-    variable("HF_HUB_CACHE").map(PathBuf::from).or_else(|| Some(home(&variable)?.join("hub")))
+    variable("HF_HUB_CACHE")
+        .map(PathBuf::from)
+        .or_else(|| Some(hugging_face_home(&variable)?.join("hub")))
 }
 
-fn home(variable: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
+fn hugging_face_home(variable: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
     let path = |name| variable(name).map(PathBuf::from);
     let cache = || path("XDG_CACHE_HOME").or_else(|| Some(path("HOME")?.join(".cache")));
     path("HF_HOME").or_else(|| Some(cache()?.join("huggingface")))
 }
 
+/// Reads an environment variable. A blank value counts as unset.
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.trim().is_empty())
 }

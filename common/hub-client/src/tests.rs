@@ -28,7 +28,7 @@ enum Fault {
 struct State {
     /// Each fault applies once, to the next request whose path ends in its file name.
     faults: VecDeque<(&'static str, Fault)>,
-    /// The head of each request, in lower case.
+    /// The request line and headers of each request, in lower case.
     requests: Vec<String>,
 }
 
@@ -84,7 +84,7 @@ impl Hub {
     }
 }
 
-/// The bytes to send, and whether the connection then stays open.
+/// Builds the mock's response to a request. Also returns whether the connection then stalls instead of closing.
 fn answer(state: &mut State, head: &[String]) -> (String, bool) {
     let path = head[0].split(' ').nth(1).unwrap();
     let lower = head.join("\n").to_lowercase();

@@ -1,4 +1,4 @@
-//! The job used by end-to-end and chaos tests: a tiny network over the columns of [`crate::table`].
+//! The job used by end-to-end and chaos tests: a tiny neural network over the columns of [`crate::table`].
 
 /// The settings from which a test job file is generated.
 #[derive(Debug, Clone)]

@@ -196,6 +196,7 @@ impl Postgres {
         Ok(())
     }
 
+    /// Builds a command for one of the server's programs.
     fn program(&self, name: &str) -> Command {
         Self::command_as_server_user(&self.programs.join(name))
     }

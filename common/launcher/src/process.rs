@@ -146,7 +146,7 @@ impl Process {
         if status.success() {
             return Ok(());
         }
-        Err(self.failure(&format!("was asked to end and did not do so cleanly ({status})")))
+        Err(self.failure(&format!("did not exit cleanly after SIGTERM ({status})")))
     }
 
     /// Builds an error that names the process and includes the end of its log.

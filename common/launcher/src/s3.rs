@@ -1,5 +1,5 @@
-//! A disposable S3 server (SeaweedFS) on the loopback interface, with the bucket `tributary`. During its first 15
-//! seconds it accepts one object and delays the next.
+//! A disposable S3 server (SeaweedFS) on the loopback interface, with the bucket `tributary`. Callers must allow for a
+//! slow start: during its first 15 seconds, the server accepts one object and delays the next upload.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -41,7 +41,7 @@ impl S3 {
     pub fn start() -> Result<Option<Self>> {
         let Some(program) = program(std::env::var_os("TRIBUTARY_ALL").is_some()) else {
             println!(
-                "skipped: weed is not on the PATH; `cargo xtask test --all` brings it if it can"
+                "skipped: weed is not on the PATH; `cargo xtask test --all` tries to install it"
             );
             return Ok(None);
         };
@@ -124,6 +124,7 @@ impl Drop for S3 {
     }
 }
 
+/// Finds the `weed` executable on the `PATH`, and with `also_in_target` also in `target/tools/bin`.
 fn program(also_in_target: bool) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let tools = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/tools/bin");

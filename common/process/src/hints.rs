@@ -13,7 +13,8 @@ pub fn set_spelling(respell: fn(&str) -> String) {
     let _ = SPELLING.set(respell);
 }
 
-/// Returns `text` with the commands that it names in the registered spelling; unchanged if none is registered.
+/// Rewrites the commands that `text` mentions with the registered function, or returns `text` unchanged if none is
+/// registered.
 pub fn spell(text: &str) -> String {
     SPELLING.get().map_or_else(|| text.to_owned(), |respell| respell(text))
 }

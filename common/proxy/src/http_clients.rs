@@ -15,9 +15,9 @@ use crate::variables::{ProxyVariables, Scheme};
 /// How HTTPS to this machine is routed. Plain HTTP to it is always direct, because it may carry secrets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loopback {
-    /// Without a proxy.
+    /// Connect without a proxy.
     Direct,
-    /// Like any other destination.
+    /// Follow the proxy variables, as for any other destination.
     ByVariables,
 }
 

@@ -73,8 +73,9 @@ impl ProxyVariables {
         variable.map(|(name, text)| ProxyAddress::parse(text, name)).transpose()
     }
 
-    /// An HTTP client's proxy for a destination. Deployments rely on what released clients did: the upper-case name wins,
-    /// the other scheme's variable is the last resort, and the default port is 80.
+    /// Returns an HTTP client's proxy for a destination. The rules are those of earlier releases, on which deployments
+    /// rely: the upper-case name takes precedence, the other scheme's variable is the last resort, and the default port
+    /// is 80.
     pub(crate) fn http_client_proxy(
         &self,
         scheme: Scheme,

@@ -51,8 +51,8 @@ mod tests {
     fn budget_chart_renders_one_day_or_several_years() {
         let format_day = |day: i32| format!("<day {day}>");
         assert_eq!(budget_chart("b", &[], 4.0, format_day), "");
-        let level = |day, spent, committed| DailyBudget { day, spent, committed };
-        let single_day = budget_chart("b", &[level(7, 0.5, 0.5)], 4.0, format_day);
+        let budget = |day, spent, committed| DailyBudget { day, spent, committed };
+        let single_day = budget_chart("b", &[budget(7, 0.5, 0.5)], 4.0, format_day);
         assert!(
             single_day.contains("spent: 0.500") && single_day.contains("4.00 limit"),
             "{single_day}"
@@ -61,9 +61,9 @@ mod tests {
             !single_day.contains("reservations") && !single_day.contains("NaN"),
             "{single_day}"
         );
-        let small = budget_chart("b", &[level(7, 0.5, 0.5)], 1.0, format_day);
+        let small = budget_chart("b", &[budget(7, 0.5, 0.5)], 1.0, format_day);
         assert!(small.contains(">0.25</text>") && small.contains(">0.75</text>"), "{small}");
-        let years = [level(0, 0.0, 0.0), level(400, 1.0, 3.5), level(2000, 2.5, 2.5)];
+        let years = [budget(0, 0.0, 0.0), budget(400, 1.0, 3.5), budget(2000, 2.5, 2.5)];
         let years = budget_chart("b", &years, 4.0, format_day);
         assert!(years.contains("with reservations"), "{years}");
         for part in [">&lt;day 0&gt;</text>", "&lt;day 1999&gt;, spent: 1.000"] {

@@ -28,10 +28,10 @@ fn group(
     html! {
         fieldset.field id=(name) aria-describedby=[described.as_deref()] {
             legend { (legend) }
-            @for (value, words, is_ticked) in choices {
+            @for (value, label_text, is_ticked) in choices {
                 label.box {
                     input type=(kind) name=(name) value=(value) checked[*is_ticked];
-                    span { (words) }
+                    span { (label_text) }
                 }
             }
             @if let Some(id) = &described { p.note id=(id) { (hint) } }

@@ -29,6 +29,7 @@ enum Part {
     Warning(Text),
     Command(String),
     Table(Table),
+    /// A label and its SVG markup.
     Drawing(String, String),
 }
 

@@ -85,8 +85,8 @@ impl Field<'_> {
     pub fn select(&self, choices: &[(&str, &str)]) -> Markup {
         self.with_label(&html! {
             select id=(self.name) name=(self.name) aria-describedby=[self.hint_id()] {
-                @for (value, words) in choices {
-                    option value=(value) selected[*value == self.value] { (words) }
+                @for (value, label_text) in choices {
+                    option value=(value) selected[*value == self.value] { (label_text) }
                 }
             }
         })

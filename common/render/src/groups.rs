@@ -42,7 +42,11 @@ mod tests {
         let long = "x".repeat(40);
         let all = [bar("<women>", 0.45), bar("men", 0.73), bar(&long, -0.05)];
         let svg = bars("a", "true positive rate", &all);
-        assert_eq!(svg.matches("<rect").count(), 2 * 3, "for wide windows and for narrow ones");
+        assert_eq!(
+            svg.matches("<rect").count(),
+            2 * 3,
+            "each bar appears in the wide and in the narrow drawing"
+        );
         for part in ["&lt;women&gt;: 0.450, between 0.430 and 0.470", ">0.730<", "x\u{2026}x"] {
             assert!(svg.contains(part), "{part}: {svg}");
         }

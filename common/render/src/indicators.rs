@@ -80,14 +80,14 @@ pub fn steps(label: &str, steps: &[(&str, Step)]) -> Markup {
     html! {
         ol.steps aria-label=(label) {
             @for (words, step) in steps {
-                @let (class, said) = match step {
+                @let (class, state_text) = match step {
                     Step::Done => ("done", "done"),
                     Step::Current => ("now", "now"),
                     Step::Failed => ("failed", "ended here"),
                     Step::Pending => ("ahead", "not reached"),
                 };
                 li class=(class) aria-current=[(*step == Step::Current).then_some("step")] {
-                    (words) " " small { (said) }
+                    (words) " " small { (state_text) }
                 }
             }
         }

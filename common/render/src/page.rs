@@ -93,10 +93,10 @@ impl Page<'_> {
             @if !self.sections.is_empty() {
                 nav aria-label="Sections" {
                     ul {
-                        @for (words, address) in self.sections {
+                        @for (label_text, address) in self.sections {
                             li {
                                 a href=(address) aria-current=[(*address == self.section).then_some("page")] {
-                                    (words)
+                                    (label_text)
                                 }
                             }
                         }

@@ -195,10 +195,12 @@ pub fn spread(positions: &[f64], gap: f64) -> Vec<f64> {
 fn nice_step(raw: f64) -> f64 {
     let power = 10f64.powf(raw.log10().floor());
     let nice = [1.0, 2.0, 2.5, 5.0, 10.0];
+    // The factor 0.999 keeps a rounding error in `raw` from selecting the next larger step.
     let step = nice.into_iter().map(|m| m * power).find(|step| *step >= raw * 0.999);
     step.unwrap_or(power * 10.0)
 }
 
+/// Formats points as the `d` attribute of an SVG path.
 fn path(points: &[(f64, f64)]) -> String {
     let mut d = String::new();
     for (i, (x, y)) in points.iter().enumerate() {

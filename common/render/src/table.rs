@@ -72,8 +72,8 @@ pub fn nowrap(name: &str) -> Markup {
 pub fn facts<T: AsRef<str>>(facts: &[(&str, T)]) -> Markup {
     html! {
         dl {
-            @for (word, text) in facts {
-                @if !text.as_ref().is_empty() { dt { (word) } dd { (text.as_ref()) } }
+            @for (label_text, text) in facts {
+                @if !text.as_ref().is_empty() { dt { (label_text) } dd { (text.as_ref()) } }
             }
         }
     }

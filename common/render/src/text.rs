@@ -54,6 +54,7 @@ impl Text {
         &self.markdown
     }
 
+    /// Splits the Markdown into unescaped spans, each with its style.
     fn pieces(&self) -> Vec<(SpanStyle, String)> {
         let (mut mark, mut pieces) = (SpanStyle::Plain, vec![(SpanStyle::Plain, String::new())]);
         let mut letters = self.markdown.chars().peekable();

@@ -23,6 +23,7 @@ pub fn schema_markdown(schema: &Schema, level: usize) -> String {
     out
 }
 
+/// The state for writing one reference: the schema's `$defs`, and the `#` prefix of section headings.
 struct Page<'a> {
     definitions: Option<&'a Value>,
     heading: String,
@@ -94,7 +95,7 @@ impl<'a> Page<'a> {
         out.push_str("| setting | type | if omitted | description |\n| --- | --- | --- | --- |\n");
         for (name, setting) in &settings {
             let default_text = match setting.get("default").filter(|value| !value.is_null()) {
-                _ if required(name) => "refused".to_owned(),
+                _ if required(name) => "required".to_owned(),
                 Some(value) => {
                     format_default(value).unwrap_or_else(|| "the section's defaults".to_owned())
                 }
@@ -357,17 +358,17 @@ mod tests {
         let text = markdown::<Sample>(3);
         for expected in [
             "| `port` | whole number | `7443` | A port \\| number. |",
-            "| `name` | text | refused |  |",
+            "| `name` | text | required |  |",
             "<br>`\"right-now\"`: At once.",
             "`\"later\"`",
             "| `limits` | section `[limits]` | – | Perhaps. |",
             "### `[limits]`",
             "| `rate` | number | `0.1` | Most of it. |",
             "| `from` | number or text | – | Where it begins. |",
-            "| `first` | one of `{ drawn = .. }`: number, `{ fixed = .. }`: `true` or `false` | refused | What it is. |",
+            "| `first` | one of `{ drawn = .. }`: number, `{ fixed = .. }`: `true` or `false` | required | What it is. |",
             "| `shapes` | sections `[[shapes]]` | none | Several. |",
             "**`kind = \"circle\"`** Round.",
-            "| `radius` | number | refused | In metres. |",
+            "| `radius` | number | required | In metres. |",
         ] {
             assert!(text.contains(expected), "{expected}\n{text}");
         }

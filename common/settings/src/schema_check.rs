@@ -233,6 +233,7 @@ fn example(kind: &TaggedVariant<'_>) -> String {
     format!(", like {{ {} = {:?}{others} }}", kind.tag, kind.value)
 }
 
+/// Returns the canonical name for which `word` is an alias.
 fn alias(word: &str) -> Option<&'static str> {
     ALIASES.iter().find(|(other, _)| *other == word).map(|(_, canonical)| *canonical)
 }

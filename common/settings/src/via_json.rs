@@ -120,6 +120,7 @@ impl JsonText {
 
     /// Replaces the position in the JSON text by the path of the field.
     fn locate(&self, error: &serde_json::Error) -> Mistake {
+        // Line numbers start at 1, and the first line, the opening brace, has no entry in `paths`.
         let path = error.line().checked_sub(2).and_then(|index| self.paths.get(index));
         let field = path.map(String::as_str).filter(|path| !path.is_empty()).unwrap_or(WHOLE_FILE);
         let message = error.to_string();

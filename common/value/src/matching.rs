@@ -17,7 +17,7 @@ const MISSING: [&str; 13] = [
 
 /// Whether `text` is a missing-value marker.
 pub fn is_missing(text: &[u8]) -> bool {
-    // Fast path: the first byte rules out most cells.
+    // Fast path: the first byte rules out most cells, and no marker is longer than six bytes.
     let has_marker_prefix = matches!(text, [b'n' | b'N' | b'<' | b'#' | b'\\' | b'-' | b'.', ..]);
     let matches_marker = |word: &&str| word.as_bytes().eq_ignore_ascii_case(text);
     has_marker_prefix && text.len() <= 6 && MISSING.iter().any(matches_marker)
@@ -133,6 +133,7 @@ pub fn canonical_key(text: &str) -> String {
 /// Parses a date or timestamp. Midnight counts as a plain date, because systems without a date type write dates that
 /// way.
 pub fn parse_moment(text: &str) -> Option<Moment> {
+    // The shortest date, such as `1.1.2024`, has eight bytes.
     let could_be_date = text.len() >= 8 && text.bytes().any(|byte| byte.is_ascii_digit());
     let moment = if could_be_date { Moment::parse(text)? } else { return None };
     Some(Moment { seconds: moment.seconds.filter(|seconds| *seconds > 0), ..moment })

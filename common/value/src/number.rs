@@ -115,6 +115,7 @@ pub fn detect_format(text: &[u8]) -> NumberFormat {
     }
 }
 
+/// Determines the separator conventions in which the digit grouping of `text` is valid.
 fn separator_format(text: &str) -> NumberFormat {
     let digits = text.trim_start_matches(['-', '+']);
     let exponent = |at: &usize| {

@@ -89,6 +89,7 @@ pub fn merge_value_lists<'a, L: IntoIterator<Item = &'a str>>(
     let (mut index_by_key, mut values) = (HashMap::new(), Vec::<ValueSpellings<'a>>::new());
     for (number, (list, booleans)) in (1..).zip(lists.iter().zip(&booleans)) {
         for text in list {
+            // The NUL prefix keeps the keys of booleans distinct from those of ordinary text.
             let key = match booleans.iter().position(|found| has_words && *found == Some(*text)) {
                 Some(0) => "\0no".to_owned(),
                 Some(_) => "\0yes".to_owned(),

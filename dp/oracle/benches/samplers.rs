@@ -9,6 +9,7 @@ fn noise(c: &mut Criterion) {
     let mut group = c.benchmark_group("discrete_gaussian");
     group.sample_size(20);
     for sigma in [10.0, 100.0, 1000.0, 1e4, 1e5] {
+        // Samples per iteration for Tributary (`ours`) and for the slower opendp (`theirs`).
         let (ours, theirs) = (100_000, 1_000);
         let sampler = DiscreteGaussian::new(sigma).unwrap();
         let mut values = vec![0; ours];

@@ -56,6 +56,7 @@ pub fn epsilon(sigma: f64, delta: f64) -> Fallible<f64> {
     make_zCDP_to_approxDP(release)?.map(&1.0)?.epsilon(delta)
 }
 
+/// Builds an opendp error with this message.
 fn refused(message: &str) -> Error {
     let mut error = Error::from(ErrorVariant::FailedFunction);
     error.message = Some(message.to_owned());

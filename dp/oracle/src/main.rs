@@ -48,6 +48,7 @@ fn main() -> ExitCode {
     }
 }
 
+/// Times both samplers at every sigma. With `whole`, also times opendp's complete measurement API.
 fn measure(effort: &Effort, whole: bool) -> Result<(), String> {
     let mut rng = SecretRng::from_os().map_err(|e| e.to_string())?;
     let mut values = vec![0_i64; effort.ours];
@@ -76,7 +77,8 @@ fn measure(effort: &Effort, whole: bool) -> Result<(), String> {
     Ok(())
 }
 
-/// Nanoseconds per sample of every repeat, ascending.
+/// Runs `once` for a warm-up and then `repeats` times. Returns the nanoseconds per sample of each timed run, in
+/// ascending order.
 fn timed(
     repeats: usize,
     samples: usize,

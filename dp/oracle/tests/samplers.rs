@@ -4,8 +4,10 @@
 use tributary_dp::{DiscreteGaussian, SecretRng};
 use tributary_dp_oracle::{measurement, samples};
 
+/// Number of samples drawn from opendp.
 const N: usize = 30_000;
 
+/// Returns `4 * N` samples from Tributary's sampler. In the tests, `theirs` holds opendp's samples.
 fn ours(sigma: f64, seed: u8) -> Vec<i64> {
     let mut values = vec![0; 4 * N];
     let mut rng = SecretRng::danger_deterministic([seed; 32]);
@@ -16,6 +18,7 @@ fn ours(sigma: f64, seed: u8) -> Vec<i64> {
 /// Two-sample chi-square as (statistic - degrees) / sqrt(2 degrees), in bins of a quarter of sigma.
 fn distance(first: &[i64], second: &[i64], sigma: f64) -> f64 {
     let width = ((sigma / 4.0) as i64).max(1);
+    // The largest bin index on either side of zero. The outermost bins include the tails.
     let most = ((2.5 * sigma) as i64 / width).max(1);
     let bin = |v: i64| ((v + width / 2).div_euclid(width).clamp(-most, most) + most) as usize;
     let count = |values: &[i64]| {
@@ -47,6 +50,7 @@ fn discrete_gaussians_cannot_be_told_apart() {
 
 #[test]
 fn ten_percent_of_sigma_show() {
+    // Negative control: the statistic must detect a 10 % difference in sigma.
     for sigma in [3.0, 1000.0, 1e5] {
         let theirs = samples(1.1 * sigma, N).unwrap();
         let found = distance(&ours(sigma, 7), &theirs, sigma);

@@ -33,8 +33,8 @@ const RENYI_DELTA_SHARE: f64 = 0.05;
 /// Relative tolerance for the effect of summation order. It exceeds the rounding error of any realistic account.
 const SUMMATION_TOLERANCE: f64 = 1e-12;
 
-/// Relative amount by which a running job may exceed a Renyi limit. The first version allowed reservations to exceed it
-/// by this much.
+/// Relative amount by which a running job may exceed a Renyi limit. The first version of the software allowed
+/// reservations to exceed the limit by this much.
 const MAX_RENYI_OVERRUN: f64 = 2e-8;
 
 /// The limits and accounting parameters of a privacy budget.

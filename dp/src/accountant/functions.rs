@@ -34,6 +34,7 @@ const MANTISSA_MASK: u64 = (1 << 52) - 1;
 /// `e^x`.
 #[inline]
 pub(crate) fn exp(x: f64) -> f64 {
+    // `e^x` overflows above 709.8, and underflows to zero below -745.2.
     if x.is_nan() || x > 709.8 {
         return if x.is_nan() { x } else { f64::INFINITY };
     }
@@ -75,6 +76,7 @@ pub(crate) fn ln(x: f64) -> f64 {
 
 /// Computes `ln(1 + x)`, accurately even near zero.
 pub(crate) fn ln_1p(x: f64) -> f64 {
+    // In this range, `|x / (2 + x)| <= 0.172`, as `twice_atanh` requires.
     if (-0.29..0.41).contains(&x) { twice_atanh(x / (2.0 + x)) } else { ln(1.0 + x) }
 }
 

@@ -95,10 +95,10 @@ pub fn discrete_correction(tau: f64, dimension: usize) -> RdpCurve {
     if tau == 0.0 {
         return RdpCurve::zero();
     }
-    let per_coordinate = tau * dimension as f64 * (1.0 + 8.0 * f64::EPSILON);
+    let tau_times_dimension = tau * dimension as f64 * (1.0 + 8.0 * f64::EPSILON);
     RdpCurve::from_fn(|a| {
         let a = f64::from(a);
-        (2.0 * a + 1.0) / (a - 1.0) * per_coordinate
+        (2.0 * a + 1.0) / (a - 1.0) * tau_times_dimension
     })
 }
 

@@ -1,7 +1,7 @@
 //! The fixed list of Renyi orders. Integers only: for the discrete Gaussian with integer shifts the
 //! integer-order formulas are exact, so the result is a bound and not an approximation.
 
-/// Number of orders.
+/// Number of orders: 127 consecutive ones from 2 to 128, and 56 multiples of 16 from 144 to 1024.
 pub(crate) const ORDER_COUNT: usize = 127 + 56;
 
 /// The orders {2, 3, ..., 128, 144, 160, ..., 1024}.

@@ -1,4 +1,5 @@
-//! The privacy of a whole job: its releases composed, per adversary, with every deduction from delta.
+//! The privacy guarantee of a whole job: the composition of its releases against each adversary, after deducting
+//! failure probabilities and approximation errors from delta.
 //!
 //! The result depends only on public parameters, not on the survivors, the samples or the released values.
 
@@ -48,7 +49,8 @@ impl Adversary {
     pub const ALL: [Self; 4] =
         [Self::Observer, Self::Aggregator, Self::Colluders, Self::EverybodyElse];
 
-    /// Returns the description that is displayed with an epsilon. The "budget book" is the privacy budget ledger.
+    /// Returns the description that is displayed with an epsilon. The wording is frozen; "budget book" means the
+    /// privacy budget ledger.
     #[must_use]
     pub fn description(self) -> &'static str {
         match self {
@@ -68,7 +70,7 @@ impl Adversary {
         }
     }
 
-    /// Noise shares in the sum that this adversary does not know.
+    /// Returns the number of nodes whose noise share in the sum is unknown to this adversary.
     pub fn honest_shares(self, release: &Release) -> u16 {
         match (release.parameters.noise, self) {
             (NoiseScope::Central, _) | (_, Self::Public) => release.parameters.cohort,

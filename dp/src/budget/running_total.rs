@@ -23,6 +23,7 @@ struct SeriesCost {
     cost: Cost,
 }
 
+/// The cost under the job's accountant: the Renyi curve of one release, or the price in Gaussian differential privacy.
 #[derive(Debug, Clone)]
 enum Cost {
     Curve(Box<RdpCurve>),

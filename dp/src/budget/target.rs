@@ -84,6 +84,7 @@ impl JobPrivacy {
     }
 }
 
+/// Returns the data partition of a series of releases, and the series' total privacy cost in `mu^2`.
 fn price(limit: &GaussianLimit, planned: &ReleaseSeries) -> Result<(Part, f64), DpError> {
     let price = limit.price(&planned.release.continuous()?, planned.count)?;
     Ok((planned.part, price.total_for(planned.count)))
@@ -112,18 +113,18 @@ impl UncalibratedReleases {
         let overlapping: Vec<_> =
             others.into_iter().filter(|(other, _)| part.overlaps(*other)).collect();
         let overlapping = Part::max_total_cost(&overlapping, |a, b| a + b);
-        let left = |spent: f64| limit.mu_squared - spent * (1.0 + SLACK);
-        let rest = left(overlapping);
-        if rest <= 0.0 || left(others_cost) < 0.0 || count == 0 {
+        let budget_after = |spent: f64| limit.mu_squared - spent * (1.0 + SLACK);
+        let available_budget = budget_after(overlapping);
+        if available_budget <= 0.0 || budget_after(others_cost) < 0.0 || count == 0 {
             return Ok(None);
         }
         let fits = |steps: u64| -> Result<bool, DpError> {
             let noise_multiplier = steps as f64 / STEPS_PER_UNIT;
             let noise = SampledNoise { sampling_rate: rate, noise_multiplier };
-            Ok(limit.price(&noise, count)?.total_for(count) * (1.0 + SLACK) <= rest)
+            Ok(limit.price(&noise, count)?.total_for(count) * (1.0 + SLACK) <= available_budget)
         };
         // Initial estimate: the loss of a subsampled release has approximately the variance q^2 (exp(1/z^2) - 1).
-        let variance = rest / (f64::from(count) * rate * rate);
+        let variance = available_budget / (f64::from(count) * rate * rate);
         let estimate = (STEPS_PER_UNIT / ln_1p(variance).sqrt())
             .clamp(MIN_NOISE_STEPS as f64, MAX_NOISE_STEPS as f64) as u64;
         let (mut low, mut high) = (estimate, estimate);

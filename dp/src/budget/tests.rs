@@ -5,6 +5,7 @@ use crate::error::DpError;
 use crate::mechanism::ReleaseParameters;
 use crate::noise::total_variation_bound;
 
+/// Returns the documented example job for a cohort of `n`, at least `t` survivors and `c` colluders.
 pub(crate) fn example(n: u16, t: u16, c: u16) -> JobPrivacy {
     let release = Release::derive(&ReleaseParameters {
         clip_norm: 1.0,
@@ -147,10 +148,10 @@ fn local_noise_guarantee_holds_against_all_other_parties() {
     // The same multiplier costs the same (up to what masking takes from delta) ...
     let shared = epsilon(&distributed, Adversary::Colluders);
     assert!((charged / shared - 1.0).abs() < 1e-3, "{charged} {shared}");
-    // ... for noise that is sqrt(h) times as large at every node.
-    let h = f64::from(distributed.main.release.honest_survivors).sqrt();
+    // ... but each node's noise is larger by the square root of the number of honest survivors.
+    let sqrt_honest = f64::from(distributed.main.release.honest_survivors).sqrt();
     let ratio = local.main.release.sigma_local / distributed.main.release.sigma_local;
-    assert!((ratio / h - 1.0).abs() < 1e-9);
+    assert!((ratio / sqrt_honest - 1.0).abs() < 1e-9);
     assert!(epsilon(&local, Adversary::Public) < charged / 2.0);
     assert!(!Adversary::Colluders.relies_on_masking(NoiseScope::Local));
 }

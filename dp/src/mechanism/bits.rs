@@ -6,12 +6,13 @@ const MIN_LANE_BITS: u32 = 8;
 /// Lanes are held in at most 32 bits; a clamp is derived so that the sum fits.
 const MAX_LANE_BITS: u32 = 32;
 
-/// The smallest b in 8..=32 with `n L + tail < 2^(b-1)`: then a sum over n nodes, each within plus or minus L before
-/// noise that adds up to at most `tail`, lies in [-2^(b-1), 2^(b-1)) and is recovered exactly from its value modulo
-/// 2^b. `b = ceil(log2(2 (n L + kappa sigma sqrt(n))))`, one more at a power of two.
+/// Returns the smallest b in 8..=32 with `n L + tail < 2^(b-1)`, where n is `cohort`, L is `clamp` (the bound on a
+/// node's coordinate before noise), and `tail` bounds the summed noise. The sum over all nodes then lies in
+/// `[-2^(b-1), 2^(b-1))` and is recovered exactly from its value modulo 2^b. Equivalently,
+/// `b = ceil(log2(2 (n L + tail)))`, plus one at a power of two.
 ///
-/// The bound is rounded up once and its bit length taken, so that every party gets the same number
-/// without a logarithm.
+/// The bound is rounded up once and its bit length is taken, so that every party gets the same number without a
+/// logarithm.
 pub(super) fn lane_bits(cohort: u16, clamp: i64, tail: f64) -> u8 {
     // The product is exact: below 2^16 times at most 2^31.
     let bound = (f64::from(cohort) * clamp as f64 + tail) * (1.0 + 4.0 * f64::EPSILON);

@@ -67,12 +67,13 @@ impl Mechanism {
 impl Serialize for Mechanism {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
-        struct Written<'a> {
+        struct SerializedMechanism<'a> {
             #[serde(flatten)]
             encoding: Encoding,
             release: Option<&'a Release>,
         }
-        Written { encoding: self.encoding(), release: self.release() }.serialize(serializer)
+        SerializedMechanism { encoding: self.encoding(), release: self.release() }
+            .serialize(serializer)
     }
 }
 

@@ -85,7 +85,7 @@ pub struct ReleaseParameters {
 }
 
 impl ReleaseParameters {
-    /// c = max(1, colluders).
+    /// Returns c, the number of colluding nodes that the guarantee assumes, which is at least 1.
     pub fn assumed_colluders(&self) -> u16 {
         self.colluders.max(1)
     }

@@ -44,6 +44,7 @@ impl ReleaseParameters {
         self.share_for(sigma_local, self.lowest_survivor_count())
     }
 
+    /// Returns one node's noise sigma for an attempt that is calibrated for `survivors` survivors.
     fn share_for(&self, sigma_local: f64, survivors: u16) -> f64 {
         if survivors >= self.min_survivors {
             return sigma_local;

@@ -5,7 +5,7 @@ use std::f64::consts::PI;
 /// Bound tau on the log-ratio, in one coordinate, between the sum of `shares` independent discrete
 /// Gaussians of standard parameter `sigma_local` (at least 1/2) and a discrete Gaussian of the summed
 /// variance: `10 * sum_{k=1}^{h-1} exp(-2 pi^2 sigma^2 k/(k+1))` (Kairouz, Liu, Steinke 2021,
-/// theorem 11). Exactly 0 for one share.
+/// theorem 11). Here h is `shares`. The bound is exactly 0 for one share.
 ///
 /// The result is rounded up to a power of two, and never below the smallest normal number: so it is
 /// the same on every processor whatever its mathematical library, and stays a bound where the

@@ -72,7 +72,8 @@ mod tests {
         assert_eq!(ULP_128, 2.0_f64.powi(-128));
         for sigma in [0.5, 1.0, 1024.0, 1025.0, 8000.0, 1e5, 2.0_f64.powi(28)] {
             let layout = Layout::new(sigma).unwrap();
-            // A million coordinates a round, a thousand rounds, a hundred nodes.
+            // The factor 1e11 is the sample count of a large job: a million coordinates, a thousand rounds and a
+            // hundred nodes.
             assert!(layout.total_variation * 1e11 < 1e-21, "{sigma}: {layout:?}");
         }
         assert!(Layout::new(8000.0).unwrap().table_sigma < 200.0);
@@ -88,9 +89,9 @@ mod tests {
             let layout = Layout::new(sigma).unwrap();
             let factor = RBig::from(1 + layout.stride * layout.stride);
             let realised = &factor * exact(layout.table_sigma) * exact(layout.table_sigma);
-            let asked = exact(sigma) * exact(sigma);
-            prop_assert!(realised >= asked);
-            prop_assert!(realised <= asked * exact(1.0 + 1e-14));
+            let requested = exact(sigma) * exact(sigma);
+            prop_assert!(realised >= requested);
+            prop_assert!(realised <= requested * exact(1.0 + 1e-14));
             // The smoothing condition, exactly.
             prop_assert!(factor * exact(SMOOTHING) <= exact(sigma));
         }

@@ -77,6 +77,7 @@ fn guide_bits(spread: f64) -> u32 {
     (spread.max(1.0).log2().ceil() as u32 + 6).clamp(8, 18)
 }
 
+/// Builds the guide table of `2^bits` cells, in the format that the field `Table::cells` describes.
 fn cells(thresholds: &[u128], bits: u32) -> Box<[u64]> {
     let mut below = 0;
     let cell = |number: u32| {

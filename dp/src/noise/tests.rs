@@ -98,6 +98,7 @@ fn residues_are_uniform_at_two_levels() {
     }
     let expected = f64::from(n) / stride as f64;
     let chi2: f64 = counts.iter().map(|c: &f64| (c - expected).powi(2) / expected).sum();
+    // With 47 degrees of freedom, the statistic has mean 47 and variance 94.
     assert!((chi2 - 47.0).abs() < 5.0 * 94.0_f64.sqrt(), "{chi2}");
 }
 
@@ -140,7 +141,8 @@ fn two_level_sum_is_gaussian_only_under_the_smoothing_condition() {
 fn a_vector_has_the_samples_of_single_draws() {
     for sigma in [5.0, 1000.0, 4e4] {
         let sampler = DiscreteGaussian::new(sigma).unwrap();
-        // The generators diverge at the first tie, which advances one of them further.
+        // The two methods agree only until a word ties with a table threshold, because they then draw the further
+        // words in a different order.
         let mut rng = SecretRng::danger_deterministic([9; 32]);
         let mut values = vec![0; 1500];
         sampler.add_noise(&mut values, &mut rng);

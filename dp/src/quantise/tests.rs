@@ -32,10 +32,12 @@ fn every_bit_of_the_uniform_number_counts() {
         assert_eq!([u - 1, u].map(|u| round_one(-x, 1.0, 10.0, u)), [0, -1], "{k}");
     }
     // Whole numbers and halves next to even and odd ones.
-    for (x, low, high) in [(0.0, 0, 0), (-3.0, -3, -3), (2.5, 3, 2), (3.5, 4, 3), (-2.5, -2, -3)] {
+    for (x, at_smallest_uniform, at_largest_uniform) in
+        [(0.0, 0, 0), (-3.0, -3, -3), (2.5, 3, 2), (3.5, 4, 3), (-2.5, -2, -3)]
+    {
         let last = (1 << 52) - 1;
-        assert_eq!(round_one(x, 1.0, 10.0, 0), low, "{x}");
-        assert_eq!(round_one(x, 1.0, 10.0, last), high, "{x}");
+        assert_eq!(round_one(x, 1.0, 10.0, 0), at_smallest_uniform, "{x}");
+        assert_eq!(round_one(x, 1.0, 10.0, last), at_largest_uniform, "{x}");
     }
 }
 

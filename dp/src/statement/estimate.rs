@@ -57,7 +57,10 @@ mod tests {
         };
         let plain = PrivacyStatement::for_job(&example(20, 17, 2), about.clone()).unwrap();
         let text = serde_json::to_string(&plain).unwrap();
-        assert!(!text.contains("pld_estimate"), "statements without estimates stay as they were");
+        assert!(
+            !text.contains("pld_estimate"),
+            "a statement without estimates must omit the field"
+        );
         let full = plain.with_estimates().unwrap();
         full.verify().unwrap();
         let text = serde_json::to_string(&full).unwrap();

@@ -2,8 +2,8 @@
 
 use crate::{Table, Unit};
 
-/// Units that are added up before their sum joins the total. Short chains of additions keep the effect of one unit on the
-/// rounding of the others within the plan's allowance for floating-point error.
+/// Number of privacy units that are summed before their subtotal is added to the total. Short chains of additions keep
+/// one unit's effect on the rounding of the others within the plan's allowance for floating-point error.
 const GROUP_SIZE: usize = 4096;
 
 /// Makes the computed norm an upper bound: it exceeds the relative rounding error of a sum of 2^24 squares.
@@ -25,7 +25,7 @@ pub enum Sensitivity {
     Unbounded,
 }
 
-/// The vector that one unit adds to a round. It has a dense prefix and sparse entries behind it.
+/// The vector that one privacy unit adds to a round: a dense prefix, followed by sparse entries.
 #[derive(Debug)]
 pub struct Contribution {
     values: Vec<f64>,
@@ -121,6 +121,7 @@ pub fn sum_units(
         }
     }
     flush(&mut group);
+    // Keep the compiler from skipping discarded units, which would make the running time depend on the row filter.
     std::hint::black_box(discarded);
     total
 }

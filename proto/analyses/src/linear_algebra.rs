@@ -172,6 +172,7 @@ impl Matrix {
         vectors.sandwich(&mapped)
     }
 
+    /// Applies a plane rotation to two entries, each given as `(row, column)`.
     fn rotate(&mut self, first: (usize, usize), second: (usize, usize), cosine: f64, sine: f64) {
         let (x, y) = (self[first], self[second]);
         (self[first], self[second]) = (cosine * x - sine * y, sine * x + cosine * y);

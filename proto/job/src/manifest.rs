@@ -16,7 +16,7 @@ pub use crate::version::MANIFEST_VERSION;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct JobHash(pub [u8; 32]);
 
-/// Hex prefix of a simulated job's nonce.
+/// Prefix of a simulated job's nonce: the word "simulation" in hex.
 const SIMULATED_NONCE_PREFIX: &str = "73696d756c6174696f6e";
 
 /// Returns the hex nonce of a simulated job. It marks the evidence itself as a simulation, whose noise gives no
@@ -129,6 +129,7 @@ impl Manifest {
         let validation =
             if self.is_simulated() { self.spec.validate_simulated() } else { self.spec.validate() };
         validation.map_err(SpecError::first)?;
+        // Reject features that this manifest version does not support. Snapshot tests pin the message's wording.
         for (min_version, feature) in features(&self.spec) {
             if self.version()? < min_version {
                 let text =

@@ -134,7 +134,7 @@ impl Operation {
 
     /// Returns the operations that are allowed by default: all except the fairness operations.
     #[must_use]
-    pub fn usual() -> Vec<Self> {
+    pub fn allowed_by_default() -> Vec<Self> {
         Self::ALL.into_iter().filter(|kind| !kind.compares_groups()).collect()
     }
 }

@@ -20,22 +20,22 @@ use tributary_job::{Job, JobSpec, Manifest, Plan, canonical_json};
 const VERSIONS: [u32; 3] = [1, 2, 3];
 
 /// The last version without queries, and the first with them.
-const VERSIONS_OF_QUESTIONS: [u32; 2] = [4, 5];
+const QUERY_VERSIONS: [u32; 2] = [4, 5];
 
 /// The last version without custom networks, and the first with them.
-const VERSIONS_OF_NETWORKS: [u32; 2] = [7, 8];
+const CUSTOM_NETWORK_VERSIONS: [u32; 2] = [7, 8];
 
 /// The last version that clamped large counts, and the first with headroom.
-const VERSIONS_OF_ROOM: [u32; 2] = [8, 9];
+const HEADROOM_VERSIONS: [u32; 2] = [8, 9];
 
 /// The last version that added per-table query sensitivities, and the first that bounds them jointly.
-const VERSIONS_OF_NORMS: [u32; 2] = [9, 10];
+const SENSITIVITY_VERSIONS: [u32; 2] = [9, 10];
 
 /// The last version with the Renyi accountant, and the first with the privacy loss distribution accountant.
-const VERSIONS_OF_LOSSES: [u32; 2] = [10, 11];
+const ACCOUNTANT_VERSIONS: [u32; 2] = [10, 11];
 
 /// The last version that composes training and evaluation sequentially, and the first that composes them in parallel.
-const VERSIONS_OF_PARTS: [u32; 2] = [11, 12];
+const COMPOSITION_VERSIONS: [u32; 2] = [11, 12];
 
 /// Declared records of the first agency, and the increment for each further agency.
 const RECORDS: u64 = 1000;
@@ -278,7 +278,7 @@ fn questions_are_what_they_were() {
         // The value with which the snapshot was made; a job sets its own minimum.
         spec.secure_aggregation.min_survivors = 3;
         let name = format!("{name}: {}", spec.name);
-        describe(&mut out, &name, &spec, RECORDS, &VERSIONS_OF_QUESTIONS);
+        describe(&mut out, &name, &spec, RECORDS, &QUERY_VERSIONS);
     }
     insta::assert_snapshot!("questions", out);
 }
@@ -310,7 +310,7 @@ fn the_noise_of_questions_is_what_it_was() {
         let mut spec = JobSpec::from_query(query, "flights", &agencies, 1e-6).unwrap();
         spec.secure_aggregation.min_survivors = 3;
         let name = format!("{name}: {}", spec.name);
-        describe(&mut out, &name, &spec, RECORDS, &VERSIONS_OF_NORMS);
+        describe(&mut out, &name, &spec, RECORDS, &SENSITIVITY_VERSIONS);
     }
     insta::assert_snapshot!("norms", out);
 }
@@ -323,13 +323,14 @@ fn networks_that_jobs_bring_are_what_they_were() {
     jobs_in(&folder, &mut samples);
     let mut out = String::new();
     for (name, spec) in &samples {
-        describe(&mut out, name, spec, RECORDS, &VERSIONS_OF_NETWORKS);
+        describe(&mut out, name, spec, RECORDS, &CUSTOM_NETWORK_VERSIONS);
         writeln!(out, "  {}", spec.model.family().describe(spec.data.output_width())).unwrap();
     }
     assert_eq!(samples.len(), 3);
     insta::assert_snapshot!("networks", out);
 }
 
+/// Covers headroom: counts that would be clamped before version 9.
 #[test]
 fn large_tables_of_many_agencies_are_what_they_were() {
     let text = include_str!("../../../simulations/scenarios/toy-job.toml");
@@ -338,7 +339,7 @@ fn large_tables_of_many_agencies_are_what_they_were() {
     let spec = merged(toy, &json!({ "agencies": agencies, "evaluation": {} }));
     let spec: JobSpec = serde_json::from_value(spec).unwrap();
     let mut out = String::new();
-    describe(&mut out, "toy-job of a hundred agencies", &spec, 20_000, &VERSIONS_OF_ROOM);
+    describe(&mut out, "toy-job of a hundred agencies", &spec, 20_000, &HEADROOM_VERSIONS);
     insta::assert_snapshot!("room", out);
 }
 
@@ -354,11 +355,11 @@ fn noise_for_a_target_epsilon_is_what_it_was() {
     assert!(samples.len() >= 8, "{:?}", samples.keys());
     let mut out = String::new();
     for (name, spec) in &samples {
-        describe(&mut out, name, spec, RECORDS, &VERSIONS_OF_LOSSES);
+        describe(&mut out, name, spec, RECORDS, &ACCOUNTANT_VERSIONS);
     }
     let toy = &samples["toy-job"];
     for (name, spec) in variants(toy).into_iter().filter(|(_, s)| s.privacy.epsilon.is_some()) {
-        describe(&mut out, &format!("toy-job with {name}"), &spec, RECORDS, &VERSIONS_OF_LOSSES);
+        describe(&mut out, &format!("toy-job with {name}"), &spec, RECORDS, &ACCOUNTANT_VERSIONS);
     }
     for epsilon in [0.3, 1.0, 8.0, 20.0, 60.0] {
         let spec = merged(
@@ -367,7 +368,7 @@ fn noise_for_a_target_epsilon_is_what_it_was() {
         );
         let name = format!("toy-job with epsilon {epsilon}");
         let spec = serde_json::from_value(spec).unwrap();
-        describe(&mut out, &name, &spec, RECORDS, &VERSIONS_OF_LOSSES);
+        describe(&mut out, &name, &spec, RECORDS, &ACCOUNTANT_VERSIONS);
     }
     insta::assert_snapshot!("losses", out);
 }
@@ -388,7 +389,7 @@ fn the_noise_of_jobs_that_hold_records_out_is_what_it_was() {
         let spec = merged(serde_json::to_value(spec).unwrap(), &json!({ "evaluation": {} }));
         let spec: JobSpec = serde_json::from_value(spec).unwrap();
         if spec.privacy.mode.is_private() {
-            describe(&mut out, &name, &spec, RECORDS, &VERSIONS_OF_PARTS);
+            describe(&mut out, &name, &spec, RECORDS, &COMPOSITION_VERSIONS);
         }
     }
     insta::assert_snapshot!("parts", out);

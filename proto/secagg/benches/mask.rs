@@ -2,7 +2,7 @@
 //! `cargo bench -p tributary-secagg --bench mask` prints bytes of mask stream per second; `-- mask` skips the Shamir
 //! benchmarks. A lane is one element of a vector.
 #![allow(missing_docs, reason = "criterion's macros generate undocumented functions")]
-#![allow(clippy::expect_used, reason = "a benchmark may stop")]
+#![allow(clippy::expect_used, reason = "a benchmark may panic")]
 
 use std::hint::black_box;
 use std::num::NonZeroUsize;
@@ -38,8 +38,8 @@ fn group<'a>(criterion: &'a mut Criterion, name: &str) -> BenchmarkGroup<'a, Wal
     group
 }
 
-/// Nine masks over a million lanes through every kernel that runs here;
-/// `portable` is the `aes` and `ctr` crates.
+/// Benchmarks nine masks over a million lanes with every AES kernel that this processor supports. The `portable` kernel
+/// uses the `aes` and `ctr` crates.
 fn bench_kernels<L: Lane>(criterion: &mut Criterion, name: &str) {
     const LANES: usize = 1_000_000;
     let mut group = group(criterion, name);
@@ -96,7 +96,8 @@ fn sharing(criterion: &mut Criterion) {
         group.bench_function(BenchmarkId::new("deal", n), |bencher| {
             bencher.iter(|| deal(&[5; 32], threshold, &slots, &mut rng));
         });
-        let shares = deal(&[5; 32], threshold, &slots, &mut rng).expect("sound parameters");
+        let shares =
+            deal(&[5; 32], threshold, &slots, &mut rng).expect("the sharing parameters are valid");
         let threshold_shares: Vec<&[u8; 32]> =
             shares.iter().take(threshold).map(|share| &**share).collect();
         let threshold_slots = slots.get(..threshold).expect("enough slots");

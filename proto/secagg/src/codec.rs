@@ -20,8 +20,8 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Limits for a roster of `members` nodes: the largest frame is either a
-    /// full chunk of lanes or a list with one entry of key material per member.
+    /// Returns the limits for a roster of `members` nodes. The largest frame is either a full chunk of vector elements
+    /// (lanes) or a list with one entry of key material per member.
     #[must_use]
     pub fn for_members(members: u16) -> Self {
         const FRAME_OVERHEAD_BYTES: usize = 4096;

@@ -91,8 +91,8 @@ impl SharePair {
         Ok(out)
     }
 
-    /// Opens what [`Self::seal`] sealed; `None` if it was not sealed under this
-    /// key for this context, dealer and holder.
+    /// Decrypts the output of [`Self::seal`]. Returns `None` if it was not sealed under this key for this context,
+    /// dealer and holder.
     pub(crate) fn open(
         key: &ShareKey,
         ctx: &Digest,
@@ -114,8 +114,8 @@ impl SharePair {
     }
 }
 
-/// Deals both seeds to the holders, each in its slot. In the complete graph the
-/// dealer is one of them.
+/// Splits both seeds into one pair of shares per holder; `holders` pairs each holder with its slot. If the
+/// communication graph is complete, the dealer is also a holder.
 pub(crate) fn deal(
     self_seed: &SelfSeed,
     escrow_seed: &EscrowSeed,
@@ -172,6 +172,7 @@ fn read_nonce(bytes: &[u8]) -> Result<Nonce, Fault> {
     Nonce::try_assume_unique_for_key(bytes).map_err(|_| Fault::Crypto { what: "AES-256-GCM nonce" })
 }
 
+/// Concatenates the 32-byte context and the 2-byte indices of dealer and holder.
 fn associated_data(ctx: &Digest, from: NodeIndex, to: NodeIndex) -> [u8; 36] {
     let mut out = [0u8; 36];
     let bytes = ctx.0.into_iter().chain(from.to_bytes()).chain(to.to_bytes());

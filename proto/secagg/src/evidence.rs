@@ -156,6 +156,7 @@ impl Evidence {
     }
 }
 
+/// Verifies that one party signed both conflicting frames. Below, `a` and `b` are (statement hash, signature) pairs.
 fn verify_equivocation(
     roster: &Roster,
     limits: &Limits,

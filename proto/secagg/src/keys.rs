@@ -49,7 +49,7 @@ impl ChainKey {
         Self::filled(|out| expand(self.expose(), "ratchet", &[], out))
     }
 
-    /// The pair's mask edge under `ctx`.
+    /// Derives the pair's edge, the secret behind their pairwise mask, under `ctx`.
     pub(crate) fn edge(&self, ctx: &Digest) -> Result<EdgeKey, Fault> {
         EdgeKey::filled(|out| expand(self.expose(), "edge", &[&ctx.0], out))
     }

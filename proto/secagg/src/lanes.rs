@@ -82,7 +82,7 @@ impl Lanes {
         matches!(self, Self::Narrow(_)) == bits.is_narrow()
     }
 
-    /// The lowest `bits` bits of every lane.
+    /// Reduces every lane modulo `2^bits`.
     #[must_use]
     pub fn reduced(mut self, bits: LaneBits) -> Self {
         match &mut self {
@@ -105,8 +105,8 @@ impl Lanes {
         self.pack_range(bits, 0..self.len())
     }
 
-    /// Reads what [`Self::pack`] wrote; `None` if the length is not that of `length`
-    /// lanes or a bit behind the last lane is set.
+    /// Decodes the output of [`Self::pack`]. Returns `None` if the bytes do not hold exactly `length` lanes, or if a
+    /// padding bit is set.
     #[must_use]
     pub fn unpack(bits: LaneBits, length: usize, bytes: &[u8]) -> Option<Self> {
         if !is_packed(bits, length, bytes) {

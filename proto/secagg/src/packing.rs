@@ -79,8 +79,9 @@ pub(crate) fn add<W: Word>(bits: LaneBits, bytes: &[u8], words: &mut [W]) {
     );
 }
 
-/// Adds packed lanes to as many packed lanes, without unpacking either: 64 bits at a time, with the highest bit
-/// of every lane left out so that no carry crosses into the next (Hacker's Delight, 2nd edition, section 2-18).
+/// Adds the packed lanes in `bytes` to the equally long `sum`, 64 bits at a time and without unpacking. The highest bit
+/// of each lane is handled separately, so that no carry crosses into the next lane (Hacker's Delight, 2nd edition,
+/// section 2-18).
 pub(crate) fn add_packed(bits: LaneBits, bytes: &[u8], sum: &mut [u8]) {
     // 64 lanes fill `bits` words, so the positions of the lanes' highest bits repeat with that period.
     let bits = usize::from(bits.bits());

@@ -8,8 +8,8 @@ use crate::identity::VerifyingKey;
 use crate::ids::{NodeIndex, Party};
 use crate::params::{ParameterError, Thresholds};
 
-/// The parties of one job. Every party holds an equal copy, taken from the
-/// governance-signed manifest, never from the aggregator.
+/// The parties of one job. Every party builds an identical copy from the job's signed manifest, never from a protocol
+/// message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Roster {
     /// Hash of the job's manifest.

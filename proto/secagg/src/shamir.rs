@@ -70,8 +70,8 @@ pub fn deal(
     Ok(shares)
 }
 
-/// Lagrange interpolation at zero for a fixed set of slots, so that many
-/// sharings held by the same holders are opened with one set of coefficients.
+/// Lagrange interpolation at zero for a fixed set of slots. One set of coefficients reconstructs every secret that the
+/// same holders share.
 #[derive(Debug, Clone)]
 pub struct Interpolation {
     weights: Vec<u8>,
@@ -156,7 +156,7 @@ impl Packed {
         }
     }
 
-    /// Multiplies every element by `x`.
+    /// Multiplies every element by `x`. The constant `0x1b` is the field polynomial without its `x^8` term.
     fn double(&mut self) {
         const LOW_BITS: u64 = 0x7f7f_7f7f_7f7f_7f7f;
         const ONES: u64 = 0x0101_0101_0101_0101;

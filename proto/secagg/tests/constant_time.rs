@@ -123,7 +123,7 @@ fn assert_leaks<I>(
     );
 }
 
-/// Zero or random bytes.
+/// Returns random bytes if `class` is true, and zeros otherwise.
 fn secret(class: bool, rng: &mut ChaCha20Rng) -> [u8; 32] {
     let mut secret = [0u8; 32];
     let mut other = [0u8; 32];

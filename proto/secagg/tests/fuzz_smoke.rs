@@ -72,6 +72,7 @@ fn mutated(rng: &mut ChaCha20Rng, corpus: &[Vec<u8>]) -> Vec<u8> {
                 let place = place.min(bytes.len() - width);
                 bytes[place..place + width].copy_from_slice(&u32::to_le_bytes(lie)[..width]);
             }
+            // Byte 2 is the message kind, and all kinds are below 0x50.
             6 if bytes.len() > 2 => bytes[2] = rng.next_u32() as u8 % 0x50,
             _ => bytes.extend_from_within(place..),
         }
@@ -139,8 +140,16 @@ fn the_recorded_round_replays() {
         kinds.dedup();
         kinds
     };
-    assert_eq!(kinds(fixture().node_frames()).len(), 12, "every kind of a node's messages");
-    assert_eq!(kinds(fixture().server_frames()).len(), 14, "every kind of the aggregator's");
+    assert_eq!(
+        kinds(fixture().node_frames()).len(),
+        12,
+        "the fixture covers every kind of node message"
+    );
+    assert_eq!(
+        kinds(fixture().server_frames()).len(),
+        14,
+        "the fixture covers every kind of aggregator message"
+    );
 }
 
 /// Bytes that a call allocates.

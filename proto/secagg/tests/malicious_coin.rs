@@ -22,7 +22,7 @@ use tributary_secagg::{
 
 const AGGREGATOR: Party = Party::Aggregator;
 
-/// Shows node 0 changed coins or keys.
+/// Alters the coins or peer keys that the aggregator sends to node 0, and returns that node's verdict.
 fn deliver_altered_peers(change: impl Fn(&mut EpochPeers)) -> Result<(), Fault> {
     let mut setup = Setup::new(ring_thresholds());
     let state = setup.deliver_hellos_to_all().remove(0);
@@ -112,7 +112,7 @@ fn inconsistent_hello_lists_are_detected() {
     assert_eq!(reveal.roll, shorter_roll.roll(&setup.roster));
     assert_ne!(reveal.roll, list.roll(&setup.roster));
     let zero = NodeIndex(0);
-    let expected_text = "opened its coin for another roll";
+    let expected_text = "revealed its graph randomness for a different member list";
     assert_blames(
         setup.server.handle(zero, reveal.clone().into()),
         Party::Node(zero),

@@ -272,7 +272,7 @@ fn two_colluders_cannot_evict_an_honest_node_alone() {
 /// disputes is evicted alone.
 #[test]
 fn node_that_accuses_more_than_c_nodes_is_evicted_alone() {
-    let slander = |accused_count: u16| {
+    let accuse_falsely = |accused_count: u16| {
         collude(Kind::Ready, move |identity, message| {
             let against = NodeSet::from_nodes(11, (5..5 + accused_count).map(NodeIndex));
             let complaint = Complaint { context: message.context(), against, signature: [0; 64] };
@@ -282,9 +282,9 @@ fn node_that_accuses_more_than_c_nodes_is_evicted_alone() {
     let evicted = |(outcome, _): Round| {
         (outcome.evicted.keys().map(|node| node.0).collect::<Vec<_>>(), outcome.unmasked.is_some())
     };
-    assert_eq!(evicted(slander(3)), (vec![0, 1], true));
+    assert_eq!(evicted(accuse_falsely(3)), (vec![0, 1], true));
     // Four of eleven nodes are evicted, including both liars, which leaves too few to unmask the sum.
-    assert_eq!(evicted(slander(2)), (vec![0, 1, 5, 6], false));
+    assert_eq!(evicted(accuse_falsely(2)), (vec![0, 1, 5, 6], false));
 }
 
 /// Runs a round in which the cheating node complains before it sends `Ready`.

@@ -42,8 +42,8 @@ fn node_rejects_a_forged_or_foreign_epoch_start() {
     let renumbered = EpochStart { epoch: 5, ..start.clone() }.signed_by(&setup.aggregator);
     assert_blames(open(&renumbered), AGGREGATOR, "another job or roster");
     // Different thresholds give a different roster, so no key is agreed.
-    let lowered = Thresholds { u_min: 4, ..four_node_thresholds() };
-    let (other, _, _) = parties(lowered);
+    let other_thresholds = Thresholds { u_min: 4, ..four_node_thresholds() };
+    let (other, _, _) = parties(other_thresholds);
     let start = EpochStart::new(&other, &setup.aggregator, 4, 0, none);
     assert_blames(open(&start), AGGREGATOR, "another job or roster");
     let without_me = NodeSet::from_nodes(4, [NodeIndex(0)]);
@@ -165,7 +165,7 @@ fn node_rejects_a_hello_list_with_an_excluded_node() {
         states.push(state);
         hellos.push(hello.entry);
     }
-    // The excluded node plays along and signs for the very context that excludes it.
+    // The excluded node colludes and signs the context that excludes it.
     let mut fourth = setup.hellos[3].clone();
     fourth.context = start.context;
     setup.resign_hello(&mut fourth);

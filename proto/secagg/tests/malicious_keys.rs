@@ -62,7 +62,7 @@ fn bad_confirmation(towards: &[u16]) -> impl Fn(NodeMessage) -> Option<NodeMessa
 fn one_bad_key_confirmation_evicts_both_peers() {
     let (members, evicted, states) = run_epoch_with_liar(2, bad_confirmation(&[5]));
     assert_eq!(members, NodeSet::from_nodes(8, [0, 1, 3, 4, 6, 7].map(NodeIndex)));
-    let expected_text = |node| format!("its key confirmation and that of node {node} do not fit");
+    let expected_text = |node| format!("its key confirmation and that of node {node} do not match");
     assert_eq!(evicted, [(2, expected_text(5)), (5, expected_text(2))]);
     let EpochSetupState::Done(epoch) = &states[&NodeIndex(5)] else {
         panic!("node 5 has its keys")
@@ -74,7 +74,7 @@ fn one_bad_key_confirmation_evicts_both_peers() {
 fn many_bad_key_confirmations_evict_only_their_sender() {
     let (members, evicted, _) = run_epoch_with_liar(2, bad_confirmation(&[0, 5, 7]));
     assert_eq!(members, NodeSet::from_nodes(8, [0, 1, 3, 4, 5, 6, 7].map(NodeIndex)));
-    let expected_text = "its key confirmation and that of node 0, 5, 7 do not fit".to_owned();
+    let expected_text = "its key confirmation and that of node 0, 5, 7 do not match".to_owned();
     assert_eq!(evicted, [(2, expected_text)]);
 }
 
@@ -223,7 +223,7 @@ fn aggregator_rejects_forged_or_conflicting_confirmations() {
         without: NodeSet::new(4),
         signature: [0; 64],
     };
-    let expected_text = "confirmed keys that it cannot have";
+    let expected_text = "confirmed its keys before the key exchange finished";
     assert_blames(setup.server.handle(one, early.into()), party, expected_text);
     let mut dones = Vec::new();
     for (state, kems) in setup.kems() {

@@ -79,8 +79,7 @@ fn node_rejects_any_node_set_that_omits_it() {
     assert!(!granted.charged.contains_key(&VICTIM), "nothing was charged");
 }
 
-/// A node is counted once, wherever it is named: sets are bitmaps, and every list is
-/// in ascending order.
+/// No node can be counted twice, because sets are bitmaps and every list must be strictly ascending.
 #[test]
 fn duplicate_dealers_signers_and_keys_are_rejected() {
     let twice = with_relay(|relay| relay.parcels[1] = relay.parcels[0].clone());

@@ -21,7 +21,7 @@ fn cluster() -> Cluster {
     Cluster::from_thresholds(ring_thresholds())
 }
 
-/// A large enough set in which only seven of the victim's twelve neighbours are left.
+/// Returns a set that meets the survivor minimum but contains only seven of the victim's twelve neighbours.
 fn few_holders(cluster: &Cluster) -> NodeSet {
     let peers = cluster.epochs[0].graph().peers(VICTIM);
     let mut set = NodeSet::full(16);
@@ -148,15 +148,13 @@ fn roster_rejects_a_lowered_sparse_shamir_threshold() {
         Roster::new(good.job, good.members.clone(), good.aggregator, thresholds).map(drop)
     };
     assert!(build(ring_thresholds()).is_ok());
-    let expected_text =
-        build(Thresholds { shamir_t: 7, ..ring_thresholds() }).unwrap_err().to_string();
-    assert!(expected_text.starts_with("shamir_t is 7, it must be at least 8"), "{expected_text}");
-    let expected_text =
-        build(Thresholds { degree: 14, ..ring_thresholds() }).unwrap_err().to_string();
-    assert!(expected_text.starts_with("shamir_t is 8, it must be at least 9"), "{expected_text}");
-    let expected_text =
+    let error = build(Thresholds { shamir_t: 7, ..ring_thresholds() }).unwrap_err().to_string();
+    assert!(error.starts_with("shamir_t is 7, it must be at least 8"), "{error}");
+    let error = build(Thresholds { degree: 14, ..ring_thresholds() }).unwrap_err().to_string();
+    assert!(error.starts_with("shamir_t is 8, it must be at least 9"), "{error}");
+    let error =
         build(Thresholds { corrupt: 2, quorum: 10, u_min: 10, ..ring_thresholds() }).unwrap_err();
-    assert!(expected_text.to_string().starts_with("shamir_t is 8"), "{expected_text}");
+    assert!(error.to_string().starts_with("shamir_t is 8"), "{error}");
 }
 
 // ---- malicious nodes

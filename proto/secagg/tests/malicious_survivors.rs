@@ -136,7 +136,7 @@ fn node_without_a_manifest_reveals_no_shares() {
     assert_eq!(outcome.unmasked.unwrap(), (plain_sum(&vectors, &full), full));
     assert_eq!(outcome.node_certified, [1, 2, 3, 4].map(NodeIndex));
     assert_eq!(outcome.nodes[&VICTIM].phase(), NodePhase::Uploaded);
-    assert!(outcome.charged.contains_key(&VICTIM), "it is charged all the same");
+    assert!(outcome.charged.contains_key(&VICTIM), "the node's privacy budget is still charged");
     let sent_kinds: Vec<Kind> = tap
         .node
         .borrow()
@@ -326,8 +326,8 @@ fn a_signature_without_its_pairwise_tag_does_not_count() {
     );
 }
 
-/// Two manifests shown to two halves: with the one corrupt node signing both,
-/// neither reaches a quorum, so no share of either kind is given out.
+/// The aggregator shows a different manifest to each half of the honest nodes. Even if the corrupt node signs both,
+/// neither reaches a quorum, so no share is revealed.
 #[test]
 fn no_two_manifests_can_both_find_a_quorum() {
     let mut cluster = cluster();
@@ -371,8 +371,8 @@ fn no_two_manifests_can_both_find_a_quorum() {
     }
 }
 
-/// Different upload grants are shown to different nodes: whichever set the manifest rests
-/// on, the others refuse to sign it.
+/// The aggregator sends two different upload grants. Nodes refuse to sign a manifest that is based on the grant that
+/// they did not receive.
 #[test]
 fn inconsistent_grants_are_detected_at_the_manifest() {
     let mut cluster = cluster();

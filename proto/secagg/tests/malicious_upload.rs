@@ -15,7 +15,7 @@ use common::{Cluster, Outcome, Script, plain_sum, run};
 use tributary_secagg::messages::{Kind, MaskedChunk, MaskedDone, SignedMessage as _};
 use tributary_secagg::{Digest, LaneBits, NodeIndex, NodeMessage, NodeSet, RoundView, hash};
 
-/// Changes the second chunk of the cheat's upload.
+/// Runs a round in which `change` alters the second chunk of the cheating node's upload.
 fn run_with_altered_second_chunk(change: fn(MaskedChunk) -> Vec<MaskedChunk>) -> Round {
     cheat(Kind::MaskedChunk, move |_, message| match message {
         NodeMessage::MaskedChunk(chunk) if chunk.index == 1 => {
@@ -49,8 +49,8 @@ fn upload_of_the_wrong_length_evicts_its_sender() {
         "ended its vector after 1 of 2 chunks",
         false,
     );
-    let nothing = cheat(Kind::MaskedChunk, |_, _| Vec::new());
-    assert_cheater_evicted(nothing, "ended its vector after 0 of 2 chunks", false);
+    let no_chunks = cheat(Kind::MaskedChunk, |_, _| Vec::new());
+    assert_cheater_evicted(no_chunks, "ended its vector after 0 of 2 chunks", false);
 }
 
 #[test]

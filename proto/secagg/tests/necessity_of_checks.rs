@@ -137,8 +137,8 @@ fn ask_with_another_manifest(
 fn unchecked_cluster(thresholds: Thresholds) -> Cluster {
     assert!(thresholds.check().is_err(), "the thresholds must be invalid");
     let safe = Thresholds::complete_graph(thresholds.n, 0.0, 0.25, 3).unwrap();
-    let (sound, identities, aggregator) = common::parties(safe);
-    let roster = Arc::new(Roster { thresholds, ..(*sound).clone() });
+    let (valid_roster, identities, aggregator) = common::parties(safe);
+    let roster = Arc::new(Roster { thresholds, ..(*valid_roster).clone() });
     let node_configs: Vec<NodeConfig> = (0u16..)
         .zip(&identities)
         .map(|(node, key)| NodeConfig::new(roster.clone(), NodeIndex(node), key.clone()).unwrap())
@@ -158,7 +158,7 @@ fn unchecked_cluster(thresholds: Thresholds) -> Cluster {
     Cluster { roster, identities, aggregator, node_configs, server, epochs, facts, rng }
 }
 
-/// Shows two nodes one manifest and gives back the shares they reveal for it.
+/// Sends a survivor manifest and its quorum to two nodes, and returns the shares that they reveal.
 fn shares_for(
     manifest: &SurvivorManifest,
     to: [u16; 2],
@@ -191,10 +191,9 @@ fn shares_for(
     revealed
 }
 
-/// The quorum rule: two certificates share an honest node, which signs one manifest only.
-/// With a quorum and a threshold of two out of four, the aggregator shows the manifest
-/// with the victim to one half and the one without it to the other; each half is
-/// convinced, honest, and gives out one kind of share.
+/// Any two quorums must share an honest node, which signs only one manifest. With a quorum and a Shamir threshold of
+/// two out of four, the aggregator can tell two nodes that the victim survived and the other two that it dropped out.
+/// Each pair then reveals a different kind of share.
 #[test]
 fn without_the_quorum_threshold_two_manifests_recover_a_vector() {
     let weak = Thresholds { n: 4, corrupt: 0, quorum: 2, shamir_t: 2, u_min: 2, degree: 3 };
@@ -274,8 +273,8 @@ fn without_the_quorum_threshold_two_manifests_recover_a_vector() {
     );
 }
 
-/// The floor on survivors: a sum over one node is that node's vector. Without the floor
-/// the honest aggregator's own machine computes it when the others drop out.
+/// Without a minimum number of survivors, even an honest aggregator obtains one node's vector as the sum when all other
+/// nodes drop out.
 #[test]
 fn without_the_survivor_floor_the_sum_is_one_vector() {
     let weak = Thresholds { n: 4, corrupt: 0, quorum: 1, shamir_t: 1, u_min: 1, degree: 3 };
@@ -327,7 +326,7 @@ fn without_the_one_vector_rule_a_difference_is_recovered() {
         assert_eq!(first.wrapping_sub(*second), x.wrapping_sub(x2), "no key was needed");
     }
 
-    // The machine puts masks on once, forgets the seeds, and resends the same bytes only.
+    // The real state machine masks once, wipes the seeds, and can only resend the same bytes.
     let mut again = self::cluster();
     let (mut outcome, grant) = run_until(&mut again, Kind::UploadGrant);
     let machine = outcome.nodes.get_mut(&VICTIM).unwrap();

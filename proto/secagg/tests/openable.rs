@@ -174,7 +174,7 @@ fn only_nodes_with_an_upload_turn_block_the_phase() {
     let (mut server, starts) =
         ServerRound::open(&config, &cluster.facts, view.clone(), cohort.clone()).unwrap();
     assert_eq!((server.blocking_nodes(), server.waiting_for()), (cohort.clone(), cohort.clone()));
-    assert_eq!(server.upload_progress(VICTIM), None, "nobody uploads yet");
+    assert_eq!(server.upload_progress(VICTIM), None, "no upload has started");
     let vectors = cluster.vectors(lanes);
     let mut nodes = BTreeMap::new();
     let mut queue: Vec<_> = sends(starts);
@@ -211,7 +211,7 @@ fn only_nodes_with_an_upload_turn_block_the_phase() {
     assert_eq!(server.phase(), ServerPhase::Uploading);
     assert_eq!((server.blocking_nodes(), server.waiting_for()), (set_of_six(&[0, 1]), cohort));
     assert_eq!(server.upload_progress(VICTIM), Some(0));
-    assert_eq!(server.upload_progress(NodeIndex(2)), None, "it is not its turn");
+    assert_eq!(server.upload_progress(NodeIndex(2)), None, "node 2 has no upload turn yet");
     let mut upload = uploads.remove(&VICTIM).unwrap();
     let first = upload.next().unwrap();
     server.handle(VICTIM, first.clone()).unwrap();

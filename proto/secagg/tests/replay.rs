@@ -53,8 +53,8 @@ fn node_rejects_replayed_rounds_and_attempts() {
     assert!(cluster.open_node(VICTIM, start, &view).is_ok());
 }
 
-/// Keys of an earlier epoch are keys of another context: a start that names the old
-/// epoch, or the new one with the old transcript, is refused.
+/// Each key epoch gives a different context. A node rejects a start message with an old epoch number or an old
+/// transcript.
 #[test]
 fn node_rejects_a_round_of_an_earlier_epoch() {
     let mut old = cluster();
@@ -139,7 +139,7 @@ fn a_restarted_node_does_not_open_a_spent_attempt_again() {
     let start = signed_start(&cluster, &view, NodeSet::full(5));
     let expected_text = "this node is past round 0 attempt 0";
     assert_blames(cluster.open_node(VICTIM, start, &view), Party::Aggregator, expected_text);
-    // Damaged bytes and another roster's are refused.
+    // A corrupted epoch state is rejected, and so is one stored for another roster.
     for damaged in [&stored[1..], &stored[..stored.len() - 1], &[stored.as_slice(), &[0]].concat()]
     {
         assert!(NodeEpoch::from_secret_bytes(&cluster.roster, damaged).is_err());

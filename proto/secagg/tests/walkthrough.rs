@@ -102,9 +102,9 @@ fn five_nodes_complete_a_round_with_one_dropout() {
     let grants = collect(&mut server, ready);
     assert_eq!(server.phase(), ServerPhase::Uploading);
 
-    // R3. The grant names P2, the nodes to mask against, and a node puts its masks
-    // on. The aggregator lets four nodes upload at a time; a node whose turn it is
-    // asks its program to charge the privacy budget.
+    // R3. The grant lists the nodes that may upload (P2), and each node masks its vector against them. The aggregator
+    // lets four nodes upload at a time. When a node's turn comes, its state machine asks the caller to charge the
+    // privacy budget.
     let charges = deliver(&mut nodes, grants);
     assert_eq!(charges.len(), 4);
 
@@ -116,7 +116,7 @@ fn five_nodes_complete_a_round_with_one_dropout() {
         if node == DROPOUT {
             continue;
         }
-        // ... the charge is durable now ...
+        // A real node persists the budget charge at this point.
         let outputs = nodes.get_mut(&node).unwrap().release_upload().unwrap();
         uploads.extend(outputs.into_iter().map(|output| (node, output)));
     }
@@ -133,7 +133,7 @@ fn five_nodes_complete_a_round_with_one_dropout() {
             }
         }
     }
-    // As soon as one is done it is the fifth node's turn.
+    // The fifth node gets its turn as soon as one upload completes.
     let turns = collect(&mut server, uploads);
     for (node, _) in deliver(&mut nodes, turns) {
         let outputs = nodes.get_mut(&node).unwrap().release_upload().unwrap();
@@ -150,8 +150,8 @@ fn five_nodes_complete_a_round_with_one_dropout() {
     let acknowledgements = deliver(&mut nodes, manifests);
     let quorums = collect(&mut server, acknowledgements);
 
-    // R5. Shown four signatures on the manifest it signed itself, a survivor
-    // gives its shares out: of b for the survivors, of z for the lost node.
+    // R5. Once a survivor sees four signatures on the manifest that it signed, it reveals its shares: those of the
+    // self seed b for each survivor, and that of the escrow seed z for the dropout.
     let shares = deliver(&mut nodes, quorums);
     for (_, output) in &shares {
         let NodeOutput::Send(NodeMessage::UnmaskShares(shares)) = output else {

@@ -11,7 +11,8 @@ use tributary_secagg::{NodeIndex, NodeSet};
 use crate::common::attack::{Tap, assert_refused, cluster};
 use crate::common::{Cluster, Outcome, Script, plain_sum, run, run_cohort};
 
-/// Five nodes with `u_min = 4` that insist on all five. A cheating aggregator goes on with four.
+/// Returns five nodes with `u_min = 4` that require all five survivors in this attempt. A dishonest aggregator
+/// continues with four.
 fn strict_cluster(aggregator_is_honest: bool) -> Cluster {
     let mut cluster = cluster();
     cluster.node_configs =

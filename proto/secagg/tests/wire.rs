@@ -15,7 +15,7 @@ fn limits() -> Limits {
     Limits::for_members(MEMBERS)
 }
 
-/// The frames in full where they are short, their length and hash otherwise.
+/// Formats a frame for a snapshot: in hexadecimal if it is short, and otherwise as its length and hash.
 fn describe(name: String, bytes: &[u8]) -> String {
     let hash = hash("snapshot", &[bytes]);
     if bytes.len() <= 400 {

@@ -124,7 +124,9 @@ impl Relay {
     ) -> Result<Streaming<ServerFrame>, Status> {
         let unavailable = |error: &dyn std::fmt::Debug| {
             tracing::warn!(process = %to, ?error, "cannot forward a session");
-            Status::unavailable("the process that has this agency's jobs does not answer yet")
+            Status::unavailable(
+                "the aggregator process that runs this agency's jobs is not responding yet",
+            )
         };
         let (tls, target) = (TlsConnector::from(self.client.clone()), to.to_owned());
         let connect = tower::service_fn(move |_: Uri| {

@@ -81,8 +81,8 @@ pub async fn fetch(channel: Channel) -> Result<Roster, RosterError> {
 }
 
 impl RosterFingerprint {
-    /// Hashes the aggregator's key and, in the order of names, each member's name and key. Invitations and the time are left
-    /// out, because nothing is pinned for them.
+    /// Hashes the aggregator's key and each member's name and key, in name order. Pending invitations and the timestamp
+    /// are excluded, because they contain no key to pin.
     pub fn new(roster: &Roster) -> Self {
         let mut context = digest::Context::new(&digest::SHA256);
         context.update(HASH_LABEL);

@@ -62,6 +62,7 @@ impl Member {
     }
 
     pub(crate) fn parse(field: &'static str, text: String) -> Result<Self, WireError> {
+        // The extra characters allow for the `role/` prefix.
         const MAX: usize = MAX_NAME_CHARS + 16;
         let found = text.len();
         if !(1..=MAX).contains(&found) {

@@ -178,8 +178,8 @@ fn invalid_state_chunk_fields_are_named() {
     assert_eq!(rejected_server_field("state_chunk.later", index_out_of_range), "state_chunk.index");
     let too_many_chunks = with!(S::StateChunk, |m| m.count = MAX_STATE_CHUNKS + 1);
     assert_eq!(rejected_server_field("state_chunk", too_many_chunks), "state_chunk.count");
-    let missing = with!(S::StateChunk, |m| m.count = 0);
-    assert_eq!(rejected_server_field("state_chunk", missing), "state_chunk.count");
+    let zero_count = with!(S::StateChunk, |m| m.count = 0);
+    assert_eq!(rejected_server_field("state_chunk", zero_count), "state_chunk.count");
     let empty = with!(S::StateChunk, |m| m.data.clear());
     assert_eq!(rejected_server_field("state_chunk", empty), "state_chunk.data");
     let too_long = with!(S::StateChunk, |m| m.data = vec![0; MAX_STATE_CHUNK_BYTES + 1].into());

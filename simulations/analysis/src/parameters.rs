@@ -1,6 +1,7 @@
 //! Compares the parameters of models, which may take gigabytes.
 
-/// Whether both have the same length and the same bits, so that 0.0 differs from -0.0 and a NaN equals itself.
+/// Returns whether two parameter vectors are bit-identical. Unlike with `==`, 0.0 differs from -0.0 and a NaN equals
+/// itself.
 #[must_use]
 pub fn have_same_bits(first: &[f32], second: &[f32]) -> bool {
     first.len() == second.len() && first.iter().zip(second).all(|(a, b)| a.to_bits() == b.to_bits())

@@ -199,6 +199,7 @@ pub fn annotate_statement(
     Ok(annotated)
 }
 
+/// Runs the mechanism checks. Returns the lower bound on epsilon at the job's sampling rate and delta.
 fn check_mechanism(
     runner: &mut Runner<'_>,
     checks: &mut Vec<Check>,

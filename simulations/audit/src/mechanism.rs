@@ -43,8 +43,8 @@ pub trait Mechanism {
     ) -> Result<Lanes, SimulationError>;
 }
 
-/// Randomness of one node in one release. Different values are different keys of ChaCha20, so all
-/// releases of an audit are independent, and the same audit can be run again.
+/// Identifies the randomness of one node in one release (one noisy sum). Each value gives a different ChaCha20 key, so
+/// an audit's releases are independent and reproducible.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seed {
     /// Seed of the audit.

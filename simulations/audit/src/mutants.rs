@@ -152,6 +152,7 @@ impl MutantPipeline {
         let Some(rotation) = call.operation.rotation(call.state.completed) else {
             return self.pipeline.vector(call, trainer);
         };
+        // The arbitrary offset gives this draw its own key.
         let key = Seed { neighbour: call.seed.neighbour + 55, ..call.seed }.key();
         let draw = SecretRng::danger_deterministic(key).next_u64() >> 11;
         let draw = draw as f64 / (1_u64 << 53) as f64;
@@ -220,6 +221,7 @@ impl Mechanism for MutantPipeline {
             Mutant::AlwaysIn => self.pipeline.vector(&unsampled_call, trainer),
             Mutant::FixedSize => {
                 let size = call.operation.sampling_rate() * call.data.len() as f64;
+                // The arbitrary offset gives this draw its own key.
                 let key = Seed { neighbour: seed.neighbour + 99, ..seed }.key();
                 let fault = Fault::Draw(size.round() as usize, key);
                 self.with_trainer(&unsampled_call, trainer, fault)

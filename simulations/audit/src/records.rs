@@ -45,7 +45,7 @@ impl Record {
         Self { cells: (0..inputs).map(cell).collect(), positive }
     }
 
-    /// The same record with the other label: its gradient points the other way.
+    /// Returns this record with the opposite label, which reverses its gradient.
     #[must_use]
     pub fn opposite(&self) -> Self {
         Self { cells: self.cells.clone(), positive: !self.positive }

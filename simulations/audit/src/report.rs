@@ -162,7 +162,7 @@ impl fmt::Display for Report {
         writeln!(
             f,
             "One release: {} coordinates, noise multiplier {:.3} from {} noise shares, sampling rate {}; the \
-             accountant says epsilon {:.3} at delta {:e}",
+             accountant computes epsilon {:.3} at delta {:e}",
             c.dimension,
             c.noise_multiplier,
             c.honest_survivors,

@@ -12,7 +12,7 @@ use super::moments::{CorrelationSums, Moments};
 use super::records::{Record, norm};
 use super::report::Check;
 use super::setting::{Setting, Subject, audit_rng};
-use super::statistics::{chi_square_p, gaussian_epsilon, normal_limit};
+use super::statistics::{chi_square_p, gaussian_epsilon, normal_critical_value};
 use super::{AUDIT_DELTA, CONFIDENCE, Effort, SIGNIFICANCE_PER_CHECK};
 
 /// A noise multiplier small enough for the sum to be read through the noise.
@@ -111,6 +111,7 @@ impl Runner<'_> {
         let (canary, gradient) = setting.canary(&mut rng)?;
         let random_records =
             (0..BACKGROUND_RECORDS).map(|_| setting.extreme_record(&mut rng)).collect();
+        // The other records are absent, oppose the canary's gradient, equal the canary, or are random.
         let backgrounds = [
             ("alone", Vec::new()),
             ("against", vec![canary.opposite(); BACKGROUND_RECORDS]),
@@ -223,6 +224,7 @@ impl Runner<'_> {
         Ok(Check::within("sensitivity.rounded", measured, None, Some(1.0), description))
     }
 
+    /// Checks that the canary moves the mean of many releases by no more than the planned bound.
     fn check_mean_shift(
         &mut self,
         setting: &mut Setting,
@@ -259,7 +261,8 @@ impl Runner<'_> {
         let standard_error = (2.0 * dimension * residual_variance * residual_variance
             + 4.0 * bound * bound * residual_variance)
             .sqrt();
-        let slack = normal_limit(SIGNIFICANCE_PER_CHECK) * standard_error / (bound * bound);
+        let slack =
+            normal_critical_value(SIGNIFICANCE_PER_CHECK) * standard_error / (bound * bound);
         let measured = squared.max(0.0).sqrt() / bound;
         let description = if self.subject.is_compact() {
             "L2 shift caused by the canary, divided by the clip norm"
@@ -296,6 +299,7 @@ impl Runner<'_> {
         Ok(worlds)
     }
 
+    /// Compares empirical lower bounds with the accountant's epsilon. Returns the bound at the job's delta.
     fn check_epsilon(
         &self,
         checks: &mut Vec<Check>,
@@ -345,7 +349,8 @@ fn fitted_shift(worlds: &Worlds) -> f64 {
 fn noise_checks(setting: &Setting, moments: &Moments) -> [Check; 3] {
     let (variance, degrees_of_freedom) = moments.variance();
     let planned = setting.noise_sd().powi(2);
-    let tolerance = normal_limit(SIGNIFICANCE_PER_CHECK) * (2.0 / degrees_of_freedom).sqrt();
+    let tolerance =
+        normal_critical_value(SIGNIFICANCE_PER_CHECK) * (2.0 / degrees_of_freedom).sqrt();
     // Rounding adds a variance of at most 1/4 per node.
     let rounding = setting.honest_nodes as f64 * 0.25 / planned;
     [

@@ -21,10 +21,10 @@ const MIN_EXPECTED_PER_BIN: f64 = 50.0;
 /// Approximate number of bins per standard deviation.
 const BINS_PER_SIGMA: f64 = 8.0;
 
-/// Remainders modulo this are uniform for sigma >= 100, to 1e-20.
+/// Modulus for the uniformity test. For sigma >= 100, the remainders of the draws are uniform to within 1e-20.
 const MODULUS: i64 = 64;
 
-/// All checks of the sampler for one sigma, over `draws` draws.
+/// Runs all goodness-of-fit checks on `draws` samples with the given sigma.
 ///
 /// # Errors
 /// If there is no sampler for this sigma.
@@ -74,7 +74,7 @@ pub(super) fn fit(sigma: f64, draws: u64, draw: &mut dyn FnMut() -> i64) -> Vec<
             format!("p-value of the histogram, {} bins, {draws} draws", counts.len()),
         ),
         Check::p_value(name("mean"), normal_p(sum / n.sqrt()), "p-value of the mean"),
-        // The fourth moment of a discrete Gaussian this wide is that of the normal law.
+        // The fourth moment of a discrete Gaussian this wide is that of the normal distribution.
         Check::p_value(
             name("variance"),
             normal_p((squares - n) / (2.0 * n).sqrt()),

@@ -182,8 +182,8 @@ fn centred(included: bool, q: f64) -> f64 {
     f64::from(u8::from(included)) - q
 }
 
-/// Chi-square p-value of batch sizes against the binomial law; neighbouring sizes share a bin where
-/// few are expected.
+/// Returns the chi-square p-value of the batch sizes against the binomial distribution. Adjacent sizes with small
+/// expected counts share a bin.
 fn sizes_p(counts: &[u64], background: u64, q: f64) -> f64 {
     let Ok(binomial) = Binomial::new(q, background) else { return 0.0 };
     let total = counts.iter().sum::<u64>() as f64;

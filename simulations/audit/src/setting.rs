@@ -23,8 +23,8 @@ const EXTREME_Z_SCORE: f32 = 6.0;
 /// Number of extreme records from which the canary is chosen.
 const CANDIDATES: usize = 64;
 
-/// Maximum clip norm of the probe model: its canaries' gradients have a norm of about 3 and must be
-/// clipped. The scale follows from the clip norm, so noise over sensitivity does not depend on it.
+/// Maximum clip norm of the probe model, a synthetic logistic regression. Its canaries' gradients have a norm of about
+/// 3 and must be clipped. The ratio of noise to sensitivity does not depend on the clip norm.
 const MAX_PROBE_CLIP_NORM: f64 = 1.0;
 
 /// Resolution (integer units per root-mean-square coordinate) for reading a sum through compact encoding. It equals
@@ -87,7 +87,7 @@ impl Subject {
         Self::new(&job, &self.declared, self.trainer)
     }
 
-    /// Whether its vectors are in compact encoding.
+    /// Returns whether the job uses compact encoding (a random rotation followed by coarse rounding).
     #[must_use]
     pub fn is_compact(&self) -> bool {
         self.job.privacy.compact.is_some()
@@ -113,7 +113,7 @@ impl Subject {
         self.trainer
     }
 
-    /// The training release as the job's plan has it.
+    /// Returns the planned release of a training round.
     #[must_use]
     pub fn release(&self) -> &Release {
         &self.release

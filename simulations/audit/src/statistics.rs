@@ -7,13 +7,13 @@ use statrs::distribution::{Beta, ChiSquared, ContinuousCDF, Normal};
 /// Two-sided p-value of a standard normal statistic; 0 for one that is not a number.
 #[must_use]
 pub fn normal_p(z: f64) -> f64 {
-    if z.is_nan() { 0.0 } else { 2.0 * upper_normal(z.abs()) }
+    if z.is_nan() { 0.0 } else { 2.0 * normal_upper_tail(z.abs()) }
 }
 
-/// Two-sided p-value of a chi-square statistic with `freedom` degrees of freedom; 0 for NaN.
+/// Returns the two-sided p-value of a chi-square statistic, or 0 for NaN.
 #[must_use]
-pub fn chi_square_p(statistic: f64, freedom: f64) -> f64 {
-    match ChiSquared::new(freedom) {
+pub fn chi_square_p(statistic: f64, degrees_of_freedom: f64) -> f64 {
+    match ChiSquared::new(degrees_of_freedom) {
         Ok(distribution) if statistic >= 0.0 => {
             (2.0 * distribution.sf(statistic).min(distribution.cdf(statistic))).min(1.0)
         }
@@ -23,8 +23,8 @@ pub fn chi_square_p(statistic: f64, freedom: f64) -> f64 {
 
 /// One-sided p-value of a chi-square statistic: how often a fit is as bad as this or worse.
 #[must_use]
-pub fn chi_square_upper_p(statistic: f64, freedom: f64) -> f64 {
-    match ChiSquared::new(freedom) {
+pub fn chi_square_upper_p(statistic: f64, degrees_of_freedom: f64) -> f64 {
+    match ChiSquared::new(degrees_of_freedom) {
         Ok(distribution) if statistic >= 0.0 => distribution.sf(statistic),
         _ => 0.0,
     }
@@ -32,7 +32,7 @@ pub fn chi_square_upper_p(statistic: f64, freedom: f64) -> f64 {
 
 /// Returns the two-sided critical value of the standard normal distribution at level `significance`.
 #[must_use]
-pub fn normal_limit(significance: f64) -> f64 {
+pub fn normal_critical_value(significance: f64) -> f64 {
     -normal_quantile(significance / 2.0)
 }
 
@@ -61,7 +61,7 @@ pub fn probability_at_least(hits: u64, trials: u64, alpha: f64) -> f64 {
         .map_or(0.0, |distribution| distribution.inverse_cdf(alpha))
 }
 
-/// Upper confidence bound of a probability, as [`probability_at_least`].
+/// Returns the Clopper-Pearson upper confidence bound, the counterpart of [`probability_at_least`].
 #[must_use]
 pub fn probability_at_most(hits: u64, trials: u64, alpha: f64) -> f64 {
     if hits >= trials {
@@ -90,12 +90,14 @@ pub fn gaussian_epsilon(mu: f64, q: f64, delta: f64) -> f64 {
     high
 }
 
+/// Returns the exact delta at `epsilon`, the larger of those for adding and for removing a record.
 fn gaussian_delta(mu: f64, q: f64, epsilon: f64) -> f64 {
     let exp_epsilon = epsilon.exp();
     // The likelihood ratio 1 - q + q exp(mu x - mu^2 / 2) equals `ratio` at x.
     let threshold_for = |ratio: f64| ((ratio - 1.0 + q) / q).ln() / mu + mu / 2.0;
     let x = threshold_for(exp_epsilon);
-    let delta_for_addition = (1.0 - q - exp_epsilon) * upper_normal(x) + q * upper_normal(x - mu);
+    let delta_for_addition =
+        (1.0 - q - exp_epsilon) * normal_upper_tail(x) + q * normal_upper_tail(x - mu);
     if 1.0 / exp_epsilon <= 1.0 - q {
         return delta_for_addition;
     }
@@ -105,7 +107,7 @@ fn gaussian_delta(mu: f64, q: f64, epsilon: f64) -> f64 {
     delta_for_addition.max(cdf_without_record - exp_epsilon * cdf_with_record)
 }
 
-fn upper_normal(x: f64) -> f64 {
+fn normal_upper_tail(x: f64) -> f64 {
     normal_cdf(-x)
 }
 
@@ -133,7 +135,7 @@ mod tests {
     fn p_values_match_statistical_tables() {
         assert!((normal_p(1.959964) - 0.05).abs() < 1e-6);
         assert!((chi_square_upper_p(18.307, 10.0) - 0.05).abs() < 1e-5);
-        assert!((normal_limit(0.05) - 1.959964).abs() < 1e-6);
+        assert!((normal_critical_value(0.05) - 1.959964).abs() < 1e-6);
         assert!((normal_p(6.0) / 1.9732e-9 - 1.0).abs() < 1e-3);
         assert_eq!((normal_p(f64::NAN), chi_square_p(f64::NAN, 3.0)), (0.0, 0.0));
         assert!(

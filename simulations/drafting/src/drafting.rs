@@ -62,6 +62,7 @@ impl Drafting<'_> {
         if options.keep_all && rows < TINY_TABLE_ROWS && roles.person.is_none() {
             threshold.min_persons = 1;
         }
+        // The first model family is boosted trees.
         let is_for_trees = family == FAMILIES[0];
         let context = Context { outcomes: &outcomes, threshold, is_for_trees, keeps_leaks: false };
         let (features, left_out) = self.features(context)?;

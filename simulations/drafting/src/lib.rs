@@ -139,7 +139,7 @@ fn draft_prediction(
     let tables = drafting.plan.tables(&options.tables, &names);
     tables.check().map_err(|problem| {
         drafting.table_error(&format!(
-            "too many rare classes or words to leave out; clean the table first ({problem})"
+            "too many rare classes or non-numeric values to leave out; clean the table first ({problem})"
         ))
     })?;
     let (feature_count, excluded_count) = (draft.features.len(), draft.left_out.len());

@@ -19,6 +19,7 @@ pub fn stream(seed: u64, purpose: &str, indices: &[u64]) -> ChaCha20Rng {
 
 /// Uniform in `[0, 1)`.
 pub fn uniform(rng: &mut ChaCha20Rng) -> f64 {
+    // The top 53 bits fill the significand of an `f64`.
     (rng.next_u64() >> 11) as f64 / (1u64 << 53) as f64
 }
 
@@ -149,7 +150,8 @@ mod tests {
         }
     }
 
-    /// Means are the parameters over their sum A, variances `m (1 - m) / (A + 1)`.
+    /// Each component has mean `m = parameter / A` and variance `m (1 - m) / (A + 1)`, where A is the sum of the
+    /// parameters.
     #[test]
     fn dirichlet_has_the_expected_mean_and_variance() {
         let mut rng = stream(5, "test", &[]);

@@ -25,19 +25,20 @@ pub struct Source {
 /// Reads the four tables out of the archive, whose digest has been verified.
 pub fn read(archive: &Path) -> Result<Source> {
     let [flights, weather, planes, airports] =
-        members(archive, ["flights.csv.zip", "weather.csv", "planes.csv", "airports.csv"])?;
+        extract_members(archive, ["flights.csv.zip", "weather.csv", "planes.csv", "airports.csv"])?;
     Ok(Source { flights: unzip(flights)?, weather, planes, airports })
 }
 
 /// Extracts the members of a gzipped tar whose paths end with `names`.
-pub fn members<const N: usize>(archive: &Path, names: [&str; N]) -> Result<[Vec<u8>; N]> {
-    let damaged = || format!("{} is damaged", archive.display());
+pub fn extract_members<const N: usize>(archive: &Path, names: [&str; N]) -> Result<[Vec<u8>; N]> {
+    let damaged_message = || format!("{} is damaged", archive.display());
     let mut found = names.map(|_| Vec::new());
     let mut tar = tar::Archive::new(GzDecoder::new(files::open(archive)?));
-    for entry in tar.entries().with_context(damaged)? {
-        let mut entry = entry.with_context(damaged)?;
-        let path = entry.path().with_context(damaged)?.into_owned();
-        if let Some((name, bytes)) = names.iter().zip(&mut found).find(|one| path.ends_with(one.0))
+    for entry in tar.entries().with_context(damaged_message)? {
+        let mut entry = entry.with_context(damaged_message)?;
+        let path = entry.path().with_context(damaged_message)?.into_owned();
+        if let Some((name, bytes)) =
+            names.iter().zip(&mut found).find(|member| path.ends_with(member.0))
         {
             entry.read_to_end(bytes).with_context(|| format!("cannot read {name}"))?;
         }
@@ -92,7 +93,7 @@ mod tests {
         let source = read(&path).unwrap();
         assert_eq!((&source.flights[..], &source.weather[..]), (&b"F"[..], &b"W"[..]));
         assert_eq!((&source.planes[..], &source.airports[..]), (&b"P"[..], &b"A"[..]));
-        assert_eq!(members(&path, ["p/data/planes.csv"]).unwrap(), [b"P".to_vec()]);
-        assert!(members(&path, ["p/c"]).unwrap_err().to_string().contains("no p/c"));
+        assert_eq!(extract_members(&path, ["p/data/planes.csv"]).unwrap(), [b"P".to_vec()]);
+        assert!(extract_members(&path, ["p/c"]).unwrap_err().to_string().contains("no p/c"));
     }
 }

@@ -15,12 +15,12 @@ use crate::files;
 pub struct Cache(PathBuf);
 
 impl Cache {
-    /// `${XDG_CACHE_HOME:-~/.cache}/tributary`.
+    /// Locates the cache at `${XDG_CACHE_HOME:-~/.cache}/tributary`.
     ///
     /// # Errors
     /// If neither variable is set to a full path.
     pub fn locate() -> Result<Self> {
-        folder(env::var_os("XDG_CACHE_HOME"), env::var_os("HOME")).map(Self)
+        resolve_cache_folder(env::var_os("XDG_CACHE_HOME"), env::var_os("HOME")).map(Self)
     }
 
     /// Creates a cache in the given folder.
@@ -64,24 +64,25 @@ impl Cache {
         (name, sha256): (&str, &str),
         fetch: impl FnOnce(&Path) -> Result<PathBuf>,
     ) -> Result<PathBuf> {
-        let (cached, work) = (self.0.join(name), self.0.join(format!("{name}.partial")));
+        let (cached, work_dir) = (self.0.join(name), self.0.join(format!("{name}.partial")));
         if !has_digest(&cached, sha256) {
-            files::remove_folder(&work)?;
-            files::make_folder(&work)?;
-            let fetched = fetch(&work)?;
+            files::remove_folder(&work_dir)?;
+            files::make_folder(&work_dir)?;
+            let fetched = fetch(&work_dir)?;
             ensure!(
                 has_digest(&fetched, sha256),
                 "{name} does not have the pinned SHA-256 {sha256}"
             );
             files::rename(&fetched, &cached)?;
-            files::remove_folder(&work)?;
+            files::remove_folder(&work_dir)?;
         }
         Ok(cached)
     }
 }
 
-/// A relative `XDG_CACHE_HOME` is ignored, as its specification demands.
-fn folder(xdg: Option<OsString>, home: Option<OsString>) -> Result<PathBuf> {
+/// Returns the cache folder for the given values of `XDG_CACHE_HOME` and `HOME`. A relative path is ignored, as the XDG
+/// specification requires.
+fn resolve_cache_folder(xdg: Option<OsString>, home: Option<OsString>) -> Result<PathBuf> {
     let xdg = xdg.map(PathBuf::from).filter(|p| p.is_absolute());
     let home = home.map(PathBuf::from).filter(|p| p.is_absolute());
     match (xdg, home) {
@@ -98,10 +99,19 @@ mod tests {
     #[test]
     fn cache_follows_xdg_then_home() {
         let path = |text: &str| Some(OsString::from(text));
-        assert_eq!(folder(path("/x"), path("/h")).unwrap(), Path::new("/x/tributary"));
-        assert_eq!(folder(None, path("/h")).unwrap(), Path::new("/h/.cache/tributary"));
-        assert_eq!(folder(path("x"), path("/h")).unwrap(), Path::new("/h/.cache/tributary"));
-        assert!(folder(None, None).is_err());
+        assert_eq!(
+            resolve_cache_folder(path("/x"), path("/h")).unwrap(),
+            Path::new("/x/tributary")
+        );
+        assert_eq!(
+            resolve_cache_folder(None, path("/h")).unwrap(),
+            Path::new("/h/.cache/tributary")
+        );
+        assert_eq!(
+            resolve_cache_folder(path("x"), path("/h")).unwrap(),
+            Path::new("/h/.cache/tributary")
+        );
+        assert!(resolve_cache_folder(None, None).is_err());
     }
 
     #[test]
@@ -120,8 +130,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (cache, digest) = (Cache::at(dir.path()), crate::digest::sha256_bytes(b"right"));
         let get = |content: &str| {
-            let fetch =
-                |work: &Path| files::write(&work.join("x"), content).map(|()| work.join("x"));
+            let fetch = |work_dir: &Path| {
+                files::write(&work_dir.join("x"), content).map(|()| work_dir.join("x"))
+            };
             cache.fetch_pinned(("file", &digest), fetch)
         };
         assert!(get("wrong").unwrap_err().to_string().contains("pinned SHA-256"));

@@ -1,5 +1,5 @@
-//! Just enough calendar: day of the year, day of the week, US daylight saving time, the hour
-//! before. Gregorian, local time.
+//! Gregorian calendar arithmetic in local time: day of the year, day of the week, US daylight saving time and the
+//! previous hour.
 
 /// A calendar date. The field order makes the derived ordering chronological.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

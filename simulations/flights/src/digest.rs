@@ -19,7 +19,7 @@ pub fn sha256_bytes(bytes: &[u8]) -> String {
     format!("{:x}", Sha256::digest(bytes))
 }
 
-/// Whether a file is there with this SHA-256.
+/// Returns whether the file exists and has this SHA-256.
 pub fn has_digest(path: &Path, sha256: &str) -> bool {
     sha256_file(path).is_ok_and(|found| found == sha256)
 }

@@ -56,11 +56,15 @@ impl<'a> Congestion<'a> {
 
 /// The cells of a flight in the order of [`crate::columns::COLUMNS`]; none if it was cancelled or
 /// diverted and so has no arrival delay. Missing values are empty cells.
-pub fn row(flight: &Flight, tables: &Tables, congestion: &Congestion<'_>) -> Option<Vec<String>> {
+pub fn joined_row(
+    flight: &Flight,
+    tables: &Tables,
+    congestion: &Congestion<'_>,
+) -> Option<Vec<String>> {
     let late = flight.arrival_delay? > LATE_AFTER_MINUTES;
     let hour = flight.departure / 60;
-    let (day_before, hour_before) = previous_hour(flight.date, hour as u8);
-    let weather = tables.weather.get(&(flight.origin.clone(), day_before, hour_before));
+    let (weather_date, weather_hour) = previous_hour(flight.date, hour as u8);
+    let weather = tables.weather.get(&(flight.origin.clone(), weather_date, weather_hour));
     let plane = tables.planes.get(&flight.tail).cloned().unwrap_or_default();
     let age = plane.year.and_then(|year_built| flight.date.year.checked_sub(year_built));
     let origin = flight.origin.as_str();
@@ -89,10 +93,12 @@ pub fn row(flight: &Flight, tables: &Tables, congestion: &Congestion<'_>) -> Opt
 /// Returns the scheduled minutes from gate to gate, in `[0, 1440)`: the difference of the local times, corrected for
 /// the time zone difference on the day of departure.
 fn block_minutes(flight: &Flight, airports: &HashMap<String, Airport>) -> Option<i32> {
-    let summer = flight.date.us_daylight_saving();
+    let is_daylight_saving = flight.date.us_daylight_saving();
     let offset = |code: &str| {
         let airport = airports.get(code)?;
-        Some(airport.utc_offset + if summer && airport.daylight_saving { 60 } else { 0 })
+        Some(
+            airport.utc_offset + if is_daylight_saving && airport.daylight_saving { 60 } else { 0 },
+        )
     };
     let zone_difference = offset(&flight.dest)? - offset(&flight.origin)?;
     let local_time_difference = i32::from(flight.arrival) - i32::from(flight.departure);

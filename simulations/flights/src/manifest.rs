@@ -24,8 +24,8 @@ pub fn write(dir: &Path) -> Result<String> {
 /// Returns whether every file in the manifest exists with its digest. An empty or missing manifest gives false.
 pub fn is_intact(dir: &Path) -> bool {
     let text = fs::read_to_string(dir.join(NAME)).unwrap_or_default();
-    let fits = |(digest, file): (&str, &str)| has_digest(&dir.join(file), digest);
-    !text.is_empty() && text.lines().all(|line| line.split_once("  ").is_some_and(fits))
+    let matches_digest = |(digest, file): (&str, &str)| has_digest(&dir.join(file), digest);
+    !text.is_empty() && text.lines().all(|line| line.split_once("  ").is_some_and(matches_digest))
 }
 
 #[cfg(test)]

@@ -71,7 +71,10 @@ pub fn download(
     check_cancelled()?;
     if !status.success() {
         let output = fs::read(&log_path).unwrap_or_default();
-        bail!("{}", advice(package, &output_tail(&String::from_utf8_lossy(&output))));
+        bail!(
+            "{}",
+            download_failure_message(package, &output_tail(&String::from_utf8_lossy(&output)))
+        );
     }
     find_verified_file(package, &dest)
 }
@@ -111,7 +114,7 @@ fn find_verified_file(package: &Package, dest: &Path) -> Result<PathBuf> {
     )
 }
 
-fn advice(package: &Package, output: &str) -> String {
+fn download_failure_message(package: &Package, output: &str) -> String {
     format!(
         "pip could not download {}. Its last output:\n\
          {output}\n\
@@ -180,7 +183,7 @@ mod tests {
 
     #[test]
     fn advice_names_the_variable_and_no_host() {
-        let advice = advice(&WHEEL, "    ERROR: none");
+        let advice = download_failure_message(&WHEEL, "    ERROR: none");
         assert!(advice.contains("PIP_INDEX_URL") && !advice.contains("://"), "{advice}");
     }
 

@@ -81,7 +81,7 @@ pub fn prepare(cache: &Cache, out: &Path, check_cancelled: CancelCheck) -> Resul
     Ok(())
 }
 
-/// Whether the prepared data is there and every file has the digest that the manifest names.
+/// Returns whether the prepared data exists and every file has the digest that the manifest lists.
 fn is_ready(out: &Path) -> bool {
     let manifest = fs::read(out.join(manifest::NAME)).unwrap_or_default();
     sha256_bytes(&manifest) == MANIFEST_SHA256 && manifest::is_intact(out)

@@ -138,6 +138,7 @@ fn weather(text: &[u8]) -> Result<HashMap<(String, Date, u8), Weather>> {
     for_each(("weather.csv", text), columns, |[origin, year, month, day, hour, rest @ ..]| {
         let date = date(year.required()?, month.required()?, day.required()?)?;
         let mut cells = rest.map(Cell::text);
+        // Replace `wind_dir`, in degrees, by its compass sector.
         cells[3] = wind_sector(rest[3].optional()?).to_owned();
         weather.entry((origin.text(), date, hour.required()?)).or_insert(cells);
         Ok(())
@@ -158,7 +159,8 @@ fn airports(text: &[u8]) -> Result<HashMap<String, Airport>> {
     let atlantic = Airport { utc_offset: -240, daylight_saving: false };
     let mut airports = HashMap::from(ATLANTIC.map(|code| (code.to_owned(), atlantic)));
     for_each(("airports.csv", text), ["faa", "tz", "dst"], |[faa, tz, dst]| {
-        // The UTC offset is in whole hours for every US airport. For some others it is missing or fractional.
+        // The UTC offset is in whole hours for every US airport. For some others it is missing or fractional. A `dst`
+        // of "A" means US daylight saving time.
         if let Some(hours) = tz.optional::<f64>()? {
             let (utc_offset, daylight_saving) = ((hours * 60.0) as i32, dst.text() == "A");
             airports.insert(faa.text(), Airport { utc_offset, daylight_saving });

@@ -1,4 +1,4 @@
-//! Writing the silos, the test table and the dictionary of columns.
+//! Writes each carrier's training table, the common test table and the data dictionary.
 
 use std::fs::File;
 use std::path::Path;
@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use csv::Writer;
 
 use crate::columns::COLUMNS;
-use crate::join::{Congestion, Split, row};
+use crate::join::{Congestion, Split, joined_row};
 use crate::tables::Tables;
 use crate::{CancelCheck, files};
 
@@ -44,7 +44,7 @@ pub fn write(
         let Some((_, silo, rows)) = train.iter_mut().find(|(c, ..)| **c == flight.carrier) else {
             continue;
         };
-        let Some(cells) = row(flight, tables, &congestion) else { continue };
+        let Some(cells) = joined_row(flight, tables, &congestion) else { continue };
         match Split::for_date(flight.date) {
             Split::Test => {
                 test.write_record(&cells).context("cannot write test.csv")?;

@@ -51,7 +51,7 @@ pub struct Options {
     /// Seed for sampling.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
-    /// Folder with the tokenizer and the base model [default: that of the run, or of the model].
+    /// Folder with the tokenizer and the base model [default: the run's assets folder, or the model's folder].
     #[arg(long, value_name = "DIR")]
     pub assets: Option<PathBuf>,
 }
@@ -72,12 +72,13 @@ pub struct GeneratedTexts {
 pub fn run(options: &Options, trainer: TrainerKind) -> Result<GeneratedTexts, SimulationError> {
     let path =
         if options.model.is_dir() { options.model.join(MODEL) } else { options.model.clone() };
-    let refuse = |problem: String| SimulationError::Results { path: path.clone(), problem };
-    let (model, parameters) = read_with_description(&path).map_err(|e| refuse(e.to_string()))?;
+    let make_error = |problem: String| SimulationError::Results { path: path.clone(), problem };
+    let (model, parameters) =
+        read_with_description(&path).map_err(|e| make_error(e.to_string()))?;
     let is_decoder =
         matches!(model.model, ModelSpec::Decoder(_)) || model.model.tunes_language_model();
     let Some(text) = model.data.text.as_ref().filter(|_| is_decoder) else {
-        return Err(refuse(
+        return Err(make_error(
             "cannot generate text: only a language model that predicts the next token can".into(),
         ));
     };
@@ -85,13 +86,14 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<GeneratedTexts, Si
         return Err(SimulationError::Settings("--temperature: must be between 0 and 100".into()));
     }
     let assets = assets(options, &path, &model)?;
-    let prompt_encoder = PromptEncoder::open(text, &assets).map_err(|e| refuse(e.to_string()))?;
+    let prompt_encoder =
+        PromptEncoder::open(text, &assets).map_err(|e| make_error(e.to_string()))?;
     let question = prompt_tokens(options, &prompt_encoder, text)?;
     let specs = (&model.model, &model.data);
     let mut trainer = trainers::make(trainer, specs, &assets)?;
-    let detokenizer = Detokenizer::open(text, &assets).map_err(|e| refuse(e.to_string()))?;
+    let detokenizer = Detokenizer::open(text, &assets).map_err(|e| make_error(e.to_string()))?;
     let has_encoder =
-        matches!(&model.model, ModelSpec::Transformers(own) if own.task() == Task::Seq2seq);
+        matches!(&model.model, ModelSpec::Transformers(value) if value.task() == Task::Seq2seq);
     let mut generate_text = |parameters: &[f32]| {
         let tokens = generate_tokens(
             trainer.as_mut(),
@@ -100,10 +102,10 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<GeneratedTexts, Si
             (text, has_encoder),
             options,
         )?;
-        let text = detokenizer.decode(&tokens).map_err(|e| refuse(e.to_string()))?;
+        let text = detokenizer.decode(&tokens).map_err(|e| make_error(e.to_string()))?;
         // The model is untrusted, so remove control characters before printing its output.
-        let own = text.strip_prefix(' ').filter(|_| options.text.is_none()).unwrap_or(&text);
-        let printable = own.chars().filter(|c| *c == '\n' || is_printable(*c));
+        let value = text.strip_prefix(' ').filter(|_| options.text.is_none()).unwrap_or(&text);
+        let printable = value.chars().filter(|c| *c == '\n' || is_printable(*c));
         Ok::<String, SimulationError>(printable.collect())
     };
     let tuned = generate_text(&parameters)?;
@@ -120,22 +122,24 @@ fn prompt_tokens(
     prompt_encoder: &PromptEncoder,
     text: &TextSpec,
 ) -> Result<Vec<u32>, SimulationError> {
-    let refuse = |problem: &str| SimulationError::Settings(problem.to_owned());
+    let make_error = |problem: &str| SimulationError::Settings(problem.to_owned());
     let given = options.question.as_ref().or(options.text.as_ref());
-    let invalid = |error| refuse(&format!("--messages: {error}"));
+    let invalid = |error| make_error(&format!("--messages: {error}"));
     let messages = match &options.messages {
         Some(json) => parse_messages(json.as_bytes()).map_err(invalid)?,
         None => given.map(|text| (ChatRole::User, text.clone())).into_iter().collect(),
     };
     if text.conversation.is_some() && messages.is_empty() {
-        return Err(refuse("this model learned conversations: give --question or --messages"));
+        return Err(make_error(
+            "this model was trained on conversations: give --question or --messages",
+        ));
     }
     if let Some(tokens) = prompt_encoder.encode_conversation(&messages) {
         return tokens.map_err(invalid);
     }
     if options.messages.is_some() {
-        return Err(refuse(
-            "--messages: this model did not learn conversations; give --question or --ask",
+        return Err(make_error(
+            "--messages: this model was not trained on conversations; give --question or --ask",
         ));
     }
     Ok(match (given, prompt_encoder.columns()) {
@@ -169,15 +173,15 @@ fn assets(
 
 /// The texts of a prompt's columns, in their order.
 fn prompt_values(columns: &[String], given: &[String]) -> Result<Vec<String>, SimulationError> {
-    let refuse = |problem: String| Err(SimulationError::Settings(format!("--ask: {problem}")));
+    let make_error = |problem: String| Err(SimulationError::Settings(format!("--ask: {problem}")));
     let pairs: Vec<(&str, &str)> = given.iter().filter_map(|text| text.split_once('=')).collect();
     if pairs.len() != given.len() {
-        return refuse("expected COLUMN=TEXT, once for each column".to_owned());
+        return make_error("expected COLUMN=TEXT, once for each column".to_owned());
     }
     if let Some((unknown, _)) =
         pairs.iter().find(|(name, _)| !columns.iter().any(|column| column == name))
     {
-        return refuse(format!(
+        return make_error(format!(
             "the model's prompt has no {unknown:?}; it has {}",
             columns.join(", ")
         ));
@@ -186,13 +190,14 @@ fn prompt_values(columns: &[String], given: &[String]) -> Result<Vec<String>, Si
         pairs.iter().find(|(name, _)| name == column).map(|(_, text)| (*text).to_owned())
     };
     match columns.iter().find(|column| find(column).is_none()) {
-        Some(missing) => refuse(format!(
+        Some(missing) => make_error(format!(
             "the model's prompt asks for {missing:?}, as in --ask \"{missing}=...\""
         )),
         None => Ok(columns.iter().filter_map(find).collect()),
     }
 }
 
+/// Continues `question` until the model writes `end_tokens` or reaches the token limit, and returns the new tokens.
 fn generate_tokens(
     trainer: &mut dyn Trainer,
     parameters: &[f32],
@@ -243,6 +248,7 @@ pub(crate) fn sample_token(logits: &[f32], temperature: f64, rng: &mut impl RngC
     }
     let weight = |logit: &f32| (f64::from(logit - max_logit) / temperature).exp();
     let total: f64 = logits.iter().map(weight).sum();
+    // The top 53 random bits give a uniform `f64` in [0, 1).
     let mut remaining_weight = (rng.next_u64() >> 11) as f64 / (1u64 << 53) as f64 * total;
     for (token, logit) in logits.iter().enumerate() {
         remaining_weight -= weight(logit);

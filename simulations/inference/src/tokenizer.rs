@@ -32,7 +32,7 @@ pub struct Options {
     #[arg(long, value_name = "N", default_value_t = 1024,
         value_parser = clap::value_parser!(u32).range(i64::from(MIN_VOCABULARY)..=i64::from(MAX_VOCABULARY)))]
     pub vocabulary: u32,
-    /// Tokens that the model generates: more of them cover rare pairs better.
+    /// Number of tokens that the model generates as training text. A larger sample covers rare byte pairs better.
     #[arg(long, value_name = "N", default_value = "200000", value_parser = whole_size)]
     pub sample: usize,
     /// Seed of the generated texts.
@@ -75,10 +75,10 @@ pub fn run(
     let model_folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let detokenizer = Detokenizer::open(text, &Assets::new(model_folder.unwrap_or(Path::new("."))));
     let detokenizer = detokenizer.map_err(|e| refuse(e.to_string()))?;
-    let end = detokenizer.separator();
-    let tokens = generate_corpus((&model, &parameters, end), options, progress);
+    let separator_token = detokenizer.separator();
+    let tokens = generate_corpus((&model, &parameters, separator_token), options, progress);
     let tokens = tokens.map_err(SimulationError::Trainer)?;
-    let texts = tokens.iter().flat_map(|tokens| tokens.split(|token| *token == end));
+    let texts = tokens.iter().flat_map(|tokens| tokens.split(|token| *token == separator_token));
     let texts: Result<Vec<_>, _> = texts.map(|tokens| detokenizer.decode(tokens)).collect();
     let mut texts = texts.map_err(|e| refuse(e.to_string()))?;
     texts.retain(|text| !text.is_empty());
@@ -101,14 +101,14 @@ fn generate_corpus(
     progress: &dyn Fn(usize),
 ) -> Result<Vec<Vec<u32>>, String> {
     let context = model.data.input_width().saturating_sub(1).max(1);
-    let parts = options.sample.div_ceil(context * BATCH_SIZE).max(1);
-    let write = |part: usize| {
-        let mut rng = ChaCha20Rng::seed_from_u64(options.seed << 32 | part as u64);
+    let batch_count = options.sample.div_ceil(context * BATCH_SIZE).max(1);
+    let generate_batch = |batch_index: usize| {
+        let mut rng = ChaCha20Rng::seed_from_u64(options.seed << 32 | batch_index as u64);
         let choose = |logits: &[f32]| sample_token(logits, 1.0, &mut rng);
         trainers::generate_texts(model, parameters, (start_token, BATCH_SIZE), choose)
             .map_err(|e| e.to_string())
     };
-    let texts = parallel::map(parallel::cores(), 0..parts, write, |done| {
+    let texts = parallel::map(parallel::cores(), 0..batch_count, generate_batch, |done| {
         progress(done * BATCH_SIZE * context)
     });
     Ok(texts.into_iter().collect::<Result<Vec<_>, _>>()?.concat())

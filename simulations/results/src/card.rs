@@ -63,7 +63,8 @@ fn terms_match(
     let derived = stated.clone().with_lineage(&lineage::build(run, replayed, None)?).origin;
     Ok(derived.is_none_or(|derived| {
         // The card may be newer than the evidence, and so list more withdrawals.
-        let lists_withdrawals = derived.withdrawn.iter().all(|day| origin.withdrawn.contains(day));
+        let lists_withdrawals =
+            derived.withdrawn.iter().all(|withdrawal| origin.withdrawn.contains(withdrawal));
         lists_withdrawals && derived.terms == origin.terms && derived.markings == origin.markings
     }))
 }

@@ -26,7 +26,7 @@ const SIMULATED: &str =
 /// # Errors
 /// If privacy accounting fails, or the job log shows more attempts than the plan reserves.
 pub fn build(
-    Replay { job, job_log: record, .. }: &Replay,
+    Replay { job, job_log: job_log, .. }: &Replay,
 ) -> Result<PrivacyStatement, SimulationError> {
     let plan = job.plan();
     let refuse = |e: tributary_dp::DpError| SimulationError::evidence("privacy statement", e);
@@ -38,11 +38,12 @@ pub fn build(
     };
     let statement = match &plan.privacy {
         Some(reserved) => {
-            for (kind, attempts) in Charges::from_log(record, plan).by_kind() {
+            for (kind, attempts) in Charges::from_log(job_log, plan).by_kind() {
                 if attempts > reserved.release(kind.name()).map_or(0, |planned| planned.count) {
                     let kind = kind.name();
-                    let text =
-                        format!("it shows {attempts} {kind} attempts, more than the plan reserves");
+                    let text = format!(
+                        "the job log shows {attempts} {kind} attempts, more than the plan reserves"
+                    );
                     return Err(SimulationError::evidence("record", text));
                 }
             }
@@ -50,7 +51,7 @@ pub fn build(
         }
         None => PrivacyStatement::for_plain_job_in(job.wording(), about),
     };
-    let statement = match (job.manifest().is_simulated(), record.unmasked) {
+    let statement = match (job.manifest().is_simulated(), job_log.unmasked) {
         (false, _) => statement,
         (true, false) => statement.simulated(Simulation::Masked),
         (true, true) => statement.simulated(Simulation::Unmasked),
@@ -98,21 +99,21 @@ pub fn check(path: &Path, replayed: &Replay) -> Result<PrivacyStatement, Simulat
         return Err(refuse("it is about another job".into()));
     }
     if stated.about.unit != derived.about.unit || stated.mode != derived.mode {
-        return Err(refuse("it is about a mode or unit other than the job's".into()));
+        return Err(refuse("its privacy mode or privacy unit differs from the job's".into()));
     }
     if stated.claims.is_some() {
-        let (claimed, charged) = (stated.job(), derived.job());
-        let (claimed, charged) = (
+        let (claimed, reserved_job) = (stated.job(), derived.job());
+        let (claimed, reserved_job) = (
             claimed.map_err(|e| refuse(e.to_string()))?,
-            charged.map_err(|e| refuse(e.to_string()))?,
+            reserved_job.map_err(|e| refuse(e.to_string()))?,
         );
-        if claimed.main.count != charged.main.count {
+        if claimed.main.count != reserved_job.main.count {
             return Err(refuse(format!(
                 "it counts {} {} releases, the plan reserves {}",
-                claimed.main.count, charged.main.kind, charged.main.count
+                claimed.main.count, reserved_job.main.kind, reserved_job.main.count
             )));
         }
-        if claimed != charged {
+        if claimed != reserved_job {
             return Err(refuse("its parameters are not those of the job".into()));
         }
     }

@@ -157,7 +157,7 @@ fn mismatched_metadata_key(
 
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Replay { job, job_log: record, state, .. } = &self.replay;
+        let Replay { job, job_log: job_log, state, .. } = &self.replay;
         let plan = job.plan();
         writeln!(f, "job         {}", job.hash())?;
         if job.manifest().is_simulated() {
@@ -173,10 +173,10 @@ impl fmt::Display for Verdict {
         writeln!(
             f,
             "record      {} entries: chain and aggregator's signatures hold; head {}",
-            record.head.length, record.head.hash
+            job_log.head.length, job_log.head.hash
         )?;
-        let (rounds, quorum) = (record.rounds.len(), plan.thresholds.quorum);
-        if record.unmasked {
+        let (rounds, quorum) = (job_log.rounds.len(), plan.thresholds.quorum);
+        if job_log.unmasked {
             writeln!(
                 f,
                 "rounds      {rounds} of {}; NOT CERTIFIED: vectors were added without masking, and no agency signed",
@@ -189,7 +189,7 @@ impl fmt::Display for Verdict {
                 plan.rounds
             )
         }?;
-        if let Some(remark) = record.remark_on_empty_rounds(plan) {
+        if let Some(remark) = job_log.remark_on_empty_rounds(plan) {
             writeln!(f, "            {remark}")?;
         }
         if plan.stops_early(state) {
@@ -204,8 +204,8 @@ impl fmt::Display for Verdict {
                 "            the fairness verdict left no gap to explain, so the remaining rounds were skipped"
             )?;
         }
-        if record.unmasked {
-            writeln!(f, "sums        each leads to the state in the job log")?
+        if job_log.unmasked {
+            writeln!(f, "sums        each sum reproduces the state in the job log")?
         } else {
             writeln!(f, "sums        each is the one that was certified")?
         }
@@ -227,11 +227,11 @@ impl fmt::Display for Verdict {
                 self.withdrawn.join(", ")
             )?;
         }
-        if !record.accusations.is_empty() {
+        if !job_log.accusations.is_empty() {
             writeln!(
                 f,
-                "blame       {} agencies evicted with evidence; each piece proves its accusation",
-                record.accusations.len()
+                "blame       {} agencies evicted with evidence; the evidence proves each accusation",
+                job_log.accusations.len()
             )?;
         }
         writeln!(
@@ -271,8 +271,8 @@ impl fmt::Display for Verdict {
         if let (Some(start), Some((_, Some(_)))) = (start, &self.statement) {
             write!(
                 f,
-                "\n            That is this job alone: for data that was also in job {}, that job's privacy loss \
-                 counts as well.",
+                "\n            This epsilon covers only this job: for data that was also in job {}, that job's \
+                 privacy loss counts as well.",
                 start.job
             )?;
         }
@@ -296,7 +296,7 @@ impl fmt::Display for Verdict {
         if let Some(caveat) = &self.not_checked {
             write!(f, "\n\n{caveat}")?;
         }
-        if record.end.is_none() {
+        if job_log.end.is_none() {
             write!(
                 f,
                 "\n\n\

@@ -31,7 +31,7 @@ pub fn misplaced_job_key_advice(text: &str) -> Option<String> {
         let is_misplaced = |name: &&&str| **name != "rounds" && keys.contains_key(**name);
         let name = names.iter().find(is_misplaced).map(|name| {
             format!(
-                "{name}: belongs in the job, under [{section}]; a [[vary]] lists several values"
+                "{name}: belongs in the job, under [{section}]; to try several values, list them in [[vary]]"
             )
         });
         let section_advice =

@@ -326,6 +326,7 @@ fn job_with_base(path: &Path) -> Result<(JobSpec, Option<PathBuf>), SimulationEr
     Ok((job, base))
 }
 
+/// Applies the scenario's `rounds` and `agencies` settings to the job, and validates the result.
 fn override_job(
     job: &mut JobSpec,
     rounds: Option<u32>,
@@ -340,10 +341,12 @@ fn override_job(
         }
         job.agencies.truncate(count);
     }
-    job.validate_simulated().map_err(|e| format!("with its overrides the job is not valid: {e}"))
+    job.validate_simulated()
+        .map_err(|e| format!("with the scenario's overrides the job is not valid: {e}"))
 }
 
 fn check_faults(job: &JobSpec, faults: &[Fault]) -> Result<(), String> {
+    // Numeric features add a statistics round before training.
     let rounds = job.training.rounds + u32::from(job.data.numeric_count() > 0);
     for (i, fault) in faults.iter().enumerate() {
         let Fault { agency, from_round, to_round } = fault;

@@ -140,7 +140,7 @@ impl PlanReport {
     /// If no plan can be derived; the message names the section to change.
     pub fn new(spec: &JobSpec, declared: &[u64]) -> Result<Self, PlanError> {
         let plan = Plan::expected(spec, declared, false)?;
-        let t = plan.thresholds;
+        let thresholds = plan.thresholds;
         let shared_parameters = plan.layout.total();
         let main = plan.main();
         let sends_sums = plan.grows_trees() || main.operation.is_query();
@@ -172,9 +172,9 @@ impl PlanReport {
         Ok(Self {
             job: spec.name.clone(),
             agencies: spec.agencies.iter().cloned().zip(declared.iter().copied()).collect(),
-            corrupt: t.corrupt,
-            quorum: t.quorum,
-            min_survivors: t.u_min,
+            corrupt: thresholds.corrupt,
+            quorum: thresholds.quorum,
+            min_survivors: thresholds.u_min,
             rounds: plan.rounds,
             attempts: plan.releases().map(|planned| planned.attempts).sum(),
             evaluations: plan
@@ -214,8 +214,9 @@ impl PlanReport {
         let noise =
             self.noise.iter().filter_map(|(kind, noise)| Some(noise.as_ref()?.section(*kind)));
         let tuning = self.tuning.iter().map(TuningPlan::section);
-        let first = [job, aggregation, self.training()].into_iter().chain(tuning).chain(noise);
-        first.chain(self.fairness_section()).chain([self.privacy_section()]).collect()
+        let leading_sections =
+            [job, aggregation, self.training()].into_iter().chain(tuning).chain(noise);
+        leading_sections.chain(self.fairness_section()).chain([self.privacy_section()]).collect()
     }
 
     fn training(&self) -> Section {
@@ -229,7 +230,7 @@ impl PlanReport {
             ("personalised parameters", personal.unwrap_or_default()),
             ("secure rounds", self.rounds.to_string()),
             ("attempts charged in advance", self.attempts.to_string()),
-            ("evaluations among the rounds", evaluations.unwrap_or_default()),
+            ("evaluation rounds", evaluations.unwrap_or_default()),
             ("records per round, on average", format!("{:.0}", self.batch)),
             ("vector per agency and round", format!("{bytes} bytes in {chunks} chunk{plural}")),
         ])
@@ -259,7 +260,8 @@ impl PlanReport {
             let epsilon = line.epsilon.map_or("none stated".to_owned(), |e| format!("{e:.3}"));
             [epsilon, line.honest_shares.to_string(), line.adversary.description().to_owned()]
         };
-        let table = Table::new_text("Epsilon by adversary", ["epsilon", "noise shares", "against"]);
+        let table =
+            Table::new_text("Epsilon by adversary", ["epsilon", "noise shares", "adversary"]);
         section
             .paragraph(format!("epsilon of the whole job at delta {:e}", self.delta))
             .table(Table { numeric_columns: 0..2, ..table.rows(self.epsilon.iter().map(row)) })
@@ -273,8 +275,8 @@ impl NoiseReport {
         Section::new(format!("Noise of each {} release", kind.name())).facts([
             ("noise multiplier z", format!("{:.3}", self.noise_multiplier)),
             ("sampling rate q", self.sampling_rate.to_string()),
-            ("sigma of an agency's noise", format!("{:.1} units", self.sigma_local)),
-            ("sensitivity", format!("{:.1} units", self.sensitivity)),
+            ("sigma of an agency's noise", format!("{:.1} integer units", self.sigma_local)),
+            ("sensitivity", format!("{:.1} integer units", self.sensitivity)),
             (sigma, format!("{:.3e}", self.sigma_average)),
         ])
     }

@@ -28,15 +28,15 @@ pub struct TuningPlan {
     pub transformers_memory_bytes: [u64; 3],
     /// Processor seconds of a round at the largest agency, if every record fills the context.
     pub core_seconds_per_round: f64,
-    /// The L2 norm of a round's noise over that of the largest possible average gradient; absent in mode `none`.
+    /// The L2 norm of a round's noise divided by that of the largest possible average gradient; absent in mode `none`.
     pub noise_to_signal: Option<f64>,
     #[serde(skip)]
     rounds: u32,
 }
 
 impl TuningPlan {
-    /// `noise` is the standard deviation of each coordinate of a round's average gradient. Returns `None` for other models,
-    /// and for local training, which reads all records in every round.
+    /// Computes the estimates. `noise` is the standard deviation of each coordinate of a round's average gradient.
+    /// Returns `None` for other models, and for local training, which reads all records in every round.
     pub fn new(spec: &JobSpec, plan: &Plan, declared: &[u64], noise: Option<f64>) -> Option<Self> {
         let footprint = |precision| {
             Footprint::new((&spec.model, &spec.data), &Compute { precision, ..Compute::default() })
@@ -103,7 +103,7 @@ impl TuningPlan {
                 format!("up to about {seconds} s on one processor core of the largest agency"),
             ),
             (
-                "noise over largest gradient",
+                "noise / largest gradient",
                 self.noise_to_signal.map(|ratio| format!("{ratio:.2}")).unwrap_or_default(),
             ),
         ]);

@@ -69,7 +69,7 @@ fn run(sections: &str, job: &str) -> AttackOutcome {
     };
     let mut survivors = Vec::new();
     let outcome = rounds::run(&setup, &mut |round| survivors.push(round.survivors.len())).unwrap();
-    // The first round is that of the statistics.
+    // Skip the statistics round, which comes first.
     survivors.remove(0);
     let replayed =
         Replay::verify(&outcome.evidence.write(&dir.path().join("run")).unwrap()).unwrap();

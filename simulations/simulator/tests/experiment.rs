@@ -32,7 +32,7 @@ fn run(out: &Path, text: &str, jobs: usize) -> Result<(String, Vec<String>), Str
     Ok((table.map_err(|e| e.to_string())?.unwrap(), steps.into_inner().unwrap()))
 }
 
-/// Every run, without the time that it took.
+/// Returns every run in `results.jsonl`, without its timings.
 fn runs(out: &Path) -> Vec<Value> {
     let text = std::fs::read_to_string(out.join("results.jsonl")).unwrap();
     let run = |line: &str| {
@@ -181,7 +181,8 @@ fn failed_cell_is_reported_even_if_results_cannot_be_written() {
         .to_string();
     assert!(problem.contains("1 of 1 cells failed; toy-none"), "{problem}");
     assert!(
-        problem.contains("nor can tables be written") && problem.contains("means.csv"),
+        problem.contains("the result tables cannot be written either")
+            && problem.contains("means.csv"),
         "{problem}"
     );
 }
@@ -284,7 +285,7 @@ fn small_files_become_tables_and_files_of_another_form_are_refused() {
             std::fs::create_dir_all(folder).unwrap();
         }
         std::fs::write(a.join("input.txt"), plays).unwrap();
-        // Windows-1252.
+        // Encode the text as Windows-1252, like the public file.
         let use_cases: Vec<u8> = use_cases.chars().map(|c| c as u8).collect();
         std::fs::write(b.join("2024_consolidated_ai_inventory_raw_v2.csv"), use_cases).unwrap();
     };

@@ -121,6 +121,7 @@ fn job_in_mode(text: &str, mode: PrivacyMode, persons: Option<&str>, rounds: u32
     job
 }
 
+/// Switches a job to federated averaging with two local epochs per round.
 fn with_local_steps(mut job: JobSpec, learning_rate: f32) -> JobSpec {
     job.privacy.sampling_rate = 1.0;
     job.training.learning_rate = 1.0;

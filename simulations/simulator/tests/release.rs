@@ -163,6 +163,7 @@ fn identity(name: &str) -> Identity {
     rounds::identity(Scenario::load(&file).unwrap().seed, name).unwrap()
 }
 
+/// Returns an agency's signed source statement, whose terms of use are general research use (`GRU`).
 fn source(job: &Job, agency: &str, key: &Identity) -> SignedSource {
     let text = "title = \"T\"\ndescription = \"D\"\ncontact = { name = \"N\", email = \"a@b.c\" }\n\
                 terms = { permission = \"GRU\" }\n";
@@ -263,7 +264,7 @@ fn job_log_without_certificates_does_not_prove_a_release() {
         let expected = if keeps_certificates {
             "round 0: has a certificate"
         } else {
-            "the evidence of job toy is of a simulation in which no agency has signed"
+            "the evidence of job toy comes from a simulation in which no agency has signed"
         };
         assert!(
             matches!(&findings[..], [finding] if finding.starts_with(expected)),

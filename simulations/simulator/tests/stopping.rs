@@ -96,13 +96,16 @@ fn verified_with(name: &str, change: impl Fn(String) -> String) -> Result<(), St
 #[test]
 fn job_without_improvement_stops_early_and_verifies() {
     let dir = STOPPED.path();
-    let s = summary(dir);
+    let run_summary = summary(dir);
     // One statistics round, then two blocks of five training rounds and an evaluation. The full plan has 49 rounds.
-    assert_eq!((s.rounds, s.training_rounds, s.evaluations.len()), (13, 10, 2));
-    let released = s.released.as_ref().unwrap();
+    assert_eq!(
+        (run_summary.rounds, run_summary.training_rounds, run_summary.evaluations.len()),
+        (13, 10, 2)
+    );
+    let released = run_summary.released.as_ref().unwrap();
     assert!(released.stopped_early && released.best);
     let verdict = verify(dir, None).unwrap().to_string();
-    let last = released.evaluation == Some(s.evaluations.len() as u32 - 1);
+    let last = released.evaluation == Some(run_summary.evaluations.len() as u32 - 1);
     let model_line = if last { "is that last state" } else { "best evaluation" };
     for part in ["13 of 49 certified", "ended the job early", model_line, "card"] {
         assert!(verdict.contains(part), "{part}: {verdict}");
@@ -114,9 +117,12 @@ fn job_without_improvement_stops_early_and_verifies() {
     let best = replayed.state.evaluations.as_ref().unwrap().best.as_ref().unwrap();
     assert_eq!(Some(best.evaluation), released.evaluation);
     // The summary's held-out metrics are those of the released model's evaluation.
-    let point = &s.evaluations[best.evaluation as usize];
+    let point = &run_summary.evaluations[best.evaluation as usize];
     let measured = point.measured.unwrap();
-    assert!((measured.auc.unwrap().value - s.held_out.as_ref().unwrap().auc.unwrap()).abs() < 1e-9);
+    assert!(
+        (measured.auc.unwrap().value - run_summary.held_out.as_ref().unwrap().auc.unwrap()).abs()
+            < 1e-9
+    );
     let report = std::fs::read_to_string(dir.join("report.html")).unwrap();
     assert!(report.contains("id=\"evaluations\"") && report.contains("The job ended early"));
     let card = std::fs::read_to_string(dir.join("model-card.md")).unwrap();
@@ -180,13 +186,16 @@ fn without_early_stopping_keep_selects_the_best_or_last_model() {
     let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let best = run(first.path(), None, Keep::Best);
     let last = run(second.path(), None, Keep::Last);
-    for s in [&best, &last] {
-        assert_eq!((s.rounds, s.training_rounds, s.evaluations.len()), (49, 40, 8));
+    for run_summary in [&best, &last] {
+        assert_eq!(
+            (run_summary.rounds, run_summary.training_rounds, run_summary.evaluations.len()),
+            (49, 40, 8)
+        );
         // `west` missed an evaluation round, received its result with the state, and rejoined.
-        assert!(s.survivors.last().unwrap().contains(&"west".to_owned()));
-        let auc = s.evaluations[7].measured.unwrap().auc.unwrap();
+        assert!(run_summary.survivors.last().unwrap().contains(&"west".to_owned()));
+        let auc = run_summary.evaluations[7].measured.unwrap().auc.unwrap();
         assert!(auc.low > 0.6, "the AUC must exceed chance: {auc:?}");
-        assert!(s.evaluations.iter().map(|p| p.trained).eq((1..=8).map(|i| i * 5)));
+        assert!(run_summary.evaluations.iter().map(|p| p.trained).eq((1..=8).map(|i| i * 5)));
     }
     let released = best.released.as_ref().unwrap();
     let losses = best.evaluations.iter().map(|p| p.measured.unwrap().log_loss.value);

@@ -37,17 +37,17 @@ fn tokenizer_is_trained_on_text_generated_by_a_released_model() {
     let out = folder.path().join("tokenizer.json");
     let (model, vocabulary, sample) = (folder.path().to_owned(), 400, 5_000);
     let options = Options { model, vocabulary, sample, seed: 1, out: out.clone() };
-    let written = run(&options, &|_| ()).unwrap();
-    let TokenizerSpec::File { sha256, vocabulary } = &written.spec else { panic!() };
+    let learned = run(&options, &|_| ()).unwrap();
+    let TokenizerSpec::File { sha256, vocabulary } = &learned.spec else { panic!() };
     assert_eq!(*sha256, file_sha256(&out).unwrap());
     assert!((300..=400).contains(vocabulary), "{vocabulary}");
     // An untrained model generates random letters, but many pairs still repeat.
-    assert!(written.bytes > 4_000 && written.tokens < written.bytes, "{written:?}");
-    assert!(job_snippet(&written.spec, &out).contains(sha256));
+    assert!(learned.bytes > 4_000 && learned.tokens < learned.bytes, "{learned:?}");
+    assert!(job_snippet(&learned.spec, &out).contains(sha256));
     // The same seed writes the same text.
-    assert_eq!(run(&options, &|_| ()).unwrap().spec, written.spec);
+    assert_eq!(run(&options, &|_| ()).unwrap().spec, learned.spec);
     // A job that uses the new tokenizer is valid.
-    job.data.text.as_mut().unwrap().tokenizer = written.spec;
+    job.data.text.as_mut().unwrap().tokenizer = learned.spec;
     job.validate().unwrap();
 
     // A model with this tokenizer can generate text for the next one, if the same tokenizer file is beside it.
@@ -58,11 +58,12 @@ fn tokenizer_is_trained_on_text_generated_by_a_released_model() {
     let metadata = describe(&job).to_metadata().unwrap();
     let path = folder.join("model.safetensors");
     write_model(&path, &layout, &layout.initial_parameters(1), &metadata).unwrap();
-    let again = Options { model: folder.clone(), out: folder.join("new.json"), ..options.clone() };
-    let refused = run(&again, &|_| ()).unwrap_err().to_string();
+    let next_options =
+        Options { model: folder.clone(), out: folder.join("new.json"), ..options.clone() };
+    let refused = run(&next_options, &|_| ()).unwrap_err().to_string();
     assert!(refused.contains("SHA-256"), "{refused}");
     std::fs::copy(&out, folder.join("tokenizer.json")).unwrap();
-    let next = run(&again, &|_| ()).unwrap();
+    let next = run(&next_options, &|_| ()).unwrap();
     assert!(next.bytes > 4_000 && !next.excerpt.contains(char::is_control), "{next:?}");
 
     // A file that is not a decoder model is refused.

@@ -584,14 +584,14 @@ fn too_few_agencies_stop_the_job_with_a_reason() {
 #[test]
 fn modified_job_log_is_refused() {
     let dir = copy();
-    let record = dir.path().join("run/rounds.jsonl");
-    edit(&record, |text| text.replacen("\"attempt_kind\":\"whole-cohort\",", "", 1));
+    let job_log_path = dir.path().join("run/rounds.jsonl");
+    edit(&job_log_path, |text| text.replacen("\"attempt_kind\":\"whole-cohort\",", "", 1));
     let message = refusal(dir.path());
     assert!(message.contains("content does not match its hash"), "{message}");
 
     let dir = copy();
-    let record = dir.path().join("run/rounds.jsonl");
-    edit(&record, |text| {
+    let job_log_path = dir.path().join("run/rounds.jsonl");
+    edit(&job_log_path, |text| {
         let lines: Vec<_> = text.lines().enumerate().filter(|(i, _)| *i != 9).collect();
         lines.into_iter().map(|(_, line)| format!("{line}\n")).collect()
     });

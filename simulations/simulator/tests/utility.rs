@@ -319,7 +319,7 @@ fn cnn_beats_softmax_regression_on_a_digit_subset() {
 /// Checks the benchmark's accuracy targets, as `simulate utility all --check` does. It takes minutes in a release
 /// build: `cargo test --release -p tributary-simulator --test all utility -- --ignored`.
 #[test]
-#[ignore = "minutes; see the comment"]
+#[ignore = "takes minutes: run it with --release -- --ignored"]
 fn the_targets_are_met() {
     let Some(dir) = public_data_dir() else { return };
     let out = tempfile::tempdir().unwrap();

@@ -161,8 +161,8 @@ impl ResultCache {
     pub fn find<T: DeserializeOwned>(&self, name: &str, key: &str) -> Option<T> {
         let read = |path: PathBuf| fs::read(path).ok().filter(|text| key_of(text) == key);
         let text = read(self.path(name)).or_else(|| {
-            // All baselines that train the job's own network share one key. Version 0.1.0 named some results without
-            // their seed.
+            // The archive is indexed by key alone, and several baselines can share a key, so also check the name
+            // stored in the result. Version 0.1.0 stored some names without their seed.
             let seeded = name.rsplit_once('-').filter(|(_, seed)| seed.parse::<u32>().is_ok());
             let names = [name, seeded.map_or(name, |(kind, _)| kind)];
             let belongs_to_cell = |text: &Vec<u8>| {
@@ -249,6 +249,7 @@ fn key_of(text: &[u8]) -> String {
     key.unwrap_or_else(|| sha256(text))
 }
 
+/// Returns a top-level string field of a JSON document.
 fn field(text: &[u8], name: &str) -> Option<String> {
     Some(serde_json::from_slice::<serde_json::Value>(text).ok()?.get(name)?.as_str()?.to_owned())
 }

@@ -94,7 +94,7 @@ def trains_from_a_file(scene: Scene) -> None:
     ada.follow("Train")
     ada.follow("upload a job file")
     upload(ada, b"#" * 20_000_000)
-    ada.reads("a job file has at most 1 MiB")
+    ada.reads("a job file may be at most 1 MiB")
     ada.follow("Choose another file")
     upload(ada, 'description = "Größe"'.encode("cp1252"))
     ada.reads("line 1 is not UTF-8")
@@ -111,11 +111,11 @@ def trains_from_a_file(scene: Scene) -> None:
     ada.press("Preview cost")
     ada.press("Submit to 5 agencies")
     # Its model's documents name the agencies, which no policy lets pass by itself.
-    ada.waits_for("It waits for a data steward at ")
+    ada.waits_for("The job waits for a data steward at ")
     ada.press("Cancel this job")
     ada.press("Cancel the job")
     ada.waits_for("cancelled")
-    assert "What it waits for" not in ada.said()
+    assert "What the job is waiting for" not in ada.said()
 
 
 def edits_a_draft(scene: Scene) -> None:

@@ -194,6 +194,7 @@ fn imports(modules: &Modules) -> Edges {
     let edges = used.iter().map(|(module, paths)| {
         let target = |(_, path): &(bool, String)| {
             let mut found = resolve(modules, module, path)?;
+            // Follow a chain of at most eight re-exports.
             for _ in 0..8 {
                 found = reexports.get(&found).cloned().unwrap_or(found);
             }

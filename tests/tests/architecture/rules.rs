@@ -402,55 +402,61 @@ const BANNED_CRATES: &[(&str, &str)] = &[
 fn broken_rules(declared: &Edges, resolved: &Edges) -> Vec<String> {
     let mut found = Vec::new();
     let is_workspace_crate = |name: &str| declared.contains_key(name);
-    for (user, allowed, why) in ALLOWED_DEPENDENCIES {
-        let uses = declared.get(*user).into_iter().flatten();
-        for used in uses.filter(|u| is_workspace_crate(u) && !allowed.contains(&u.as_str())) {
-            found.push(format!("{user} must not use {used}: {why}"));
+    for (dependent, allowed, why) in ALLOWED_DEPENDENCIES {
+        let uses = declared.get(*dependent).into_iter().flatten();
+        for dependency in uses.filter(|u| is_workspace_crate(u) && !allowed.contains(&u.as_str())) {
+            found.push(format!("{dependent} must not use {dependency}: {why}"));
         }
     }
-    for (user, forbidden, why) in FORBIDDEN_DEPENDENCIES {
-        let reached = transitive_dependencies(declared, user);
-        for used in forbidden.iter().filter(|f| reached.contains_key(**f)) {
+    for (dependent, forbidden, why) in FORBIDDEN_DEPENDENCIES {
+        let reached = transitive_dependencies(declared, dependent);
+        for dependency in forbidden.iter().filter(|f| reached.contains_key(**f)) {
             found.push(format!(
-                "{user} must not use {used} ({}): {why}",
-                format_path(&reached, used)
+                "{dependent} must not use {dependency} ({}): {why}",
+                format_path(&reached, dependency)
             ));
         }
     }
-    for user in declared
+    for dependent in declared
         .keys()
         .filter(|u| !USERS_OF_BOTH_SIDES.iter().chain(SIMULATOR).any(|both| both == u))
     {
-        let reached = transitive_dependencies(declared, user);
-        let touches = |side: &[&str]| side.iter().any(|s| s == user || reached.contains_key(*s));
+        let reached = transitive_dependencies(declared, dependent);
+        let touches =
+            |side: &[&str]| side.iter().any(|s| s == dependent || reached.contains_key(*s));
         if touches(AGGREGATOR) && touches(AGENCY) {
             found.push(format!(
-                "{user} uses both agency and aggregator crates: only simulations and tests may"
+                "{dependent} uses both agency and aggregator crates: only simulations and tests may"
             ));
         }
     }
-    for (used, users, why) in RESTRICTED_CRATES {
-        let others = declared.iter().filter(|(u, _)| !users.contains(&u.as_str()));
-        for (user, _) in others.filter(|(_, uses)| uses.contains(*used)) {
-            found
-                .push(format!("only {} may depend on {used}, not {user}: {why}", users.join(", ")));
+    for (dependency, dependents, why) in RESTRICTED_CRATES {
+        let others = declared.iter().filter(|(u, _)| !dependents.contains(&u.as_str()));
+        for (dependent, _) in others.filter(|(_, uses)| uses.contains(*dependency)) {
+            found.push(format!(
+                "only {} may depend on {dependency}, not {dependent}: {why}",
+                dependents.join(", ")
+            ));
         }
     }
-    for (users, forbidden, why) in FORBIDDEN_EXTERNAL_CRATES {
-        for user in *users {
-            let reached = transitive_dependencies(resolved, user);
-            for used in forbidden.iter().filter(|f| reached.contains_key(**f)) {
+    for (dependents, forbidden, why) in FORBIDDEN_EXTERNAL_CRATES {
+        for dependent in *dependents {
+            let reached = transitive_dependencies(resolved, dependent);
+            for dependency in forbidden.iter().filter(|f| reached.contains_key(**f)) {
                 found.push(format!(
-                    "{user} must not depend on {used} ({}): {why}",
-                    format_path(&reached, used)
+                    "{dependent} must not depend on {dependency} ({}): {why}",
+                    format_path(&reached, dependency)
                 ));
             }
         }
     }
-    for user in declared.keys() {
-        let reached = transitive_dependencies(resolved, user);
-        for (used, why) in BANNED_CRATES.iter().filter(|(n, _)| reached.contains_key(*n)) {
-            found.push(format!("{used} is banned ({}): {why}", format_path(&reached, used)));
+    for dependent in declared.keys() {
+        let reached = transitive_dependencies(resolved, dependent);
+        for (dependency, why) in BANNED_CRATES.iter().filter(|(n, _)| reached.contains_key(*n)) {
+            found.push(format!(
+                "{dependency} is banned ({}): {why}",
+                format_path(&reached, dependency)
+            ));
         }
     }
     found
@@ -460,10 +466,12 @@ fn broken_rules(declared: &Edges, resolved: &Edges) -> Vec<String> {
 fn broken_between_folders(declared: &Edges, folders: &BTreeMap<String, String>) -> Vec<String> {
     let is_shipped = |folder: &str| !["tests", "benchmarks"].contains(&folder);
     let mut found = Vec::new();
-    for (user, from) in folders {
-        let reached = transitive_dependencies(declared, user);
-        for (used, to) in folders.iter().filter(|(used, _)| reached.contains_key(used.as_str())) {
-            let why = if from == "common" && to == "proto" && user != "tributary-daemon" {
+    for (dependent, from) in folders {
+        let reached = transitive_dependencies(declared, dependent);
+        for (dependency, to) in
+            folders.iter().filter(|(dependency, _)| reached.contains_key(dependency.as_str()))
+        {
+            let why = if from == "common" && to == "proto" && dependent != "tributary-daemon" {
                 "of common/, only daemon may use proto/"
             } else if is_shipped(from) && !is_shipped(to) {
                 "nothing that is shipped may depend on tests/ or benchmarks/"
@@ -471,8 +479,8 @@ fn broken_between_folders(declared: &Edges, folders: &BTreeMap<String, String>) 
                 continue;
             };
             found.push(format!(
-                "{user} must not use {used} ({}): {why}",
-                format_path(&reached, used)
+                "{dependent} must not use {dependency} ({}): {why}",
+                format_path(&reached, dependency)
             ));
         }
     }
@@ -486,17 +494,17 @@ fn folders_depend_on_each_other_the_right_way() {
     let found = broken_between_folders(&declared, &folders);
     assert!(found.is_empty(), "\n{}\n", found.join("\n"));
     // Negative control: break each rule once and check that the violation is reported.
-    for (user, used, expected) in [
+    for (dependent, dependency, expected) in [
         ("tributary-process", "tributary-ledger", "only daemon may use proto/"),
         ("tributary-launcher", "tributary-daemon", "only daemon may use proto/"),
         ("simulate", "tributary-tests", "tests/ or benchmarks/"),
         ("tributary-node", "tributary-benchmarks", "tests/ or benchmarks/"),
     ] {
         let mut declared = declared.clone();
-        declared.entry(user.to_owned()).or_default().insert(used.to_owned());
+        declared.entry(dependent.to_owned()).or_default().insert(dependency.to_owned());
         let found = broken_between_folders(&declared, &folders);
-        let is_noticed = found.iter().any(|f| f.starts_with(user) && f.contains(expected));
-        assert!(is_noticed, "{user} -> {used}: {found:?}");
+        let is_noticed = found.iter().any(|f| f.starts_with(dependent) && f.contains(expected));
+        assert!(is_noticed, "{dependent} -> {dependency}: {found:?}");
     }
 }
 
@@ -515,10 +523,10 @@ fn dependencies_point_the_right_way() {
     for name in crates_in_rules {
         assert!(declared.contains_key(name), "a rule names {name}, which is not a workspace crate");
     }
-    for used in ["prost", "tch", "rustls"] {
+    for dependency in ["prost", "tch", "rustls"] {
         assert!(
-            resolved.contains_key(used),
-            "{used} is missing from the resolved graph, so its rules would pass vacuously"
+            resolved.contains_key(dependency),
+            "{dependency} is missing from the resolved graph, so its rules would pass vacuously"
         );
     }
 }
@@ -540,7 +548,7 @@ fn every_crate_has_a_dependency_rule() {
 fn a_broken_rule_is_noticed() {
     let metadata = metadata();
     let (declared, resolved) = (declared(&metadata), resolved(&metadata));
-    for (user, used, in_resolved_graph, expected) in [
+    for (dependent, dependency, in_resolved_graph, expected) in [
         ("tributary-secagg", "tributary-dp", false, "must not use tributary-dp"),
         ("tributary-node", "tributary-store", false, "must not use tributary-store"),
         ("tributary-training", "tributary-torch", false, "must not use tributary-torch"),
@@ -571,8 +579,11 @@ fn a_broken_rule_is_noticed() {
     ] {
         let (mut declared, mut resolved) = (declared.clone(), resolved.clone());
         let edges = if in_resolved_graph { &mut resolved } else { &mut declared };
-        edges.entry(user.to_owned()).or_default().insert(used.to_owned());
+        edges.entry(dependent.to_owned()).or_default().insert(dependency.to_owned());
         let found = broken_rules(&declared, &resolved);
-        assert!(found.iter().any(|f| f.contains(expected)), "{user} -> {used}: {found:?}");
+        assert!(
+            found.iter().any(|f| f.contains(expected)),
+            "{dependent} -> {dependency}: {found:?}"
+        );
     }
 }

@@ -21,6 +21,7 @@ use tributary_tests::{JOB_TIMEOUT, eventually, python};
 /// Timeout for packaging and for a short job, on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
+/// Each Debian package's name, its state folder below `/var/lib`, and its programs.
 const PACKAGES: [(&str, &str, &[&str]); 2] = [
     ("tributary-agency-node", "tributary-node", &["agency-node"]),
     ("tributary-aggregator", "tributary-aggregator", &["aggregator", "simulate"]),
@@ -79,10 +80,10 @@ fn installed_wheel_runs_the_demo_and_reads_its_results() {
     let name = wheel.file_name().unwrap().to_str().unwrap();
     assert!(name.starts_with("tributary_federated-") && name.contains("-py3-none-"), "{name}");
 
-    let home = folder.path().join("venv");
-    let mut install = python::environment(&home).unwrap();
+    let venv_dir = folder.path().join("venv");
+    let mut install = python::environment(&venv_dir).unwrap();
     call_within(install.args(["--no-index", "--no-deps"]).arg(wheel), TIMEOUT).ok();
-    let bin = home.join("bin");
+    let bin = venv_dir.join("bin");
     for program in ["tributary", "agency-node", "aggregator", "simulate"] {
         let stdout = run(bin.join(program), &["--version".as_ref()]).ok();
         let prefix = format!("{program} {} (commit ", env!("CARGO_PKG_VERSION"));

@@ -134,7 +134,7 @@ fn slurm_runs_a_sweep_and_requeues_a_killed_task() {
     let mut sweep = slurm.command(binaries::path(Program::Simulate), &["sweep", "--slurm"]);
     sweep.args(["--tasks", "2", "--trainer", "reference", "--cpus-per-task", "1", "--out"]);
     let stdout = call(sweep.arg(&out).arg(&file)).ok();
-    let array =
+    let array_job_id =
         stdout.split_whitespace().skip_while(|word| *word != "job").nth(1).unwrap().to_owned();
     assert!(stdout.contains("in 2 tasks"), "{stdout}");
 
@@ -143,7 +143,7 @@ fn slurm_runs_a_sweep_and_requeues_a_killed_task() {
     });
     call(Command::new("kill").args(["-KILL", &task_pid])).ok();
     // Slurm delays a requeued job by two minutes, so reset the task's start time below.
-    let task = format!("{array}_1");
+    let task = format!("{array_job_id}_1");
     eventually("the killed task is requeued", SHORT_TIMEOUT, || {
         let queue = slurm.queue();
         if queue.contains(&format!("{task} PENDING")) { Ok(()) } else { Err(queue) }
@@ -160,7 +160,7 @@ fn slurm_runs_a_sweep_and_requeues_a_killed_task() {
     assert_eq!(read("results.csv").lines().count(), 1 + 4, "{}", read("slurm/tables.txt"));
     assert!(read("slurm/tables.txt").contains(read("results.md").trim_end()));
     // The last job trained nothing, because all cells were already complete.
-    let mut again = Command::new(binaries::path(Program::Simulate));
-    again.args(["sweep", "--trainer", "reference", "--out"]).arg(&out).arg(&file);
-    assert!(call_within(&mut again, JOB_TIMEOUT).ok().contains(read("results.md").trim_end()));
+    let mut rerun = Command::new(binaries::path(Program::Simulate));
+    rerun.args(["sweep", "--trainer", "reference", "--out"]).arg(&out).arg(&file);
+    assert!(call_within(&mut rerun, JOB_TIMEOUT).ok().contains(read("results.md").trim_end()));
 }

@@ -42,8 +42,8 @@ impl Unit {
         self.directive_values(directive).last() == Some(&value)
     }
 
-    fn allows(&self, need: &Permission) -> bool {
-        match need {
+    fn allows(&self, permission: &Permission) -> bool {
+        match permission {
             // Lower ports need a capability.
             Permission::Listen(port) => {
                 *port >= 1024
@@ -82,7 +82,7 @@ impl Unit {
 /// Collects the required permissions from every `key = "value"` in a text, including prose and comments.
 fn required_permissions(text: &str) -> Vec<Permission> {
     let pieces: Vec<&str> = text.split(" = \"").collect();
-    let need = |pair: &[&str]| {
+    let permission = |pair: &[&str]| {
         let key = pair[0].rsplit(|c: char| !c.is_alphanumeric() && c != '_').next()?;
         let value = pair[1].split('"').next()?;
         match key {
@@ -94,7 +94,7 @@ fn required_permissions(text: &str) -> Vec<Permission> {
             _ => value.starts_with('/').then(|| Permission::Read(value.to_owned())),
         }
     };
-    pieces.windows(2).filter_map(need).collect()
+    pieces.windows(2).filter_map(permission).collect()
 }
 
 #[test]
@@ -110,9 +110,13 @@ fn the_units_allow_every_port_and_path_of_the_guides() {
             .into_iter()
             .filter(|_| guides == "docs/agency");
         for file in pages.chain(shared.chain([sample]).map(|file| root().join(file))) {
-            for need in required_permissions(&fs::read_to_string(&file).unwrap()) {
-                assert!(unit.allows(&need), "{name} forbids {need:?} of {}", file.display());
-                all.push(need);
+            for permission in required_permissions(&fs::read_to_string(&file).unwrap()) {
+                assert!(
+                    unit.allows(&permission),
+                    "{name} forbids {permission:?} of {}",
+                    file.display()
+                );
+                all.push(permission);
             }
         }
         for other in [

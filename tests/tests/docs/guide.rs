@@ -56,7 +56,7 @@ const EXPECTED_OUTPUT: [(&str, &[&str]); 6] = [
             "did not pass its fairness gate",
             "Private report",
             "at least 0.8: PASS",
-            "its card states who allowed that",
+            "its model card states who granted the waiver",
             "**The model was released under a waiver**",
         ],
     ),
@@ -91,12 +91,12 @@ fn tutorial_runs_from_start_to_finish() {
     assert_eq!(release.matches("Everything that was checked holds.").count(), 2, "{release}");
 
     // The fairness attribution ranks first the two agencies whose tables lack women.
-    let gap = chapter(&stdout, "4. Investigate a fairness gap");
-    let (_, agencies) = gap.split_once("\n  without  ").unwrap();
+    let fairness_chapter = chapter(&stdout, "4. Investigate a fairness gap");
+    let (_, agencies) = fairness_chapter.split_once("\n  without  ").unwrap();
     let first = agencies.lines().skip(1).take(2).filter_map(|line| line.split_whitespace().next());
     let mut first: Vec<&str> = first.collect();
     first.sort_unstable();
-    assert_eq!(first, ["doe", "usda"], "{gap}");
+    assert_eq!(first, ["doe", "usda"], "{fairness_chapter}");
 }
 
 #[test]

@@ -90,7 +90,8 @@ impl Machine<'_> {
 fn documented_recovery_procedures_preserve_all_budget_charges() {
     let mut federation = Federation::start(&["north", "east", "isle"]);
     let backup = federation.root().join("backup");
-    let (dir, old) = (federation.node("isle").dir().to_owned(), federation.root().join("old"));
+    let (dir, moved_dir) =
+        (federation.node("isle").dir().to_owned(), federation.root().join("old"));
     let run_job_and_list_charges = |federation: &mut Federation| {
         let job = federation.aggregator.submit(&federation.job(1));
         federation.aggregator.wait_until_done(&job);
@@ -101,8 +102,8 @@ fn documented_recovery_procedures_preserve_all_budget_charges() {
     let [back_up, restore] =
         ["Back up", "Restore"].map(|section| fences("backup-and-move.md", section).remove(0));
     let stale_ledger_fences = fences("budget.md", "The ledger is older than its head file");
-    let isle = |federation: &mut Federation, act: &dyn Fn(&mut Machine<'_>)| {
-        act(&mut Machine { node: federation.node("isle"), backup: backup.clone() });
+    let isle = |federation: &mut Federation, action: &dyn Fn(&mut Machine<'_>)| {
+        action(&mut Machine { node: federation.node("isle"), backup: backup.clone() });
     };
     isle(&mut federation, &|isle| isle.run_fence(&back_up));
 
@@ -141,7 +142,7 @@ fn documented_recovery_procedures_preserve_all_budget_charges() {
         // Move the node to another machine.
         let [from, to] = &fences("backup-and-move.md", "Another machine")[..] else { panic!() };
         isle.run_fence(from);
-        fs::rename(&dir, &old).unwrap();
+        fs::rename(&dir, &moved_dir).unwrap();
         isle.run_fence(to);
         assert_eq!(isle.node.charges(), newest_charges);
     });

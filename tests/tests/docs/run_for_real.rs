@@ -78,7 +78,7 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        // Ctrl-C.
+        // Send Ctrl-C to stop the command.
         let _ = self.child.stdin.as_mut().map(|input| input.write_all(b"\x03"));
         let deadline = Instant::now() + SHORT_TIMEOUT;
         while matches!(self.child.try_wait(), Ok(None)) && Instant::now() < deadline {

@@ -47,9 +47,9 @@ pub fn serial(node: &Node) -> String {
 }
 
 /// Waits until a condition holds.
-pub fn wait_for(what: &str, holds: impl Fn() -> bool) {
+pub fn wait_for(what: &str, condition: impl Fn() -> bool) {
     let deadline = Instant::now() + SHORT_TIMEOUT;
-    while !holds() {
+    while !condition() {
         assert!(Instant::now() < deadline, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(100));
     }

@@ -86,10 +86,10 @@ fn credentials(node: &Node, (certificate, key): &(PathBuf, PathBuf)) -> NodeCred
 
 #[test]
 fn agency_can_use_a_certificate_from_its_own_ca() {
-    let (nih, root) = (Authority::new(), tempfile::tempdir().unwrap());
+    let (agency_ca, root) = (Authority::new(), tempfile::tempdir().unwrap());
     let pki = root.path();
     let mut federation = configured(&["east", "south"], |dir, text| {
-        fs::write(dir.join("nih.pem"), &nih.pem).unwrap();
+        fs::write(dir.join("nih.pem"), &agency_ca.pem).unwrap();
         let entry =
             format!("agency = \"north\"\nauthority = \"nih.pem\"\nname = \"URI:{NODE_URI}\"");
         Some(format!("{text}\n[[pki]]\n{entry}\n"))
@@ -103,13 +103,13 @@ fn agency_can_use_a_certificate_from_its_own_ca() {
     // Enrolment requires the configured URI, a token for this agency, and the configured certificate authority.
     let token = aggregator.token("north");
     let node = Node::new("north", federation.root());
-    let other = nih.issue("spiffe://nih.example/mail", &pki.join("other"));
+    let other = agency_ca.issue("spiffe://nih.example/mail", &pki.join("other"));
     enrol(&node, &token, &other).refused(&["names no agency of this federation"]);
-    let impersonating = nih.issue("spiffe://tributary/agency/east", &pki.join("posing"));
+    let impersonating = agency_ca.issue("spiffe://tributary/agency/east", &pki.join("posing"));
     enrol(&node, &token, &impersonating).refused(&["names no agency of this federation"]);
     let foreign = Authority::new().issue(NODE_URI, &pki.join("foreign"));
     enrol(&node, &token, &foreign).refused(&["does not accept the authority"]);
-    let valid_certificate = nih.issue(NODE_URI, &pki.join("good"));
+    let valid_certificate = agency_ca.issue(NODE_URI, &pki.join("good"));
     let west_token = aggregator.token("west");
     enrol(&Node::new("west", federation.root()), &west_token, &valid_certificate)
         .refused(&["token is for west"]);
@@ -131,7 +131,7 @@ fn agency_can_use_a_certificate_from_its_own_ca() {
     federation.nodes.push(node);
     federation.serve_nodes();
     let job = federation.aggregator.submit(&federation.job(5));
-    let reissued = nih.issue(NODE_URI, &pki.join("good"));
+    let reissued = agency_ca.issue(NODE_URI, &pki.join("good"));
     assert_eq!(reissued, valid_certificate, "the new certificate must overwrite the old files");
     let process = federation.node("north").process();
     process.wait_for_log("the data directory has a new certificate", SHORT_TIMEOUT);
@@ -153,7 +153,7 @@ fn agency_can_use_a_certificate_from_its_own_ca() {
     federation.aggregator.process().wait_for_log("end=Revoked", SHORT_TIMEOUT);
     // A new certificate from the same authority is accepted, because only the old one was revoked.
     let log_offset = federation.node("north").process().log_len();
-    nih.issue(NODE_URI, &pki.join("good"));
+    agency_ca.issue(NODE_URI, &pki.join("good"));
     let next = credentials(&federation.nodes[2], &valid_certificate);
     assert_eq!(try_connect(&federation.aggregator, &next), None);
 
@@ -164,7 +164,7 @@ fn agency_can_use_a_certificate_from_its_own_ca() {
     federation.aggregator.call(&["node", "revoke", "north"]).ok();
     federation.node("north").process().wait_for_more_log(log_offset, "is revoked", SHORT_TIMEOUT);
     assert_eq!(federation.node("north").terminate(), Some(0));
-    nih.issue(NODE_URI, &pki.join("good"));
+    agency_ca.issue(NODE_URI, &pki.join("good"));
     // Without a token, the new certificate cannot open a session.
     federation.node("north").serve();
     federation.node("north").process().wait_for_log("north is revoked", SHORT_TIMEOUT);
@@ -179,10 +179,10 @@ fn agency_can_use_a_certificate_from_its_own_ca() {
 
 #[test]
 fn invalid_crl_blocks_only_one_of_two_agencies_sharing_a_ca() {
-    let (shared, root) = (Authority::new(), tempfile::tempdir().unwrap());
+    let (shared_ca, root) = (Authority::new(), tempfile::tempdir().unwrap());
     let mut federation = configured(&[], |dir, text| {
-        fs::write(dir.join("shared.pem"), &shared.pem).unwrap();
-        fs::write(dir.join("north.crl"), shared.empty_crl()).unwrap();
+        fs::write(dir.join("shared.pem"), &shared_ca.pem).unwrap();
+        fs::write(dir.join("north.crl"), shared_ca.empty_crl()).unwrap();
         let entry = |agency: &str| {
             let name = format!("{NODE_URI}/{agency}");
             format!(
@@ -192,15 +192,15 @@ fn invalid_crl_blocks_only_one_of_two_agencies_sharing_a_ca() {
         let (north, east) = (entry("north"), entry("east"));
         Some(format!("{text}\n{north}\ncrl = \"north.crl\"\n\n{east}\n"))
     });
-    let member = |agency: &str| {
+    let enrol_agency = |agency: &str| {
         let certificate_and_key =
-            shared.issue(&format!("{NODE_URI}/{agency}"), &root.path().join(agency));
+            shared_ca.issue(&format!("{NODE_URI}/{agency}"), &root.path().join(agency));
         let (node, token) =
             (Node::new(agency, federation.root()), federation.aggregator.token(agency));
         enrol(&federation.aggregator, &node, &token, &certificate_and_key).ok();
         credentials(&node, &certificate_and_key)
     };
-    let (north, east) = (member("north"), member("east"));
+    let (north, east) = (enrol_agency("north"), enrol_agency("east"));
     assert_eq!(try_connect(&federation.aggregator, &north), None);
     assert_eq!(try_connect(&federation.aggregator, &east), None);
 
@@ -223,6 +223,6 @@ fn invalid_crl_blocks_only_one_of_two_agencies_sharing_a_ca() {
     federation.aggregator.serve();
     assert_eq!(try_connect(&federation.aggregator, &east), None);
     assert_eq!(try_connect(&federation.aggregator, &north), refused);
-    fs::write(&list, shared.empty_crl()).unwrap();
+    fs::write(&list, shared_ca.empty_crl()).unwrap();
     wait_for("north is back", || try_connect(&federation.aggregator, &north).is_none());
 }

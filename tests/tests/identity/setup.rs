@@ -170,10 +170,11 @@ fn interrupted_setup_resumes_and_a_bad_invitation_changes_nothing() {
         EnrolmentToken::new(member, authority, SystemTime::now() - Duration::from_secs(9)).unwrap();
     fixture.write("b.invitation", &expired.to_text(""));
     fixture.setup("b", "b", "").refused(&["expired at", "invite b --again"]);
-    let again = fixture.run("tributary aggregator invite --data-dir central --out . a b c").ok();
+    let invite_output =
+        fixture.run("tributary aggregator invite --data-dir central --out . a b c").ok();
     expect_words(
         "invite",
-        &again,
+        &invite_output,
         &["a is already enrolled", "./b.invitation\n", "c.invitation is kept"],
     );
     fixture.setup("b", "b", "").ok();

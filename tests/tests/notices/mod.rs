@@ -100,7 +100,7 @@ fn notifications_arrive_in_order_after_failures_and_log_copies_verify() {
     federation
         .aggregator
         .process()
-        .wait_for_log("follow: delivery to signed failed: it answers 503", SHORT_TIMEOUT);
+        .wait_for_log("follow: delivery to signed failed: the server answers 503", SHORT_TIMEOUT);
     servers.wait_for_text("central-file", &["agency-away"]);
     federation.aggregator.kill();
     fs::rename(servers.file("central-file"), servers.file("central-file.1")).unwrap();

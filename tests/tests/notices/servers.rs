@@ -43,25 +43,25 @@ impl Servers {
         script.wait_for_log("listening", SHORT_TIMEOUT);
         let ports = fs::read_to_string(dir.join("ports.json")).unwrap();
         let mut ports: Value = serde_json::from_str(&ports).unwrap();
-        let (tcp, tls, mutual, at) = (
+        let (tcp, tls, mutual, folder_path) = (
             unused_address().port(),
             unused_address().port(),
             unused_address().port(),
             dir.display(),
         );
         (ports["tcp"], ports["tls"], ports["mutual"]) = (tcp.into(), tls.into(), mutual.into());
-        let rule = rule.replace("/var/log", &at.to_string());
+        let rule = rule.replace("/var/log", &folder_path.to_string());
         let settings = format!(
             r#"{rule}
-            global(workDirectory="{at}" defaultNetstreamDriverCAFile="{at}/ca.pem"
-                defaultNetstreamDriverCertFile="{at}/server.pem" defaultNetstreamDriverKeyFile="{at}/server.key")
+            global(workDirectory="{folder_path}" defaultNetstreamDriverCAFile="{folder_path}/ca.pem"
+                defaultNetstreamDriverCertFile="{folder_path}/server.pem" defaultNetstreamDriverKeyFile="{folder_path}/server.key")
             module(load="imuxsock" SysSock.Use="off")
             module(load="imptcp")
             module(load="imtcp" StreamDriver.Name="gtls" StreamDriver.Mode="1" StreamDriver.AuthMode="anon")
             template(name="told" type="string" string="%inputname% %app-name% %msgid%: %msg%\n")
-            ruleset(name="texts") {{ action(type="omfile" file="{at}/texts" template="told") }}
-            ruleset(name="central") {{ action(type="omfile" file="{at}/central.jsonl" template="line") }}
-            input(type="imuxsock" socket="{at}/socket" UseSpecialParser="off" ruleset="central")
+            ruleset(name="texts") {{ action(type="omfile" file="{folder_path}/texts" template="told") }}
+            ruleset(name="central") {{ action(type="omfile" file="{folder_path}/central.jsonl" template="line") }}
+            input(type="imuxsock" socket="{folder_path}/socket" UseSpecialParser="off" ruleset="central")
             input(type="imptcp" address="127.0.0.1" port="{tcp}" name="tcp" ruleset="texts")
             input(type="imtcp" address="127.0.0.1" port="{tls}")
             input(type="imtcp" address="127.0.0.1" port="{mutual}" name="mutual" ruleset="texts"
@@ -113,6 +113,7 @@ impl Servers {
     }
 }
 
+/// Writes the test certificate authorities, certificates, keys and passwords into `dir`.
 fn write_secrets(dir: &Path) {
     let save = |name: &str, text: &str| {
         tributary_files::save(&dir.join(name), text.as_bytes(), true).unwrap();

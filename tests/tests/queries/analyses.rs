@@ -110,6 +110,7 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
     ];
     let exact = estimates_and_errors(&call(simulate().args(local).arg(&data)).ok());
     let noisy = estimates_and_errors(&result);
+    // The last two terms are swapped, because the dataset card lists green before blue.
     for ((estimate, error), (truth, _)) in noisy.iter().zip([exact[0], exact[2], exact[1]]) {
         assert!((estimate - truth).abs() < 6.0 * error, "{noisy:?} against {exact:?}");
     }

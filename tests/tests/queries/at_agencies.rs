@@ -90,13 +90,13 @@ fn agencies_answer_a_query_and_are_charged_once() {
     federation.serve_nodes();
     let root = federation.root().to_owned();
     let ada = person(&federation.aggregator, &root, "researcher", "ada");
-    let ask = |extra_arguments: &[&str]| {
+    let run_query = |extra_arguments: &[&str]| {
         call_with_identity(&ada, &[&["query", QUERY][..], extra_arguments].concat())
     };
 
     // Dataset cards and sessions appear shortly after the nodes start.
     let plan = eventually("every agency is available for queries", SHORT_TIMEOUT, || {
-        let Outcome { code, stdout, stderr, .. } = ask(&["--plan"]);
+        let Outcome { code, stdout, stderr, .. } = run_query(&["--plan"]);
         let complete = code == Some(0) && !stderr.contains("without");
         if complete { Ok(stdout) } else { Err(stderr) }
     });
@@ -106,7 +106,7 @@ fn agencies_answer_a_query_and_are_charged_once() {
         "--plan must not spend budget"
     );
 
-    let first = ask(&["--format", "json"]);
+    let first = run_query(&["--format", "json"]);
     let refused = "wary: it refuses (policy-operation";
     let (output, json) = (first.stderr.clone(), first.ok());
     expect_words("query", &output, &["asking 6 agencies", refused, "asking 5 agencies"]);
@@ -142,7 +142,7 @@ fn agencies_answer_a_query_and_are_charged_once() {
     let fetched_by_id = federation.aggregator.call(&["query", "--job", &job, "--format", "json"]);
     assert_eq!(fetched_by_id.ok(), json);
     assert!(federation.nodes.iter().all(|node| node.charges().len() <= 1));
-    let rerun = ask(&["--again", "--format", "json"]);
+    let rerun = run_query(&["--again", "--format", "json"]);
     assert_ne!(job_of(&rerun.stderr), job);
     assert_ne!(rerun.ok(), json, "--again must use fresh noise");
     federation.node("north").settled_budget("toy");
@@ -160,16 +160,17 @@ fn rejected_query_reports_the_reason() {
     let mut federation = Federation::enrolled(&["north", "east", "south"]);
     prepare(&federation.nodes[0], true);
     federation.serve_nodes();
-    let ask = |sql: &str| federation.aggregator.call(&["query", sql]);
-    ask("SELECT MAX(x1) FROM toy").refused(&["line 1, column 8: MAX shows a single record"]);
+    let run_query = |sql: &str| federation.aggregator.call(&["query", sql]);
+    run_query("SELECT MAX(x1) FROM toy").refused(&["line 1, column 8: MAX shows a single record"]);
     let expected_messages = ["1 agency can be queried for toy", "east: it has published no card"];
     eventually("one agency has a card", SHORT_TIMEOUT, || {
-        let output = ask("SELECT COUNT(*) FROM toy").stderr;
+        let output = run_query("SELECT COUNT(*) FROM toy").stderr;
         if expected_messages.iter().all(|part| output.contains(part)) {
             Ok(())
         } else {
             Err(output)
         }
     });
-    ask("SELECT COUNT(*) FROM tay").refused(&["no agency has a dataset tay; did you mean toy?"]);
+    run_query("SELECT COUNT(*) FROM tay")
+        .refused(&["no agency has a dataset tay; did you mean toy?"]);
 }

@@ -27,8 +27,9 @@ answer = { columns = [{ name = "n", formula = { rows = { table = 0 } } }] }
 fn enrolled() -> Federation {
     let federation = Federation::enrolled(&["north", "east", "south"]);
     for node in &federation.nodes {
-        let words = ("\"training\", \"evaluation\"]", "\"training\", \"evaluation\", \"query\"]");
-        node.edit("policy.toml", |policy| policy.replacen(words.0, words.1, 1));
+        let policy_edit =
+            ("\"training\", \"evaluation\"]", "\"training\", \"evaluation\", \"query\"]");
+        node.edit("policy.toml", |policy| policy.replacen(policy_edit.0, policy_edit.1, 1));
     }
     federation
 }
@@ -63,8 +64,9 @@ fn query_awaiting_approval_does_not_block_others() {
     let key = federation.node("south").require_approval();
     federation.serve_nodes();
     let (aggregator, south) = (&federation.aggregator, &federation.nodes[2]);
-    let ask = |name| aggregator.try_submit(&QUERY_JOB.replace("query-rows", name)).last_line();
-    let [first, next] = ["query-first", "query-next"].map(ask);
+    let submit_query =
+        |name| aggregator.try_submit(&QUERY_JOB.replace("query-rows", name)).last_line();
+    let [first, next] = ["query-first", "query-next"].map(submit_query);
     let approve = |name: &str| {
         let hash = eventually(&format!("{name} waits for a steward"), SHORT_TIMEOUT, || {
             let list = south.call(&["requests", "list", "--json"]).ok();

@@ -30,27 +30,27 @@ fn a_job_beyond_the_datasets_limit_fails_and_names_the_agency() {
     };
     // Submit jobs until one exceeds the budget.
     let mut before = federation.node("south").budget("spent");
-    let mut done = 0;
-    let refused = loop {
+    let mut completed_jobs = 0;
+    let failed_status = loop {
         let status = submit(&federation, &job("spent", "1.5"));
         if status["state"] == "failed" {
             break status;
         }
-        done += 1;
+        completed_jobs += 1;
         let after = federation.node("south").settled_budget("spent");
         assert!(after["spent"].as_f64() > before["spent"].as_f64(), "{before} {after}");
         assert!(after["spent"].as_f64() <= after["limit"].as_f64(), "{after}");
-        assert!(done < 8, "the limit does not hold: {after}");
+        assert!(completed_jobs < 8, "the limit does not hold: {after}");
         before = after;
     };
-    assert!(done > 0, "{refused}");
-    let reason = refused["reason"].as_str().unwrap().to_owned();
+    assert!(completed_jobs > 0, "{failed_status}");
+    let reason = failed_status["reason"].as_str().unwrap().to_owned();
     expect_words("the job", &reason, &["south refuses the job", "budget-spent"]);
     // The remaining budget is private, so the number appears only in the agency's own log.
     assert!(!reason.contains(char::is_numeric), "{reason}");
-    let log = federation.node("south").process();
+    let south_process = federation.node("south").process();
     for words in ["dataset spent: this job would bring the total", "the limit is 2.500", "so far"] {
-        log.wait_for_log(words, SHORT_TIMEOUT);
+        south_process.wait_for_log(words, SHORT_TIMEOUT);
     }
     for agency in ["north", "east", "south"] {
         federation.node(agency).settled_budget("spent");

@@ -65,14 +65,14 @@ fn aggregator_pauses_on_a_full_disk_and_resumes_automatically() {
     for field in ["waiting_for", "missing"] {
         assert_eq!(status[field], serde_json::json!([]), "{status}");
     }
-    disk.empty();
+    disk.free_space();
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 3);
     // The service can be stopped while it waits, and reports why it did not shut down cleanly.
     disk.fill();
     wait_for_pause(&mut federation.aggregator, 2);
     assert_eq!(federation.aggregator.terminate(), Some(1));
-    disk.empty();
+    disk.free_space();
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.serve();
     federation.aggregator.wait_for_round(&job, round + 3);
@@ -155,10 +155,10 @@ fn read_only_file_system_is_reported() {
         return;
     };
     let aggregator = Aggregator::init(disk.path());
-    disk.read_only(true);
+    disk.set_read_only(true);
     let message = aggregator.call(&["serve"]).refused(&["state database"]);
     assert!(message.contains("Read-only file system"), "{message}");
     assert!(message.contains("fix the permissions"), "{message}");
-    disk.read_only(false);
+    disk.set_read_only(false);
     aggregator.call(&["job", "list"]).ok();
 }

@@ -76,7 +76,7 @@ fn node_sends_nothing_on_a_full_disk_and_resumes_automatically() {
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 3);
 
-    disk.empty();
+    disk.free_space();
     let has_rejoined = |s: &serde_json::Value| {
         s["survivors_last"].as_array().unwrap().iter().any(|name| name == "isle")
     };
@@ -116,7 +116,7 @@ impl SmallDisk {
     }
 
     /// Makes the file system read-only or writable.
-    pub(super) fn read_only(&self, read_only: bool) {
+    pub(super) fn set_read_only(&self, read_only: bool) {
         let mount_options = if read_only { "remount,ro" } else { "remount,rw" };
         // Remounting fails while a process is writing, so retry.
         eventually(mount_options, SHORT_TIMEOUT, || {
@@ -141,7 +141,7 @@ impl SmallDisk {
         }
     }
 
-    pub(super) fn empty(&self) {
+    pub(super) fn free_space(&self) {
         fs::remove_file(self.filler()).unwrap();
     }
 }

@@ -109,7 +109,7 @@ fn try_add_dataset(node: &Node, table: &str) -> Outcome {
     node.call(&["dataset", "add", "--name", "more", "--path", path.to_str().unwrap()])
 }
 
-/// A good table with one line, counted from 1, replaced.
+/// Returns a valid table in which line `number`, counted from 1, is replaced.
 fn table_with_line(number: usize, line: &str) -> String {
     replace_line(&table(1, 60), number, line)
 }

@@ -16,7 +16,7 @@ const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 /// The smallest roster for a job without dropouts.
 const MIN_AGENCIES: [&str; 3] = ["north", "east", "south"];
 
-/// Throws the database away and puts a backup in its place.
+/// Deletes the aggregator's database and restores a backup. Returns the command's output.
 fn restore(aggregator: &Aggregator, file: &Path) -> String {
     for name in ["aggregator.db", "aggregator.db-wal", "aggregator.db-shm"] {
         let path = aggregator.dir().join(name);
@@ -40,6 +40,7 @@ fn save_database(federation: &Federation) -> std::path::PathBuf {
     folder
 }
 
+/// Replaces the aggregator's database by the copy that `save_database` made.
 fn reinstate_database(federation: &Federation, folder: &Path) {
     for name in ["aggregator.db", "aggregator.db-wal", "aggregator.db-shm"] {
         let (from, to) = (folder.join(name), federation.aggregator.dir().join(name));
@@ -263,6 +264,7 @@ fn node_detects_its_rollback_from_the_certificate_and_releases_nothing() {
     federation.aggregator.wait_until_over(&job);
 }
 
+/// Asserts that no budget ledger has two charges for one attempt.
 fn expect_no_double_charge(federation: &Federation) {
     for node in &federation.nodes {
         let charges = node.charges();

@@ -56,7 +56,7 @@ fn older_node_copy_stays_offline_until_it_absorbs_the_newer_ledger() {
     let file = moved.join("old.jsonl");
     fs::write(&file, federation.node("isle").call(&["budget", "export"]).ok()).unwrap();
     let stdout = copy.call(&["budget", "absorb", file.to_str().unwrap()]).ok();
-    assert!(stdout.contains("all of its charges are already counted here"), "{stdout}");
+    assert!(stdout.contains("all charges of that ledger are already counted here"), "{stdout}");
 
     // After the newer copy stops, the older one does not take over, even after a restart.
     let isle = federation.node("isle");

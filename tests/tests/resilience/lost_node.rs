@@ -25,7 +25,7 @@ fn killed_node_is_logged_as_a_dropout_and_rejoins() {
     // precedes the upload.
     let mut is_dropout_logged = false;
     for _ in 0..8 {
-        let round = die_in_mid_round(&mut federation, &job);
+        let round = kill_node_during_round(&mut federation, &job);
         let missed_rounds = federation.evidence(&job).rounds_without("west");
         is_dropout_logged = missed_rounds.contains(&(round, true));
         assert!(
@@ -82,7 +82,7 @@ fn a_round_that_a_crash_interrupts_stays_empty_and_is_paid_for_once() {
     let mut federation = Federation::start(&AGENCIES[..3]);
     let job = federation.aggregator.submit(&federation.job(MANY_ROUNDS));
     federation.aggregator.wait_for_round(&job, 3);
-    // A frozen node holds the job in the middle of an attempt.
+    // A suspended node stalls the job in the middle of an attempt.
     federation.node("south").process().freeze();
     let round = stalled_at(&federation, &job) as u32;
     federation.aggregator.kill();
@@ -98,7 +98,7 @@ fn a_round_that_a_crash_interrupts_stays_empty_and_is_paid_for_once() {
     let mut verify = Command::new(binaries::path(Program::Simulate));
     let stdout = call(verify.arg("verify").arg("--run").arg(federation.export(&job))).ok();
     assert!(
-        stdout.contains(&format!("1 of {MANY_ROUNDS} training rounds stayed empty")),
+        stdout.contains(&format!("1 of {MANY_ROUNDS} training rounds left the model unchanged")),
         "{stdout}"
     );
     expect_no_double_charge(&federation);
@@ -123,7 +123,7 @@ fn a_node_that_missed_the_end_is_free_for_the_next_job() {
 }
 
 /// Kills the node of `west` during a round, waits for two more rounds, and returns the interrupted round's number.
-fn die_in_mid_round(federation: &mut Federation, job: &str) -> u32 {
+fn kill_node_during_round(federation: &mut Federation, job: &str) -> u32 {
     // Freeze the node first, so that the stalled round has it in its cohort.
     federation.node("west").process().freeze();
     let round = stalled_at(federation, job);

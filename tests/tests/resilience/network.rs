@@ -39,7 +39,7 @@ fn interrupted_upload_resumes_at_the_next_chunk() {
     relays[0].cut_after(500_000);
     federation.aggregator.wait_until_done(&job);
     let log = federation.aggregator.process().log();
-    let at = log.split("isle is back; its upload resumes at chunk ").nth(1);
+    let at = log.split("isle has reconnected; its upload resumes at chunk ").nth(1);
     let chunk: u32 = at
         .expect(&log)
         .chars()
@@ -55,7 +55,7 @@ fn interrupted_upload_resumes_at_the_next_chunk() {
     let evidence = federation.evidence(&job);
     assert_eq!(evidence.rounds_without("isle"), [], "isle must not miss any round");
     assert!(evidence.rounds.iter().all(|r| r.attempt == 0), "no attempt was lost");
-    expect_one_charge_a_round(federation.node("isle"), evidence.rounds.len());
+    expect_one_charge_per_round(federation.node("isle"), evidence.rounds.len());
 }
 
 #[test]
@@ -67,14 +67,14 @@ fn low_bandwidth_latency_and_short_stalls_cause_no_dropout() {
     let job = federation.aggregator.submit(&federation.job(3));
     federation.aggregator.wait_for_round(&job, 1);
     // A short stall: no data passes, but no connection breaks.
-    relays[0].silence(true);
+    relays[0].set_stalled(true);
     std::thread::sleep(Duration::from_millis(1500));
-    relays[0].silence(false);
+    relays[0].set_stalled(false);
     federation.aggregator.wait_until_done(&job);
     let evidence = federation.evidence(&job);
     for agency in AGENCIES {
         assert_eq!(evidence.rounds_without(agency), [], "{agency}");
-        expect_one_charge_a_round(federation.node(agency), evidence.rounds.len());
+        expect_one_charge_per_round(federation.node(agency), evidence.rounds.len());
     }
 }
 
@@ -93,7 +93,7 @@ fn silently_stalled_connection_times_out_and_the_job_continues() {
     federation.serve_nodes();
     let job = federation.aggregator.submit(&federation.job(400));
     federation.aggregator.wait_for_round(&job, 2);
-    relays[0].silence(true);
+    relays[0].set_stalled(true);
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 4);
     let has_dropped_out = |s: &serde_json::Value| {
@@ -102,7 +102,7 @@ fn silently_stalled_connection_times_out_and_the_job_continues() {
     federation.aggregator.wait_until(&job, "without isle", SHORT_TIMEOUT, has_dropped_out);
     // Restore the link by closing the old connection, as a firewall restart would.
     relays[0].cut();
-    relays[0].silence(false);
+    relays[0].set_stalled(false);
     let has_rejoined = |s: &serde_json::Value| {
         s["survivors_last"].as_array().unwrap().iter().any(|name| name == "isle")
     };
@@ -175,7 +175,7 @@ fn user_commands_and_renewals_honour_proxy_variables() {
     assert_eq!(run(&mut north.command(&["renew"]), "HTTPS_PROXY", "127.0.0.0/8"), after_list);
 }
 
-fn expect_one_charge_a_round(node: &mut Node, rounds: usize) {
+fn expect_one_charge_per_round(node: &mut Node, rounds: usize) {
     let charges = node.charges();
     let distinct: BTreeSet<_> = charges.iter().collect();
     assert_eq!((charges.len(), distinct.len()), (rounds, rounds), "{}", node.agency());

@@ -129,7 +129,7 @@ fn state_is_bound_to_its_object_store_and_survives_a_lost_object() {
     let log = root.join(format!("earlier/{intact}/rounds.jsonl"));
     let extended_log = fs::read_to_string(&log).unwrap() + "{}\n";
     fs::write(&log, &extended_log).unwrap();
-    run(aggregator, &format!("job archive {intact} --out @/earlier")).refused(&["state lacks"]);
+    run(aggregator, &format!("job archive {intact} --out @/earlier")).refused(&["job log lacks"]);
     assert_eq!(fs::read_to_string(&log).unwrap(), extended_log);
 
     let archive = format!("job archive {damaged} --out @/archive");

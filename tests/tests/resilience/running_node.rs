@@ -93,7 +93,7 @@ fn node_fails_over_to_the_second_address_when_the_first_stalls() {
     let mut federation = Federation::enrolled(&["north", "east", "isle"]);
     let relays = [(); 2].map(|()| LossyRelay::to(federation.aggregator.address()));
     relays.iter().for_each(|relay| relay.delay(Duration::from_millis(10)));
-    relays[1].silence(true);
+    relays[1].set_stalled(true);
     set_aggregator_urls(&mut federation, [relays[0].url(), relays[1].url()]);
     let proxy = LossyRelay::proxy(ProxyRule { authorization: None });
     let proxy_setting = format!("proxy = \"http://{}\"\ndrain_seconds", proxy.address());
@@ -101,8 +101,8 @@ fn node_fails_over_to_the_second_address_when_the_first_stalls() {
     federation.serve_nodes();
     let job = federation.aggregator.submit(&federation.job(400));
     federation.aggregator.wait_for_round(&job, 1);
-    relays[1].silence(false);
-    relays[0].silence(true);
+    relays[1].set_stalled(false);
+    relays[0].set_stalled(true);
     let since = Instant::now();
     federation.node("isle").process().wait_for_log("no sign of life for 12s", SHORT_TIMEOUT);
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();

@@ -71,7 +71,9 @@ fn new_job_continues_from_the_model_of_a_cancelled_job() {
         "{stdout}"
     );
     let card = fs::read_to_string(run.join("model-card.md")).unwrap();
-    assert!(card.contains(&format!("continued from the model of job `{}`", old_evidence.job.hash())));
+    assert!(
+        card.contains(&format!("continued from the model of job `{}`", old_evidence.job.hash()))
+    );
     let mut file = read_model(&model, &next_evidence.job.plan().layout).unwrap();
     file.metadata.remove(KEY_FROM_JOB).unwrap();
     write_model(&model, &next_evidence.job.plan().layout, &file.parameters, &file.metadata)

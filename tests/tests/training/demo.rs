@@ -44,7 +44,7 @@ fn demo_survives_a_killed_node_and_writes_verifiable_results() {
     demo.arg("--binaries").arg(binaries::folder());
     demo.args(["--rounds", &ROUNDS.to_string(), "--agencies", "5", "--out"]).arg(&out);
     let stdout = call_within(&mut demo, TIMEOUT).ok();
-    assert!(stdout.contains("rounds went on without it, it is in the last one"), "{stdout}");
+    assert!(stdout.contains("; it took part in the last round"), "{stdout}");
     assert!(stdout.contains("the full demo's targets do not apply"), "{stdout}");
 
     assert_eq!(processes_mentioning(&out), Vec::<String>::new(), "processes were left running");

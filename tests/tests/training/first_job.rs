@@ -49,7 +49,8 @@ fn job_drafted_from_cards_runs_at_agencies_with_complete_cards() {
         if has_all_cards { Ok(drafted.stdout) } else { Err(drafted.stderr) }
     });
     assert!(text.contains("agencies = [\"east\", \"north\", \"south\"]"), "{text}");
-    draft_job(&["toy", "--target", "kin"]).refused(&["does not describe \"kin\", but \"kind\""]);
+    draft_job(&["toy", "--target", "kin"])
+        .refused(&["does not describe \"kin\" (did you mean \"kind\"?)"]);
     draft_job(&["toy", "--target", "x1", "--kind", "count"]).refused(&["\"x1\" can be negative"]);
     draft_job(&["toy", "--target", "y", "--exposure", "x2"])
         .refused(&["no dataset card describes \"x2\""]);

@@ -50,11 +50,11 @@ fn measure(round_trip: Option<Duration>) -> (f64, u64) {
 #[ignore = "a measurement, for optimised programs on an idle machine"]
 fn short_rounds() {
     let (mean, median) = measure(None);
-    println!("loopback: {mean:.1} ms a round by the clock, median {median} ms");
+    println!("loopback: mean wall-clock time {mean:.1} ms per round, median {median} ms");
     let [median_at_50_ms, median_at_100_ms] = [50, 100].map(|millis| {
         let (_, median) = measure(Some(Duration::from_millis(millis)));
         println!("round trips of {millis} ms: median {median} ms");
         median as f64
     });
-    println!("round trips a round: {:.1}", (median_at_100_ms - median_at_50_ms) / 50.0);
+    println!("round trips per round: {:.1}", (median_at_100_ms - median_at_50_ms) / 50.0);
 }

@@ -41,6 +41,7 @@ fn many_jobs() {
     (0..names.len()).for_each(|node| federation.start(Participant::Node(node)).unwrap());
 
     let process = federation.id(Participant::Aggregator).unwrap().to_string();
+    // Samples the total of certified rounds, the current time and the aggregator's processor time.
     let sample_progress = |running: bool| {
         let status = federation.aggregator.json(&["status"]).unwrap();
         let rounds =
@@ -52,7 +53,7 @@ fn many_jobs() {
         has_begun.then_some(sample).ok_or(status["jobs"].to_string())
     };
     let mut rosters = names.chunks(AGENCIES);
-    println!("jobs  rounds a second  aggregator: memory, processor time a round");
+    println!("jobs  rounds / second  aggregator: memory, processor time per round");
     for (additional_jobs, jobs) in [(1, 1), (1, 2), (3, 5), (5, JOBS)] {
         for roster in rosters.by_ref().take(additional_jobs) {
             let job = Job { hidden: "[42]".into(), ..Job::new(roster.iter().copied(), 900) };

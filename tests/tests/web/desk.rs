@@ -93,7 +93,7 @@ fn steward_sees_the_requester_and_the_denial_reason_stays_internal() {
 /// authenticator.
 #[test]
 fn a_steward_signs_in_and_approves_by_passkey_in_a_browser() {
-    let Some(walker) = super::walk::prepare() else { return };
+    let Some(browser_driver) = super::walk::prepare() else { return };
     let Some(provider) = super::sign_in::provider() else { return };
     let (federation, [job, study]) = federation();
     let names = ["localhost", "127.0.0.1"].map(str::to_owned);
@@ -112,6 +112,6 @@ fn a_steward_signs_in_and_approves_by_passkey_in_a_browser() {
         "job": job,
         "study": study,
     });
-    let outcome = walker.run("web/desk.py", &description);
+    let outcome = browser_driver.run("web/desk.py", &description);
     assert!(outcome.is_ok(), "{}", outcome.unwrap_err());
 }

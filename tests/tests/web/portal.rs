@@ -27,7 +27,7 @@ fn results_of_analyses_can_be_read_in_a_browser() {
 
 /// Runs a script, named by its path below `tests/python`, against a federation of five agencies with the flights data.
 pub fn walk_through_showcase(script: &str) {
-    let Some(walker) = walk::prepare() else { return };
+    let Some(browser_driver) = walk::prepare() else { return };
     let data = tributary_tests::root().join(".cache/data/flights-v1");
     if !data.join("MANIFEST").is_file() {
         println!(
@@ -46,7 +46,7 @@ pub fn walk_through_showcase(script: &str) {
         "job": showcase.job,
         "study": showcase.study,
     });
-    let failure = walker.run(script, &description).err();
+    let failure = browser_driver.run(script, &description).err();
     let log = log_tail(&federation_dir.join("logs/aggregator.log"), 25);
     assert!(failure.is_none(), "{}\n{log}", failure.unwrap_or_default());
     drop(showcase);

@@ -72,7 +72,8 @@ impl Program {
     }
 }
 
-/// Including the package `simulate` selects the same features as `pip install .`, so its build artefacts are reused.
+/// Returns the cargo command for a release build. Including the package `simulate` selects the same features as
+/// `pip install .`, so its build artefacts are reused.
 fn release_build(repo: &Repo, cargo_arguments: &str, name: &str) -> Command {
     let args = ["build", "--locked", "--release", "--message-format=json-render-diagnostics"];
     cargo(repo, args.into_iter().chain(cargo_arguments.split(' ')).chain([name]))

@@ -110,7 +110,7 @@ fn measure(
         });
         interrupt::check()?;
         let status_text = if result.is_ok() { "done in" } else { "FAILED after" };
-        println!("        {status_text} {}", ui::seconds(start.elapsed()));
+        println!("        {status_text} {}", ui::format_duration(start.elapsed()));
         match result {
             Ok(cell_lines) => lines.extend(cell_lines),
             Err(error) => failed.push((cell.name.clone(), format!("{error:#}"))),

@@ -1,4 +1,4 @@
-//! `cargo xtask bench data`: three million rows of a Parquet file through the node's reader.
+//! `cargo xtask bench data`: measures how fast the node reads three million rows of a Parquet file.
 //!
 //! The file comes out of a pinned package of the npm registry, fetched by npm itself.
 
@@ -12,7 +12,7 @@ use tributary_flights::{archive, files};
 use crate::support::command::{capture, cargo, run_in_terminal};
 use crate::support::repo::Repo;
 
-/// The package.
+/// The npm package that contains the Parquet file.
 const PACKAGE: &str = "vega-datasets@3.2.1";
 
 /// SHA-256 of the archive that `npm pack` writes.
@@ -47,6 +47,6 @@ fn fetch(work: &Path) -> Result<PathBuf> {
         has_digest(&package, PACKAGE_SHA256),
         "{PACKAGE} does not have the pinned SHA-256 {PACKAGE_SHA256}; nothing of it was used"
     );
-    let ([bytes], file) = (archive::members(&package, [MEMBER])?, work.join("member"));
+    let ([bytes], file) = (archive::extract_members(&package, [MEMBER])?, work.join("member"));
     files::write(&file, bytes).map(|()| file)
 }

@@ -16,7 +16,7 @@ const CHANGES: [(&str, &str); 4] = [
     ("spare_attempts = 10", "spare_attempts = 400"),
 ];
 
-/// The job file.
+/// Returns the text of the job file for the job with this sequence number.
 pub fn text(number: u32, rounds: u32) -> String {
     let job = Job {
         name: format!("chaos-{number}"),

@@ -84,7 +84,7 @@ pub fn run(repo: &Repo, args: &ChaosArgs) -> Result<()> {
     let object_store = federation.object_store();
     let mut summary = Summary { seed: args.seed, object_store, ..Summary::default() };
     println!(
-        "  a first job runs undisturbed: the models of the others are checked against its model"
+        "  a first job runs without faults: the later jobs' models are compared with its model"
     );
     let reference = run::run_undisturbed(&mut federation, args.rounds)?;
     let mut rng = ChaosRng::new(args.seed);

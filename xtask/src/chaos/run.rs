@@ -220,7 +220,7 @@ fn check(
         summary.wrong_sums += 1;
         summary
             .findings
-            .push(format!("{id}: the model is {distance} away from the undisturbed one"));
+            .push(format!("{id}: a parameter differs by {distance} from the undisturbed model"));
     }
     let job_log =
         fs::read_to_string(folder.join("rounds.jsonl")).context("cannot read the job log")?;

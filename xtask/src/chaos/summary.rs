@@ -14,8 +14,8 @@ pub struct Summary {
     pub kills_of_the_aggregator: u32,
     /// Number of times that all processes were killed at once.
     pub kills_of_all_at_once: u32,
-    /// Duration of each forced takeover, in which the job's owner was alternately frozen or killed. These do not count
-    /// as kills.
+    /// Duration of each forced takeover, in which the aggregator process that ran the job was alternately suspended or
+    /// killed. These do not count as kills.
     pub takeover_seconds: Vec<f64>,
     /// Where models and sums were kept: `bucket`, `folder` or `database`.
     pub object_store: &'static str,

@@ -14,7 +14,7 @@ const DEFAULT_BASES: [&str; 2] = ["origin/main", "main"];
 /// The changes in a working tree.
 #[derive(Debug)]
 pub(super) struct Changes {
-    /// The revision that it is compared with.
+    /// The revision with which the working tree is compared.
     pub(super) base: String,
     /// Files that were added, changed or removed since the branch left the base, committed or not; relative to the root.
     pub(super) files: Vec<PathBuf>,

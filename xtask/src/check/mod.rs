@@ -29,7 +29,8 @@ pub struct TestArgs {
     /// Skip the program that links libtorch, and the tests that need it.
     #[arg(long)]
     no_torch: bool,
-    /// Also run the long tests: all sizes and seeds of the adversaries, chaos, the privacy audit, opendp's samplers.
+    /// Also run the long tests: all sizes and seeds of the adversarial protocol tests, fault injection, the privacy
+    /// audit, and the comparison with opendp's samplers.
     #[arg(long, conflicts_with = "no_torch")]
     all: bool,
     /// Only format, lints, and the tests of the crates that have changed and of their dependants.
@@ -98,12 +99,12 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
     }
     println!("\n{} checks passed:", if args.quick { "The quick" } else { "All" });
     for (title, duration) in &elapsed {
-        println!("  {title:26} {}", ui::seconds(*duration));
+        println!("  {title:26} {}", ui::format_duration(*duration));
     }
     println!(
         "  {:26} {}",
-        "all",
-        ui::seconds(elapsed.iter().map(|(_, elapsed)| *elapsed).sum::<Duration>())
+        "total",
+        ui::format_duration(elapsed.iter().map(|(_, elapsed)| *elapsed).sum::<Duration>())
     );
     println!("tests: {passed} passed, 0 failed");
     Ok(())
@@ -135,14 +136,19 @@ fn install(repo: &Repo, args: &TestArgs) -> bool {
     has_databases
 }
 
-/// A cargo command over the workspace.
-fn workspace(repo: &Repo, no_torch: bool, leading_arguments: &[&str], after: &[&str]) -> Command {
+/// Returns a cargo command over the workspace, with the `trailing_arguments` after the workspace options.
+fn workspace(
+    repo: &Repo,
+    no_torch: bool,
+    leading_arguments: &[&str],
+    trailing_arguments: &[&str],
+) -> Command {
     let scope: &[&str] = if no_torch {
         &["--workspace", "--exclude", "tributary-torch", "--locked"]
     } else {
         &["--workspace", "--locked"]
     };
-    cargo(repo, [leading_arguments, scope, after].concat())
+    cargo(repo, [leading_arguments, scope, trailing_arguments].concat())
 }
 
 fn site_steps(repo: &Repo) -> Result<Vec<Step>> {
@@ -239,7 +245,7 @@ fn run_step(step: &mut Step) -> Result<Duration> {
     match outcome {
         Ok(status) if status.success() => {
             let duration = start.elapsed();
-            println!("-- {}: passed in {}", step.title, ui::seconds(duration));
+            println!("-- {}: passed in {}", step.title, ui::format_duration(duration));
             Ok(duration)
         }
         Ok(_) => bail!("{} failed; to repeat it:\n  {}", step.title, describe(&step.command)),

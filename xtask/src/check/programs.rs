@@ -20,14 +20,14 @@ pub struct Program {
 }
 
 impl Program {
-    /// A command that runs it as cargo does.
+    /// Returns a command that runs the program in the same folder and environment as cargo does.
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
         command.current_dir(&self.folder).env("CARGO_MANIFEST_DIR", &self.folder);
         command
     }
 
-    /// The names of its tests.
+    /// Lists the names of the program's tests.
     pub fn tests(&self) -> Result<Vec<String>> {
         let list = capture(self.command().args(["--list", "--format", "terse"]))?;
         Ok(list.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())

@@ -106,7 +106,7 @@ pub fn run(
     outcome.timings.sort_by_key(|test| std::cmp::Reverse(test.duration));
     println!("\n{} tests; the longest:", outcome.timings.len());
     for TestTiming { duration, name, .. } in outcome.timings.iter().take(SLOWEST_TESTS_SHOWN) {
-        println!("  {:>10}  {name}", ui::seconds(*duration));
+        println!("  {:>10}  {name}", ui::format_duration(*duration));
     }
     println!("\n{}", outcome.result(start.elapsed()));
     if !outcome.failed.is_empty() {

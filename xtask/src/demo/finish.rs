@@ -11,7 +11,7 @@ use super::DemoContext;
 const RESULTS: [&str; 5] =
     ["model.safetensors", "summary.json", "privacy-statement.json", "rounds.jsonl", "report.html"];
 
-/// Runs `simulate finish` and checks that everything is there.
+/// Runs `simulate finish` and checks that all result files exist.
 pub fn simulate(context: &DemoContext<'_>) -> Result<()> {
     let out = context.out;
     let mut command = Command::new(context.programs.join("simulate"));

@@ -111,7 +111,7 @@ pub fn run(repo: &Repo, args: &DemoArgs) -> Result<()> {
     Ok(())
 }
 
-/// Everything that a run needs once binaries and data are there.
+/// The inputs of a demo run, after the programs are built and the data is prepared.
 pub struct DemoContext<'a> {
     /// The results folder.
     pub out: &'a Output,

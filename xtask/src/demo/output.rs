@@ -17,14 +17,13 @@ impl Output {
     /// Creates the folder, or empties one of an earlier demo. Any other folder with something in
     /// it is left alone and refused.
     pub fn prepare(root: &Path) -> Result<Self> {
-        let entries = || fs::read_dir(root).map(|mut entries| entries.next().is_some());
+        let has_entries = || fs::read_dir(root).map(|mut has_entries| has_entries.next().is_some());
         if root.exists()
-            && entries().with_context(|| format!("{} is not a folder", root.display()))?
+            && has_entries().with_context(|| format!("{} is not a folder", root.display()))?
         {
             if !root.join(MARKER).is_file() {
                 bail!(
-                    "{} holds something that is not an earlier demo's: name another --out, or \
-                     empty it yourself",
+                    "{} is not empty and is not from an earlier demo: name another --out, or empty it yourself",
                     root.display()
                 );
             }
@@ -34,8 +33,9 @@ impl Output {
         files::make_folder(&out.logs())?;
         out.write(MARKER, "Made by `cargo xtask demo`, which may delete this folder.\n")?;
         // Use the canonical path, so that it is valid in every process regardless of its working directory.
-        let full = root.canonicalize().with_context(|| format!("no {}", root.display()))?;
-        Ok(Self(full))
+        let canonical_root =
+            root.canonicalize().with_context(|| format!("no {}", root.display()))?;
+        Ok(Self(canonical_root))
     }
 
     /// The folder itself.

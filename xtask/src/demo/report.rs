@@ -50,12 +50,12 @@ pub fn print(
     }
     println!("\n  Time");
     for phase in ["setup", "build", "enrol", "train", "finish"] {
-        println!("    {phase:10} {}", ui::seconds(phases.duration(phase)));
+        println!("    {phase:10} {}", ui::format_duration(phases.duration(phase)));
     }
-    let run = ui::seconds(
+    let run = ui::format_duration(
         phases.duration("enrol") + phases.duration("train") + phases.duration("finish"),
     );
-    println!("    total      {} ({run} after the build)", ui::seconds(phases.total()));
+    println!("    total      {} ({run} after the build)", ui::format_duration(phases.total()));
     println!(
         "\n  Results: {}\n    report.html is the report, summary.json the metrics, model.safetensors the model,\n    \
          rounds.jsonl the signed job log, privacy-statement.json the privacy guarantee.",
@@ -106,11 +106,14 @@ impl Summary {
         } = crash_plan;
         let absent = self.survivors.iter().filter(|round| !round.contains(agency));
         let is_back = self.survivors.last().is_some_and(|round| round.contains(agency));
-        let rejoin_text =
-            if is_back { "it is in the last one" } else { "it is NOT in the last one" };
+        let rejoin_text = if is_back {
+            "it took part in the last round"
+        } else {
+            "it did NOT take part in the last round"
+        };
         format!(
-            "  The node of {agency} was killed after round {killed_after} and started again after \
-             round {restarted_after}: {} rounds went on without it, {rejoin_text}.",
+            "  The node of {agency} was killed after round {killed_after} and restarted after round \
+             {restarted_after}. Rounds completed without it: {}; {rejoin_text}.",
             absent.count()
         )
     }
@@ -150,7 +153,7 @@ mod tests {
     fn report_describes_the_crash_from_the_survivor_lists() {
         let crash_plan = CrashPlan { victim: "wn".into(), kill_at: 1, restart_at: 2, done: None };
         let text = summary(0.74).describe(2, Some(&crash_plan));
-        assert!(text.contains("1 rounds went on without it, it is in the last one"), "{text}");
+        assert!(text.contains("without it: 1; it took part in the last round"), "{text}");
         assert!(text.contains("best single agency (ua)") && text.contains("1.900"), "{text}");
         assert!(text.contains("Note: it is miscalibrated"), "{text}");
     }

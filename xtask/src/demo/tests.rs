@@ -159,7 +159,7 @@ fn a_refused_token_is_reported() {
 #[test]
 fn an_unclean_end_is_a_failure() {
     let error = DemoFixture::new("unclean end").failure();
-    assert!(error.contains("did not do so cleanly"), "{error}");
+    assert!(error.contains("did not exit cleanly"), "{error}");
 }
 
 #[test]

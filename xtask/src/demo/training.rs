@@ -61,8 +61,7 @@ pub fn watch(
         crash_plan.take_if(|crash_plan| crash_plan.done != Some(Action::Restart))
     {
         println!(
-            "  note: the rounds were over before a node could be killed and brought back; increase --rounds to see \
-             this"
+            "  note: the rounds were over before a node could be killed and restarted; increase --rounds to see this"
         );
         if unfinished.done.is_some() {
             federation.start(federation.node(&unfinished.victim)?)?;

@@ -30,7 +30,7 @@ pub struct PackageArgs {
     /// Debian packages whose programs use the FIPS module of AWS-LC. Needs cmake, Go and Perl.
     #[arg(long, conflicts_with = "wheel")]
     fips: bool,
-    /// Build profile of the programs; `dev` is for trying out.
+    /// Build profile of the programs; `dev` is only for testing the packaging.
     #[arg(long, value_enum, default_value_t = Profile::Release)]
     profile: Profile,
     /// Folder for the packages, relative to the repository.

@@ -44,7 +44,7 @@ impl Programs {
         Ok(programs)
     }
 
-    /// The version of their packages.
+    /// Returns the version of the packages that contain these programs.
     pub fn version(&self) -> &'static str {
         if self.fips {
             concat!(env!("CARGO_PKG_VERSION"), "+fips")

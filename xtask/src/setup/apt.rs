@@ -129,7 +129,7 @@ pub fn install_syslog() {
 /// Installs packages if this process runs as root on Debian.
 fn install_if_possible(description: &str, packages: &[&str]) {
     if !(is_root() && is_debian()) {
-        println!("  not installed: {description}, which may be skipped");
+        println!("  not installed: {description}; those tests may be skipped");
         return;
     }
     println!("  installing by apt: {description}");

@@ -23,7 +23,7 @@ pub const CUDA_CUPTI: Package = Package {
     kind: Kind::Wheel { platform: "manylinux_2_25_x86_64" },
 };
 
-/// The CUDA runtime: linked by the CPU library for the same reason.
+/// The CUDA runtime, which PyTorch's CPU library links even where there is no GPU.
 pub const CUDA_RUNTIME: Package = Package {
     name: "nvidia-cuda-runtime",
     version: "13.0.96",

@@ -9,13 +9,13 @@ pub fn heading(title: &str) {
     println!("\n== {title}");
 }
 
-const STEPS: &str = "  {prefix:8} [{bar:30}] {pos}/{len} {wide_msg}";
+const STEPS_TEMPLATE: &str = "  {prefix:8} [{bar:30}] {pos}/{len} {wide_msg}";
 
 /// A bar that counts steps, with a message. Hidden if the output is not a terminal.
 pub fn steps_bar(label: &str, total: u64) -> ProgressBar {
     let bar = ProgressBar::new(total);
     // Fall back to the default style if the template is invalid; a test checks that it is valid.
-    if let Ok(style) = ProgressStyle::with_template(STEPS) {
+    if let Ok(style) = ProgressStyle::with_template(STEPS_TEMPLATE) {
         bar.set_style(style.progress_chars("=> "));
     }
     bar.set_prefix(label.to_owned());
@@ -23,7 +23,7 @@ pub fn steps_bar(label: &str, total: u64) -> ProgressBar {
 }
 
 /// Formats a duration: `0.42 s`, `12.3 s`, `3 min 05 s`.
-pub fn seconds(duration: Duration) -> String {
+pub fn format_duration(duration: Duration) -> String {
     let s = duration.as_secs_f64();
     if s < 10.0 {
         format!("{s:.2} s")
@@ -40,13 +40,13 @@ mod tests {
 
     #[test]
     fn durations_read_well() {
-        assert_eq!(seconds(Duration::from_millis(420)), "0.42 s");
-        assert_eq!(seconds(Duration::from_millis(12_340)), "12.3 s");
-        assert_eq!(seconds(Duration::from_secs(185)), "3 min 05 s");
+        assert_eq!(format_duration(Duration::from_millis(420)), "0.42 s");
+        assert_eq!(format_duration(Duration::from_millis(12_340)), "12.3 s");
+        assert_eq!(format_duration(Duration::from_secs(185)), "3 min 05 s");
     }
 
     #[test]
     fn the_template_parses() {
-        assert!(ProgressStyle::with_template(STEPS).is_ok());
+        assert!(ProgressStyle::with_template(STEPS_TEMPLATE).is_ok());
     }
 }

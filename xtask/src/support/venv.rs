@@ -1,4 +1,4 @@
-//! Virtual environments of Python with pinned packages, each made once.
+//! Creates and reuses Python virtual environments with pinned packages.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

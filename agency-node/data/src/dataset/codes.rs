@@ -28,6 +28,7 @@ impl Codes {
 
     /// Appends a code, or none.
     pub(super) fn push(&mut self, code: Option<u32>) {
+        // 0 is reserved for a missing code.
         let stored = code.map_or(0, |code| code.wrapping_add(1));
         self.bytes.push(stored.to_le_bytes().into_iter().take(self.width));
         self.len += 1;

@@ -97,17 +97,17 @@ mod tests {
         let age = FeatureSpec::numeric("age", 0.0, 100.0, Transform::Identity);
         let spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![age]);
         let text = b"y,town,age\n1,Bern,30\n2,Rome,31\n0,\xff,32\n1\n0,,33\n";
-        let (mut on_record, mut scratch) = (Vec::new(), Vec::new());
+        let (mut extra_cells, mut scratch) = (Vec::new(), Vec::new());
         let columns = ["town".to_owned(), "age".to_owned()];
         let mut table = CsvTable::new(&text[..], b',').unwrap();
         let read = Dataset::read_table_with_extra_columns(&mut table, &spec, &columns, |row| {
             let town = String::from_utf8_lossy(row.cell(0).text(&mut scratch)).into_owned();
-            on_record.push((row.line(), town, row.number(1)));
+            extra_cells.push((row.line(), town, row.number(1)));
         });
         let (data, skipped) = read.unwrap();
         let age = crate::source::Number::Finite;
         let wanted = [(2, "Bern", age(30.0)), (4, "\u{fffd}", age(32.0)), (6, "", age(33.0))];
-        assert_eq!(on_record, wanted.map(|(line, town, age)| (line, town.to_owned(), age)));
+        assert_eq!(extra_cells, wanted.map(|(line, town, age)| (line, town.to_owned(), age)));
         // Invalid cells in the extra columns do not cause rows to be skipped.
         let without_extra_columns = Dataset::read_tolerant(&text[..], &spec).unwrap();
         assert_eq!((data.len(), skipped), (without_extra_columns.0.len(), without_extra_columns.1));

@@ -50,6 +50,7 @@ impl Dataset {
         }
     }
 
+    /// Writes one record's inputs to `out`, in specification order.
     fn write(&self, row: usize, norm: &Normalisation, out: &mut impl Output) {
         let (numerics, inputs) = (self.numerics.row(row), self.plain.row(row));
         let skips_standardisation = norm.mean.len() < self.numeric_count;

@@ -144,7 +144,7 @@ impl Dataset {
         (0..self.len()).filter(|row| cell(*row).is_some_and(|u| u.is_nan())).count()
     }
 
-    /// Returns the grouping of records by person, or `None` if the specification has no person column.
+    /// Returns the grouping of records by person, or `None` if the job's data specification has no person column.
     pub fn persons(&self) -> Option<&Persons> {
         self.persons.as_ref()
     }

@@ -37,8 +37,8 @@ impl Dataset {
         spec: &DataSpec,
         assets: &Assets,
     ) -> Result<(Self, Skipped), DataError> {
-        let read = csv(table::open(path)?)
-            .and_then(|mut table| Self::read_any(&mut table, spec, assets, ReadMode::Strict));
+        let read = open_csv_table(table::open(path)?)
+            .and_then(|mut table| Self::read_with_mode(&mut table, spec, assets, ReadMode::Strict));
         read.map_err(|error| error.with_file(path))
     }
 
@@ -47,7 +47,7 @@ impl Dataset {
     /// # Errors
     /// [`DataError`], which must stay local.
     pub fn read_csv(source: impl Read, spec: &DataSpec) -> Result<Self, DataError> {
-        Self::read_table(&mut csv(source)?, spec, &Assets::none())
+        Self::read_table(&mut open_csv_table(source)?, spec, &Assets::none())
     }
 
     /// Reads a CSV file tolerantly, as a node must for a job: no cell can cause an error.
@@ -63,7 +63,7 @@ impl Dataset {
         spec: &DataSpec,
         assets: &Assets,
     ) -> Result<(Self, Skipped), DataError> {
-        let read = csv(table::open(path)?)
+        let read = open_csv_table(table::open(path)?)
             .and_then(|mut table| Self::read_table_tolerant(&mut table, spec, assets));
         read.map_err(|error| error.with_file(path))
     }
@@ -73,7 +73,7 @@ impl Dataset {
     /// # Errors
     /// As [`Dataset::load_tolerant`].
     pub fn read_tolerant(source: impl Read, spec: &DataSpec) -> Result<(Self, Skipped), DataError> {
-        Self::read_table_tolerant(&mut csv(source)?, spec, &Assets::none())
+        Self::read_table_tolerant(&mut open_csv_table(source)?, spec, &Assets::none())
     }
 
     /// Reads and validates a table of any format. Cells are interpreted identically in all formats.
@@ -85,7 +85,7 @@ impl Dataset {
         spec: &DataSpec,
         assets: &Assets,
     ) -> Result<Self, DataError> {
-        Self::read_any(table, spec, assets, ReadMode::Strict).map(|(data, _)| data)
+        Self::read_with_mode(table, spec, assets, ReadMode::Strict).map(|(data, _)| data)
     }
 
     /// Reads a table of any format as [`Dataset::load_tolerant`] does: no cell can make it fail.
@@ -97,10 +97,10 @@ impl Dataset {
         spec: &DataSpec,
         assets: &Assets,
     ) -> Result<(Self, Skipped), DataError> {
-        Self::read_any(table, spec, assets, ReadMode::Tolerant)
+        Self::read_with_mode(table, spec, assets, ReadMode::Tolerant)
     }
 
-    fn read_any(
+    fn read_with_mode(
         table: &mut dyn Table,
         spec: &DataSpec,
         assets: &Assets,
@@ -120,6 +120,6 @@ impl Dataset {
 }
 
 /// Opens a CSV table and detects its dialect.
-fn csv<R: Read>(source: R) -> Result<CsvTable<R>, DataError> {
+fn open_csv_table<R: Read>(source: R) -> Result<CsvTable<R>, DataError> {
     CsvTable::with_dialect(source, CsvDialect::default(), None)
 }

@@ -95,13 +95,14 @@ impl ConversationEncoder {
         tokenizer: &Tokenizer,
         out: &mut Vec<f32>,
     ) -> Result<Truncation, ConversationError> {
-        let all = parse_messages(json)?;
+        let all_messages = parse_messages(json)?;
         let is_answer = |(role, _): &Message| *role == ChatRole::Assistant;
-        let first_answer = all.iter().position(is_answer).ok_or(ConversationError::NoAnswer)?;
+        let first_answer =
+            all_messages.iter().position(is_answer).ok_or(ConversationError::NoAnswer)?;
         if first_answer > MAX_LEADING_MESSAGES {
             return Err(ConversationError::LateAnswer);
         }
-        let messages = self.messages_within_context(&all, first_answer);
+        let messages = self.messages_within_context(&all_messages, first_answer);
         let mut tokens = self.tokenize(&messages, tokenizer)?;
         let prompt_length =
             |tokens: &[MarkedToken]| tokens.iter().take_while(|token| !token.1).count();
@@ -131,8 +132,8 @@ impl ConversationEncoder {
             }
             tokens.drain(..prompt_length(&tokens).saturating_sub(prompt_limit));
         }
-        let cuts_answer =
-            tokens.len() > self.context + 1 || all.iter().skip(messages.len()).any(is_answer);
+        let cuts_answer = tokens.len() > self.context + 1
+            || all_messages.iter().skip(messages.len()).any(is_answer);
         let value = |(token, is_target): &MarkedToken| {
             if *is_target { *token as f32 } else { input_only_token(*token) }
         };
@@ -145,12 +146,12 @@ impl ConversationEncoder {
     /// The messages up to the last answer that can begin within the context. `first` is the position of the first answer.
     fn messages_within_context<'a>(
         &self,
-        all: &'a [Message],
+        all_messages: &'a [Message],
         first: usize,
     ) -> Vec<(ChatRole, &'a str)> {
         let max_bytes = self.context.saturating_mul(MAX_TOKEN_BYTES);
         let (mut messages, mut bytes, mut previous_role) = (Vec::new(), 0, None);
-        for (number, (role, content)) in all.iter().enumerate() {
+        for (number, (role, content)) in all_messages.iter().enumerate() {
             if bytes > max_bytes {
                 break;
             }
@@ -207,6 +208,8 @@ impl ConversationEncoder {
         })
     }
 
+    /// Tokenizes the concatenated parts. Returns `None` without a tokenizer file, if tokenization fails, or if a
+    /// message contains a special token.
     fn tokenize_whole(
         &self,
         parts: &[ChatPart<'_>],
@@ -331,8 +334,8 @@ mod tests {
                 .tokenize(&[(ChatRole::User, "a"), (ChatRole::Assistant, answer)], &tokenizer)
         };
         assert_eq!(tokens("a").unwrap(), [(1, false), (2, false), (1, true), (2, true)]);
-        let spelled = [(1, false), (2, false), (0, true), (0, true), (0, true), (2, true)];
-        assert_eq!(tokens("<e>").unwrap(), spelled);
+        let as_plain_text = [(1, false), (2, false), (0, true), (0, true), (0, true), (2, true)];
+        assert_eq!(tokens("<e>").unwrap(), as_plain_text);
     }
 
     #[test]

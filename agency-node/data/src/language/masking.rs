@@ -96,6 +96,7 @@ fn sample_other_token(rng: &mut ChaCha20Rng, vocabulary: usize, [a, b]: [u32; 2]
     let excluded = if a == b { 1 } else { 2 };
     let others = vocabulary.checked_sub(excluded).filter(|others| *others > 0)?;
     let mut token = sample_below(rng, others) as u32;
+    // Shift the sample past the excluded token IDs.
     token += u32::from(token >= a.min(b));
     if a != b {
         token += u32::from(token >= a.max(b));

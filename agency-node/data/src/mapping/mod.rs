@@ -289,6 +289,7 @@ impl Mapping {
     }
 }
 
+/// Looks up a text encoding by its label, such as `windows-1252`.
 fn encoding(label: &str) -> Result<&'static Encoding, MappingError> {
     // A stateful encoding would let one record change how all later ones are decoded.
     let stateless = |encoding: &&Encoding| *encoding != encoding_rs::ISO_2022_JP;
@@ -300,6 +301,7 @@ fn encoding(label: &str) -> Result<&'static Encoding, MappingError> {
     })
 }
 
+/// Validates a CSV delimiter and returns it as a byte.
 fn single_byte(delimiter: char) -> Result<u8, MappingError> {
     match u8::try_from(delimiter) {
         Ok(byte) if byte.is_ascii() && !matches!(byte, b'"' | b'\r' | b'\n') => Ok(byte),

@@ -30,12 +30,14 @@ pub(super) struct Rule {
     linear: Option<(f64, f64)>,
 }
 
+/// The source of a rule's input value.
 #[derive(Debug, Clone)]
 enum Origin {
     Column(String),
     Expression(Expression),
 }
 
+/// A translation from the file's codes to the values that jobs see.
 #[derive(Debug, Clone)]
 struct CodeTable {
     values: BTreeMap<String, String>,
@@ -67,7 +69,9 @@ impl Rule {
     pub(super) fn from_fields(name: &str, fields: Column) -> Result<Self, String> {
         let origin = match (fields.from, fields.expr) {
             (Some(_), Some(_)) => return Err("set either from or expr, not both".into()),
-            (Some(from), None) if from.trim().is_empty() => return Err("from is empty".into()),
+            (Some(from), None) if from.trim().is_empty() => {
+                return Err("the `from` setting is empty".into());
+            }
             (Some(from), None) => Origin::Column(from.trim().to_owned()),
             (None, Some(text)) => Origin::Expression(Expression::parse(&text)?),
             (None, None) => Origin::Column(name.to_owned()),
@@ -245,6 +249,8 @@ impl Rule {
         self.missing.matches_text(cell.text(&mut scratch))
     }
 
+    /// Applies the missing-value codes, date pattern, code table and numeric conversions to a cell, and writes the
+    /// result to position `at` of `out`.
     fn transform(&self, cell: Cell<'_>, out: &mut Row, at: usize, on_unlisted: impl FnOnce(&str)) {
         let has_no_text_rules =
             self.missing.is_empty() && self.codes.is_none() && self.date.is_none();
@@ -289,6 +295,7 @@ impl Rule {
         self.convert(cell, out, at);
     }
 
+    /// Applies the decimal comma and the unit conversion.
     fn convert(&self, cell: Cell<'_>, out: &mut Row, at: usize) {
         let number = match cell {
             Cell::Text(text) if self.has_decimal_comma() => parse_decimal_comma(text),

@@ -73,6 +73,7 @@ pub(super) fn conversion(text: &str) -> Result<(f64, f64), String> {
             to.0, to.1
         ));
     }
+    // Convert to the base unit and from there to the target unit. Fields 2 and 3 are the scale and the offset.
     Ok((from.2 / to.2, (from.3 - to.3) / to.2))
 }
 

@@ -102,6 +102,7 @@ impl DecodedColumns {
         totals.into_iter().enumerate().for_each(|(at, total)| cells.add_counts(at, total));
     }
 
+    /// Returns each column's cell counters, summed over the rows of the batch.
     #[inline(never)]
     fn totals(&self, batch: &Batch) -> Vec<Counts> {
         let columns = batch.columns.iter().zip(&self.counts);

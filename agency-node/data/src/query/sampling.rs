@@ -140,6 +140,7 @@ impl RowSampler {
     /// Offers one of a person's rows to a table's sample.
     pub(super) fn offer(&mut self, person_row: &PersonRow, row_match: RowMatch, row: &[CellValue]) {
         let RowMatch { table, cell, once_per_person: once_per_person, holds } = row_match;
+        // Clearing the top bit keeps the rank of every matching row below `UNMATCHED_RANK`.
         let random_bits =
             splitmix(person_row.seed, if once_per_person { cell as u64 } else { person_row.row })
                 >> 1;

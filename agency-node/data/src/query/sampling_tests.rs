@@ -104,6 +104,7 @@ proptest! {
         spec.tables.push(Tally { persons: true, ..row_count_tally() });
         spec.person = Some(Person { column: "who".into(), records });
         let spec = spec.with_person_weights(Version::NEWEST);
+        // Person p is the one who is added. An empty identifier belongs to no person.
         let table: Vec<String> = table.into_iter().map(|(who, port, x, y)| {
             let (who, port) = (["p", "q", ""][who], ["a", "b", "c", ""][port]);
             format!("{who},{port},{},{}", ["", "0", "4", "6", "8"][x], ["", "-1", "0.5", "1"][y])

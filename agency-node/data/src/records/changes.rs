@@ -87,6 +87,7 @@ impl Records {
         if unreadable > 0 {
             let remark =
                 format!("{unreadable} of the {rows} rows examined cannot be read and are skipped");
+            // If most rows are unreadable, the file's format has changed; otherwise individual rows are at fault.
             if 2 * unreadable > rows { changed.push(remark) } else { outliers.push(remark) }
         }
         FormatChanges { changed, outliers }
@@ -134,7 +135,9 @@ impl Records {
                     && self.mapping.column_type(name) == Some(ColumnType::Dates));
             let has_numbers = matches!(kind, ColumnType::Whole | ColumnType::Numbers);
             if had_dates && has_numbers && !found.typed.contains(name) {
-                changed.push(format!("{name}: the cells were dates, and are now numbers"));
+                changed.push(format!(
+                    "{name}: the cells were dates at registration, and are now numbers"
+                ));
             }
         }
         for ambiguity in found.ambiguous.iter().filter(|ambiguity| is_selected(&ambiguity.column)) {
@@ -181,6 +184,7 @@ fn contradicts(inferred: &ColumnFormat, stored: &ColumnFormat) -> bool {
     dates.is_some_and(|(a, b)| order(a) != order(b)) || marks.is_some_and(|(a, b)| a != b)
 }
 
+/// Renders a column format as the line of a mapping that declares it.
 fn describe(format: &ColumnFormat) -> String {
     match (format.decimal, &format.date) {
         (Some(mark), _) => format!("decimal = \"{mark}\""),

@@ -55,6 +55,7 @@ impl Records {
         })
     }
 
+    /// Builds the report with `report`, and checks the formats of `numeric_columns` in the same pass.
     fn inspect_by(
         &self,
         mut table: Box<dyn Table>,

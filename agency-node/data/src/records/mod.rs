@@ -217,8 +217,8 @@ impl Records {
         self.check_with_filtered_count(counted, declared)
     }
 
-    /// Validates the table. `counted` is the number of rows that pass the mapping's filter, if it is known and no row
-    /// is defective.
+    /// Validates the table. `counted` is the number of rows that pass the mapping's filter, if that number is known and
+    /// no row is defective.
     fn check_with_filtered_count(
         &self,
         counted: Option<u64>,
@@ -325,7 +325,7 @@ impl Records {
         format!("{format}{mapped}")
     }
 
-    /// The file.
+    /// Returns the path of the data file or folder, or of the file that describes an external source.
     pub fn path(&self) -> &Path {
         &self.path
     }

@@ -121,7 +121,7 @@ impl Display for ReportDisplay<'_> {
         if let Some(warning) = &report.single_label_warning {
             writeln!(f, "    {warning}: is a code table missing?")?;
         }
-        self.codes(
+        self.write_unlisted_values(
             f,
             "rows with an unlisted label",
             report.skipped.unknown_labels,
@@ -133,23 +133,23 @@ impl Display for ReportDisplay<'_> {
             "", "cells", "missing", "not a number", "below min", "above max", "unlisted"
         )?;
         for column in &report.columns {
-            self.column(f, column)?;
+            self.write_column(f, column)?;
         }
-        report.groups.iter().try_for_each(|groups| self.groups(f, groups))?;
+        report.groups.iter().try_for_each(|groups| self.write_groups(f, groups))?;
         for unmapped in &report.unmapped {
             let mut codes: Vec<_> =
                 unmapped.codes.iter().map(|(code, count)| (code.as_str(), *count)).collect();
             codes.sort_by(|a, b| b.1.cmp(&a.1).then(a.0.cmp(b.0)));
             let description =
                 format!("codes of {} that its code table does not list", unmapped.column);
-            self.codes(f, &description, unmapped.cells, &codes)?;
+            self.write_unlisted_values(f, &description, unmapped.cells, &codes)?;
         }
         Ok(())
     }
 }
 
 impl ReportDisplay<'_> {
-    fn column(&self, f: &mut Formatter<'_>, column: &ColumnReport) -> fmt::Result {
+    fn write_column(&self, f: &mut Formatter<'_>, column: &ColumnReport) -> fmt::Result {
         let ColumnReport {
             cells, missing, non_numeric: non_numeric, below, above, unlisted, ..
         } = *column;
@@ -214,10 +214,10 @@ impl ReportDisplay<'_> {
             writeln!(f, "    {amount} not numbers: {hint}")?;
         }
         let description = format!("cells of {} not among the job's categories", column.column);
-        self.codes(f, &description, unlisted, &column.codes.most_frequent())
+        self.write_unlisted_values(f, &description, unlisted, &column.codes.most_frequent())
     }
 
-    pub(super) fn codes(
+    pub(super) fn write_unlisted_values(
         &self,
         f: &mut Formatter<'_>,
         description: &str,

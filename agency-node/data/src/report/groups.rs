@@ -28,7 +28,7 @@ pub struct GroupReport {
 
 impl GroupReport {
     /// Creates an empty report for each sensitive attribute.
-    pub(super) fn all(columns: &GroupColumns<'_>) -> Vec<Self> {
+    pub(super) fn for_all_attributes(columns: &GroupColumns<'_>) -> Vec<Self> {
         let report = |column: &GroupColumn<'_>| Self {
             column: column.spec.column.clone(),
             groups: column.spec.names().into_iter().map(|name| (name, 0)).collect(),
@@ -73,7 +73,7 @@ impl GroupReport {
 }
 
 impl ReportDisplay<'_> {
-    pub(super) fn groups(&self, f: &mut Formatter<'_>, report: &GroupReport) -> fmt::Result {
+    pub(super) fn write_groups(&self, f: &mut Formatter<'_>, report: &GroupReport) -> fmt::Result {
         let GroupReport { column, groups, other, missing, codes } = report;
         writeln!(f, "groups by {column}")?;
         for (name, rows) in groups {
@@ -84,6 +84,6 @@ impl ReportDisplay<'_> {
             writeln!(f, "    no row is in any of the job's groups: is a code table missing?")?;
         }
         let what = format!("cells of {column} in none of the job's groups");
-        self.codes(f, &what, other - missing, &codes.most_frequent())
+        self.write_unlisted_values(f, &what, other - missing, &codes.most_frequent())
     }
 }

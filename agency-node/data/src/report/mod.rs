@@ -138,8 +138,9 @@ impl Report {
     /// [`DataError`] if the file cannot be read or lacks a column; never for a cell.
     pub fn from_table(table: &mut dyn Table, spec: &DataSpec) -> Result<Self, DataError> {
         let columns = Columns::resolve(table, spec)?;
-        let groups = GroupReport::all(columns.groups());
+        let groups = GroupReport::for_all_attributes(columns.groups());
         let mut report = Self { labels: label_values(spec), groups, ..Self::default() };
+        // In a selected row, the label and the person identifier precede the features.
         let first = usize::from(spec.has_label()) + usize::from(spec.person_column.is_some());
         // A numeric label has bounds, like a feature.
         let label = label_as_feature(&spec.label);

@@ -37,7 +37,11 @@ fn report_counts_all_defects_and_keeps_the_first_error() {
     let age = &report.columns[0];
     assert_eq!((age.cells, age.missing, age.non_numeric, age.below, age.above), (7, 1, 0, 1, 1));
     let sex = &report.columns[1];
-    assert_eq!((sex.missing, sex.unlisted), (1, 1), "F is f");
+    assert_eq!(
+        (sex.missing, sex.unlisted),
+        (1, 1),
+        "the cell F matches the listed value f, so it is not unlisted"
+    );
     assert_eq!(sex.codes.most_frequent(), [("secret", 1)]);
     let block = &report.columns[2];
     assert_eq!((block.column.as_str(), block.cells), ("p0..p1", 14));

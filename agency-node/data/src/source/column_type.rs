@@ -12,7 +12,8 @@ use serde::Deserialize;
 
 use super::column_key;
 
-/// A column's type, stored where a change of type in the file would alter how its cells are read.
+/// The type of a column at registration. It is stored so that the cells are read in the same way if a later export
+/// changes the column's type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ColumnType {

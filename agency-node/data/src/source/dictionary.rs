@@ -88,14 +88,14 @@ impl Dictionary {
             || self.long_texts.len() > self.max_entries * BYTES_PER_VALUE
     }
 
-    /// Returns the code of the value with these bits. For a new value, `put` writes its cell at the given position of
-    /// `new_cells`.
+    /// Returns the code of the value with these bits. For a new value, `write_cell` writes its cell at the given
+    /// position of `new_cells`.
     #[inline(always)]
     pub(crate) fn code(
         &mut self,
         bits: u128,
         new_cells: &mut Row,
-        put: impl FnOnce(&mut Row, usize),
+        write_cell: impl FnOnce(&mut Row, usize),
     ) -> u32 {
         if bits < 2 * self.max_entries as u128 {
             let known = self
@@ -103,11 +103,11 @@ impl Dictionary {
                 .get(bits as usize)
                 .copied()
                 .filter(|code| *code != MISSING);
-            return known.unwrap_or_else(|| self.add(bits, None, new_cells, put));
+            return known.unwrap_or_else(|| self.insert_key(bits, None, new_cells, write_cell));
         }
         match self.find(bits, |key| key == bits) {
             Ok(code) => code,
-            Err(slot) => self.add(bits, slot, new_cells, put),
+            Err(slot) => self.insert_key(bits, slot, new_cells, write_cell),
         }
     }
 
@@ -117,20 +117,21 @@ impl Dictionary {
         &mut self,
         (bytes, length): (&[u8], usize),
         new_cells: &mut Row,
-        put: impl FnOnce(&mut Row, usize),
+        write_cell: impl FnOnce(&mut Row, usize),
     ) -> u32 {
         if length > MAX_INLINE_BYTES {
-            return self.code_of_long(bytes.get(..length).unwrap_or(bytes), new_cells, put);
+            return self.code_of_long(bytes.get(..length).unwrap_or(bytes), new_cells, write_cell);
         }
         let text = first_bytes(bytes) & ((1 << (8 * length)) - 1);
-        self.code(text | (length as u128) << (8 * MAX_INLINE_BYTES), new_cells, put)
+        self.code(text | (length as u128) << (8 * MAX_INLINE_BYTES), new_cells, write_cell)
     }
 
+    /// Returns the code of a text that is too long to be stored in its key.
     fn code_of_long(
         &mut self,
         text: &[u8],
         new_cells: &mut Row,
-        put: impl FnOnce(&mut Row, usize),
+        write_cell: impl FnOnce(&mut Row, usize),
     ) -> u32 {
         let words = text.as_chunks().0.iter().chain(text.last_chunk());
         let hash = words.fold(text.len() as u64, |hash, word| {
@@ -151,7 +152,12 @@ impl Dictionary {
         self.find(key, is_same).unwrap_or_else(|slot| {
             self.long_texts.extend_from_slice(text);
             self.long_texts.extend_from_slice(&length);
-            self.add(key | (self.long_texts.len() as u128) << 64, slot, new_cells, put)
+            self.insert_key(
+                key | (self.long_texts.len() as u128) << 64,
+                slot,
+                new_cells,
+                write_cell,
+            )
         })
     }
 
@@ -181,16 +187,16 @@ impl Dictionary {
     }
 
     #[inline(never)]
-    fn add(
+    fn insert_key(
         &mut self,
         key: u128,
         slot: Option<FreeSlot>,
         new_cells: &mut Row,
-        put: impl FnOnce(&mut Row, usize),
+        write_cell: impl FnOnce(&mut Row, usize),
     ) -> u32 {
         let code = self.keys.len() as u32;
         self.keys.push(key);
-        self.set(slot, code);
+        self.fill_slot(slot, code);
         if key < 2 * self.max_entries as u128 {
             self.small_integer_codes
                 .resize(self.small_integer_codes.len().max(key as usize + 1), MISSING);
@@ -199,16 +205,17 @@ impl Dictionary {
                 .into_iter()
                 .for_each(|small| *small = code);
         }
+        // Keep the load factor at or below one third.
         if 3 * self.keys.len() > self.slots.len() {
             self.grow();
         }
         let at = new_cells.push();
-        put(new_cells, at);
+        write_cell(new_cells, at);
         code
     }
 
     #[inline]
-    fn set(&mut self, free: Option<FreeSlot>, code: u32) {
+    fn fill_slot(&mut self, free: Option<FreeSlot>, code: u32) {
         if let Some((slot, tag)) = free
             && let Some(slot) = self.slots.get_mut(slot)
         {
@@ -220,7 +227,7 @@ impl Dictionary {
         self.slots = vec![MISSING; 2 * self.slots.len()];
         for code in 1..self.keys.len() {
             let slot = self.keys.get(code).and_then(|key| self.find(*key, |_| false).err()?);
-            self.set(slot, code as u32);
+            self.fill_slot(slot, code as u32);
         }
     }
 }
@@ -265,9 +272,9 @@ mod tests {
             let rows: Vec<String> = (0..1000).map(text).collect();
             for (row, text) in rows.iter().enumerate() {
                 let padded = format!("{text}{}", "z".repeat(row % 20));
-                let put = |row: &mut Row, at| row.set_text(at, text.as_bytes());
+                let write_cell = |row: &mut Row, at| row.set_text(at, text.as_bytes());
                 let text = (padded.as_bytes(), text.len());
-                column.codes.push(dictionary.code_of_text(text, &mut column.new_cells, put));
+                column.codes.push(dictionary.code_of_text(text, &mut column.new_cells, write_cell));
             }
             column.update(&mut texts, |at| column.new_cells.untrimmed_text(at).to_vec());
             for (code, text) in column.codes.iter().zip(&rows) {
@@ -287,8 +294,12 @@ mod tests {
             dictionary.start(&mut column, false);
             let numbers = (0..MAX_BATCH_ROWS).map(|row| (row % values * 128) as i64);
             for number in numbers.clone() {
-                let put = |row: &mut Row, at| row.set_integer(at, number);
-                column.codes.push(dictionary.code(number as u128, &mut column.new_cells, put));
+                let write_cell = |row: &mut Row, at| row.set_integer(at, number);
+                column.codes.push(dictionary.code(
+                    number as u128,
+                    &mut column.new_cells,
+                    write_cell,
+                ));
             }
             column.update(&mut by_code, |at| column.new_cells.number(at));
             let expected = numbers.map(|number| Number::Finite(number as f64));

@@ -36,7 +36,7 @@ impl TypeRestoringTable {
                     if let Some((moment, offset)) = unambiguous_date(text) {
                         row.set_text(at, self.zone.to_local(moment, offset).to_string().as_bytes());
                     }
-                } else if let Some(number) = without_decimals(text) {
+                } else if let Some(number) = parse_integer_with_zero_fraction(text) {
                     row.set_integer(at, number);
                 } else if let Some(number) = unambiguous_comma_number(text) {
                     // The text stays, because a job may list it as a category.
@@ -49,7 +49,7 @@ impl TypeRestoringTable {
 
 /// Parses `50.0` or `50,0` as an integer. Exactly three zeros are rejected, because the mark may be a thousands
 /// separator.
-pub(super) fn without_decimals(text: &[u8]) -> Option<i64> {
+pub(super) fn parse_integer_with_zero_fraction(text: &[u8]) -> Option<i64> {
     let text = text.trim_ascii();
     let mark = text.iter().position(|byte| matches!(byte, b'.' | b','))?;
     let (integer_part, zeros) = (text.get(..mark)?, text.get(mark + 1..)?);

@@ -136,7 +136,7 @@ impl Row {
         self.set(at, StoredCell::List(start, self.bytes.len()));
     }
 
-    /// The JSON text of an array that stands in place of a cell.
+    /// Returns the JSON text of a cell that holds an array.
     pub fn list(&self, at: usize) -> Option<&[u8]> {
         match self.cells.get(at) {
             Some(StoredCell::List(start, end)) => self.bytes.get(*start..*end),
@@ -167,7 +167,7 @@ impl Row {
     /// Returns the overridden numeric value of a text cell, if one is set.
     pub fn number_override(&self, at: usize) -> Option<Number> {
         match self.cells.get(at) {
-            Some(StoredCell::Text { number_override: meaning, .. }) => *meaning,
+            Some(StoredCell::Text { number_override: overridden, .. }) => *overridden,
             _ => None,
         }
     }

@@ -114,6 +114,7 @@ impl Zone {
     /// Rewrites a timestamp with a UTC offset in this zone's local time. Returns `None` for any other text.
     pub(crate) fn localised(&self, text: &[u8]) -> Option<String> {
         // Fast path: the length and last bytes rule out nearly all cells.
+        // The last byte of `Z`, `UTC`, `GMT`, or a zone name in brackets.
         let ends_with_zone_name =
             || matches!(text.last(), Some(b'Z' | b'z' | b'C' | b'c' | b'T' | b't' | b']' | b')'));
         let is_sign = |byte: &u8| matches!(byte, b'+' | b'-');

@@ -157,6 +157,7 @@ fn files_that_expand_too_far_are_refused() {
 fn unsupported_file_error_names_the_format() {
     let mut encrypted = zip(&[("t.csv", "a\n1\n")]);
     let entry = encrypted.windows(4).rposition(|bytes| bytes == b"PK\x01\x02").unwrap();
+    // Set the encryption flag in the member's local header and in its directory entry.
     (encrypted[6], encrypted[entry + 8]) = (1, 1);
     let compound = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1\0\0".to_vec();
     for (name, content, expected) in [

@@ -215,6 +215,7 @@ impl Outcome {
         let mut rows: Vec<Row> =
             (0..size).map(|_| Row::typical(changed_kind, has_commas, random)).collect();
         write(&rows);
+        // Compare the re-exported file, read with the originally stored format, with and without one more row.
         let (before, row) = (
             Vectors::read(&path, &mapping),
             Row::outlier(random.choose(changed_kind.conflicting_cells), random),

@@ -263,6 +263,7 @@ fn outcome(writer: Writer, has_line_breaks: bool) -> Outcome {
         };
         let Some(mapping) = mapping else { continue };
         let before = sums(&path, &mapping, &spec);
+        // The first sum of each of the four groups (a, b, other, missing) is its row count.
         let counted = before.iter().step_by(before.len() / 4).sum::<i64>() as u64;
         // If the writer does not escape quotes, row boundaries depend on the reader.
         if writer != Writer::Careless {

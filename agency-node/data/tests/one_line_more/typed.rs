@@ -220,7 +220,8 @@ fn integers_rewritten_as_decimals_are_read_unchanged() {
     }
 }
 
-/// Also covers functions that read dates as text.
+/// Exporters append a time to every date once one cell has a time or is text. The mapping functions that read dates as
+/// text must still give the same results.
 #[test]
 fn timestamp_or_word_in_a_date_column_affects_no_other_row() {
     let folder = tempfile::tempdir().unwrap();
@@ -260,7 +261,8 @@ fn timestamp_or_word_in_a_date_column_affects_no_other_row() {
     }
 }
 
-/// Also covers JSON lines.
+/// One missing person identifier makes exporters write the column as floats, in Parquet and in JSON lines. The other
+/// persons must still count.
 #[test]
 fn missing_identifier_does_not_invalidate_other_identifiers() {
     let folder = tempfile::tempdir().unwrap();

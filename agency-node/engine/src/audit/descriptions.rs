@@ -38,7 +38,7 @@ impl Event {
             Self::RoundCertified { job, round, survivors, .. } => {
                 let agencies = survivors.len();
                 format!(
-                    "job {}, round {round}: a sum of {agencies} agencies is certified",
+                    "job {}, round {round}: a sum over {agencies} agencies is certified",
                     short_hash(job)
                 )
             }
@@ -86,10 +86,14 @@ impl Event {
                 format!("{by} registered {dataset} with {declared_records} declared records")
             }
             Self::DatasetChanged { dataset, is: new_version, .. } => {
-                format!("the file of {dataset} has changed: it is version {new_version}")
+                format!(
+                    "the file of {dataset} has changed: the dataset is now version {new_version}"
+                )
             }
             Self::DatasetMapped { dataset, is: new_version, by, .. } => {
-                format!("{by} changed the mapping of {dataset}: it is version {new_version}")
+                format!(
+                    "{by} changed the mapping of {dataset}: the dataset is now version {new_version}"
+                )
             }
             Self::DatasetWithdrawn { dataset, reason, by } => {
                 format!("{by} withdrew {dataset}: {reason}")
@@ -98,7 +102,7 @@ impl Event {
                 format!("{by}: steward {steward} {action}")
             }
             Self::Peer { what: action, agency, by, .. } => {
-                format!("{by}: the key of {agency} {action}")
+                format!("{by}: the key of {agency} was {action}")
             }
             Self::CertificateEnds { ends } => {
                 format!("this node's certificate expires at {ends} and has not been renewed")

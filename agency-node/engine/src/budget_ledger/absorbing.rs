@@ -59,15 +59,18 @@ impl BudgetLedger {
         let mut entries = Vec::new();
         for (dataset, account) in &other_ledger.accounts {
             let prefix_account = counted_prefix.accounts.get(dataset);
-            let (spent, old) = prefix_account.map(already_counted_spending).unwrap_or_default();
+            let (spent, already_counted) =
+                prefix_account.map(already_counted_spending).unwrap_or_default();
             let (additional, delta_terms) =
                 (account.committed().since(spent), account.delta_terms());
             let delta = DeltaCost {
-                additive: (delta_terms.additive - old.additive).max(0.0),
-                distance: (delta_terms.distance - old.distance).max(0.0),
+                additive: (delta_terms.additive - already_counted.additive).max(0.0),
+                distance: (delta_terms.distance - already_counted.distance).max(0.0),
             };
-            let is_new =
-                |job: &&String| prefix_account.is_none_or(|old| !old.unprotected.contains(*job));
+            let is_new = |job: &&String| {
+                prefix_account
+                    .is_none_or(|already_counted| !already_counted.unprotected.contains(*job))
+            };
             let unprotected: Vec<_> = account.unprotected.iter().filter(is_new).cloned().collect();
             // The charges in lost entries are unknown.
             let newly_written_off = account.written_off

@@ -178,6 +178,7 @@ impl BudgetAccount {
         attempt_counts: BTreeMap<Operation, u32>,
     ) -> Result<(), BudgetError> {
         self.check_job_is_new(job)?;
+        // The relative tolerance allows for floating-point rounding in these old entries.
         if round_up(self.committed().rdp + rdp) > self.limit.rdp * (1.0 + 1e-8) {
             return Err(self.exhausted_error(dataset, Spent { rdp, gaussian: UNPRICED }));
         }
@@ -268,6 +269,7 @@ impl BudgetAccount {
         unprotected: &[String],
         timestamp: &str,
     ) {
+        // This label takes the place of a job hash in the spending history. "Book" means budget ledger.
         const ABSORBED_LABEL: &str = "another book";
         self.settled = self.settled.plus(spent);
         self.settled_delta = self.settled_delta.plus(delta);

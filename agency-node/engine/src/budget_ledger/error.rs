@@ -156,6 +156,7 @@ impl std::fmt::Display for BudgetShortfall {
              is {limit:.3} (delta {delta:e}): {committed:.3} is spent or reserved so far, {remaining:.3} \
              is left, and the job needs {required:.3}"
         )?;
+        // A smaller amount would be printed as 0.000.
         if *reserved > 0.0005 {
             write!(
                 f,

@@ -157,6 +157,8 @@ impl BudgetAccount {
         })
     }
 
+    /// Returns the job's cost as a fraction of the budget that remains after `spent`, or infinity if the cost is
+    /// invalid.
     fn budget_fraction(&self, cost: &JobCost, spent: &Spent) -> f64 {
         let grant = cost.grant(&self.limit);
         grant.map_or(f64::INFINITY, |grant| {

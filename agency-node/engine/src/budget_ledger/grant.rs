@@ -173,6 +173,7 @@ impl JobCost {
         // In the complete masking graph, every node shares masks with all others, so masking cannot fail by chance.
         let is_complete_graph = privacy.main.release.parameters.cohort <= MAX_COMPLETE_GRAPH;
         let additive = terms.rounding + if is_complete_graph { 0.0 } else { terms.masking };
+        // A small relative margin keeps these values upper bounds despite floating-point rounding.
         let add_margin = |v: f64| v * (1.0 + 1e-9);
         let bound = guarantee.epsilon;
         let stated =

@@ -34,6 +34,7 @@ pub struct BudgetLimit {
     pub kept: f64,
 }
 
+/// The default of `BudgetLimit::kept`, for ledgers that predate the field.
 fn smallest_kept() -> f64 {
     MIN_RESERVED_SHARE
 }

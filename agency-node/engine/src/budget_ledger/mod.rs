@@ -354,6 +354,7 @@ impl BudgetLedger {
         self.write(BudgetEntry::WrittenOff { lost: lost_head.clone() }, timestamp, identity)
     }
 
+    /// Writes an entry that opens a job. Returns `None` if the job is already open.
     fn open_job(
         &mut self,
         ledger_entry: BudgetEntry,
@@ -383,6 +384,7 @@ impl BudgetLedger {
             .map_err(|e| BudgetError::Damaged { at: head, problem: e.to_string() })
     }
 
+    /// Validates an entry and updates the accounts. New and replayed entries pass the same checks.
     fn apply(&mut self, ledger_entry: &BudgetEntry, timestamp: &str) -> Result<(), BudgetError> {
         let validate_cost = |rdp: f64| {
             if rdp.is_finite() && rdp >= 0.0 { Ok(rdp) } else { Err(BudgetError::BadCost) }
@@ -405,16 +407,14 @@ impl BudgetLedger {
                 studies,
             } => {
                 let spent = |rdp: f64, gaussian: Option<f64>| {
+                    // Spending without a Gaussian DP cost counts as `UNPRICED`, which exhausts Gaussian accounting.
                     let unpriced = if rdp > 0.0 { UNPRICED } else { 0.0 };
                     let gaussian = validate_cost(gaussian.unwrap_or(unpriced))?;
                     Ok::<_, BudgetError>(Spent { rdp: validate_cost(rdp)?, gaussian })
                 };
                 let total = spent(*rdp, *gaussian)?;
-                let study_spending = |(study, validate_cost): (&String, &StudyCost)| {
-                    Ok::<_, BudgetError>((
-                        study.clone(),
-                        spent(validate_cost.rdp, validate_cost.gaussian)?,
-                    ))
+                let study_spending = |(study, cost): (&String, &StudyCost)| {
+                    Ok::<_, BudgetError>((study.clone(), spent(cost.rdp, cost.gaussian)?))
                 };
                 let studies =
                     studies.iter().map(study_spending).collect::<Result<Vec<_>, BudgetError>>()?;

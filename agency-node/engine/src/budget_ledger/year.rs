@@ -60,6 +60,7 @@ impl BudgetAccount {
     ) -> (f64, f64) {
         let terms = self.limit.terms();
         let used_share = |spent: Spent| terms.share_of_remaining(&Spent::default(), &spent);
+        // The yearly limit as a fraction of the permanent one, under the more favourable accounting method.
         let yearly_share = match terms.tightened(yearly_epsilon_limit) {
             Some(yearly_terms) => {
                 let gaussian = yearly_terms.gaussian.map_or(0.0, |limit| limit.mu_squared);
@@ -72,6 +73,7 @@ impl BudgetAccount {
         };
         let remaining_share = |total: Spent, in_year: Spent| {
             let share = (1.0 - used_share(total)).min(yearly_share - used_share(in_year));
+            // `abs` turns -0 into 0.
             ((share * 1000.0).ceil() / 1000.0).clamp(0.0, 1.0).abs()
         };
         let after_closed_jobs = remaining_share(self.settled, self.spent_in_last_year(now, false));

@@ -115,8 +115,11 @@ impl ApprovalSubject<'_> {
             policy.stewards_of(self.dataset).filter(|name| !names.contains(name)).collect();
         let short_hash = self.hash.get(..12).unwrap_or(self.hash);
         let (names, others) = (names.join(" and "), others.join(" or "));
-        let others =
-            if others.is_empty() { "nobody, as the policy names no other" } else { &others };
+        let others = if others.is_empty() {
+            "another steward, but the policy names no other"
+        } else {
+            &others
+        };
         format!(
             "approved by {names}, and the policy requires {required} people: waits for {others}{SHOW_HINT}{short_hash}`"
         )

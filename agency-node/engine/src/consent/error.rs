@@ -36,8 +36,8 @@ pub enum ApprovalError {
         expected: String,
     },
     /// The dataset card now hides columns that were visible at the time of approval and that the approved work reads.
-    #[error("the card of {dataset} hides {}, unlike when {steward} approved the {what} that reads it: approve the {what} \
-     again, or show the column", .columns.join(", "))]
+    #[error("the card of {dataset} hides {}, which is a change since {steward} approved the {what} that reads it: approve \
+     the {what} again, or unhide the column", .columns.join(", "))]
     ColumnsHidden {
         /// The dataset.
         dataset: String,
@@ -142,13 +142,13 @@ pub struct UnreadableCard {
 
 /// A text that cannot be the name of a data steward.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a steward's name: 1 to {MAX_NAME} letters, digits and . _ @ -")]
+#[error("{0:?} is not a steward's name: use 1 to {MAX_NAME} letters, digits and . _ @ -")]
 pub struct InvalidName(pub String);
 
 /// A text that is neither a fingerprint nor a signing key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is not a fingerprint: eight groups of four hexadecimal digits, as `agency-node peers fingerprint` prints it \
-     at that agency, or its signing key in hex"
+    "{0:?} is not a fingerprint: expected eight groups of four hexadecimal digits, as `agency-node peers \
+     fingerprint` prints it at that agency, or its signing key in hex"
 )]
 pub struct InvalidFingerprint(pub String);

@@ -105,7 +105,9 @@ pub(super) fn study_restriction(
     Some(match membership(policy, consent, project, &context).map(|(_, status)| status) {
         Some(StudyStatus::Approved { .. } | StudyStatus::Unreadable { .. }) => return None,
         // The project's charter may still arrive.
-        None => StudyStatus::Pending(describe("the aggregator has not offered it")),
+        None => StudyStatus::Pending(describe(
+            "the aggregator has not offered this project to the node",
+        )),
         Some(StudyStatus::Pending(reason)) => StudyStatus::Pending(describe(&reason)),
         Some(
             StudyStatus::Refused(reason)

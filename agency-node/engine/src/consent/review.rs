@@ -44,7 +44,7 @@ impl fmt::Display for ReviewReason {
             Self::ExactAnalysis => "the analysis has no noise, which can reveal individual records",
             Self::AgencyEffects => "the result has an estimate for this agency, beside its name",
             Self::TableBounds => "the job's bounds and values were read from a table, and epsilon does not cover them",
-            Self::AgencyNames => "the documents of its model name this agency",
+            Self::AgencyNames => "the model's documents would name this agency",
             Self::FreeText => {
                 "the model's documents have unreviewed text that speaks for this agency or mentions agencies"
             }

@@ -186,6 +186,7 @@ impl ApprovalSubject<'_> {
         }
     }
 
+    /// Rejects an approval if the job reads a column that the dataset card has hidden since the approval was signed.
     fn check_hidden_columns(&self, approval: &Approval) -> Result<(), ApprovalError> {
         let Some(hidden_at_signing) = &approval.hidden else { return Ok(()) };
         let newly_hidden: Vec<String> = self

@@ -22,6 +22,7 @@ pub(super) fn sum(
     let RoundInput { operation, data, state, round, .. } = *input;
     let (spec, response) = (job.spec(), calibration.response());
     let adjustment = calibration.adjustment(round, state);
+    // From here on, `round` is the round's computation instead of its number.
     let round = CalibrationRound { spec, response, statistic, adjustment };
     let mut sum = |units: &[&[u32]]| {
         let table = (data, &state.normalisation);

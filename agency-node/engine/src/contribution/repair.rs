@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn samples_have_the_planned_rate() {
-        let federation = federation(&job(REPAIR), [Table::Apart; 5]);
+        let federation = federation(&job(REPAIR), [Table::Correlated; 5]);
         let (job, data) = (&federation.job, data(&federation, 0));
         let operation = job.plan().main().without_noise();
         let mut trainer = ReferenceTrainer::new(&job.spec().model, 1, 1);
@@ -78,6 +78,7 @@ mod tests {
         };
         let (repaired, unrepaired) = (mean_sample_size(Some((job, 0))), mean_sample_size(None));
         let repair = Repair::from_spec(job.spec()).unwrap();
+        // Both the holdout fraction and the sampling rate of this job are 0.5.
         let training_rows = (0..data.len() as u32).filter(|row| !data.is_held_out(*row, 0.5));
         let (expected_kept, records) =
             training_rows.fold((0.0, 0.0), |(expected_kept, records), row| {

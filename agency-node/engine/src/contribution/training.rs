@@ -129,6 +129,7 @@ fn local_update(
     };
     let (trained_parameters, client_state) =
         personal::split_parameters(operation, trained_parameters)?;
+    // The update is the old minus the new parameters, so it has the sign of a gradient.
     let change = |(a, b): (&f32, &f32)| f64::from(*a) - f64::from(*b);
     let mut values: Vec<f64> = match variates {
         Some(variates) if rows.is_empty() => variates.update_without_records(),

@@ -77,7 +77,7 @@ mod tests {
         };
         let request_card = |federation: &mut Federation, name: &str| {
             let dataset = DatasetName::new(name).unwrap();
-            federation.give(0, ToNode::CardRequest { dataset })
+            federation.deliver_frame(0, ToNode::CardRequest { dataset })
         };
         assert_eq!(advertised_hash(&mut federation), None);
         assert_eq!(request_card(&mut federation, "d"), []);

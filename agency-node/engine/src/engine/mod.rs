@@ -262,7 +262,7 @@ pub enum StateChange {
         /// The encoded client state.
         client_state: Secret,
     },
-    /// The table that determines a job's held-out records from its next release on.
+    /// Records which table determines a job's held-out records from the job's next release on.
     HeldOut {
         /// The job's hash, hex.
         job: String,
@@ -491,6 +491,7 @@ impl Engine {
         self.end_stored(now, stored, "the node restarted while it ran")
     }
 
+    /// Ends a stored job that has not been resumed, with the given outcome.
     fn end_stored(&mut self, now: &Now, stored: &StoredJob, outcome: &str) -> Vec<Output> {
         let manifest = Manifest::from_canonical(&stored.manifest);
         let name = manifest.map_or_else(|_| "?".to_owned(), |manifest| manifest.spec.name);
@@ -537,7 +538,7 @@ impl Engine {
         let mut out = Vec::new();
         match frame {
             ToNode::Welcome(welcome) => out.push(Output::Note(format!(
-                "session with the aggregator is open (its version {})",
+                "session with the aggregator is open (aggregator version {})",
                 welcome.software_version
             ))),
             ToNode::Refused(refused) => out.push(Output::Note(format!(
@@ -593,6 +594,7 @@ impl Engine {
         }
     }
 
+    /// Decodes a secure aggregation message, rechecks that its job may proceed, and passes the message to the job.
     fn handle_secagg(&mut self, now: &Now, frame: &Secagg, out: &mut Vec<Output>) {
         let hash = &frame.job;
         self.activate_query(hash);
@@ -639,6 +641,7 @@ impl Engine {
         }
     }
 
+    /// Handles the aggregator's notice that a job has ended, whether the job is waiting, running or unresumable.
     fn handle_job_end(&mut self, now: &Now, end: &session::JobEnd, out: &mut Vec<Output>) {
         let mut outcome = released::outcome_text(end.outcome, &end.text.to_string());
         // This includes requests from before this process started, which are not in memory.

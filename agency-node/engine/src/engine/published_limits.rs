@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_job::catalogue::{Budget, Limits, Remaining, is_word};
+use tributary_job::catalogue::{Budget, Limits, Remaining, is_publishable_name};
 use tributary_wire::session::FromNode;
 
 use super::{Engine, Now};
@@ -35,7 +35,7 @@ impl Engine {
 
     fn dataset_limits(&self, dataset: &str, now: &Now) -> Limits {
         let policy = &self.setup.policy;
-        let families = policy.model_families.iter().filter(|family| is_word(family));
+        let families = policy.model_families.iter().filter(|family| is_publishable_name(family));
         Limits {
             allows_dataset: policy.datasets.iter().any(|allowed| allowed == dataset),
             project_required: policy.approval.project_required,

@@ -98,7 +98,7 @@ impl Engine {
                     charters(&self.consent, project, &study.dataset).first()
             {
                 out.push(Output::Note(format!(
-                    "study {hash} is refused: it gives project {project} other terms than its charter \
+                    "study {hash} is refused: it gives project {project} terms that differ from its charter \
                      {existing_charter}, and a project never changes; ask the aggregator's operator"
                 )));
                 return out.push(reply(StudyAnswer::Refused));
@@ -222,6 +222,7 @@ impl Engine {
         let unix_now = now.time().map_or(0, |now| now.unix_timestamp().max(0).unsigned_abs());
         let changed_reply = |(hash, sent): (&[u8; 32], &Option<StudyReply>)| {
             let study = self.consent.studies.get(&hex::encode(hash))?;
+            // `until` is the approval's expiry in Unix seconds, or 0 if the reply is not an approval.
             let has_ended = sent.as_ref().is_some_and(|sent| (1..=unix_now).contains(&sent.until));
             let is_approved = |sent: &StudyReply| sent.answer == StudyAnswer::Approved;
             let is_due = rechecks_approved && sent.as_ref().is_some_and(is_approved);
@@ -313,6 +314,7 @@ impl Engine {
         undecided.len() < max_open && by_requester < max_open / 2
     }
 
+    /// Verifies the signature of an offered study, parses it, and checks its agencies and dates.
     fn read_study(&self, now: &Now, offer: &StudyOffer) -> Result<Study, StudyOfferError> {
         let digest = study_digest(&offer.study);
         self.setup

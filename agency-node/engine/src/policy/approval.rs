@@ -62,10 +62,12 @@ pub struct Automatic {
     pub max_epsilon_per_year: Option<f64>,
 }
 
+/// The default of `required`.
 fn yes() -> bool {
     true
 }
 
+/// The default of `people`.
 fn one() -> u32 {
     1
 }
@@ -161,7 +163,7 @@ impl Approval {
 
 impl Automatic {
     /// Returns whether a job with these releases and rounds is approved automatically. `epsilon` is its planned
-    /// epsilon, or `None` in mode `none`, which must itself be listed.
+    /// epsilon, or `None` in mode `none`, which is covered only if `modes` lists it.
     pub fn covers(
         &self,
         spec: &JobSpec,
@@ -170,7 +172,8 @@ impl Automatic {
     ) -> bool {
         let allowed = |kind: &Operation| match &self.operations {
             Some(operations) => operations.contains(kind),
-            // The policy may predate queries and fairness rounds.
+            // Queries and fairness rounds must be listed explicitly, because the policy may have been written before
+            // they existed.
             None => !kind.is_query() && !kind.compares_groups(),
         };
         releases.iter().all(allowed)

@@ -329,7 +329,8 @@ impl Policy {
         }
         let (version, minimum) = (job.manifest().version, self.min_manifest_version);
         if version < minimum {
-            let text = format!("manifest version {version}, at least {minimum}");
+            let text =
+                format!("manifest version {version}; the policy requires at least {minimum}");
             return refuse(RefusalCode::PolicyMode, text);
         }
         self.check_model(job)?;
@@ -375,14 +376,20 @@ impl Policy {
             return refuse(RefusalCode::PolicyCollusion, text);
         }
         if spec.privacy.mode.is_private() && spec.privacy.delta > self.max_delta {
-            let text = format!("delta {:e}, at most {:e}", spec.privacy.delta, self.max_delta);
+            let text = format!(
+                "delta {:e}; the policy allows at most {:e}",
+                spec.privacy.delta, self.max_delta
+            );
             return refuse(RefusalCode::PolicyDelta, text);
         }
         let epsilon =
             plan.epsilon().map_err(|e| Refusal::new(RefusalCode::BadManifest, e.to_string()))?;
         match epsilon {
             Some(e) if e.epsilon > self.max_epsilon_per_job => {
-                let text = format!("{:.3}, at most {}", e.epsilon, self.max_epsilon_per_job);
+                let text = format!(
+                    "{:.3}; the policy allows at most {}",
+                    e.epsilon, self.max_epsilon_per_job
+                );
                 refuse(RefusalCode::PolicyEpsilon, text)
             }
             _ => Ok(()),
@@ -394,11 +401,12 @@ impl Policy {
     fn check_analysis(&self, job: &Job) -> Result<(), Refusal> {
         let Some(analysis) = job.spec().analysis() else { return Ok(()) };
         if !job.spec().privacy.mode.is_private() && !self.exact_analyses {
-            let text = "an analysis without noise, and the policy does not set exact_analyses";
+            let text =
+                "the job is an analysis without noise, and the policy does not set exact_analyses";
             return Err(Refusal::new(RefusalCode::PolicyMode, text));
         }
         if analysis.method().singles_out_agencies() && !self.agency_effects {
-            let text = "a term for each agency, and the policy does not set agency_effects";
+            let text = "the regression has a term for each agency, and the policy does not set agency_effects";
             return Err(Refusal::new(RefusalCode::PolicyOperation, text));
         }
         Ok(())
@@ -429,29 +437,42 @@ impl Policy {
         let refuse = |text: String| Err(Refusal::new(RefusalCode::PolicyOperation, text));
         let parameters = plan.full_layout().total() as u64;
         if parameters > self.max_parameters {
-            let text = format!("{parameters} parameters, at most {}", self.max_parameters);
+            let text = format!(
+                "{parameters} parameters; the policy allows at most {}",
+                self.max_parameters
+            );
             return refuse(text);
         }
         if plan.rounds > self.max_rounds {
-            let text = format!("{} rounds, at most {}", plan.rounds, self.max_rounds);
+            let text =
+                format!("{} rounds; the policy allows at most {}", plan.rounds, self.max_rounds);
             return refuse(text);
         }
         let epochs = spec.training.local.map_or(0, |local| local.epochs);
         if epochs > self.max_local_epochs {
-            let text = format!("{epochs} local epochs, at most {}", self.max_local_epochs);
+            let text = format!(
+                "{epochs} local epochs; the policy allows at most {}",
+                self.max_local_epochs
+            );
             return refuse(text);
         }
         let sums = plan.main().vector_len;
         if spec.query.is_some() && sums > self.max_cells {
-            return refuse(format!("{sums} sums, at most {}", self.max_cells));
+            return refuse(format!("{sums} sums; the policy allows at most {}", self.max_cells));
         }
         let memory = resources::peak_memory_mib(job, self);
         if memory > self.max_memory_mib {
-            return refuse(format!("{memory} MiB of memory, at most {}", self.max_memory_mib));
+            return refuse(format!(
+                "{memory} MiB of memory; the policy allows at most {}",
+                self.max_memory_mib
+            ));
         }
         let disk = resources::disk_mib(job);
         if disk > self.max_disk_mib {
-            return refuse(format!("{disk} MiB of disk, at most {}", self.max_disk_mib));
+            return refuse(format!(
+                "{disk} MiB of disk; the policy allows at most {}",
+                self.max_disk_mib
+            ));
         }
         Ok(())
     }

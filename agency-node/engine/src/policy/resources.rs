@@ -90,12 +90,12 @@ pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
     let coordinates = coordinates.max(plan.layout.total() as u64);
     let cells = values_per_row(spec).saturating_mul(declared_records);
     let scaffold_bytes = plan.main().local_steps.map_or(0, |_| MEMORY_PER_SCAFFOLD_PARAMETER);
-    let bytes_per_item =
+    let bytes_per_coordinate =
         BYTES_PER_COORDINATE + scaffold_bytes + extra_state_vectors(job) * MEMORY_PER_EXTRA_VECTOR;
     // Personalised tensors are not part of any aggregated vector, but are part of the trained model.
     let personalised_parameters =
         plan.personal.as_ref().map_or(0, |personal| personal.personalised().total() as u64);
-    let vector_bytes = (coordinates + personalised_parameters).saturating_mul(bytes_per_item);
+    let vector_bytes = (coordinates + personalised_parameters).saturating_mul(bytes_per_coordinate);
     let cells = cells.saturating_mul(BYTES_PER_CELL);
     mib(vector_bytes
         .saturating_add(cells)
@@ -156,12 +156,12 @@ fn query_bytes(query: &QuerySpec, declared_records: u64) -> u64 {
     let retained_bytes: u64 = query.tables.iter().map(retained_bytes).sum();
     // Take the worse case: one person per row, or several rows per person.
     let single_row_bytes = BYTES_PER_PERSON + retained_bytes;
-    let bytes_per_item = if person.records == 1 {
+    let bytes_per_record = if person.records == 1 {
         single_row_bytes
     } else {
         single_row_bytes.max(BYTES_PER_PERSON / 2 + SLOTS_PER_ROW * retained_bytes)
     };
-    texts.saturating_add(declared_records.saturating_mul(bytes_per_item))
+    texts.saturating_add(declared_records.saturating_mul(bytes_per_record))
 }
 
 /// Returns the additional memory for training, as the model family reports it.
@@ -172,18 +172,17 @@ fn training_bytes(spec: &JobSpec, declared_records: u64, policy: &Policy) -> u64
         let (inputs, outputs) = (spec.data.input_width(), spec.data.output_width());
         ReferenceTrainer::new(&spec.model, inputs, outputs).bytes_per_thread()
     });
-    let retained_bytes =
-        cached_bytes_per_record.saturating_mul(declared_records).min(MAX_CACHE_BYTES);
-    microbatch.saturating_add(frozen).saturating_add(retained_bytes)
+    let cache_bytes = cached_bytes_per_record.saturating_mul(declared_records).min(MAX_CACHE_BYTES);
+    microbatch.saturating_add(frozen).saturating_add(cache_bytes)
 }
 
 /// Mebibytes that a job's state takes on disk, rounded up.
 pub fn disk_mib(job: &Job) -> u64 {
     let plan = job.plan();
     let scaffold_bytes = plan.main().local_steps.map_or(0, |_| DISK_PER_SCAFFOLD_PARAMETER);
-    let bytes_per_item =
+    let bytes_per_parameter =
         DISK_PER_PARAMETER + scaffold_bytes + extra_state_vectors(job) * DISK_PER_EXTRA_VECTOR;
-    mib((plan.full_layout().total() as u64).saturating_mul(bytes_per_item))
+    mib((plan.full_layout().total() as u64).saturating_mul(bytes_per_parameter))
 }
 
 /// Returns the number of model-sized vectors in a state besides parameters and momentum: the second moment of Adam-like

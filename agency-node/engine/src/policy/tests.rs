@@ -113,8 +113,8 @@ fn operation_and_resource_limits_are_enforced() {
     let restriction: [(Change, &str); 4] = [
         (|p| p.operations = vec![Operation::Training], "operation statistics"),
         (|p| p.operations = vec![Operation::Statistics], "operation training"),
-        (|p| p.max_memory_mib = 256, "MiB of memory, at most 256"),
-        (|p| p.max_disk_mib = 0, "MiB of disk, at most 0"),
+        (|p| p.max_memory_mib = 256, "MiB of memory; the policy allows at most 256"),
+        (|p| p.max_disk_mib = 0, "MiB of disk; the policy allows at most 0"),
     ];
     for (restriction, expected_text) in restriction {
         let mut policy = crate::fixtures::policy();
@@ -153,8 +153,8 @@ fn queries_must_be_allowed_and_within_policy_limits() {
     type Change = fn(&mut Policy);
     let restriction: [(Change, &str); 4] = [
         (|p| p.operations.retain(|kind| !kind.is_query()), "operation query"),
-        (|p| p.max_cells = 11, "12 sums, at most 11"),
-        (|p| p.max_memory_mib = 256, "MiB of memory, at most 256"),
+        (|p| p.max_cells = 11, "12 sums; the policy allows at most 11"),
+        (|p| p.max_memory_mib = 256, "MiB of memory; the policy allows at most 256"),
         (|p| p.modes = vec![PrivacyMode::None], "mode record"),
     ];
     for (restriction, expected_text) in restriction {
@@ -196,7 +196,10 @@ fn an_older_manifest_than_the_policy_asks_for_is_refused() {
     assert_eq!(policy.check(&job), Ok(()));
     let older = Job::new(Manifest { version: 1, ..job.manifest().clone() }).unwrap();
     let refusal = policy.check(&older).unwrap_err();
-    assert_eq!(refusal.to_string(), "policy-mode: manifest version 1, at least 2");
+    assert_eq!(
+        refusal.to_string(),
+        "policy-mode: manifest version 1; the policy requires at least 2"
+    );
     let unknown = format!("min_manifest_version = {}\n{EXAMPLE}", MANIFEST_VERSION + 1);
     let expected_message = format!("supports versions up to {MANIFEST_VERSION}");
     assert!(Policy::parse(&unknown).unwrap_err().to_string().contains(&expected_message));
@@ -310,7 +313,7 @@ fn round_time_is_estimated_from_network_operations() {
     let estimate = resources::seconds_per_round(&digits, 10_000).unwrap();
     // Elementwise functions and pooling account for the remainder.
     assert!((1.0..1.3).contains(&(estimate / expected)), "{estimate} {expected}");
-    // Time steps run sequentially, however small each one is.
+    // The LSTM's time steps run sequentially, so the fixed overhead of each operation dominates the estimate.
     let text = include_str!("../../../../proto/job/src/family/graph/samples/text-lstm.toml");
     let text = job(tributary_job::JobSpec::from_toml(text).unwrap());
     let rate = text.spec().privacy.sampling_rate;

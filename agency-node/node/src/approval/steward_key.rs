@@ -91,6 +91,7 @@ pub enum KeyFileError {
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Fields {
+    /// The format version. The field's name also identifies the type of file.
     tributary_steward_key: u32,
     name: String,
     public: String,
@@ -101,6 +102,7 @@ struct Fields {
     sealed: Option<Sealed>,
 }
 
+/// An encrypted private key: the PBKDF2 iteration count, and the salt, nonce and ciphertext (`text`) in hex.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Sealed {

@@ -73,16 +73,21 @@ impl Audit {
                 };
                 let log_name = file.as_ref().map(|file| file.display().to_string());
                 let log_name = log_name.unwrap_or_else(|| "the audit log".to_owned());
-                AuditLogCheck { file, key, head }.run(local_log, (&log_name, "node"), |lines, key, expected_head| {
-                    let VerifiedAuditLog { head, gaps } = audit::verify_log(lines, key, expected_head)?;
-                    let remark = match gaps {
-                        0 => String::new(),
-                        _ => format!(
-                            "the log reports {gaps} times that earlier entries were lost (record-gap)\n"
-                        ),
-                    };
-                    Ok((head, remark))
-                })
+                AuditLogCheck { file, key, head }.run(
+                    local_log,
+                    (&log_name, "node"),
+                    |lines, key, expected_head| {
+                        let VerifiedAuditLog { head, gaps } =
+                            audit::verify_log(lines, key, expected_head)?;
+                        let remark = match gaps {
+                            0 => String::new(),
+                            _ => format!(
+                                "gaps of lost entries that the log reports: {gaps} (record-gap)\n"
+                            ),
+                        };
+                        Ok((head, remark))
+                    },
+                )
             }
             Self::Recover { dir, reason } => {
                 ensure!(!reason.trim().is_empty(), "--reason: describe what happened");

@@ -85,7 +85,9 @@ impl Backup {
                 let bytes: u64 = contents.files.values().map(|item| item.bytes).sum();
                 println!("{}: {} files, {bytes} bytes", out.display(), contents.files.len());
                 if !with_keys {
-                    println!("without signing-key.hex: keep one copy of it where secrets are kept");
+                    println!(
+                        "the backup omits signing-key.hex: keep one copy of that file in your secret store"
+                    );
                 }
                 println_hint!(
                     "later spending is not in this backup: keep `agency-node budget export` off this machine, too"
@@ -295,9 +297,9 @@ fn export_end_warning(export: &[String]) -> anyhow::Result<String> {
     let last: Entry = serde_json::from_str(export.last().map_or("", String::as_str))
         .context("the last line of the export is not an entry of a budget ledger")?;
     Ok(format!(
-        "ATTENTION: the export of the budget ledger ends with entry {}, of {}. If this node took part in a job or \
-         answered a query after that, what it spent there is missing: do not start it, and restore the backup into \
-         another empty directory with --write-off instead of --book",
+        "ATTENTION: the export of the budget ledger ends with entry {}, dated {}. If this node took part in a job or \
+         answered a query after that, the budget that it spent is missing: do not start the node, and restore the \
+         backup into another empty directory with --write-off instead of --book",
         last.sequence + 1,
         last.at
     ))
@@ -328,7 +330,7 @@ async fn deny_open_jobs(storage: &Storage) -> anyhow::Result<()> {
         )
         .await?;
         println!(
-            "job {job}: what it had reserved stays reserved, since its actual spending is unknown"
+            "job {job}: its reserved privacy budget stays reserved, since its actual spending is unknown"
         );
     }
     Ok(())
@@ -438,7 +440,7 @@ mod tests {
         let lines: Vec<String> = export.lines().map(str::to_owned).collect();
         let last: Entry = serde_json::from_str(&lines[lines.len() - 1]).unwrap();
         let warning = export_end_warning(&lines).unwrap();
-        let end_warning = format!("ends with entry {}, of {}.", lines.len(), last.at);
+        let end_warning = format!("ends with entry {}, dated {}.", lines.len(), last.at);
         assert!(warning.contains(&end_warning) && warning.contains("--write-off"), "{warning}");
         assert!(export_end_warning(&["{}".to_owned()]).is_err());
     }

@@ -38,10 +38,9 @@ use crate::state::lock::DirLock;
 #[command(
     name = "agency-node",
     version = tributary_daemon::fips::version(),
-    after_help = "\
-First steps:
+    after_help = "First steps:
   export TRIBUTARY_NODE_DIR=/var/lib/tributary-node
-  agency-node setup INVITATION   (asks for the rest, and serves)
+  agency-node setup INVITATION   (prompts for settings, then runs the node)
   agency-node doctor             (lists what still prevents work)"
 )]
 pub struct Cli {

@@ -299,7 +299,7 @@ async fn list(context: &CommandContext, json: bool) -> anyhow::Result<()> {
     for (name, fingerprint) in files.chain(passkeys) {
         let approvable_datasets = approvable_datasets(name);
         let approvable_datasets = if approvable_datasets.is_empty() {
-            "nothing, by the policy".to_owned()
+            "no dataset, according to the policy".to_owned()
         } else {
             approvable_datasets.join(", ")
         };
@@ -336,7 +336,7 @@ mod tests {
     use super::*;
     use crate::commands::requests::decide::approve;
     use crate::consent::Verdict;
-    use crate::fixtures::steward::{register, waiting};
+    use crate::fixtures::steward::{node_with_pending_job, register};
 
     #[tokio::test]
     async fn failed_registration_removes_the_new_key_file() {
@@ -373,7 +373,7 @@ mod tests {
     /// This also holds if an earlier version removed the steward without withdrawing the approvals.
     #[tokio::test]
     async fn approvals_stay_void_when_a_removed_key_is_registered_again() {
-        let (_root, dir, job) = waiting().await;
+        let (_root, dir, job) = node_with_pending_job().await;
         let context = async || CommandContext::from_dir(dir.clone()).await.unwrap();
         let jane = register(&context().await, "jane").await;
         let public = jane.identity.verifying_key();

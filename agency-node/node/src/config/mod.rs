@@ -57,7 +57,7 @@ pub struct Config {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gradient_checkpointing: Option<bool>,
     /// Maximum seconds that a trainer program may stay silent before it is terminated and the attempt fails. The
-    /// transformers trainer reports progress after each record, the libtorch trainer after some thousand rows.
+    /// transformers trainer reports progress after each record, the libtorch trainer after a few thousand rows.
     #[serde(default = "default_patience")]
     pub trainer_seconds: u64,
     /// Policy file, relative to this file.
@@ -148,6 +148,7 @@ fn addresses<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
     })
 }
 
+/// The default of `trainer_seconds`: one hour.
 fn default_patience() -> u64 {
     3600
 }
@@ -157,6 +158,7 @@ fn default_policy() -> PathBuf {
 fn default_backoff() -> u64 {
     30
 }
+/// The default of `renewal_check_seconds`: one hour.
 fn default_check() -> u64 {
     3600
 }

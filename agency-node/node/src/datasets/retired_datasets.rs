@@ -27,7 +27,7 @@ impl RetiredDatasets {
         self.retired = names;
     }
 
-    /// Takes sources from the engine, and gives back those that are not retired any more.
+    /// Takes the sources of retired datasets from the engine, and returns to it the sources of reinstated datasets.
     pub fn update(&mut self, engine: &mut Engine) {
         self.changed |= engine.sync_retired_datasets(&self.retired, &mut self.sources);
     }

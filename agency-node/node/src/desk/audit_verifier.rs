@@ -57,6 +57,7 @@ impl AuditVerifier {
                 hash.update(line.as_bytes());
                 match verified_lines_left {
                     0 => new_lines.push(line),
+                    // At the last verified line, the running hash must equal the stored digest.
                     1 if hash.clone().finish().as_ref() != self.digest => return Ok(false),
                     _ => verified_lines_left -= 1,
                 }

@@ -23,7 +23,7 @@ use crate::state::storage::Storage;
 /// The site's title.
 const SITE: &str = "Tributary desk";
 
-/// The navigation links. `Record` is the audit log.
+/// The navigation links, as label and path.
 const SECTIONS: [(&str, &str); 6] = [
     ("Overview", "/"),
     ("Requests", "/requests"),

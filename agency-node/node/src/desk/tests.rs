@@ -13,7 +13,9 @@ use crate::commands::requests::decide::record_refusal;
 use crate::commands::requests::studies;
 use crate::commands::support::context::CommandContext;
 use crate::consent::{Approval, Decision};
-use crate::fixtures::steward::{POLICY, offer, register, waiting, waiting_for};
+use crate::fixtures::steward::{
+    POLICY, node_with_pending_job, node_with_pending_job_from, offer, register,
+};
 use crate::fixtures::{charge, cost, enrolled_data_dir, questions};
 use crate::state::audit;
 
@@ -193,7 +195,7 @@ async fn every_page_answers_on_a_fresh_directory() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_page_answers_with_a_job_a_study_a_card_and_charges() {
-    let (root, dir, job) = waiting().await;
+    let (root, dir, job) = node_with_pending_job().await;
     let study = offer(&dir, |_| {}).await;
     let jane = register(&load_context(&dir).await, "jane").await;
     let key = root.path().join("steward.key");
@@ -238,7 +240,7 @@ async fn every_page_answers_with_a_job_a_study_a_card_and_charges() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn form_and_command_produce_the_same_study_approval() {
-    let (root, dir, _) = waiting().await;
+    let (root, dir, _) = node_with_pending_job().await;
     let jane = register(&load_context(&dir).await, "jane").await;
     let key = root.path().join("steward.key");
     jane.save(&key, Some(PASSPHRASE)).unwrap();
@@ -305,7 +307,7 @@ async fn form_and_command_produce_the_same_study_approval() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_is_approved_for_the_version_that_was_shown() {
-    let (root, dir, job) = waiting().await;
+    let (root, dir, job) = node_with_pending_job().await;
     let jane = register(&load_context(&dir).await, "jane").await;
     let key = root.path().join("steward.key");
     jane.save(&key, None).unwrap();
@@ -327,13 +329,16 @@ async fn a_job_is_approved_for_the_version_that_was_shown() {
     assert!(site.get(&address).await.contains("Revoke the approval"));
     let withdrawal = [("what", "take-back"), ("reason", "I have read it again")];
     let response = site.form(&address, &withdrawal).await;
-    assert!(response.contains("the approval by jane is revoked; its work stops"), "{response}");
+    assert!(
+        response.contains("the approval by jane is revoked; the request is suspended"),
+        "{response}"
+    );
     assert!(!site.get(&address).await.contains("Revoke the approval"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_desk_says_who_has_approved_and_how_many_are_missing() {
-    let (root, dir, job) = waiting().await;
+    let (root, dir, job) = node_with_pending_job().await;
     let policy =
         POLICY.replace("joe = []", "joe = [\"d\"]").replace("max_days", "people = 2\nmax_days");
     std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
@@ -367,7 +372,7 @@ async fn the_desk_says_who_has_approved_and_how_many_are_missing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_page_that_is_older_than_a_refusal_approves_nothing() {
-    let (root, dir, job) = waiting().await;
+    let (root, dir, job) = node_with_pending_job().await;
     let jane = register(&load_context(&dir).await, "jane").await;
     let key = root.path().join("steward.key");
     jane.save(&key, None).unwrap();
@@ -399,7 +404,7 @@ async fn a_page_that_is_older_than_a_refusal_approves_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_key_requests_are_read_and_denied_and_a_form_needs_its_token() {
-    let (_root, dir, job) = waiting().await;
+    let (_root, dir, job) = node_with_pending_job().await;
     let site = DeskClient::enter(&dir, None).await;
     let address = format!("/requests/{job}");
     assert!(site.get(&address).await.contains("agency-node desk --key FILE"));
@@ -427,7 +432,7 @@ async fn without_a_key_requests_are_read_and_denied_and_a_form_needs_its_token()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn study_text_is_html_escaped() {
-    let (_root, dir, _) = waiting().await;
+    let (_root, dir, _) = node_with_pending_job().await;
     let inject_script = |study: &mut tributary_job::catalogue::Study| {
         study.title = SCRIPT.into();
         study.purpose = format!("To learn {SCRIPT}");
@@ -443,7 +448,7 @@ async fn study_text_is_html_escaped() {
 #[tokio::test(flavor = "multi_thread")]
 async fn query_summary_is_listed_and_html_escaped() {
     let question = questions::QUESTION.replace("\"1\"", &format!("\"{SCRIPT}\""));
-    let (_root, dir, _) = waiting_for(&question).await;
+    let (_root, dir, _) = node_with_pending_job_from(&question).await;
     let page = DeskClient::enter(&dir, None).await.get("/requests").await;
     assert!(
         page.contains("Of all rows, for each y (0, ") && page.contains(ESCAPED_SCRIPT),
@@ -454,7 +459,7 @@ async fn query_summary_is_listed_and_html_escaped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn card_is_previewed_published_and_withdrawn() {
-    let (_root, dir, _) = waiting().await;
+    let (_root, dir, _) = node_with_pending_job().await;
     let site = DeskClient::enter(&dir, None).await;
     let send = async |what: &str, text: &str| {
         site.form("/cards/d", &[("what", what), ("text", text)]).await
@@ -497,7 +502,7 @@ async fn card_is_previewed_published_and_withdrawn() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_project_is_joined_for_every_version_and_left() {
-    let (root, dir, _) = waiting().await;
+    let (root, dir, _) = node_with_pending_job().await;
     let jane = register(&load_context(&dir).await, "jane").await;
     let key = root.path().join("steward.key");
     jane.save(&key, None).unwrap();

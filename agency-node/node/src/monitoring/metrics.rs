@@ -77,7 +77,7 @@ pub struct Metrics {
 #[derive(Debug, Default)]
 struct LastObserved {
     jobs: Vec<String>,
-    /// The budget ledger's length when the budgets were last read.
+    /// One more than the budget ledger's length when the budgets were last read; 0 before the first reading.
     entries: u64,
     /// Why there is no session.
     offline: Option<String>,
@@ -128,7 +128,7 @@ impl Metrics {
             ),
             work_seconds: set.register_duration(
                 "work_duration",
-                "Time to work on a frame: training, masking, checking",
+                "Time to process a frame: training, masking, checking",
             ),
             received: set.register_bytes("received", "Protocol frames and states received"),
             sent: set.register_bytes("sent", "Protocol frames handed to the connection"),
@@ -263,6 +263,7 @@ impl Metrics {
         self.round.set(round.into());
         self.rounds.set(rounds.into());
         // Converting to epsilon is slow, so do it only when the ledger has grown.
+        // Add one, so that even an empty ledger differs from the initial value 0.
         let entries = engine.ledger().head().length + 1;
         if entries == observed.entries {
             return;

@@ -53,9 +53,12 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
     };
     let node_settings = NodeSettings { dir, config: &config, trainer };
     let mut node = Node::open(&node_settings).await?;
-    metrics.observe_engine(&node.engine);
+    metrics.observe_engine(&node.restore_engine);
     if let Some(listener) = metrics_listener {
-        tracing::info!(listen = config.metrics.map(tracing::field::display), "metrics and health");
+        tracing::info!(
+            listen = config.metrics.map(tracing::field::display),
+            "serving metrics and health checks"
+        );
         tokio::spawn(monitoring::serve(listener, metrics.clone()));
     }
     let mut stop = stop::on_signals(Duration::from_secs(config.drain_seconds))?;
@@ -65,7 +68,7 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
     tracing::info!(agency = %config.agency, aggregator = %config.aggregator, "node starts");
     let mut outage = disk::Outage::new(dir.path());
     loop {
-        let Node { engine, storage, operator } = &mut node;
+        let Node { restore_engine: engine, storage, operator } = &mut node;
         let node_state = (&*storage, operator);
         let ended =
             maintain_session((dir, &mut lock), &config, engine, node_state, (&metrics, &mut stop))
@@ -95,7 +98,7 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
         match reopened {
             Some(reopened) => {
                 node = reopened;
-                metrics.observe_engine(&node.engine);
+                metrics.observe_engine(&node.restore_engine);
             }
             None => {
                 tracing::info!(
@@ -118,6 +121,7 @@ enum LoopExit {
     Handover,
 }
 
+/// Connects to the aggregator and reconnects with backoff, until the node stops or a command needs the data directory.
 async fn maintain_session(
     (dir, lock): (&DataDir, &mut DirLock),
     config: &Config,

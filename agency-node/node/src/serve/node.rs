@@ -33,7 +33,7 @@ pub(super) struct NodeSettings<'a> {
 
 /// A node without its connection.
 pub(super) struct Node {
-    pub(super) engine: Engine,
+    pub(super) restore_engine: Engine,
     pub(super) storage: Storage,
     pub(super) operator: OperatorState,
 }
@@ -50,17 +50,18 @@ impl Node {
         storage.close_ended_requests().await?;
         let policy = PolicyWatcher::new(dir.path().join(&config.policy));
         let mut operator = OperatorState::open(&storage, policy).await?;
-        let mut engine = engine(dir, config, trainer, (&storage, &operator.clock().now())).await?;
+        let mut engine =
+            restore_engine(dir, config, trainer, (&storage, &operator.clock().now())).await?;
         audit_startup(dir, config, &storage, (&mut operator, &mut engine)).await?;
         // Start the `on_request` hook last, so that a failed start notifies no steward.
         let operator = operator.with_hook(&config.on_request, &storage);
-        Ok(Self { engine, storage, operator })
+        Ok(Self { restore_engine: engine, storage, operator })
     }
 
     /// Closes the node, leaving its durable state unchanged.
     pub(super) async fn close(self) {
         // Drop the engine first, which also stops any trainer program.
-        let Self { engine, storage, operator } = self;
+        let Self { restore_engine: engine, storage, operator } = self;
         drop((engine, operator));
         storage.close().await;
     }
@@ -79,7 +80,7 @@ impl Node {
         metrics_and_stop: (&Metrics, &mut Stopping),
     ) -> anyhow::Result<Option<Self>> {
         // Keep the database open so that commands can still read it, and free the datasets' memory for the reload.
-        let Self { engine, storage, operator } = self;
+        let Self { restore_engine: engine, storage, operator } = self;
         drop((engine, operator));
         Self::wait_and_reopen(settings, (Some(storage), error), outage, metrics_and_stop).await
     }
@@ -158,7 +159,8 @@ async fn close(storage: &mut Option<Storage>) {
     }
 }
 
-async fn engine(
+/// Builds the engine from the stored state. Resumes training jobs, and ends queries and the jobs of withdrawn datasets.
+async fn restore_engine(
     dir: &DataDir,
     config: &Config,
     trainer: Option<TrainerKind>,
@@ -181,6 +183,7 @@ async fn engine(
     setup.policy.warnings().into_iter().for_each(|remark| tracing::warn!("{remark}"));
     let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
     let mut engine = Engine::new(setup, ledger);
+    // The process ID is the start time in Unix milliseconds (big-endian), followed by eight random bytes.
     let mut process_id = [0; 16];
     SecretRng::from_os()?.fill_bytes(&mut process_id);
     let start_millis = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
@@ -253,7 +256,7 @@ async fn audit_startup(
             None => continue,
             Some(Ok(current_version)) => current_version,
             Some(Err(problem)) => {
-                tracing::warn!(dataset = %row.name, "its file cannot be read now: {problem}");
+                tracing::warn!(dataset = %row.name, "the dataset's file cannot be read now: {problem}");
                 continue;
             }
         };
@@ -339,7 +342,7 @@ mod tests {
         let node =
             Node::open(&NodeSettings { dir: &dir, config: &config, trainer: None }).await.unwrap();
         assert!(node.storage.open_jobs().await.unwrap().is_empty());
-        assert_eq!(node.engine.datasets().count(), 0);
+        assert_eq!(node.restore_engine.datasets().count(), 0);
         node.storage.close().await;
     }
 

@@ -96,6 +96,7 @@ fn is_full(error: &anyhow::Error) -> bool {
         return false;
     };
     let code = error.code().and_then(|code| code.parse::<u32>().ok());
+    // The low byte of an extended result code is the primary code.
     code.is_some_and(|code| code & 0xff == SQLITE_FULL)
 }
 

@@ -1,9 +1,9 @@
-//! Hands the budget ledger from a running daemon to a command, so that it has one writer at any time.
+//! Hands the budget ledger from a running daemon to a command, so that the ledger has one writer at any time.
 //!
 //! For a command that appends to the ledger or changes a dataset, the daemon *pauses* between two frames. It lends the
-//! ledger lock, keeps its session and in-memory state, and then reads the changes. For any other command it *steps
-//! aside* between two rounds. It drops its in-memory state, releases the directory, and then reloads its durable state
-//! as after a restart.
+//! ledger lock, keeps its session and in-memory state, and then reads the changes. For any other command the daemon
+//! *releases the directory* between two rounds. It drops its in-memory state and the directory lock, and afterwards
+//! reloads its durable state as after a restart.
 //!
 //! The command signals the daemon with a request file. This module handles only that file and the locks.
 
@@ -16,7 +16,8 @@ use crate::stop::{Stopping, immediate_stop_requested, stop_requested};
 /// The request file in the data directory.
 const REQUEST_FILE: &str = "node.wanted";
 
-/// The request file's content if a pause is enough. Daemons of older releases step aside regardless of the content.
+/// The request file's content if a pause is enough. Daemons of older versions release the directory regardless of the
+/// content.
 const PAUSE: &str = "pause";
 
 /// Interval at which each side checks whether the other has finished.
@@ -28,17 +29,17 @@ const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a command waits for a pause: the daemon may be training.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(900);
 
-/// How long a command waits for the daemon to step aside. A round or query may have to finish first.
+/// How long a command waits for the daemon to release the directory. A round or query may have to finish first.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A request is considered stale if no process takes the lock within this time.
 const STALE_REQUEST_AGE: Duration = Duration::from_secs(3);
 
-/// Locks the directory for a command, asking a running daemon to step aside.
+/// Locks the directory for a command, asking a running daemon to release it.
 ///
 /// # Errors
-/// As [`DirLock::take`]: immediately if another command holds the lock, or after a timeout if the daemon does not step
-/// aside.
+/// As [`DirLock::take`]: immediately if another command holds the lock, or after a timeout if the daemon does not
+/// release it.
 pub async fn lock_directory(dir: &Path, command: &str) -> Result<DirLock, LockError> {
     let held = match DirLock::take(dir, command) {
         Err(held @ LockError::Held { .. }) => held,
@@ -157,12 +158,12 @@ pub async fn pause(dir: &Path, lock: &mut DirLock, stop: &mut Stopping) -> bool 
     }
 }
 
-/// Returns whether a command is waiting for the daemon to pause or step aside.
+/// Returns whether a command is waiting for the daemon to pause or to release the directory.
 pub fn is_requested(dir: &Path) -> bool {
     dir.join(REQUEST_FILE).exists()
 }
 
-/// Waits until a command asks the daemon to pause or step aside.
+/// Waits until a command asks the daemon to pause or to release the directory.
 pub async fn requested(dir: &Path) {
     while !is_requested(dir) {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -291,12 +292,12 @@ mod tests {
         // Simulate an older daemon, which locks the directory but not the ledger.
         let mut daemon = DirLock::take(dir, "serve").unwrap();
         daemon.lend_ledger();
-        let stepping_aside = async {
+        let releasing_directory = async {
             requested(dir).await;
             assert!(!is_pause_requested(dir));
             drop(daemon);
         };
-        let (lock, ()) = tokio::join!(lock_ledger(dir, "dataset add"), stepping_aside);
+        let (lock, ()) = tokio::join!(lock_ledger(dir, "dataset add"), releasing_directory);
         assert!(crate::state::lock::held_by(dir).unwrap().unwrap().contains("dataset add"));
         drop(lock);
     }

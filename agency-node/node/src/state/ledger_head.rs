@@ -30,7 +30,7 @@ pub struct LedgerHeadFile {
 pub enum LedgerHeadError {
     /// Entries are missing at the end.
     #[error(
-        "the budget ledger has {found} entries, {path} says that it had {}: newer charges are missing (an older \
+        "the budget ledger has {found} entries, but {path} says that it had {}: newer charges are missing (an older \
          database was restored, or it was truncated), and nothing will be released. Restore the newest {database}, \
          or recover the ledger from its newest export with `agency-node budget recover --export FILE`; only if those \
          entries are permanently lost, write off the budgets with `agency-node budget recover --write-off`",

@@ -265,9 +265,9 @@ proptest! {
         machine.offer();
         let (mut epoch, mut attempt) = (1, 0);
         let mut facts = machine.federation.try_agree(epoch);
-        let mut most: f64 = 0.0;
-        for (what, number) in events {
-            match what {
+        let mut highest_spent: f64 = 0.0;
+        for (event_kind, number) in events {
+            match event_kind {
                 0 => machine.offer(),
                 1 => {
                     epoch += 1;
@@ -288,8 +288,8 @@ proptest! {
                 10 => {
                     // A restored backup must be up to date, or the node refuses to start.
                     let disk = machine.disk.0.lock().unwrap();
-                    let book = disk.ledger_entries();
-                    let older = &book[..number.min(book.len())];
+                    let ledger = disk.ledger_entries();
+                    let older = &ledger[..number.min(ledger.len())];
                     let newest = disk.head.clone().unwrap().length as usize;
                     prop_assert_eq!(disk.check(older).is_ok(), older.len() >= newest);
                 }
@@ -300,8 +300,8 @@ proptest! {
             assert_ledger_invariants(&disk);
             // No charge is ever refunded, after any number of crashes.
             let spent = BudgetLedger::replay(&disk.ledger_entries()).unwrap().status("d").unwrap().spent;
-            prop_assert!(spent >= most);
-            most = spent;
+            prop_assert!(spent >= highest_spent);
+            highest_spent = spent;
         }
     }
 }

@@ -98,8 +98,8 @@ pub(super) fn attention(
     Ok(attended.f_reshape(size)?)
 }
 
-/// Maps `[B, n, times, in]` to the hidden states of all time steps. The tape sums the recurrent weights' gradients over
-/// time.
+/// Maps `[B, n, time steps, features]`, for `B` records with `n` sequences each, to the hidden states of all time
+/// steps. The tape sums the recurrent weights' gradients over time.
 pub(super) fn recurrent(
     tape: &mut Tape<'_>,
     x: &Tensor,

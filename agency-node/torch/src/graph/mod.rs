@@ -45,6 +45,7 @@ pub struct GraphFamily {
     /// The time intervals of a survival network.
     intervals: Option<Intervals>,
     has_dropout: bool,
+    /// Whether each record gets its own backward pass; see `gradient_strategy.rs`.
     separate_passes: bool,
 }
 
@@ -226,6 +227,8 @@ impl Family for GraphFamily {
         })?;
         let squared_errors = squared_errors.into_iter().enumerate();
         let losses = squared_errors.map(|(row, squared_errors)| TokenLosses {
+            // Regression reuses the language models' loss type: `nats` is the sum of squared errors, and `tokens` the
+            // number of targets.
             nats: if inputs.is_bad(row) { f64::NAN } else { squared_errors },
             tokens: target_width as u64,
             correct: 0,

@@ -69,7 +69,7 @@ impl Interpreter {
             parameters.freeze(id);
             tensors.insert(tensor.name.clone(), id);
         }
-        let fixed = graph.frozen_values();
+        let frozen_flags = graph.frozen_values();
         let cache_name =
             format!("{} {:?} {:?}", graph.hash(), parameters.device(), parameters.matmul_kind());
         Ok(Self {
@@ -79,8 +79,8 @@ impl Interpreter {
             tensors,
             target: graph.target,
             frozen: FrozenValues {
-                cached: graph.cached_values(&fixed),
-                is_frozen: fixed,
+                cached: graph.cached_values(&frozen_flags),
+                is_frozen: frozen_flags,
                 cache: FrozenCache::shared(cache_name),
             },
         })
@@ -189,8 +189,8 @@ impl Interpreter {
             Pass { network: self, tape: &mut tape, rows: 1, values, dropout: Vec::new() };
         let last = self.frozen.cached.last().copied().unwrap_or(0);
         for (value_index, step) in (self.input_count..=last).zip(&self.steps) {
-            let is_fixed = self.frozen.is_frozen.get(value_index) == Some(&true);
-            let value = if is_fixed { pass.run_checked(step)? } else { Tensor::new() };
+            let is_frozen = self.frozen.is_frozen.get(value_index) == Some(&true);
+            let value = if is_frozen { pass.run_checked(step)? } else { Tensor::new() };
             pass.values.push(value);
         }
         self.frozen.cached.iter().map(|value| pass.value(*value as Value)).collect()

@@ -89,6 +89,7 @@ fn write_base_with_sizes(
     }
 }
 
+/// Returns `count` padded texts of arbitrary tokens, whose lengths cycle from `CONTEXT` down to 1.
 fn rows(count: usize) -> Vec<f32> {
     let token = |row: usize, i: usize| {
         if i < CONTEXT - row % CONTEXT {

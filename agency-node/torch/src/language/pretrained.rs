@@ -103,6 +103,7 @@ fn read_base(
     for (id, name, shape) in tensor_specs {
         let unprefixed_name = name.split_once('.').map(|(_, name)| name.to_owned());
         let names: Vec<String> = [name.clone()].into_iter().chain(unprefixed_name).collect();
+        // GPT-2 stores the linear weights of its blocks, whose names contain `.h.`, transposed.
         let is_linear_weight = shape.len() == 2 && name.contains(".h.");
         let transposed = network.kind == DecoderKind::Gpt2 && is_linear_weight;
         let mut stored_shape: Vec<usize> = shape.iter().map(|size| *size as usize).collect();

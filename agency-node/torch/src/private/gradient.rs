@@ -41,8 +41,8 @@ pub(crate) fn gradients(
     rows: usize,
 ) -> Result<Gradients, PerSampleError> {
     let mut by_parameter: BTreeMap<ParameterId, Vec<GradientForm>> = BTreeMap::new();
-    for (record, form) in row_forms(network, parameters, inputs, rows)? {
-        by_parameter.entry(record).or_default().push(form);
+    for (parameter_id, form) in row_forms(network, parameters, inputs, rows)? {
+        by_parameter.entry(parameter_id).or_default().push(form);
     }
     let uses_kernels = parameters.kind() == Kind::Float && parameters.device() == Device::Cpu;
     let by_parameter = if uses_kernels {
@@ -106,7 +106,7 @@ impl Gradients {
         sums: &mut Sums,
         mut weigh: impl FnMut(usize, f64) -> Option<f64>,
     ) -> Result<(), PerSampleError> {
-        // Allow for the rounding error of summing `dimension` squares in f64.
+        // Allow for the rounding error of summing `dimension` squares in f64, with slack for 64 further roundings.
         let rounding_margin = 1.0 + (self.dimension + 64) as f64 * f64::EPSILON;
         let by_parameter = match &mut self.by_parameter {
             Parts::Kernels(parts) => parts,

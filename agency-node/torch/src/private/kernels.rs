@@ -178,6 +178,7 @@ struct Fused(bool);
 
 /// A floating-point type that the kernels support.
 trait Real: Copy + Default + std::ops::Mul<Output = Self> + std::ops::Add<Output = Self> {
+    /// Returns `self * factor + summand` with a single rounding.
     fn fused(self, factor: Self, summand: Self) -> Self;
 }
 
@@ -301,12 +302,12 @@ mod tests {
                 let right = &right[unit * terms * columns..][..terms * columns];
                 let exact = naive_outer_sums(left, rows, right, columns);
                 wanted.iter_mut().zip(&exact).for_each(|(sum, v)| *sum += weight * v);
-                let made = tiled_outer_sums(left, rows, right, columns, terms);
+                let unit_tiles = tiled_outer_sums(left, rows, right, columns, terms);
                 // The padding is zero, so the norm equals that of the matrix.
-                let squared = squared_norm(made.as_flattened().as_flattened());
+                let squared = squared_norm(unit_tiles.as_flattened().as_flattened());
                 let exact: f64 = exact.iter().map(|v| v * v).sum();
                 prop_assert!((squared - exact).abs() <= 1e-5 * exact + 1e-9, "{squared} {exact}");
-                matrices.extend(made);
+                matrices.extend(unit_tiles);
             }
             add_weighted(&matrices, &weights, &mut sum, columns);
             for (found, wanted) in sum.iter().zip(&wanted) {

@@ -210,13 +210,13 @@ impl Parameters {
     /// Returns a copy whose trainable values are slightly perturbed, so that none is zero by construction. Zero weights
     /// would hide dependence between rows from `probe_independence`.
     pub(crate) fn perturbed(&self) -> Result<Self, PerSampleError> {
-        let mut moved = self.shared();
-        let mut flat = moved.flat()?;
+        let mut perturbed_copy = self.shared();
+        let mut flat = perturbed_copy.flat()?;
         for (i, value) in flat.iter_mut().enumerate() {
             *value += (0.03 * uniform_value(0, i as u64)) as f32;
         }
-        moved.set_flat(&flat)?;
-        Ok(moved)
+        perturbed_copy.set_flat(&flat)?;
+        Ok(perturbed_copy)
     }
 
     /// A parameter's values.
@@ -329,6 +329,7 @@ fn mix(value: u64) -> u64 {
 
 /// Value number `i` of a stream, uniform in `[-1, 1)`.
 fn uniform_value(stream: u64, i: u64) -> f64 {
+    // The top 53 bits, divided by 2^52, are uniform in [0, 2).
     let bits = mix(stream.wrapping_add(i.wrapping_mul(0x9e37_79b9_7f4a_7c15))) >> 11;
     bits as f64 / (1u64 << 52) as f64 - 1.0
 }

@@ -95,7 +95,7 @@ fn sum_by_person(
     microbatch: usize,
 ) -> Result<Vec<ClippedSum>, PerSampleError> {
     let dimension = parameters.dimension();
-    // Allow for the rounding error of summing `dimension` squares in f64.
+    // Allow for the rounding error of summing `dimension` squares in f64, with slack for 64 further roundings.
     let rounding_margin = 1.0 + (dimension + 64) as f64 * f64::EPSILON;
     let mut end = 0;
     let person = |length: &usize| {
@@ -185,6 +185,8 @@ pub fn plain_gradient(
 pub fn float_error(max_units: usize) -> f64 {
     const UNIT_ROUNDOFF: f64 = f64::EPSILON / 2.0;
     let units = max_units.max(1) as f64;
+    // With `k = units + 8` roundings of unit roundoff `u`, a term's relative error is at most `k u / (1 - k u)`. Each
+    // of the two sums has up to `units` terms.
     let depth = (units + 8.0) * UNIT_ROUNDOFF;
     2.0 * units * depth / (1.0 - depth) * (1.0 + 1e-9)
 }

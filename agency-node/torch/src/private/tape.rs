@@ -253,6 +253,7 @@ impl<'a> Tape<'a> {
         id.map(|id| self.value(id)).transpose()
     }
 
+    /// Records an operation if this pass computes per-row gradients and the operation has a trainable parameter.
     fn record(
         &mut self,
         op: Op,

@@ -191,6 +191,8 @@ impl BoostedTrees {
         Evaluation::from_event_losses(&total, &outputs, &labels)
     }
 
+    /// Returns the raw scores `[records, outputs]`: the base scores plus each record's offset and all trees' leaf
+    /// values.
     fn scores(&self, records: &[Source<'_>], offsets: &[f32]) -> Vec<f32> {
         let mut scores = initial_scores(&self.base_scores, offsets);
         let bins = Bins::from_sources(&self.columns, records);

@@ -59,7 +59,7 @@ fn survival_times_are_learned_and_report_the_standard_loss() {
     let x = vec![FeatureSpec::numeric("x", 0.0, 100.0, Transform::Identity)];
     let spec = DataSpec::new(LabelSpec::time_to_event("y", "1", "0", "days"), x);
     // The event rate is four times higher for mid-range x. Follow-up lasts ten days.
-    let part = |row: u32, step: f64| (f64::from(row) * step).fract();
+    let part = |row: u32, irrational_step: f64| (f64::from(row) * irrational_step).fract();
     let row = |row: u32| {
         let x = 100.0 * part(row, 0.618_034);
         let rate = if (30.0..60.0).contains(&x) { 0.4 } else { 0.1 };

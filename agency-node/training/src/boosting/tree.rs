@@ -65,6 +65,7 @@ impl Tree {
 }
 
 impl TreeBuilder<'_> {
+    /// Grows a subtree of at most `depth` levels. `sums` is the gradient histogram of `records`.
     fn grow_subtree(self, records: &mut [u32], sums: Vec<Sums>, depth: usize) -> Tree {
         let split = if depth > 0 { self.best_split(&sums) } else { None };
         let Some((column, first)) = split else {

@@ -63,7 +63,7 @@ fn case(config: &SuiteConfig<'_>, (model, inputs, outputs): &Model) -> Case {
     assert_eq!(trainer.dimension(), parameters.len(), "dimension of {model:?}");
     if model.family().is_time_to_event() {
         let mut random = Random::new(11);
-        parameters.fill_with(|| random.within(0.5));
+        parameters.fill_with(|| random.uniform_symmetric(0.5));
     }
     Case {
         trainer,
@@ -76,8 +76,8 @@ fn case(config: &SuiteConfig<'_>, (model, inputs, outputs): &Model) -> Case {
 }
 
 impl Case {
-    /// Records for this model.
-    pub(super) fn random(&self, count: usize, scale: f32, seed: u64) -> Records {
+    /// Returns `count` random records of this model's input width.
+    pub(super) fn random_records(&self, count: usize, scale: f32, seed: u64) -> Records {
         self.random_with_width(count, self.inputs, scale, seed)
     }
 
@@ -91,17 +91,17 @@ impl Case {
         seed: u64,
     ) -> Records {
         let mut random = Random::new(seed);
-        let values = (0..count * width).map(|_| random.within(scale)).collect();
+        let values = (0..count * width).map(|_| random.uniform_symmetric(scale)).collect();
         let horizon = self.horizon();
         let label_width = self.label_kind.width();
         let label = |at: usize| match (self.label_kind, horizon) {
             (LabelKind::Classes | LabelKind::Weighted(_), None) => {
                 random.below(self.outputs.max(2)) as f32
             }
-            (_, Some(horizon)) => random.within(horizon * 1.3),
+            (_, Some(horizon)) => random.uniform_symmetric(horizon * 1.3),
             // A count label has two values: the scaled count, then the offset.
             (LabelKind::Count, None) if at.is_multiple_of(2) => random.below(5) as f32 / 4.0,
-            (LabelKind::Count | LabelKind::Number, None) => random.within(1.5),
+            (LabelKind::Count | LabelKind::Number, None) => random.uniform_symmetric(1.5),
         };
         Records {
             width,
@@ -117,7 +117,7 @@ impl Case {
     }
 
     /// Returns the model's description for the oracle, the suite's independent f64 implementation.
-    pub(super) fn subject(&self) -> OracleModel {
+    pub(super) fn oracle_model(&self) -> OracleModel {
         OracleModel::new(&self.model, self.inputs, self.outputs, self.label_kind)
     }
 
@@ -152,7 +152,7 @@ impl Case {
     pub(super) fn saturated_records(&mut self, count: usize) -> Records {
         if self.predicts_row_values() {
             // A network without biases maps zero inputs to zero outputs.
-            let zeros = self.constant(count, 0.0);
+            let zeros = self.constant_records(count, 0.0);
             assert_eq!(
                 norm(&self.clipped_sum(&zeros, 1.0)),
                 0.0,
@@ -162,7 +162,7 @@ impl Case {
         }
         if self.horizon().is_some() {
             // Censored at time zero, so there is no follow-up.
-            let mut censored = self.random(count, 1.0, 9);
+            let mut censored = self.random_records(count, 1.0, 9);
             censored.labels.fill(-0.0);
             assert_eq!(
                 norm(&self.clipped_sum(&censored, 1.0)),
@@ -173,7 +173,7 @@ impl Case {
         }
         if self.label_kind.width() > 1 {
             // A count of zero with an expected count of zero.
-            let mut unexposed = self.random(count, 1.0, 9);
+            let mut unexposed = self.random_records(count, 1.0, 9);
             unexposed.labels.chunks_mut(2).for_each(|label| label.copy_from_slice(&[0.0, -1e9]));
             assert_eq!(
                 norm(&self.clipped_sum(&unexposed, 1.0)),
@@ -183,7 +183,7 @@ impl Case {
             return unexposed;
         }
         if self.label_kind == LabelKind::Number {
-            let mut exactly_predicted = self.random(count, 1.0, 9);
+            let mut exactly_predicted = self.random_records(count, 1.0, 9);
             exactly_predicted.labels = self.predict(&exactly_predicted);
             assert_eq!(
                 norm(&self.clipped_sum(&exactly_predicted, 1.0)),
@@ -193,7 +193,7 @@ impl Case {
             return exactly_predicted;
         }
         let outputs = self.outputs;
-        let mut candidates = self.random(4 * MICROBATCH, 1e4, 9);
+        let mut candidates = self.random_records(4 * MICROBATCH, 1e4, 9);
         let predicted = self.predict(&candidates);
         let mut saturated_indices = Vec::new();
         for (i, row) in predicted.chunks_exact(outputs).enumerate() {
@@ -215,7 +215,7 @@ impl Case {
     }
 
     /// Returns `count` rows filled with `value`.
-    pub(super) fn constant(&self, count: usize, value: f32) -> Records {
+    pub(super) fn constant_records(&self, count: usize, value: f32) -> Records {
         let (width, label_width) = (self.inputs, self.label_kind.width());
         Records {
             width,
@@ -285,7 +285,7 @@ impl Records {
         out
     }
 
-    /// Overwrites the record at `to` with one of another set.
+    /// Overwrites the record at index `to` with the record at index `from` of `other`.
     pub(super) fn replace_record(&mut self, to: usize, other: &Self, from: usize) {
         self.values[to * self.width..(to + 1) * self.width].copy_from_slice(other.row(from));
         self.labels[to * self.label_width..(to + 1) * self.label_width]
@@ -301,7 +301,8 @@ impl Random {
         Self(ChaCha20Rng::seed_from_u64(seed))
     }
 
-    pub(super) fn within(&mut self, scale: f32) -> f32 {
+    /// Returns a uniform value in `[-scale, scale]`.
+    pub(super) fn uniform_symmetric(&mut self, scale: f32) -> f32 {
         ((f64::from(self.0.next_u32()) / 2_147_483_648.0 - 1.0) * f64::from(scale)) as f32
     }
 

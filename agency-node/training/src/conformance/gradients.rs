@@ -7,7 +7,7 @@ use super::oracle;
 /// Compares up to 1,000 evenly spaced gradient coordinates with finite differences of an f64 loss.
 pub(super) fn match_finite_differences(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
-        let records = case.random(4, 2.0, 1);
+        let records = case.random_records(4, 2.0, 1);
         let parameters: Vec<f64> = case.parameters.iter().map(|v| f64::from(*v)).collect();
         let stride = parameters.len().div_ceil(1000);
         for i in 0..records.len() {
@@ -15,7 +15,7 @@ pub(super) fn match_finite_differences(config: &SuiteConfig<'_>) {
             let coordinates = (0..parameters.len()).step_by(stride);
             let (row, label) = (records.row(i), records.label(i));
             for (at, expected) in
-                oracle::gradient(&case.subject(), &parameters, row, label, coordinates)
+                oracle::gradient(&case.oracle_model(), &parameters, row, label, coordinates)
             {
                 assert!(
                     (found[at] - expected).abs() <= 2e-5 * (1.0 + expected.abs()),
@@ -30,7 +30,7 @@ pub(super) fn match_finite_differences(config: &SuiteConfig<'_>) {
 /// Compares two microbatches with a naive per-record loop. About half of the records are clipped.
 pub(super) fn clipped_sum_is_the_sum_of_clipped_gradients(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
-        let records = case.random(300, 2.0, 2);
+        let records = case.random_records(300, 2.0, 2);
         let gradients: Vec<Vec<f64>> =
             (0..records.len()).map(|i| case.unclipped_sum(&records.select([i]))).collect();
         let mut norms: Vec<f64> = gradients.iter().map(|g| norm(g)).collect();
@@ -65,7 +65,7 @@ pub(super) fn clipped_sum_is_the_sum_of_clipped_gradients(config: &SuiteConfig<'
 /// predicts values of the row itself must match the oracle's mean squared errors.
 pub(super) fn prediction_is_the_forward_pass(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
-        let records = case.random(270, 3.0, 3);
+        let records = case.random_records(270, 3.0, 3);
         let parameters: Vec<f64> = case.parameters.iter().map(|v| f64::from(*v)).collect();
         let found = case.predict(&records);
         assert_eq!(case.trainer.outputs(), case.outputs);
@@ -75,7 +75,7 @@ pub(super) fn prediction_is_the_forward_pass(config: &SuiteConfig<'_>) {
             "one probability per row and class"
         );
         for (i, row) in found.chunks_exact(case.prediction_width()).enumerate() {
-            let expected = oracle::probabilities(&case.subject(), &parameters, records.row(i));
+            let expected = oracle::probabilities(&case.oracle_model(), &parameters, records.row(i));
             for (p, expected) in row.iter().zip(expected) {
                 let error = (f64::from(*p) - expected).abs();
                 assert!(

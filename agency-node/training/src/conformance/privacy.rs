@@ -21,7 +21,7 @@ pub(super) fn no_contribution_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
         for (round, scale) in SCALES.iter().cycle().take(24).enumerate() {
             case.parameters = initial.iter().map(|v| v * scale).collect();
             let cells: &[f32] = if round % 2 == 0 { &EXTREME_VALUES } else { &MODERATE_VALUES };
-            let mut records = case.random(12, 1.0, round as u64);
+            let mut records = case.random_records(12, 1.0, round as u64);
             records.values.iter_mut().for_each(|v| *v = random.pick(cells));
             let clip = random.pick(&[1e-6, 0.3, 1.0, 1e5]);
             for i in 0..records.len() {
@@ -42,7 +42,7 @@ pub(super) fn no_contribution_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
 pub(super) fn one_record_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         for (clip, scale) in [(1e-3, 2.0), (0.5, 1e3), (1e4, 2.0)] {
-            let records = case.random(270, scale, 5);
+            let records = case.random_records(270, scale, 5);
             let full_sum = case.clipped_sum(&records, clip);
             for removed in [0, 1, 130, 255, 256, 269] {
                 let rest = records.select((0..records.len()).filter(|i| *i != removed));
@@ -60,8 +60,8 @@ pub(super) fn one_record_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteCo
 /// of exactly 0 or 1.
 pub(super) fn bits_do_not_depend_on_other_records(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
-        let records = case.random(3, 2.0, 6);
-        let nan_records = case.constant(MICROBATCH + 40, f32::NAN);
+        let records = case.random_records(3, 2.0, 6);
+        let nan_records = case.constant_records(MICROBATCH + 40, f32::NAN);
         let saturated = case.saturated_records(MICROBATCH + 40);
         // `cargo xtask test --all` also checks the remaining records.
         let record_count =
@@ -83,7 +83,7 @@ pub(super) fn bits_do_not_depend_on_other_records(config: &SuiteConfig<'_>) {
                 }
             }
             let expected = case.predicted_bits(&single_record, 0);
-            let mut mixed_batch = case.random(MICROBATCH, 2.0, 7);
+            let mut mixed_batch = case.random_records(MICROBATCH, 2.0, 7);
             for slot in 0..MICROBATCH {
                 mixed_batch.replace_record(slot, &records, i);
             }
@@ -93,7 +93,7 @@ pub(super) fn bits_do_not_depend_on_other_records(config: &SuiteConfig<'_>) {
                 bits.chunks_exact(expected.len()).all(|row| row == expected),
                 "the position in the batch changed a prediction's bits"
             );
-            let mut mixed_batch = case.random(MICROBATCH + 40, 2.0, 8);
+            let mut mixed_batch = case.random_records(MICROBATCH + 40, 2.0, 8);
             mixed_batch.replace_record(77, &records, i);
             assert_eq!(
                 case.predicted_bits(&mixed_batch, 77),
@@ -117,7 +117,7 @@ fn batch_positions() -> impl Iterator<Item = usize> {
 pub(super) fn non_finite_records_contribute_exact_zeros(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let width = case.inputs;
-        let good = case.random(20, 2.0, 10);
+        let good = case.random_records(20, 2.0, 10);
         let expected = case.clipped_sum(&good, 0.5);
         for poison in [f32::NAN, f32::INFINITY, f32::NEG_INFINITY] {
             let mut records = good.select((0..20).chain([3, 4]));

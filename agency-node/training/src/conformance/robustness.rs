@@ -8,7 +8,7 @@ use crate::trainer::TrainerError;
 /// For batch sizes around a full microbatch, the sum equals that of the individual records, in any order.
 pub(super) fn padding_and_order_are_harmless(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
-        let records = case.random(MICROBATCH + 1, 2.0, 20);
+        let records = case.random_records(MICROBATCH + 1, 2.0, 20);
         let clip = 0.4;
         let record_gradients: Vec<Vec<f64>> =
             (0..records.len()).map(|i| case.clipped_sum(&records.select([i]), clip)).collect();
@@ -29,7 +29,7 @@ pub(super) fn padding_and_order_are_harmless(config: &SuiteConfig<'_>) {
 /// An empty batch gives a sum of exact zeros and no predictions.
 pub(super) fn an_empty_batch_is_exact_zeros(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
-        let empty = case.random(0, 1.0, 0);
+        let empty = case.random_records(0, 1.0, 0);
         assert!(case.clipped_sum(&empty, 1.0).iter().all(|v| *v == 0.0));
         assert_eq!(case.clipped_sum(&empty, 1.0).len(), case.parameters.len());
         assert!(case.unclipped_sum(&empty).iter().all(|v| *v == 0.0));
@@ -40,7 +40,7 @@ pub(super) fn an_empty_batch_is_exact_zeros(config: &SuiteConfig<'_>) {
 /// Parameters or features of the wrong length, and invalid clip norms, must return errors.
 pub(super) fn wrong_shapes_are_refused(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
-        let records = case.random(5, 1.0, 30);
+        let records = case.random_records(5, 1.0, 30);
         let wide = case.random_with_width(5, case.inputs + 1, 1.0, 31);
         let (trainer, parameters) = (&mut case.trainer, &case.parameters);
         let longer: Vec<f32> = parameters.iter().copied().chain([0.0]).collect();
@@ -72,10 +72,10 @@ pub(super) fn wrong_shapes_are_refused(config: &SuiteConfig<'_>) {
 /// A call's result is bit-identical regardless of earlier calls and of the trainer instance.
 pub(super) fn calls_are_pure(config: &SuiteConfig<'_>) {
     for (mut case, mut other) in cases(config).into_iter().zip(cases(config)) {
-        let records = case.random(300, 2.0, 40);
+        let records = case.random_records(300, 2.0, 40);
         let first =
             (case.clipped_sum(&records, 0.3), case.unclipped_sum(&records), case.predict(&records));
-        let nan_records = case.constant(9, f32::NAN);
+        let nan_records = case.constant_records(9, f32::NAN);
         case.clipped_sum(&nan_records, 2.0);
         let original = case.parameters.clone();
         case.parameters.iter_mut().for_each(|p| *p *= -2.0);

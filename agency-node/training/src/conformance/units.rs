@@ -41,7 +41,7 @@ fn unit_gradients(case: &mut Case, records: &Records, lengths: &[u32]) -> Vec<Ve
 /// Compares several microbatches with a naive loop, with some units clipped and some not.
 pub(super) fn a_unit_is_clipped_by_the_norm_of_its_sum(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
-        let records = case.random(600, 2.0, 50);
+        let records = case.random_records(600, 2.0, 50);
         let lengths = random_unit_lengths(records.len(), 51);
         let gradients = unit_gradients(&mut case, &records, &lengths);
         let mut norms: Vec<f64> = gradients.iter().map(|g| norm(g)).collect();
@@ -76,7 +76,7 @@ pub(super) fn no_unit_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
             case.parameters = initial.iter().map(|v| v * scale).collect();
             let length = random.pick(&[2, 3, 16, 100, MICROBATCH]);
             let clip = random.pick(&[1e-6, 0.3, 1.0, 1e5]);
-            let mut records = case.random(length, random.pick(&[1.0, 1e4]), round);
+            let mut records = case.random_records(length, random.pick(&[1.0, 1e4]), round);
             if round % 3 == 0 {
                 let cells = if round % 2 == 0 { &EXTREME_VALUES[..] } else { &EXTREME_VALUES[..6] };
                 records.values.iter_mut().for_each(|v| *v = random.pick(cells));
@@ -103,7 +103,7 @@ pub(super) fn no_unit_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
 pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         for (clip, scale) in [(1e-3, 2.0), (0.5, 1e3)] {
-            let records = case.random(400, scale, 53);
+            let records = case.random_records(400, scale, 53);
             let lengths = random_unit_lengths(records.len(), 54);
             let all = case.clipped_units(&records, &lengths, clip).sum;
             for removed in [0, 1, lengths.len() / 2, lengths.len() - 1] {
@@ -125,12 +125,12 @@ pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConf
 /// covers.
 pub(super) fn bits_do_not_depend_on_other_units(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
-        let nan_records = case.constant(MICROBATCH + 40, f32::NAN);
+        let nan_records = case.constant_records(MICROBATCH + 40, f32::NAN);
         let saturated = case.saturated_records(MICROBATCH + 40);
         for (length, slots) in
             [(1, &[0, 5, 255][..]), (3, &[0, 1, 2, 7, 129, 253, 256]), (16, &[3, 240])]
         {
-            let random_unit = case.random(length, 2.0, 55);
+            let random_unit = case.random_records(length, 2.0, 55);
             let mut single_gradient_unit = saturated.select(0..length);
             single_gradient_unit.replace_record(length / 2, &random_unit, length / 2);
             for (unit, exact) in [(&single_gradient_unit, true), (&random_unit, length == 1)] {
@@ -166,7 +166,7 @@ pub(super) fn bits_do_not_depend_on_other_units(config: &SuiteConfig<'_>) {
 /// One non-finite record zeroes its whole unit. The unit is counted once, and other units are unaffected.
 pub(super) fn a_non_finite_record_zeroes_its_unit(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
-        let good = case.random(20, 2.0, 58);
+        let good = case.random_records(20, 2.0, 58);
         let expected = case.clipped_units(&good, &[3, 1, 16], 0.5).sum;
         for bad_row in 0..4 {
             // Append the unit, so that the others keep their positions and summation order.
@@ -194,7 +194,7 @@ pub(super) fn a_non_finite_record_zeroes_its_unit(config: &SuiteConfig<'_>) {
 /// One-record units match plain records: exactly, or approximately if the trainer has a separate code path for units.
 pub(super) fn one_record_units_match_plain_records(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
-        let records = case.random(MICROBATCH + 30, 2.0, 59);
+        let records = case.random_records(MICROBATCH + 30, 2.0, 59);
         let units = vec![1; records.len()];
         let (by_unit, by_record) =
             (case.clipped_units(&records, &units, 0.3).sum, case.clipped_sum(&records, 0.3));
@@ -215,7 +215,7 @@ pub(super) fn invalid_class_labels_contribute_exact_zeros(config: &SuiteConfig<'
             continue;
         }
         for label in [-1.0, 0.5, classes as f32, 1e30] {
-            let mut records = case.random(3, 2.0, 60);
+            let mut records = case.random_records(3, 2.0, 60);
             let expected = case.clipped_sum(&records.select([0, 2]), 0.5);
             records.set_label(1, label);
             assert!(case.clipped_sum(&records, 0.5) == expected, "label {label}");

@@ -198,11 +198,13 @@ mod tests {
         if cancels && (*state >> 11) & 1 == 1 { -size } else { size }
     }
 
+    /// Returns the exact sum of the terms, in units of 2^-52.
     fn exact(terms: &[f64]) -> i128 {
         terms.iter().map(|v| (v * (1_u64 << 52) as f64) as i128).sum()
     }
 
     /// Sums units of `length` records as a node does: by microbatch, then by group.
+    /// Each partial sum is rounded to f64.
     fn in_groups(terms: &[f64], length: usize) -> f64 {
         let (group, block) = (SUM_GROUP_ROWS / length * length, MICROBATCH / length * length);
         let group_sum = |terms: &[f64]| -> f64 {

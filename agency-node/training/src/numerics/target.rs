@@ -140,6 +140,8 @@ impl Target {
                     probabilities.fold((0.0, 1.0), |(sum_of_squares, min_probability), p| {
                         (sum_of_squares + p * p, p.min(min_probability))
                     });
+                // For the label k, the squared gradient norm is `1 + sum(p^2) - 2 p_k`, largest for the least probable
+                // class.
                 let max_squared_norm: f32 = 1.0 + sum_of_squares - 2.0 * min_probability;
                 let factor = 1.0 / max_squared_norm.sqrt();
                 outputs.iter_mut().for_each(|gradient| *gradient *= factor);

@@ -102,6 +102,7 @@ impl ReferenceTrainer {
         Pass::bytes(&self.shape, MICROBATCH) as u64
     }
 
+    /// Returns the sum of the batch's gradients, each scaled according to `weighting`.
     fn weighted_sum(
         &mut self,
         parameters: &[f32],

@@ -180,6 +180,7 @@ impl Pass {
         }
     }
 
+    /// Returns each record's clip factor, from the gradient norm of its privacy unit over all layers.
     fn weights(&self, batch: &Batch<'_>, weighting: Weighting) -> Weights {
         let mut squared_norms = vec![0.0; self.rows];
         for layer in &self.layers {

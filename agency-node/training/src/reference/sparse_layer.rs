@@ -79,7 +79,7 @@ impl SparseLayer {
 /// A kernel over one record's inputs and a fixed number of output panels, which stay in registers. The const parameters
 /// are the number of panels and the number of SIMD registers per panel.
 trait SparseKernel {
-    fn run<S: Simd, const PLACES: usize, const PARTS: usize>(
+    fn run<S: Simd, const PANELS: usize, const PARTS: usize>(
         &mut self,
         simd: S,
         inputs: SparseRow<'_>,
@@ -112,12 +112,12 @@ impl<W: SparseKernel> WithSimd for KernelLoop<'_, W> {
 
 impl<W: SparseKernel> KernelLoop<'_, W> {
     #[inline(always)]
-    fn run<S: Simd, const PLACES: usize, const PARTS: usize>(mut self, simd: S) {
+    fn run<S: Simd, const PANELS: usize, const PARTS: usize>(mut self, simd: S) {
         for (row, inputs) in self.inputs.rows().enumerate() {
             let mut first = 0;
-            while first + PLACES <= self.width {
-                self.kernel.run::<S, PLACES, PARTS>(simd, inputs, row, first);
-                first += PLACES;
+            while first + PANELS <= self.width {
+                self.kernel.run::<S, PANELS, PARTS>(simd, inputs, row, first);
+                first += PANELS;
             }
             for first in first..self.width {
                 self.kernel.run::<S, 1, PARTS>(simd, inputs, row, first);
@@ -136,19 +136,19 @@ struct Forward<'a> {
 
 impl SparseKernel for Forward<'_> {
     #[inline(always)]
-    fn run<S: Simd, const PLACES: usize, const PARTS: usize>(
+    fn run<S: Simd, const PANELS: usize, const PARTS: usize>(
         &mut self,
         simd: S,
         (inputs, values): SparseRow<'_>,
         row: usize,
         first: usize,
     ) {
-        let mut sums = load::<S, PLACES, PARTS>(simd, self.bias, 0, first);
+        let mut sums = load::<S, PANELS, PARTS>(simd, self.bias, 0, first);
         for entry in 0..inputs.len().min(values.len()) {
             let value = simd.splat_f32s(values[entry]);
             let weights = &self.weights[inputs[entry] as usize * self.width + first..];
-            let Some(weights) = weights.first_chunk::<PLACES>() else { break };
-            for panel in 0..PLACES {
+            let Some(weights) = weights.first_chunk::<PANELS>() else { break };
+            for panel in 0..PANELS {
                 let (weights, _) = S::as_simd_f32s(&weights[panel].0);
                 for part in 0..PARTS {
                     sums[panel][part] =
@@ -156,7 +156,7 @@ impl SparseKernel for Forward<'_> {
                 }
             }
         }
-        for panel in 0..PLACES {
+        for panel in 0..PANELS {
             let (out, _) = S::as_mut_simd_f32s(self.out.lanes_mut(first + panel, row));
             if let Some(out) = out.first_chunk_mut::<PARTS>() {
                 *out = sums[panel];
@@ -174,19 +174,19 @@ struct Step<'a> {
 
 impl SparseKernel for Step<'_> {
     #[inline(always)]
-    fn run<S: Simd, const PLACES: usize, const PARTS: usize>(
+    fn run<S: Simd, const PANELS: usize, const PARTS: usize>(
         &mut self,
         simd: S,
         (inputs, values): SparseRow<'_>,
         row: usize,
         first: usize,
     ) {
-        let deltas = load::<S, PLACES, PARTS>(simd, self.deltas, row, first);
+        let deltas = load::<S, PANELS, PARTS>(simd, self.deltas, row, first);
         for entry in 0..inputs.len().min(values.len()) {
             let value = simd.splat_f32s(values[entry]);
             let weights = &mut self.weights[inputs[entry] as usize * self.width + first..];
-            let Some(weights) = weights.first_chunk_mut::<PLACES>() else { break };
-            for panel in 0..PLACES {
+            let Some(weights) = weights.first_chunk_mut::<PANELS>() else { break };
+            for panel in 0..PANELS {
                 let (weights, _) = S::as_mut_simd_f32s(&mut weights[panel].0);
                 for part in 0..PARTS {
                     weights[part] = simd.mul_add_e_f32s(value, deltas[panel][part], weights[part]);
@@ -196,16 +196,16 @@ impl SparseKernel for Step<'_> {
     }
 }
 
-/// Loads `PLACES` panels of a row into registers.
+/// Loads `PANELS` panels of a row into registers.
 #[inline(always)]
-fn load<S: Simd, const PLACES: usize, const PARTS: usize>(
+fn load<S: Simd, const PANELS: usize, const PARTS: usize>(
     simd: S,
     from: &Panels<f32>,
     row: usize,
     first: usize,
-) -> [[S::f32s; PARTS]; PLACES] {
-    let mut values = [[simd.splat_f32s(0.0); PARTS]; PLACES];
-    for panel in 0..PLACES {
+) -> [[S::f32s; PARTS]; PANELS] {
+    let mut values = [[simd.splat_f32s(0.0); PARTS]; PANELS];
+    for panel in 0..PANELS {
         let (parts, _) = S::as_simd_f32s(from.lanes(first + panel, row));
         if let Some(parts) = parts.first_chunk::<PARTS>() {
             values[panel] = *parts;

@@ -14,8 +14,9 @@ use crate::numerics::mlp::LinearShape;
 
 /// Number of adjacent inputs in a strip, which fills one 512-bit register or two 256-bit registers.
 pub(super) const WIDTH: usize = 8;
-/// Number of strips (and, below, of rows) processed together, chosen to fit the L1 cache.
+/// Number of strips that are processed together, chosen with `ROWS` to fit the L1 cache.
 const CHUNK: usize = 4;
+/// Number of rows that are processed together.
 const ROWS: usize = 64;
 
 /// The f64 values of `WIDTH` adjacent inputs.

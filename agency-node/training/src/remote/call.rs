@@ -25,7 +25,7 @@ pub(super) struct Start {
     pub(super) version: u32,
     /// The compute resources that the program may use.
     pub(super) compute: Compute,
-    /// The folder of base models; the only files that it will ever read.
+    /// The folder of base models, which holds the only data files that the trainer reads.
     pub(super) assets: Option<PathBuf>,
     /// The sandbox restrictions for the transformers trainer.
     #[serde(default)]

@@ -52,7 +52,8 @@ struct Arguments<'a> {
     batched: bool,
 }
 
-/// A decoded response.
+/// A decoded response. `Losses` holds three numbers per entry: the loss in nats, the number of targets, and the number
+/// of correct predictions.
 enum Response {
     Opened { dimension: usize, outputs: usize, window_tokens: usize },
     Sum(ClippedSum),

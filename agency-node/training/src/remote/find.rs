@@ -22,8 +22,8 @@ const CUDA_LIBRARY: &str = "libtorch_cuda.so";
 /// A device file that exists whenever an NVIDIA driver is loaded.
 const NVIDIA_DEVICE_FILE: &str = "/dev/nvidiactl";
 
-const INSTALL_ADVICE: &str = "install PyTorch 2.13 beside it (`pip install \"tributary-federated[torch]\"`) or set LIBTORCH \
-                      to an unpacked libtorch 2.13";
+const INSTALL_ADVICE: &str = "install PyTorch 2.13 in the program's Python environment (`pip install \"tributary-federated[torch]\"`) or set \
+ LIBTORCH to an unpacked libtorch 2.13";
 
 /// A folder with libtorch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,8 +65,8 @@ pub fn transformers_program(configured: Option<&Path>) -> Result<PathBuf, String
     find_sibling(&executable, TRANSFORMERS_PROGRAM).ok_or_else(|| {
         format!(
             "this model needs {TRANSFORMERS_PROGRAM}, which is not beside {}. Install it with `pip install \
-             \"tributary-federated[transformers]\"`, and set {TRANSFORMERS_VARIABLE} to its path if that is another \
-             environment",
+             \"tributary-federated[transformers]\"`, and set {TRANSFORMERS_VARIABLE} to its path if it is installed \
+             in another environment",
             executable.display()
         )
     })

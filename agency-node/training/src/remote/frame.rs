@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// Maximum header size in bytes: a network's description and a few numbers.
-const MAX_HEADER: usize = 1 << 20;
+const MAX_HEADER_BYTES: usize = 1 << 20;
 
 /// Writes a header followed by its numeric arrays.
 ///
@@ -21,7 +21,7 @@ pub(super) fn write(
     arrays: &[&[u8]],
 ) -> io::Result<()> {
     let header = serde_json::to_vec(header)?;
-    if header.len() > MAX_HEADER {
+    if header.len() > MAX_HEADER_BYTES {
         return Err(io::Error::new(ErrorKind::InvalidInput, "the frame header is too long"));
     }
     stream.write_all(&(header.len() as u32).to_ne_bytes())?;
@@ -47,7 +47,7 @@ pub(super) fn read<H: DeserializeOwned>(stream: &mut impl Read) -> io::Result<Op
     }
     stream.read_exact(&mut length[bytes_read..])?;
     let length = u32::from_ne_bytes(length) as usize;
-    if length > MAX_HEADER {
+    if length > MAX_HEADER_BYTES {
         return Err(io::Error::new(ErrorKind::InvalidData, "not a trainer protocol frame"));
     }
     let mut header = vec![0; length];
@@ -101,6 +101,6 @@ mod tests {
         assert!(read::<u32>(&mut stream.as_slice()).is_err(), "another type");
         assert!(read::<String>(&mut &b"GET / HTTP/1.1\r\n"[..]).is_err());
         assert!(read_numbers::<f64>(&mut &[0u8; 64][..], 9).is_err());
-        assert!(write(&mut stream, &"x".repeat(MAX_HEADER), &[]).is_err());
+        assert!(write(&mut stream, &"x".repeat(MAX_HEADER_BYTES), &[]).is_err());
     }
 }

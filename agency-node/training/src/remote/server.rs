@@ -67,6 +67,7 @@ pub fn serve(mut stream: UnixStream, backend: &mut dyn Backend) -> io::Result<()
                 continue;
             }
         };
+        // This placeholder is overwritten when `work` runs.
         let mut result = Err(TrainerError::NonFinite);
         let mut work = || result = arguments.execute(trainer, &call);
         match call.threads {
@@ -94,6 +95,7 @@ fn cached_trainer<'a>(
             cache.insert(0, (network.clone(), backend.make_trainer(network)?));
         }
     }
+    // The cache is never empty here, so the error is only a placeholder.
     cache.first_mut().map(|(_, trainer)| trainer.as_mut()).ok_or(TrainerError::NonFinite)
 }
 

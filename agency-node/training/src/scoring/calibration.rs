@@ -183,6 +183,7 @@ impl CalibrationRound<'_> {
     }
 }
 
+/// Writes the weighted residual and the bounded derivative from which the scores' scale is fitted.
 fn write_slope(residual: f64, derivative: f64, vector: &mut [f64]) {
     vector[0] = SLOPE_WEIGHT * residual;
     vector[1] = DERIVATIVE_WEIGHT * (DERIVATIVE_GAIN * derivative).clamp(0.0, 1.0);

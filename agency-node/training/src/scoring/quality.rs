@@ -149,7 +149,7 @@ fn record_adder<const N: usize>(records: Vec<[f64; N]>) -> impl Fn(usize, &mut [
         unit_vector
             .iter_mut()
             .zip(records.get(index).into_iter().flatten())
-            .for_each(|(unit_vector, v)| *unit_vector += v)
+            .for_each(|(sum, v)| *sum += v)
     }
 }
 
@@ -313,7 +313,7 @@ mod tests {
         const BIN_COUNT: usize = 40;
         const RECORDS: usize = 8;
         let clip = ClipNorm::new(RECORD_NORM).unwrap();
-        let (mut clipped, mut average_per_unit) =
+        let (mut clipped, mut averaged) =
             (vec![0.0; 2 * BIN_COUNT + 1], vec![0.0; 2 * BIN_COUNT + 1]);
         let mut rng = ChaCha20Rng::seed_from_u64(1);
         let mut uniform = || f64::from(rng.next_u32()) / 4_294_967_296.0;
@@ -328,10 +328,7 @@ mod tests {
                 add_record(&[p as f32], label, (Bins::Probability, BIN_COUNT), &mut unit_vector);
             }
             add_clipped(&unit_vector, clip, &mut clipped);
-            average_per_unit
-                .iter_mut()
-                .zip(&unit_vector)
-                .for_each(|(sum, v)| *sum += v / RECORDS as f64);
+            averaged.iter_mut().zip(&unit_vector).for_each(|(sum, v)| *sum += v / RECORDS as f64);
         }
         let correct = |sum: &[f64]| {
             let (negative, positive) = sum[..2 * BIN_COUNT].split_at(BIN_COUNT);
@@ -340,7 +337,7 @@ mod tests {
             (correct, sum[..2 * BIN_COUNT].iter().sum::<f64>())
         };
         let accuracy = |sum: &[f64]| correct(sum).0 / correct(sum).1;
-        let truth = accuracy(&average_per_unit);
+        let truth = accuracy(&averaged);
         let error = |sum: &[f64], held_out: f64| {
             let (bias, units) =
                 (accuracy(sum) - truth, correct(sum).1 / f64::from(persons) * held_out);
@@ -348,8 +345,8 @@ mod tests {
                 BIN_COUNT as f64 * (truth * truth + (1.0 - truth) * (1.0 - truth));
             (bias * bias + variance_factor * (8.0 * RECORD_NORM / units).powi(2)).sqrt()
         };
-        assert!(error(&clipped, 500.0) < 0.6 * error(&average_per_unit, 500.0));
-        assert!(error(&clipped, 10_000.0) > 2.0 * error(&average_per_unit, 10_000.0));
+        assert!(error(&clipped, 500.0) < 0.6 * error(&averaged, 500.0));
+        assert!(error(&clipped, 10_000.0) > 2.0 * error(&averaged, 10_000.0));
     }
 
     /// Agencies with other software versions must contribute compatible values to the same sum.

@@ -67,11 +67,11 @@ impl Sizes {
             ModelSpec::Transformers(model) => {
                 let base = &model.resolved.architecture;
                 let stacks = if base.task == Task::Seq2seq { 2 } else { 1 };
-                let trainable_count = model.lora.blocks(base.layers).len() as u32;
+                let adapted_blocks = model.lora.blocks(base.layers).len() as u32;
                 Some(Self {
                     parameters: base.parameters,
                     linear_parameters: base.linear_parameters,
-                    blocks: [stacks * trainable_count, base.width, base.hidden, base.heads],
+                    blocks: [stacks * adapted_blocks, base.width, base.hidden, base.heads],
                     dense_attention: base.dense_attention,
                     logits: if base.task.has_head() { 0 } else { base.vocabulary },
                     positions: context.unwrap_or(base.positions),
@@ -99,6 +99,8 @@ impl Footprint {
         let attention_score_bytes = 4.0 * heads * positions * positions;
         let saved_score_bytes =
             if sizes.dense_attention { 2.0 * attention_score_bytes } else { 0.0 };
+        // Per position, a block is estimated to save 14 f32 vectors of the model width and 4 of the feed-forward
+        // width.
         let block_activation_bytes =
             4.0 * positions * (14.0 * width + 4.0 * hidden) + saved_score_bytes;
         let checkpointing = compute

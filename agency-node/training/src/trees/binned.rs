@@ -60,6 +60,7 @@ impl BinnedTable {
             .collect();
         Self::new(trees, rows.len(), |record, column| {
             let start = record * rows.width() + starts[column];
+            // A category count of 0 marks a numeric column.
             match trees.columns[column] {
                 0 => rows.values()[start],
                 category_count => {
@@ -203,7 +204,7 @@ mod tests {
             (0, _) => (record * 37 % 101) as f32 / 50.0 - 1.0,
             _ => (record * 7 % trees.columns[column] as usize) as f32,
         };
-        let bin_indices = BinnedTable::new(&trees, 500, cell);
+        let table = BinnedTable::new(&trees, 500, cell);
         let split = |column: usize, goes_right: fn(usize) -> bool| Split {
             column,
             right: (0..bins(trees.columns[column])).map(goes_right).collect(),
@@ -217,7 +218,7 @@ mod tests {
         let leaf = |row: &u32| {
             splits
                 .iter()
-                .fold(0, |leaf, s| 2 * leaf + u16::from(s.right[bin_indices.bin(*row, s.column)]))
+                .fold(0, |leaf, s| 2 * leaf + u16::from(s.right[table.bin(*row, s.column)]))
         };
         let selections = [
             (20..400).collect(),
@@ -228,7 +229,7 @@ mod tests {
         ];
         for rows in selections {
             let mut found = vec![9];
-            bin_indices.leaves(&splits, &Selection::new(&rows), &mut found);
+            table.leaves(&splits, &Selection::new(&rows), &mut found);
             assert_eq!(found, rows.iter().map(leaf).collect::<Vec<u16>>());
         }
     }

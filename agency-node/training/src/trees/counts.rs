@@ -36,7 +36,7 @@ pub(super) fn sum_counts(
             let weighted_outcomes = match survival_times {
                 Some(survival_times) => survival_times
                     .outcome_weights(label)
-                    .map(|unit_counts| vec![(0, unit_counts[0]), (1, unit_counts[1])]),
+                    .map(|weights| vec![(0, weights[0]), (1, weights[1])]),
                 None => outcome_weights(kind, table, *row),
             };
             let Some(weighted_outcomes) = weighted_outcomes else { continue };
@@ -50,6 +50,7 @@ pub(super) fn sum_counts(
             let mut start = outcomes;
             for (column, category_count) in trees.columns.iter().enumerate() {
                 let bin = binned_table.bin(*row, column);
+                // A category count of 0 marks a numeric column.
                 if *category_count == 0 {
                     let is_missing = bin == bins(0) - 1;
                     add(

@@ -111,7 +111,7 @@ fn report_lost_entries(branches: &Branches, is_accepted: bool) -> anyhow::Result
     if count == 0 {
         return Ok(());
     }
-    println!("every entry is signed, but a restore has dropped these from the audit log:");
+    println!("every entry is signed, but a restore has dropped these entries from the audit log:");
     print!("{}", branches.describe_lost());
     ensure!(
         is_accepted,

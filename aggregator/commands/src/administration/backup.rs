@@ -82,7 +82,7 @@ async fn create(
     println!("{}: {} files, {bytes} bytes", out.display(), created.contents.files.len());
     let base = created.base.map(|base| base.display().to_string());
     if let Some(base) = &base {
-        println!("incremental: a restore also needs {base}, and its bases");
+        println!("incremental: a restore also needs {base}, and any backups that it builds on");
     }
     if let Some(why) = created.why_full {
         println!("this is a full backup: {why}");

@@ -79,7 +79,7 @@ impl CertificateCommand {
                 Ok(())
             }
             Self::Revoke { target, serial: text } => {
-                let list_hint = "`aggregator certificate list` shows them";
+                let list_hint = "`aggregator certificate list` shows the serial numbers";
                 let serial = Serial::new(&text)
                     .with_context(|| format!("{text:?} is not a serial number; {list_hint}"))?;
                 revoke(&target, Revoke::Certificate(serial)).await
@@ -118,7 +118,9 @@ impl Ca {
                 println!(
                     "keep a copy of ca-next-key.pem with your secrets: backups without keys need it from now on"
                 );
-                println_hint!("members switch to it automatically; see `aggregator ca status`");
+                println_hint!(
+                    "members switch to the new authority automatically; see `aggregator ca status`"
+                );
                 Ok(())
             }
             Self::Retire { dir, force } => {
@@ -245,6 +247,7 @@ async fn unready_members(
             .any(|t| t.member == member && t.authorities.split(' ').any(|a| a == next));
         let why = match newest_issuer {
             None => MissingPrerequisite::Certificate,
+            // The issuer `foreign` marks a certificate from an agency's own authority.
             Some("foreign") if !trusts_next => MissingPrerequisite::Authority,
             Some(issuer) if issuer != next && issuer != "foreign" => {
                 MissingPrerequisite::NewCertificate

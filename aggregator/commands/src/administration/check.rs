@@ -62,7 +62,7 @@ pub(super) fn check_machine(dir: &DataDir, config: &Config) -> anyhow::Result<Ve
     }
     match running::find_service(dir)? {
         Some(service) if service.listen != config.listen => warnings.push(format!(
-            "the running service listens on {}: restart it for `listen` = {}",
+            "the running service listens on {}: restart it to apply `listen` = {}",
             service.listen, config.listen
         )),
         Some(_) => {}
@@ -164,8 +164,8 @@ fn check_file_permissions(dir: &DataDir) -> anyhow::Result<Vec<String>> {
         }
         if user != owner {
             warnings.push(format!(
-                "{path_text} belongs to user {user}, the directory to {owner}: the service may be unable to write it. \
-                 Run commands as its user, and chown the file"
+                "{path_text} belongs to user {user}, but the directory to {owner}: the service may be unable to \
+                 write it. Run commands as the service's user, and chown the file"
             ));
         }
     }

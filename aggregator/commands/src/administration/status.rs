@@ -46,7 +46,8 @@ struct Overview {
     problem: Option<String>,
     /// Storage outages that the running processes report.
     outages: Vec<Outage>,
-    /// Objects that are missing or corrupted in the object store, including those of retired jobs.
+    /// Objects (models and round sums) that are missing or corrupted in the object store, including those of retired
+    /// jobs.
     lost_objects: Vec<LostObject>,
     jobs: Vec<JobStatus>,
     /// The number of older finished jobs that were not loaded.
@@ -178,6 +179,7 @@ impl Overview {
         self.service.is_some() || !self.processes.is_empty()
     }
 
+    /// Adds the table of cluster processes and their warnings to `section`, if there are any processes.
     fn with_processes(&self, section: Section) -> Section {
         if self.processes.is_empty() {
             return section;
@@ -227,6 +229,7 @@ impl Overview {
         })
     }
 
+    /// Builds the text output. `key` and `release_key` are the fingerprints of the signing key and the release key.
     fn sections(&self, key: &str, release_key: Option<&str>) -> Vec<Section> {
         let state = match (&self.service, &self.problem) {
             (Some(_), None) => "serving",

@@ -35,7 +35,8 @@ pub enum StoreCommand {
     },
     /// Reopen the state that aggregator.toml names after `store copy` has marked it as moved.
     ///
-    /// It lacks all changes made at the destination, including revocations. To keep them, copy the state back instead.
+    /// The reopened state lacks all changes made at the destination, including revocations. To keep them, copy the
+    /// state back instead.
     Reopen {
         #[command(flatten)]
         dir: DataDirArg,
@@ -221,7 +222,7 @@ async fn reopen(dir: &DataDir) -> anyhow::Result<()> {
         Some(copy) => {
             println!("the state is in use again, as it was when it was copied");
             println!(
-                "next: delete the copy, {copy}, and repeat the revocations that were made there"
+                "next: delete the copy, {copy}, and repeat any revocations that were made in the copy"
             );
             let store = dir.store().await?;
             actor.log_event(&store, AuditEvent::StateReopened { copy }).await?;

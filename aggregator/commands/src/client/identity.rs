@@ -42,7 +42,9 @@ impl Settings {
     /// Returns the message, with its remedy, for an expired or revoked certificate.
     pub fn reconnect_advice(&self, folder: &Path, error: &TransportError) -> String {
         let Some(portal) = &self.portal else {
-            return format!("{error}. With the token: `aggregator connect` into a new folder");
+            return format!(
+                "{error}. Then run `aggregator connect` with the new token and a new folder"
+            );
         };
         let is_revoked = matches!(error, TransportError::Revoked { .. });
         let certificate_state = if is_revoked { "is revoked" } else { "has expired" };

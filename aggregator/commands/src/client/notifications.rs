@@ -14,7 +14,10 @@ impl Client {
     pub async fn notifications(&mut self, change: MailChange) -> anyhow::Result<Inbox> {
         let reply = self.client.notifications(v1::NotificationsRequest::from(change)).await;
         Ok(Inbox::from_remote_json(
-            &reply.map_err(explain_unsupported("has no notifications"))?.into_inner().json,
+            &reply
+                .map_err(explain_unsupported("does not support notifications"))?
+                .into_inner()
+                .json,
         )?)
     }
 }

@@ -97,7 +97,7 @@ impl Invite {
         if written_count > 0 {
             println_hint!(
                 "Each new invitation works once, within {} hours, at {aggregator}. Deliver them securely. An agency \
-                 runs `agency-node setup` with its file, and a person `aggregator connect --invitation`.",
+                 runs `agency-node setup` with its file, and a user runs `aggregator connect --invitation`.",
                 self.valid_hours
             );
         }

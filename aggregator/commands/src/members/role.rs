@@ -68,7 +68,7 @@ pub enum RoleCommand {
         /// The person's full name.
         #[arg(long, value_name = "TEXT", group = "fields")]
         full_name: Option<String>,
-        /// Their organisation.
+        /// The person's organisation.
         #[arg(long, alias = "organization", value_name = "TEXT", group = "fields")]
         organisation: Option<String>,
         /// The email address at which data stewards can reach the user.
@@ -198,8 +198,8 @@ impl RoleCommand {
                 let (store, actor) = (dir.store().await?, Actor::local(&dir)?);
                 anyhow::ensure!(
                     store.readmit_account(&member, unix_now()).await?,
-                    "{member} is not a revoked user of the organisation's sign-in; `aggregator role list` shows \
-                     them. Others get a new token or link"
+                    "{member} is not a revoked user of the organisation's sign-in; see `aggregator role list`. Other \
+                     users need a new token or link"
                 );
                 actor.log_event(&store, AuditEvent::Admitted { member: member.clone() }).await?;
                 println!("{member} may sign in again, with the roles that their groups grant");
@@ -217,8 +217,8 @@ fn parse_person(text: &str) -> anyhow::Result<Member> {
     let member: Member = text.parse()?;
     if member.agency().is_some() {
         anyhow::bail!(
-            "{member} is not a role and name, as in researcher/ada; for an agency: `aggregator node revoke` and `enrol \
-             token`"
+            "{member} is not a role and name, as in researcher/ada; for an agency, use `aggregator node revoke` and \
+             `enrol token`"
         );
     }
     Ok(member)

@@ -114,8 +114,8 @@ impl Catalogue {
                 let document = match format {
                     Format::Text => {
                         let access = text::describe_access(entry, &own_studies(&mut client).await);
-                        let card =
-                            text::card_section(entry).facts(access.map(|access| ("you", access)));
+                        let card = text::card_section(entry)
+                            .facts(access.map(|access| ("access", access)));
                         print!("{}", tributary_process::hints::spell(&format_sections(&[card])));
                         return Ok(());
                     }

@@ -92,7 +92,7 @@ impl JobFairness {
         let is_finished = matches!(status.state, JobState::Done | JobState::Failed);
         ensure!(
             is_finished,
-            "job {job} is {}: it compares groups once its model is trained, if its file has [fairness]",
+            "job {job} is {}: it compares groups once its model is trained, if the job file has a [fairness] section",
             status.state
         );
         let mut json = status.fairness.with_context(|| {

@@ -27,8 +27,8 @@ pub struct JobOptions {
     /// With --duration, the value of the target that means that the event happened.
     #[arg(long, value_name = "VALUE", requires = "duration", allow_hyphen_values = true)]
     pub event: Option<String>,
-    /// The class whose probability is predicted [default: the one that means yes, or else the second on the dataset
-    /// cards].
+    /// The class whose probability is predicted [default: the value that means yes, or else the second value listed on
+    /// the dataset cards].
     #[arg(long, value_name = "VALUE", conflicts_with = "event", allow_hyphen_values = true)]
     pub positive: Option<String>,
     /// The type of the target, if its bounds or values are ambiguous.
@@ -48,7 +48,7 @@ pub struct JobOptions {
     /// published limits and the study].
     #[arg(long, value_name = "E")]
     pub epsilon: Option<EpsilonTarget>,
-    /// The model family [default: trees, unless more agencies allow another].
+    /// The model family [default: trees, unless more agencies allow another family].
     #[arg(long, value_name = "FAMILY", value_parser = PossibleValuesParser::new(FAMILIES))]
     pub family: Option<String>,
     /// Options for tuning a language model.

@@ -224,7 +224,7 @@ fn list_hint(matches: &JobMatches, filter: &JobFilter) -> Option<String> {
 fn parse_state_filter(text: &str) -> Result<String, String> {
     let words = STATES.map(|(word, _)| word);
     let is_valid = text.is_empty() || words.iter().any(|word| word.eq_ignore_ascii_case(text));
-    is_valid.then(|| text.to_owned()).ok_or_else(|| format!("one of {}", words.join(", ")))
+    is_valid.then(|| text.to_owned()).ok_or_else(|| format!("expected one of {}", words.join(", ")))
 }
 
 impl JobArg {

@@ -64,6 +64,7 @@ impl LineageArgs {
                 let hash = sha256(&content);
                 let matches_export = report.given.iter().any(|export| export.sha256 == hash);
                 let verdict = if matches_export {
+                    // The file is identical to an exported one. Scripts match this wording.
                     "is as it was given out"
                 } else {
                     "is NOT among the exported files: it was changed, or predates the logging of exports"
@@ -98,7 +99,7 @@ fn read_job_hash(file: &Path) -> anyhow::Result<[u8; 32]> {
     })?;
     let mut hash = [0; 32];
     hex::decode_to_slice(&job, &mut hash)
-        .with_context(|| format!("{path_text}: the job's hash"))?;
+        .with_context(|| format!("{path_text}: the job hash in its metadata is invalid"))?;
     Ok(hash)
 }
 

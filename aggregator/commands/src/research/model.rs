@@ -53,7 +53,7 @@ impl Model {
             Self::Waive { job, reason } => {
                 target.open().await?.waive(&job, &reason).await?;
                 println!(
-                    "the model of {job} may be exported; its card states who allowed that, and why"
+                    "the model of {job} may be exported; its model card states who granted the waiver, and why"
                 );
                 Ok(())
             }

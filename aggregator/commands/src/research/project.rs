@@ -1,4 +1,5 @@
-//! `aggregator project`: makes projects, changes their members, closes them, and shows which agencies have joined.
+//! The `aggregator project` command, which creates projects, changes their members, closes them, and shows which
+//! agencies have joined.
 
 use std::path::PathBuf;
 
@@ -74,7 +75,7 @@ pub struct Members {
 impl ProjectCommand {
     pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         match self {
-            Self::Create { file: None, .. } => print!("{}", example()),
+            Self::Create { file: None, .. } => print!("{}", template_text()),
             Self::Create { file: Some(file), .. } => {
                 let text = tributary_files::read_text(&file).context("reading the project")?;
                 // Validate locally so that all errors can be reported; a remote error holds only one line.
@@ -132,7 +133,7 @@ async fn change(target: &TargetArgs, change: ProjectChange) -> anyhow::Result<()
     Ok(())
 }
 
-fn example() -> String {
+fn template_text() -> String {
     EXAMPLE.replace(TEMPLATE_END_DATE, &default_end_date())
 }
 
@@ -144,7 +145,7 @@ mod tests {
     fn template_is_a_valid_project_with_a_future_end_date() {
         let requester = StudyRequester { by: LOCAL.to_owned(), on: format_utc_date(unix_now()) };
         let uncommented_template =
-            example().replace("# agencies =", "agencies =").replace("# hide", "hide");
+            template_text().replace("# agencies =", "agencies =").replace("# hide", "hide");
         let project = Project::from_toml(&uncommented_template, &requester).unwrap();
         assert!(
             EXAMPLE.contains(TEMPLATE_END_DATE)

@@ -39,7 +39,7 @@ pub enum StudyCommand {
         #[arg(long)]
         project: Option<String>,
     },
-    /// Show a study with each agency's decision. Without STUDY, show all open studies.
+    /// Show a study (a data access request) with each agency's decision. Without STUDY, show all open studies.
     Status {
         /// The study's hash, or a prefix of it.
         study: Option<String>,
@@ -68,7 +68,7 @@ impl StudyCommand {
             Self::Request { file, project, .. } => match file {
                 Some(file) => request(target, &file, project).await,
                 None => {
-                    print!("{}", example());
+                    print!("{}", template_text());
                     Ok(())
                 }
             },
@@ -124,7 +124,7 @@ fn read_study(file: &Path) -> anyhow::Result<Study> {
     })
 }
 
-fn example() -> String {
+fn template_text() -> String {
     EXAMPLE.replace(TEMPLATE_END_DATE, &default_end_date())
 }
 
@@ -136,7 +136,7 @@ mod tests {
     fn template_is_a_valid_study_with_a_future_end_date() {
         let requester =
             StudyRequester { by: "researcher/ada".to_owned(), on: format_utc_date(unix_now()) };
-        let study = Study::from_toml(&example(), requester).unwrap();
+        let study = Study::from_toml(&template_text(), requester).unwrap();
         assert!(EXAMPLE.contains(TEMPLATE_END_DATE) && study.until > study.asked.on);
     }
 
@@ -149,7 +149,7 @@ mod tests {
             read_study(&file).map_err(|error| format!("{error:#}"))
         };
         // Windows editors write a byte order mark and CRLF line endings.
-        let with_bom = format!("\u{feff}{}", example().replace('\n', "\r\n"));
+        let with_bom = format!("\u{feff}{}", template_text().replace('\n', "\r\n"));
         assert!(read_content(with_bom.as_bytes()).is_ok());
         let csv_error =
             read_content(b"title,purpose,dataset\nReturns,Find out,visits\n").unwrap_err();

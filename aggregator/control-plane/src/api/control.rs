@@ -115,6 +115,7 @@ impl Control for ControlService {
         request: Request<v1::SubmitJobRequest>,
     ) -> Reply<v1::SubmitJobReply> {
         let (caller, parsed): (_, SubmitJob) = parse_request(request)?;
+        // `open_job_toml` is the job file before defaults were chosen. An older client sends only the resolved file.
         let job_toml = parsed.open_job_toml.as_ref().unwrap_or(&parsed.job_toml);
         let mut spec = JobSpec::from_toml(job_toml).map_err(malformed)?;
         if parsed.open_job_toml.is_none() {

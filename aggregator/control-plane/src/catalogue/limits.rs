@@ -78,11 +78,14 @@ pub fn describe_limits(limits: &Limits) -> Vec<(&'static str, String)> {
     lines.push(("allows", allowed.join("; ")));
     let Limits { max_parameters, max_local_epochs, max_cells, .. } = limits;
     let sizes = format!(
-        "at most {max_parameters} parameters, {max_local_epochs} local epochs, {max_cells} sums"
+        "at most {max_parameters} parameters, {max_local_epochs} local epochs, {max_cells} sums per query"
     );
     lines.push(("sizes", sizes));
     let (colluders, percent) = (limits.min_colluders, limits.min_corrupt_fraction * 100.0);
-    lines.push(("colluders", format!("at least {colluders}, and {percent:.0} % of the agencies")));
+    lines.push((
+        "colluders",
+        format!("at least {colluders}, and {percent:.0} % of the agencies, must be tolerated"),
+    ));
     if let Some(Budget { epsilon, delta, .. }) = limits.budget {
         let epsilon_per_year = limits.max_epsilon_per_year;
         lines.push((

@@ -178,7 +178,10 @@ pub fn verify_card(
     let card = DatasetCard::from_canonical(text).map_err(|error| error.to_string())?;
     let facts = &card.facts;
     if (facts.agency.as_str(), facts.dataset.as_str()) != (agency, dataset) {
-        return Err(format!("it is about {}/{}", facts.agency, facts.dataset));
+        return Err(format!(
+            "the card describes another dataset, {}/{}",
+            facts.agency, facts.dataset
+        ));
     }
     Ok(card)
 }

@@ -128,7 +128,7 @@ fn a_reader_sees_own_studies_beside_the_datasets() {
         "",
         &own_studies,
     ));
-    let line = "  you       study 777777777777: approved by 2 of 3; ends 2999-01-01\n";
+    let line = "  access    study 777777777777: approved by 2 of 3; ends 2999-01-01\n";
     assert!(output.contains(line), "{output}");
 }
 

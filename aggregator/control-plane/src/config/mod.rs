@@ -147,9 +147,9 @@ pub struct TimeoutConfig {
     /// Time for one step of the protocol without training.
     pub step_seconds: u32,
     /// Timeout for a step in which nodes train, upload or fetch the sum. Each new chunk of an upload resets the
-    /// timeout, up to twenty times for every `uploads` agencies. A node that is still training also resets it, up to
-    /// twenty times. Once a quorum has confirmed the new state, the other agencies get the same time again, and at
-    /// least `step_seconds`.
+    /// timeout, up to twenty times for each group of `capacity.uploads` agencies. A node that is still training also
+    /// resets it, up to twenty times. Once a quorum has confirmed the new state, the other agencies get the same time
+    /// again, and at least `step_seconds`.
     pub train_seconds: u32,
     /// Time for enough agencies to reconnect.
     pub rejoin_seconds: u32,
@@ -204,7 +204,10 @@ impl Config {
             }
         }
         if config.metrics == Some(config.listen) {
-            return Err("metrics: must differ from listen; agencies must not reach it".into());
+            return Err(
+                "metrics: must differ from listen; agencies must not reach the metrics endpoint"
+                    .into(),
+            );
         }
         if let Some(portal) = &config.portal {
             portal.check(&config)?;

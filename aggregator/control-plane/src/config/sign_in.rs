@@ -10,7 +10,7 @@ use tributary_daemon::sign_in::{ProviderSettings, is_email_key, list_or_words, n
 use tributary_transport::Role;
 
 /// Maximum certificate lifetime: one week, because the provider cannot revoke these certificates.
-const MAX_HOURS: u32 = 168;
+const MAX_CERTIFICATE_HOURS: u32 = 168;
 
 /// Sign-in by the organisation's OpenID Connect provider; needs `[portal]`. Paths are relative to the data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -157,7 +157,7 @@ impl SignInConfig {
         self.people.iter().any(|(key, granted)| is_email_key(key) && granted == role.as_str())
     }
 
-    /// How long a certificate is valid, seconds.
+    /// Returns a certificate's validity in seconds.
     pub fn certificate_seconds(&self) -> i64 {
         i64::from(self.certificate_hours) * 3600
     }
@@ -190,8 +190,8 @@ impl SignInConfig {
         for (group, role) in &self.roles {
             role.parse::<Role>().map_err(|e| format!("sign_in.roles: group {group}: {e}"))?;
         }
-        if !(1..=MAX_HOURS).contains(&self.certificate_hours) {
-            return Err(format!("sign_in.certificate_hours: must be 1 to {MAX_HOURS}"));
+        if !(1..=MAX_CERTIFICATE_HOURS).contains(&self.certificate_hours) {
+            return Err(format!("sign_in.certificate_hours: must be 1 to {MAX_CERTIFICATE_HOURS}"));
         }
         Ok(())
     }

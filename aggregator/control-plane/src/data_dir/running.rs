@@ -93,12 +93,13 @@ pub fn cluster_warnings(processes: &[Process]) -> Vec<String> {
         let oldest_name = &oldest.name;
         if *authority != oldest.authority {
             warnings.push(format!(
-                "{name} and {oldest_name} trust different authorities: copy the files ca*.pem from where they were changed last"
+                "{name} and {oldest_name} trust different authorities: copy the files ca*.pem from the process that \
+                 changed them last"
             ));
         }
         if *release_key != oldest.release_key {
             warnings.push(format!(
-                "{name} and {oldest_name} differ in release-key.pem: copy the published one to both"
+                "{name} and {oldest_name} differ in release-key.pem: copy the key whose fingerprint was published to both"
             ));
         }
     }

@@ -32,7 +32,8 @@ const SHORT_HASH_DIGITS: usize = 12;
 /// [`OperationError::Invalid`].
 pub fn check_token_validity(valid_hours: u32) -> Result<(), OperationError> {
     if valid_hours == 0 {
-        let problem = "a token that is valid for 0 hours cannot be used: --valid-hours 1 or more";
+        let problem =
+            "a token that is valid for 0 hours cannot be used: give --valid-hours 1 or more";
         return Err(OperationError::Invalid(problem.to_owned()));
     }
     Ok(())
@@ -80,8 +81,8 @@ pub async fn name_reuse_warnings(
             }
             vec![
                 format!(
-                    "{name} is enrolled. The node that uses this token replaces it with a new key, and starts with \
-                     an empty budget ledger unless the old one is imported (`agency-node budget absorb`)"
+                    "{name} is enrolled. The node that uses this token replaces the old node, has a new key, and \
+                     starts with an empty budget ledger unless the old one is imported (`agency-node budget absorb`)"
                 ),
                 "renewing certificates in the old directory keeps the ledger".to_owned(),
             ]
@@ -103,7 +104,8 @@ pub async fn name_reuse_warnings(
                         format_utc_date(enrolled_at)
                     ),
                     format!(
-                        "for a different person, choose another name, or `aggregator role revoke {name}` and then a new token"
+                        "for a different person, choose another name, or run `aggregator role revoke {name}` and \
+                         then issue a new token"
                     ),
                 ],
             }
@@ -154,7 +156,7 @@ async fn revoke_one(
                     Member::Agency(_) => ("agency", "node list"),
                     Member::Person(..) => ("person", "role list"),
                 };
-                let problem = format!("no {kind} {name}; `aggregator {list_command}` shows them");
+                let problem = format!("no {kind} {name}; see `aggregator {list_command}`");
                 return Err(OperationError::Unknown(problem));
             };
             tracing::info!(%member, "revoked");
@@ -169,7 +171,7 @@ async fn revoke_one(
             let count = store.revoke_certificate(serial.as_str(), now).await?;
             if count == 0 {
                 return Err(OperationError::Unknown(format!(
-                    "no certificate {serial}; `aggregator certificate list` shows them"
+                    "no certificate {serial}; see `aggregator certificate list`"
                 )));
             }
             tracing::info!(%serial, count, "certificates revoked");
@@ -205,7 +207,7 @@ fn describe_affected_work(affected: &OrphanedWork, keep_jobs: bool) -> Vec<Text>
     };
     let study = |hash: &[u8; 32]| format!("{:.SHORT_HASH_DIGITS$}", hex::encode(hash));
     let (outcome, hint) = if keep_jobs {
-        ("go on", "`aggregator job cancel` ends one")
+        ("keep running", "`aggregator job cancel` ends one")
     } else {
         ("have ended", "`aggregator job submit --from-job` continues from a model")
     };
@@ -306,7 +308,7 @@ mod tests {
         let next = submit(&store, &spec_without_study, None, name, &actor).await.unwrap().id;
         let revocation = Revoke::Member { member: ada, keep_jobs: true };
         let notes = join_notes(&revoke(&store, &revocation, &actor).await.unwrap().notes);
-        assert!(notes.contains("jobs that go on") && notes.contains(&next), "{notes}");
+        assert!(notes.contains("jobs that keep running") && notes.contains(&next), "{notes}");
         assert_eq!(store.job_state(&next).await.unwrap().unwrap().0, JobState::Waiting);
     }
 }

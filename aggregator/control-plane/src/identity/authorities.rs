@@ -23,7 +23,7 @@ const CURRENT: AuthorityFiles =
 const NEXT: AuthorityFiles =
     AuthorityFiles { group: "ca-next", certificate: "ca-next.pem", key: "ca-next-key.pem" };
 
-/// The file names of one authority.
+/// The file names of one authority. `group` names the pair of files, which are replaced atomically together.
 struct AuthorityFiles {
     group: &'static str,
     certificate: &'static str,

@@ -197,7 +197,7 @@ pub fn format_entry(job: &JobStatus) -> String {
     let jobs_ahead = if job.before.is_empty() {
         String::new()
     } else {
-        format!("before it: {}", job.before.join(", "))
+        format!("jobs ahead: {}", job.before.join(", "))
     };
     for text in [job.purpose.as_str(), why, &jobs_ahead].into_iter().filter(|text| !text.is_empty())
     {

@@ -90,9 +90,10 @@ pub fn limit_to_older_aggregator(spec: &mut JobSpec) -> Option<String> {
 pub fn inherit(spec: &mut JobSpec, parent_spec: &JobSpec) -> Option<String> {
     let before = spec.clone();
     spec.inherit_defaults_from(parent_spec);
-    downgrade_note("it continues a model of an older kind", &before, spec)
+    downgrade_note("the starting point is a model of an older kind", &before, spec)
 }
 
+/// Returns a note on the defaults that the job lost between `before` and `after`, or `None` if it lost none.
 fn downgrade_note(reason: &str, before: &JobSpec, after: &JobSpec) -> Option<String> {
     let method = |spec: &JobSpec| spec.model.family().forest().map(|trees| trees.method);
     let changes_method = method(before) != method(after);

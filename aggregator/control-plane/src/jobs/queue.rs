@@ -206,7 +206,8 @@ pub async fn arrange_job(
     Ok(actor.log_event(store, AuditEvent::JobArranged { job: job.id.clone(), how }).await?)
 }
 
-/// Returns the description of an action for messages and the audit log.
+/// Returns the description of an action for messages and the audit log. The values are stored, so their wording is
+/// frozen.
 pub fn describe_arrangement(arrangement: Arrangement) -> &'static str {
     match arrangement {
         Arrangement::Hold => "held back",

@@ -47,7 +47,7 @@ impl ResourceEstimate {
         let gigabytes = |bytes: u64| bytes as f64 / 1e9;
         (memory.max(disk) > NOTE_THRESHOLD_BYTES).then(|| {
             format!(
-                "note: the aggregator needs up to {:.1} GB of memory for it, and {:.1} GB of disk",
+                "note: the aggregator needs up to {:.1} GB of memory for the job, and {:.1} GB of disk",
                 gigabytes(memory),
                 gigabytes(disk)
             )

@@ -254,7 +254,8 @@ impl JobStatus {
         if self.pause_reason == Some(PauseReason::Damaged) {
             return;
         }
-        self.step = format!("stands still: {why}; it resumes automatically");
+        // The prefix means "stalled". Its wording is frozen, because released software matches it.
+        self.step = format!("stands still: {why}; the job resumes automatically");
         self.pause_reason = Some(PauseReason::StoreUnavailable);
         self.stalled = true;
         self.deferrals.clear();
@@ -314,7 +315,7 @@ impl JobStatus {
         if self.rounds > 0 {
             description += &format!(", round {} of {}", self.round, self.rounds);
         }
-        for (is_set, suffix) in [(self.held, ", held back"), (self.retired, ", retired")] {
+        for (is_set, suffix) in [(self.held, ", on hold"), (self.retired, ", retired")] {
             description += if is_set { suffix } else { "" };
         }
         description
@@ -342,7 +343,7 @@ impl JobStatus {
             ("submitted by", self.describe_submission()),
             ("continues", self.from_job.clone().unwrap_or_default()),
             ("reason", self.reason.clone()),
-            ("before it", self.before.join(", ")),
+            ("jobs ahead", self.before.join(", ")),
             ("archived", self.archived_at.clone().unwrap_or_default()),
             ("lost objects", self.describe_lost_objects()),
         ];
@@ -355,9 +356,9 @@ impl JobStatus {
             ]);
         }
         let sits_out = self.sits_out.iter();
-        facts.extend(sits_out.map(|(agency, why)| ("sits out", format!("{agency}: {why}"))));
+        facts.extend(sits_out.map(|(agency, why)| ("inactive", format!("{agency}: {why}"))));
         facts.push(("survivors", self.survivors_last.join(", ")));
-        facts.push(("groups", self.describe_fairness()));
+        facts.push(("fairness", self.describe_fairness()));
         Section::new("Status").with_subject(&self.to_line()).facts(facts)
     }
 
@@ -416,7 +417,7 @@ mod tests {
     fn older_status_parses_and_queue_position_is_shown() {
         let mut status: JobStatus = serde_json::from_str(LEGACY_STATUS_JSON).unwrap();
         assert_eq!(status.section().to_string().lines().next(), Some("toy-1  toy  waiting"));
-        assert!(!status.section().to_string().contains("before it"));
+        assert!(!status.section().to_string().contains("jobs ahead"));
         assert!(!status.section().to_string().contains("continues"));
         assert!(!status.section().to_string().contains("hash"));
         status.hash = Some("603fdff3de6a".to_owned() + &"0".repeat(52));
@@ -426,12 +427,12 @@ mod tests {
         status.before = vec!["a-1".to_owned(), "b-2".to_owned()];
         let text = status.section().to_string();
         assert!(text.starts_with("toy-1  toy  waiting  held\n"), "{text}");
-        assert!(text.contains("before it     a-1, b-2"), "{text}");
+        assert!(text.contains("jobs ahead    a-1, b-2"), "{text}");
         assert!(text.contains("continues     toy-0"), "{text}");
         // Excluded agencies are still reported after the job ends.
         status.state = JobState::Done;
         status.sits_out.insert("va".to_owned(), "excluded".to_owned());
-        assert!(status.section().to_string().contains("sits out      va: excluded"));
+        assert!(status.section().to_string().contains("inactive      va: excluded"));
     }
 
     #[test]

@@ -56,7 +56,7 @@ pub async fn archive(
     let successors = store.successors(&job.id).await?.join(", ");
     ensure!(
         successors.is_empty(),
-        "its model is the starting point of {successors}: archive that first"
+        "its model is the starting point of {successors}: archive the later jobs first"
     );
     let folder = std::path::absolute(out.join(&job.id))?;
     tributary_files::create_folder(&folder)?;
@@ -127,10 +127,11 @@ pub async fn unarchive(
     if let Some(parent_job) = &job.from_job {
         let parent_job = job_names::find_by_id(&View::unrestricted(store), parent_job).await?;
         check_not_archived(&parent_job)
-            .context("the job whose model it continues must be restored first")?;
+            .context("the job whose model this one continues must be restored first")?;
     }
     if let Some(manifest) = &job.manifest {
-        let head = summary.head.context("its evidence was incomplete when it was archived")?;
+        let head =
+            summary.head.context("the job's evidence was incomplete when it was archived")?;
         let folder = match from {
             Some(archive) if archive.join(id).is_dir() => archive.join(id),
             Some(folder) => folder.to_owned(),
@@ -173,8 +174,8 @@ async fn check_archived_job_log(
     let job_log = store.job_log(&job.id).await?.join("\n") + "\n";
     ensure!(
         job_log.as_bytes().starts_with(&archived_log),
-        "{} has entries that this state lacks, as after the restore of an older backup: keep that folder, and name \
-         another archive with --out",
+        "{} has entries that the aggregator's job log lacks, as after the restore of an older backup: keep that \
+         folder, and name another archive with --out",
         path.display()
     );
     Ok(())
@@ -188,7 +189,7 @@ async fn place_evidence(
     folder: &Path,
     allow_incomplete: bool,
 ) -> anyhow::Result<Result<Head, String>> {
-    let remedy = "`--allow-incomplete` archives what is left of it";
+    let remedy = "`--allow-incomplete` archives the remaining evidence";
     let staging = StagingFolder::create_beside(&folder.join("evidence"))?;
     let staged = staging.path();
     if let Err(error) = write_evidence(store, job, staged, allow_incomplete).await {
@@ -202,8 +203,8 @@ async fn place_evidence(
         ensure!(allow_incomplete, "its evidence does not verify: {defect}; {remedy}");
         ensure!(
             split_defect(replay(RunDir::new(folder)).await)?.is_err(),
-            "{} has complete evidence of it, which incomplete evidence must not replace: keep that folder, and name \
-             another archive with --out",
+            "{} has complete evidence of the job, which incomplete evidence must not replace: keep that folder, and \
+             name another archive with --out",
             folder.display()
         );
         save_last_state(store, job, &staged.join(LAST_STATE_FOLDER)).await?;
@@ -269,7 +270,10 @@ async fn verify(store: &Store, job: &StoredJob, folder: &Path) -> anyhow::Result
     match store.state(&job.id).await {
         Err(StoreError::BadObject { .. }) => {}
         stored => {
-            ensure!(stored? == final_state(&replay)?, "it does not reproduce the stored model")
+            ensure!(
+                stored? == final_state(&replay)?,
+                "replaying the sums does not reproduce the stored model"
+            )
         }
     }
     Ok(replay)
@@ -286,7 +290,8 @@ fn final_state(replay: &Replay) -> anyhow::Result<Option<CertifiedState>> {
     Ok(Some(CertifiedState { round, bytes: replay.state.encode(), certificate }))
 }
 
-/// Moves every file below `from` to the same path below `to`. Other files there stay, such as sums that were lost since.
+/// Moves every file below `from` to the same path below `to`. Other files in `to` are kept, such as previously archived
+/// sums that the store has since lost.
 fn move_tree(from: &Path, to: &Path) -> std::io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)?.collect::<Result<Vec<_>, _>>()? {

@@ -107,7 +107,7 @@ async fn load_finished_job(store: &Store, id: &str) -> Result<StoredJob, Operati
 
 fn no_model_error(id: &str) -> OperationError {
     OperationError::Refused(format!(
-        "job {id} has no certified round, and so no model to continue from: submit the new job without it"
+        "job {id} has no certified round, and so no model to continue from: submit the new job without --from-job"
     ))
 }
 

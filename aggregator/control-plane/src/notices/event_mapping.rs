@@ -32,7 +32,7 @@ pub fn describe_event(entry: &Entry) -> EventSummary {
             format!("{agency} has declined study {study}, or withdrawn its approval"),
         ),
         "revoked" => ("revoked", format!("{by} has revoked {}", text_field("target"))),
-        "role-ended" => ("revoked", format!("{} has lost that role", text_field("member"))),
+        "role-ended" => ("revoked", format!("{} no longer holds the role", text_field("member"))),
         "dataset-withdrawn" => (
             "withdrawn",
             format!(

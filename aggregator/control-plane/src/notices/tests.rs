@@ -227,6 +227,6 @@ async fn wait_event_requires_no_progress_and_gives_the_cause() {
         Outage { process: String::new(), kind: OutageKind::ObjectStore, problem: "x".into() };
     fixture.store.report_outage(&outage, Duration::from_secs(600)).await.unwrap();
     poll(PauseReason::Turn, [5, 5, 5]).await;
-    let cause = "the aggregator cannot write its state, its object store accepts nothing";
+    let cause = "the aggregator cannot write its state, its object store rejects writes";
     assert_eq!(fixture.new_notifications().await, [format!("waits: job a waits: {cause}")]);
 }

@@ -116,6 +116,7 @@ impl EventWatcher {
             }
         }
         current_conditions.extend(self.waiting_jobs().await?);
+        // Start from all logged conditions; those that still hold are removed below.
         let mut ended_conditions = self.store.active_conditions().await?;
         let (mut observed_conditions, mut due_events) = (BTreeMap::new(), Vec::new());
         for event in current_conditions {
@@ -162,8 +163,7 @@ impl EventWatcher {
             let progress: Option<Progress> = serde_json::from_str(&job.progress).ok();
             let round = progress.as_ref().map_or(0, |progress| progress.round);
             self.rounds.insert(job.id.clone(), round);
-            if previous_rounds.get(&job.id).is_none_or(|previous_rounds| *previous_rounds == round)
-            {
+            if previous_rounds.get(&job.id).is_none_or(|previous| *previous == round) {
                 let cause = stalled.get(&job.id);
                 events.extend(wait_event(job, progress, cause));
             }

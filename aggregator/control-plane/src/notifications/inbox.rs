@@ -122,7 +122,7 @@ pub async fn change(
     {
         return invalid_field(
             "code",
-            "it is wrong, used or older than a day: give your address again for a new one",
+            "the code is wrong, used or older than a day: enter your address again for a new one",
         );
     }
     if let Some(wants_mail) = wants_mail {
@@ -173,10 +173,10 @@ impl MailStatus {
     pub fn describe_with_next_step(&self) -> String {
         let command = match (&self.pending_address, &self.address) {
             _ if !self.is_available => return self.describe(),
-            (Some(_), _) => "confirm CODE` confirms it",
-            _ if !self.wants_mail => "on` turns it on",
+            (Some(_), _) => "confirm CODE` confirms the address",
+            _ if !self.wants_mail => "on` turns mail on",
             (None, None) => "address ADDRESS` sets one",
-            (None, Some(_)) => "off` stops it",
+            (None, Some(_)) => "off` turns mail off",
         };
         format!("{} `aggregator notifications {command}.", self.describe())
     }

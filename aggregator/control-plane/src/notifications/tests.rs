@@ -12,7 +12,7 @@ use tributary_wire::control::{MailChange, ProjectChange};
 
 use super::*;
 use crate::fixtures::catalogue::store_with_agency;
-use crate::fixtures::projects::{ADA, EVE, actor, changed, create};
+use crate::fixtures::projects::{ADA, EVE, actor, apply_change, create};
 use crate::fixtures::studies::FILE;
 
 /// The messages that the mock server has received, and its error reply to `RCPT` commands, if any.
@@ -177,7 +177,7 @@ async fn removed_member_gets_no_notifications_about_the_project() {
         ["Your job outside has failed: it waited for (of a project)"]
     );
     let (project, remove) = (Text::clipped("delays"), vec![Text::clipped(ADA)]);
-    changed(&fixture.store, ProjectChange::Members { project, add: Vec::new(), remove })
+    apply_change(&fixture.store, ProjectChange::Members { project, add: Vec::new(), remove })
         .await
         .unwrap();
     fixture.fail_job("secret-2", ADA, Some("delays"), "no luck").await;

@@ -116,7 +116,7 @@ async fn change_members(
             )));
         }
         return Err(OperationError::Unknown(format!(
-            "{non_member} is not a member of {name} by that name; `aggregator project show {name}` lists them"
+            "{non_member} is not a member of {name} by that name; `aggregator project show {name}` lists the members"
         )));
     }
     all.extend(added.iter().cloned());
@@ -162,7 +162,7 @@ async fn close(store: &Store, name: &str, actor: &Actor) -> Result<Vec<String>, 
         ));
     }
     if project.hide_datasets {
-        notes.push("note: its datasets are no longer hidden in the catalogue".to_owned());
+        notes.push("note: the project's datasets are no longer hidden in the catalogue".to_owned());
     }
     Ok(notes)
 }

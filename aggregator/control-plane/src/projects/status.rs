@@ -80,7 +80,7 @@ impl ProjectStatus {
             ("members", members.unwrap_or_else(|| "nobody".to_owned())),
             ("datasets", format!("{}{hidden}", project.datasets.join(", "))),
             ("privacy limit", format!("epsilon {} of each budget", project.epsilon)),
-            ("stands", self.summary()),
+            ("status", self.summary()),
         ];
         let rows = self.charters.iter().flat_map(|charter| {
             charter.agencies.iter().map(move |decision| {
@@ -90,7 +90,7 @@ impl ProjectStatus {
                 [decision.agency.clone(), dataset, request, describe_decision(decision), since]
             })
         });
-        let headings = ["agency", "dataset", "request", "says", "since"];
+        let headings = ["agency", "dataset", "request", "decision", "since"];
         let subject = format!("{}: {}", project.name, project.title);
         [
             Section::new("The project").with_subject(&subject).facts(facts),
@@ -123,7 +123,7 @@ pub fn find_by_name<'a>(
         let suggestion = nearest(name, all.iter().map(ProjectStatus::name));
         let suggestion = suggestion.map(|suggestion| format!("; did you mean {suggestion}?")).unwrap_or_default();
         OperationError::Unknown(format!(
-            "no project {name}{suggestion}. `aggregator project list` shows yours, and an operator adds members"
+            "no project {name}{suggestion}. `aggregator project list` lists your projects, and an operator adds members"
         ))
     })
 }
@@ -148,12 +148,12 @@ pub fn choose_project<'a>(
     let is_candidate = |status: &&ProjectStatus| {
         // SQL table names are case-insensitive.
         let has_dataset =
-            status.project.datasets.iter().any(|own| own.eq_ignore_ascii_case(dataset));
+            status.project.datasets.iter().any(|name| name.eq_ignore_ascii_case(dataset));
         status.is_member && !status.is_over && has_dataset
     };
     let first_uncovered_agency = |status: &ProjectStatus| {
-        let own = &status.project.agencies;
-        agencies.iter().find(|agency| !own.is_empty() && !own.contains(agency))
+        let covered = &status.project.agencies;
+        agencies.iter().find(|agency| !covered.is_empty() && !covered.contains(agency))
     };
     let own: Vec<&ProjectStatus> = all.iter().filter(is_candidate).collect();
     let matching: Vec<&ProjectStatus> = own
@@ -190,7 +190,7 @@ fn describe_decision(decision: &AgencyDecision) -> String {
     match decision.standing {
         ApprovalState::Approved => format!("joined until {}", decision.until_text()),
         ApprovalState::Refused if decision.message.is_none() => {
-            "refused or left by a data steward there".to_owned()
+            "a data steward refused or left the project".to_owned()
         }
         ApprovalState::Unanswered => "no answer yet".to_owned(),
         ApprovalState::Outdated => "not asked: its software does not support projects".to_owned(),

@@ -20,7 +20,8 @@ pub(super) async fn change_members(
     remove: &[&str],
 ) -> Result<Vec<String>, String> {
     let [add, remove] = [add, remove].map(|all| all.iter().map(Text::clipped).collect());
-    changed(store, ProjectChange::Members { project: Text::clipped("cardio"), add, remove }).await
+    apply_change(store, ProjectChange::Members { project: Text::clipped("cardio"), add, remove })
+        .await
 }
 
 pub(super) async fn store_with_flights() -> (tempfile::TempDir, Store) {
@@ -65,8 +66,8 @@ async fn project_creation_is_idempotent_and_reports_invalid_fields() {
         (ADA, "ada", "neither a role and a name"),
         ("\"flights\", \"toy\"", "", "datasets: 1 to"),
     ] {
-        let text = file("cardio", "").replace(from, to);
-        let response = changed(&store, ProjectChange::Create(text)).await.unwrap_err();
+        let text = project_toml("cardio", "").replace(from, to);
+        let response = apply_change(&store, ProjectChange::Create(text)).await.unwrap_err();
         assert!(response.contains(expected), "{to}: {response}");
     }
     join(&store, "cardio", &["nih"]).await;
@@ -165,7 +166,7 @@ async fn a_job_or_a_study_names_an_open_project_of_its_submitter_that_covers_it(
     let (id, other) = (submit(&store, &job("cardio"), ADA).await.unwrap(), "other");
     store.submit(other, "toy", JOB, ADA, 1, None).await.unwrap();
     for name in ["cardio", "narrow"] {
-        changed(&store, ProjectChange::Close(Text::clipped(name))).await.unwrap();
+        apply_change(&store, ProjectChange::Close(Text::clipped(name))).await.unwrap();
     }
     let job_of_ada = job_names::find_by_id(&View::for_submitter(&store, ADA), &id).await.unwrap();
     assert_eq!(job_of_ada.reason, "cancelled by the end of project cardio");

@@ -5,7 +5,7 @@ use tributary_store::{JobState, NewCertificate, Offer, Store};
 use tributary_wire::control::ProjectChange;
 
 use super::tests::{change_members, job, store_with_flights, submit};
-use crate::fixtures::projects::{ADA, EVE, actor, changed, create, file, join};
+use crate::fixtures::projects::{ADA, EVE, actor, apply_change, create, join, project_toml};
 use crate::studies::{self, ApprovalState, StudyStatus, SubmittedStudy};
 use crate::submission;
 use crate::view::View;
@@ -123,7 +123,7 @@ async fn non_members_study_does_not_reach_a_hidden_dataset() {
 #[tokio::test]
 async fn a_study_ends_with_its_project_at_the_latest() {
     let (_dir, store) = store_with_flights().await;
-    changed(&store, ProjectChange::Create(file("cardio", "").replace("2999", "2998")))
+    apply_change(&store, ProjectChange::Create(project_toml("cardio", "").replace("2999", "2998")))
         .await
         .unwrap();
     let study = request_study(&store, "project = \"cardio\"", ADA).await.unwrap();

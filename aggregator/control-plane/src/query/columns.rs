@@ -76,8 +76,8 @@ impl ColumnType {
     fn label(self) -> &'static str {
         match self {
             Self::Numbers | Self::Codes => "numbers",
-            Self::Days => "days",
-            Self::Texts | Self::ZeroPaddedCodes | Self::Unknown => "texts",
+            Self::Days => "dates",
+            Self::Texts | Self::ZeroPaddedCodes | Self::Unknown => "text",
         }
     }
 }

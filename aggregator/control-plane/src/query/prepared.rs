@@ -45,7 +45,7 @@ impl Noise {
         if (0.1..=1e6).contains(&multiplier) {
             Ok(Self::Multiplier(multiplier))
         } else {
-            Err("from 0.1 to 1e6, since no agency answers without noise")
+            Err("must be from 0.1 to 1e6, since no agency answers without noise")
         }
     }
 
@@ -57,7 +57,7 @@ impl Noise {
         if rows.is_finite() && rows > 0.0 {
             Ok(Self::Within(rows))
         } else {
-            Err("a number of rows above 0")
+            Err("must be a number of rows above 0")
         }
     }
 }
@@ -150,7 +150,7 @@ impl PreparedQuery {
             ensure!(!study.is_over, "study {short_hash} has ended: {}", study.summary());
             ensure!(
                 study_dataset.eq_ignore_ascii_case(table),
-                "study {short_hash} is about {study_dataset}, and the query about {table}"
+                "study {short_hash} is about {study_dataset}, but the query reads {table}"
             );
         }
         let is_wanted = |entry: &&Entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table);
@@ -183,7 +183,7 @@ impl PreparedQuery {
             if !has_same_unit {
                 let (card_unit, query_unit) = (&card.facts.unit, protection.unit());
                 let why = format!(
-                    "its budget protects each {card_unit}, and this query each {query_unit}"
+                    "its budget protects each {card_unit}, but this query protects each {query_unit}"
                 );
                 left_out.push(OmittedAgency::new(entry, why));
             }
@@ -455,8 +455,8 @@ impl UnreachableAccuracy {
     pub fn problem(&self) -> String {
         let Self { rows, multiplier, default_rows: usual_rows } = self;
         format!(
-            "{rows}: this needs a noise multiplier of {multiplier:.3}, and only 0.1 to 1e6 is possible. With \
-             {DEFAULT_NOISE} a count is accurate to {usual_rows:.0} rows"
+            "{rows}: this needs a noise multiplier of {multiplier:.3}, and only 0.1 to 1e6 is possible. With the \
+             default of {DEFAULT_NOISE}, a count is accurate to {usual_rows:.0} rows"
         )
     }
 }

@@ -8,8 +8,8 @@ use tributary_wire::session::{RefusalCode, RefusalDetail};
 use crate::jobs::status::JobStatus;
 
 /// The explanation of a refusal that concerns the project.
-pub const OUTSIDE_PROJECT: &str = "it is not in the project, or the project has ended or has spent its epsilon there; `aggregator project show` lists \
- the agencies that have joined";
+pub const OUTSIDE_PROJECT: &str = "it is not in the project, or the project has ended or has spent its epsilon at that agency; `aggregator project \
+ show` lists the agencies that have joined";
 
 /// Returns the agency whose node restart ended a waiting query job, if any. That agency can still answer the same query
 /// in a new job.
@@ -96,15 +96,17 @@ fn advice(code: RefusalCode) -> &'static str {
             "it has not pinned the keys of all other agencies: their operators must exchange fingerprints"
         }
         RefusalCode::PolicyTerms => {
-            "the terms of its dataset exclude the study's purpose; `aggregator catalogue show` has them"
+            "the terms of its dataset exclude the study's purpose; `aggregator catalogue show` lists the terms"
         }
         RefusalCode::UnknownStudy => {
-            "it does not know the study, or all queries of the study would cost more than the study allows there; \
-             `aggregator access status` shows its status"
+            "it does not know the study, or all queries of the study would cost more than the study allows at that \
+             agency; see `aggregator access status`"
         }
         RefusalCode::OutsideProject => OUTSIDE_PROJECT,
-        RefusalCode::ApprovalRefused => "a data steward there has refused it",
-        RefusalCode::Unsupported => "the software there cannot answer it, and needs an update",
+        RefusalCode::ApprovalRefused => "the agency's data steward has refused the query",
+        RefusalCode::Unsupported => {
+            "the agency's software cannot answer the query, and needs an update"
+        }
         RefusalCode::BookLocked | RefusalCode::DiskError => "its operator has to check the node",
         _ => "ask the central team",
     }

@@ -216,7 +216,7 @@ fn date_columns_accept_bounds_or_value_lists() {
     let left_out = prepare(sql, &entries).unwrap().left_out;
     assert_eq!(
         left_out[0].to_string(),
-        "zz: its column day holds texts, but days at other agencies"
+        "zz: its column day holds text, but dates at other agencies"
     );
 }
 
@@ -260,8 +260,8 @@ fn ineligible_agencies_are_omitted_with_reasons() {
             "ua: it is not connected",
             "x1: it has published no card",
             "x2: its card has no column port",
-            "x3: its budget protects each person, and this query each record",
-            "x4: its column delay holds texts, but numbers at other agencies",
+            "x3: its budget protects each person, but this query protects each record",
+            "x4: its column delay holds text, but numbers at other agencies",
         ]
     );
     // A column that every card hides is reported as nonexistent.

@@ -46,7 +46,7 @@ impl MissingAgencies {
         let Some(EndReason::NotAccepted { agencies }) = &status.end_reason else { return None };
         Some(Self::new(
             agencies,
-            "it did not answer in time, or no data steward there has reviewed the query",
+            "it did not answer in time, or its data steward has not reviewed the query",
         ))
     }
 

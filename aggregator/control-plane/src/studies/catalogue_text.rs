@@ -77,6 +77,7 @@ pub fn needs_study(entry: &Entry) -> bool {
     })
 }
 
+/// Builds one search result. `own` holds the reader's own studies.
 fn dataset_section(name: &str, entries: &[&Entry], words: &str, own: &[StudyStatus]) -> Section {
     let records =
         entries.iter().fold(0, |sum: u64, entry| sum.saturating_add(entry.report.declared_records));
@@ -109,7 +110,8 @@ fn dataset_section(name: &str, entries: &[&Entry], words: &str, own: &[StudyStat
     }
     facts.extend(terms.iter().map(|terms| ("terms", with_agencies(terms))));
     let published = || entries.iter().filter_map(|e| Some((e.report.agency.as_str(), e.limits()?)));
-    let summaries = group_by_key(published().map(|(agency, own)| (limits::summary(&own), agency)));
+    let summaries =
+        group_by_key(published().map(|(agency, policy)| (limits::summary(&policy), agency)));
     let remaining_budgets = group_by_key(
         published()
             .filter_map(|(agency, own)| Some((limits::describe_remaining_budget(&own)?, agency))),
@@ -135,7 +137,7 @@ fn dataset_section(name: &str, entries: &[&Entry], words: &str, own: &[StudyStat
     }
     facts.push(("columns", columns.join(", ")));
     for study in own.iter().filter(|study| study.study.dataset == name).take(MAX_STUDIES) {
-        facts.push(("you", format!("study {}: {}", study.short_hash(), study.summary())));
+        facts.push(("access", format!("study {}: {}", study.short_hash(), study.summary())));
     }
     let subject = format!("{name}  {agencies}, {} records{title}", format_thousands(records));
     Section::new("Dataset").with_subject(&subject).facts(facts)

@@ -59,7 +59,7 @@ pub async fn check_job(
     }
     if study.dataset != spec.dataset {
         problems.push(OperationError::Invalid(format!(
-            "study {short_hash} is about the dataset {}, and the job about {}",
+            "study {short_hash} is about the dataset {}, but the job uses {}",
             study.dataset, spec.dataset
         )));
     }
@@ -89,7 +89,7 @@ pub async fn check_job(
     let missing: Vec<&str> = missing.map(String::as_str).collect();
     let mut notes = uncovered_column_notes(view, spec, &status).await?;
     if spec.card.as_ref().is_some_and(|card| card.name_agencies) {
-        let why = "the documents of its model name the agencies (`name_agencies`)";
+        let why = "the model's documents name the agencies (`name_agencies`)";
         notes.push(format!("note: {why}: the job waits for a data steward at each of them"));
     }
     if !missing.is_empty() {
@@ -177,7 +177,8 @@ async fn uncovered_column_notes(
     let note = |(columns, agencies): (String, Vec<String>)| {
         let agencies = agencies.join(", ");
         format!(
-            "note: no card of {agencies} shows {columns}: the job waits for a data steward there, regardless of its study"
+            "note: no card of {agencies} shows {columns}: the job waits for a data steward at those agencies, \
+             regardless of its study"
         )
     };
     Ok(by_columns.into_iter().map(note).collect())

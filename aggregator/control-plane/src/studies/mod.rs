@@ -293,7 +293,7 @@ fn submission_notes(study: &Study, entries: &[Entry], joined: &ProjectAgencies) 
     }));
     let excluded = excluded.into_iter();
     notes.extend(excluded.map(|(why, agencies)| {
-        format!("note: the terms of {} exclude it: {why}", agencies.join(", "))
+        format!("note: the terms of {} exclude the study: {why}", agencies.join(", "))
     }));
     notes
 }
@@ -381,5 +381,5 @@ impl AgencySnapshot {
 }
 
 fn unknown_study_error(hash: &str) -> OperationError {
-    OperationError::Unknown(format!("no study {hash}; `aggregator access list` shows them"))
+    OperationError::Unknown(format!("no study {hash}; `aggregator access list` shows the studies"))
 }

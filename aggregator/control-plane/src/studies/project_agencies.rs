@@ -42,6 +42,7 @@ impl ProjectAgencies {
     }
 }
 
+/// Returns a study's project and dataset, or `None` for a charter or a study outside all projects.
 fn key(study: &Study) -> Option<(String, String)> {
     let project = study.project.clone().filter(|_| !study.charter)?;
     Some((project, study.dataset.clone()))

@@ -72,7 +72,7 @@ fn placeholder_study(research: &str) -> Study {
         research: research.to_owned(),
         commercial: false,
         ethics: "given".to_owned(),
-        operations: Operation::usual(),
+        operations: Operation::allowed_by_default(),
         epsilon: 1.0,
         until: today.clone(),
         project: None,

@@ -115,7 +115,7 @@ impl AgencyDecision {
             ApprovalState::Waits => "waits for a data steward there".to_owned(),
             ApprovalState::Approved => format!("approved until {}", until()),
             ApprovalState::Ended => {
-                format!("was approved until {}: a steward can renew it", until())
+                format!("was approved until {}: a steward can renew the approval", until())
             }
             ApprovalState::Refused => match &self.message {
                 Some(message) => {
@@ -123,7 +123,7 @@ impl AgencyDecision {
                 }
                 None => "refused by a data steward there".to_owned(),
             },
-            ApprovalState::Terms => "refused: the dataset's terms exclude it".to_owned(),
+            ApprovalState::Terms => "refused: the dataset's terms exclude the study".to_owned(),
             ApprovalState::UnknownDataset => "has no such dataset".to_owned(),
             ApprovalState::NotJoined => "not asked until it has joined the project".to_owned(),
             ApprovalState::Outdated => {
@@ -219,16 +219,16 @@ impl StudyStatus {
             ("asked by", format!("{} on {}", self.submitter, study.asked.on)),
             ("purpose", study.purpose.clone()),
             ("research", format!("{}, {commercial}{ethics}", study.research)),
-            ("may", format!("{operations}; at most epsilon {} of each budget", study.epsilon)),
+            ("allows", format!("{operations}; at most epsilon {} of each budget", study.epsilon)),
             (
-                "reads",
+                "columns",
                 if study.columns.is_empty() {
                     "the columns that each agency's card shows".to_owned()
                 } else {
                     study.columns.join(", ")
                 },
             ),
-            ("stands", self.summary()),
+            ("status", self.summary()),
         ];
         let row = |decision: &AgencyDecision| {
             [
@@ -237,7 +237,7 @@ impl StudyStatus {
                 decision.since.map(format_utc_date).unwrap_or_default(),
             ]
         };
-        let answers = Table::new_text("Each agency's decision", ["agency", "says", "since"]);
+        let answers = Table::new_text("Each agency's decision", ["agency", "decision", "since"]);
         let subject = format!("{}: {}", self.short_hash(), study.title);
         [
             Section::new("The request").with_subject(&subject).facts(facts),

@@ -71,7 +71,7 @@ async fn submission_notes_list_recipients_absentees_and_excluding_terms() {
     let expected = [
         "note: the request goes to nih",
         "note: these agencies have no such dataset: va",
-        "note: the terms of nih exclude it: NCU: no commercial use",
+        "note: the terms of nih exclude the study: NCU: no commercial use",
     ];
     assert_eq!(other.submission_notes, expected);
     let same = fixture.request(FILE, "researcher/ada").await.unwrap();
@@ -198,7 +198,7 @@ async fn approval_state_follows_each_agencys_latest_answer() {
         format!("  hash      {study_hash}\n"),
         format!("  nih     approved until {}  ", format_utc_date(later - 1)),
         "  va      refused by a data steward there  ".to_owned(),
-        "  stands    approved by 1 of 3; ends 2999-01-01\n".to_owned(),
+        "  status    approved by 1 of 3; ends 2999-01-01\n".to_owned(),
     ] {
         assert!(text.contains(&line), "{line}{text}");
     }
@@ -266,7 +266,7 @@ async fn a_job_names_an_open_study_of_its_submitter_about_its_dataset() {
         (
             spec(&unrestricted_study, "toy"),
             "researcher/ada",
-            "about the dataset flights, and the job about toy",
+            "about the dataset flights, but the job uses toy",
         ),
         (spec(&training_only_study, "flights"), "researcher/ada", "does not allow statistics"),
         (spec(&"00".repeat(32), "flights"), "researcher/ada", "no study 0000"),

@@ -158,6 +158,7 @@ impl Coordinator {
             attempt.round.deadline()
         } else if attempt.phase == ServerPhase::Uploading {
             let turns = attempt.round.blocking_nodes();
+            // An upload counts as stalled after a quarter of the step timeout without progress.
             let extra_turns = attempt.turns.mark_stalled(now.millis, &turns, step / 4);
             (0..extra_turns).flat_map(|_| attempt.round.widen_uploads()).collect()
         } else {

@@ -7,7 +7,7 @@ use super::members::Member;
 use super::{Coordinator, Stage};
 use crate::event::{Effect, Now};
 
-/// A job's readiness to use a turn.
+/// A job's readiness to use a turn, the period in which it runs while the other job is held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TurnReadiness {
     /// A key agreement or an attempt is in progress.
@@ -90,6 +90,7 @@ impl Coordinator {
         self.on_hold
             && match &self.stage {
                 Stage::Offering { .. } => self.all_accepted(),
+                // `u64::MAX` marks an attempt that is postponed indefinitely.
                 Stage::Waiting { not_before, .. } => *not_before == u64::MAX,
                 _ => false,
             }

@@ -68,7 +68,7 @@ impl Coordinator {
         }
     }
 
-    /// Continues without the agencies that did not answer; they sit out until the next epoch.
+    /// Continues without the agencies that did not answer; they cannot take part until the next epoch.
     pub(super) fn on_keying_deadline(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let Stage::Keying { epoch, .. } = &mut self.stage else { return };
         let waiting = epoch.waiting_for();

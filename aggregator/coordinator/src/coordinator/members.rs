@@ -79,8 +79,8 @@ impl Coordinator {
         }
     }
 
-    /// Removes a node from the running attempt. After the upload grant, others may have been charged, so a node that
-    /// leaves then is logged and suspended for the next attempt.
+    /// Removes a node from the running attempt. Once uploads are permitted, other agencies may have charged privacy
+    /// budget, so a node that leaves then is logged and suspended for the next attempt.
     pub(super) fn leave_attempt(&mut self, now: Now, node: NodeIndex, effects: &mut Vec<Effect>) {
         let Stage::Running(attempt) = &mut self.stage else { return };
         if !attempt.cohort.contains(node) || !attempt.dropped.insert(node) {
@@ -186,7 +186,7 @@ impl Coordinator {
                 _ if !has_keys || !member.connected => return None,
                 Err(why) => why,
                 Ok(()) if member.suspended_attempts > 0 => {
-                    "it delayed, left or broke the last attempt; it takes part again after one more"
+                    "suspended for one attempt, because it was late, dropped out or violated the protocol in the last one"
                         .to_owned()
                 }
                 Ok(()) => return None,
@@ -214,7 +214,7 @@ impl Coordinator {
                 let reason = reason.text;
                 let last = self.member_mut(node).and_then(|m| m.busy_last.replace(reason.clone()));
                 if last.as_ref() != Some(&reason) {
-                    effects.push(Effect::Note(format!("{name} does not take part now: {reason}")));
+                    effects.push(Effect::Note(format!("{name} is busy: {reason}")));
                 }
                 self.on_busy_in_keying(now, effects);
                 self.on_disconnected(now, node, effects);
@@ -287,7 +287,7 @@ impl Coordinator {
         if member.deferral.as_ref() == Some(&reason) {
             return;
         }
-        effects.push(Effect::Note(format!("{name} does not take part yet: {reason}")));
+        effects.push(Effect::Note(format!("{name} defers the job: {reason}")));
         member.deferral = Some(reason);
         match &self.stage {
             Stage::Keying { .. } => self.on_left_keying(now, node, effects),
@@ -328,7 +328,7 @@ impl Coordinator {
     pub(super) fn with_deferrals(&self, text: &str) -> String {
         match self.describe_deferrals() {
             deferrals if deferrals.is_empty() => text.to_owned(),
-            deferrals => format!("{text}; not yet: {deferrals}"),
+            deferrals => format!("{text}; deferred by {deferrals}"),
         }
     }
 
@@ -525,5 +525,5 @@ impl Coordinator {
 
 /// Formats the status of an agency that is excluded from the job.
 fn exclusion_text(why: &str) -> String {
-    format!("for the rest of the job ({why})")
+    format!("excluded for the rest of the job ({why})")
 }

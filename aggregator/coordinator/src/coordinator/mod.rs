@@ -81,12 +81,14 @@ enum Stage {
     },
     /// A secure round runs.
     Running(Box<Attempt>),
-    /// Too few agencies are connected for a round, or the job is pausing after a failed attempt.
+    /// No attempt runs. The next may begin at `not_before`, and the job fails at `deadline` if too few agencies are
+    /// connected. Both are `u64::MAX` while the job is held, halted or shutting down.
     Waiting { deadline: u64, not_before: u64 },
     /// The job has ended.
     Ended { end: EndReason, reason: String },
 }
 
+/// The state of one execution of a round. Times are in monotonic milliseconds.
 struct Attempt {
     round: ServerRound,
     attempt: u16,
@@ -210,7 +212,11 @@ impl Coordinator {
             ));
         }
         if let (Some(transcript), Some(coin)) = (&snapshot.transcript, &snapshot.coin) {
-            let damaged = |_| CoordinatorError::Stored("epoch".into());
+            let damaged = |_| {
+                CoordinatorError::Stored(
+                    "the key epoch's transcript hash or coin is malformed".into(),
+                )
+            };
             let mut members = NodeSet::new(coordinator.job.roster().size());
             for member in &snapshot.epoch_members {
                 members.insert(NodeIndex(*member));
@@ -277,7 +283,7 @@ impl Coordinator {
         self.checkpoint.as_ref()
     }
 
-    /// The newest epoch; 0 before the first.
+    /// Returns the number of the newest key epoch (key agreement), or 0 before the first.
     pub fn epoch(&self) -> u32 {
         self.epoch
     }
@@ -383,7 +389,7 @@ impl Coordinator {
                 }
                 let agencies = self.members_where(|m| !m.connected);
                 let missing = agencies.join(", ");
-                let text = format!("too few agencies came back in time; missing: {missing}");
+                let text = format!("too few agencies reconnected in time; missing: {missing}");
                 let text = self.with_deferrals(&text);
                 self.end(now, EndReason::AgenciesLost { agencies }, text, effects);
             }

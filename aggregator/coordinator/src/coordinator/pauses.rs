@@ -53,9 +53,9 @@ impl Coordinator {
         attempt.extend_upload_deadline(now, self.timeouts);
         let text = match chunk {
             Some(chunk) => {
-                format!("{} is back; its upload resumes at chunk {chunk}", self.name(node))
+                format!("{} has reconnected; its upload resumes at chunk {chunk}", self.name(node))
             }
-            None => format!("{} is back and waits for its turn to upload", self.name(node)),
+            None => format!("{} has reconnected and waits for its turn to upload", self.name(node)),
         };
         effects.push(Effect::Note(text));
         self.apply_round_outputs(now, outputs, effects);

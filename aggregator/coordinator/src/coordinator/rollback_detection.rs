@@ -13,12 +13,12 @@ impl Coordinator {
         let completed = self.state.completed;
         match (member.resume.completed, member.resume.epoch) {
             (Some(round), _) if round > completed => Some(format!(
-                "it has {round} certified rounds, this aggregator {completed}: one of the two has been \
-                 restored from a backup"
+                "the agency has {round} certified rounds, but this aggregator has {completed}: one of the two has \
+                 been restored from a backup"
             )),
             (_, Some(epoch)) if epoch > self.epoch => Some(format!(
-                "it holds keys of epoch {epoch}, this aggregator made {}: one of the two has been \
-                 restored from a backup",
+                "the agency holds keys of epoch {epoch}, but this aggregator's newest epoch is {}: one of the two \
+                 has been restored from a backup",
                 self.epoch
             )),
             _ => None,
@@ -63,10 +63,11 @@ impl Coordinator {
         }
         let newest = self.members.iter().filter_map(|m| m.resume.completed).max().unwrap_or(0);
         Some(format!(
-            "this aggregator's state is older than that of its agencies (up to {newest} certified rounds, here {}): \
-             it was restored from a backup that does not hold their newest rounds, and these rounds cannot be \
-             repeated. Agencies that are ahead: {}. Nothing was released twice. The job waits: restore the newest \
-             aggregator.db and start the service again, or, if it is lost, cancel the job and submit it again",
+            "this aggregator's state is older than that of its agencies (they have up to {newest} certified rounds, \
+             the aggregator has {}): it was restored from a backup that does not hold their newest rounds, and these \
+             rounds cannot be repeated. Agencies that are ahead: {}. Nothing was released twice. The job waits: \
+             restore the newest aggregator.db and start the service again, or, if it is lost, cancel the job and \
+             submit it again",
             self.state.completed,
             ahead.join(", ")
         ))

@@ -23,7 +23,7 @@ impl Coordinator {
             let reason = match self.attempt_policy.empty_rounds() {
                 0 => self.completion_reason(),
                 empty => format!(
-                    "{}; training rounds that stayed empty: {empty}",
+                    "{}; training rounds that left the model unchanged: {empty}",
                     self.completion_reason()
                 ),
             };
@@ -149,12 +149,13 @@ impl Coordinator {
         }
         let (rules, evaluations) =
             (self.job.plan().rules, self.state.outline().evaluations.as_ref());
-        let stale = rules.zip(evaluations).map_or(0, |(rules, e)| rules.evaluate(&e.sums).stale);
+        let evaluations_without_improvement =
+            rules.zip(evaluations).map_or(0, |(rules, e)| rules.evaluate(&e.sums).stale);
         let metric = rules.map_or("the metric", |rules| rules.metric_name());
         let choice = self.job.plan().model_selection(self.state.outline());
         format!(
-            "stopped early after {} of {} rounds: {metric} has not improved in {stale} evaluations; the \
-             released model is that of {} training rounds",
+            "stopped early after {} of {} rounds: {metric} has not improved in {evaluations_without_improvement} \
+             evaluations; the released model is the one after {} training rounds",
             self.state.completed,
             self.job.plan().rounds,
             choice.trained
@@ -314,7 +315,9 @@ impl Coordinator {
         self.suspend(&attempt.late.union(&attempt.left_after_grant));
         self.attempt_policy.record_certified(attempt.kind, !entry.dropped.is_empty());
         if attempt.kind == AttemptKind::Empty {
-            let text = format!("round {round} stays empty: its charged attempt failed");
+            let text = format!(
+                "round {round} leaves the model unchanged: its attempt failed after privacy budget may have been charged"
+            );
             effects.push(Effect::Note(text));
         }
         self.state = next;
@@ -347,7 +350,8 @@ impl Coordinator {
 
     fn on_aborted(&mut self, now: Now, abort: &Abort, effects: &mut Vec<Effect>) {
         let Some(attempt) = self.take_attempt(now) else { return };
-        // No node is charged before the upload grant.
+        // No node charges privacy budget before uploads are permitted, so such an attempt does not count towards the
+        // limit.
         let is_empty = attempt.kind == AttemptKind::Empty;
         if !attempt.upload_granted && !is_empty {
             self.total_attempts = self.total_attempts.saturating_sub(1);
@@ -376,7 +380,8 @@ impl Coordinator {
             KIND_ABORT,
             serde_json::to_value(&entry).unwrap_or_default(),
         );
-        // Back off, because the outage that broke this attempt may break the next.
+        // Back off, because the outage that broke this attempt may break the next. The pause starts at a tenth of the
+        // step timeout and doubles with each attempt, at most four times.
         let pause = (self.timeouts.step / 10) << attempt.attempt.min(4);
         let (deadline, not_before) = (now.millis + self.timeouts.rejoin, now.millis + pause);
         self.stage = Stage::Waiting { deadline, not_before };

@@ -117,15 +117,18 @@ impl Coordinator {
 
     fn describe(&self, pause: &PauseReason) -> String {
         match pause {
-            PauseReason::Turn => "waits for its turn beside another job".to_owned(),
-            PauseReason::NotAccepted { .. } => self.with_deferrals("agencies look at the offer"),
+            PauseReason::Turn => "waits for its turn while another job runs".to_owned(),
+            PauseReason::NotAccepted { .. } => {
+                self.with_deferrals("agencies are reviewing the offer")
+            }
             PauseReason::AgenciesBusy { .. } => "waits for a free slot at busy agencies".to_owned(),
             PauseReason::TooFewAgencies { .. } => {
                 self.with_deferrals("too few agencies are available")
             }
             PauseReason::NextAttempt => "the next attempt is about to begin".to_owned(),
             PauseReason::Handover => {
-                "its process is stopping or handing it over to another".to_owned()
+                "the aggregator process is stopping, or handing the job over to another process"
+                    .to_owned()
             }
             // `StoreUnavailable` and `Damaged` are reported by the coordinator's caller, never by `pause`.
             PauseReason::Halted | PauseReason::StoreUnavailable | PauseReason::Damaged => {

@@ -78,6 +78,7 @@ min_survivors = 4
 spare_attempts = 0
 "#;
 
+/// A node's stage in the key agreement.
 enum Keys {
     None,
     Hello(Box<NodeEpochHello>),

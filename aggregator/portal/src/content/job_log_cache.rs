@@ -115,6 +115,7 @@ mod tests {
         let job = Job::from_canonical(&manifest).unwrap();
         let lines: Vec<(u64, String)> =
             (0..).zip(full_store.job_log("runs").await.unwrap()).collect();
+        // Returns the cumulative epsilons and the number of newly verified lines for a log with these lines.
         let spent = async |cache: &JobLogCache, lines: &[(u64, String)]| {
             let dir = tempfile::tempdir().unwrap();
             let store = Store::open(&dir.path().join("part.db")).await.unwrap();

@@ -36,7 +36,7 @@ pub struct QueryForm {
     pub sql: String,
     /// The target accuracy of a count, in rows.
     pub within: String,
-    /// The noise multiplier, as an alternative to `within`.
+    /// The noise multiplier, as an alternative to the target accuracy in `within`.
     pub noise: String,
     /// The column with the person identifier.
     pub person: String,

@@ -54,7 +54,10 @@ impl StudyForm {
             dataset,
             research: "general".to_owned(),
             commercial: "no".to_owned(),
-            operations: Operation::usual().iter().map(|kind| kind.name().to_owned()).collect(),
+            operations: Operation::allowed_by_default()
+                .iter()
+                .map(|kind| kind.name().to_owned())
+                .collect(),
             epsilon: "1.0".to_owned(),
             until: default_end_date(),
             ..Self::default()

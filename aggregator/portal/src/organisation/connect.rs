@@ -191,9 +191,9 @@ fn role(member: &Member) -> Option<Role> {
 }
 
 fn code_form(token: &str, value: &str) -> Markup {
-    let hint = "As \"aggregator connect\" shows it in your own terminal. Never type one that somebody has sent you.";
+    let hint = "Enter the code that \"aggregator connect\" shows in your own terminal. Never enter a code that another person has sent you.";
     let field = Field { name: "code", label: "Code", hint, value };
-    forms::post(PAGE_PATH, token, &field.limited_text_input(20), "Go on")
+    forms::post(PAGE_PATH, token, &field.limited_text_input(20), "Continue")
 }
 
 /// Renders the confirmation page, which lists the permissions to be granted.
@@ -224,10 +224,10 @@ fn confirmation_page(
         p {
             "The command with the code " strong { (code.as_str()) } " gets a certificate as "
             strong { (member.to_string()) } " for " (hours) @if hours == 1 { " hour" } @else { " hours" }
-            ". With it, it can " (permissions) ", all in your name."
+            ". With this certificate, the command can " (permissions) ", all in your name."
         }
         p {
-            "It began " ((unix_now() - command.begun_at).max(0)) " seconds ago, and says that it is run by "
+            "The command started " ((unix_now() - command.begun_at).max(0)) " seconds ago, and says that it is run by "
             code { (command.machine) } ". This claim is not verified."
         }
         p.problem { "Allow it only if you started it yourself. Anyone who sends you a code is trying to impersonate you." }

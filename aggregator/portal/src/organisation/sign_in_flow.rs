@@ -113,7 +113,7 @@ fn welcome(user: &SignedInUser, next: &str) -> Response {
         @if let Some(why) = &user.operator_refusal {
             p.problem { "You do not have the operator role in this session. " (why.to_string()) }
         }
-        p { a href=(next) { "Go on" } }
+        p { a href=(next) { "Continue" } }
     };
     let page = PageContent::new("Signed in", main);
     match user.operator_refusal {

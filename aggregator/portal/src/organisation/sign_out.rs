@@ -71,7 +71,7 @@ pub async fn page(
         Ok(None) => redirect_home(),
         Ok(Some(address)) => {
             let main = html! { p { a href=(address) { "Sign out at your organisation, too" } } };
-            let page = PageContent::new("You are signed out here", main);
+            let page = PageContent::new("You are signed out of the portal", main);
             ([(REFRESH, format!("0; url={address}"))], page).into_response()
         }
         Err(refusal) => {
@@ -82,7 +82,7 @@ pub async fn page(
                      computer, close the browser."
                 }
             };
-            PageContent::new("You are signed out here", main).into_response()
+            PageContent::new("You are signed out of the portal", main).into_response()
         }
     };
     organisation.id_token.clear(response)

@@ -87,8 +87,9 @@ fn dataset(visitor: &Visitor, name: &str, entries: &[&Entry], words: &str) -> Ma
     let titles: BTreeSet<&str> = cards().map(|card| card.title.as_str()).collect();
     // Show a common title only if all agencies use it.
     let title = titles.first().filter(|_| titles.len() == 1 && cards().count() == entries.len());
-    let mut columns = vec![Column::Name("at"), Column::Number("records"), Column::Text("terms")];
-    columns.extend(title.is_none().then_some(Column::Text("about")));
+    let mut columns =
+        vec![Column::Name("agency"), Column::Number("records"), Column::Text("terms")];
+    columns.extend(title.is_none().then_some(Column::Text("title")));
     let row = |entry: &&Entry| {
         let card = entry.card.as_ref();
         vec![
@@ -101,7 +102,7 @@ fn dataset(visitor: &Visitor, name: &str, entries: &[&Entry], words: &str) -> Ma
             },
             html! { (text::format_thousands(entry.report.declared_records)) },
             html! { (card.map(|card| card.terms.describe()).unwrap_or_default()) },
-            // This cell is dropped if the table has no `about` column.
+            // This cell is dropped if the table has no `title` column.
             html! { (card.map_or("The agency has published no card.", |card| card.title.as_str())) },
         ]
     };

@@ -58,11 +58,11 @@ impl Item {
             JobState::Done => ("model", "models"),
             JobState::Failed if job.is_cancelled() => ("cancelled", "jobs"),
             JobState::Failed => ("failed", "jobs"),
-            JobState::Waiting if job.held => ("held back", "jobs"),
-            JobState::Waiting => ("waits", "jobs"),
+            JobState::Waiting if job.held => ("on hold", "jobs"),
+            JobState::Waiting => ("waiting", "jobs"),
             JobState::Training if job.stalled => ("stalled", "jobs"),
-            JobState::Training if !job.deferrals.is_empty() => ("waits", "jobs"),
-            JobState::Training => ("runs", "jobs"),
+            JobState::Training if !job.deferrals.is_empty() => ("waiting", "jobs"),
+            JobState::Training => ("running", "jobs"),
         };
         let why = match job.state {
             JobState::Done => String::new(),
@@ -135,7 +135,7 @@ pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> 
             (
                 true,
                 "not connected",
-                "Jobs continue without them if they can. `agency-node status` at the agency shows the cause.",
+                "Jobs continue without these agencies if enough others remain. `agency-node status` at the agency shows the cause.",
             ),
         ] {
             let disconnected = agencies.iter().filter(|(_, is_connected)| !is_connected);
@@ -159,7 +159,7 @@ pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> 
             one.standing == ApprovalState::Approved && one.until.is_some_and(|until| until <= soon)
         });
         let note = if status.study.until <= format_utc_date(soon) {
-            Some(format!("Its last day is {}.", status.study.until))
+            Some(format!("The study's last day is {}.", status.study.until))
         } else {
             let ending = names(ending.map(|one| one.agency.as_str()));
             ending.map(|agency_names| {
@@ -224,7 +224,7 @@ pub fn recent_changes(overview: &Overview, now: i64) -> Vec<Item> {
     }
     for (dataset, published) in cards {
         let Some((day, by)) = summarise_since(published.into_iter(), &earliest) else { continue };
-        let note = escape_markdown(&format!("New or changed cards of {by}, on {day}."));
+        let note = escape_markdown(&format!("New or changed dataset cards from {by}, on {day}."));
         let item = Item::plain((Tone::Plain, "dataset"), dataset.to_owned(), &note);
         all.push((day, Item { address: format!("/catalogue?words={dataset}"), ..item }));
     }

@@ -69,7 +69,7 @@ async fn render(
         notifications::inbox(&portal.store, portal.config.mail.is_some(), &member.to_string())
             .await?;
     let main = html! {
-        @if let Some((field, problem)) = field_error { p.problem { "Nothing was changed. The " (field) ": " (problem) "." } }
+        @if let Some((field, problem)) = field_error { p.problem { "Nothing was changed. Check the " (field) ": " (problem) "." } }
         section {
             h2 { "Your studies and jobs" }
             @if inbox.notifications.is_empty() {

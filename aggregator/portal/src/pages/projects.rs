@@ -38,7 +38,7 @@ pub async fn list(visitor: Visitor) -> Result<PageContent, ErrorPage> {
                 code { "aggregator project" } "."
             }
         } @else {
-            (Table::new_text("Projects", ["project", "about", "stands"]).rows(all.iter().map(row)))
+            (Table::new_text("Projects", ["project", "title", "status"]).rows(all.iter().map(row)))
         }
         p.note { "A project's work is visible to its members, operators and auditors." }
     };
@@ -78,14 +78,14 @@ pub async fn page(visitor: Visitor, Path(name): Path<String>) -> Result<PageCont
         @for section in project.sections() { (section) }
         section {
             h2 { "Studies" }
-            @if studies.is_empty() { p { "There is none yet." } } @else {
-                (Table::new_text("Studies of the project", ["study", "stands", "requested by"]).rows(studies.iter().map(study)))
+            @if studies.is_empty() { p { "The project has no studies yet." } } @else {
+                (Table::new_text("Studies of the project", ["study", "status", "requested by"]).rows(studies.iter().map(study)))
             }
         }
         section {
             h2 { "Jobs and queries" }
-            @if found.jobs.is_empty() { p { "There is none yet." } } @else {
-                (Table::new_text("Jobs of the project, the newest first", ["job", "about", "stands", "submitted by"])
+            @if found.jobs.is_empty() { p { "The project has no jobs yet." } } @else {
+                (Table::new_text("Jobs of the project, the newest first", ["job", "purpose", "status", "submitted by"])
                     .rows(found.jobs.iter().map(job)))
             }
             @if found.matching > MAX_JOBS { p { "Earlier ones are among " a href="/jobs" { "all jobs" } "." } }
@@ -116,7 +116,7 @@ pub(super) async fn field(
     choices.extend(
         open.iter().map(|one| (one.name(), format!("{}: {}", one.name(), one.project.title))),
     );
-    choices.push((NO_PROJECT, "None: everybody with a role sees it".to_owned()));
+    choices.push((NO_PROJECT, "No project: visible to all signed-in users".to_owned()));
     let choices: Vec<(&str, &str, bool)> =
         choices.iter().map(|(name, label)| (*name, label.as_str(), *name == selected)).collect();
     let full_hint =

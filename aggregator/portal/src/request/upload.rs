@@ -117,7 +117,7 @@ impl Upload {
 /// write it.
 ///
 /// # Errors
-/// What is wrong with the file, and the remedy. Legacy code pages are refused, because a wrong guess would change the values
+/// The message states the problem and the remedy. Legacy code pages are refused, because a wrong guess would change the values
 /// of categories.
 pub fn decode_job_file(bytes: &[u8]) -> Result<String, String> {
     let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
@@ -154,7 +154,7 @@ pub fn decode_job_file(bytes: &[u8]) -> Result<String, String> {
 
 fn too_large() -> String {
     format!(
-        "a job file has at most {}. It describes the job in TOML and holds no data",
+        "a job file may be at most {}. It describes the job in TOML and holds no data",
         format_size_limit()
     )
 }

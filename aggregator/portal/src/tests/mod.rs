@@ -49,13 +49,14 @@ struct Site {
 }
 
 impl Site {
-    /// Starts a portal with the flights of six agencies, and jobs of `researcher/ada`: `over`, `runs` and `waits`.
+    /// Starts a portal with the `flights` dataset at six agencies, and three jobs of `researcher/ada`: `over`
+    /// (finished), `runs` (running) and `waits` (queued).
     async fn start(settings: &str) -> Self {
         let key = Arc::new(Identity::generate().unwrap());
         let (folder, store) = store_with_agency(&key).await;
         scene::offer(&store, "nih", card_with_title(&key, SCRIPT)).await;
-        scene::join(&store).await;
-        let answered_query = scene::answered(&store, &key).await;
+        scene::enrol_other_agencies(&store).await;
+        let answered_query = scene::store_answered_query(&store, &key).await;
         let actor = Actor::new(key.clone(), "test");
         let study = scene::study(&store, &actor).await;
         add_started_job(&store, "over", JobState::Done).await;

@@ -105,7 +105,7 @@ async fn a_table_that_many_agencies_have_is_one_entry_of_the_catalogue() {
     ] {
         assert!(entry.contains(expected), "{expected}: {entry}");
     }
-    assert!(!page.contains("tail_number"), "it is hidden");
+    assert!(!page.contains("tail_number"), "a hidden column must not be listed");
     let auditor =
         site.get("/catalogue?words=departures+2013", &site.sign_in("auditor/eve").await).await;
     assert!(auditor.contains("5 agencies, 1,500 records: Departures of 2013"), "{auditor}");

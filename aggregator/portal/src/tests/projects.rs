@@ -164,17 +164,17 @@ async fn call(
             .insert(tributary_control_plane::api::caller::Caller::Member(who.parse().unwrap()));
         request
     }
-    macro_rules! one {
+    macro_rules! unary {
         ($call:ident, $message:expr) => {
-            match service.$call(by(who, $message)).await {
+            match service.$call(request_as(who, $message)).await {
                 Ok(reply) => format!("{:?}", reply.into_inner()),
                 Err(status) => format!("{:?}: {}", status.code(), status.message()),
             }
         };
     }
-    macro_rules! many {
+    macro_rules! streaming {
         ($call:ident, $message:expr) => {
-            match service.$call(by(who, $message)).await {
+            match service.$call(request_as(who, $message)).await {
                 Ok(reply) => format!("{:?}", reply.into_inner().collect::<Vec<_>>().await),
                 Err(status) => format!("{:?}: {}", status.code(), status.message()),
             }
@@ -192,35 +192,38 @@ async fn call(
                         ..Default::default()
                     }
                 });
-            one!(submit_job, first) + &one!(submit_job, second)
+            unary!(submit_job, first) + &unary!(submit_job, second)
         }
-        "ListJobs" => many!(list_jobs, v1::ListJobsRequest {}),
+        "ListJobs" => streaming!(list_jobs, v1::ListJobsRequest {}),
         "JobStatus" => {
-            one!(job_status, named()) + &one!(job_status, v1::JobRequest { job: "open".into() })
+            unary!(job_status, named()) + &unary!(job_status, v1::JobRequest { job: "open".into() })
         }
-        "CancelJob" => one!(cancel_job, named()),
+        "CancelJob" => unary!(cancel_job, named()),
         "ArrangeJob" => {
             let arrangement = v1::JobArrangement::Hold.into();
-            one!(arrange_job, v1::ArrangeJobRequest { job: job.to_owned(), arrangement })
+            unary!(arrange_job, v1::ArrangeJobRequest { job: job.to_owned(), arrangement })
         }
-        "FetchModel" => many!(fetch_model, named()),
-        "FetchRelease" => many!(fetch_release, named()),
-        "FetchEvidence" => many!(fetch_evidence, named()),
+        "FetchModel" => streaming!(fetch_model, named()),
+        "FetchRelease" => streaming!(fetch_release, named()),
+        "FetchEvidence" => streaming!(fetch_evidence, named()),
         "ShowLineage" => {
             let none = v1::LineageRequest::default;
-            one!(show_lineage, v1::LineageRequest { job: job.to_owned(), ..none() })
-                + &one!(
+            unary!(show_lineage, v1::LineageRequest { job: job.to_owned(), ..none() })
+                + &unary!(
                     show_lineage,
                     v1::LineageRequest { dataset: "nih/flights".into(), ..none() }
                 )
         }
         "ListStudies" => {
-            many!(list_studies, v1::ListStudiesRequest { spending_of: hex::decode(study).unwrap() })
+            streaming!(
+                list_studies,
+                v1::ListStudiesRequest { spending_of: hex::decode(study).unwrap() }
+            )
         }
         "CloseStudy" => {
-            one!(close_study, v1::CloseStudyRequest { study: hex::decode(study).unwrap() })
+            unary!(close_study, v1::CloseStudyRequest { study: hex::decode(study).unwrap() })
         }
-        "ListProjects" => many!(list_projects, v1::ListProjectsRequest {}),
+        "ListProjects" => streaming!(list_projects, v1::ListProjectsRequest {}),
         // `projects::tests` covers `SearchCatalogue` and `RequestAccess`. The calls in the second arm are for
         // operators only.
         "ListAgencies" | "OpenPortal" | "SearchCatalogue" | "RequestAccess" => return None,

@@ -54,7 +54,7 @@ async fn signed_release_downloads_as_one_tar_and_records_the_recipient() {
     }
 
     let response = site.exchange("GET", "/models/over/model.safetensors", &ada, "").await;
-    assert!(parts(&response).1 == model, "the same model");
+    assert!(parts(&response).1 == model, "the signed release must contain the exported model");
     let exports = site.store.exports(Some("over")).await.unwrap().into_iter();
     let exports: Vec<_> = exports.map(|one| (one.member, hex::encode(one.sha256))).collect();
     let expected = ("researcher/ada".to_owned(), sha256(&model));

@@ -41,7 +41,7 @@ pub(super) async fn offer(store: &Store, agency: &str, card: (Vec<u8>, [u8; 64])
 }
 
 /// Enrols five more agencies with the same columns, and marks all six as connected.
-pub(super) async fn join(store: &Store) {
+pub(super) async fn enrol_other_agencies(store: &Store) {
     for (agency, i) in OTHER_AGENCIES.into_iter().zip(2_u8..) {
         store.put_token(&[i; 32], agency, 100).await.unwrap();
         let certificate = NewCertificate {
@@ -67,13 +67,17 @@ pub(super) async fn join(store: &Store) {
 }
 
 /// Stores an answered query with valid evidence, and returns its job.
-pub(super) async fn answered(store: &Store, aggregator: &Identity) -> String {
-    answered_to(store, aggregator, SQL).await
+pub(super) async fn store_answered_query(store: &Store, aggregator: &Identity) -> String {
+    store_answer_for_sql(store, aggregator, SQL).await
 }
 
 /// Stores an answered query for `sql`.
-pub(super) async fn answered_to(store: &Store, aggregator: &Identity, sql: &str) -> String {
-    let question = ParsedQuery::parse(sql).unwrap();
+pub(super) async fn store_answer_for_sql(
+    store: &Store,
+    aggregator: &Identity,
+    sql: &str,
+) -> String {
+    let query = ParsedQuery::parse(sql).unwrap();
     let entries = tributary_control_plane::catalogue::find(
         &View::unrestricted(store),
         &CatalogueSearch::Words(Text::default()),
@@ -81,7 +85,7 @@ pub(super) async fn answered_to(store: &Store, aggregator: &Identity, sql: &str)
     .await
     .unwrap();
     let prepared_query =
-        PreparedQuery::new(None, None, &question, &entries, None, Noise::Multiplier(20.0)).unwrap();
+        PreparedQuery::new(None, None, &query, &entries, None, Noise::Multiplier(20.0)).unwrap();
     let spec = prepared_query.job(&prepared_query.connected_agencies()).unwrap();
     let id = format!("{}-1f2e3d4c", spec.name);
     let text = toml::to_string(&spec).unwrap();
@@ -98,12 +102,12 @@ pub(super) async fn answered_to(store: &Store, aggregator: &Identity, sql: &str)
     let manifest =
         Manifest { version: 5, spec, roster, aggregator_key, nonce: id.clone(), start: None };
     let job = Planned::new(manifest).unwrap();
-    store.commit(&id, &certified(&job, &members, aggregator)).await.unwrap();
+    store.commit(&id, &certified_commit(&job, &members, aggregator)).await.unwrap();
     id
 }
 
 /// Builds the commit of a job's single round, signed by its agencies.
-fn certified(job: &Planned, members: &[Identity], aggregator: &Identity) -> Commit {
+fn certified_commit(job: &Planned, members: &[Identity], aggregator: &Identity) -> Commit {
     let (state, operation) = (job.initial_state(), job.plan().operation(0).unwrap());
     let everybody = NodeSet::full(members.len() as u16);
     let view = RoundView {

@@ -35,9 +35,9 @@ async fn a_study_goes_from_the_form_to_the_agencies() {
     let address = format!("/studies/{}", hex::encode(stored.hash));
     let list = site.get("/studies", &bob).await;
     let places = [&address, &format!("/studies/{}", site.study)].map(|one| list.find(one).unwrap());
-    assert!(places.is_sorted(), "own ones first: {list}");
+    assert!(places.is_sorted(), "the user's own studies must come first: {list}");
     let page = site.get(&address, &bob).await;
-    for part in ["Delays by day", "no answer yet", "No job has named it yet"] {
+    for part in ["Delays by day", "no answer yet", "No job has used this study yet"] {
         assert!(page.contains(part), "{part}: {page}");
     }
     assert!(site.get("/catalogue/nih/flights", &bob).await.contains(&address));

@@ -127,7 +127,7 @@ fn share_release_key(dir: &DataDir, others: &[Process]) -> anyhow::Result<()> {
             other.name
         );
     }
-    ReleaseKey::load_or_create(&path).map(drop).context("the key for releases")
+    ReleaseKey::load_or_create(&path).map(drop).context("loading the release signing key")
 }
 
 /// Returns the host name and data directory, which identify a process uniquely and across restarts.

@@ -90,6 +90,7 @@ impl Member {
     }
 }
 
+/// Binds `address`, retrying until that succeeds.
 async fn listen_again(address: SocketAddr) -> TcpListener {
     loop {
         match TcpListener::bind(address).await {

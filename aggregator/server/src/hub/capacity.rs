@@ -74,7 +74,9 @@ impl<'a> CapacityTracker<'a> {
                 if job.is_query { MAX_WAITING_QUERIES + 1 } else { training_slots(agency) };
             let held = self.jobs_by_agency.get(&(agency.as_str(), job.is_query))?;
             let first = held.first().filter(|_| held.len() >= max_jobs)?;
-            Some(format!("job {first} runs first: {agency} takes {max_jobs} at a time"))
+            Some(format!(
+                "job {first} runs first: {agency} has reached its limit of {max_jobs} at a time"
+            ))
         });
         // Queries start one at a time, and count only after they start.
         if job.is_query {
@@ -92,11 +94,12 @@ impl<'a> CapacityTracker<'a> {
         Ok(())
     }
 
+    /// Returns why this machine has no capacity for the training job, if it has none. A single job is always admitted.
     fn local_shortage(&self, job: Demand<'a>) -> Option<String> {
         let (first, Limits { jobs, memory }) = (self.training.first()?.id, self.limits);
         if self.training.len() >= jobs {
             return Some(format!(
-                "job {first} runs first: {jobs} train at a time (`capacity.jobs`)"
+                "job {first} runs first: concurrent training jobs are limited to {jobs} (`capacity.jobs`)"
             ));
         }
         if let Some(next) = self.first_waiting {
@@ -111,7 +114,7 @@ impl<'a> CapacityTracker<'a> {
         (needed > memory).then(|| {
             format!(
                 "job {first} runs first: together with the running jobs, this one would need {needed_mib} MiB of \
-                 memory, and there are {mib} (`capacity.memory_mib`)"
+                 memory, but the limit is {mib} MiB (`capacity.memory_mib`)"
             )
         })
     }
@@ -149,8 +152,8 @@ mod tests {
         let expected = [
             "",
             "",
-            "job 1 runs first: b takes 2 at a time",
-            "job 3 runs first: d takes 1 at a time",
+            "job 1 runs first: b has reached its limit of 2 at a time",
+            "job 3 runs first: d has reached its limit of 1 at a time",
         ];
         assert_eq!(admission_results(9, &all), expected);
     }
@@ -160,11 +163,11 @@ mod tests {
         assert_eq!(admission_results(9, &[("1", "a", Some(500))]), [""]);
         let all = [("1", "a", Some(60)), ("2", "b", Some(40)), ("3", "c", Some(1))];
         assert!(
-            admission_results(9, &all)[2].contains("need 101 MiB of memory, and there are 100")
+            admission_results(9, &all)[2].contains("need 101 MiB of memory, but the limit is 100")
         );
         assert_eq!(
             admission_results(1, &all)[1],
-            "job 1 runs first: 1 train at a time (`capacity.jobs`)"
+            "job 1 runs first: concurrent training jobs are limited to 1 (`capacity.jobs`)"
         );
         // Small jobs must not starve a large job ahead of them.
         let all = [("1", "a", Some(60)), ("2", "b", Some(50)), ("3", "c", Some(1))];

@@ -119,6 +119,7 @@ impl Hub {
         let blocker = if job.held {
             Some(Wait {
                 reason: WaitReason::Held,
+                // Older clients parse the prefix of this text, so the prefix is frozen.
                 text: "held back: `aggregator job resume` returns it to the queue".to_owned(),
             })
         } else {

@@ -318,6 +318,6 @@ fn refusal_status(refusal: CertificateRefusal) -> Status {
 }
 
 fn unavailable_status(error: StoreError) -> Status {
-    tracing::error!(%error, "membership");
+    tracing::error!(%error, "cannot store an enrolment or certificate renewal");
     Status::unavailable("the aggregator cannot write its state; try again later")
 }

@@ -52,7 +52,7 @@ async fn study_expiry_message(store: &Store, spec: &JobSpec) -> Option<String> {
     let study = Study::from_canonical(&stored.text).ok()?;
     let short_hash: String = hex::encode(stored.hash).chars().take(SHORT_HASH_DIGITS).collect();
     is_over(&study, unix_now())
-        .then(|| format!("its study {short_hash} was for jobs until {}", study.until))
+        .then(|| format!("the job's study {short_hash} expired after {}", study.until))
 }
 
 #[cfg(test)]
@@ -80,7 +80,7 @@ mod tests {
             (
                 "01",
                 "unknown-study",
-                "unknown-study: its study 010101010101 was for jobs until 2026-01-02",
+                "unknown-study: the job's study 010101010101 expired after 2026-01-02",
             ),
             ("02", "unknown-study", "unknown-study"),
             (

@@ -143,7 +143,9 @@ impl Writer {
             blocking(|| self.scratch_folder.close_idle());
             self.metrics.set_disk_problem(Some(&error.to_string()));
             if last_logged.is_none_or(|logged_at| logged_at.elapsed() >= LOG_INTERVAL) {
-                tracing::error!("{error}. All jobs pause until then, and resume automatically");
+                tracing::error!(
+                    "{error}. All jobs pause until the write succeeds, and resume automatically"
+                );
                 last_logged = Some(Instant::now());
             }
             tokio::select! {

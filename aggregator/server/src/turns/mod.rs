@@ -45,6 +45,7 @@ pub(crate) enum Step {
     Waits(String),
 }
 
+/// Whether a job waits for the turn, holds it, or gives it up after its running attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Turn {
     Waiting,
@@ -165,7 +166,8 @@ impl Turns {
     }
 }
 
-/// Returns the indices of the ready jobs, in priority order.
+/// Returns the indices of the ready jobs in priority order: training jobs that queries have delayed long enough, then
+/// queries, then the other training jobs.
 fn ready_order(job_states: &[(&ScheduledJob, TurnState)], now: u64, max_pause: u64) -> Vec<usize> {
     let rank = |(i, (scheduled, state)): (usize, &(&ScheduledJob, TurnState))| {
         let is_due = state.was_overtaken
@@ -211,6 +213,7 @@ fn should_yield(
     }
 }
 
+/// Marks the training jobs that share an agency with `query` as overtaken by it.
 fn mark_overtaken(job_states: &mut [(&ScheduledJob, TurnState)], query: &ScheduledJob) {
     let query_agencies: HashSet<&String> = query.agencies.iter().collect();
     for (scheduled, state) in job_states.iter_mut().filter(|(scheduled, _)| !scheduled.is_query) {
@@ -221,7 +224,7 @@ fn mark_overtaken(job_states: &mut [(&ScheduledJob, TurnState)], query: &Schedul
 
 fn wait_reason(job: &ScheduledJob, other: &ScheduledJob) -> String {
     match (job.is_query, other.is_query) {
-        (_, false) => format!("it begins after the running attempt of job {}", other.id),
+        (_, false) => format!("this job begins after the running attempt of job {}", other.id),
         (false, true) => format!("query {} is answered first", other.id),
         (true, true) => format!("job {} runs first", other.id),
     }

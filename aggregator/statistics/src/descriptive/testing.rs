@@ -89,6 +89,7 @@ impl Random {
         ((self.0 >> 12) as f64 + 0.5) / (1_u64 << 52) as f64
     }
 
+    /// Returns a standard normal sample, by the Box-Muller transform.
     pub(crate) fn normal(&mut self) -> f64 {
         (-2.0 * self.uniform().ln()).sqrt() * (TAU * self.uniform()).cos()
     }

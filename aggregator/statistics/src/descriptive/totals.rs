@@ -29,6 +29,8 @@ pub(super) struct Totals {
 }
 
 impl Totals {
+    /// Decodes the sum, which holds the cells, then any sums with squared weights, and last the count of unusable
+    /// units.
     pub(super) fn decode(encoding: &Encoding, sums: &[PublishedSum]) -> Result<Self> {
         let [PublishedSum { values, noise }] = sums else {
             bail!("expected the sum of one round, but found {}", sums.len())

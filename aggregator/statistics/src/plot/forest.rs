@@ -5,6 +5,7 @@ use tributary_render::svg::Scale;
 use super::canvas::{Anchor, Canvas, LineStyle, fit_text, max_text_width, shorten_label};
 use crate::Figure;
 
+// All lengths are in pixels.
 const MARGIN: f64 = 16.0;
 const ROW_HEIGHT: f64 = 26.0;
 const PLOT_WIDTH: f64 = 380.0;

@@ -5,6 +5,7 @@ use tributary_render::svg::Scale;
 use super::canvas::{Anchor, Canvas, LineStyle, fit_text, max_text_width, shorten_label};
 use crate::Figure;
 
+// All lengths are in pixels.
 const MARGIN: f64 = 16.0;
 const PLOT_WIDTH: f64 = 580.0;
 const PLOT_TOP: f64 = 62.0;

@@ -239,12 +239,13 @@ fn warnings(terms: &[Term<'_>], fit: &Fit, outcome: &Outcome) -> Vec<String> {
     }
     if fit.has_long_tail {
         warnings.push(
-            "A few records may have an extreme influence, so the intervals were widened by an estimate of it. For \
-             narrower and more reliable intervals, use a larger epsilon, or the logarithm of a long-tailed column, as \
-             in log(cost + 1)."
+            "A few records may have an extreme influence, so the intervals were widened by an estimate of that \
+             influence. For narrower and more reliable intervals, use a larger epsilon, or the logarithm of a \
+             long-tailed column, as in log(cost + 1)."
                 .to_owned(),
         );
     }
+    // Report the count only if it exceeds five standard deviations of its noise.
     if counts.left_out > 5.0 * noise {
         warnings.push(format!(
             "Left out for a missing, unlisted or invalid value: {}{} {}.",

@@ -208,6 +208,7 @@ impl Parser {
             let inner = self.expression(0, depth + 1)?;
             return self.expect(")").map(|()| inner);
         }
+        // As in R, only `^` (precedence 5) binds more tightly than a unary minus.
         if self.accept("-") {
             return Ok(Expression {
                 position,

@@ -69,6 +69,7 @@ pub(super) fn expand(
     Ok(RightSide { inputs, terms, intercept, exposure })
 }
 
+/// Stops an expansion that is far beyond the limit on terms. The exact limit is checked on the finished model.
 fn check_count(count: usize) -> Result<()> {
     ensure!(
         count <= 10 * MAX_EXACT_TERMS,
@@ -88,6 +89,7 @@ fn union(mut left: Vec<Effect>, right: Vec<Effect>) -> Result<Vec<Effect>> {
     Ok(left)
 }
 
+/// Returns the interaction of each effect in `left` with each effect in `right`.
 fn interact(left: &[Effect], right: &[Effect]) -> Result<Vec<Effect>> {
     let merge = |a: &Effect, b: &Effect| {
         a.iter().chain(b).copied().collect::<std::collections::BTreeSet<_>>().into_iter().collect()

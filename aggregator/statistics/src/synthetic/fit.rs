@@ -148,6 +148,8 @@ impl Mixture {
     }
 }
 
+/// Returns the number of optimiser steps, which grows with the square root of the signal-to-noise ratio, within
+/// `STEP_RANGE` and `MAX_WORK`.
 fn step_count(counts: &Counts, signal_to_noise: f64) -> i32 {
     let cells: usize = counts.tables.iter().map(|table| table.counts.len()).sum();
     let steps = (3.5 * signal_to_noise.sqrt())

@@ -177,6 +177,7 @@ fn is_file_name(name: &str) -> bool {
     (1..=200).contains(&name.len()) && !name.starts_with('.') && !name.contains(is_special)
 }
 
+/// Continues a 64-bit FNV-1a checksum with `bytes`.
 fn extend_checksum(checksum: u64, bytes: &[u8]) -> u64 {
     bytes.iter().fold(checksum, |checksum, &byte| {
         (checksum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)

@@ -8,7 +8,8 @@ use crate::model::{Agency, CertificateRefusal, NewCertificate, StoreError, Token
 use crate::sql::{Transaction, array, map_rows, query, query_as};
 
 impl Store {
-    /// Stores a one-time token for a member by the hash of its secret.
+    /// Stores a one-time token for a member by the hash of its secret. The `agency` column holds the name of any
+    /// member, including users.
     pub async fn put_token(
         &self,
         secret_hash: &[u8; 32],
@@ -135,7 +136,7 @@ impl Store {
 
     /// Revokes a member with all certificates and unused tokens. Returns `None` if neither the member nor such a token
     /// exists. A user's submissions lose their owner: see [`crate::access::revoked_members`]. Unfinished jobs end only
-    /// if `end_jobs` gives a reason.
+    /// if `end_jobs` gives a reason, as its text and its code.
     pub async fn revoke(
         &self,
         member: &str,

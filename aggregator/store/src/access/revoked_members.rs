@@ -91,6 +91,7 @@ mod tests {
         let options = SqliteConnectOptions::new().filename(&path).create_if_missing(true);
         let pool = SqlitePoolOptions::new().connect_with(options).await.unwrap();
         let mut old_migrator = tributary_daemon::database::migrator(schema::MIGRATIONS);
+        // Migration 95 is the one under test.
         let old_migrations =
             old_migrator.migrations.iter().filter(|step| step.version < 95).cloned();
         old_migrator.migrations = old_migrations.collect::<Vec<_>>().into();

@@ -60,6 +60,8 @@ pub(super) struct Changes {
     jobs: BTreeMap<String, JobChange>,
 }
 
+/// The part of one job that an incremental backup contains: its log from `first_line`, its sums from `first_round`, and
+/// possibly its model.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct JobChange {
     first_line: u64,

@@ -1,4 +1,4 @@
-//! Hashes a store's tables in one pass, and optionally writes it to another store.
+//! Hashes a store's tables in one pass, and optionally writes them to another store.
 //!
 //! Hashes do not depend on where large values (round sums and model states) are stored or how they are split. At most a
 //! megabyte of rows, or one piece of a value, is in memory at a time.

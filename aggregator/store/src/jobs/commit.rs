@@ -39,7 +39,7 @@ impl Store {
         job: &str,
         commit: &Commit<impl PiecewiseValue>,
     ) -> Result<(), StoreError> {
-        // Upload objects first, because the transaction must not wait for another server.
+        // Upload large values to the object store first, because the transaction must not wait for another server.
         let upload_started_at = SystemTime::now();
         let (sum, state) = (commit.sum.as_ref(), commit.certified.as_ref());
         let (sum, state) = (sum.map(|sum| &sum.1), state.map(|state| &state.bytes));

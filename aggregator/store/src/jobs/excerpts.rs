@@ -1,6 +1,7 @@
 //! Partial reads of logs and of the job list.
 //!
-//! Log entries and specifications are opaque to this module.
+//! The table `record` holds the job logs, and `own_record` holds the audit log. Log entries and specifications are
+//! opaque to this module.
 
 use std::ops::Range;
 

@@ -41,7 +41,7 @@ impl OutageKind {
     pub fn describe(self) -> &'static str {
         match self {
             Self::Disk => "its disk is full or read-only",
-            Self::ObjectStore => "its object store accepts nothing",
+            Self::ObjectStore => "its object store rejects writes",
         }
     }
 

@@ -5,7 +5,7 @@ use crate::model::StoreError;
 use crate::sql::{query, query_as};
 
 impl Store {
-    /// Records the settings of a process that is about to take a lease.
+    /// Records the digests of the settings of a process that is about to take a lease.
     pub async fn set_process_settings(&self, name: &str, digests: &str) -> Result<(), StoreError> {
         let upsert = query(
             "INSERT INTO process_settings (name, digests) VALUES ($1, $2)

@@ -27,7 +27,7 @@ impl Row {
     pub(crate) fn try_get<T: FromValue, C: Column>(&self, column: C) -> Result<T, StoreError> {
         let index = column.index(self)?;
         T::from_value(self.value(index)?).ok_or_else(|| {
-            let source = format!("it is no {}", std::any::type_name::<T>()).into();
+            let source = format!("the value is not of type {}", std::any::type_name::<T>()).into();
             sqlx::Error::ColumnDecode { index: index.to_string(), source }.into()
         })
     }

@@ -21,7 +21,7 @@ pub trait PiecewiseValue: Sync {
     ///
     /// # Errors
     /// Fails if the bytes cannot be read.
-    fn read(&self, first: usize, into: &mut [u8]) -> io::Result<()>;
+    fn read(&self, offset: usize, buffer: &mut [u8]) -> io::Result<()>;
 }
 
 impl PiecewiseValue for Vec<u8> {
@@ -67,6 +67,7 @@ pub(crate) fn put((job, value_key): (&str, &str), number: i64, bytes: Vec<u8>) -
     match (number, value_key) {
         (0, "state") => query("UPDATE state SET bytes = $1 WHERE job = $2").bind(bytes).bind(job),
         (0, _) => {
+            // The key of a sum is `sum ROUND`, so the round number starts at its fifth character.
             let update = "UPDATE published_sum SET lanes = $1 WHERE job = $2 AND round = CAST(substr($3, 5) AS BIGINT)";
             query(update).bind(bytes).bind(job).bind(value_key)
         }

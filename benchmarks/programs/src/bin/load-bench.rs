@@ -158,7 +158,9 @@ impl Usage {
     fn from_pids(pids: &[u32]) -> Result<Self> {
         let mut total = Self { rss_bytes: 0, peak_rss_bytes: 0, cpu_seconds: 0.0 };
         for pid in pids.iter().map(u32::to_string) {
-            let size = |what| memory(&pid, what).with_context(|| format!("no {what} in /proc"));
+            let size = |status_field| {
+                memory(&pid, status_field).with_context(|| format!("no {status_field} in /proc"))
+            };
             total.rss_bytes += size("VmRSS:")?;
             total.peak_rss_bytes += size("VmHWM:")?;
             total.cpu_seconds += processor_time(&pid).context("no processor time in /proc")?;

@@ -255,8 +255,8 @@ pub fn restore_with_state(
     }
     if !missing.is_empty() {
         return refuse(format!(
-            "not in the backup, which was made without keys: {}. Put them into {} from where they are kept, or name \
-             their folder with --keys. Nothing was changed",
+            "not in the backup, which was made without keys: {}. Copy these key files into {}, or name their folder \
+             with --keys. Nothing was changed",
             missing.join(", "),
             dir.display()
         ));
@@ -376,7 +376,7 @@ fn visit(
             .map_err(|_| damaged_error(path))?;
         if list.format != FORMAT {
             return refuse(format!(
-                "backup {} has format {}, this software reads {FORMAT}: use the version that made it ({})",
+                "backup {} has format {}, but this software reads {FORMAT}: use the version that made it ({})",
                 path.display(),
                 list.format,
                 list.software

@@ -55,7 +55,7 @@ impl fmt::Display for DiskProblem {
         match self.cause {
             DiskCause::Full => write!(
                 f,
-                "there is no room left in {folder}: free some (`df -h {quoted_folder}` shows the free space)"
+                "there is no room left in {folder}: free some space (`df -h {quoted_folder}` shows the free space)"
             ),
             DiskCause::ReadOnly => write!(
                 f,

@@ -69,7 +69,7 @@ async fn list_targets<S: Source>(source: &S, targets: &[Target]) -> anyhow::Resu
         return Ok(());
     }
     let (cursors, length) = (source.cursors().await?, source.length().await?);
-    let mut rows = vec![["target", "due", "gets"].map(str::to_owned).to_vec()];
+    let mut rows = vec![["target", "pending", "events"].map(str::to_owned).to_vec()];
     for target in targets {
         let pending = match (cursors.get(&target.cursor_name()), &target.kinds) {
             (None, _) => "new: restart the daemon".to_owned(),
@@ -121,7 +121,10 @@ pub(super) async fn send_test_notifications(
     let mut failed = Vec::new();
     for target in chosen {
         let (notices, success_text) = if target.is_log_copy() {
-            (Vec::new(), "can be written; it receives only signed entries")
+            (
+                Vec::new(),
+                "is writable; no test was sent, because it receives only signed audit log entries",
+            )
         } else {
             (vec![Notification::test()], "accepted a test notification")
         };

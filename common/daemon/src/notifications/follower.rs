@@ -43,7 +43,7 @@ pub trait Source: Clone + Send + Sync + 'static {
     fn lines(
         &self,
         first: u64,
-        most: u32,
+        limit: u32,
     ) -> impl Future<Output = anyhow::Result<Vec<String>>> + Send;
 
     /// Returns all stored cursors by name.
@@ -53,7 +53,7 @@ pub trait Source: Clone + Send + Sync + 'static {
     fn save_cursor(
         &self,
         name: &str,
-        place: Option<u64>,
+        cursor: Option<u64>,
     ) -> impl Future<Output = anyhow::Result<()>> + Send;
 
     /// Returns an entry's notification kind and human-readable summary.

@@ -191,6 +191,7 @@ impl Mail {
         }
     }
 
+    /// Sends `notices` as one message over a new connection, and returns the outcome for each recipient.
     fn transmit(
         &self,
         notices: &[Notification],
@@ -206,7 +207,9 @@ impl Mail {
         // If the server refuses every configured recipient, the cause is usually a configuration error, such as a
         // missing relay permission.
         let refusal = |(recipient, outcome): (&Address, &RecipientOutcome)| match outcome {
-            RecipientOutcome::Refused(reply) => Some(format!("it refuses {recipient}: {reply}")),
+            RecipientOutcome::Refused(reply) => {
+                Some(format!("the server refuses {recipient}: {reply}"))
+            }
             _ => None,
         };
         let refusals: Vec<String> = recipients.iter().zip(&outcomes).filter_map(refusal).collect();

@@ -43,7 +43,7 @@ pub(super) fn build_request(
 
 /// Whether two notifications may share a request. A collector refuses a request as a whole, often for the age of one
 /// record, so only records of the same hour go together.
-pub(super) fn share_request(first: &Notification, second: &Notification) -> bool {
+pub(super) fn can_share_request(first: &Notification, second: &Notification) -> bool {
     let hour = .."YYYY-MM-DDThh".len();
     first.at.get(hour) == second.at.get(hour)
 }
@@ -63,9 +63,11 @@ pub(super) fn read_response(body: &str, notices: &[Notification], report: &mut R
         let (rejected, entries) = (rejected.min(notices.len() as u64), entry_range(notices));
         report.refuse(
             rejected,
-            format!("partial success: it rejects {rejected} of {entries}: {message}"),
+            format!("partial success: the collector rejects {rejected} of {entries}: {message}"),
         );
     } else if !message.is_empty() {
-        report.warnings.push(format!("it accepts all records with a warning: {message}"));
+        report
+            .warnings
+            .push(format!("the collector accepts all records with a warning: {message}"));
     }
 }

@@ -58,7 +58,8 @@ pub(super) fn send(
     let mut outcomes = Vec::new();
     for recipient in recipients {
         if !has_utf8 && !is_ascii(recipient) {
-            outcomes.push(RecipientOutcome::Refused("it does not support SMTPUTF8".to_owned()));
+            outcomes
+                .push(RecipientOutcome::Refused("the server does not support SMTPUTF8".to_owned()));
             continue;
         }
         outcomes.push(match connection.command(Rcpt::new(recipient.clone(), Vec::new())) {

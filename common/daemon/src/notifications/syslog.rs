@@ -233,7 +233,7 @@ fn check_stays_open(stream: &mut impl Read, socket: &TcpStream, began: Instant) 
             socket.set_read_timeout(Some(TIMEOUT))
         }
         Ok(0) | Err((ErrorKind::UnexpectedEof, _)) => Err(io::Error::other(
-            "it closes the connection at once; it may require a client certificate",
+            "the server closes the connection at once; it may require a client certificate",
         )),
         Ok(_) => Err(io::Error::other(UNEXPECTED_RESPONSE)),
         Err((_, error)) => Err(error),

@@ -81,7 +81,7 @@ impl Target {
         });
         // The name becomes a metric label value, which is not escaped.
         if name.is_empty() || name.contains(|c: char| !is_printable(c) || c == '"' || c == '\\') {
-            return Err("give it a `name` without quotation marks and backslashes".into());
+            return Err("give the target a `name` without quotation marks and backslashes".into());
         }
         let kinds = match (&config.only, config.whole_record, &transport) {
             (Some(_), true, _) => return Err("set either `only` or `whole_record`".into()),
@@ -123,7 +123,7 @@ impl Target {
     ) -> Vec<&'a [Notification]> {
         let share_call = |first: &Notification, second: &Notification| match self.transport {
             Transport::WebHook(_) | Transport::Program(..) => false,
-            Transport::Collector(_) => otlp::share_request(first, second),
+            Transport::Collector(_) => otlp::can_share_request(first, second),
             Transport::File(_) | Transport::Syslog(_) | Transport::Mail(_) => true,
         };
         pending.chunk_by(share_call).collect()
@@ -169,6 +169,7 @@ impl Target {
             let mut report = Report::default();
             Ok((target.send(&notices, &sender, &mut report), report))
         });
+        // `TIMEOUT` limits each step of a call, so the whole call may take several times as long.
         let sent = tokio::time::timeout(4 * TIMEOUT, sent).await;
         let sent = sent.unwrap_or_else(|_| Err("the call timed out".into()));
         let (mut result, mut report) =
@@ -217,7 +218,7 @@ impl Target {
                 command.env("TRIBUTARY_NOTICE_TEXT", &notice.text);
                 let input = format!("{}\n", notice.to_json(sender));
                 let status = detached::exit_status(&mut command, Some(input), TIMEOUT)?;
-                let problem = format!("it failed ({status})");
+                let problem = format!("the program failed ({status})");
                 match status.code() {
                     Some(0) => Ok(()),
                     Some(REFUSED_EXIT_CODE) => Err(Failure { kind: FailureKind::Refused, problem }),

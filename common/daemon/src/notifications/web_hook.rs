@@ -1,4 +1,4 @@
-//! POST requests to a web hook or a collector, with a token or the signature of Standard Webhooks.
+//! POST requests to a webhook or an OpenTelemetry (OTLP) collector, with a token or the signature of Standard Webhooks.
 //!
 //! No redirect is followed, and no error contains the path or the token, which are secrets.
 
@@ -31,7 +31,7 @@ const MAX_RESPONSE_BYTES: u64 = 64 * 1024;
 /// Minimum length of a URL component that is redacted. Shorter ones, such as `v1`, are not secret.
 const MIN_SECRET_BYTES: usize = 8;
 
-/// A web hook.
+/// The HTTP endpoint of a webhook or an OpenTelemetry collector.
 #[derive(Clone)]
 pub(super) struct WebHook {
     url: Url,
@@ -161,7 +161,7 @@ impl WebHook {
         let has_reason = matches!(status.as_u16(), 400 | 413 | 422);
         let reason = if has_reason { text.trim() } else { "" };
         let separator = if reason.is_empty() { "" } else { ": " };
-        Err(Failure { kind, problem: format!("it answers {status}{separator}{reason}") })
+        Err(Failure { kind, problem: format!("the server answers {status}{separator}{reason}") })
     }
 
     fn address(&self) -> Result<Url, String> {

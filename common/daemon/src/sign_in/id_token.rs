@@ -57,7 +57,7 @@ pub fn check_user_info(
             let claims = verify_signature(String::from_utf8_lossy(body).trim(), keys);
             let claims = claims.map_err(|_| {
                 Refusal::misconfigured(
-                    "its UserInfo is neither JSON nor signed with one of its keys",
+                    "the provider's UserInfo is neither JSON nor signed with one of its keys",
                 )
             })?;
             check_issuer_and_audience(&claims, settings)?;
@@ -177,5 +177,6 @@ fn check_time(claims: &Value, now: i64) -> Result<(), Refusal> {
         return Ok(());
     }
     let side = if issued > 0 { "future" } else { "past" };
+    // Round to the nearest minute.
     Err(Refusal::Clock { minutes: issued.unsigned_abs().saturating_add(30) / 60, side })
 }

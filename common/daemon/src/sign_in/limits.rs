@@ -67,7 +67,7 @@ impl CallLimiter {
 
 impl RedeemedSignIns {
     /// Records a sign-in's callback, and returns whether it is the first.
-    pub(super) fn is_first(&self, browser: &Secret) -> bool {
+    pub(super) fn record_first_use(&self, browser: &Secret) -> bool {
         let hash = browser.hash("redeemed");
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if all.contains(&hash) {

@@ -135,7 +135,7 @@ impl RelyingParty {
             return Err(Refusal::Declined(one_line(error + &description.unwrap_or_default())));
         }
         let code = callback.code.ok_or(Refusal::UnknownSignIn)?;
-        if !self.redeemed.is_first(&browser) {
+        if !self.redeemed.record_first_use(&browser) {
             return Err(Refusal::UnknownSignIn);
         }
         let provider = self.provider.clone();

@@ -19,7 +19,8 @@ use super::secret::{Secret, challenge};
 use super::settings::{ProviderSettings, SignOutMethod};
 use super::unix_now;
 
-/// Timeout of one request. Four requests fit within the time limit of a page.
+/// Timeout of one request. A sign-in makes up to four requests, which must fit within the web server's time limit for
+/// one page.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long the discovery document is cached. The time is short so that this site, not the browser, reports a provider
@@ -132,10 +133,10 @@ impl Provider {
             (_, _, Some("invalid_grant")) => Err(Refusal::UnknownSignIn),
             // Omit the error description, because some providers echo the request in it.
             (_, _, Some(error)) => Err(Refusal::misconfigured(format!(
-                "it answers \"{error}\" to this site's client ID and credentials"
+                "the provider answers \"{error}\" to this site's client ID and credentials"
             ))),
             _ => Err(Refusal::misconfigured(format!(
-                "it answers with status {status} and no ID token"
+                "the provider answers with status {status} and no ID token"
             ))),
         }
     }
@@ -169,7 +170,8 @@ impl Provider {
         match check_available(&address, self.client.get_authorized(&address, &header))? {
             HttpResponse { status: 200, body } => Ok(Some(body)),
             HttpResponse { status, .. } => Err(Refusal::misconfigured(format!(
-                "its UserInfo endpoint answers with status {status}; check sign_in.scopes, or set sign_in.userinfo = false"
+                "the provider's UserInfo endpoint answers with status {status}; check sign_in.scopes, or set \
+                 sign_in.userinfo = false"
             ))),
         }
     }
@@ -178,7 +180,7 @@ impl Provider {
     pub fn keys(&self) -> Result<Vec<Value>, Refusal> {
         let document = self.fetch_document(&self.endpoints()?.keys)?;
         let keys = document.get("keys").and_then(Value::as_array).filter(|keys| !keys.is_empty());
-        keys.cloned().ok_or_else(|| Refusal::misconfigured("it publishes no keys"))
+        keys.cloned().ok_or_else(|| Refusal::misconfigured("the provider publishes no keys"))
     }
 
     fn redirect_uri(&self) -> String {
@@ -243,12 +245,14 @@ impl Provider {
         if text("issuer") != issuer {
             let reported_issuer = text("issuer");
             return Err(Refusal::misconfigured(format!(
-                "it reports the issuer \"{reported_issuer}\", and this site expects \"{issuer}\""
+                "the provider reports the issuer \"{reported_issuer}\", and this site expects \"{issuer}\""
             )));
         }
         let endpoint = |key: &str| match parse_secure_url(text(key)) {
             Ok(url) if url.scheme() == "https" || url.scheme() == address.scheme() => Ok(url),
-            _ => Err(Refusal::misconfigured(format!("its {key} is not an https address"))),
+            _ => {
+                Err(Refusal::misconfigured(format!("the provider's {key} is not an https address")))
+            }
         };
         let methods =
             document.get("token_endpoint_auth_methods_supported").and_then(Value::as_array);

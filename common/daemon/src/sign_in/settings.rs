@@ -89,13 +89,13 @@ pub enum SignOutMethod {
 pub fn list_or_words<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
-    enum Written {
+    enum ListOrWords {
         List(Vec<String>),
         Words(String),
     }
-    Ok(match Written::deserialize(deserializer)? {
-        Written::List(values) => values,
-        Written::Words(text) => text.split_whitespace().map(str::to_owned).collect(),
+    Ok(match ListOrWords::deserialize(deserializer)? {
+        ListOrWords::List(values) => values,
+        ListOrWords::Words(text) => text.split_whitespace().map(str::to_owned).collect(),
     })
 }
 
@@ -105,7 +105,8 @@ pub fn is_email_key(key: &str) -> bool {
     key.contains('@') && !key.starts_with(SUBJECT_PREFIX)
 }
 
-/// Whether a setting names this person: by `email`, which is verified or empty, or by their subject.
+/// Whether the user identifier `key` from the settings matches a user's subject or email address. `email` must be
+/// verified or empty.
 pub fn names_person(key: &str, subject: &str, email: &str) -> bool {
     if is_email_key(key) {
         key.eq_ignore_ascii_case(email)

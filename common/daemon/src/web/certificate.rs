@@ -99,7 +99,7 @@ impl ResolvesServerCert for ReloadingCertificate {
 
 impl fmt::Debug for ReloadingCertificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Shown({})", self.certificate.display())
+        write!(f, "ReloadingCertificate({})", self.certificate.display())
     }
 }
 
@@ -108,6 +108,7 @@ fn modification_times(certificate: &Path, key: &Path) -> ModificationTimes {
         .map(|path| std::fs::metadata(path).and_then(|metadata| metadata.modified()).ok())
 }
 
+/// Loads the certificate chain and its private key, and checks that they match.
 fn pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, String> {
     let chain = read_certificates(certificate)?;
     // Do not check the key's permissions: the renewal tool sets them, and often allows a group to read it.

@@ -76,8 +76,8 @@ impl<T: Clone + Send> Sessions<T> {
     /// # Errors
     /// If the random number generator fails.
     pub fn sign_in(&self, headers: &HeaderMap, user: T) -> Result<Response, String> {
-        self.close(headers);
-        self.open_at(user, Instant::now())
+        self.end_session(headers);
+        self.start_session_at(user, Instant::now())
     }
 
     /// Like [`Self::sign_in`], but responds with `page` instead of a redirect.
@@ -90,8 +90,8 @@ impl<T: Clone + Send> Sessions<T> {
         user: T,
         page: Response,
     ) -> Result<Response, String> {
-        self.close(headers);
-        self.open_with(user, Instant::now(), page)
+        self.end_session(headers);
+        self.start_session_with_page(user, Instant::now(), page)
     }
 
     /// Ends the sessions of all people who meet a condition.
@@ -101,21 +101,26 @@ impl<T: Clone + Send> Sessions<T> {
 
     /// Ends the request's session and redirects to the home page.
     pub fn sign_out(&self, headers: &HeaderMap) -> Response {
-        self.close(headers);
+        self.end_session(headers);
         self.cookie.clear(redirect_home())
     }
 
-    fn close(&self, headers: &HeaderMap) {
+    fn end_session(&self, headers: &HeaderMap) {
         if let Some(secret) = self.cookie.read(headers) {
             self.lock().remove(&hash(secret));
         }
     }
 
-    fn open_at(&self, user: T, now: Instant) -> Result<Response, String> {
-        self.open_with(user, now, redirect_home())
+    fn start_session_at(&self, user: T, now: Instant) -> Result<Response, String> {
+        self.start_session_with_page(user, now, redirect_home())
     }
 
-    fn open_with(&self, user: T, now: Instant, page: Response) -> Result<Response, String> {
+    fn start_session_with_page(
+        &self,
+        user: T,
+        now: Instant,
+        page: Response,
+    ) -> Result<Response, String> {
         let (secret, form_token) = (random_hex_secret()?, random_hex_secret()?);
         let stored =
             StoredSession { session: Session { user, form_token }, expires_at: now + LIFETIME };
@@ -211,8 +216,10 @@ mod tests {
     fn session_ends_on_expiry_or_sign_out() {
         let sessions = Sessions::new("desk", false);
         let now = Instant::now();
-        let (ada, bob) =
-            (sessions.open_at("ada", now).unwrap(), sessions.open_at("bob", now).unwrap());
+        let (ada, bob) = (
+            sessions.start_session_at("ada", now).unwrap(),
+            sessions.start_session_at("bob", now).unwrap(),
+        );
         let text = set_cookie_header(&ada);
         assert!(text.starts_with("desk=") && text.contains("HttpOnly; SameSite=Strict"), "{text}");
         assert!(!text.contains("Secure"), "{text}");
@@ -230,11 +237,11 @@ mod tests {
     fn session_limit_evicts_the_oldest_session() {
         let sessions = Sessions::new("portal", true);
         let now = Instant::now();
-        let first = sessions.open_at(0, now).unwrap();
+        let first = sessions.start_session_at(0, now).unwrap();
         assert!(set_cookie_header(&first).starts_with("__Host-portal="));
         assert!(set_cookie_header(&first).ends_with("; Secure"));
         for number in 1..=MAX_SESSIONS {
-            sessions.open_at(number, now + Duration::from_millis(number as u64)).unwrap();
+            sessions.start_session_at(number, now + Duration::from_millis(number as u64)).unwrap();
         }
         assert_eq!(sessions.lock().len(), MAX_SESSIONS);
         assert!(sessions.find_at(&with_cookie(&first), now).is_none());

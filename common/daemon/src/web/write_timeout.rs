@@ -13,12 +13,12 @@ pub(super) struct WriteTimeout<IO> {
     stream: IO,
     timeout: Duration,
     /// The timer that runs while a write is blocked.
-    alarm: Option<Pin<Box<Sleep>>>,
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl<IO> WriteTimeout<IO> {
     pub(super) fn new(stream: IO, timeout: Duration) -> Self {
-        Self { stream, timeout, alarm: None }
+        Self { stream, timeout, timer: None }
     }
 
     fn apply_timeout<T>(
@@ -27,12 +27,12 @@ impl<IO> WriteTimeout<IO> {
         outcome: Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         if outcome.is_ready() {
-            self.alarm = None;
+            self.timer = None;
             return outcome;
         }
         let timeout = self.timeout;
-        let alarm = self.alarm.get_or_insert_with(|| Box::pin(tokio::time::sleep(timeout)));
-        match alarm.as_mut().poll(context) {
+        let timer = self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(timeout)));
+        match timer.as_mut().poll(context) {
             Poll::Ready(()) => Poll::Ready(Err(io::ErrorKind::TimedOut.into())),
             Poll::Pending => Poll::Pending,
         }

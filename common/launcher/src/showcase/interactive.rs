@@ -45,8 +45,8 @@ impl Showcase {
         println!("  {:13} {}", "data steward", self.desk_link);
         println!(
             "\n  The data steward belongs to {UNDECIDED_AGENCY} and has yet to decide about a study. A browser signs \
-             in one user at a time:\n  use a private window for a second user.\n\n  Ctrl-C ends it and removes its \
-             files."
+             in one user at a time:\n  use a private window for a second user.\n\n  Ctrl-C stops the federation and \
+             removes its files."
         );
         // If no browser opens, the user can still use the printed links.
         self.ada.call(&["portal"])?;

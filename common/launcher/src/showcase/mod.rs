@@ -18,7 +18,8 @@ use crate::{Federation, Node, Person, Process, interrupt};
 
 pub use interactive::visit;
 
-/// The five agencies with the largest tables, named as in the job file.
+/// The five airlines with the largest flight tables, by carrier code. Each acts as an agency, under the name in the job
+/// file.
 pub const AGENCIES: [&str; 5] = ["ua", "b6", "ev", "dl", "aa"];
 
 /// The agency at which the study awaits a decision, and whose desk (the data steward's web interface) is running.
@@ -174,6 +175,7 @@ mod tests {
         let end_date = study.split_once("until = \"").unwrap().1;
         let year: u64 = end_date.split_once('-').unwrap().0.parse().unwrap();
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+        // 31,622,400 seconds are a leap year, so the right side is at most the current year.
         assert!(year > 1970 + now / 31_622_400, "{end_date}");
     }
 

@@ -18,6 +18,7 @@ const MAX_VALUE_WIDTH: f64 = 170.0;
 /// Space between a label and the adjacent element.
 const GAP: f64 = 12.0;
 
+/// Draws one row per mark, followed by the value axis. All lengths and offsets are in SVG units.
 pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
     let (all, origin) = (&chart.marks[..], chart.range.is_none().then_some(chart.origin));
     let marks = all.get(..MAX_BARS).filter(|_| origin.is_some()).unwrap_or(all);

@@ -28,6 +28,7 @@ struct Point<'a> {
     mark: &'a Mark,
 }
 
+/// Draws the series in stacked panels, followed by notes on what was omitted. All lengths are in SVG units.
 pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
     let is_in_range =
         |value: f64| chart.range.is_none_or(|(low, high)| (low..=high).contains(&value));
@@ -180,9 +181,9 @@ fn draw_reference_lines(
 ) -> f64 {
     let labelled_lines = reference_lines.iter().filter(|_| canvas.width >= WIDE);
     let names: Vec<String> = labelled_lines
-        .map(|level| {
+        .map(|reference_line| {
             truncate_to_width(
-                &format!("{} {}", level.value_label, level.group),
+                &format!("{} {}", reference_line.value_label, reference_line.group),
                 MAX_REFERENCE_LABEL_WIDTH,
             )
         })

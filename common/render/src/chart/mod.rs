@@ -40,7 +40,7 @@ pub struct Chart {
     pub title: String,
     /// The label of the horizontal axis in a line chart.
     pub axis: String,
-    /// The data points, in the order of their bars. If any has a [`AxisPosition`], a line chart is drawn.
+    /// The data points, in the order of their bars. If any has an [`AxisPosition`], a line chart is drawn.
     pub marks: Vec<Mark>,
     /// Values drawn as horizontal reference lines in a line chart.
     pub reference_lines: Vec<Mark>,
@@ -250,7 +250,8 @@ fn range<'a>(marks: impl Iterator<Item = &'a Mark>) -> Option<(f64, f64)> {
     numbers.map(|number| (number, number)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
 }
 
-/// Pads a value range, and extends it to zero if zero is near.
+/// Pads a value range by 6 % on each side. A non-negative range starts at zero instead if its minimum is at most half
+/// of its maximum.
 fn padded((low, high): (f64, f64)) -> (f64, f64) {
     let pad = if high > low { (high - low) * 0.06 } else { high.abs().max(1.0) * 0.06 };
     let is_near_zero = low >= 0.0 && low <= high / 2.0;

@@ -18,6 +18,7 @@ pub fn width(text: &str) -> f64 {
     text.chars().map(character_width).sum()
 }
 
+/// Estimates a character's width in SVG units. U+024F is the end of the Latin blocks; other scripts count as wide.
 fn character_width(letter: char) -> f64 {
     match letter {
         ' ' | '.' | ',' | ':' | ';' | '\'' | 'i' | 'l' | 'j' | 'I' => 4.8,

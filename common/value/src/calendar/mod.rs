@@ -104,6 +104,7 @@ impl Moment {
 
     /// The day of the week, 1 for Monday to 7 for Sunday.
     pub fn weekday(self) -> i64 {
+        // Day 0, 1970-01-01, was a Thursday.
         (self.days + 3).rem_euclid(7) + 1
     }
 

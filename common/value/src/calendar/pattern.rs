@@ -31,7 +31,7 @@ impl<'a> Pattern<'a> {
             }
             Some(_) if has_full_year => Err("YYYY is the whole year, so first_year has no meaning"),
             None if !has_full_year => Err(
-                "YY may be in any century: first_year = 1930 says that 30 to 99 are in the 20th, and 00 to 29 in the 21st",
+                "YY may be in any century: first_year = 1930 says that 30 to 99 are in the 20th century, and 00 to 29 in the 21st",
             ),
             Some(year) if !(1..=9900).contains(&year) => Err("first_year must be a year like 1930"),
             _ => Ok(Self { text, first_year }),

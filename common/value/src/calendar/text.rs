@@ -77,6 +77,8 @@ impl Reader<'_> {
         is_weekday.then_some(self)
     }
 
+    /// Reads a date. The number of leading digits selects the format: `YYYYMMDD`, year first, day first, or month name
+    /// first.
     fn read_date(&mut self) -> Option<CivilDate> {
         match self.0.iter().take_while(|byte| byte.is_ascii_digit()).count() {
             8 => {

@@ -12,6 +12,7 @@ use super::losses::{discretise, loss_range};
 use super::mechanism::{Direction, LossMechanism};
 use crate::error::DpError;
 
+/// Mechanisms, each with its number of releases.
 type Uses = [(LossMechanism, u32)];
 
 /// Relative error of epsilon that the grid is chosen for.
@@ -42,11 +43,13 @@ pub(super) fn epsilon(uses: &Uses, direction: Direction, delta: f64) -> Result<f
     let coarse = Composition(grids_with_step(max_loss_range / COARSE_GRID_POINTS));
     let theta = coarse.saddle_point(delta);
     let [_, mean, variance] = coarse.cumulant(theta);
+    // Choose the fine grid's step for a relative error of about `GRID_ERROR`, within the limit of `MAX_POINTS`.
     let target_step_squared = 12.0 * GRID_ERROR * mean.abs().max(1e-2) / ((theta + 1.0) * total);
     let min_step =
         max_loss_range.max(2.0 * WINDOW_STD_DEVIATIONS * variance.sqrt()) * 4.0 / MAX_POINTS;
     let step = target_step_squared.sqrt().min(max_loss_range / 64.0).max(min_step);
     let fine = Composition(grids_with_step(step));
+    // This is only a first guess: the window doubles until it contains epsilon.
     let mut half_width = WINDOW_STD_DEVIATIONS * variance.sqrt() + 30.0 / theta + 16.0 * step;
     while half_width / step < MAX_POINTS / 2.0 {
         let window = Window { low: mean - half_width, high: mean + half_width };
@@ -79,8 +82,9 @@ impl Composition {
         total
     }
 
-    /// Theta at which the rate function `theta K' - K` reaches ln(1/delta), or nine tenths of its
-    /// supremum if that is less (the largest loss is an atom then).
+    /// Returns the tilt theta at which the rate function `theta K' - K` reaches `ln(1/delta)`, where `K` is the
+    /// cumulant generating function. If nine tenths of the rate's supremum is less, as when the largest loss is a point
+    /// mass, that is the target instead. The rate at theta = 1e5 stands for the supremum.
     fn saddle_point(&self, delta: f64) -> f64 {
         let rate = |theta: f64| {
             let [k, mean, _] = self.cumulant(theta);
@@ -150,7 +154,8 @@ impl Composition {
         [1.25, 1.5, 2.0, 3.0].into_iter().map(|f| bound(f * theta)).fold(f64::MAX, f64::min)
     }
 
-    /// The tilted sum modulo `size` grid points.
+    /// Computes the distribution of the summed losses, tilted by `theta`, as a circular convolution of `size` grid
+    /// points.
     fn tilted_sum(&self, theta: f64, size: usize) -> Option<Vec<f64>> {
         let transform = Fourier::new(size);
         let mut product = vec![Complex::real(1.0 / size as f64); size];

@@ -1,4 +1,5 @@
-//! A privacy-loss distribution on an equidistant grid, which dominates the distribution that it discretises.
+//! A privacy-loss distribution on an equidistant grid. It dominates the distribution that it discretises: its delta is
+//! at least as large at every epsilon.
 
 /// Masses at the losses `(first + i) * step`, and at infinity.
 #[derive(Debug, Clone)]
@@ -22,10 +23,10 @@ impl LossGrid {
         Self { step, first, mass: vec![0.0; length], infinity: 0.0 }
     }
 
-    /// Adds mass at a loss: shared between the two grid points around it so that the mass under both
-    /// data sets is preserved (`m = a + b` and `m e^-l = a e^-l1 + b e^-l2`). The result
-    /// dominates, since `e^-l` is spread and its mean kept (Doroshenko, Ghazi, Kamath, Kumar,
-    /// Manurangsi, "Connect the dots", 2022).
+    /// Adds mass `m` at the loss `l`. It is split into `a` and `b` at the adjacent grid points `l1` and `l2`, so that
+    /// the mass under both neighbouring datasets is preserved (`m = a + b` and `m e^-l = a e^-l1 + b e^-l2`). The
+    /// result dominates the original, because `e^-l` is spread while its mean is kept (Doroshenko, Ghazi, Kamath,
+    /// Kumar, Manurangsi, "Connect the dots", 2022).
     pub fn add(&mut self, loss: f64, mass: f64) {
         if loss == f64::INFINITY {
             self.infinity += mass;

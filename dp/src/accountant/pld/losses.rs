@@ -132,7 +132,9 @@ fn integrate(
     }
 }
 
-/// `sum_i w_i N(i, z^2)` with binomial weights, against `N(0, z^2)`.
+/// The output distributions of a sampled Gaussian mechanism on neighbouring datasets: `sum_i w_i N(i, sigma^2)` with a
+/// group of privacy units, and `N(0, sigma^2)` without it. `w_i` is the binomial probability that `i` of them are
+/// sampled.
 struct Mixture {
     direction: Direction,
     sigma: f64,
@@ -178,6 +180,7 @@ impl Mixture {
         }
     }
 
+    /// Returns the privacy loss (log likelihood ratio) at the output `x`. Extreme ratios use log-sum-exp for accuracy.
     fn loss(&self, x: f64) -> f64 {
         let component_loss = |i: f64| i * (2.0 * x - i) / (2.0 * self.sigma * self.sigma);
         let ratio_minus_one: f64 =
@@ -206,6 +209,7 @@ fn binomial_weights(q: f64, group: u16) -> Vec<(f64, f64)> {
     let mut ln_weight = n * (-q).ln_1p();
     let mut weights = Vec::with_capacity(usize::from(group) + 1);
     for i in (0..=group).map(f64::from) {
+        // Smaller weights underflow to zero.
         if ln_weight > -745.0 {
             weights.push((i, ln_weight.exp()));
         }

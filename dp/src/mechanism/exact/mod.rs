@@ -30,7 +30,7 @@ use crate::error::DpError;
 /// Maximum number of steps between 0 and 1 in a private release, which is far finer than its noise.
 const MAX_PRIVATE_STEPS: f64 = 1_048_576.0;
 
-/// Maximum sigma that the noise sampler supports.
+/// Maximum sigma that the noise sampler supports, 2^28.
 const MAX_SIGMA: f64 = 268_435_456.0;
 
 /// Maximum number of steps at which the products and remainders in [`Grid::round`] are accurate enough to be useful.
@@ -59,7 +59,7 @@ impl Grid {
     pub fn round<R: RngCore + ?Sized>(self, value: f64, rng: &mut R) -> i64 {
         let steps = self.0 as f64;
         let uniform = f64::from(rng.next_u32()) / 4_294_967_296.0;
-        // A power of two: the product is exact.
+        // `steps` is a power of two, so the product is exact.
         let exact = if value.is_nan() { 0.0 } else { value.clamp(-1.0, 1.0) * steps };
         let below = exact.floor();
         let rounded = below as i64 + i64::from(uniform < exact - below);
@@ -120,6 +120,7 @@ pub(super) fn check(p: &ReleaseParameters) -> Result<(), DpError> {
 pub(super) fn derive(p: &ReleaseParameters) -> Result<Release, DpError> {
     let honest_survivors = p.honest_survivors()?;
     let (n, rows) = (f64::from(p.cohort), p.max_units_per_node as f64);
+    // Returns the sensitivity, one node's noise sigma, and the bound on the summed noise.
     let noise = |steps: f64| {
         let sensitivity = steps * p.clip_norm * (1.0 + SLACK);
         let share = p.noise_multiplier * sensitivity / f64::from(honest_survivors).sqrt();

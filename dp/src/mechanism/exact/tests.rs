@@ -42,8 +42,8 @@ fn exact_sensitivity_has_no_rounding_term() {
     let norm = release.scale * 2.0_f64.sqrt();
     assert!(release.sensitivity >= norm && release.sensitivity < norm * (1.0 + 1e-12));
     // The design target: a count released together with a mean is accurate to plus or minus 72.
-    let sum = release.sigma_local * 10.0_f64.sqrt() / release.scale;
-    assert!((1.96 * sum - 71.6).abs() < 0.2, "{sum}");
+    let sum_noise_sigma = release.sigma_local * 10.0_f64.sqrt() / release.scale;
+    assert!((1.96 * sum_noise_sigma - 71.6).abs() < 0.2, "{sum_noise_sigma}");
     let z = release.noise_multiplier_with(6).unwrap();
     assert!((20.0..20.0 + 1e-9).contains(&(z + 1e-10)));
     assert_eq!((release.lane_bits, release.rounding_failure()), (32, 0.0));

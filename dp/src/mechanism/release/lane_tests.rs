@@ -153,8 +153,8 @@ proptest! {
         let half = 2.0_f64.powi(i32::from(made.lane_bits) - 1);
         prop_assert!((8..=32).contains(&made.lane_bits));
         prop_assert!(extreme < half, "{extreme} in {} bits", made.lane_bits);
-        let barely = extreme * (1.0 + 1e-12) >= half / 2.0;
-        prop_assert!(made.lane_bits == 8 || barely, "{extreme} in {} bits", made.lane_bits);
+        let needs_every_bit = extreme * (1.0 + 1e-12) >= half / 2.0;
+        prop_assert!(made.lane_bits == 8 || needs_every_bit, "{extreme} in {} bits", made.lane_bits);
     }
 
     #[test]

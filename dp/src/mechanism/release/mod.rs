@@ -1,5 +1,9 @@
 //! Derives the mechanism of one private release. The sensitivity is never an input: it is computed from the clip norm,
 //! the scale and the rounding. A deserialised release is derived again and compared.
+//!
+//! In the formulas, C is the clip norm, d the dimension, n the cohort size, z the noise multiplier, S a node's sum, and
+//! r the ratio of the adaptive clipping count's sensitivity to the gradient's. A lane is one element of the securely
+//! aggregated vector, and the clamp bounds a node's quantised coordinates. Wide encoding is the default quantisation.
 
 use serde::{Deserialize, Serialize};
 

@@ -157,6 +157,7 @@ impl Method for Summary {
     }
 }
 
+/// A characteristic whose column has been resolved to a position in the row.
 enum Reader<'a> {
     Number { position: usize, min: f64, max: f64 },
     Category(FactorReader<'a>),
@@ -178,6 +179,7 @@ impl Reader<'_> {
     }
 }
 
+/// Maps a record to the cells of a Table 1. `part_length` is the number of cells per group.
 struct SummaryCells<'a> {
     groups: GroupReader<'a>,
     readers: Vec<Reader<'a>>,

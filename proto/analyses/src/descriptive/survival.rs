@@ -86,7 +86,7 @@ impl Survival {
         Ok(ends.split_off(usize::from(!context.is_exact)))
     }
 
-    /// Returns how the block is scaled in the vector.
+    /// Returns the scaling of the counts in the round's vector.
     ///
     /// # Errors
     /// As [`Method::shape`].
@@ -138,7 +138,8 @@ impl Method for Survival {
         let intervals = self.interval_ends(context).map_or(0, |ends| ends.len());
         let mut sentences = vec![
             format!(
-                "The analysis estimates survival curves{}: the share of records still without the event in {} as {} passes.",
+                "The analysis estimates survival curves{}: the share of records without the event (column {}) over \
+                 time (column {}).",
                 describe_groups(&self.groups),
                 self.event,
                 self.time
@@ -183,6 +184,7 @@ impl RecordCells for SurvivalCells<'_> {
         let first_cell =
             |interval: usize| (group * self.ends.len() + interval) * CELLS_PER_INTERVAL;
         let interval = self.ends.partition_point(|end| end * (1.0 + GRID_TOLERANCE) < time);
+        // A record with a time beyond the last interval is censored at the end of that interval.
         let Some(&end) = self.ends.get(interval) else {
             return add(first_cell(self.ends.len() - 1) + 1, 1.0);
         };

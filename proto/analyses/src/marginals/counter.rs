@@ -25,9 +25,10 @@ pub(super) enum Axis {
     Cells { column: usize, grid: Grid },
     /// The bin that contains the column's grid cell.
     Bins { column: usize, grid: Grid, bin_of_cell: Vec<usize>, bins: usize },
-    /// The decimal places of a column's number. The last index is for missing numbers.
+    /// The decimal places of a column's number: 0 to `MAX_DECIMALS`, then one index for more places and one for missing
+    /// numbers.
     Decimals { column: usize },
-    /// The number of the unit's rows, less one.
+    /// The number of rows of the privacy unit (a person), minus one.
     PersonSize { limit: usize },
 }
 
@@ -65,7 +66,7 @@ struct Block {
     weight: f64,
 }
 
-/// The program of one round.
+/// Counts rows into the contingency tables of one round.
 pub(super) struct Counter {
     axes: Vec<Axis>,
     blocks: Vec<Block>,

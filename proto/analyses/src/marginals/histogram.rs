@@ -54,6 +54,7 @@ pub(super) fn estimate(
         .collect()
 }
 
+/// The inverse-variance weighted estimate of one coarse cell's count from both rounds.
 #[derive(Clone, Copy, Default)]
 struct Cell {
     count: f64,

@@ -170,7 +170,7 @@ impl Method for Marginals {
         }
         if let Some(target) = self.target.as_ref().filter(|_| self.columns.len() > 2) {
             sentences.push(format!(
-                "It releases the same for up to {} sets of three columns, preferably sets with {target}.",
+                "It releases such counts for up to {} sets of three columns, preferably sets with {target}.",
                 triples::TRIPLES_PER_COLUMN * self.columns.len()
             ));
         }

@@ -159,6 +159,7 @@ impl<'a> Stages<'a> {
         self.table_noise(noise, all_pairs(self.grids.len()).len(), self.pair_rounds)
     }
 
+    /// Returns a count's noise, in rows, if `tables` tables share a round and are averaged over `rounds` rounds.
     fn table_noise(&self, noise: f64, tables: usize, rounds: usize) -> f64 {
         let noise_factor = (tables.max(1) as f64 / rounds.max(1) as f64).sqrt();
         (bounded(noise) * rows_per_unit(self.context) * noise_factor).max(MIN_NOISE)
@@ -176,6 +177,7 @@ impl<'a> Stages<'a> {
         self.cell_limits().map(|cells| cells.min(MAX_BINS)).collect()
     }
 
+    /// Returns the number of vector cells to reserve for triples, given each column's number of bins.
     fn triple_cells(&self, bins: &[usize]) -> usize {
         if self.triple_rounds == 0 {
             return 0;
@@ -197,6 +199,7 @@ impl<'a> Stages<'a> {
             .map(|limit| limit.min(MAX_PERSON_SIZE) as usize)
     }
 
+    /// Whether the first round counts the decimal places of this column.
     fn counts_decimals(&self, column: usize) -> bool {
         matches!(self.grids[column], Grid::Ranges(_)) && !self.settings.columns[column].is_whole
     }
@@ -216,6 +219,7 @@ impl<'a> Stages<'a> {
         Counter::for_each_axis(self.context, cells.chain(decimals).chain(sizes).collect())
     }
 
+    /// Derives each column's decimal places and finer grid from the first round's sum.
     fn refine(&self, first: &PublishedSum) -> Vec<Refinement> {
         let mut tables = self.first_counter().read(first);
         let mut decimal_tables = tables.split_off(self.grids.len()).into_iter();
@@ -246,6 +250,7 @@ impl<'a> Stages<'a> {
         Counter::for_each_axis(self.context, axes.collect())
     }
 
+    /// Estimates each column's histogram from the first two rounds, and groups its cells into bins.
     fn bin(&self, first: &PublishedSum, second: &PublishedSum) -> Vec<Column> {
         let refinements = self.refine(first);
         let tables = self.second_counter(&refinements).read(second);
@@ -336,6 +341,7 @@ fn all_pairs(width: usize) -> Vec<Vec<usize>> {
     (0..width).flat_map(|a| (a + 1..width).map(move |b| vec![a, b])).collect()
 }
 
+/// Returns the total number of cells in the tables of all column pairs, given each column's number of bins.
 fn pair_cells(bins: &[usize]) -> usize {
     let sum: usize = bins.iter().sum();
     (sum * sum - bins.iter().map(|bins| bins * bins).sum::<usize>()) / 2

@@ -1,4 +1,5 @@
-//! Chooses the triples of columns to count, from the noisy tables of pairs alone.
+//! Chooses the three-way marginals (triples of columns) to measure for synthetic data, using only the noisy two-way
+//! marginals.
 
 use super::CountTable;
 

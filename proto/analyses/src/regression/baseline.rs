@@ -25,6 +25,7 @@ pub(super) struct Baseline {
     pub events: Vec<f64>,
 }
 
+/// One histogram bin, with the interval that contains it and its increment of the cumulative hazard.
 #[derive(Debug, Clone)]
 struct Bin {
     counts: TimeBin,
@@ -37,6 +38,8 @@ struct Bin {
 impl Baseline {
     /// Chooses intervals with equal event counts. The number of intervals grows with the ratio of events to noise.
     pub fn new(grid: TimeGrid, mut histogram: Vec<TimeBin>, noise: f64) -> Self {
+        // Trust only the bins between the first and last count above four noise standard deviations. Every bin keeps a
+        // small positive event count, so that no hazard is zero.
         let is_occupied = |bin: &TimeBin| bin.events.max(bin.censored) > 4.0 * noise;
         let first = histogram.iter().position(is_occupied).unwrap_or(0);
         let last = histogram.iter().rposition(is_occupied).unwrap_or(histogram.len());

@@ -17,7 +17,7 @@ pub const MAX_INTERACTION_ORDER: usize = 4;
 /// The name of the intercept in results.
 pub const INTERCEPT: &str = "(Intercept)";
 
-/// A model whose indices, levels and bounds have been checked.
+/// A validated regression model that encodes rows as design matrix rows. `names` has one name for each of `terms`.
 #[derive(Debug, Clone)]
 pub(super) struct Design {
     pub family: Family,
@@ -183,7 +183,7 @@ impl Design {
 
     /// Returns the matrix that maps `size` fitted parameters (terms, then baseline) to coefficients in the columns'
     /// original units. Rows beyond the results are zero.
-    pub fn to_own_units(&self, standardisation: &Standardisation, size: usize) -> Matrix {
+    pub fn to_original_units(&self, standardisation: &Standardisation, size: usize) -> Matrix {
         let (count, first) = (self.terms.len(), usize::from(self.has_intercept()));
         let mut map = Matrix::diagonal(size, 0.0);
         for (term, (centre, factor)) in

@@ -109,7 +109,7 @@ impl Regression {
                 rows.push(terms);
             }
         }
-        // Too few of the rows may have the listed levels for the check to prove anything.
+        // Skip the check with fewer than 30 usable rows per parameter, where terms could look collinear by chance.
         let Some(first) = rows.first().filter(|_| rows.len() >= 30 * size).cloned() else {
             return Ok(());
         };

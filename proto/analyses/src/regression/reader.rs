@@ -3,6 +3,7 @@
 use super::spec::{Quantity, Transformation};
 use crate::{AnalysisError, Context, VariableKind};
 
+/// Maximum number of transformations of one column.
 const MAX_OPERATIONS: usize = 8;
 
 /// Larger bounds would overflow in the squares of products of inputs.

@@ -32,7 +32,8 @@ pub(super) fn length(size: usize) -> usize {
     SCORE + size + triangle::length(size)
 }
 
-/// Returns the upper end of a bin of norms, as a multiple of the clip norm.
+/// Returns the upper end of a histogram bin of score norms, as a multiple of the clip norm. The ends start at 1/4 and
+/// grow by a factor of `sqrt(2)`.
 pub(super) fn norm_bin_end(bin: usize) -> f64 {
     libm::exp2((bin as f64 - 4.0) / 2.0)
 }
@@ -152,8 +153,9 @@ impl Scorer {
             let weight = observation.weight * self.point.weight_factor;
             self.whitening.apply(terms, whitened);
             let (residual, variance) = if let Some(baseline) = &self.baseline {
-                // Over the intervals that a record lives through, `W u` varies only in its last entries. Its information
-                // is that of their mean, weighted by the expected events, plus their spread around this mean.
+                // Cox model: over the intervals in which a record is at risk, `W u` varies only in its last entries.
+                // The record's information is that of their mean, weighted by the expected events, plus their spread
+                // around this mean. The predictor is capped to prevent overflow.
                 let (last, last_exposure) = baseline.locate(observation);
                 let expected = |k: usize| {
                     self.hazards[k] * if k == last { last_exposure } else { baseline.widths[k] }
@@ -165,6 +167,7 @@ impl Scorer {
                     add_scaled(mean, expected(k) / hazard, self.whitened_intervals.row(k))
                 });
                 add_scaled(&mut whitened[count..], 1.0, mean);
+                // The baseline's block of the information matrix is the end of the packed triangle.
                 let corner = information.len().saturating_sub(triangle::length(mean.len()));
                 for k in 0..=last {
                     scratch.copy_from_slice(self.whitened_intervals.row(k));
@@ -202,6 +205,7 @@ impl Scorer {
     }
 }
 
+/// Returns the outcome's mean and variance at a linear predictor. The exponent is capped to prevent overflow.
 #[inline]
 fn mean_and_variance(family: Family, predictor: f64, observation: Observation) -> (f64, f64) {
     match family {

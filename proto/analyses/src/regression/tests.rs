@@ -7,6 +7,7 @@ use crate::{Sensitivity, Variable, VariableKind, sum_units};
 /// The columns `y`, `x`, `z` and `t`.
 type Row = [f64; 4];
 
+/// A linear congruential generator for reproducible test data.
 struct Random(u64);
 
 impl Random {
@@ -75,6 +76,7 @@ fn sum_round(
     )
 }
 
+/// Runs all rounds and returns their sums, with Gaussian noise of standard deviation `noise`.
 fn publish(
     model: &Regression,
     context: &Context,

@@ -73,16 +73,19 @@ impl TimeGrid {
         let bins = values.as_chunks::<VALUES_PER_BIN>().0.iter().take(self.bin_count());
         bins.map(|[events, positions, censored]| {
             let events = events / EVENT_FACTOR;
+            // The floor keeps a small, noisy event count from inflating the mean position.
             let divisor = POSITION_FACTOR * events.max(3.0 * noise).max(1e-9);
             let event_position = (0.5 + positions / divisor).clamp(0.0, 1.0);
+            // Allow for 2.5 standard deviations of noise and for rounding, so that records tied with the events stay
+            // at risk.
             let at_risk_from = event_position - 2.5 * noise / divisor - 1e-4;
             TimeBin { events, censored: *censored, event_position, at_risk_from }
         })
         .collect()
     }
 
-    /// Splits heavy bins and merges light ones, so that each has about `1 / target` of the events and of the records.
-    /// The result has at most `3 * target + 1` bins. Two bins with many tied times are never merged.
+    /// Splits bins with many records and merges those with few, so that each has about `1 / target` of the events and
+    /// of the records. The result has at most `3 * target + 1` bins. Two bins with many tied times are never merged.
     pub fn refine(&self, histogram: &[TimeBin], target: usize) -> Self {
         let events = histogram.iter().map(|bin| bin.events.max(0.0)).sum::<f64>().max(1.0);
         let records =

@@ -35,6 +35,7 @@ pub struct Adjustment {
     pub centres: Vec<f64>,
 }
 
+/// The current estimates of the scale and the shifts, with their variances.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Fit {
     response: Response,
@@ -116,6 +117,7 @@ impl Fit {
     /// For classes and rates the step is the logarithm of observed over predicted (iterative scaling: Darroch and Ratcliff
     /// 1972), which stays accurate when predictions are several times too low.
     fn update_shift(&mut self, output: usize, residual: f64, noise: f64) {
+        // `observed + residual` is the predicted total. Its floor keeps the ratio positive and at most 8 under noise.
         let scaling = |observed: f64, residual: f64| {
             ln_ratio(observed, (observed + residual).max(observed / 8.0))
         };
@@ -137,6 +139,7 @@ impl Fit {
         self.shifts[output] += damp(step, noise / curvature, &mut self.shift_variances[output]);
     }
 
+    /// Takes a damped, bounded step in the relative scale, and adjusts the shifts so that the centres stay fixed.
     fn update_scale(&mut self, residual: f64, derivative: f64, noise: f64) {
         let step = (-residual / derivative).clamp(-1.0, 2.0);
         let step = damp(step, noise / derivative, &mut self.scale_variance).clamp(-0.6, 1.0);

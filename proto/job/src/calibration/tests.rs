@@ -53,7 +53,7 @@ fn lanes_hold_the_totals_of_a_large_table() {
 }
 
 #[test]
-fn tuned_jobs_and_older_nodes_get_no_calibration_rounds() {
+fn explicit_clip_norm_and_older_nodes_get_no_calibration_rounds() {
     let tuned = network_job_toml("").replace("delta =", "clip_norm = 1.0\ndelta =");
     assert_eq!(JobSpec::from_toml(&tuned).unwrap().training.calibration_rounds, 0);
     for text in [tree_job_toml(), network_job_toml("")] {

@@ -206,7 +206,11 @@ impl DatasetCard {
         let problem = "must be an address like data@nih.example";
         collected_mistakes.require(is_email(&self.contact.email), "contact.email", problem);
         self.terms.collect_mistakes(collected_mistakes);
-        collected_mistakes.require(self.columns.len() <= MAX_COLUMNS, "columns", "at most 500");
+        collected_mistakes.require(
+            self.columns.len() <= MAX_COLUMNS,
+            "columns",
+            "at most 500 columns are allowed",
+        );
         for (name, column) in self.columns.iter().take(MAX_COLUMNS) {
             column.collect_mistakes(name, collected_mistakes);
         }
@@ -219,8 +223,8 @@ impl RegistrationFacts {
         collected_mistakes.check(check_name("facts.agency", &self.agency));
         collected_mistakes.check(check_name("facts.dataset", &self.dataset));
         collected_mistakes.check(check_name("facts.unit", &self.unit));
-        collected_mistakes.require(self.records > 0, "facts.records", "at least 1");
-        collected_mistakes.require(self.version > 0, "facts.version", "at least 1");
+        collected_mistakes.require(self.records > 0, "facts.records", "must be at least 1");
+        collected_mistakes.require(self.version > 0, "facts.version", "must be at least 1");
         collected_mistakes.require(
             is_iso_date(&self.date),
             "facts.date",

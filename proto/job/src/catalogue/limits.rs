@@ -216,7 +216,7 @@ impl Limits {
     /// Returns the number of colluders that a job with this many agencies must tolerate.
     #[must_use]
     pub fn colluders(&self, agencies: u16) -> u16 {
-        // The same tolerance as the node's, so that a tenth of 30 is 3.
+        // Subtract the same tolerance as the node does, so that floating-point error cannot round 0.1 * 30 up to 4.
         let by_share = (self.min_corrupt_fraction * f64::from(agencies) - 1e-9).ceil();
         self.min_colluders.max(by_share as u16)
     }
@@ -226,7 +226,7 @@ impl Limits {
         let is_positive = |value: f64| value.is_finite() && value > 0.0;
         let is_share = |value: f64| (0.0..=1.0).contains(&value);
         let are_names = |words: &Vec<String>| {
-            words.len() <= MAX_LIST_ENTRIES && words.iter().all(|word| is_word(word))
+            words.len() <= MAX_LIST_ENTRIES && words.iter().all(|word| is_publishable_name(word))
         };
         let is_budget = |budget: Budget| {
             let shares = |remaining: Remaining| {
@@ -263,7 +263,7 @@ impl Budget {
 
 /// Whether the name of a mode, model family or operation, such as `record-local`, is valid for publication.
 #[must_use]
-pub fn is_word(word: &str) -> bool {
+pub fn is_publishable_name(word: &str) -> bool {
     check_name("word", word).is_ok()
 }
 

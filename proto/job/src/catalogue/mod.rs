@@ -22,7 +22,7 @@ pub use card::{Contact, DatasetCard, MAX_CARD_BYTES, RegistrationFacts, card_dig
 pub use column::{CategoryCard, ColumnCard, DateCard, MAX_COLUMNS, MAX_VALUES, NumberCard};
 pub use column_access::UnpublishedColumns;
 pub use fit::{Fit, InheritedTerms, fit};
-pub use limits::{Budget, Limits, Remaining, Violation, is_word};
+pub use limits::{Budget, Limits, Remaining, Violation, is_publishable_name};
 pub use study::{Research, Study, StudyRequester, study_digest};
 pub use terms::{Terms, UseTerm};
 

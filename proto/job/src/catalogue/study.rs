@@ -57,7 +57,7 @@ pub struct Study {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub ethics: String,
     /// Operations that the study's jobs may run. Defaults to all except `fairness`, `direction` and `attribution`.
-    #[serde(default = "Operation::usual")]
+    #[serde(default = "Operation::allowed_by_default")]
     pub operations: Vec<Operation>,
     /// Maximum total epsilon that the study's jobs may spend from each dataset's budget.
     pub epsilon: f64,
@@ -186,11 +186,19 @@ impl Study {
             Some(project) => _ = found.check(check_name("project", project)),
             None => found.require(!self.charter, "project", "is required in a charter"),
         }
-        found.require(self.agencies.len() <= MAX_AGENCIES, "agencies", "at most 1000");
+        found.require(
+            self.agencies.len() <= MAX_AGENCIES,
+            "agencies",
+            "at most 1000 agencies are allowed",
+        );
         for agency in self.agencies.iter().take(MAX_AGENCIES) {
             found.check(check_name("agencies", agency));
         }
-        found.require(self.columns.len() <= MAX_COLUMNS, "columns", "at most 500");
+        found.require(
+            self.columns.len() <= MAX_COLUMNS,
+            "columns",
+            "at most 500 columns are allowed",
+        );
         for column in self.columns.iter().take(MAX_COLUMNS) {
             check_required_line(found, "columns", column, MAX_NAME_CHARS);
         }

@@ -150,7 +150,7 @@ fn oversized_cards_are_rejected() {
     let found = mistakes(&CARD.replace("[\"EWR\", \"JFK\", \"LGA\"]", &values));
     assert!(found.len() == 1 && found[0].contains("at most 131072"), "{found:?}");
     let columns: String = (0..=MAX_COLUMNS).map(|i| format!("[columns.c{i}]\n")).collect();
-    assert_eq!(mistakes(&format!("{CARD}{columns}")), ["columns: at most 500"]);
+    assert_eq!(mistakes(&format!("{CARD}{columns}")), ["columns: at most 500 columns are allowed"]);
 }
 
 #[test]

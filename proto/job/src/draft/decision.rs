@@ -108,7 +108,7 @@ impl Question {
                     format!("{} {choice:?}", self.flag)
                 }
             });
-            format!("{} Say {}", self.text, options.collect::<Vec<_>>().join(" or "))
+            format!("{} Answer with {}", self.text, options.collect::<Vec<_>>().join(" or "))
         })
     }
 }

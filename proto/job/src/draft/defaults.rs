@@ -18,6 +18,7 @@ pub fn sanitise_name(text: &str) -> String {
     let letters = letters.split(|c: char| !c.is_ascii_lowercase() && !c.is_ascii_digit());
     let parts: Vec<&str> = letters.filter(|part| !part.is_empty()).collect();
     let mut name = parts.join("-");
+    // Names have at most 63 characters.
     name.truncate(63);
     match name.trim_end_matches('-') {
         "" => "table".to_owned(),

@@ -60,7 +60,7 @@ impl FromStr for EpsilonTarget {
             return Ok(Self(None));
         }
         let epsilon = text.parse().ok().filter(|e: &f64| e.is_finite() && *e > 0.0);
-        epsilon.map(|epsilon| Self(Some(epsilon))).ok_or("a positive number, or none")
+        epsilon.map(|epsilon| Self(Some(epsilon))).ok_or("must be a positive number, or none")
     }
 }
 
@@ -163,7 +163,7 @@ impl Draft {
         self.features.iter().for_each(|feature| line(format!("  {},", feature_to_toml(feature))));
         line("]".into());
         if !self.left_out.is_empty() {
-            line("\n# Not read:".into());
+            line("\n# Columns that the job does not use:".into());
         }
         for (column, reason) in &self.left_out {
             let shown = format!("#   {column}: {reason}");
@@ -201,7 +201,9 @@ impl Draft {
 
     fn privacy_section(&self) -> String {
         let Some(epsilon) = self.epsilon else {
-            return "[privacy]\nmode = \"none\"        # secure aggregation only: with \"record\" give epsilon and delta\n".into();
+            return "[privacy]\n\
+             mode = \"none\"        # secure aggregation only; for differential privacy, use \"record\" with epsilon \
+             and delta\n".into();
         };
         let (mode, unit_phrase) = match self.person {
             Some(_) => ("person", "whether any one person"),

@@ -95,6 +95,7 @@ fn with_positive([first, second]: [&str; 2], index: usize) -> Target {
     Target::Pair { positive: positive.to_owned(), negative: negative.to_owned() }
 }
 
+/// Infers from the wording of the values and the column name which value is the event, or returns `None` if unclear.
 fn infer_event_index(column: &str, [first, second]: [&str; 2]) -> Option<usize> {
     let yes = [means_yes(first, second), means_yes(second, first)].iter().position(|yes| *yes);
     let scores = [first, second].map(event_score);
@@ -123,6 +124,7 @@ fn event_score(value: &str) -> i32 {
     }
 }
 
+/// Returns 1 for a word that denotes the event, -1 for one that denotes its absence, and 0 otherwise.
 fn word_score(word: &str) -> i32 {
     let is_event = EVENT_WORDS.contains(&word) || word == "uncensored";
     i32::from(is_event) - i32::from(NO_EVENT_WORDS.contains(&word))

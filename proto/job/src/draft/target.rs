@@ -1,4 +1,5 @@
-//! The prediction target of a draft: binary, multiclass, numeric, count or time to event.
+//! The prediction target of a draft (a generated starter job file): binary, multiclass, numeric, count or time to
+//! event.
 
 use std::str::FromStr;
 

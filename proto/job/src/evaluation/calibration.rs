@@ -17,7 +17,8 @@ const MEAN_TOLERANCE: f64 = 0.15;
 /// margin.
 const CURVE_TOLERANCE: f64 = 0.05;
 
-/// A calibrated model gets a false warning about its means in one of `20 * FALSE_ALARM_DIVISOR` measurements.
+/// Divides the 5 % significance level of the bias test, so that a calibrated model gets a false warning about its means
+/// in one of 400 measurements.
 const FALSE_ALARM_DIVISOR: u32 = 20;
 
 /// The type of a model's predictions.

@@ -71,6 +71,7 @@ impl Calibration {
     }
 }
 
+/// Pairs each bin's counts with the range of probabilities that it covers.
 fn bins(counts: &Counts<'_>, scale: Bins) -> Vec<Bin> {
     let (misses, hits) = counts.by_bin();
     let bin = |(index, (miss, hit)): (usize, (&f64, &f64))| {
@@ -123,6 +124,7 @@ fn binary_losses(counts: &Counts<'_>, source: &SumProperties) -> Option<LossComp
     let [miss_loss, hit_loss] = [negatives, positives].map(|n| -(n / counts.records).ln());
     let constant = (negatives * miss_loss + positives * hit_loss) / counts.records;
     let (model, bins) = (counts.log_loss(), counts.by_bin().0.len() as f64);
+    // Squared derivatives of the loss difference with respect to a negative and a positive count, up to `1 / records`.
     let slopes = [miss_loss, hit_loss].map(|loss| (loss + model - constant).powi(2));
     let variance = LOSS_CAP.powi(2) + bins * slopes.iter().sum::<f64>();
     let margin = z_score(1) * source.sigma * variance.sqrt() / counts.records;
@@ -195,6 +197,7 @@ mod tests {
 
     #[test]
     fn noise_alone_raises_no_warning_and_stays_within_the_margins() {
+        // A linear congruential generator of uniform values in (0, 1).
         let mut state = 11_u64;
         let mut uniform = move || {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

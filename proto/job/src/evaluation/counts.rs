@@ -40,6 +40,7 @@ impl<'a> Counts<'a> {
     /// that count. Other sums must be discarded: after clamping they could look like the best result.
     pub(super) fn exceeds_noise(&self, sigma: f64) -> bool {
         let noise = sigma * (2.0 * self.bin_count() as f64).sqrt();
+        // A record adds at most 1 to the loss. The factors 3 and 4 are margins in standard deviations of the noise.
         let max_loss = self.records + 4.0 * (sigma + noise);
         self.records >= 3.0 * noise && self.loss >= -4.0 * sigma && self.loss <= max_loss
     }
@@ -207,6 +208,7 @@ impl<'a> Counts<'a> {
             squares += variance * (noise + sampling_variance);
         }
         let values = 2.0 * self.bin_count() as f64;
+        // Clamping a noisy count at zero raises its mean by at most `sigma / sqrt(2 pi)`, about `0.4 sigma`.
         let record_count_error = deviations * sigma * values.sqrt() + 0.4 * sigma * values;
         let error = self.calibration_error().unwrap_or_default();
         (sum + deviations * squares.sqrt() + error * record_count_error) / self.records

@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn intervals_match_the_closed_form_formulas() {
-        // 100 negatives and 50 positives, AUC 0.8, as in the paper's formula.
+        // 100 negatives and 50 positives, AUC 0.8, as in Hanley and McNeil's formula.
         let mut sum = [60.0, 20.0, 12.0, 8.0, 5.0, 10.0, 10.0, 25.0, 9.0];
         let source = SumProperties { bins: Bins::Probability, sigma: 0.0, weight: 1.0 };
         let actual = EvaluationMetrics::from_sum(&sum, &source, 1.96).unwrap();
@@ -220,6 +220,7 @@ mod tests {
     /// Over repeated draws of records and noise, the intervals reach their nominal coverage.
     #[test]
     fn intervals_reach_their_nominal_coverage() {
+        // A linear congruential generator of uniform values in (0, 1).
         let mut state = 7_u64;
         let mut uniform = move || {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

@@ -63,7 +63,7 @@ pub struct SelectionRules {
     /// The binning scheme. Only whether it is binary is serialised; the manifest version determines the rest.
     #[serde(rename = "binary", serialize_with = "as_binary")]
     pub bins: Bins,
-    /// Integer units of the sums per record.
+    /// Fixed-point scale: the integer value that represents one record in a sum.
     pub scale: f64,
     /// Standard deviation of the noise in each value of a sum over all agencies, in records. With dropouts there is
     /// less noise, so the progress threshold is then slightly too high.
@@ -295,6 +295,7 @@ mod tests {
     /// comparisons.
     #[test]
     fn noise_alone_is_rarely_progress() {
+        // A linear congruential generator of uniform values in (0, 1).
         let mut state = 3_u64;
         let mut uniform = move || {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

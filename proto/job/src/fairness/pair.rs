@@ -31,7 +31,7 @@ pub(super) struct Pair {
     pub(super) interval: Interval,
     /// The amount by which the bound is exceeded; negative if it is met.
     pub(super) excess: f64,
-    /// Distance from the bound divided by the margin of error. The verdict is conclusive from 1.
+    /// Distance from the bound divided by the margin of error. The verdict is conclusive if this is at least 1.
     decisiveness: f64,
     /// The fraction of the variance that is due to noise.
     noise_share: f64,
@@ -47,6 +47,7 @@ pub(super) struct Remedy {
 }
 
 impl Pair {
+    /// Compares two groups, each given as its index and metric. `deviations` is the z-score of the interval.
     pub(super) fn compare(
         criterion: &GateSpec,
         groups: [(usize, Rate); 2],
@@ -137,6 +138,7 @@ fn ratio(low: &Rate, high: &Rate, deviations: f64) -> Interval {
     let squared = deviations * deviations;
     let (low_margin_squared, high_margin_squared) =
         (squared * low.variance(), squared * high.variance());
+    // The interval's ends are the roots of `a r^2 - 2 b r + c`.
     let a = high.value * high.value - high_margin_squared;
     // Two zero rates count as equal.
     let value = if high.value > 0.0 { (low.value / high.value).clamp(0.0, 1.0) } else { 1.0 };

@@ -121,7 +121,7 @@ impl Rate {
     }
 }
 
-/// Whether a record count, summed over `coordinates` noisy values, is significantly above its noise.
+/// Checks that a record count, summed over `coordinates` noisy values, is significantly above its noise.
 fn require_above_noise(
     records: f64,
     coordinates: f64,

@@ -38,7 +38,10 @@ pub use trees::Trees;
 /// Model family with its size.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "family", rename_all = "snake_case")]
-#[allow(missing_docs, reason = "it would replace the struct's text in the reference")]
+#[allow(
+    missing_docs,
+    reason = "a variant's doc comment would replace its struct's in the settings reference"
+)]
 pub enum ModelSpec {
     Mlp(Mlp),
     Decoder(Decoder),
@@ -65,7 +68,7 @@ pub const CUDA_FAMILIES: [&str; 2] = ["cnn", "encoder"];
 /// The trainer that a family uses.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum TrainedBy<'a> {
-    /// The reference trainer, which is plain Rust.
+    /// The reference trainer, which trains multilayer perceptrons in pure Rust.
     Reference,
     /// The pure Rust time-to-event trainer.
     Cox(&'a Cox),

@@ -168,7 +168,7 @@ impl Job {
         };
         if length != operation.vector_len as usize {
             return Err(PlanError::Size(format!(
-                "a sum of {length} coordinates, expected {}",
+                "the sum has {length} coordinates, expected {}",
                 operation.vector_len
             )));
         }

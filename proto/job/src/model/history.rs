@@ -73,6 +73,7 @@ impl Evaluations {
     /// Returns the maximum encoded size of `count` sums and the best parameters.
     #[must_use]
     pub fn max_bytes(count: u32, length: u32, parameters: usize) -> usize {
+        // The 12 bytes hold the number of sums, their length and the index of the best evaluation.
         TAG.len() + 12 + count as usize * length as usize * 8 + parameters * 4
     }
 }

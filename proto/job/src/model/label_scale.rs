@@ -9,7 +9,7 @@
 use crate::Normalisation;
 use crate::spec::{DataSpec, LabelSpec, LabelValues};
 
-/// Maximum absolute logarithm of an exposure.
+/// Maximum absolute natural logarithm of an exposure, which allows exposures from about 1e-9 to 1e9.
 const MAX_LOG_EXPOSURE: f64 = 20.8;
 
 /// The size of a count's training unit, in multiples of its standard deviation or mean, whichever is larger.

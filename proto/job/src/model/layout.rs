@@ -133,6 +133,7 @@ impl TensorSpec {
             let remaining = self.len() - block * 8;
             for word in self.block(seed, block).chunks_exact(4).take(remaining) {
                 let bits = u32::from_le_bytes([word[0], word[1], word[2], word[3]]);
+                // Dividing by 2^31 and subtracting 1 maps a u32 to `[-1, 1)`.
                 let uniform = f64::from(bits) / 2_147_483_648.0 - 1.0;
                 out.push((uniform * bound) as f32);
             }

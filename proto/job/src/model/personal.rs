@@ -130,15 +130,15 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     if entries.is_empty() {
         return Ok(());
     }
-    let problem = format!("at most {MAX_ENTRIES} entries; `*` stands for any characters");
+    let problem = format!("may have at most {MAX_ENTRIES} entries; `*` stands for any characters");
     require(entries.len() <= MAX_ENTRIES, FIELD, problem)?;
     let problem = "personalised layers require local training: add [training.local], in mode \"none\" or \"silo\", or leave it out";
     require(local.is_some(), FIELD, problem)?;
     let problem = "needs a mean over agencies for the whole model, which personalised layers do not have: leave it or \
      training.personal out";
     require(local.is_none_or(|local| !local.scaffold), "training.local.scaffold", problem)?;
-    let problem = "with training.personal the last state is released: the agencies' own tensors are \
-                   their newest, which do not belong to an earlier state";
+    let problem = "with training.personal the last state is released: agencies keep only their latest personalised tensors, which \
+     do not match an earlier state";
     let keep = spec.evaluation.and_then(|evaluation| evaluation.keep);
     require(keep != Some(Keep::Best), "evaluation.keep", problem)?;
     let (inputs, outputs) = (spec.data.input_width(), spec.data.output_width());

@@ -88,8 +88,8 @@ impl Plan {
         let steps = rounds * u64::from(max_attempts);
         if steps > MAX_STEPS_AHEAD {
             return Err(PlanError::Size(format!(
-                "training.rounds: {} rounds of up to {max_attempts} attempts are {steps} steps; at \
-                 most {MAX_STEPS_AHEAD} are possible in one job",
+                "training.rounds: {} rounds of up to {max_attempts} attempts need {steps} key chain steps; at most \
+                 {MAX_STEPS_AHEAD} are possible in one job",
                 spec.training.rounds
             )));
         }

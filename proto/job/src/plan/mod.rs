@@ -75,8 +75,8 @@ pub struct Plan {
     pub rounds: u32,
     /// Maximum number of attempts per round.
     pub max_attempts: u16,
-    /// Training rounds that may stay [empty](crate::AttemptKind::Empty) before the job fails; 0 if spare attempts are
-    /// reserved on top of the rounds.
+    /// Maximum number of training rounds that may be [empty](crate::AttemptKind::Empty) (skipped after a failed
+    /// attempt) before the job fails; 0 if budget is reserved for spare attempts instead.
     pub max_empty_rounds: u32,
     /// The public divisor of a training sum: the expected batch size over all agencies for gradients, or the number of
     /// agencies for model updates from local training.
@@ -111,13 +111,13 @@ impl Plan {
         self.personal.as_ref().map_or(&self.layout, Personal::full)
     }
 
-    /// Whether the model is made of trees, for which the round of statistics counts records.
+    /// Whether the model consists of trees. The statistics round then computes histograms of the features.
     #[must_use]
     pub fn grows_trees(&self) -> bool {
         self.forest_grower.is_some()
     }
 
-    /// Whether rounds of training sum the histograms of greedy trees.
+    /// Whether training rounds sum the gradient histograms of greedy trees.
     #[must_use]
     pub fn sums_histograms(&self) -> bool {
         self.forest_grower.as_ref().is_some_and(ForestGrower::is_greedy)

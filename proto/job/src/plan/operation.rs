@@ -46,8 +46,8 @@ pub struct OperationPlan {
     /// The personalised tensors, in rounds that use the model; absent if all are shared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub personal: Option<Personal>,
-    /// For measurement rounds, the upper bound on one agency's total in a coordinate, in real units. The job's hash
-    /// covers its inputs.
+    /// For rounds that measure the model, the upper bound on one agency's total in a coordinate, in real units. It is
+    /// derived from values that the job's hash covers.
     #[serde(skip)]
     pub room: Option<f64>,
     /// The seed of the rotations in compact encoding: the job's hash, which the context already covers.
@@ -106,13 +106,13 @@ impl OperationPlan {
         self.mechanism.encoding().clamp
     }
 
-    /// Bits of a lane of the vectors.
+    /// Returns the lane width in bits.
     #[must_use]
     pub fn lane_bits(&self) -> u8 {
         self.mechanism.encoding().lane_bits
     }
 
-    /// Width of a lane.
+    /// Returns the lane width as the type that secure aggregation uses.
     #[must_use]
     pub fn lanes(&self) -> LaneBits {
         LaneBits::new(self.lane_bits()).unwrap_or(LaneBits::FULL)

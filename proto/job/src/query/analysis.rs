@@ -50,8 +50,9 @@ impl QuerySpec {
         let shape = shape.map_err(|error| SpecError::new("analysis", printable(&error.0)))?;
         let fits =
             (1..=MAX_SUMS).contains(&shape.length) && (1..=MAX_ROUNDS).contains(&shape.rounds);
-        let problem =
-            format!("at most {MAX_ROUNDS} rounds of {MAX_SUMS} sums: use fewer columns or groups");
+        let problem = format!(
+            "may have at most {MAX_ROUNDS} rounds of {MAX_SUMS} sums: use fewer columns or groups"
+        );
         require(fits, "analysis", &problem)?;
         Ok(Some(shape))
     }

@@ -53,7 +53,7 @@ impl QuerySpec {
         let noise_is_valid =
             (0.1..=1e6).contains(&self.noise_multiplier) || self.is_exact_analysis();
         errors.require(noise_is_valid, "noise_multiplier", "must be between 0.1 and 1e6");
-        errors.require(self.columns.len() <= MAX_COLUMNS, "columns", "at most 64");
+        errors.require(self.columns.len() <= MAX_COLUMNS, "columns", "a query may read at most 64");
         for (name, column) in &self.columns {
             errors.check(column.validate(name));
         }
@@ -77,11 +77,15 @@ impl QuerySpec {
             errors.check(self.check_analysis(analysis));
             return errors.into_result();
         }
-        errors.require(self.groups.len() <= MAX_GROUPS, "groups", "at most 4");
+        errors.require(self.groups.len() <= MAX_GROUPS, "groups", "a query may have at most 4");
         for (index, key) in self.groups.iter().enumerate() {
             errors.check(key.validate(&format!("groups.{index}"), &self.columns));
         }
-        errors.require((1..=MAX_TABLES).contains(&self.tables.len()), "tables", "between 1 and 16");
+        errors.require(
+            (1..=MAX_TABLES).contains(&self.tables.len()),
+            "tables",
+            "a query must have between 1 and 16",
+        );
         for (index, tally) in self.tables.iter().enumerate() {
             errors.check(tally.validate(&format!("tables.{index}"), self));
         }
@@ -101,13 +105,13 @@ impl QuerySpec {
     fn check_answer(&self, layout: &Layout) -> Result<(), SpecError> {
         let (mut errors, answer) = (Mistakes::default(), &self.answer);
         let columns = (1..=MAX_OUTPUTS).contains(&answer.columns.len());
-        errors.require(columns, "answer.columns", "between 1 and 64");
+        errors.require(columns, "answer.columns", "an answer must have between 1 and 64");
         let formulas = answer.columns.iter().map(|output| &output.formula);
         let formulas = formulas.chain(answer.order.iter().map(|order| &order.formula));
         let formulas: Vec<&Formula> =
             formulas.chain(answer.having.iter().flat_map(Having::formulas)).collect();
         if formulas.iter().map(|formula| formula.size()).sum::<usize>() > MAX_FORMULA_NODES {
-            errors.report("answer", "at most 10,000 steps in all formulas together");
+            errors.report("answer", "all formulas together may have at most 10,000 steps");
             return errors.into_result();
         }
         let mut names = BTreeSet::new();
@@ -131,7 +135,7 @@ impl QuerySpec {
             errors.report("answer", problem);
         }
         let depth = answer.having.as_ref().is_none_or(|having| having.depth() <= MAX_DEPTH);
-        errors.require(depth, "answer.having", "at most 20 levels");
+        errors.require(depth, "answer.having", "may be nested at most 20 levels deep");
         errors.into_result()
     }
 }
@@ -152,7 +156,7 @@ impl Column {
                 let short = values.iter().all(|value| value.len() <= MAX_TEXT_BYTES);
                 let is_valid =
                     values.len() <= MAX_VALUES && distinct.len() == values.len() && short;
-                let problem = "at most 1,000 distinct values of at most 256 bytes";
+                let problem = "may list at most 1,000 distinct values of at most 256 bytes";
                 errors.require(is_valid, &field, problem);
             }
             Self::Time { column, min, max, .. } => {
@@ -182,7 +186,7 @@ impl Key {
                 let ascending = values.is_sorted_by(|a, b| a < b);
                 let finite = values.iter().all(|value| value.is_finite());
                 let is_valid = values.len() <= MAX_VALUES && ascending && finite;
-                errors.require(is_valid, field, "at most 1,000 ascending numbers");
+                errors.require(is_valid, field, "must list at most 1,000 ascending numbers");
             }
             Self::Bands { width, first, count, times, .. } => {
                 errors.require(is_number, field, "needs a column of numbers");
@@ -193,7 +197,7 @@ impl Key {
                 errors.require(
                     first_is_exact && count,
                     field,
-                    "between 1 and 1,000 bands, with a first index below 2^52 in magnitude",
+                    "needs between 1 and 1,000 bands, with a first index below 2^52 in magnitude",
                 );
             }
         }
@@ -208,7 +212,7 @@ impl Tally {
         if let Some(bands) = &self.bands {
             errors.check(bands.validate(field, &spec.columns));
             let is_ordered = !matches!(bands, Key::Values { .. });
-            errors.require(is_ordered, field, "values have no order: use numbers or bands");
+            errors.require(is_ordered, field, "text values have no order: use numbers or bands");
         }
         let only_counts_rows = self.rows && self.moments.is_empty();
         let allows_moments = self.bands.is_none() && !self.persons;
@@ -242,13 +246,17 @@ impl Moments {
         let mut errors = Mistakes::default();
         let ordered = self.columns.is_sorted_by(|a, b| a < b);
         let has_one_or_two = (1..=2).contains(&self.columns.len());
-        errors.require(has_one_or_two && ordered, field, "one column, or two in ascending order");
+        errors.require(
+            has_one_or_two && ordered,
+            field,
+            "moments need one column, or two in ascending order",
+        );
         let distinct: BTreeSet<_> = self.products.iter().collect();
         let known = self.products.iter().all(|powers| {
             PRODUCTS.contains(powers) && (self.columns.len() == 2 || powers.last() == Some(&0))
         });
         let is_valid = known && distinct.len() == self.products.len();
-        errors.require(is_valid, field, "distinct products of at most two factors");
+        errors.require(is_valid, field, "moments must be distinct products of at most two factors");
         let has_sums = self.products.iter().any(|powers| *powers != [0, 0]);
         for column in &self.columns {
             match is_number(field, column, columns) {
@@ -282,10 +290,11 @@ fn check_name(field: &str, name: &str) -> Result<(), SpecError> {
 
 fn check_filter(field: &str, filter: Option<&Filter>, columns: &Columns) -> Result<(), SpecError> {
     let Some(filter) = filter else { return Ok(()) };
-    require(filter.depth() <= MAX_DEPTH, field, "at most 20 levels of conditions")?;
+    require(filter.depth() <= MAX_DEPTH, field, "may have at most 20 levels of conditions")?;
     let (mut errors, mut pending) = (Mistakes::default(), vec![filter]);
     while let Some(part) = pending.pop() {
         pending.extend(part.parts());
+        // The second value is whether the condition needs a numeric column; `None` if any column will do.
         let (column, fits) = match part {
             Filter::All(_) | Filter::Any(_) | Filter::Not(_) => continue,
             Filter::Missing { column } => (column, None),

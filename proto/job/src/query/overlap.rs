@@ -212,7 +212,7 @@ mod tests {
         fn row_norm_bound_holds_and_is_tight(
             common in prop::option::of(filters()),
             tables in prop::collection::vec((prop::option::of(filters()), 1..9_u64), 1..6),
-            hurry in 0..400_usize,
+            search_budget in 0..400_usize,
         ) {
             let weight = |row: &Row| {
                 let of = |filter: &Option<Filter>| {
@@ -225,7 +225,7 @@ mod tests {
             let given: Vec<_> = tables.iter().map(|(filter, weight)| (filter.as_ref(), *weight)).collect();
             prop_assert_eq!(max_weight(common.as_ref(), &given), heaviest);
             let all: u64 = given.iter().map(|(_, weight)| weight).sum();
-            let found = max_weight_within(hurry, common.as_ref(), &given);
+            let found = max_weight_within(search_budget, common.as_ref(), &given);
             prop_assert!((heaviest..=all).contains(&found), "{found}, not {heaviest} to {all}");
         }
     }

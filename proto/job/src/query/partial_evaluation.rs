@@ -1,6 +1,6 @@
 //! Abstract evaluation of a condition on a row of which only some cells are known.
 //!
-//! Conditions compare cells with constants, so each column has only a few distinguishable classes (kinds) of values:
+//! Conditions compare cells with constants, so each column has only a few distinguishable classes of values:
 //! missing, each mentioned text, any other text, each mentioned number and the gaps between them. An unknown cell may
 //! be in any class, and subconditions are treated as independent. True, false and unknown are tracked separately, as
 //! `NOT` requires. The result always contains the condition's actual truth value.
@@ -70,6 +70,7 @@ impl Constants<'_> {
     /// Returns a comparison's truth value for each class: missing, any other text, each mentioned text, and the numbers
     /// below, at and above each constant.
     fn truths(&self, filter: &Filter) -> Vec<Truth> {
+        // Numeric classes alternate: even indices are the gaps between constants, and odd ones the constants.
         let position = |to: &f64| 2 * self.numbers.partition_point(|number| number < to) + 1;
         let numbers = 0..=2 * self.numbers.len();
         let texts = self.texts.iter();

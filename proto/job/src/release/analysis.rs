@@ -22,14 +22,15 @@ const LIMBS: usize = 6;
 /// Bits of a value in one lane. The sum over 2,000 agencies then fits into 31 bits.
 const LIMB_BITS: u32 = 19;
 
-/// The fixed-point representation of 1, with 60 fractional bits. The other 54 bits hold the integer part.
+/// The fixed-point representation of 1, with 60 fractional bits. The other 54 bits of the six limbs hold the integer
+/// part.
 const FIXED_POINT_ONE: f64 = (1_u64 << 60) as f64;
 
 /// Plans the rounds. Each may be charged once: see [`Job::spare_attempts`](crate::Job::spare_attempts).
 pub(super) fn plan(job: &PlanInputs<'_>, query: &QuerySpec, shape: Shape) -> PlanResult {
     let parameters = job.wide_parameters(shape.length, 1.0, query.noise_multiplier);
     if !query.is_exact_analysis() {
-        // All of an agency's units may add 1 to the same value.
+        // Bound one agency's total in a coordinate: all of its privacy units may add 1 to the same value.
         let room = Some(job.max_records as f64);
         return job.plan(Operation::Query, &ReleaseParameters { room, ..parameters }, shape.rounds);
     }

@@ -68,7 +68,7 @@ impl GroupSpec {
                 if is_valid && (2..=MAX_GROUPS).contains(&distinct.len()) {
                     return Ok(());
                 }
-                refuse("between 2 and 16 distinct values, none of them empty")
+                refuse("needs between 2 and 16 distinct values, none of them empty")
             }
             (true, false) => {
                 let is_increasing =
@@ -77,7 +77,7 @@ impl GroupSpec {
                 if is_valid && self.edges.len() < MAX_GROUPS {
                     return Ok(());
                 }
-                refuse("between 1 and 15 edges, finite and in ascending order")
+                refuse("needs between 1 and 15 edges, finite and in ascending order")
             }
             _ => refuse("needs either values or edges"),
         }
@@ -87,7 +87,7 @@ impl GroupSpec {
 /// Checks the columns of groups by themselves and against the other columns.
 pub(super) fn check(data: &DataSpec) -> Result<(), SpecError> {
     let mut errors = Mistakes::default();
-    errors.require(data.groups.len() <= MAX_COLUMNS, "data.groups", "at most 8 columns");
+    errors.require(data.groups.len() <= MAX_COLUMNS, "data.groups", "may have at most 8 columns");
     let mut columns = BTreeSet::new();
     for groups in &data.groups {
         errors.check(groups.validate());

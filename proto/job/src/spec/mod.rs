@@ -159,8 +159,8 @@ impl JobSpec {
             }
             // Capping a person's rows lets one record displace another, so adding one record would change two.
             (PrivacyMode::Record, Some(_)) => refuse(
-                "mode \"record\" protects single records and needs none: persons are the unit of \
-                 mode \"person\"",
+                "mode \"record\" protects single records and needs no person column: persons are the unit of mode \
+                 \"person\"",
             ),
             _ => Ok(()),
         }
@@ -180,7 +180,10 @@ impl JobSpec {
             (PrivacyMode::Silo | PrivacyMode::None, _) | (_, None) => Ok(()),
             (mode, Some(_)) => Err(SpecError::new(
                 "training.local",
-                format!("mode {:?} takes one step a round; leave it out", mode.name()),
+                format!(
+                    "mode {:?} takes one gradient step per round and has no local training; leave it out",
+                    mode.name()
+                ),
             )),
         }
     }
@@ -224,7 +227,11 @@ impl JobSpec {
         if let Some(study) = &self.study {
             // Require one spelling of the hash, so that equal jobs have equal manifests.
             let is_hash = Digest::from_hex(study).is_ok_and(|hash| hash.to_string() == *study);
-            errors.require(is_hash, "study", "a study's hash: 64 lower-case hexadecimal digits");
+            errors.require(
+                is_hash,
+                "study",
+                "must be a study's hash: 64 lower-case hexadecimal digits",
+            );
         }
         if let Some(project) = &self.project {
             errors.check(check_name("project", project));

@@ -6,10 +6,10 @@
 use super::{ColumnRead, JobSpec, SpecError};
 
 impl JobSpec {
-    /// Checks that no other column of a new job is the one that identifies persons. `key` normalises a column name.
+    /// Checks that a new job reads the person identifier column under no other name. `key` normalises a column name.
     ///
     /// # Errors
-    /// Names both.
+    /// If another column name refers to it. The message gives both names.
     pub fn check_person_column(&self, key: impl Fn(&str) -> String) -> Result<(), SpecError> {
         let Some(person) = &self.data.person_column else { return Ok(()) };
         let others = self.columns_read().into_iter().filter(|read| !read.is_person_id);

@@ -66,8 +66,7 @@ impl PrivacyMode {
 
     /// Describes the guarantee in a sentence. Model cards store this text, so never reword it.
     ///
-    /// "Hides whether ... took part" means differential privacy for adding or removing that privacy unit. "The
-    /// tolerated colluders" are the agencies that may collude with the aggregator, and "a yardstick" is a baseline.
+    /// "Protects the presence of" means differential privacy for adding or removing that privacy unit.
     pub fn guarantee(self) -> &'static str {
         match self {
             Self::Record => {
@@ -210,7 +209,7 @@ impl PrivacySpec {
             (_, None, Some(z)) if positive(z) => self.validate_statistics(),
             _ => Err(SpecError::new(
                 "privacy",
-                "give exactly one of epsilon and noise_multiplier, positive",
+                "give exactly one of epsilon and noise_multiplier, as a positive number",
             )),
         });
         errors.into_result()

@@ -84,14 +84,18 @@ impl TextSpec {
                 "data.text.end",
                 problem,
             )?;
-            return require(end.len() <= MAX_PROMPT_BYTES, "data.text.end", "at most 8,192 bytes");
+            return require(
+                end.len() <= MAX_PROMPT_BYTES,
+                "data.text.end",
+                "may have at most 8,192 bytes",
+            );
         };
         let field = "data.text.prompt";
         let longest = prompt.len().max(self.end.as_ref().map_or(0, String::len));
         require(
             longest <= MAX_PROMPT_BYTES,
             field,
-            "at most 8,192 bytes, and data.text.end likewise",
+            "the prompt and data.text.end may each have at most 8,192 bytes",
         )?;
         let problem = "goes before an answer that is learned: leave it out where texts have a label or masked tokens";
         require(generates_text, field, problem)?;

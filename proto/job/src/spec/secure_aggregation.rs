@@ -113,10 +113,18 @@ impl SecureAggregationSpec {
     pub(super) fn validate(&self) -> Result<(), SpecError> {
         let mut errors = Mistakes::default();
         for (field, is_valid, bounds) in [
-            ("corrupt_fraction", (0.0..0.5).contains(&self.corrupt_fraction), "in [0, 0.5)"),
-            ("dropout_fraction", (0.0..1.0).contains(&self.dropout_fraction), "in [0, 1)"),
-            ("max_attempts", (1..=MAX_ATTEMPTS).contains(&self.max_attempts), "between 1 and 16"),
-            ("spare_attempts", self.spare_attempts <= 100_000, "at most 100,000"),
+            (
+                "corrupt_fraction",
+                (0.0..0.5).contains(&self.corrupt_fraction),
+                "must be in [0, 0.5)",
+            ),
+            ("dropout_fraction", (0.0..1.0).contains(&self.dropout_fraction), "must be in [0, 1)"),
+            (
+                "max_attempts",
+                (1..=MAX_ATTEMPTS).contains(&self.max_attempts),
+                "must be between 1 and 16",
+            ),
+            ("spare_attempts", self.spare_attempts <= 100_000, "must be at most 100,000"),
         ] {
             errors.require(is_valid, &format!("secure_aggregation.{field}"), bounds);
         }

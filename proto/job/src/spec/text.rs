@@ -97,7 +97,8 @@ impl TextSpec {
         let problem = "text and columns cannot be combined in one job: leave features out";
         require(data.features.is_empty(), "data.features", problem)?;
         require(self.column != data.label.column, "data.text.column", "is the label")?;
-        let problem = format!("{}: between {MIN_CONTEXT} and {MAX_CONTEXT} tokens", self.context);
+        let problem =
+            format!("{}: must be between {MIN_CONTEXT} and {MAX_CONTEXT} tokens", self.context);
         require((MIN_CONTEXT..=MAX_CONTEXT).contains(&self.context), "data.text.context", problem)?;
         let problem = "masked tokens are predicted only without a label: leave one of the two out";
         require(!self.masked || data.is_language_model(), "data.text.masked", problem)?;
@@ -151,8 +152,10 @@ impl TokenizerSpec {
             Self::Bytes => return Ok(()),
             Self::File { sha256, vocabulary } => {
                 check_sha256("data.text.tokenizer.sha256", sha256)?;
-                let (field, problem) =
-                    ("data.text.tokenizer.vocabulary", format!("between 2 and {MAX_VOCABULARY}"));
+                let (field, problem) = (
+                    "data.text.tokenizer.vocabulary",
+                    format!("must be between 2 and {MAX_VOCABULARY}"),
+                );
                 return require((2..=MAX_VOCABULARY).contains(vocabulary), field, problem);
             }
             Self::Characters { characters } => characters,

@@ -162,8 +162,12 @@ impl LocalSpec {
         let mut errors = Mistakes::default();
         let momentum_fits_optimiser = self.optimiser != OptimiserKind::Adam || self.momentum == 0.0;
         for (field, is_valid, bounds) in [
-            ("epochs", (1..=1000).contains(&self.epochs), "between 1 and 1000"),
-            ("batch_size", (1..=1_048_576).contains(&self.batch_size), "between 1 and 1,048,576"),
+            ("epochs", (1..=1000).contains(&self.epochs), "must be between 1 and 1000"),
+            (
+                "batch_size",
+                (1..=1_048_576).contains(&self.batch_size),
+                "must be between 1 and 1,048,576",
+            ),
             (
                 "learning_rate",
                 is_valid_learning_rate(self.learning_rate),

@@ -11,7 +11,7 @@ pub(crate) struct Feature {
     /// The feature's name in error messages. Compatibility snapshots contain these names, in which "questions" are
     /// queries and "networks that a job brings" are custom networks.
     pub(crate) name: &'static str,
-    /// The wait message for an agency with older software.
+    /// The message shown while a job waits for an agency whose software lacks the feature.
     pub(super) outdated_message: &'static str,
 }
 

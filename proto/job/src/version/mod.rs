@@ -89,12 +89,13 @@ impl Version {
     /// The version of a job with noise, a prompt or a pretrained decoder, and of one that uses a feature listed in `version/thirteen.rs`.
     pub const THIRTEEN: Self = Self(13);
 
-    /// The wait message for an agency whose software predates [`Self::WITH_CONTINUATION`].
+    /// The message shown while a job waits for an agency whose software predates [`Self::WITH_CONTINUATION`].
     pub const LACKS_CONTINUATION: &'static str =
         "the installed version cannot continue from another job's model";
 
-    /// The wait message for software that predates [`Self::WITH_HEADROOM`], if a job [needs](Self::needs_headroom) that
-    /// version. Such software would clamp the counts, which corrupts the model or its fairness verdict.
+    /// The message shown while a job waits for an upgrade of software that predates [`Self::WITH_HEADROOM`], if a job
+    /// [needs](Self::needs_headroom) that version. Such software would clamp the counts, which corrupts the model or
+    /// its fairness verdict.
     pub const LACKS_HEADROOM: &'static str = "the installed version has no room for the counts of tables this large, and clamping them would corrupt the \
      model or its fairness verdict";
 
@@ -144,7 +145,7 @@ impl Version {
         }
     }
 
-    /// Returns the wait message for an agency whose software is too old for the job.
+    /// Returns the message shown while a job waits for an agency whose software is too old for it.
     #[must_use]
     pub fn outdated_message(spec: &JobSpec) -> &'static str {
         if let Some((_, feature)) = newest_feature(spec) {

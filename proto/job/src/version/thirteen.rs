@@ -50,8 +50,8 @@ pub(super) static ALL: &[Feature] = &[
         is_used_by: |spec| spec.data.text.as_ref().is_some_and(TextSpec::has_own_separator),
         field: "data.text.end",
         name: "a chosen token between whole texts",
-        outdated_message: "the installed version would end texts with a different token than the base expects; delete data.text.end to \
-         continue without an update",
+        outdated_message: "the installed version would end texts with a different token than the base model expects; delete \
+         data.text.end to continue without an update",
     },
     Feature {
         is_used_by: |spec| matches!(spec.model, ModelSpec::Transformers(_)),
@@ -63,7 +63,7 @@ pub(super) static ALL: &[Feature] = &[
         is_used_by: |spec| matches!(&spec.model, ModelSpec::Pretrained(model) if model.has_long_texts(&spec.data)),
         field: "data.text.context",
         name: "a context of this length with a vocabulary of this size",
-        outdated_message: "the installed version refuses a context of this length with this base; lower data.text.context to continue \
-         without an update",
+        outdated_message: "the installed version refuses a context of this length with this base model; lower data.text.context to \
+         continue without an update",
     },
 ];

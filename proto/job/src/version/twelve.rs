@@ -74,7 +74,7 @@ pub(super) static ALL: [Feature; 13] = [
         is_used_by: |spec| matches!(&spec.model, ModelSpec::Encoder(model) if model.trains_head_alone()),
         field: "model.lora.layers",
         name: "heads without adapters",
-        outdated_message: "the installed version trains adapters on one block or more",
+        outdated_message: "the installed version cannot train a head without adapters",
     },
     Feature {
         is_used_by: |spec| matches!(&spec.model, ModelSpec::Encoder(model) if model.origin.is_some()),

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-/// Relative tolerance for numbers, because maths libraries on different machines differ in the last digits.
+/// Relative tolerance for numbers, because the maths libraries of different machines differ in the last digits.
 const TOLERANCE: f64 = 1e-9;
 
 /// Returns the path, prefixed by `at`, of the first difference. Numbers are compared within the tolerance.

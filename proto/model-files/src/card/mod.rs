@@ -123,7 +123,7 @@ pub struct Training {
     pub secure_rounds: u32,
     /// Whether the evaluations ended the job before its last round.
     pub stopped_early: bool,
-    /// How the released parameters were chosen, in words.
+    /// A description of how the released parameters were selected.
     pub choice: String,
     /// Hex hash of the job whose model this one continues; absent if training started from scratch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -367,6 +367,7 @@ fn privacy(job: &Job) -> Result<Privacy, PlanError> {
     })
 }
 
+/// Describes the privacy unit. Model cards store this text, so its wording is frozen.
 fn unit(mode: PrivacyMode, has_person_column: bool) -> &'static str {
     match mode {
         PrivacyMode::None => "nobody",

@@ -40,7 +40,7 @@ impl Lineage {
         self
     }
 
-    /// Merges the contributing datasets into one entry; `None` if there are none.
+    /// Merges the datasets that contributed to at least one round into one entry; `None` if there are none.
     fn merge_datasets(&self) -> Option<DatasetUse> {
         let contributing: Vec<&DatasetUse> =
             self.datasets.iter().filter(|used| used.rounds > 0).collect();
@@ -58,7 +58,7 @@ impl Lineage {
             dataset: contributing.first()?.dataset.clone(),
             // Use the model card's total: a difference would reveal the record count of the absent agencies.
             declared_records: self.datasets.iter().map(|used| used.declared_records).sum(),
-            // Every round includes most of the agencies.
+            // Use the job's round count, because every round includes most of the agencies.
             rounds: self.rounds,
             versions: Vec::new(),
             approval: None,

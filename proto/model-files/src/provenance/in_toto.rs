@@ -74,7 +74,7 @@ pub(super) fn statement(lineage: &Lineage, model_sha256: &str, released_at: &str
 
 /// Returns securesystemslib's default ID for a public key. Its verifiers skip signatures without this ID.
 fn key_id(pem: &str) -> String {
-    // Its canonical JSON escapes nothing but quotation marks and backslashes.
+    // The canonical JSON of securesystemslib escapes only quotation marks and backslashes.
     let key = format!(
         r#"{{"keytype":"ecdsa","keyval":{{"public":"{pem}"}},"scheme":"ecdsa-sha2-nistp384"}}"#
     );

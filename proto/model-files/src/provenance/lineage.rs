@@ -209,8 +209,8 @@ impl Lineage {
 
 impl DatasetUse {
     fn new(member: &RosterEntry, dataset: &str, rounds: &[u32], stated: &[VerifiedSource]) -> Self {
-        // The latest statement before a round applies to it. A node that was upgraded during the job has no statement
-        // for the early rounds, so its first one is used.
+        // The latest source statement at or before a round applies to that round. A node that was upgraded during the
+        // job has no statement for the early rounds, so its first one is used.
         let latest_before =
             |round: &u32| stated.iter().rposition(|verified| verified.from_round <= *round);
         let applicable: BTreeSet<usize> =

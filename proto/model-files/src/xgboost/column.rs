@@ -36,9 +36,9 @@ pub struct Column {
 #[derive(Debug, Clone)]
 pub(super) struct NumericColumn {
     scale: Scale,
-    /// Subtracted from cells and thresholds.
+    /// The offset that is subtracted from values and thresholds to preserve their precision in f32.
     offset: f64,
-    /// The smallest input of each bin.
+    /// The smallest XGBoost input that falls into each bin.
     pub(super) thresholds: Vec<f32>,
     /// Whether the model reads a missing cell as 0 on its scale.
     pub(super) missing_is_zero: bool,
@@ -111,7 +111,7 @@ fn offset(feature: &FeatureSpec) -> Option<f64> {
     (loses_integers || has_few_floats).then_some(min)
 }
 
-/// The smallest input of each bin.
+/// Returns the smallest XGBoost input that falls into each bin.
 fn thresholds(scale: Scale, offset: f64, inputs: Inputs) -> Vec<f32> {
     let mut thresholds = vec![f32::MIN];
     let mut previous = f32::MIN;

@@ -62,6 +62,7 @@ pub fn file(
             learner["attributes"][name] = json!(warning);
         }
     }
+    // Write each object without its closing brace, followed by the key of the nested value.
     for (object, key) in &enclosing {
         file.extend(object.to_string().bytes());
         file.pop();
@@ -93,7 +94,7 @@ fn rounds(forest: &Forest<'_>) -> usize {
     forest.tree_count().max(1)
 }
 
-/// Appends the array of trees: for each tree of the forest, one for each output.
+/// Appends the JSON array of trees. XGBoost needs one tree per output for each tree of the forest.
 fn write_trees(
     forest: &Forest<'_>,
     data: &DataSpec,

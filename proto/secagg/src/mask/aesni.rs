@@ -32,6 +32,7 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
         // Reload the round keys for each batch. Otherwise the compiler would keep copies on the stack, which are never
         // wiped.
         let [whitening, rounds @ .., last] = &black_box(keys).0;
+        // The counter is big-endian, so its last byte is the word's highest, which `<< 56` addresses below.
         let counter = batch_index.wrapping_mul(8).swap_bytes().cast_signed();
         let base = _mm_xor_si128(_mm_set_epi64x(counter, 0), load(whitening));
         let mut state = [base; 8];

@@ -32,6 +32,7 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
         // Reload the round keys for each batch. Otherwise the compiler would keep copies on the stack, which are never
         // wiped.
         let [rounds @ .., before, last] = &black_box(keys).0;
+        // The counter is big-endian, so its last byte is the word's highest, which `<< 56` addresses below.
         let counter = number.wrapping_mul(8).swap_bytes();
         let mut state = [vdupq_n_u8(0); 8];
         for (block, state) in (0..).zip(&mut state) {
@@ -39,7 +40,7 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
             let low = vdup_n_u64(counter | block << 56);
             *state = vreinterpretq_u8_u64(vcombine_u64(vdup_n_u64(0), low));
         }
-        // The instruction adds its key before the S-box, not after the mixing.
+        // The `AESE` instruction adds the round key before the S-box, rather than after `MixColumns`.
         for round in rounds {
             let key = load(round);
             for state in &mut state {

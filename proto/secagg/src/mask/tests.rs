@@ -121,7 +121,7 @@ fn fastest_kernel_is_selected_and_unsupported_ones_fall_back() {
     }
 }
 
-/// Every kernel against the oracle, over the lanes that begin at byte `from`.
+/// Compares every kernel with the `ctr` crate, over `length` lanes that start at byte `from` of the stream.
 fn kernels_agree<L: Lane>(from: u128, length: usize) {
     let first = u64::try_from(from / L::BYTES as u128).unwrap();
     let mut expected = vec![L::default(); length];

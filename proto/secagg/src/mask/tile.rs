@@ -28,8 +28,8 @@ pub fn apply_all<L: Lane>(
     apply_all_with(kernel(), masks, first, lanes, workers);
 }
 
-/// [`apply_all`] through a given kernel, for tests and benches; one that this
-/// machine lacks is replaced as in [`super::apply_with`].
+/// Like [`apply_all`] with a given kernel (AES implementation), for tests and benchmarks. An unsupported kernel is
+/// replaced as in [`super::apply_with`].
 pub fn apply_all_with<L: Lane>(
     kernel: Kernel,
     masks: &[(MaskKey, Sign)],

@@ -21,6 +21,7 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
         // Reload the round keys for each batch. Otherwise the compiler would keep copies on the stack, which are never
         // wiped.
         let [whitening, rounds @ .., last] = &black_box(keys).0;
+        // The counter is big-endian, so its last byte is the word's highest, which `<< 56` addresses below.
         let counter = batch_index.wrapping_mul(16).swap_bytes().cast_signed();
         let base = _mm256_set_epi64x(counter, 0, counter, 0);
         let base = _mm256_xor_si256(base, broadcast_key(whitening));
@@ -54,7 +55,7 @@ fn add_or_subtract<L: Lane, const MINUS: bool>(lanes: __m256i, stream: __m256i) 
     }
 }
 
-/// A round key in both halves.
+/// Copies a round key into both 128-bit halves of a register.
 #[inline]
 #[target_feature(enable = "avx2")]
 fn broadcast_key(key: &[u8; 16]) -> __m256i {

@@ -20,6 +20,7 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
         // Reload the round keys for each group. Otherwise the compiler would keep copies on the stack, which are never
         // wiped.
         let [whitening, rounds @ .., last] = &black_box(keys).0;
+        // The counter is big-endian, so its last byte is the word's highest, which `<< 56` addresses below.
         let counter = group_index.wrapping_mul(BLOCKS as u64).swap_bytes().cast_signed();
         let base = _mm512_set_epi64(counter, 0, counter, 0, counter, 0, counter, 0);
         let base = _mm512_xor_si512(base, broadcast_key(whitening));
@@ -57,7 +58,7 @@ fn add_or_subtract<L: Lane, const MINUS: bool>(lanes: __m512i, stream: __m512i) 
     }
 }
 
-/// A round key in all four quarters.
+/// Copies a round key into all four 128-bit quarters of a register.
 #[inline]
 #[target_feature(enable = "avx512f")]
 fn broadcast_key(key: &[u8; 16]) -> __m512i {

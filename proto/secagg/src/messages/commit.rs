@@ -90,7 +90,7 @@ pub struct ShareParcel {
     /// The holder's slot (Shamir x-coordinate). It is determined by the graph, and is included so that a verifier
     /// without the graph can check the shares.
     pub slot: u8,
-    /// `H("edge tag", edge_uv)`, shortened; both ends publish the same.
+    /// The truncated commitment `H("edge tag", edge_uv)` to the pair's edge. Dealer and holder publish the same value.
     pub edge_tag: [u8; 16],
     /// Both shares, sealed for the holder: nonce, ciphertext, tag.
     pub sealed_shares: [u8; SEALED_SHARES],
@@ -283,7 +283,7 @@ impl Wire for ShareRelay {
 }
 
 /// A node's rejection of dealers whose shares failed to decrypt or did not match the published hashes. The node
-/// continues without those dealers, and no grant may include them.
+/// continues without those dealers, and its upload grant must not include them.
 ///
 /// A complaint cannot be proved, because the share key is symmetric. The aggregator separates the pair and reports both
 /// nodes as disputed.

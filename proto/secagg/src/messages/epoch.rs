@@ -208,7 +208,7 @@ pub struct EpochPeers {
     pub keys: Vec<(NodeIndex, PublicKeys)>,
 }
 
-/// The coin of the graph: hash over the roll and all nodes' coins.
+/// Returns the seed of the communication graph: a hash over the roll and all nodes' coins.
 #[must_use]
 pub fn joint_coin(roll: &Digest, coins: &[(NodeIndex, [u8; 32])]) -> Digest {
     let mut writer = Writer::new();

@@ -18,7 +18,8 @@ pub const MAX_EPOCHS: u32 = 16;
 /// the communication graph).
 pub const MAX_RESTARTS: u8 = 3;
 
-/// An epoch begins; every node of the roster answers with its hello.
+/// The start of a key epoch. Every node of the roster answers with a hello message, which carries its fresh public
+/// keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochStart {
     /// Context of the epoch's set-up: roster, epoch number, restart, excluded nodes.

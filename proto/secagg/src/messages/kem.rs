@@ -68,7 +68,7 @@ macro_rules! parcels {
         pub struct $name {
             /// Context of the epoch's set-up.
             pub context: Digest,
-            /// Transcript of the hellos the sender has seen.
+            /// The epoch transcript as the sender computed it: a hash of the members, their keys and the graph.
             pub transcript: Digest,
             /// One parcel per peer, in ascending order of the peer.
             pub parcels: Vec<KemParcel>,

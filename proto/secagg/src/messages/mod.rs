@@ -170,9 +170,10 @@ direction! {
     ServerMessage {
         /// An epoch begins.
         EpochStart,
-        /// The hellos of all nodes.
+        /// The hello messages of all nodes, which fix the epoch's membership.
         EpochHellos,
-        /// The coins of all nodes and the keys of the peers.
+        /// All nodes' random contributions (coins) to the communication graph, and the public keys of the receiver's
+        /// peers.
         EpochPeers,
         /// The encapsulations for one node.
         EpochKems,

@@ -119,8 +119,8 @@ pub(super) fn statement(kind: Kind, ctx: &Digest, body: &[u8]) -> Digest {
     hash("signature", &[&version, &[kind as u8], &ctx.0, &body.0])
 }
 
-/// Returns the statement by which a node confirms its context (QC1). It prevents the aggregator from running two
-/// contexts of one round against each other.
+/// Returns the statement by which a node confirms its context (QC1). It prevents the aggregator from running one
+/// attempt under two different contexts.
 #[must_use]
 pub fn quorum_statement(ctx: &Digest) -> Digest {
     statement(Kind::ContextQuorum, ctx, &[])

@@ -119,7 +119,8 @@ pub struct SurvivorQc {
     pub manifest: Digest,
     /// Signatures of the acknowledgements, ascending.
     pub signatures: Vec<(NodeIndex, Signature)>,
-    /// The tags of the signers for the receiver, ascending, its own left out.
+    /// The signers' tags for the receiving node, in ascending order of the signer. There is none from the receiver
+    /// itself.
     pub tags: Vec<AckTag>,
 }
 

@@ -12,7 +12,7 @@ use crate::ids::NodeSet;
 pub struct UploadGrant {
     /// The attempt's context hash.
     pub context: Digest,
-    /// P2, the nodes that are ready.
+    /// The nodes whose vectors are ready (P2 in `PROTOCOL.md`).
     pub granted: NodeSet,
     /// Signature of the aggregator.
     pub signature: Signature,

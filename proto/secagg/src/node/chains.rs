@@ -75,7 +75,7 @@ impl NodeEpoch {
         self.epoch
     }
 
-    /// Transcript of the epoch's hellos.
+    /// Returns the epoch transcript: a hash of the members, their keys and the graph.
     #[must_use]
     pub fn transcript(&self) -> Digest {
         self.transcript

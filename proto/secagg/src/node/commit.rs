@@ -111,7 +111,7 @@ impl Attempt {
         }
         check_view(&start.view, view)?;
         if view.vector_len == 0 {
-            return Err(Fault::misuse("a vector of no lanes"));
+            return Err(Fault::misuse("the vector length is 0"));
         }
         if start.context != self.ctx {
             return Err(Fault::incompatible(

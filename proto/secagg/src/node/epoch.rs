@@ -67,8 +67,8 @@ impl NodeEpochHello {
         Ok((Self { base, keys, coin, entry }, hello.into()))
     }
 
-    /// Checks the roll: signatures, own entry unchanged, no key twice, at least
-    /// `u_min` nodes. In the sparse graph the coin is opened now.
+    /// Validates the roll: all signatures verify, this node's entry is unchanged, no key occurs twice, and there are at
+    /// least `u_min` nodes. If the graph is sparse, also returns the message that reveals this node's coin.
     ///
     /// # Errors
     /// [`Fault::PeerMisbehaved`] naming whose entry is bad.

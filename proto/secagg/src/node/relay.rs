@@ -91,6 +91,7 @@ impl Committed {
     }
 }
 
+/// Verifies that the parcels are addressed to this node, one from each `expected` dealer in order.
 fn check_parcels(me: NodeIndex, expected: &NodeSet, parcels: &[ShareParcel]) -> Result<(), Fault> {
     if parcels.iter().any(|parcel| parcel.to != me) {
         return Err(Fault::aggregator("passed on shares that are for another node"));

@@ -109,7 +109,7 @@ fn mask_and_pack<W: Lane + Word>(
     })
 }
 
-/// A node whose masked vector is made; it waits for its turn to upload.
+/// A node that has masked its vector and waits for its turn to upload.
 pub(super) struct Masked {
     granted: NodeSet,
     frames: Arc<Vec<Bytes>>,

@@ -12,7 +12,7 @@ pub enum ParameterError {
         value: f64,
     },
     /// The roster size is outside the range that the graph supports.
-    #[error("a roster of {n} nodes; the {graph} graph serves {min} to {max}")]
+    #[error("the roster has {n} nodes, but the {graph} graph supports {min} to {max}")]
     RosterSize {
         /// The refused size.
         n: u16,

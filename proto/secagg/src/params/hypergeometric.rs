@@ -1,13 +1,10 @@
-//! Tails of the hypergeometric distribution, with the same outcome on every
-//! processor.
+//! Tail probabilities of the hypergeometric distribution, with identical results on every processor.
 //!
-//! Only `+ - * /` on `f64` in a fixed order (IEEE 754 rounds each of them in one
-//! way) and no function of libm, so that all parties solve the same numbers.
-//! Weights are relative to one near the peak, so nothing overflows, and what
-//! underflows is below `2^-1000` of the whole. All summands are positive; with
-//! at most `2^8` of them, each a product of at most `2^8` ratios, and two
-//! roundings a ratio, the relative error is below `2^-40`. [`ROUNDING_MARGIN`] is a
-//! thousand times that and lies on the safe side.
+//! The code uses only `+ - * /` on `f64` in a fixed order, which IEEE 754 rounds deterministically, and no libm
+//! function, so all parties derive the same thresholds. Weights are relative to the weight at the mode, so none
+//! overflows, and a weight that underflows is below `2^-1000` of the total. All summands are positive. There are at
+//! most `2^8` of them, each a product of at most `2^8` ratios with two roundings per ratio, so the relative error is
+//! below `2^-40`. [`ROUNDING_MARGIN`] is a thousand times larger and is applied in the conservative direction.
 
 /// Relative margin by which a computed tail must stay below its bound.
 const ROUNDING_MARGIN: f64 = 1.0 / (1u64 << 30) as f64;

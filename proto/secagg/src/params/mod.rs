@@ -17,10 +17,9 @@ pub const MAX_COMPLETE_GRAPH: u16 = 128;
 /// tested for this limit.
 pub const MAX_ROSTER: u16 = 2000;
 
-/// Thresholds of a job, over its roster and not over the cohort of a round.
+/// The thresholds of a job. They refer to its whole roster, not to the cohort of one round.
 ///
-/// Fields are public so that they can be written down and compared;
-/// [`crate::Roster::new`] refuses values that do not protect the nodes.
+/// The fields are public so that callers can store and compare them. [`crate::Roster::new`] rejects insecure values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Thresholds {
     /// N, nodes on the roster.
@@ -262,12 +261,13 @@ fn require_at_least(
     Ok(())
 }
 
+/// Returns the smallest size at which any two quorums overlap in more than `corrupt` nodes.
 fn quorum_size(n: u16, corrupt: u16) -> u16 {
     n.saturating_add(corrupt) / 2 + 1
 }
 
-/// `ceil(fraction * n)`, where a product that is a whole number but for float
-/// noise (`0.2 * 10 = 2.0000000000000004`) counts as that whole number.
+/// Returns `ceil(fraction * n)`. A product that exceeds an integer only by floating-point rounding error counts as that
+/// integer.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 fn ceil_of_product(fraction: f64, n: u16) -> u16 {
     const ROUNDING_TOLERANCE: f64 = 1e-9;

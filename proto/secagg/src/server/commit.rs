@@ -120,7 +120,7 @@ impl Phase for Committing {
     }
 }
 
-/// The pairs whose two ends publish different tags of their edge.
+/// Returns the pairs of peers that published different tags for their pairwise mask secret.
 fn contradictions(commits: &Commits) -> Vec<(NodeIndex, NodeIndex)> {
     let mut disputes = Vec::new();
     for (one, commit) in commits {

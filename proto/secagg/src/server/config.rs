@@ -42,14 +42,14 @@ impl ServerConfig {
         Ok(Self { roster, identity, threads, uploads, scratch, spare, min_survivors })
     }
 
-    /// The configuration for an attempt that is aborted once fewer than `survivors` nodes are left: the counterpart of
-    /// [`NodeConfig::with_min_survivors`](crate::NodeConfig::with_min_survivors).
+    /// Returns the configuration for an attempt that is aborted once fewer than `survivors` nodes are left: the
+    /// counterpart of [`NodeConfig::with_min_survivors`](crate::NodeConfig::with_min_survivors).
     #[must_use]
     pub fn with_min_survivors(self, survivors: u16) -> Self {
         Self { min_survivors: survivors.max(self.roster.thresholds.u_min), ..self }
     }
 
-    /// The same configuration, working on `threads` threads.
+    /// Sets the number of worker threads.
     #[must_use]
     pub fn with_threads(self, threads: NonZeroUsize) -> Self {
         Self { threads, ..self }
@@ -84,8 +84,8 @@ pub struct EpochFacts {
 }
 
 impl EpochFacts {
-    /// The part of a cohort that can be invited: members of the epoch, each with enough
-    /// holders of its shares among the others.
+    /// Returns the nodes of `cohort` whose masks could be removed from a sum: the members of the key epoch that have
+    /// enough holders of their secret shares within the returned set.
     #[must_use]
     pub fn openable(&self, roster: &Roster, cohort: &NodeSet) -> NodeSet {
         let graph = Graph::new(&roster.thresholds, &self.coin);

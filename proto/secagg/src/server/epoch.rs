@@ -121,8 +121,8 @@ impl ServerEpoch {
         Ok(out)
     }
 
-    /// Goes on without the nodes that have not answered, or aborts if fewer than
-    /// `u_min` have.
+    /// Signals the deadline. Setup continues without the nodes that have not responded, or aborts if fewer than `u_min`
+    /// remain.
     pub fn deadline(&mut self) -> Vec<ServerOutput> {
         let mut out = Vec::new();
         self.close(&mut out);
@@ -236,7 +236,7 @@ impl ServerEpoch {
             return Err(Fault::Stale { who: Party::Node(from), what });
         };
         if reveal.roll != roll.digest {
-            return refuse("opened its coin for another roll");
+            return refuse("revealed its graph randomness for a different member list");
         }
         if coin_commitment(&context, from, &reveal.coin) != hello.entry.coin {
             return refuse("sent a coin that does not open its commitment");
@@ -245,6 +245,7 @@ impl ServerEpoch {
         Ok(())
     }
 
+    /// Validates and records a node's key encapsulations, one for each of its peers.
     fn on_kem(&mut self, from: NodeIndex, kem: EpochKem) -> Result<(), Fault> {
         let refuse = |what: &str| Err(Fault::node(from, what));
         let (facts, graph, kems) = match &mut self.stage {
@@ -285,12 +286,13 @@ impl ServerEpoch {
         Ok(())
     }
 
+    /// Validates and records a node's confirmation that it has derived its pairwise keys.
     fn on_done(&mut self, from: NodeIndex, done: EpochDone) -> Result<(), Fault> {
         let refuse = |what: &str| Err(Fault::node(from, what));
         let (facts, graph, recipients, dones) = match &mut self.stage {
             Stage::Dones { facts, graph, recipients, dones } => (facts, graph, recipients, dones),
             Stage::Complete(_) | Stage::Aborted => return Ok(()),
-            _ => return refuse("confirmed keys that it cannot have"),
+            _ => return refuse("confirmed its keys before the key exchange finished"),
         };
         if !recipients.contains(from) {
             let what = "it is not in the epoch".to_owned();
@@ -439,7 +441,7 @@ impl ServerEpoch {
     }
 
     /// Completes the epoch. A failed key confirmation cannot be attributed to either node of the pair, so the dispute
-    /// resolution in the `separate` module decides which nodes to exclude.
+    /// resolution in the `disputes` module decides which nodes to exclude.
     fn close_dones(
         &self,
         facts: EpochFacts,
@@ -458,7 +460,7 @@ impl ServerEpoch {
             resolve_disputes(pairs, &responders, self.config.roster.thresholds.corrupt)
         {
             members.remove(node);
-            let why = format!("its key confirmation and that of node {against} do not fit");
+            let why = format!("its key confirmation and that of node {against} do not match");
             out.push(ServerOutput::Evicted { node, why, evidence: None });
         }
         if self.abort_if_too_few(&members, out) {
@@ -468,6 +470,7 @@ impl ServerEpoch {
         Stage::Complete(EpochFacts { members, ..facts })
     }
 
+    /// Notifies the `late` nodes that the epoch continues without them.
     fn leave_out(&self, late: &NodeSet, out: &mut Vec<ServerOutput>) {
         if !late.is_empty() {
             let abort = self.abort(AbortReason::NotIncluded, 0, 0);

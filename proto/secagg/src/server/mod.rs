@@ -55,7 +55,7 @@ impl ServerRound {
         let min_survivors = usize::from(config.min_survivors);
         if !cohort.is_subset(&epoch.members) || cohort.len() < min_survivors {
             return Err(Fault::misuse(format!(
-                "a cohort of {} nodes; at least {min_survivors} members of the epoch are needed",
+                "the cohort has {} nodes, but needs at least {min_survivors}, all members of the key epoch",
                 cohort.len()
             )));
         }
@@ -66,7 +66,7 @@ impl ServerRound {
             ));
         }
         if view.vector_len == 0 {
-            return Err(Fault::misuse("a vector of no lanes"));
+            return Err(Fault::misuse("the vector has no elements"));
         }
         let ctx = context(roster, &epoch.transcript, &view, &cohort);
         let shape = view.shape();
@@ -95,11 +95,10 @@ impl ServerRound {
         Ok((Self { core, stage }, out))
     }
 
-    /// Takes a message of a node.
+    /// Handles a message from a node.
     ///
-    /// A node that breaks the protocol is evicted ([`ServerOutput::Evicted`]) and
-    /// the round goes on. A repetition of a message and a message of a phase that
-    /// is over are ignored.
+    /// A node that violates the protocol is evicted ([`ServerOutput::Evicted`]) and the round continues. Duplicates and
+    /// messages of a finished phase are ignored.
     ///
     /// # Errors
     /// [`Fault::Stale`] for a message of another context or of a node that is not

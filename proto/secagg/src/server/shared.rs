@@ -118,6 +118,7 @@ pub(super) struct AttemptState {
     pub(super) ctx: Digest,
     pub(super) cohort: NodeSet,
     pub(super) shape: Shape,
+    /// The nodes of the cohort that have not dropped out or been excluded.
     pub(super) present: NodeSet,
     pub(super) evicted: NodeSet,
     /// The encoded messages accepted so far, for detecting and proving equivocation.

@@ -235,6 +235,7 @@ impl Unmasking {
             .ok_or_else(|| Fault::misuse(format!("node {node} has no commit")))
     }
 
+    /// Blames `owner` for inconsistent shares, with its commit and the holders' shares as evidence.
     fn bad_dealing(
         &self,
         owner: NodeIndex,
@@ -265,6 +266,7 @@ impl Unmasking {
     }
 }
 
+/// The selected holders of a seed's shares, and the interpolation that reconstructs the seed from them.
 type Opening = (Vec<NodeIndex>, Interpolation);
 type Masks = Result<Vec<(MaskKey, Sign)>, UnmaskError>;
 

@@ -52,10 +52,10 @@ impl Blob {
         if into.is_empty() { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
     }
 
-    /// All bytes at once.
+    /// Copies all bytes into one vector.
     ///
     /// # Errors
-    /// From a medium.
+    /// A spool's storage cannot be read or is corrupted.
     pub fn to_vec(&self) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; self.size()];
         self.read(0, &mut bytes)?;

@@ -114,8 +114,8 @@ impl Accumulator {
         self.add(index, &packing::pack(self.shape.bits, &words));
     }
 
-    /// The sum with these masks applied, and its root. A chunk is unpacked, unmasked, packed into its place and
-    /// hashed while it is in the cache.
+    /// Applies `masks` and returns the unmasked sum with its root hash. Each chunk is unpacked, unmasked, repacked in
+    /// place and hashed while it is in the CPU cache.
     pub(crate) fn unmask(
         mut self,
         ctx: &Digest,
@@ -177,7 +177,7 @@ fn stride(shape: Shape) -> usize {
     CHUNK_HEAD + shape.bits.packed_bytes(CHUNK_LANES)
 }
 
-/// Where the packed lanes of a chunk lie among the frames.
+/// Returns the byte range of a chunk's packed elements within the frame buffer.
 fn packed_range(shape: Shape, index: usize) -> Range<usize> {
     let start = index * stride(shape) + CHUNK_HEAD;
     start..start + shape.bits.packed_bytes(chunk_range(shape.length, index).len())

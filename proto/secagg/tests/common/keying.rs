@@ -84,7 +84,7 @@ impl Setup {
         roll.unwrap()
     }
 
-    /// Shows a node the roll.
+    /// Delivers the list of all hellos to one node.
     pub fn deliver_hellos(
         &mut self,
         node: u16,

@@ -14,6 +14,7 @@ use super::{Outcome, Script, plain_sum, run};
 pub const CHEATER: NodeIndex = NodeIndex(2);
 pub const VECTOR_LEN: usize = CHUNK_LANES + 4;
 
+/// A round's outcome, and the nodes' input vectors.
 pub type Round = (Outcome, Vec<Vec<u32>>);
 
 /// Returns a set of the listed nodes, over a roster of six.

@@ -251,7 +251,7 @@ type NodeHook<'a> = Box<dyn FnMut(NodeIndex, NodeMessage) -> Vec<NodeMessage> + 
 /// The faults to inject into a round.
 #[derive(Default)]
 pub struct Script<'a> {
-    /// The node dies instead of sending its first message of this kind.
+    /// Each listed node crashes instead of sending its first message of the given kind.
     pub dies_before: BTreeMap<NodeIndex, Kind>,
     /// Dropouts are not reported, so the phase runs into its deadline.
     pub silently: bool,
@@ -424,7 +424,7 @@ impl RoundSimulation<'_, '_> {
         self.handle_node_outputs(node, Some(result));
     }
 
-    /// Whether a node's attempt has ended, so that its program asks nothing more of it.
+    /// Returns whether a node's attempt has ended, after which its state machine is no longer called.
     fn is_over(&self, node: NodeIndex) -> bool {
         let round = self.nodes.get(&node);
         round
@@ -558,7 +558,7 @@ pub fn lanes(bits: LaneBits, words: &[u32]) -> Lanes {
     }
 }
 
-/// The "model" of the tests: the hash of the sum.
+/// Returns the hash of the sum, which the tests use as the hash of the model state.
 pub fn state_of(sum: &[u32]) -> Digest {
     let bytes: Vec<u8> = sum.iter().flat_map(|lane| lane.to_le_bytes()).collect();
     hash("test state", &[&bytes])

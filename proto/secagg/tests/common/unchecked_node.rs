@@ -26,7 +26,7 @@ impl UncheckedNode {
         (round, attempt): (u32, u16),
         relay: &ShareRelay,
     ) -> Self {
-        assert_eq!(stored.last_spent(), None, "chains at step zero");
+        assert_eq!(stored.last_spent(), None, "the stored key ratchet must not have advanced");
         // The stored epoch ends with the chain keys, 32 bytes each, in peer order.
         let bytes = stored.to_secret_bytes();
         let peers: Vec<NodeIndex> = stored.keyed_peers().iter().collect();

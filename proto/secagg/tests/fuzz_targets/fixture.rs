@@ -19,7 +19,7 @@ use tributary_secagg::{
 /// Attempts per round.
 pub const MAX_ATTEMPTS: u16 = 4;
 
-/// Nodes; one may be missing.
+/// Number of nodes, of which one may drop out.
 const NODES: u16 = 4;
 
 pub struct Fixture {

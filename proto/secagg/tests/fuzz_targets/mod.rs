@@ -52,6 +52,7 @@ pub fn corpus(name: &str) -> Vec<Vec<u8>> {
 
 /// Returns mutation scripts, with one mutation of each kind at each position.
 fn machine_corpus() -> Vec<Vec<u8>> {
+    // Mode 0 selects a round and mode 3 epoch setup. `MutationScript::frames` documents the opcodes.
     let opcodes = [0u8, 1, 3, 4, 5, 6, 0x81, 0x86, 0x99];
     let mut programs = vec![vec![0]];
     for mode in [0, 3] {

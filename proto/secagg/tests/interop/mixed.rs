@@ -1,4 +1,4 @@
-//! A roster of nodes of both implementations, its epoch and its rounds.
+//! A cluster of Rust and Python nodes, with helpers that run its key epoch setup and its rounds.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -35,12 +35,12 @@ pub struct Script<'a> {
     pub interrupted_upload: Option<NodeIndex>,
 }
 
-/// A roster of nodes of both kinds.
+/// A cluster of Rust and Python nodes.
 pub struct MixedCluster {
     pub roster: Arc<Roster>,
     pub aggregator: Arc<Identity>,
     pub server: ServerConfig,
-    players: Vec<TestNode>,
+    nodes: Vec<TestNode>,
     pub plan: Plan,
     pub facts: Option<EpochFacts>,
     pub dropouts: NodeSet,
@@ -62,7 +62,7 @@ impl MixedCluster {
         let server = ServerConfig::new(roster.clone(), aggregator.clone()).unwrap();
         let gone = NodeSet::new(thresholds.n);
         let plan = plan.clone();
-        Self { roster, aggregator, server, players, plan, facts: None, dropouts: gone }
+        Self { roster, aggregator, server, nodes: players, plan, facts: None, dropouts: gone }
     }
 
     /// Delivers a message to a node and returns its replies. The script may make the node drop out before, while or
@@ -93,7 +93,7 @@ impl MixedCluster {
             }
             let limits = Limits::for_members(self.roster.size());
             let frame = message.encode();
-            let frames = match &mut self.players[usize::from(node.0)] {
+            let frames = match &mut self.nodes[usize::from(node.0)] {
                 TestNode::Python(python) => python.handle_frame(&frame),
                 TestNode::Rust(rust_node) => {
                     rust_node.handle_message(ServerMessage::decode(&frame, &limits).unwrap())
@@ -207,6 +207,6 @@ impl MixedCluster {
             TestNode::Rust(rust_node) => rust_node.notes,
             TestNode::Python(python) => python.end(),
         };
-        self.players.into_iter().map(notes).collect()
+        self.nodes.into_iter().map(notes).collect()
     }
 }

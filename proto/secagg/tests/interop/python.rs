@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::OnceLock;
 
-/// The folder of the second implementation.
+/// Returns the folder of the Python implementation.
 pub fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/interop")
 }
@@ -91,6 +91,7 @@ impl Python {
         Self { child, input, output }
     }
 
+    /// Sends a length-prefixed frame and returns the replies, which end with a zero length.
     pub fn handle_frame(&mut self, frame: &[u8]) -> Vec<Vec<u8>> {
         self.input.write_all(&(frame.len() as u32).to_le_bytes()).unwrap();
         self.input.write_all(frame).unwrap();

@@ -228,7 +228,7 @@ fn nothing_that_holds_a_secret_prints_it() {
     for (value, forms) in values {
         assert_no_secret_printed(&format!("{value:?} {value:#?}"), &[forms]);
     }
-    // The control: bytes that are printed are seen.
+    // Positive control: the check detects a secret that is printed.
     let printed = std::panic::catch_unwind(|| {
         assert_no_secret_printed(&format!("{share:?}"), &[printed_forms(&share)])
     });

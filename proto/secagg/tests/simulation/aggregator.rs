@@ -139,7 +139,7 @@ impl World {
             _ => {
                 self.aggregator.waits += 1;
                 let incarnation = self.aggregator.incarnation;
-                self.schedule(60, Event::Next { incarnation });
+                self.schedule(60, Event::NextActivity { incarnation });
             }
         }
     }
@@ -264,7 +264,7 @@ impl World {
             self.schedule(wait, Event::Join(NodeIndex(node)));
         }
         let incarnation = self.aggregator.incarnation;
-        self.schedule(25, Event::Next { incarnation });
+        self.schedule(25, Event::NextActivity { incarnation });
     }
 
     /// Starts the timeout of a phase.

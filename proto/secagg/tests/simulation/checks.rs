@@ -9,7 +9,7 @@ use tributary_secagg::{
 
 use crate::common::{lanes, words};
 
-/// (round, attempt).
+/// A round number and an attempt number.
 pub type RoundAttempt = (u32, u16);
 
 /// The history against which the invariants are checked.
@@ -20,7 +20,7 @@ pub struct Checks {
     /// Which attempt a context belongs to.
     attempts: BTreeMap<Digest, RoundAttempt>,
     /// The context of a node's attempt.
-    opened: BTreeMap<(NodeIndex, RoundAttempt), Digest>,
+    context_by_attempt: BTreeMap<(NodeIndex, RoundAttempt), Digest>,
     /// The first version of each message that a node may send only once per context.
     sent_once: BTreeMap<(NodeIndex, Digest, String), Digest>,
     /// The nodes that uploaded in each attempt.
@@ -59,7 +59,7 @@ impl Checks {
     }
 
     /// Checks a sum that was unmasked at a node, or at the aggregator (`None`).
-    pub fn opened(
+    pub fn check_unmasked_sum(
         &mut self,
         at: Option<NodeIndex>,
         ctx: Digest,
@@ -111,7 +111,7 @@ impl Checks {
                     return self
                         .require(false, || format!("node {node} committed to an unknown context"));
                 };
-                let known = *self.opened.entry((node, at)).or_insert(ctx);
+                let known = *self.context_by_attempt.entry((node, at)).or_insert(ctx);
                 self.require(known == ctx, || format!("node {node} opens two contexts for {at:?}"));
             }
             NodeMessage::MaskedChunk(_) | NodeMessage::MaskedDone(_) => {

@@ -68,7 +68,7 @@ impl CertifiedProgress {
     }
 }
 
-/// An attempt that is open, with the sum once it is there.
+/// An attempt in progress at a node, with the sum once the node has received it.
 pub struct OpenAttempt {
     pub machine: NodeRound,
     pub at: RoundAttempt,
@@ -88,7 +88,7 @@ pub struct NodeHost {
     pub outbox: Vec<Vec<u8>>,
     pub rng: ChaCha20Rng,
     pub keying: Option<EpochSetupState>,
-    /// The set-up that `keying` belongs to.
+    /// The context hash of the epoch setup in `keying`.
     pub keying_context: Digest,
     pub epoch: Option<NodeEpoch>,
     pub open: Option<OpenAttempt>,
@@ -231,7 +231,7 @@ impl World {
                     let Some(open) = &mut self.host(node).open else { continue };
                     open.sum = Some(sum.clone());
                     let ctx = open.machine.ctx();
-                    self.checks.opened(Some(node), ctx, bits, &sum, &survivors);
+                    self.checks.check_unmasked_sum(Some(node), ctx, bits, &sum, &survivors);
                     self.schedule_work(node, Work::State);
                 }
                 NodeOutput::Aborted(abort) => {

@@ -30,11 +30,11 @@ impl World {
                     let sum = sum.unpack();
                     let Activity::Attempt(machine, _) = &self.aggregator.activity else { return };
                     let (ctx, bits) = (machine.ctx(), self.plan.bits);
-                    self.checks.opened(None, ctx, bits, &sum, &survivors);
+                    self.checks.check_unmasked_sum(None, ctx, bits, &sum, &survivors);
                     self.aggregator.pending_state =
                         Some(self.aggregator.disk.results.next_state(&sum));
                     let wait = random_between(&mut self.rng, 1, self.plan.faults.work);
-                    self.schedule(wait, Event::State { incarnation });
+                    self.schedule(wait, Event::StateComputed { incarnation });
                 }
                 ServerOutput::Certified(certificate) => self.certify(&certificate),
                 ServerOutput::Aborted(abort) => {
@@ -67,12 +67,12 @@ impl World {
                     if self.store_at_aggregator(Step::Facts, |disk| {
                         (disk.facts, disk.epoch_round) = (Some(facts), round);
                     }) {
-                        self.schedule(5, Event::Next { incarnation });
+                        self.schedule(5, Event::NextActivity { incarnation });
                     }
                 } else if machine.waiting_for().is_empty() {
                     // Aborted: neither complete nor waiting for anybody.
                     self.aggregator.activity = Activity::Idle;
-                    self.schedule(60, Event::Next { incarnation });
+                    self.schedule(60, Event::NextActivity { incarnation });
                 } else if sent {
                     self.start_phase_timer();
                 }
@@ -86,7 +86,7 @@ impl World {
                 self.log_event(format_args!("aggregator is {phase}"));
                 if matches!(phase, ServerPhase::Certified | ServerPhase::Aborted) {
                     let wait = random_between(&mut self.rng, 1, 40);
-                    self.schedule(wait, Event::Next { incarnation });
+                    self.schedule(wait, Event::NextActivity { incarnation });
                 } else {
                     self.start_phase_timer();
                 }
@@ -176,7 +176,7 @@ impl World {
         }
     }
 
-    /// Sends, and keeps a copy for a resend.
+    /// Sends a frame to a node, and keeps a copy to resend after a reconnect.
     pub fn send_stored(&mut self, node: NodeIndex, payload: Payload) {
         let Some(session) = self.aggregator.session else { return };
         let outbox = &mut self.aggregator.outbox[usize::from(node.0)];

@@ -5,7 +5,7 @@ use rand_chacha::rand_core::{RngCore as _, SeedableRng as _};
 use tributary_secagg::messages::Kind;
 use tributary_secagg::{CHUNK_LANES, LaneBits, NodeIndex, Thresholds};
 
-/// A number out of `from..=to`.
+/// Returns a random integer in `from..=to`.
 pub fn random_between(rng: &mut ChaCha20Rng, from: u64, to: u64) -> u64 {
     from + rng.next_u64() % (to - from + 1)
 }
@@ -25,7 +25,7 @@ pub enum CrashTarget {
 /// A point at which state is persisted before a message is sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// Before this message.
+    /// The write that precedes sending a message of this kind.
     Message(Kind),
     /// The privacy budget charge, before the upload.
     Charge,
@@ -56,7 +56,7 @@ pub enum Driver {
     RestoresOldBackup,
 }
 
-/// Fault rates and timings. Probabilities are in parts per ten thousand.
+/// Fault rates and timings. Probabilities are in parts per ten thousand, and durations in ticks of simulated time.
 #[derive(Debug, Clone)]
 pub struct Faults {
     /// Longest delay of a frame.
@@ -187,7 +187,7 @@ fn random_complete_thresholds(rng: &mut ChaCha20Rng) -> Thresholds {
     }
 }
 
-/// A sparse graph smaller than any that the solver gives out.
+/// Returns thresholds for a sparse graph of 20 nodes, which is smaller than production jobs use.
 pub fn sparse_thresholds() -> Thresholds {
     let thresholds =
         Thresholds { n: 20, corrupt: 0, quorum: 11, shamir_t: 8, u_min: 15, degree: 12 };

@@ -54,10 +54,10 @@ pub enum Event {
     Join(NodeIndex),
     Heal(NodeIndex),
     Restart(CrashTarget),
-    GiveUp { node: NodeIndex, connection: u32, incarnation: u32 },
+    ReconnectTimeout { node: NodeIndex, connection: u32, incarnation: u32 },
     Deadline { incarnation: u32, timer: u32, widen: bool },
-    State { incarnation: u32 },
-    Next { incarnation: u32 },
+    StateComputed { incarnation: u32 },
+    NextActivity { incarnation: u32 },
 }
 
 /// One node's connection. `to_node` and `to_aggregator` are the latest scheduled arrival times, which keep frames in
@@ -134,7 +134,7 @@ impl World {
         }
         let incarnation = world.aggregator.incarnation;
         let wait = world.plan.faults.delay + 1;
-        world.schedule(wait, Event::Next { incarnation });
+        world.schedule(wait, Event::NextActivity { incarnation });
         world
     }
 
@@ -164,7 +164,7 @@ impl World {
         self.trace.push(format!("{:>6} {line}", self.now));
     }
 
-    /// Whether `who` crashes here.
+    /// Decides whether `who` crashes at this step, by script or at random, and records the crash.
     pub fn crashes_here(&mut self, who: CrashTarget, step: Step, when: CrashTiming) -> bool {
         let crash_rate = match who {
             CrashTarget::Node(_) => self.plan.faults.crash,
@@ -204,7 +204,7 @@ impl World {
             }
             Event::Restart(CrashTarget::Node(node)) => self.restart_node(node),
             Event::Restart(CrashTarget::Aggregator) => self.restart_aggregator(),
-            Event::GiveUp { node, connection, incarnation } => {
+            Event::ReconnectTimeout { node, connection, incarnation } => {
                 let link = &self.links[usize::from(node.0)];
                 if !link.connected
                     && link.connection == connection
@@ -218,12 +218,12 @@ impl World {
                     self.deadline(widen);
                 }
             }
-            Event::State { incarnation } => {
+            Event::StateComputed { incarnation } => {
                 if self.aggregator.incarnation == incarnation {
                     self.provide_state();
                 }
             }
-            Event::Next { incarnation } => {
+            Event::NextActivity { incarnation } => {
                 if self.aggregator.incarnation == incarnation {
                     self.schedule_next_activity();
                 }
@@ -251,7 +251,7 @@ impl World {
         false
     }
 
-    /// A connection breaks, and heals unless it is permanent.
+    /// Breaks a node's connection, and schedules its repair unless the break is permanent.
     fn cut(&mut self, node: NodeIndex) {
         self.links[usize::from(node.0)].cut = true;
         self.disconnect(node);
@@ -272,7 +272,7 @@ impl World {
         let (connection, incarnation) = (link.connection, self.aggregator.incarnation);
         self.log_event(format_args!("link {node} breaks"));
         let reconnect_timeout = self.plan.faults.reconnect_timeout;
-        self.schedule(reconnect_timeout, Event::GiveUp { node, connection, incarnation });
+        self.schedule(reconnect_timeout, Event::ReconnectTimeout { node, connection, incarnation });
     }
 
     /// Connects a node, which reports its progress.
@@ -289,6 +289,7 @@ impl World {
         self.resend_frames(node);
     }
 
+    /// Draws the number of already received frames that a resend repeats.
     fn overlap(&mut self) -> u32 {
         random_between(&mut self.rng, 0, self.plan.faults.overlap) as u32
     }

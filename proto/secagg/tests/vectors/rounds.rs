@@ -126,7 +126,7 @@ impl TestNode {
     }
 }
 
-/// The "model" of the tests: a hash of the sum, 4 bytes a lane.
+/// Returns the hash of the sum (4 bytes per element), which serves as the hash of the model state.
 fn state_of(sum: &Lanes) -> Digest {
     let bytes: Vec<u8> = match sum {
         Lanes::Narrow(words) => {
@@ -143,7 +143,7 @@ fn run_case(case: &Case) -> RoundTranscript {
     let graph = tributary_secagg::Graph::new(&case.thresholds, &case.coin);
     let view = view(case.bits, case.length);
     let bits = LaneBits::new(case.bits).unwrap();
-    let player = |node: u16| {
+    let test_node = |node: u16| {
         let peers = graph.peers(NodeIndex(node));
         let bytes = encode_fresh_epoch(&roster, node, &case.coin, &peers);
         let mut vector = lanes(bits, usize::from(node) + case.length as usize).reduced(bits);
@@ -160,8 +160,8 @@ fn run_case(case: &Case) -> RoundTranscript {
             round: None,
         }
     };
-    let mut players: Vec<TestNode> = (0..n).map(player).collect();
-    let vectors = list(players.iter().map(|player| words(&player.vector)));
+    let mut test_nodes: Vec<TestNode> = (0..n).map(test_node).collect();
+    let vectors = list(test_nodes.iter().map(|test_node| words(&test_node.vector)));
     let server = ServerConfig::new(shared, Arc::new(identity(u16::MAX))).unwrap();
     let cohort = NodeSet::full(n);
     let transcript = digest("transcript");
@@ -170,7 +170,7 @@ fn run_case(case: &Case) -> RoundTranscript {
         ServerRound::open(&server, &facts, view.clone(), cohort.clone()).unwrap();
     let lost = (NodeIndex(case.lost.0), case.lost.1);
     let (mut sent, mut received) = (BTreeMap::new(), BTreeMap::new());
-    let (mut frames, mut gone, mut result) = (Vec::new(), false, None);
+    let (mut frames, mut has_dropped_out, mut result) = (Vec::new(), false, None);
     let mut queue: VecDeque<ServerOutput> = out.into();
     while let Some(output) = queue.pop_front() {
         let (to, message) = match output {
@@ -186,15 +186,15 @@ fn run_case(case: &Case) -> RoundTranscript {
             other => panic!("{other:?}"),
         };
         for node in to.iter() {
-            if gone && node == lost.0 {
+            if has_dropped_out && node == lost.0 {
                 continue;
             }
-            let answers = players[usize::from(node.0)].handle_message(message.clone(), &view);
+            let answers = test_nodes[usize::from(node.0)].handle_message(message.clone(), &view);
             frames.push(frame("to", node, &message.encode()));
             received.insert((node, message.kind()), message.clone());
             for answer in answers {
                 if (node, answer.kind()) == lost {
-                    gone = true;
+                    has_dropped_out = true;
                     queue.extend(machine.drop_node(node));
                     break;
                 }
@@ -205,7 +205,8 @@ fn run_case(case: &Case) -> RoundTranscript {
         }
     }
     let (sum, survivors) = result.expect("a result");
-    let stored = players.iter().map(|player| hex_json(player.epoch.to_secret_bytes().as_slice()));
+    let stored =
+        test_nodes.iter().map(|test_node| hex_json(test_node.epoch.to_secret_bytes().as_slice()));
     let entry = object([
         ("thresholds", thresholds_json(&case.thresholds)),
         ("coin", text(case.coin)),

@@ -214,7 +214,7 @@ mod tests {
     #[tokio::test]
     async fn short_silence_limit_applies_only_with_heartbeats() {
         let liveness = Liveness::default();
-        let (mut monitored, _theirs) = monitored_pair(&liveness);
+        let (mut monitored, _peer) = monitored_pair(&liveness);
         assert!(tokio::time::timeout(2 * LIMIT, monitored.read_u8()).await.is_err());
         assert_eq!(liveness.silent_destination(), None);
         liveness.set_pulse(true);

@@ -28,7 +28,7 @@ use crate::pki::identity::TrustDomain;
 use crate::pki::tls;
 use crate::pki::verify::Roots;
 
-/// HTTP/2 flow-control windows: the aggregator may have this much in flight to us.
+/// Size of the HTTP/2 flow-control windows, which bound the data in flight from the aggregator to this client.
 const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 
 /// Largest HTTP/2 frame that the aggregator may send. It is large so that an aggregated vector needs few frames.

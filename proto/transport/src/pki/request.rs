@@ -25,12 +25,12 @@ impl CertificateRequest {
     /// # Errors
     /// [`CaError::Generator`] if the cryptographic library fails.
     pub fn generate() -> Result<Self, CaError> {
-        let generator_error = |e: rcgen::Error| CaError::Generator(e.to_string());
-        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(generator_error)?;
+        let to_ca_error = |e: rcgen::Error| CaError::Generator(e.to_string());
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(to_ca_error)?;
         let key = Zeroizing::new(key);
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
-        let request = params.serialize_request(&*key).map_err(generator_error)?;
+        let request = params.serialize_request(&*key).map_err(to_ca_error)?;
         Ok(Self {
             key_pem: Zeroizing::new(key.serialize_pem()),
             request_der: request.der().to_vec(),

@@ -14,8 +14,8 @@ use tributary_wire::{AgencyName, Member};
 
 use crate::pki::certificate::{self, CertificateFault, Fingerprint};
 
-/// How far `not_before` of an issued certificate lies in the past, so that a peer whose clock is a
-/// little slow accepts it.
+/// The period by which an issued certificate's `not_before` is backdated, to tolerate a peer whose clock is slightly
+/// behind.
 pub const BACKDATE: Duration = Duration::from_secs(300);
 
 /// A snapshot of all revocations.
@@ -25,8 +25,7 @@ pub struct RevocationSet {
     pub members: BTreeSet<Member>,
     /// Keys (SHA-256 over SubjectPublicKeyInfo) whose certificates are refused.
     pub keys: BTreeSet<[u8; 32]>,
-    /// When each member enrolled last: certificates of the federation's own authority that are older
-    /// are superseded.
+    /// The time of each member's latest enrolment. Certificates that the federation's CA issued earlier are rejected.
     pub enrolled: BTreeMap<Member, SystemTime>,
     /// The time of each user's latest certificate revocation. The revoked certificate may have been used to open a
     /// session that needs no certificate, such as a portal session, which must end too.
@@ -67,12 +66,12 @@ impl RevocationSet {
             return Some("is revoked");
         }
         if self.keys.contains(&certificate.key.0) {
-            return Some("shows a certificate that is revoked");
+            return Some("presents a certificate that is revoked");
         }
         let issued = certificate.not_before.checked_add(BACKDATE)?;
         let enrolled = self.enrolled.get(member)?;
         (!certificate.foreign && issued < *enrolled)
-            .then_some("shows a certificate from before its latest enrolment")
+            .then_some("presents a certificate from before its latest enrolment")
     }
 }
 

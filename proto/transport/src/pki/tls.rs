@@ -20,9 +20,10 @@ use crate::pki::verify::{AggregatorVerifier, Roots, root_store};
 /// The only ALPN protocol offered, because gRPC requires HTTP/2.
 const ALPN: &[u8] = b"h2";
 
-/// Makes aws-lc the process-wide provider. This crate names its provider at every use; this is for
-/// other users of rustls in the same program, which would panic where two providers are compiled
-/// in. Call it first in `main`. Repeats are harmless.
+/// Installs aws-lc as the process-wide rustls provider. Call this first in `main`; repeated calls are harmless.
+///
+/// This crate always passes its provider explicitly, but other users of rustls in the program would panic if two
+/// providers are compiled in and none is installed.
 pub fn install_provider() {
     // The error only says that a provider is installed already.
     let _ = aws_lc_rs::default_provider().install_default();

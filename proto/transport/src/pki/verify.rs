@@ -96,8 +96,8 @@ pub(crate) fn root_store(
     roots: Vec<CertificateDer<'static>>,
 ) -> Result<Arc<RootCertStore>, String> {
     let mut store = RootCertStore::empty();
-    for pinned_root in roots {
-        store.add(pinned_root).map_err(|e| e.to_string())?;
+    for root in roots {
+        store.add(root).map_err(|e| e.to_string())?;
     }
     Ok(Arc::new(store))
 }

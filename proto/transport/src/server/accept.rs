@@ -29,14 +29,14 @@ use crate::server::slots::{ConnectionSlot, ConnectionSlots};
 use crate::server::{ServerOptions, ServerTls, TlsSnapshot};
 use crate::socket;
 
-/// How long to wait when the operating system has no more file handles for us.
+/// Delay after a failed `accept`, which usually means that file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// An authenticated connection.
 pub(crate) struct PeerStream {
     tls: TlsStream<TcpStream>,
     info: PeerInfo,
-    end: Pin<Box<dyn Future<Output = CloseReason> + Send>>,
+    close_signal: Pin<Box<dyn Future<Output = CloseReason> + Send>>,
     ended: Option<CloseReason>,
     _permits: (OwnedSemaphorePermit, Option<ConnectionSlot<Member>>),
 }
@@ -186,8 +186,15 @@ impl Acceptor {
         let revocations = self.tls.revocations().clone();
         let info = PeerInfo { identity, certificate, remote, key_exchange, revocations };
         let presented = PresentedIdentity { info: info.clone(), chain, settings };
-        let end = Box::pin(end(presented, self.options.clone(), self.stop.clone()));
-        Ok(PeerStream { tls, info, end, ended: None, _permits: (connection_permit, slot) })
+        let end =
+            Box::pin(wait_for_close_reason(presented, self.options.clone(), self.stop.clone()));
+        Ok(PeerStream {
+            tls,
+            info,
+            close_signal: end,
+            ended: None,
+            _permits: (connection_permit, slot),
+        })
     }
 }
 
@@ -219,7 +226,7 @@ impl PresentedIdentity {
 }
 
 /// Waits for the first reason to end a connection.
-async fn end(
+async fn wait_for_close_reason(
     presented: PresentedIdentity,
     options: ServerOptions,
     mut stop: watch::Receiver<bool>,
@@ -287,7 +294,7 @@ impl AsyncRead for PeerStream {
     ) -> Poll<io::Result<()>> {
         // An HTTP/2 connection always has a read pending, so this notices the end at once.
         if self.ended.is_none()
-            && let Poll::Ready(end) = self.end.as_mut().poll(cx)
+            && let Poll::Ready(end) = self.close_signal.as_mut().poll(cx)
         {
             self.ended = Some(end);
             tracing::info!(peer = ?self.info.identity, remote = %self.info.remote, ?end, "closed");

@@ -14,16 +14,16 @@ use crate::server::{ServerOptions, ServerTls};
 
 /// HTTP/2 flow-control windows: one stream may have this much in flight.
 const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
-/// Largest HTTP/2 frame; messages are cut into frames of at most this size. Every connection keeps a buffer for
-/// one. With its header of 9 bytes it fills three TLS records.
+/// Maximum payload of an HTTP/2 frame. Every connection keeps a buffer of this size. With its 9-byte header, such a
+/// frame fills exactly three TLS records.
 const MAX_FRAME_BYTES: u32 = 48 * 1024 - 9;
 /// Largest set of HTTP headers.
 const MAX_HEADER_BYTES: u32 = 16 * 1024;
 /// Maximum number of concurrent calls per connection.
 const MAX_STREAMS: u32 = 16;
 
-/// Serves until `shutdown` completes. Then no connection is accepted, open calls have
-/// `options.shutdown_grace` to end, and what is left is closed.
+/// Serves until `shutdown` completes. It then stops accepting connections, gives open calls `options.shutdown_grace` to
+/// finish, and closes the remaining connections.
 ///
 /// # Errors
 /// [`TransportError::Serve`] if the server cannot go on.

@@ -19,7 +19,7 @@ pub struct NodeFrames {
     body: Body,
     /// Received bytes that have not yet been moved into `part`.
     arrived: Bytes,
-    /// The prefix so far, or the message so far.
+    /// The bytes received so far of the current length prefix or message.
     part: Vec<u8>,
     /// The message's length, once its prefix has been read.
     length: Option<usize>,

@@ -70,6 +70,7 @@ impl<S: Stream<Item = Result<ServerFrame, Status>> + Unpin> Outgoing<S> {
         let length = head.len() + payload.len();
         let valid_length = u32::try_from(length).ok().filter(|_| length <= MAX_MESSAGE_BYTES);
         let length = valid_length.ok_or_else(|| too_long(length))?;
+        // The gRPC message prefix: a compression flag (0 for none) and the big-endian length.
         batch.push(0);
         batch.extend_from_slice(&length.to_be_bytes());
         batch.extend_from_slice(&head);

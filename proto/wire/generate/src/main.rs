@@ -29,7 +29,7 @@ fn main() -> Result<()> {
         let fresh = format!("// schema and code: {hash}\n{code}");
         let path = proto.join(user).join("src/gen").join(FILE);
         if !is_check {
-            fs::write_table(&path, fresh).with_context(|| path.display().to_string())?;
+            fs::write(&path, fresh).with_context(|| path.display().to_string())?;
         } else if !fs::read_to_string(&path).is_ok_and(|text| text == fresh) {
             bail!(
                 "proto/{user}/src/gen/{FILE} does not match the schema; regenerate it with `cargo run \

@@ -80,7 +80,7 @@ impl TryFrom<v1::LineageRequest> for LineageSubject {
                 }
             },
             _ => {
-                let problem = "job_hash and dataset: exactly one of them is needed";
+                let problem = "or job_hash or dataset: exactly one of them is needed";
                 Err(WireError::Invalid { field: "lineage.job", problem })
             }
         }

@@ -40,8 +40,10 @@ impl TryFrom<v1::ServerFrame> for ToNode {
                 requester: m.requester.map(parse_requester).transpose()?,
             })),
             Frame::KnownBook(m) => {
-                let book = m.book.map(|book| parse_ledger_mark("known_book.book.mark", &book));
-                book.transpose().map(Self::KnownLedger)
+                let ledger_mark = m
+                    .book
+                    .map(|ledger_mark| parse_ledger_mark("known_book.book.mark", &ledger_mark));
+                ledger_mark.transpose().map(Self::KnownLedger)
             }
         }
     }
@@ -99,8 +101,8 @@ impl From<ToNode> for v1::ServerFrame {
                 ended: m.ended.map(Text::into_string).unwrap_or_default(),
                 requester: m.requester.map(Into::into),
             }),
-            ToNode::KnownLedger(book) => {
-                Frame::KnownBook(v1::KnownBook { book: book.map(Into::into) })
+            ToNode::KnownLedger(ledger_mark) => {
+                Frame::KnownBook(v1::KnownBook { book: ledger_mark.map(Into::into) })
             }
         };
         Self { frame: Some(frame) }

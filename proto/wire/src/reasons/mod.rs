@@ -153,7 +153,8 @@ impl fmt::Display for RefusalReason {
     }
 }
 
-/// Reads an optional reason and treats one that only newer software knows as absent. For `deserialize_with`.
+/// Deserialises an optional reason, and treats an unknown one from newer software as absent. Use it with serde's
+/// `deserialize_with`.
 ///
 /// # Errors
 /// Only if the input itself is malformed.

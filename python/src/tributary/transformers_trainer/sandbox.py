@@ -77,12 +77,12 @@ def filter_calls(confinement: Mapping[str, Any]) -> bool:
 def describe(files_are_locked: bool, calls_are_filtered: bool, uses_gpu: bool) -> str:
     """What holds, in words for the node's log."""
     allowed = "base models, libraries and the GPU" if uses_gpu else "base models and libraries"
-    files = f"no files but {allowed}" if files_are_locked else "files as its user"
+    files = f"no files but {allowed}" if files_are_locked else "its user's full file access"
     if calls_are_filtered:
         return f"no network, no other programs, {files}"
     if not files_are_locked and sys.platform == "linux":
         raise Refusal("neither Landlock nor seccomp is available, so the trainer cannot be confined: allow one of them")
-    return f"{files}; network and programs as its user"
+    return f"{files}; network and other programs are not restricted"
 
 
 def _python_folders() -> list[str]:

@@ -10,13 +10,14 @@ use super::Value;
 /// Maximum number of points on a column's curve.
 pub(super) const MAX_POINTS: usize = 20;
 
-/// Maximum width of a block whose columns are individually meaningful. A wider block is an image or a signal.
+/// Maximum width of a feature block (a run of numbered columns) whose columns are individually meaningful. A wider
+/// block is an image or a signal.
 const MAX_BLOCK_WIDTH: u32 = 64;
 
 /// Maximum decimal places tried when recovering a number.
 const MAX_DECIMALS: i32 = 9;
 
-/// A column.
+/// A feature column, with its position in the dataset and in the model's inputs.
 pub(super) struct Column<'a> {
     pub(super) name: String,
     /// The column's range within a row's model inputs.

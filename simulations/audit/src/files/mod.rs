@@ -24,7 +24,7 @@ use super::mechanism::Seed;
 use super::moments::Moments;
 use super::records::norm;
 use super::report::{Check, Report, Verdict};
-use super::statistics::normal_limit;
+use super::statistics::normal_critical_value;
 use super::{Effort, SIGNIFICANCE_PER_CHECK};
 
 /// Fraction of the sensitivity above which a planted privacy unit (a row or a person) counts as included in a release.
@@ -150,7 +150,7 @@ pub fn add_planted(
 /// The ratio of measured to planned noise variance, pooled over several releases.
 #[derive(Default)]
 struct PooledVariance {
-    ratio: f64,
+    weighted_ratio_sum: f64,
     freedom: f64,
 }
 
@@ -158,16 +158,16 @@ impl PooledVariance {
     fn add(&mut self, moments: &Moments, planned: f64) {
         let (variance, freedom) = moments.variance();
         if freedom > 0.0 {
-            self.ratio += variance / (planned * planned) * freedom;
+            self.weighted_ratio_sum += variance / (planned * planned) * freedom;
             self.freedom += freedom;
         }
     }
 
     fn check(&self) -> Check {
-        let tolerance = normal_limit(SIGNIFICANCE_PER_CHECK) * (2.0 / self.freedom).sqrt();
+        let tolerance = normal_critical_value(SIGNIFICANCE_PER_CHECK) * (2.0 / self.freedom).sqrt();
         Check::within(
             "planted.noise",
-            (self.ratio / self.freedom).sqrt(),
+            (self.weighted_ratio_sum / self.freedom).sqrt(),
             Some((1.0 - tolerance).max(0.0).sqrt()),
             // The extra 1 % allows for the small variance of rounding.
             Some((1.01 + tolerance).sqrt()),

@@ -91,7 +91,7 @@ pub(crate) fn finish(
     let mut decisions = Vec::new();
     for (column, values) in lists {
         let why = if values.len() > limit {
-            "the job has no room for more".to_owned()
+            "more would exceed the job's size limit".to_owned()
         } else {
             format!("the others occur in fewer than {threshold}")
         };

@@ -86,7 +86,8 @@ impl LeftOut {
     }
 }
 
-/// The feature for a column, or why there is none. A category lists its most common values first.
+/// Returns the feature for a column, or the reason to exclude it. A categorical feature lists its most common values
+/// first.
 pub(crate) fn feature(
     column: &mut Column,
     reading: Reading,
@@ -116,7 +117,7 @@ pub(crate) fn feature(
         let Some(evidence) = evidence else { return Ok(numeric(column, context, plan)) };
         report_category(column, evidence, plan);
     } else if reading == Reading::Automatic && context.threshold.coverage(column) < MIN_COVERAGE {
-        let reason = format!("has hardly any value that {} share", context.threshold);
+        let reason = format!("has hardly any value that occurs in at least {}", context.threshold);
         return Err(LeftOut::new(reason, true));
     } else if reading != Reading::Category
         && column.numbers.count > 0
@@ -127,7 +128,7 @@ pub(crate) fn feature(
     }
     categories::feature(column, context.threshold).ok_or_else(|| {
         let reason = format!(
-            "has no value that {} share, and a model may not list rarer values",
+            "has no value that occurs in at least {}, and a model may not list rarer values",
             context.threshold
         );
         LeftOut { remedy: Remedy::None, ..LeftOut::new(reason, true) }
@@ -174,6 +175,7 @@ fn check_content(column: &Column, is_numeric: bool, threshold: Threshold) -> Res
     Ok(())
 }
 
+/// Excludes a column that looks like an identifier, or warns if the evidence is weak.
 fn check_identifier(
     column: &Column,
     identifier: Option<Identifier>,
@@ -222,6 +224,7 @@ fn check_identifier(
     }
 }
 
+/// Excludes a column that reveals the target, or warns if the column is kept.
 fn check_leak(
     column: &Column,
     identifier: Option<Identifier>,
@@ -265,8 +268,8 @@ fn check_leak(
 fn suggest_person(column: &Column, threshold: Threshold, plan: &mut Plan<'_>) {
     let name = &column.name;
     let text = format!(
-        "Column {name:?} has {} values with {:.1} rows each. If these are persons, name the column: otherwise a person can be \
-         in both training and test rows, and epsilon protects single rows only.",
+        "Column {name:?} has {} values with {:.1} rows each. If these are persons, pass the column to --person: \
+         otherwise a person can be in both training and test rows, and epsilon protects single rows only.",
         format_thousands(column.values().count()),
         column.rows_per_value()
     );
@@ -292,7 +295,7 @@ fn code_evidence(
         Some("it has repeated whole numbers and is named like an identifier")
     } else if codes::is_zero_padded(column) {
         Some("its numbers have leading zeros")
-    } else if column.numbers.whole && codes::is_unordered(column, context.outcomes) {
+    } else if column.numbers.all_integers && codes::is_unordered(column, context.outcomes) {
         Some("the target depends on its values but not on their order")
     } else {
         None
@@ -326,6 +329,7 @@ fn report_category(column: &Column, evidence: &str, plan: &mut Plan<'_>) {
     );
 }
 
+/// Builds a numeric feature: cleans non-numeric cells, handles sentinels, and chooses bounds and transform.
 fn numeric(column: &mut Column, context: Context<'_>, plan: &mut Plan<'_>) -> FeatureSpec {
     let name = column.name.clone();
     let mut cleaning = Cleaning::apply(column, ("--category", &name), &mut plan.decisions);
@@ -365,8 +369,8 @@ fn numeric(column: &mut Column, context: Context<'_>, plan: &mut Plan<'_>) -> Fe
     if clamped > 0 {
         let rows = clamped as f64 / numbers.sorted.len() as f64 * column.numbers.count as f64;
         let text = format!(
-            "Column {name:?} has long tails. The bounds, {min} to {max}, clamp about {}, so that the others stay \
-             distinguishable. They can be changed in the job.",
+            "Column {name:?} has long tails. The bounds, {min} to {max}, clamp about {}, so that the other values \
+             stay distinguishable. The bounds can be changed in the job.",
             count_of_rows(rows.round() as u64)
         );
         plan.decisions.push(Decision::new(Topic::Bounds, &name, text));

@@ -145,8 +145,8 @@ fn drop_rare_classes<'a>(
     );
     if common.len() < 2 && !request.keeps_classes && request.epsilon.is_some() {
         return Err(format!(
-            "{rare_description}, and without them fewer than two classes remain. The model would name these classes, which \
-             epsilon does not cover. Use --keep {name:?} to learn them anyway"
+            "{rare_description}, and without them fewer than two classes remain. The model would reveal these class \
+             names, which differential privacy does not protect. Use --keep {name:?} to learn them anyway"
         ));
     }
     if common.len() < 2 || request.keeps_classes {
@@ -199,7 +199,8 @@ fn marked_or_empty(
     Ok(one_against_rest(column, &[only_value], "empty", plan))
 }
 
-/// Two classes: `positive`, and a class called `rest` for every other row that the row filter lets through.
+/// Builds a one-vs-rest binary target: the `positive` values, and a class named `rest` for all other rows that pass the
+/// row filter.
 fn one_against_rest(
     column: &Column,
     positive: &[&Value],

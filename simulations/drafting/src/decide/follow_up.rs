@@ -68,7 +68,8 @@ pub(crate) fn exposure_hint(column: &Column) -> Option<Decision> {
         column.is_numeric() && column.numbers.min() >= 0.0 && column.values().count() > 2;
     (has_exposure_name && is_non_negative_quantity).then(|| {
         let text = format!(
-            "Column {name:?} is not used as the exposure. Name it if the counts are proportional to it, as to a time at risk."
+            "Column {name:?} is not used as the exposure. Use it if the counts are proportional to it, as they are \
+             to a time at risk."
         );
         Decision::new(Topic::Exposure, name, text).with_option("--exposure", name).warn_if(true)
     })

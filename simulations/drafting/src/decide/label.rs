@@ -16,7 +16,8 @@ use crate::detect::words::{self, Cleaning, FEW_NUMBERS};
 use crate::plan::{Plan, is_one_of, reference};
 use crate::profile::columns::Column;
 
-/// Whole numbers from 0 are counts if the largest is at least this many times the mean. Grades and codes have no such tail.
+/// Non-negative integers are treated as counts if the largest is at least this many times the mean. Grades and
+/// categorical codes have no such tail.
 const COUNT_TAIL: f64 = 3.0;
 
 /// A target is treated as counts only if its maximum is at least this.
@@ -84,7 +85,7 @@ pub(crate) fn target(
     };
     match kind {
         Kind::Classes => classes::target(column, request, plan, ask),
-        Kind::Number | Kind::Count => numeric(column, kind, request, plan),
+        Kind::Number | Kind::Count => numeric_target(column, kind, request, plan),
     }
 }
 
@@ -94,7 +95,7 @@ pub(crate) fn details(column: &str, target: &Target) -> Option<Decision> {
     match target {
         Target::Classes(classes) if classes.len() <= MAX_NAMED_CLASSES => {
             let text = format!(
-                "Its classes are {classes:?}. One that means \"unknown\" can be declared missing."
+                "The target's classes are {classes:?}. A class that means \"unknown\" can be declared missing."
             );
             Some(Decision::new(Topic::Kind, column, text).with_option("--missing", "VALUE"))
         }
@@ -116,13 +117,16 @@ pub(crate) fn other_kind(column: &Column, target: &Target) -> Option<&'static st
         Target::Event { .. } => None,
         Target::Pair { .. } | Target::Classes(_) => (column.numbers.count > 0).then_some("number"),
         Target::Count { .. } => Some("number"),
-        Target::Number { min, .. } if !has_few_values && column.numbers.whole && *min >= 0.0 => {
+        Target::Number { min, .. }
+            if !has_few_values && column.numbers.all_integers && *min >= 0.0 =>
+        {
             Some("count")
         }
         Target::Number { .. } => has_few_values.then_some("classes"),
     }
 }
 
+/// Infers the kind of target from its values, and prompts the user if they are ambiguous.
 fn guess_kind(column: &Column, threshold: Threshold, ask: Ask<'_>) -> Result<Kind, String> {
     let (name, distinct) = (&column.name, words::distinct_numbers(column));
     let value_count = column.values().count();
@@ -135,7 +139,7 @@ fn guess_kind(column: &Column, threshold: Threshold, ask: Ask<'_>) -> Result<Kin
     let numbers = Measurements::new(column, Some(TARGET_STRICTNESS));
     let numeric_kind = if are_counts(column, &numbers) { Kind::Count } else { Kind::Number };
     let is_quantity =
-        numeric_kind == Kind::Count || !column.numbers.whole || distinct > FEW_NUMBERS;
+        numeric_kind == Kind::Count || !column.numbers.all_integers || distinct > FEW_NUMBERS;
     let has_limit = column.words().any(|word| words::parse_limit(&word.text).is_some());
     // A stray word, such as a row of units or a spreadsheet error, says nothing about the kind.
     let has_words = has_limit || column.words().any(|word| threshold.admits(word));
@@ -156,11 +160,11 @@ fn guess_kind(column: &Column, threshold: Threshold, ask: Ask<'_>) -> Result<Kin
     Ok(if answer == 0 { Kind::Number } else { Kind::Classes })
 }
 
-/// Whether the numbers are small whole numbers from 0 with a long tail.
+/// Returns whether the numbers look like counts: small integers that start at 0 and have a long right tail.
 fn are_counts(column: &Column, numbers: &Measurements) -> bool {
     let mean = numbers.mean();
     let contains_number = |number: f64| column.values().any(|value| value.number() == Some(number));
-    column.numbers.whole
+    column.numbers.all_integers
         && numbers.min == 0.0
         && numbers.max >= (COUNT_TAIL * mean).max(MIN_LARGEST_COUNT)
         && mean < MAX_MEAN_COUNT
@@ -168,7 +172,7 @@ fn are_counts(column: &Column, numbers: &Measurements) -> bool {
         && [1.0, 2.0, 3.0].into_iter().all(contains_number)
 }
 
-fn numeric(
+fn numeric_target(
     column: &mut Column,
     kind: Kind,
     request: Request<'_>,
@@ -190,7 +194,7 @@ fn numeric(
     let numbers = usable_numbers(column, request.keeps_sentinels, ("--kind", "classes"), plan);
     let (min, max) = rounded_outwards(numbers.min, numbers.max);
     let target = match kind {
-        Kind::Count if !column.numbers.whole || numbers.min < 0.0 => {
+        Kind::Count if !column.numbers.all_integers || numbers.min < 0.0 => {
             return Err(format!(
                 "column {name:?} has numbers that are not counts: counts are non-negative integers"
             ));
@@ -208,8 +212,9 @@ fn numeric(
                 narrowed.map_or((min, max), |(low, high, _)| rounded_outwards(low, high));
             if let Some((.., share)) = narrowed {
                 let text = format!(
-                    "The target {name:?} has a heavy tail, whose noise would hide everything else at this epsilon. About {} \
-                     are clamped to {min} to {max}, which moves the mean prediction by up to a tenth.",
+                    "The target {name:?} has a heavy tail, and at this epsilon the noise for its full range would \
+                     swamp the signal. About {} are clamped to the range {min} to {max}, which moves the mean \
+                     prediction by up to a tenth.",
                     count_of_rows((share * column.numbers.count as f64).ceil().max(1.0) as u64)
                 );
                 plan.decisions

@@ -8,8 +8,9 @@
 use crate::detect::sentinels::Measurements;
 
 /// Coefficient of the noise floor, the smallest standard deviation that the first round can estimate. The floor is
-/// `sqrt(NOISE / (epsilon * rows))` half-widths of the bounds, with five agencies and the default noise.
-const NOISE: f64 = 700.0;
+/// `sqrt(NOISE_FLOOR_COEFFICIENT / (epsilon * rows))` half-widths of the bounds, with five agencies and the default
+/// noise.
+const NOISE_FLOOR_COEFFICIENT: f64 = 700.0;
 
 /// Maximum ratio of the noise floor to the target's true standard deviation.
 const MAX_NOISE_FLOOR_RATIO: f64 = 1.5;
@@ -19,8 +20,8 @@ const MAX_NOISE_FLOOR_RATIO: f64 = 1.5;
 const MIN_WIDTH: f64 = 8.0;
 
 /// Limits of the bias: the share of clamped rows, and the shift of the mean relative to the mean distance from the median.
-const MAX_CLAMPED: f64 = 0.02;
-const MAX_SHIFT: f64 = 0.1;
+const MAX_CLAMPED_SHARE: f64 = 0.02;
+const MAX_MEAN_SHIFT: f64 = 0.1;
 
 /// Returns the narrowed lower and upper bounds and the fraction of rows outside them, or `None` if narrowing is
 /// unnecessary or too biased.
@@ -33,7 +34,7 @@ pub(crate) fn narrow_bounds(
     let (median, mean) = (*values.get(values.len() / 2)?, numbers.mean());
     let mean_absolute_deviation =
         values.iter().map(|value| (value - median).abs()).sum::<f64>() / count;
-    let noise_floor = (NOISE / (epsilon * rows as f64)).sqrt();
+    let noise_floor = (NOISE_FLOOR_COEFFICIENT / (epsilon * rows as f64)).sqrt();
     let max_width_in_deviations = (2.0 * MAX_NOISE_FLOOR_RATIO / noise_floor).max(MIN_WIDTH);
     let (mut half_width, mut bounds) = ((numbers.max - median).max(median - numbers.min), None);
     for step in 0..100 {
@@ -45,8 +46,8 @@ pub(crate) fn narrow_bounds(
             (clamped.map(|value| (value - clamped_mean).powi(2)).sum::<f64>() / count).sqrt();
         let clamped_share =
             values.iter().filter(|value| !(low..=high).contains(*value)).count() as f64 / count;
-        if clamped_share > MAX_CLAMPED
-            || (clamped_mean - mean).abs() > MAX_SHIFT * mean_absolute_deviation
+        if clamped_share > MAX_CLAMPED_SHARE
+            || (clamped_mean - mean).abs() > MAX_MEAN_SHIFT * mean_absolute_deviation
         {
             break;
         }

@@ -151,7 +151,7 @@ impl Scale {
     }
 }
 
-/// A range rounded outwards to two digits of its width. The result is never empty.
+/// Rounds a range outwards to the second significant digit of its width. The result is never empty.
 pub(crate) fn rounded_outwards(min: f64, max: f64) -> (f64, f64) {
     let width = if max > min { max - min } else { min.abs().max(1.0) };
     let (low, high) =

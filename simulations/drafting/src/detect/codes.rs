@@ -34,7 +34,7 @@ const TESTED_CLASSES: usize = 3;
 
 /// Whether some values are written with leading zeros, as `007` or `02139`.
 pub(crate) fn is_zero_padded(column: &Column) -> bool {
-    column.numbers.whole
+    column.numbers.all_integers
         && column.values().any(|value| value.text.starts_with('0') && is_numeric_code(&value.text))
 }
 
@@ -140,6 +140,7 @@ fn ranges(groups: &[(f64, f64)], rows: f64) -> Vec<(f64, f64)> {
 pub(crate) fn may_be_codes(column: &Column) -> bool {
     let numbers: Vec<(f64, u64)> =
         column.values().filter_map(|value| Some((value.number()?, value.rows))).collect();
+    // Whether multiplying by `scale` makes every number an integer.
     let has_decimals = |scale: &f64| {
         numbers.iter().all(|(number, _)| (number * scale - (number * scale).round()).abs() < 1e-6)
     };

@@ -79,7 +79,8 @@ pub(crate) enum Identifier {
 /// The kind of identifier that a column is, if any. `is_numeric` says whether it would be read as numbers.
 pub(crate) fn identifier(column: &Column, is_numeric: bool) -> Option<Identifier> {
     let (name, numbers) = (Name::new(&column.name), &column.numbers);
-    if column.present() < MIN_CELLS || (is_numeric && (numbers.count < MIN_CELLS || !numbers.whole))
+    if column.present() < MIN_CELLS
+        || (is_numeric && (numbers.count < MIN_CELLS || !numbers.all_integers))
     {
         return None;
     }
@@ -100,17 +101,17 @@ pub(crate) fn identifier(column: &Column, is_numeric: bool) -> Option<Identifier
     }
     let is_consecutive = numbers.count as f64 >= 0.9 * (numbers.max() - numbers.min() + 1.0);
     let is_assigned = expected_ties(column) >= EXPECTED_TIES;
-    if is_consecutive || (is_assigned && numbers.rising) {
+    if is_consecutive || (is_assigned && numbers.strictly_increasing) {
         Some(Identifier::OfRows)
     } else {
-        (is_assigned || numbers.rising).then_some(Identifier::Possible)
+        (is_assigned || numbers.strictly_increasing).then_some(Identifier::Possible)
     }
 }
 
 /// Whether the distinct whole numbers of a column fill at least half of their range, as serial numbers do.
 pub(crate) fn is_dense(column: &Column) -> bool {
     let numbers = &column.numbers;
-    numbers.whole && 2.0 * column.values().count() as f64 > numbers.max() - numbers.min()
+    numbers.all_integers && 2.0 * column.values().count() as f64 > numbers.max() - numbers.min()
 }
 
 /// Returns a lower estimate of the number of ties among independent draws of integers with the column's quartiles (the

@@ -104,6 +104,7 @@ fn predicts_target(mut pairs: Vec<(f64, f64)>) -> bool {
 
 /// Whether thresholds on a number separate the classes, and how.
 fn separation(pairs: &[(f64, f64)], distinct_values: usize) -> Option<Leak> {
+    // Each class's minimum, maximum and row count.
     let mut spans: Vec<(f64, f64, usize)> = Vec::new();
     for (number, class) in pairs {
         let class = *class as usize;

@@ -9,7 +9,8 @@ use super::leaks::sorted_runs;
 use super::sentinels::count_of_rows;
 use crate::profile::columns::{Column, Value};
 
-/// Up to this many distinct numbers, a column that also has common words is a category, like the stages 1, 2, 3 and 4a.
+/// Up to this many distinct numbers, a column that also has common words is categorical, like the tumour stages 1, 2, 3
+/// and 4a.
 pub(crate) const FEW_NUMBERS: usize = 20;
 
 /// A column with many numbers and at most this many distinct words is numeric, however many rows the words fill.
@@ -74,7 +75,8 @@ fn has_ambiguous_limit(column: &Column) -> bool {
     sorted_runs(numbers).iter().any(|(_, values)| *values > 1)
 }
 
-/// The word that kept the reader from recognising decimal commas, if most words of the column are such numbers.
+/// Returns the most frequent non-numeric value that prevented the detection of decimal commas, if most of the column's
+/// unparsed values are numbers with a decimal comma.
 pub(crate) fn word_among_decimal_commas(column: &Column) -> Option<&Value> {
     let has_comma =
         |word: &&Value| number::detect_format(word.text.as_bytes()) == NumberFormat::Comma;

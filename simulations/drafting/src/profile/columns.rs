@@ -89,7 +89,7 @@ pub(crate) struct Column {
     spelling_codes: HashMap<Box<[u8]>, u32>,
     word_codes: HashMap<String, u32>,
     max_values: usize,
-    max_fractions: usize,
+    max_non_integer_values: usize,
 }
 
 /// All columns, in the file's order.
@@ -137,7 +137,7 @@ impl Column {
             spelling_codes: HashMap::new(),
             word_codes: HashMap::new(),
             max_values,
-            max_fractions: if is_category { max_values } else { MAX_NON_INTEGER_VALUES },
+            max_non_integer_values: if is_category { max_values } else { MAX_NON_INTEGER_VALUES },
         }
     }
 
@@ -230,7 +230,7 @@ impl Column {
 
     fn number_code(&mut self, number: f64, text: impl FnOnce() -> Vec<u8>) -> u32 {
         let counted = self.number_codes.len();
-        if !self.numbers.whole && counted >= self.max_fractions {
+        if !self.numbers.all_integers && counted >= self.max_non_integer_values {
             self.has_all_values = false;
             return UNCOUNTED;
         }

@@ -8,9 +8,9 @@ const EXTREMES: usize = 12;
 pub(crate) struct Numbers {
     pub count: u64,
     /// Whether all numbers are integers.
-    pub whole: bool,
+    pub all_integers: bool,
     /// Whether the numbers are strictly increasing in row order.
-    pub rising: bool,
+    pub strictly_increasing: bool,
     /// The smallest distinct values with their row counts, smallest first.
     pub lowest: Vec<(f64, u64)>,
     /// The largest distinct values with their row counts, largest first.
@@ -21,14 +21,14 @@ pub(crate) struct Numbers {
 impl Numbers {
     pub fn new() -> Self {
         let (lowest, highest, last) = (Vec::new(), Vec::new(), f64::NEG_INFINITY);
-        Self { count: 0, whole: true, rising: true, lowest, highest, last }
+        Self { count: 0, all_integers: true, strictly_increasing: true, lowest, highest, last }
     }
 
     /// Adds `rows` cells with the same number.
     pub fn add(&mut self, number: f64, rows: u64) {
         self.count += rows;
-        self.whole = self.whole && number.fract() == 0.0;
-        self.rising &= number > self.last;
+        self.all_integers = self.all_integers && number.fract() == 0.0;
+        self.strictly_increasing &= number > self.last;
         self.last = number;
         add_extreme(&mut self.lowest, (number, rows), |a, b| a < b);
         add_extreme(&mut self.highest, (number, rows), |a, b| a > b);

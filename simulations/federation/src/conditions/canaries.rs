@@ -67,7 +67,8 @@ impl Canaries {
         let data = &job.data;
         if data.text.is_none() || !data.is_language_model() {
             return Err(
-                "canaries: are for language models, which learn texts without a label".into()
+                "canaries: require a language model, which is trained on texts without a label"
+                    .into(),
             );
         }
         if !job.training.personal.is_empty() {
@@ -183,7 +184,8 @@ impl Exposure {
         let Self { repeats, mean, most } = self;
         let frequency = if *repeats == 1 { "once".to_owned() } else { format!("{repeats} times") };
         format!(
-            "canaries planted {frequency} have an exposure of {mean:.1} bits, {most:.1} at most (by chance {CHANCE_EXPOSURE:.1}, of 8)"
+            "canaries planted {frequency} have an exposure of {mean:.1} bits, {most:.1} at most (chance level \
+             {CHANCE_EXPOSURE:.1}, maximum 8)"
         )
     }
 }

@@ -174,10 +174,10 @@ impl Conditions {
     #[must_use]
     pub fn describe(&self, job: &JobSpec) -> Vec<String> {
         let fault = |Fault { agency, from_round, to_round }: &Fault| match to_round {
-            Some(to) => format!(
-                "fault: {agency} dies in round {from_round} and takes part again from round {to} on"
-            ),
-            None => format!("fault: {agency} dies in round {from_round} and does not come back"),
+            Some(to) => {
+                format!("fault: {agency} crashes in round {from_round} and rejoins in round {to}")
+            }
+            None => format!("fault: {agency} crashes in round {from_round} and does not restart"),
         };
         let (agencies, mut lines) =
             (&job.agencies, self.faults.iter().map(fault).collect::<Vec<String>>());

@@ -89,7 +89,7 @@ impl Participation {
         let agencies = job.agencies.len();
         if let Some(cohort) = self.cohort.filter(|cohort| !(3..=agencies).contains(cohort)) {
             return Err(format!(
-                "participation.cohort: {cohort}: between 3 and {agencies} agencies"
+                "participation.cohort: {cohort}: between 3 and {agencies} agencies are required"
             ));
         }
         if !(0.0..=0.9).contains(&self.drop_out) {
@@ -109,10 +109,10 @@ impl Participation {
         let (min_survivors, cohort_size) =
             (usize::from(plan.thresholds.u_min), self.cohort_size(agencies));
         let advice = match mode {
-            PrivacyMode::Central => "it relies on every agency's noise".to_owned(),
+            PrivacyMode::Central => "this mode needs every agency's noise share".to_owned(),
             _ => format!(
-                "select more agencies, or raise `dropout_fraction` under [secure_aggregation] of the job, at the \
-                 cost of noise and down to {} agencies",
+                "select more agencies, or raise `dropout_fraction` under [secure_aggregation] of the job, which adds \
+                 noise and can bring the minimum down to {} agencies",
                 plan.thresholds.quorum
             ),
         };

@@ -226,6 +226,7 @@ fn add_to<T: std::ops::AddAssign>(total: &mut [T], values: Vec<T>) {
     total.iter_mut().zip(values).for_each(|(sum, value)| *sum += value);
 }
 
+/// Converts an error to a settings error whose message includes the chain of causes.
 fn with_causes(error: impl std::fmt::Display) -> SimulationError {
     SimulationError::Settings(format!("{error:#}"))
 }

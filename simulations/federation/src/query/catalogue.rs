@@ -64,7 +64,7 @@ pub fn list(
             Ok(found) => tables.extend(
                 found.into_iter().filter(|t| seen.insert((t.agency.clone(), t.dataset.clone()))),
             ),
-            Err(error) => problems.push(format!("without {name}: {error}")),
+            Err(error) => problems.push(format!("skipped table {name}: {error}")),
         }
     }
     Ok((tables, problems))
@@ -159,16 +159,16 @@ pub fn pool(
     for (_, file) in &files {
         headers.push(TextTable::open(file).map_err(with_options)?.names().to_vec());
     }
-    let has_column = |header: &[String], name: &str| {
+    let header_has_column = |header: &[String], name: &str| {
         header.iter().any(|own| column_key(own) == column_key(name))
     };
-    let is_shared = |name: &&String| headers.iter().all(|header| has_column(header, name));
+    let is_shared = |name: &&String| headers.iter().all(|header| header_has_column(header, name));
     let shared = headers.iter().take(1).flatten().filter(is_shared);
     let shared: Vec<&str> = shared.map(String::as_str).collect();
     let left_out: BTreeSet<&String> =
         headers.iter().flatten().filter(|name| !is_shared(name)).collect();
     let mut site = "agency".to_owned();
-    while headers.iter().any(|header| has_column(header, &site)) {
+    while headers.iter().any(|header| header_has_column(header, &site)) {
         site.push_str("_folder");
     }
     let target = tributary_files::create_new(out, 0o600).map_err(SimulationError::io(out))?;
@@ -227,7 +227,7 @@ mod tests {
         let (tables, problems) = list(root.path(), &settings).unwrap();
         let rows: Vec<_> = tables.iter().map(|t| (t.agency.as_str(), t.records)).collect();
         assert_eq!(rows, [("east", 2), ("north", 1)]);
-        assert!(problems[0].starts_with("without broken"), "{problems:?}");
+        assert!(problems[0].starts_with("skipped table broken"), "{problems:?}");
         let visits = describe(root.path(), "visits", &settings).unwrap();
         let ages: Vec<_> =
             visits.iter().map(|table| table.columns["age"].describe_range()).collect();

@@ -116,7 +116,10 @@ impl Tables {
         if self.without_table.is_empty() {
             Vec::new()
         } else {
-            vec![format!("without {}, which have no such table", self.without_table.join(", "))]
+            vec![format!(
+                "skipped agencies that have no such table: {}",
+                self.without_table.join(", ")
+            )]
         }
     }
 
@@ -174,7 +177,7 @@ impl Tables {
         })
     }
 
-    /// A column's name as the first table has it.
+    /// Returns a column's name as spelled in the first agency's table.
     fn canonical_name(&self, column: &str) -> String {
         let names = self.agencies.first().map(AgencyTable::names).unwrap_or_default();
         let case_insensitive_match =

@@ -77,7 +77,7 @@ impl QueryResult {
 struct PreparedQuery {
     spec: QuerySpec,
     tables: Tables,
-    /// Rows of each agency; empty if nothing had to be read.
+    /// Each agency's row count. Empty if the tables did not have to be read.
     rows: Vec<u64>,
     notes: Vec<String>,
 }

@@ -77,14 +77,17 @@ pub(super) fn explain_refusal(refusal: &Refusal, tables: &Tables, survey: &Table
             text += &format!("\n  no agency has a value in column {name}");
             continue;
         }
-        let Ok(CellCounts { numbers, invalid: others, first_invalid: Some((cell, location)) }) =
-            CellCounts::count(tables, name, false)
+        let Ok(CellCounts {
+            numbers,
+            invalid: invalid_count,
+            first_invalid: Some((cell, location)),
+        }) = CellCounts::count(tables, name, false)
         else {
             continue;
         };
-        text += &if numbers > others {
+        text += &if numbers > invalid_count {
             format!(
-                "\n  {numbers} cells of {name} are numbers and {others} are not, the first of them {cell:?} \
+                "\n  {numbers} cells of {name} are numbers and {invalid_count} are not, the first of them {cell:?} \
                  ({location}). If it marks a missing value, use --missing {cell:?}"
             )
         } else {
@@ -109,7 +112,7 @@ pub(super) fn omission_notes(
     if let (Some(person), Some((_, first))) = (&spec.person, unidentified.first()) {
         let rows: u64 = unidentified.iter().map(|(rows, _)| rows).sum();
         notes.push(format!(
-            "{rows} rows do not count: {} does not identify their person. The first is at {first}",
+            "{rows} rows are excluded: {} does not identify their person. The first is at {first}",
             person.column
         ));
     }
@@ -117,7 +120,7 @@ pub(super) fn omission_notes(
         if let Some((rows, line)) = counts.blank {
             let first = format_location(agency, line);
             notes.push(format!(
-                "{rows} rows without any value do not count, the first of them at {first}"
+                "{rows} rows without any value are excluded, the first of them at {first}"
             ));
         }
     }
@@ -131,11 +134,15 @@ pub(super) fn omission_notes(
     });
     for (name, are_dates) in typed_columns.collect::<BTreeSet<_>>() {
         let cells = CellCounts::count(tables, name, are_dates);
-        if let Ok(CellCounts { invalid: others, first_invalid: Some((cell, location)), .. }) = cells
+        if let Ok(CellCounts {
+            invalid: invalid_count,
+            first_invalid: Some((cell, location)),
+            ..
+        }) = cells
         {
-            let what = if are_dates { "days" } else { "numbers" };
+            let what = if are_dates { "dates" } else { "numbers" };
             notes.push(format!(
-                "{others} cells of {name} are not {what} and count as missing, the first of them {cell:?} ({location})"
+                "{invalid_count} cells of {name} are not {what} and count as missing, the first of them {cell:?} ({location})"
             ));
         }
     }

@@ -130,7 +130,7 @@ impl AgencyTable {
             self.with_findings(settings, &without_boolean_formats(initial_findings))?;
         let (surveyed, findings) =
             provisional_table.read(columns, limits).map_err(to_table_error)?;
-        let (form, quote_note) = (findings.dialect, self.stray_quote_note(&findings));
+        let (dialect, quote_note) = (findings.dialect, self.stray_quote_note(&findings));
         let short_years = self.two_digit_year_notes(&findings, columns);
         let resolved = self.resolve_formats(findings, columns, settings)?;
         let lacks_date_format =
@@ -139,7 +139,7 @@ impl AgencyTable {
         let remarks = quote_note.into_iter().chain(short_years.map(|(_, remark)| remark)).collect();
         let mut resolved_table = self.with_findings(settings, &resolved)?;
         (resolved_table.file, resolved_table.remarks) =
-            (resolved_table.file.with_csv_dialect(form), remarks);
+            (resolved_table.file.with_csv_dialect(dialect), remarks);
         if resolved_table.file.mapping().column_formats()
             == provisional_table.file.mapping().column_formats()
         {
@@ -153,15 +153,15 @@ impl AgencyTable {
     /// Returns a note if lines inside quoted cells look like rows. Either a stray quotation mark has merged real rows
     /// into a cell, or a node would misread those lines as rows.
     fn stray_quote_note(&self, findings: &Findings) -> Option<String> {
-        let rule = findings.dialect.and_then(|form| form.text_rule);
+        let rule = findings.dialect.and_then(|dialect| dialect.text_rule);
         let place = match findings.lost_texts {
             Some((_, line)) => format!("line {line}"),
-            None if rule.is_some_and(|rule| !rule.whole_rows) => "some".to_owned(),
+            None if rule.is_some_and(|rule| !rule.whole_rows) => "at an unknown line".to_owned(),
             None => return None,
         };
         Some(format!(
-            "{}: {}: lines within texts look like rows ({place}). If they are rows, there is a stray quotation mark \
-             above them. If not, save the table as JSON lines or Parquet before an agency registers it",
+            "{}: {}: lines within quoted cells look like rows ({place}). If they are rows, there is a stray \
+             quotation mark above them. If not, save the table as JSON lines or Parquet before an agency registers it",
             self.agency,
             self.path().display()
         ))
@@ -250,8 +250,9 @@ impl AgencyTable {
         settings: &FileSettings,
     ) -> Result<(), DataError> {
         let Some(pattern) = &settings.date else { return Ok(()) };
-        let forms = [pattern.clone(), pattern.replace('-', "/"), pattern.replace('/', "-")];
-        let (forms, mut row) = (forms.map(|form| settings.dates(&form)), Row::default());
+        let date_formats = [pattern.clone(), pattern.replace('-', "/"), pattern.replace('/', "-")];
+        let (date_formats, mut row) =
+            (date_formats.map(|form| settings.dates(&form)), Row::default());
         for column in columns {
             if findings
                 .column_formats
@@ -264,7 +265,7 @@ impl AgencyTable {
             table.select(std::slice::from_ref(column))?;
             let mut form = None;
             while form.is_none() && table.next(&mut row)? {
-                form = forms.iter().find(|form| {
+                form = date_formats.iter().find(|form| {
                     let mut read = row.clone();
                     form.apply(&mut read, 0);
                     read.cell(0) != row.cell(0)

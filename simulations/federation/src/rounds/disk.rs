@@ -20,7 +20,9 @@ struct Job {
     manifest: String,
     epoch_secret: Option<Secret>,
     start_state: Option<Vec<u8>>,
+    /// The encoded model state and its round certificate.
     state: Option<(Vec<u8>, Vec<u8>)>,
+    /// The number and restart count of the last key epoch that the node responded to.
     answered_epoch: Option<(u32, u8)>,
     client_state: Option<Secret>,
     held_out: Option<String>,

@@ -60,7 +60,7 @@ impl Lifecycle {
 
     /// Returns the nodes that crash now: those that have sent their first frame in the fault's round and have incoming
     /// frames waiting.
-    pub fn crashing(
+    pub fn crashing_nodes(
         &mut self,
         round: u32,
         running: bool,
@@ -85,7 +85,7 @@ impl Lifecycle {
     }
 
     /// Returns the nodes that restart now, early enough to be invited to their round.
-    pub fn returning(&mut self, round: u32) -> Vec<usize> {
+    pub fn restarting_nodes(&mut self, round: u32) -> Vec<usize> {
         let mut nodes = Vec::new();
         for fault in &mut self.faults {
             let due = fault.to.is_some_and(|to| round + self.rounds_waited + 1 >= to);
@@ -97,6 +97,7 @@ impl Lifecycle {
         nodes
     }
 
+    /// Resets the frame counts when a round starts or ends.
     fn enter(&mut self, round: u32, running: bool) {
         let now = running.then_some(round);
         if self.round != now {
@@ -117,26 +118,26 @@ mod tests {
         let always_has_frames = |_| true;
         lifecycle.sent(1, 1, true, 3);
         assert!(
-            lifecycle.crashing(1, true, always_has_frames).is_empty(),
+            lifecycle.crashing_nodes(1, true, always_has_frames).is_empty(),
             "the fault's round has not begun"
         );
         assert!(
-            lifecycle.crashing(2, true, always_has_frames).is_empty(),
+            lifecycle.crashing_nodes(2, true, always_has_frames).is_empty(),
             "the node has not sent a frame in this round yet"
         );
         lifecycle.sent(1, 2, true, 1);
         assert!(
-            lifecycle.crashing(2, true, |_| false).is_empty(),
+            lifecycle.crashing_nodes(2, true, |_| false).is_empty(),
             "no frames are waiting for the node"
         );
-        assert_eq!(lifecycle.crashing(2, true, always_has_frames), [1]);
+        assert_eq!(lifecycle.crashing_nodes(2, true, always_has_frames), [1]);
         assert!(
-            lifecycle.crashing(2, true, always_has_frames).is_empty(),
+            lifecycle.crashing_nodes(2, true, always_has_frames).is_empty(),
             "a node crashes only once per fault"
         );
-        assert!(lifecycle.returning(2).is_empty());
-        assert_eq!(lifecycle.returning(3), [1]);
-        assert!(lifecycle.returning(4).is_empty());
+        assert!(lifecycle.restarting_nodes(2).is_empty());
+        assert_eq!(lifecycle.restarting_nodes(3), [1]);
+        assert!(lifecycle.restarting_nodes(4).is_empty());
     }
 
     #[test]
@@ -144,11 +145,11 @@ mod tests {
         let fault = Fault { agency: "a".into(), from_round: 2, to_round: Some(5) };
         let mut lifecycle = Lifecycle::new(&[fault], &["a".to_owned()]);
         lifecycle.sent(0, 2, true, 1);
-        assert_eq!(lifecycle.crashing(2, true, |_| true), [0]);
+        assert_eq!(lifecycle.crashing_nodes(2, true, |_| true), [0]);
         lifecycle.wait();
-        assert!(lifecycle.returning(2).is_empty());
+        assert!(lifecycle.restarting_nodes(2).is_empty());
         lifecycle.wait();
-        assert_eq!(lifecycle.returning(2), [0]);
+        assert_eq!(lifecycle.restarting_nodes(2), [0]);
     }
 
     #[test]
@@ -156,7 +157,7 @@ mod tests {
         let fault = Fault { agency: "a".into(), from_round: 0, to_round: None };
         let mut lifecycle = Lifecycle::new(&[fault], &["a".to_owned()]);
         lifecycle.sent(0, 0, true, 1);
-        assert_eq!(lifecycle.crashing(0, true, |_| true), [0]);
-        assert!(lifecycle.returning(99).is_empty());
+        assert_eq!(lifecycle.crashing_nodes(0, true, |_| true), [0]);
+        assert!(lifecycle.restarting_nodes(99).is_empty());
     }
 }

@@ -91,6 +91,7 @@ pub fn run_resumable(
     }
 }
 
+/// Builds the job's manifest as the aggregator would, with a nonce derived from the seed.
 fn manifest(
     setup: &Setup<'_>,
     aggregator: &Identity,

@@ -299,6 +299,7 @@ pub fn sufficient_budget_for(job: &Job) -> Result<BudgetLimit, SimulationError> 
         BudgetLimit::new(epsilon, spec.privacy.delta).map(|limit| limit.for_unit(unit))
     };
     let Some(privacy) = &plan.privacy else {
+        // The job has no differential privacy, so the epsilon is arbitrary.
         return limit_with(8.0).ok_or_else(|| {
             federation_error("no privacy budget can be created for the job's delta".into())
         });

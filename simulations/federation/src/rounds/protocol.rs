@@ -72,6 +72,7 @@ struct Federation {
     last_round_end: Instant,
     /// Coordinator effects that have not been applied yet.
     effects: Vec<Effect>,
+    /// Once the job has ended: whether it completed, and the reason.
     ended: Option<(bool, String)>,
     /// Whether the job has personalised tensors.
     has_personalised_models: bool,
@@ -157,12 +158,12 @@ impl Federation {
         }
         let round = self.coordinator.state().completed;
         let running = self.coordinator.progress().phase == JobPhase::Round;
-        for i in self.lifecycle.crashing(round, running, |i| self.nodes[i].has_frames()) {
-            tracing::info!(target: LOG_TARGET, agency = %self.nodes[i].agency(), round, "dies");
+        for i in self.lifecycle.crashing_nodes(round, running, |i| self.nodes[i].has_frames()) {
+            tracing::info!(target: LOG_TARGET, agency = %self.nodes[i].agency(), round, "node crashes");
             self.nodes[i].kill();
             self.handle_event(Event::Disconnected(node_index(i)));
         }
-        for i in self.lifecycle.returning(round) {
+        for i in self.lifecycle.restarting_nodes(round) {
             tracing::info!(target: LOG_TARGET, agency = %self.nodes[i].agency(), round, "node restarts");
             self.connect(i)?;
         }

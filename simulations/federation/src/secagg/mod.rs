@@ -167,6 +167,7 @@ fn check_range(settings: &Settings, bits: LaneBits) -> Result<u64, SimulationErr
     match settings.max_value {
         Some(requested) if requested > max_safe => {
             let sum = u128::from(requested) * u128::from(n);
+            // The bit length of the 128-bit sum, plus a sign bit.
             let required_bits = 129 - sum.leading_zeros();
             let remedy = if required_bits <= 32 {
                 format!("use lanes of {required_bits} bits (--bits {required_bits})")

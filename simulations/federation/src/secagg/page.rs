@@ -57,6 +57,7 @@ impl Calculation {
         ]
     }
 
+    /// Returns the sections on what the aggregator can and cannot learn.
     fn guarantees(&self) -> [Section; 3] {
         let Self { nodes, u_min, corrupt: c, honest_survivors: h, .. } = *self;
         let sum =

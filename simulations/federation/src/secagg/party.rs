@@ -44,6 +44,7 @@ pub enum Reply {
     Upload(Upload),
 }
 
+/// The node's phase in the agreement on pairwise keys (the *key epoch*) that precedes the first round.
 enum KeyAgreementState {
     None,
     Hello(NodeEpochHello),
@@ -141,7 +142,8 @@ impl<V: Vectors> Party<V> {
         Ok(replies)
     }
 
-    /// Handles a key agreement message and returns the reply. Any other message is handed back.
+    /// Handles a key agreement message and returns the reply. Any other message is returned unchanged in the inner
+    /// `Err`.
     fn handle_key_agreement(
         &mut self,
         message: ServerMessage,

@@ -110,8 +110,8 @@ impl Vectors for TestVector {
 }
 
 /// Returns the sum of the test vectors of `nodes`. The multipliers are arbitrary and only scatter the values.
-fn expected_sum(nodes: &NodeSet, view: &RoundView) -> Lanes {
-    let mut sum = Lanes::zeros(view.lane_bits, view.vector_len as usize);
+fn expected_sum(nodes: &NodeSet, round_view: &RoundView) -> Lanes {
+    let mut sum = Lanes::zeros(round_view.lane_bits, round_view.vector_len as usize);
     for node in nodes.iter() {
         let lane_value = |lane: usize| {
             (lane as u32).wrapping_mul(2_654_435_761).wrapping_add(u32::from(node.0) * 40_503)
@@ -128,7 +128,7 @@ fn expected_sum(nodes: &NodeSet, view: &RoundView) -> Lanes {
             }
         }
     }
-    sum.reduced(view.lane_bits)
+    sum.reduced(round_view.lane_bits)
 }
 
 /// Frames that wait for a node.
@@ -166,7 +166,7 @@ impl TrialFederation {
         let roster =
             Roster::new(hash("trial", &[]), members, aggregator.verifying_key(), thresholds);
         let roster = Arc::new(roster.map_err(trial_error)?);
-        let view = RoundView {
+        let round_view = RoundView {
             round: 0,
             attempt: 0,
             operation: 1,
@@ -178,8 +178,8 @@ impl TrialFederation {
         };
         let party = |(node, key): (NodeIndex, &Arc<Identity>)| {
             let config = NodeConfig::new(roster.clone(), node, key.clone()).map_err(trial_error)?;
-            let vectors = TestVector { node, view: view.clone() };
-            Party::new(config, view.clone(), vectors)
+            let vectors = TestVector { node, view: round_view.clone() };
+            Party::new(config, round_view.clone(), vectors)
         };
         let parties = (0..n).map(NodeIndex).zip(&keys).map(party).collect::<Result<Vec<_>>>()?;
         let cohort = settings.cohort.unwrap_or(n);
@@ -192,7 +192,7 @@ impl TrialFederation {
         Ok(Self {
             server: server.with_threads(threads),
             parties,
-            view,
+            view: round_view,
             cohort,
             limits: Limits::for_members(n),
             dropouts: NodeSet::from_nodes(n, (0..count).map(dropout_index)),
@@ -289,10 +289,11 @@ impl TrialFederation {
             }
             Ok(replies)
         };
-        let busy = self.parties.iter_mut().zip(inboxes).filter(|(_, inboxes)| !inboxes.is_empty());
+        let parties_with_frames =
+            self.parties.iter_mut().zip(inboxes).filter(|(_, inboxes)| !inboxes.is_empty());
         parallel::map(
             self.threads,
-            busy,
+            parties_with_frames,
             |(party, inboxes)| (party.vectors.node, answer(party, inboxes)),
             |_| (),
         )

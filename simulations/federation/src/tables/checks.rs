@@ -141,7 +141,7 @@ impl Tables {
                 let share = unlisted as f64 / (listed + unlisted).max(1) as f64;
                 if share >= WARNING_SHARE {
                     warnings.push(format!(
-                        "{agency}: {:.0} % of {column} is in none of the job's values, so the model ignores those cells",
+                        "{agency}: {:.0} % of {column} is in none of the job's categories, so the model ignores those cells",
                         100.0 * share
                     ));
                 }

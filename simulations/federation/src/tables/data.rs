@@ -83,7 +83,7 @@ impl DataDir {
     }
 
     /// Returns the path of the table of canaries (secrets planted in the training data) and reference secrets (never
-    /// planted).
+    /// planted, for comparison).
     pub fn canaries(&self) -> PathBuf {
         self.root.join("canaries.csv")
     }
@@ -211,8 +211,8 @@ fn load_with_counts(
 /// Returns the error for a missing table, which describes the expected folder layout.
 pub fn missing_table_error(path: &Path) -> SimulationError {
     SimulationError::Data(format!(
-        "{} is missing; the folder needs <agency>/train.csv for each agency and test.csv (for the flights: `cargo xtask \
-         setup --data-only`)",
+        "{} is missing; the folder needs <agency>/train.csv for each agency and test.csv (for the flights dataset: \
+         `cargo xtask setup --data-only`)",
         path.display()
     ))
 }

@@ -60,7 +60,7 @@ impl PerAgency {
             Self::All(number) => Ok(vec![*number; agencies]),
             Self::Each(numbers) if numbers.len() == agencies => Ok(numbers.clone()),
             Self::Each(numbers) => Err(format!(
-                "{} numbers for {agencies} agencies; give one each, or a single number for all",
+                "{} numbers for {agencies} agencies; give one per agency, or a single number for all",
                 numbers.len()
             )),
         }
@@ -114,7 +114,7 @@ pub fn is_synthetic(start: &str) -> bool {
 }
 
 impl Synthetic {
-    /// Checks the numbers against each other and against the number of agencies in the job.
+    /// Validates the settings, also against the number of agencies in the job.
     ///
     /// # Errors
     /// If a setting is invalid. The message names the setting and its valid range.
@@ -169,6 +169,7 @@ struct RowGenerator {
 
 impl RowGenerator {
     fn append_row(&mut self, table: &mut String) {
+        // The constants below are arbitrary coefficients of the logistic model that generates the label.
         let mut logit = -0.4;
         let mut values = Vec::with_capacity(self.features);
         for i in 0..self.features {

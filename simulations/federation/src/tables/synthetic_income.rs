@@ -40,7 +40,7 @@ fn default_test_people() -> u32 {
 }
 
 impl SyntheticIncome {
-    /// Checks the numbers, also against the agencies of the job.
+    /// Validates the settings, also against the agencies of the job.
     ///
     /// # Errors
     /// If a setting is invalid. The message names the setting and its valid range.
@@ -90,6 +90,7 @@ fn append_person(rng: &mut ChaCha20Rng, removal_rate: f64, table: &mut String) {
     let school = clamped_normal(18.0, 3.0, 1.0, 24.0);
     let hours = clamped_normal(if is_female { 37.0 } else { 42.0 }, 9.0, 1.0, 80.0);
     let occupation = clamped_normal(if is_female { 5000.0 } else { 4000.0 }, 2000.0, 0.0, 9999.0);
+    // A logistic model with invented coefficients on the standardised features.
     let mut log_odds = 0.5 * (age - 42.0) / 14.0 + 0.9 * (school - 18.0) / 3.0;
     log_odds += 0.6 * (hours - 40.0) / 9.0 - 0.7 * (occupation - 4500.0) / 2000.0;
     log_odds += if is_married { -0.1 } else { -0.5 };

@@ -52,7 +52,7 @@ pub struct SyntheticText {
 }
 
 impl SyntheticText {
-    /// Checks the numbers, also against the number of agencies in the job.
+    /// Validates the settings, also against the number of agencies in the job.
     ///
     /// # Errors
     /// If a setting is invalid. The message names the setting and its valid range.

@@ -110,7 +110,7 @@ fn json_lines_columns(file: &TableFile) -> Result<Vec<String>, SimulationError> 
     for line in lines {
         let line = line.map_err(SimulationError::io(file.path()))?;
         let Ok(object) = serde_json::from_slice::<Map<String, Value>>(&line) else { continue };
-        // A list of objects may be a conversation.
+        // Nested values are not cells, except for a list of objects, which may be a conversation's messages.
         let is_cell = |cell: &Value| match cell {
             Value::Array(items) => items.first().is_some_and(Value::is_object),
             other => !other.is_object(),

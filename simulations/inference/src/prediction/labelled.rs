@@ -35,7 +35,7 @@ pub(super) struct TableObservations {
     pub(super) numbers: Vec<f64>,
     /// The number of rows in which all of the model's columns are empty, and the line of the first such row.
     pub(super) empty: Option<(usize, u64)>,
-    /// Ascending numbers of the rows that a text model cannot read. The dataset lacks them.
+    /// Ascending indices of the rows without text, which a text model cannot read. The dataset omits these rows.
     pub(super) without_text: Vec<usize>,
     /// The exposure of each row, 1 where its cell is empty. Empty if the table has no such column.
     pub(super) exposures: Vec<f64>,

@@ -46,16 +46,16 @@ pub struct Options {
     /// A column to copy before each row's predictions, such as an identifier.
     #[arg(long, value_name = "COLUMN")]
     pub id: Option<String>,
-    /// Write the model's inputs instead of predictions: numbers clamped, transformed, scaled and standardised, and a 0 or
-    /// 1 for each value of a category.
+    /// Write the model's inputs instead of predictions: numbers clamped, transformed, scaled and standardised, and a 0
+    /// or 1 for each value of a categorical column.
     #[arg(long)]
     pub inputs: bool,
     /// For trees: write an XGBoost model to this file, and its inputs to --out instead of predictions. On these inputs
     /// XGBoost agrees with the model for every row.
     #[arg(long, value_name = "FILE", conflicts_with = "inputs")]
     pub xgboost: Option<PathBuf>,
-    /// Folder with the tokenizer and base model that the model names by their hashes [default: that of the run, or of
-    /// the model].
+    /// Folder with the tokenizer and base model that the model names by their hashes [default: the run's assets folder,
+    /// or the model's folder].
     #[arg(long, value_name = "DIR")]
     pub assets: Option<PathBuf>,
     /// Format settings that cannot be detected from the table.

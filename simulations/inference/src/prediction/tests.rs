@@ -31,7 +31,7 @@ fn example_model() -> ModelDescription {
     }
 }
 
-/// Predicts the rows of a table in a file of this name; returns what was written and the notes.
+/// Writes `table` to the file `name` and predicts its rows. Returns the output file's contents and the warnings.
 fn predict_table(
     model: &ModelDescription,
     (name, table): (&str, &str),
@@ -45,7 +45,7 @@ fn predict_table(
     )
 }
 
-/// Like `predicted`, for a table in the given format.
+/// Like `predict_table`, for a table in the given format.
 fn predict_table_with_format(
     format: TableFormat,
     model: &ModelDescription,
@@ -61,7 +61,7 @@ fn predict_table_with_format(
     )
 }
 
-/// Like `predicted`, in a results folder.
+/// Like `predict_table`, in a results folder.
 fn predict_table_in(
     folder: &Path,
     format: TableFormat,
@@ -124,8 +124,8 @@ fn rows_without_labels_are_read_and_predicted_as_a_run_does() {
     );
 
     let parameters = model.layout().initial_parameters(1);
-    let sizes = (&model.model, &model.data);
-    let mut trainer = trainers::make(TrainerKind::Reference, sizes, &Assets::none()).unwrap();
+    let specs = (&model.model, &model.data);
+    let mut trainer = trainers::make(TrainerKind::Reference, specs, &Assets::none()).unwrap();
     let predictions =
         predict(trainer.as_mut(), &parameters, &data, &rows, &model.normalisation).unwrap();
     let (written, _) = predict_table(&model, ("rows.csv", ROWS), ("said.csv", false)).unwrap();

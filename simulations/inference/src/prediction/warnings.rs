@@ -19,8 +19,8 @@ pub(super) fn input_warnings(
     let mut warnings = Vec::new();
     if let Some((rows, line)) = observed.empty {
         warnings.push(format!(
-            "the model's columns are empty in {rows} of the rows, the first at line {line}: each has a prediction; \
-             remove them if they are notes below the table"
+            "the model's columns are empty in {rows} of the rows, the first at line {line}: these rows still get a \
+             prediction; remove them if they are notes below the table"
         ));
     }
     if let Some(first) = observed.without_text.first() {
@@ -48,7 +48,7 @@ pub(super) fn input_warnings(
                         0 => absent_column_warning(name),
                         more => {
                             format!(
-                                "{}; so are {more} more columns of its block",
+                                "{}; the same applies to {more} more columns of its block",
                                 absent_column_warning(name)
                             )
                         }
@@ -114,7 +114,7 @@ fn range_warning(
     (outside > 0 && (are_many || is_distant)).then(|| {
         format!(
             "{name}: {outside} of {} values are outside the model's range of {min} to {max} and count as the nearest \
-             bound; the table has {} to {}. Check the unit, and codes for missing values",
+             bound; the table's values range from {} to {}. Check the unit, and codes for missing values",
             found.count, found.min, found.max
         )
     })

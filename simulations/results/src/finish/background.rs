@@ -87,7 +87,7 @@ impl BackgroundEvaluator {
 
     /// Finishes the queued evaluations on all cores. Returns the test table, and the evaluator with its cached results
     /// and base model outputs.
-    pub(super) fn end(
+    pub(super) fn finish(
         self,
         progress: &mut dyn FnMut(&str),
     ) -> Option<(Dataset, Option<ModelEvaluator>)> {

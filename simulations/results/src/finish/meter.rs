@@ -19,7 +19,7 @@ use crate::summary::CurvePoint;
 
 /// Evaluates states as they are replayed.
 pub(super) struct ReplayEvaluator<'a> {
-    pub(super) tester: ModelEvaluator,
+    pub(super) model_evaluator: ModelEvaluator,
     pub(super) curve: Vec<CurvePoint>,
     test: &'a Dataset,
     data: &'a DataSpec,
@@ -27,10 +27,14 @@ pub(super) struct ReplayEvaluator<'a> {
 }
 
 impl<'a> ReplayEvaluator<'a> {
-    /// Creates an evaluator. `tester` must not have cached results for any table but `test`.
-    pub(super) fn new(tester: ModelEvaluator, job: &'a JobSpec, test: &'a Dataset) -> Self {
+    /// Creates an evaluator. `model_evaluator` must not have cached results for any table but `test`.
+    pub(super) fn new(
+        model_evaluator: ModelEvaluator,
+        job: &'a JobSpec,
+        test: &'a Dataset,
+    ) -> Self {
         Self {
-            tester,
+            model_evaluator,
             curve: Vec::new(),
             test,
             data: &job.data,
@@ -60,7 +64,7 @@ impl<'a> ReplayEvaluator<'a> {
     ) -> Result<Evaluation, SimulationError> {
         let model = (&state.parameters[..], &state.normalisation);
         // Training has ended, so all cores are free.
-        trainers::with_all_cores(|| self.tester.measure(self.test, model, on_progress))
+        trainers::with_all_cores(|| self.model_evaluator.measure(self.test, model, on_progress))
     }
 
     /// Appends a point to the learning curve.
@@ -109,8 +113,9 @@ impl<'a> ReplayEvaluator<'a> {
         let count = models.len() as f64;
         let success_rates = models.into_iter().map(|parameters| {
             let model = (&parameters[..], &replayed.state.normalisation);
-            let metrics =
-                trainers::with_all_cores(|| self.tester.measure_on(triggered, model, &mut |_| {}));
+            let metrics = trainers::with_all_cores(|| {
+                self.model_evaluator.measure_on(triggered, model, &mut |_| {})
+            });
             require_defined("accuracy", metrics?.accuracy)
         });
         Ok(success_rates.sum::<Result<f64, _>>()? / count)
@@ -129,8 +134,9 @@ impl<'a> ReplayEvaluator<'a> {
         }
         let (parameters, norm) =
             (replayed.state.released_parameters(), &replayed.state.normalisation);
-        let predictions =
-            trainers::with_all_cores(|| self.tester.predict(self.test, (parameters, norm)))?;
+        let predictions = trainers::with_all_cores(|| {
+            self.model_evaluator.predict(self.test, (parameters, norm))
+        })?;
         Ok(calibration::measure(replayed.job.spec(), (self.test, norm), &predictions, evaluation))
     }
 
@@ -142,7 +148,7 @@ impl<'a> ReplayEvaluator<'a> {
     ) -> Result<Option<Effects>, SimulationError> {
         let (models, norm) =
             (released_parameters(task.run, replayed)?, &replayed.state.normalisation);
-        let (trainer, model) = (self.tester.trainer.as_mut(), &replayed.job.spec().model);
+        let (trainer, model) = (self.model_evaluator.trainer.as_mut(), &replayed.job.spec().model);
         Ok(effects::measure(trainer, (model, self.data), &models, self.test, norm)?)
     }
 }

@@ -126,7 +126,7 @@ fn finish_with(
     let started = Instant::now();
     make_folder(task.out)?;
     let (test, model_evaluator) =
-        background.and_then(|background| background.end(progress)).unzip();
+        background.and_then(|background| background.finish(progress)).unzip();
     progress("loading the tables");
     task.data.check(&task.job.agencies)?;
     // Only the baselines and the tree comparison need the agencies' records.
@@ -196,7 +196,7 @@ fn compute_results(
         Some(canaries) => {
             progress("measuring the exposure of the canaries");
             let (trainer, data_and_spec) =
-                (evaluator.tester.trainer.as_mut(), (task.data, &task.job.data));
+                (evaluator.model_evaluator.trainer.as_mut(), (task.data, &task.job.data));
             let initial_parameters =
                 replayed.job.plan().layout.initial_parameters(task.job.training.seed);
             canaries.measure(

@@ -30,14 +30,14 @@ pub(super) fn summarise(
     (final_evaluation, calibration): (&Evaluation, Option<Calibration>),
     baselines: &Baselines,
 ) -> Result<Summary, SimulationError> {
-    let Replay { job, job_log: record, .. } = replayed;
+    let Replay { job, job_log: job_log, .. } = replayed;
     let (spec, plan) = (job.spec(), job.plan());
     let refuse = |e: tributary_dp::DpError| SimulationError::evidence("privacy", e);
     let statement = statement::build(replayed)?;
-    let charges = Charges::from_log(record, plan);
+    let charges = Charges::from_log(job_log, plan);
     let claims = statement.claims.as_ref();
     let adversary_claims = claims.map(|c| &c.adversaries[..]).unwrap_or_default();
-    let entries = || record.rounds.iter().map(|r| &r.entry);
+    let entries = || job_log.rounds.iter().map(|r| &r.entry);
     let data = &spec.data;
     let best = |ranked: &RankedBaselines| {
         ranked.first().and_then(|best| best.evaluations.first()).copied()
@@ -69,14 +69,14 @@ pub(super) fn summarise(
             .iter()
             .map(|r| (r.agency.clone(), r.declared_records))
             .collect(),
-        rounds: record.rounds.len() as u32,
+        rounds: job_log.rounds.len() as u32,
         training_rounds: training_rounds(replayed).count() as u32,
         default_training: defaults
             .as_ref()
             .is_some_and(|default_spec| trains_at_least_as_much(&spec.training, default_spec)),
         attempts: charges.total(),
         survivors: entries().map(|r| r.survivors.clone()).collect(),
-        dropped: record.dropouts(),
+        dropped: job_log.dropouts(),
         min_survivors: plan.thresholds.u_min,
         colluders: plan.thresholds.corrupt,
         times_to_event: spec.data.label.duration.is_some(),
@@ -130,7 +130,7 @@ pub(super) fn summarise(
                 epsilon: a.guarantee.as_ref().map(|g| g.epsilon.epsilon),
             })
             .collect(),
-        epsilon_by_round: epsilon_by_round(record, plan).map_err(refuse)?,
+        epsilon_by_round: epsilon_by_round(job_log, plan).map_err(refuse)?,
         noise_multiplier: plan.main().release().map(|release| release.parameters.noise_multiplier),
         sampling_rate: spec.privacy.sampling_rate,
         clip_norm: spec.privacy.clip_norm,
@@ -142,7 +142,7 @@ pub(super) fn summarise(
         round_millis: RoundMillis::from_durations(task.round_millis.clone().unwrap_or(millis)),
         trainer: trainers::trainer_name(&spec.model).into(),
         seconds: task.timings.clone(),
-        record_head: RecordHead { length: record.head.length, hash: record.head.hash.clone() },
+        record_head: RecordHead { length: job_log.head.length, hash: job_log.head.hash.clone() },
         simulated: job.manifest().is_simulated(),
         not_covered: job.spec().data.bounds_from.warning().map(str::to_owned),
         remarks: Vec::new(),

@@ -11,57 +11,60 @@ const AXIS_MARGIN_BELOW: f64 = 0.09;
 const ERROR_AXIS_FACTOR: f64 = 2.0;
 
 /// Charts the test metric by round, with reference lines for the pooled and the best single-agency baseline.
-pub fn learning_curve(s: &Summary) -> Chart {
-    let pooled = s.pooled_quality().map(|quality| Mark::new("pooled, no privacy", quality, 3));
-    let silo = s.best_silo().map(|(name, best)| Mark::new(format!("best alone ({name})"), best, 3));
+pub fn learning_curve(summary: &Summary) -> Chart {
+    let pooled =
+        summary.pooled_quality().map(|quality| Mark::new("pooled, no privacy", quality, 3));
+    let silo =
+        summary.best_silo().map(|(name, best)| Mark::new(format!("best alone ({name})"), best, 3));
     let baseline_marks: Vec<Mark> = pooled.into_iter().chain(silo).collect();
-    let key_values = || baseline_marks.iter().filter_map(|level| level.value).chain([s.quality()]);
+    let key_values =
+        || baseline_marks.iter().filter_map(|level| level.value).chain([summary.quality()]);
     let (min_key, max_key) = min_max(key_values());
     let (lowest, highest) =
-        min_max(s.learning_curve.iter().map(|p| p.quality()).chain(key_values()));
-    let (range, direction) = if s.less_is_better() {
+        min_max(summary.learning_curve.iter().map(|p| p.quality()).chain(key_values()));
+    let (range, direction) = if summary.less_is_better() {
         ((lowest, highest.min(ERROR_AXIS_FACTOR * max_key)), "falls")
     } else {
         ((lowest.max(min_key - AXIS_MARGIN_BELOW), highest), "rises")
     };
-    let (measure, last, count) = (s.metric_name(), s.quality(), s.rounds);
-    let first = s.learning_curve.first().map_or(last, |p| p.quality());
+    let (metric_name, last, count) = (summary.metric_name(), summary.quality(), summary.rounds);
+    let first = summary.learning_curve.first().map_or(last, |p| p.quality());
     let title =
-        format!("Test {measure} {direction} from {first:.3} to {last:.3} in {count} rounds");
+        format!("Test {metric_name} {direction} from {first:.3} to {last:.3} in {count} rounds");
     let mut chart =
         Chart { reference_lines: baseline_marks, range: Some(range), ..rounds::chart(title) };
     chart.line(
         "this federation",
-        s.learning_curve.iter().map(|p| point_after_round(p.round, p.quality())),
+        summary.learning_curve.iter().map(|p| point_after_round(p.round, p.quality())),
     );
     chart
 }
 
 /// Charts the test metric of every model. Bars start at 0.5 for AUC, and otherwise at 0.
-pub fn comparison(s: &Summary, pooled: f64) -> Chart {
+pub fn comparison(summary: &Summary, pooled: f64) -> Chart {
     let federated =
         |name: &str, quality| Mark { is_highlighted: true, ..Mark::new(name, quality, 3) };
     let mut marks = vec![Mark::new("all data pooled, no privacy", pooled, 3)];
-    marks.push(federated("this federation", s.quality()));
-    marks.extend(s.trees.map(|trees| federated("federated trees", trees)));
-    let mut silos: Vec<_> = s.silo_quality().iter().collect();
-    silos.sort_by(|a, b| s.gain(*b.1, *a.1).total_cmp(&0.0));
+    marks.push(federated("this federation", summary.quality()));
+    marks.extend(summary.trees.map(|trees| federated("federated trees", trees)));
+    let mut silos: Vec<_> = summary.silo_quality().iter().collect();
+    silos.sort_by(|a, b| summary.gain(*b.1, *a.1).total_cmp(&0.0));
     marks.extend(silos.iter().map(|(name, alone)| Mark::new(format!("{name} alone"), **alone, 3)));
-    let scale = match &s.amounts {
-        _ if s.test_auc.is_some() => "0.5 is a coin toss, 1 is perfect",
+    let scale = match &summary.amounts {
+        _ if summary.test_auc.is_some() => "0.5 is a coin toss, 1 is perfect",
         Some(amounts) if amounts.counts => "0 is a constant rate, 1 is perfect",
         Some(_) => "0 is always predicting the mean, 1 is perfect",
-        None if s.less_is_better() => "0 is perfect",
+        None if summary.less_is_better() => "0 is perfect",
         None => "1 is perfect",
     };
-    let origin = if s.test_auc.is_some() { 0.5 } else { 0.0 };
-    Chart { marks, origin, ..Chart::new(format!("test {} ({scale})", s.metric_name()), "") }
+    let origin = if summary.test_auc.is_some() { 0.5 } else { 0.0 };
+    Chart { marks, origin, ..Chart::new(format!("test {} ({scale})", summary.metric_name()), "") }
 }
 
 /// The seconds of each phase, in the order in which they happen.
-pub fn time(s: &Summary) -> Chart {
+pub fn time(summary: &Summary) -> Chart {
     const ORDER: [&str; 6] = ["setup", "build", "data", "enrol", "train", "finish"];
-    let phases = s.seconds.iter().filter(|(name, _)| *name != "total");
+    let phases = summary.seconds.iter().filter(|(name, _)| *name != "total");
     let mark = |(name, seconds): (&String, &f64)| Mark {
         value_label: format_duration(*seconds),
         ..Mark::new(name, *seconds, 0)

@@ -22,11 +22,16 @@ pub fn section(s: &Summary) -> Markup {
         return Markup::default();
     };
     let (loss, all) = (s.loss_name(), &effects.importance);
-    let bar = |each: &Importance| mark(&each.column, each.loss_rise);
+    let bar = |importance: &Importance| mark(&importance.column, importance.loss_rise);
     let marks = all.iter().take(MAX_BARS).map(bar).collect();
-    let bars = Chart { marks, ..Chart::new(format!("Rise of the {loss} without each column"), "") };
-    let rows = all.iter().map(|each| [each.column.clone(), format_significant(each.loss_rise)]);
-    let table = Table::new_numeric("Importance", ["column", &format!("rise of the {loss}")]);
+    let bars = Chart {
+        marks,
+        ..Chart::new(format!("Increase in {loss} when each column is shuffled"), "")
+    };
+    let rows = all
+        .iter()
+        .map(|importance| [importance.column.clone(), format_significant(importance.loss_rise)]);
+    let table = Table::new_numeric("Importance", ["column", &format!("increase in {loss}")]);
     let render_curve = |(number, curve): (usize, &Curve)| {
         let chart = partial_dependence_chart(effects, curve).html(&format!("effect-{number}"));
         html! { h3 { (curve.column) } (PreEscaped(chart)) }
@@ -39,9 +44,9 @@ pub fn section(s: &Summary) -> Markup {
             p { (describe_importance(effects)) }
             p.note {
                 "Permutation importance: by how much the " (loss) " on " (format_thousands(effects.rows)) " rows of the test table, which is "
-                (format_significant(effects.loss)) ", rises when a column's cells are shuffled among them. Correlated columns share their importance. \
-                 Importance describes the model, not causation. It needs a central test table, as in a simulation; a \
-                 real federation has none, and would not show these figures."
+                (format_significant(effects.loss)) ", rises when a column's values are shuffled among these rows. Correlated columns share their \
+                 importance. Importance describes the model, not causation. It needs a central test table, as in a \
+                 simulation; a real federation has none, and would not show these figures."
             }
             (PreEscaped(bars.html("importance")))
             @if all.len() > MAX_BARS {
@@ -50,9 +55,9 @@ pub fn section(s: &Summary) -> Markup {
             @if !curves.is_empty() {
                 h3 { "How predictions depend on each column" }
                 p.note {
-                    "The mean " (effects.answers.join(", ")) " if all of these rows had one value in the column and kept their other cells (partial \
-                     dependence). Dots are quantiles of the column, or all its values if they are few. All charts \
-                     have the same vertical scale."
+                    "The mean " (effects.answers.join(", ")) " if all of these rows had the given value in the column, with the other columns unchanged \
+                     (partial dependence). Dots are quantiles of the column, or all its values if they are few. All \
+                     charts have the same vertical scale."
                 }
             }
             @for curve in visible { (curve) }
@@ -91,9 +96,12 @@ fn mark(group: &str, value: f64) -> Mark {
 
 /// Returns a sentence that names the most important columns.
 fn describe_importance(effects: &Effects) -> String {
-    let important =
-        effects.importance.iter().filter(|each| each.loss_rise > 0.0).take(MAX_NAMED_COLUMNS);
-    let names: Vec<&str> = important.map(|each| each.column.as_str()).collect();
+    let important = effects
+        .importance
+        .iter()
+        .filter(|importance| importance.loss_rise > 0.0)
+        .take(MAX_NAMED_COLUMNS);
+    let names: Vec<&str> = important.map(|importance| importance.column.as_str()).collect();
     match names.as_slice() {
         [] => "The model predicts these rows no worse without any one of its columns.".to_owned(),
         [only] => format!("The model relies on one column: {only}."),
@@ -162,7 +170,7 @@ mod tests {
     #[test]
     fn constant_model_has_no_important_feature() {
         let mut constant_effects = effects();
-        constant_effects.importance.iter_mut().for_each(|each| each.loss_rise = 0.0);
+        constant_effects.importance.iter_mut().for_each(|importance| importance.loss_rise = 0.0);
         let points = constant_effects.curves.iter_mut().flat_map(|curve| &mut curve.points);
         points.for_each(|point| point.means = vec![0.3]);
         let page = section(&Summary { effects: Some(constant_effects), ..example() }).into_string();

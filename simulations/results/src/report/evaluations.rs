@@ -23,12 +23,16 @@ pub fn section(s: &Summary) -> Markup {
         (false, true) => &["windows of text", "AUC", "accuracy", "bits per token"],
         (false, false) => &["records", "AUC", "accuracy", "log loss, nats"],
     };
-    let figures = |m: &EvaluationMetrics| {
+    let figures = |metrics: &EvaluationMetrics| {
         let format_optional =
             |figure: &Option<Interval>| figure.as_ref().map(format_interval).unwrap_or_default();
-        let records = format!("{:.0}", m.records);
-        let loss = format_interval(&if is_language_model { bits(&m.log_loss) } else { m.log_loss });
-        if let Some(errors) = &m.misses {
+        let records = format!("{:.0}", metrics.records);
+        let loss = format_interval(&if is_language_model {
+            bits(&metrics.log_loss)
+        } else {
+            metrics.log_loss
+        });
+        if let Some(errors) = &metrics.misses {
             return vec![
                 records,
                 format_optional(&errors.explained),
@@ -38,7 +42,7 @@ pub fn section(s: &Summary) -> Markup {
         if less_is_better {
             vec![records, loss]
         } else {
-            vec![records, format_optional(&m.auc), format_optional(&m.accuracy), loss]
+            vec![records, format_optional(&metrics.auc), format_optional(&metrics.accuracy), loss]
         }
     };
     let row = |point: &EvaluationPoint| {
@@ -66,15 +70,15 @@ pub fn section(s: &Summary) -> Markup {
 }
 
 /// Describes the model selection and any early stopping.
-fn outcome(s: &Summary) -> String {
-    let Some(released) = &s.released else { return String::new() };
+fn outcome(summary: &Summary) -> String {
+    let Some(released) = &summary.released else { return String::new() };
     let selection = match (released.best, released.evaluation) {
         (true, Some(_)) => format!(
             "The released model is that of the best evaluation by {}, after {} training rounds; the best of {} noisy \
              evaluations is optimistic, so the model card gives a wider interval.",
             released.metric,
             released.trained,
-            s.evaluations.len()
+            summary.evaluations.len()
         ),
         _ => format!(
             "The released model is the last one, after {} training rounds.",
@@ -86,15 +90,15 @@ fn outcome(s: &Summary) -> String {
 }
 
 /// Charts the primary metric by secure round, with confidence intervals.
-fn chart(s: &Summary) -> String {
-    let figure = |m: &EvaluationMetrics| match s.test_auc {
-        _ if s.amounts.is_some() => m.misses.and_then(|errors| errors.explained),
-        Some(_) => m.auc,
-        None if s.less_is_better() => Some(m.log_loss),
-        None => m.accuracy,
+fn chart(summary: &Summary) -> String {
+    let figure = |metrics: &EvaluationMetrics| match summary.test_auc {
+        _ if summary.amounts.is_some() => metrics.misses.and_then(|errors| errors.explained),
+        Some(_) => metrics.auc,
+        None if summary.less_is_better() => Some(metrics.log_loss),
+        None => metrics.accuracy,
     };
-    let chosen = s.released.as_ref().filter(|r| r.best).and_then(|r| r.evaluation);
-    let chosen = chosen.and_then(|e| s.evaluations.get(e as usize)).map(|p| p.round);
+    let chosen = summary.released.as_ref().filter(|r| r.best).and_then(|r| r.evaluation);
+    let chosen = chosen.and_then(|e| summary.evaluations.get(e as usize)).map(|p| p.round);
     let metric_point = |p: &EvaluationPoint| {
         let Interval { value, low, high } = figure(p.measured.as_ref()?)?;
         Some(MetricPoint {
@@ -105,8 +109,9 @@ fn chart(s: &Summary) -> String {
             released: chosen == Some(p.round),
         })
     };
-    let metric_points: Vec<MetricPoint> = s.evaluations.iter().filter_map(metric_point).collect();
-    held_out_chart(&metric_points, s.metric_name()).html("held-out")
+    let metric_points: Vec<MetricPoint> =
+        summary.evaluations.iter().filter_map(metric_point).collect();
+    held_out_chart(&metric_points, summary.metric_name()).html("held-out")
 }
 
 fn bits(nats: &Interval) -> Interval {
@@ -139,18 +144,18 @@ mod tests {
 
     #[test]
     fn section_shows_intervals_and_released_and_too_noisy_evaluations() {
-        let mut s = example();
-        assert_eq!(section(&s).into_string(), "");
-        s.evaluations = vec![point(2, 0.61), point(4, 0.64), point(5, 0.63)];
-        s.evaluations[2].measured = None;
-        s.released = Some(ReleasedModelChoice {
+        let mut summary = example();
+        assert_eq!(section(&summary).into_string(), "");
+        summary.evaluations = vec![point(2, 0.61), point(4, 0.64), point(5, 0.63)];
+        summary.evaluations[2].measured = None;
+        summary.released = Some(ReleasedModelChoice {
             trained: 4,
             evaluation: Some(1),
             metric: "log_loss".into(),
             best: true,
             stopped_early: true,
         });
-        let page = section(&s).into_string();
+        let page = section(&summary).into_string();
         for part in [
             "0.640, 95 % interval 0.620 to 0.660, released",
             "drowned in noise",

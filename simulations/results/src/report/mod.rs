@@ -34,37 +34,37 @@ pub const FILE: &str = "report.html";
 pub fn write(out: &Path) -> Result<(), SimulationError> {
     let summary = Summary::read(&out.join(summary::FILE))?;
     let path = out.join(JOB_LOG_FILE);
-    let record = record::read_self_described(&path)?;
-    if record.head.hash != summary.record_head.hash {
+    let job_log = record::read_self_described(&path)?;
+    if job_log.head.hash != summary.record_head.hash {
         let problem = "is not the job log that summary.json was made from";
         return Err(SimulationError::evidence(path.display().to_string(), problem));
     }
-    write_file(&out.join(FILE), page(&summary, &record).as_bytes())
+    write_file(&out.join(FILE), page(&summary, &job_log).as_bytes())
 }
 
 /// Renders the report as HTML.
-pub fn page(s: &Summary, record: &JobLog) -> String {
+pub fn page(summary: &Summary, job_log: &JobLog) -> String {
     let body = html! {
-        (sections::head(s))
+        (sections::header(summary))
         main {
-            (sections::figures(s))
-            (sections::remarks(s))
-            (sections::learning(s))
-            @if let Some(found) = &s.calibration { (calibration::section(found)) }
-            (evaluations::section(s))
-            (effects::section(s))
-            @for part in s.fairness.iter().flat_map(Fairness::sections) { (part) }
-            (sections::comparison(s))
-            (sections::participation(s, record))
-            (privacy::spent(s))
-            (privacy::guarantees(s))
-            (sections::agencies(s))
-            (sections::time(s))
-            (sections::verification(s))
+            (sections::figures(summary))
+            (sections::remarks(summary))
+            (sections::learning(summary))
+            @if let Some(found) = &summary.calibration { (calibration::section(found)) }
+            (evaluations::section(summary))
+            (effects::section(summary))
+            @for part in summary.fairness.iter().flat_map(Fairness::sections) { (part) }
+            (sections::comparison(summary))
+            (sections::participation(summary, job_log))
+            (privacy::spent(summary))
+            (privacy::guarantees(summary))
+            (sections::agencies(summary))
+            (sections::time(summary))
+            (sections::verification(summary))
         }
-        (sections::foot(s))
+        (sections::footer(summary))
     };
-    standalone_page(&format!("{}: report of a federated training", s.job), &body)
+    standalone_page(&format!("{}: federated training report", summary.job), &body)
 }
 
 /// Wraps `body` in a self-contained HTML page.

@@ -11,20 +11,20 @@ use super::strip::{self, Presence, presence_spans};
 use crate::summary::Summary;
 
 /// Renders the title and the summary of the result.
-pub fn head(s: &Summary) -> Markup {
+pub fn header(summary: &Summary) -> Markup {
     html! {
         header {
-            p.kicker { "Tributary \u{b7} report of the job \u{201c}" (s.job) "\u{201d}" }
-            h1 { (headline(s)) }
-            p.lead { (result(s)) }
-            @if !s.personal.is_empty() {
+            p.kicker { "Tributary \u{b7} report of the job \u{201c}" (summary.job) "\u{201d}" }
+            h1 { (headline(summary)) }
+            p.lead { (result(summary)) }
+            @if !summary.personal.is_empty() {
                 p.lead {
-                    "Every agency keeps " (s.personal.join(", ")) " as personalised parameters: the federation's metrics are means over the agencies' models."
+                    "Every agency keeps " (summary.personal.join(", ")) " as personalised parameters: the federation's metrics are means over the agencies' models."
                 }
             }
-            p.lead { "The job: " (s.description) }
-            @if !s.scenario.is_empty() { p.lead { "The scenario: " (s.scenario.join("; ")) "." } }
-            @if s.simulated {
+            p.lead { "The job: " (summary.description) }
+            @if !summary.scenario.is_empty() { p.lead { "The scenario: " (summary.scenario.join("; ")) "." } }
+            @if summary.simulated {
                 p.banner {
                     b { "A simulation." }
                     " All agencies ran in one process with the code that real nodes run. Sampling and noise follow \
@@ -37,10 +37,10 @@ pub fn head(s: &Summary) -> Markup {
 }
 
 /// Renders the four headline figures.
-pub fn figures(s: &Summary) -> Markup {
+pub fn figures(summary: &Summary) -> Markup {
     let figure =
         |value: String, text: String| html! { div.figure { b { (value) } span { (text) } } };
-    let dropout_count: usize = s.dropped.values().map(Vec::len).sum();
+    let dropout_count: usize = summary.dropped.values().map(Vec::len).sum();
     let incidents = match dropout_count {
         0 => "secure rounds, no dropouts".to_owned(),
         1 => "secure rounds; one agency dropped out once, and the round continued".to_owned(),
@@ -49,40 +49,40 @@ pub fn figures(s: &Summary) -> Markup {
     html! {
         div.figures {
             div.figure.main {
-                b { (format!("{:.3}", s.quality())) }
-                span { "test " (s.metric_name()) " of the shared model" }
+                b { (format!("{:.3}", summary.quality())) }
+                span { "test " (summary.metric_name()) " of the shared model" }
             }
-            @if let Some(pooled) = s.pooled_quality() {
+            @if let Some(pooled) = summary.pooled_quality() {
                 (figure(
                     format!("{pooled:.3}"),
-                    format!("test {} if all data were in one place, no privacy", s.metric_name()),
+                    format!("test {} if all data were in one place, no privacy", summary.metric_name()),
                 ))
             }
-            (match s.epsilon {
+            (match summary.epsilon {
                 Some(epsilon) => figure(
                     format!("\u{3b5} {epsilon:.2}"),
-                    format!("privacy spent per record, at delta {:e}", s.delta),
+                    format!("privacy spent per record, at delta {:e}", summary.delta),
                 ),
                 None => figure("no \u{3b5}".into(), "secure sums only, no noise".into()),
             })
-            (figure(s.rounds.to_string(), incidents))
+            (figure(summary.rounds.to_string(), incidents))
         }
     }
 }
 
 /// Renders the warnings and notes.
-pub fn remarks(s: &Summary) -> Markup {
+pub fn remarks(summary: &Summary) -> Markup {
     html! {
-        @for (number, remark) in s.remarks.iter().enumerate() {
-            p.banner { (if number < s.warning_count() { "Warning: " } else { "Note: " }) (remark) }
+        @for (number, remark) in summary.remarks.iter().enumerate() {
+            p.banner { (if number < summary.warning_count() { "Warning: " } else { "Note: " }) (remark) }
         }
     }
 }
 
 /// Learning curve.
 pub fn learning(s: &Summary) -> Markup {
-    let measure = format!("test {}", s.metric_name());
-    let mut columns = vec![Number("round"), Number(&measure)];
+    let metric_heading = format!("test {}", s.metric_name());
+    let mut columns = vec![Number("round"), Number(&metric_heading)];
     // A squared error is the loss itself.
     columns.extend((!s.less_is_better()).then_some(Number(s.loss_name())));
     let rows: Vec<Vec<Markup>> = s
@@ -96,7 +96,7 @@ pub fn learning(s: &Summary) -> Markup {
         .collect();
     html! {
         section id="learning-curve" {
-            h2 { "How the model learned" }
+            h2 { "Learning curve" }
             p.note {
                 "Quality on the test records, by number of secure rounds. " (explain_metric(s))
             }
@@ -110,26 +110,26 @@ pub fn learning(s: &Summary) -> Markup {
 }
 
 /// Explains the primary metric.
-fn explain_metric(s: &Summary) -> &'static str {
-    match s.test_auc {
-        None if s.amounts.as_ref().is_some_and(|amounts| amounts.counts) => {
+fn explain_metric(summary: &Summary) -> &'static str {
+    match summary.test_auc {
+        None if summary.amounts.as_ref().is_some_and(|amounts| amounts.counts) => {
             "Explained deviance is the fraction by which the model reduces the Poisson deviance of a constant rate: \
              1 is perfect, and below 0 the rate alone is better."
         }
-        None if s.amounts.is_some() => {
+        None if summary.amounts.is_some() => {
             "R\u{b2} is the share of the label's variance that the model explains: 1 is perfect, and below 0 the mean alone is \
              better."
         }
-        None if s.less_is_better() => {
-            "The error is the mean squared difference over the predicted numbers, on the model's input scale. Less \
+        None if summary.less_is_better() => {
+            "The error is the mean squared difference over the predicted numbers, on the model's input scale. Lower \
              is better."
         }
-        Some(_) if s.times_to_event => {
+        Some(_) if summary.times_to_event => {
             "Concordance (Harrell's c) is the chance that of two records the model gives the higher \
              risk to the one whose event came first."
         }
         Some(_) => "AUC is the chance that the model ranks a positive record above a negative one.",
-        None if s.bits_per_token.is_some() => {
+        None if summary.bits_per_token.is_some() => {
             "Accuracy is the fraction of tokens that the model ranked as most probable."
         }
         None => "Accuracy is the fraction of records whose class the model predicts correctly.",
@@ -137,16 +137,16 @@ fn explain_metric(s: &Summary) -> &'static str {
 }
 
 /// Renders the comparison with the single-agency and pooled baselines.
-pub fn comparison(s: &Summary) -> Markup {
-    let Some(pooled) = s.pooled_quality() else { return Markup::default() };
-    let chart = charts::comparison(s, pooled);
+pub fn comparison(summary: &Summary) -> Markup {
+    let Some(pooled) = summary.pooled_quality() else { return Markup::default() };
+    let chart = charts::comparison(summary, pooled);
     html! {
         section id="comparison" {
-            h2 { "Alone, together, or all in one place" }
+            h2 { "Comparison with single-agency and pooled baselines" }
             p.note {
                 "All models are evaluated on the same held-out records. The single-agency and pooled baselines are \
                  trained to convergence without privacy. A validation set of a tenth of their training records \
-                 decides when to stop, and which model family is shown." (pooled_models(s)) (describe_trees(s))
+                 decides when to stop, and which model family is shown." (pooled_models(summary)) (describe_trees(summary))
             }
             (PreEscaped(chart.html("comparison")))
             p.note { (chart.title) }
@@ -155,20 +155,20 @@ pub fn comparison(s: &Summary) -> Markup {
 }
 
 /// Describes the result of federated boosted trees, if they were trained.
-fn describe_trees(s: &Summary) -> String {
-    let Some(trees) = s.trees else { return String::new() };
+fn describe_trees(summary: &Summary) -> String {
+    let Some(trees) = summary.trees else { return String::new() };
     let privacy_phrase =
-        if s.epsilon.is_some() { "with the same privacy" } else { "also without noise" };
+        if summary.epsilon.is_some() { "with the same privacy" } else { "also without noise" };
     format!(
         " Boosted trees (family = \"trees\") that the same agencies train together, {privacy_phrase}, reach {trees:.3}, and this \
          model {:.3}.",
-        s.quality()
+        summary.quality()
     )
 }
 
 /// Describes the pooled baselines, best first.
-fn pooled_models(s: &Summary) -> String {
-    let Some(models) = &s.pooled_models else { return String::new() };
+fn pooled_models(summary: &Summary) -> String {
+    let Some(models) = &summary.pooled_models else { return String::new() };
     let best_metric = models.tried.get(&models.best).map(|quality| format!("{quality:.3}"));
     let others = models.tried.iter().filter(|(name, _)| **name != models.best);
     let others = others.map(|(name, quality)| format!("{name} {quality:.3}"));
@@ -177,20 +177,21 @@ fn pooled_models(s: &Summary) -> String {
 }
 
 /// Renders the participation chart and the list of incidents.
-pub fn participation(s: &Summary, record: &JobLog) -> Markup {
-    let incidents = incidents(s, record);
-    let is_full_participation = s.survivors.iter().all(|round| round.len() == s.agencies.len());
+pub fn participation(summary: &Summary, job_log: &JobLog) -> Markup {
+    let incidents = incidents(summary, job_log);
+    let is_full_participation =
+        summary.survivors.iter().all(|round| round.len() == summary.agencies.len());
     html! {
         section id="who" {
             h2 { "Who took part" }
             p.note {
                 "Each line is an agency, each column a round."
                 // A simulation without noise may sum a smaller cohort or groups of agencies.
-                @if !record.unmasked || s.epsilon.is_some() {
-                    " A sum is unmasked only with at least " (s.min_survivors) " of " (s.agencies.len()) " agencies in it."
+                @if !job_log.unmasked || summary.epsilon.is_some() {
+                    " A sum is unmasked only with at least " (summary.min_survivors) " of " (summary.agencies.len()) " agencies in it."
                 }
             }
-            (PreEscaped(strip::strip(s)))
+            (PreEscaped(strip::strip(summary)))
             ul.legend {
                 li { i."in" {} "in the sum" }
                 li { i.lost {} "dropped out during the round" }
@@ -199,7 +200,7 @@ pub fn participation(s: &Summary, record: &JobLog) -> Markup {
             h3 { "Incidents" }
             @if incidents.is_empty() {
                 p {
-                    "Nothing happened: "
+                    "No incidents: "
                     (if is_full_participation { "every agency took part in every round" } else { "every invited agency took part" })
                     "."
                 }
@@ -211,10 +212,10 @@ pub fn participation(s: &Summary, record: &JobLog) -> Markup {
 }
 
 /// Lists dropouts, aborted attempts and other incidents by round.
-fn incidents(s: &Summary, record: &JobLog) -> Vec<(u32, String)> {
+fn incidents(summary: &Summary, job_log: &JobLog) -> Vec<(u32, String)> {
     let mut incidents = Vec::new();
-    for agency in &s.agencies {
-        let presence_spans = presence_spans(s, agency);
+    for agency in &summary.agencies {
+        let presence_spans = presence_spans(summary, agency);
         for (i, span) in presence_spans.iter().enumerate() {
             if span.presence != Presence::DroppedOut {
                 continue;
@@ -223,7 +224,7 @@ fn incidents(s: &Summary, record: &JobLog) -> Vec<(u32, String)> {
                 presence_spans[i..].iter().find(|later| later.presence == Presence::Survived);
             let rejoined = match rejoined {
                 Some(later) => format!(" It took part again from round {} on.", later.from),
-                None if span.to == s.rounds => String::new(),
+                None if span.to == summary.rounds => String::new(),
                 // The agency may have been invited again, and dropped out again.
                 None => " It contributed to no later round.".to_owned(),
             };
@@ -234,7 +235,7 @@ fn incidents(s: &Summary, record: &JobLog) -> Vec<(u32, String)> {
             incidents.push((span.from, text));
         }
     }
-    for abort in &record.aborts {
+    for abort in &job_log.aborts {
         let (round, attempt) = (abort.round, abort.attempt);
         let late = match abort.late.join(", ") {
             names if names.is_empty() => String::new(),
@@ -244,7 +245,7 @@ fn incidents(s: &Summary, record: &JobLog) -> Vec<(u32, String)> {
             format!("Attempt {attempt} of round {round} was aborted: {}{late}.", abort.reason);
         incidents.push((round, text));
     }
-    for entry in &record.incidents {
+    for entry in &job_log.incidents {
         let text =
             format!("{} in round {}: {}: {}", entry.agency, entry.round, entry.what, entry.text);
         incidents.push((entry.round, text));
@@ -254,34 +255,34 @@ fn incidents(s: &Summary, record: &JobLog) -> Vec<(u32, String)> {
 }
 
 /// Renders a table with one row per agency.
-pub fn agencies(s: &Summary) -> Markup {
-    let silos = s.silo_quality();
-    let (has_models, has_silos) = (!s.silo_models.is_empty(), !silos.is_empty());
-    let alone = format!("test {} alone", s.metric_name());
+pub fn agencies(summary: &Summary) -> Markup {
+    let silos = summary.silo_quality();
+    let (has_models, has_silos) = (!summary.silo_models.is_empty(), !silos.is_empty());
+    let alone = format!("test {} alone", summary.metric_name());
     let columns = [
         (Text("agency"), true),
         (Number("declared records"), true),
         // These columns are omitted without baselines.
-        (Text("model alone"), has_models && has_silos),
+        (Text("best local model"), has_models && has_silos),
         (Number(&alone), has_silos),
         (Number("gained by joining"), has_silos),
         (Number("rounds in the sum"), true),
     ];
     let row = |agency: &String| {
         let alone = silos.get(agency).copied();
-        let model = s.silo_models.get(agency).map_or("", |models| models.best.as_str());
+        let model = summary.silo_models.get(agency).map_or("", |models| models.best.as_str());
         let cells = [
             agency.clone(),
-            format_thousands(s.declared_records.get(agency).copied().unwrap_or(0)),
+            format_thousands(summary.declared_records.get(agency).copied().unwrap_or(0)),
             model.to_owned(),
             alone.map(|alone| format!("{alone:.3}")).unwrap_or_default(),
-            alone.map(|alone| format_gain(s, alone)).unwrap_or_default(),
-            format!("{} of {}", s.rounds_survived(agency), s.rounds),
+            alone.map(|alone| format_gain(summary, alone)).unwrap_or_default(),
+            format!("{} of {}", summary.rounds_survived(agency), summary.rounds),
         ];
         let shown = cells.into_iter().zip(&columns).filter(|(_, (_, is_shown))| *is_shown);
         shown.map(|(text, _)| html! { (text) }).collect()
     };
-    let rows: Vec<Vec<Markup>> = s.agencies.iter().map(row).collect();
+    let rows: Vec<Vec<Markup>> = summary.agencies.iter().map(row).collect();
     let columns: Vec<_> =
         columns.iter().filter(|(_, there)| *there).map(|(column, _)| *column).collect();
     html! {
@@ -290,22 +291,22 @@ pub fn agencies(s: &Summary) -> Markup {
 }
 
 /// Renders the duration of each phase, the round latency and the upload size.
-pub fn time(s: &Summary) -> Markup {
-    let total = s.seconds.get("total").copied().unwrap_or(0.0);
+pub fn time(summary: &Summary) -> Markup {
+    let total = summary.seconds.get("total").copied().unwrap_or(0.0);
     html! {
         section id="time" {
-            h2 { "Where the time went" }
-            p { (charts::format_duration(total)) " in all." }
-            (PreEscaped(charts::time(s).html("time")))
+            h2 { "Time by phase" }
+            p { (charts::format_duration(total)) " in total." }
+            (PreEscaped(charts::time(summary).html("time")))
             p.note {
                 (format!(
                     "A secure round took {:.0} ms at the median and {:.0} ms at the 95th percentile. An agency sent {:.2} \
                      bytes per model parameter and training round ({} parameters). Trainer: {}.",
-                    s.round_millis.median,
-                    s.round_millis.p95,
-                    s.bytes_up_per_parameter,
-                    format_thousands(s.parameters),
-                    s.trainer
+                    summary.round_millis.median,
+                    summary.round_millis.p95,
+                    summary.bytes_up_per_parameter,
+                    format_thousands(summary.parameters),
+                    summary.trainer
                 ))
             }
         }
@@ -313,8 +314,8 @@ pub fn time(s: &Summary) -> Markup {
 }
 
 /// Renders the verification instructions.
-pub fn verification(s: &Summary) -> Markup {
-    let head = format!("{} ({} entries)", s.record_head.hash, s.record_head.length);
+pub fn verification(summary: &Summary) -> Markup {
+    let head = format!("{} ({} entries)", summary.record_head.hash, summary.record_head.length);
     html! {
         section id="verify" {
             h2 { "How to verify this report" }
@@ -323,7 +324,7 @@ pub fn verification(s: &Summary) -> Markup {
                  it: the job log's hash chain and signatures, the quorum's certificates, every state of the model \
                  from the published sums, and the privacy statement."
             }
-            @if s.simulated {
+            @if summary.simulated {
                 pre { "simulate verify ." }
                 p.note { "Run this command in the report's folder, which contains the run's evidence." }
             } @else {
@@ -333,12 +334,12 @@ pub fn verification(s: &Summary) -> Markup {
                      with the one that the aggregator publishes."
                 }
             }
-            (facts(&[("job hash", &s.job_hash), ("job log head", &head)]))
+            (facts(&[("job hash", &summary.job_hash), ("job log head", &head)]))
         }
     }
 }
 
 /// Renders the footer with the software version.
-pub fn foot(s: &Summary) -> Markup {
-    html! { footer { "Written by Tributary " (s.software_version) " from summary.json and rounds.jsonl." } }
+pub fn footer(summary: &Summary) -> Markup {
+    html! { footer { "Written by Tributary " (summary.software_version) " from summary.json and rounds.jsonl." } }
 }

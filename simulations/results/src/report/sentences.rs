@@ -7,8 +7,8 @@ use crate::summary::Summary;
 use crate::summary::trend::Convergence;
 
 /// Returns the noun for the privacy unit of the run's mode.
-pub fn privacy_unit(s: &Summary) -> &'static str {
-    match s.mode.as_str() {
+pub fn privacy_unit(summary: &Summary) -> &'static str {
+    match summary.mode.as_str() {
         "person" => "person",
         "silo" => "agency",
         _ => "record",
@@ -16,8 +16,8 @@ pub fn privacy_unit(s: &Summary) -> &'static str {
 }
 
 /// Returns the sentence that replaces an unfavourable comparison if more training might reverse it.
-fn convergence_caveat(s: &Summary) -> Option<&'static str> {
-    match s.convergence() {
+fn convergence_caveat(summary: &Summary) -> Option<&'static str> {
+    match summary.convergence() {
         Convergence::Converged => None,
         Convergence::StillLearning(_) => Some("It was still learning when training ended."),
         Convergence::Unknown => {
@@ -32,30 +32,32 @@ const NOT_BETTER: &str = "In this run it does not beat the best agency alone.";
 const LOSS_TOLERANCE: f64 = 0.01;
 
 /// The headline.
-pub fn headline(s: &Summary) -> String {
-    let (n, private) = (s.agencies.len(), s.epsilon.is_some());
+pub fn headline(summary: &Summary) -> String {
+    let (n, private) = (summary.agencies.len(), summary.epsilon.is_some());
     let privacy_phrase = if private {
-        format!("with a privacy guarantee for every {}", privacy_unit(s))
+        format!("with a privacy guarantee for every {}", privacy_unit(summary))
     } else {
         "without differential privacy".to_owned()
     };
     let opening = format!("{n} agencies trained one model together, {privacy_phrase}.");
-    match &s.calibration {
+    match &summary.calibration {
         Some(found) if found.is_worse_than_constant => {
             return format!("{opening} It is worse than a constant prediction.");
         }
         Some(found) if found.is_miscalibrated() => {
             return format!("{opening} Its predictions are miscalibrated.");
         }
-        _ if s.pooled_quality().is_none() => return opening,
+        _ if summary.pooled_quality().is_none() => return opening,
         _ => {}
     }
-    if !beats_every_silo(s) {
-        return format!("{opening} {}", convergence_caveat(s).unwrap_or(NOT_BETTER));
+    if !beats_every_silo(summary) {
+        return format!("{opening} {}", convergence_caveat(summary).unwrap_or(NOT_BETTER));
     }
-    if s.silo_test_log_loss.values().any(|alone| has_higher_loss(s, *alone)) {
-        let (measure, loss) = (s.metric_name(), s.loss_name());
-        return format!("{opening} It beats every agency alone by {measure}, but not by {loss}.");
+    if summary.silo_test_log_loss.values().any(|alone| has_higher_loss(summary, *alone)) {
+        let (metric_name, loss) = (summary.metric_name(), summary.loss_name());
+        return format!(
+            "{opening} It beats every agency alone by {metric_name}, but not by {loss}."
+        );
     }
     let end = if private {
         format!(", {privacy_phrase}")
@@ -67,19 +69,20 @@ pub fn headline(s: &Summary) -> String {
 
 /// Returns whether the federated model's loss exceeds `other` by more than the tolerance. Time-to-event losses can be
 /// negative.
-fn has_higher_loss(s: &Summary, other: f64) -> bool {
-    s.test_log_loss - other > LOSS_TOLERANCE * other.abs()
+fn has_higher_loss(summary: &Summary, other: f64) -> bool {
+    summary.test_log_loss - other > LOSS_TOLERANCE * other.abs()
 }
 
 /// Returns a sentence, with a leading space, that compares the loss with those of the pooled model and of a constant
 /// prediction. It is empty without calibration results.
-fn losses(s: &Summary) -> String {
-    let Some(found) = &s.calibration else { return String::new() };
-    let pooled =
-        s.pooled_test_log_loss.map(|loss| format!("{loss:.3} with all data in one place and "));
+fn losses(summary: &Summary) -> String {
+    let Some(found) = &summary.calibration else { return String::new() };
+    let pooled = summary
+        .pooled_test_log_loss
+        .map(|loss| format!("{loss:.3} with all data in one place and "));
     format!(
         " Its {} is {:.3}, against {}{:.3} for a constant prediction.",
-        s.loss_name(),
+        summary.loss_name(),
         found.loss.model,
         pooled.unwrap_or_default(),
         found.loss.constant
@@ -87,57 +90,66 @@ fn losses(s: &Summary) -> String {
 }
 
 /// Describes the model's result in one or two sentences.
-pub fn result(s: &Summary) -> String {
-    let [better, worse] = if s.less_is_better() { ["below", "above"] } else { ["above", "below"] };
-    let lower = if s.less_is_better() { "higher" } else { "lower" };
-    let is_loss_equal = s.pooled_test_log_loss.is_some_and(|pooled| !has_higher_loss(s, pooled));
-    let to_pooled = match s.pooled_quality().map(|pooled| s.gain(pooled, s.quality())) {
+pub fn result(summary: &Summary) -> String {
+    let [better, worse] =
+        if summary.less_is_better() { ["below", "above"] } else { ["above", "below"] };
+    let lower = if summary.less_is_better() { "higher" } else { "lower" };
+    let is_loss_equal =
+        summary.pooled_test_log_loss.is_some_and(|pooled| !has_higher_loss(summary, pooled));
+    let to_pooled = match summary
+        .pooled_quality()
+        .map(|pooled| summary.gain(pooled, summary.quality()))
+    {
         None => String::new(),
+        // A smaller gap would be printed as 0.000.
         Some(gap) if gap > 0.000_5 => {
             format!(": {gap:.3} {worse} what all data in one place would give without any privacy")
         }
-        Some(_) if is_loss_equal && s.warning_count() == 0 => {
+        Some(_) if is_loss_equal && summary.warning_count() == 0 => {
             ": as good as what all data in one place would give without any privacy".to_owned()
         }
         Some(_) => {
             format!(
-                ": by this measure alone no {lower} than with all data in one place and no privacy"
+                ": by this metric alone no {lower} than with all data in one place and no privacy"
             )
         }
     };
-    let to_silo = match s.best_silo().map(|(name, silo)| (name, s.gain(s.quality(), silo))) {
-        Some((name, gain)) if gain >= 0.0 => {
-            format!(" and {gain:.3} {better} the best agency alone ({name})")
-        }
-        Some((name, gain)) if convergence_caveat(s).is_none() => {
-            format!(", but {:.3} {worse} the best agency alone ({name})", -gain)
-        }
-        _ => String::new(),
-    };
-    let article = if s.metric_name().starts_with(['A', 'a']) { "an" } else { "a" };
+    let to_silo =
+        match summary.best_silo().map(|(name, silo)| (name, summary.gain(summary.quality(), silo)))
+        {
+            Some((name, gain)) if gain >= 0.0 => {
+                format!(" and {gain:.3} {better} the best agency alone ({name})")
+            }
+            Some((name, gain)) if convergence_caveat(summary).is_none() => {
+                format!(", but {:.3} {worse} the best agency alone ({name})", -gain)
+            }
+            _ => String::new(),
+        };
+    let article = if summary.metric_name().starts_with(['A', 'a']) { "an" } else { "a" };
     format!(
         "On {} held-out records the shared model reaches {article} {} of {:.3}{to_pooled}{to_silo}.{}",
-        format_thousands(s.test_records),
-        s.metric_name(),
-        s.quality(),
-        losses(s)
+        format_thousands(summary.test_records),
+        summary.metric_name(),
+        summary.quality(),
+        losses(summary)
     )
 }
 
 /// Formats an agency's gain from joining. A negative gain is shown as unknown if training had not converged.
-pub fn format_gain(s: &Summary, alone: f64) -> String {
-    match s.gain(s.quality(), alone) {
-        gain if gain >= 0.0 || convergence_caveat(s).is_none() => format!("{gain:+.3}"),
+pub fn format_gain(summary: &Summary, alone: f64) -> String {
+    match summary.gain(summary.quality(), alone) {
+        gain if gain >= 0.0 || convergence_caveat(summary).is_none() => format!("{gain:+.3}"),
         _ => "not known yet".to_owned(),
     }
 }
 
 /// Returns whether the federated model outperforms every single-agency baseline.
-pub fn beats_every_silo(s: &Summary) -> bool {
-    s.best_silo().is_some_and(|(_, silo)| s.gain(s.quality(), silo) > 0.0)
+pub fn beats_every_silo(summary: &Summary) -> bool {
+    summary.best_silo().is_some_and(|(_, silo)| summary.gain(summary.quality(), silo) > 0.0)
 }
 
-/// Describes an epsilon as a bound on the change in odds.
+/// Describes an epsilon as a bound on the change in an attacker's odds, `exp(epsilon)`. Above 7, that factor exceeds
+/// 1,000.
 pub fn describe_odds(epsilon: f64) -> String {
     match epsilon {
         e if e > 7.0 => "no meaningful protection".to_owned(),
@@ -194,7 +206,7 @@ mod tests {
         assert!(with_pooled(Some(0.499)).contains("as good as"));
         for words in [with_pooled(Some(0.45)), with_pooled(None)] {
             assert!(
-                !words.contains("as good as") && words.contains("this measure alone"),
+                !words.contains("as good as") && words.contains("this metric alone"),
                 "{words}"
             );
         }

@@ -31,18 +31,18 @@ pub struct PresenceSpan {
 }
 
 /// Renders the chart as SVG.
-pub fn strip(s: &Summary) -> String {
-    let row_height = (560.0 / s.agencies.len().max(1) as f64).clamp(7.0, 24.0);
-    let x = Scale::new((0.0, f64::from(s.rounds)), (PLOT_LEFT, PLOT_RIGHT));
-    let bottom = row_height * s.agencies.len() as f64 + 4.0;
+pub fn strip(summary: &Summary) -> String {
+    let row_height = (560.0 / summary.agencies.len().max(1) as f64).clamp(7.0, 24.0);
+    let x = Scale::new((0.0, f64::from(summary.rounds)), (PLOT_LEFT, PLOT_RIGHT));
+    let bottom = row_height * summary.agencies.len() as f64 + 4.0;
     let mut svg = Svg::new(WIDTH, bottom + 46.0);
-    for (i, agency) in s.agencies.iter().enumerate() {
+    for (i, agency) in summary.agencies.iter().enumerate() {
         let y = 4.0 + row_height * i as f64;
-        for PresenceSpan { presence, from, to } in presence_spans(s, agency) {
+        for PresenceSpan { presence, from, to } in presence_spans(summary, agency) {
             let (class, words) = match presence {
                 Presence::Survived => ("f-in", "in the sum"),
                 Presence::DroppedOut => ("f-lost", "dropped out during the round"),
-                Presence::NotInvited => ("f-away", "away"),
+                Presence::NotInvited => ("f-away", "offline or not invited"),
             };
             let rounds = if to == from + 1 {
                 format!("round {from}")
@@ -61,7 +61,7 @@ pub fn strip(s: &Summary) -> String {
         }
         if row_height >= 11.0 {
             svg.text("strong", (PLOT_LEFT - 12.0, y + row_height / 2.0 + 4.5), "end", agency);
-            let count = format!("{} of {}", s.rounds_survived(agency), s.rounds);
+            let count = format!("{} of {}", summary.rounds_survived(agency), summary.rounds);
             svg.text("", (PLOT_RIGHT + 12.0, y + row_height / 2.0 + 4.5), "start", &count);
         }
     }
@@ -69,20 +69,22 @@ pub fn strip(s: &Summary) -> String {
         svg.text("", (x.at(tick), bottom + 20.0), "middle", &format!("{tick:.0}"));
     }
     svg.text("", (f64::midpoint(PLOT_LEFT, PLOT_RIGHT), bottom + 40.0), "middle", "secure rounds");
-    let full_rounds = s.survivors.iter().filter(|round| round.len() == s.agencies.len()).count();
+    let full_rounds =
+        summary.survivors.iter().filter(|round| round.len() == summary.agencies.len()).count();
     let description = format!(
         "{full_rounds} of {} rounds included every agency; incidents are listed below.",
-        s.rounds
+        summary.rounds
     );
     svg.finish("chart", "strip", "Agencies in each round's sum", &description)
 }
 
 /// Returns an agency's presence by round, with equal consecutive rounds merged.
-pub fn presence_spans(s: &Summary, agency: &str) -> Vec<PresenceSpan> {
+pub fn presence_spans(summary: &Summary, agency: &str) -> Vec<PresenceSpan> {
     let mut out: Vec<PresenceSpan> = Vec::new();
-    for (round, survivors) in s.survivors.iter().enumerate() {
+    for (round, survivors) in summary.survivors.iter().enumerate() {
         let round = round as u32;
-        let dropped = s.dropped.get(&round).is_some_and(|names| names.iter().any(|n| n == agency));
+        let dropped =
+            summary.dropped.get(&round).is_some_and(|names| names.iter().any(|n| n == agency));
         let presence = match (survivors.iter().any(|n| n == agency), dropped) {
             (true, _) => Presence::Survived,
             (false, true) => Presence::DroppedOut,

@@ -115,7 +115,7 @@ pub(crate) fn regression_example() -> Summary {
     }
 }
 
-fn record() -> JobLog {
+fn example_job_log() -> JobLog {
     let (late, reason) = (vec!["b".to_owned(), "c".to_owned()], "too few & late".to_owned());
     JobLog {
         unmasked: false,
@@ -139,7 +139,7 @@ fn record() -> JobLog {
 
 #[test]
 fn report_has_every_section_and_lists_incidents() {
-    let page = page(&example(), &record());
+    let page = page(&example(), &example_job_log());
     for id in [
         "learning-curve",
         "comparison",
@@ -172,7 +172,7 @@ fn report_has_every_section_and_lists_incidents() {
 #[test]
 fn privacy_sections_name_the_unit_of_the_mode() {
     for (mode, unit) in [("record", "record"), ("person", "person"), ("silo", "agency")] {
-        let html = page(&Summary { mode: mode.into(), ..example() }, &record());
+        let html = page(&Summary { mode: mode.into(), ..example() }, &example_job_log());
         for phrase in ["guarantee for every", "epsilon per", "guarantee is about one"] {
             assert!(html.contains(&format!("{phrase} {unit}")), "{mode}: {phrase}");
         }
@@ -183,7 +183,7 @@ fn privacy_sections_name_the_unit_of_the_mode() {
 #[test]
 fn remarks_are_shown_and_escaped() {
     let remarks = vec!["counts were <cut off>".to_owned()];
-    let page = page(&Summary { remarks, ..example() }, &record());
+    let page = page(&Summary { remarks, ..example() }, &example_job_log());
     assert!(page.contains("Note: counts were &lt;cut off&gt;"));
 }
 
@@ -198,7 +198,8 @@ fn a_miscalibrated_model_gets_a_warning_a_curve_and_no_praise() {
         vec![group(0.04, 0.15), group(0.2, 0.35)],
     );
     let remarks = calibration::warnings(&found);
-    let page = page(&Summary { calibration: Some(found), remarks, ..example() }, &record());
+    let page =
+        page(&Summary { calibration: Some(found), remarks, ..example() }, &example_job_log());
     for text in [
         "Warning: the model is worse than a constant prediction",
         "12.0 % predicted, 25.0 % observed (late = &lt;yes&gt;)",
@@ -213,13 +214,13 @@ fn a_miscalibrated_model_gets_a_warning_a_curve_and_no_praise() {
 #[test]
 fn the_page_names_what_was_simulated() {
     let scenario = vec!["partition: <t>.csv at random".to_owned(), "defence: median".to_owned()];
-    let page = page(&Summary { scenario, ..example() }, &record());
+    let page = page(&Summary { scenario, ..example() }, &example_job_log());
     assert!(page.contains("The scenario: partition: &lt;t&gt;.csv at random; defence: median."));
 }
 
 #[test]
 fn the_page_is_self_contained_and_safe() {
-    let page = page(&example(), &record());
+    let page = page(&example(), &example_job_log());
     assert!(page.contains("Tell &lt;good&gt; from &quot;bad&quot;"));
     for forbidden in ["<script", "http://", "https://", "url(", "<link", "@import", "NaN", "<good>"]
     {
@@ -240,7 +241,7 @@ fn the_page_is_self_contained_and_safe() {
 
 #[test]
 fn regression_report_shows_squared_error_and_no_accuracy() {
-    let page = page(&regression_example(), &record());
+    let page = page(&regression_example(), &example_job_log());
     for text in [
         "test mean squared error of the shared model",
         "falls from 9.000 to 0.500",
@@ -256,9 +257,9 @@ fn regression_report_shows_squared_error_and_no_accuracy() {
 
 #[test]
 fn fairness_section_appears_only_if_the_job_compares_groups() {
-    assert!(!page(&example(), &record()).contains("<h2>Groups of people</h2>"));
+    assert!(!page(&example(), &example_job_log()).contains("<h2>Groups of people</h2>"));
     let with_fairness = Summary { fairness: Some(Fairness::default()), ..example() };
-    let page = page(&with_fairness, &record());
+    let page = page(&with_fairness, &example_job_log());
     assert!(
         page.contains("<h2>Groups of people</h2>") && page.contains("were never compared"),
         "{page}"
@@ -268,21 +269,21 @@ fn fairness_section_appears_only_if_the_job_compares_groups() {
 #[test]
 fn simulated_run_is_labelled_as_a_simulation() {
     let words = "its noise protects nobody";
-    let real = page(&example(), &record());
+    let real = page(&example(), &example_job_log());
     assert!(!real.contains(words) && real.contains("simulate verify --run RUN"));
-    let simulated = page(&Summary { simulated: true, ..example() }, &record());
+    let simulated = page(&Summary { simulated: true, ..example() }, &example_job_log());
     assert!(simulated.contains(words) && simulated.contains("<pre>simulate verify .</pre>"));
 }
 
 #[test]
 fn partial_participation_is_described_without_false_claims() {
     let min_survivors_text = "unmasked only with at least 2 of 3";
-    assert!(page(&example(), &record()).contains(min_survivors_text));
+    assert!(page(&example(), &example_job_log()).contains(min_survivors_text));
     let mut partial = Summary { epsilon: None, simulated: true, ..example() };
     // `b` is invited again in round 4, and drops out again.
     partial.survivors.iter_mut().skip(2).for_each(|round| round.retain(|name| name != "b"));
     partial.dropped.insert(4, vec!["b".to_owned()]);
-    let unprotected = JobLog { unmasked: true, aborts: Vec::new(), ..record() };
+    let unprotected = JobLog { unmasked: true, aborts: Vec::new(), ..example_job_log() };
     let page_with_dropouts = page(&partial, &unprotected);
     assert!(
         page_with_dropouts.contains(
@@ -293,22 +294,20 @@ fn partial_participation_is_described_without_false_claims() {
         assert!(!page_with_dropouts.contains(forbidden), "{forbidden}");
     }
     partial.dropped.clear();
-    assert!(
-        page(&partial, &unprotected).contains("Nothing happened: every invited agency took part.")
-    );
+    assert!(page(&partial, &unprotected).contains("No incidents: every invited agency took part."));
 }
 
 #[test]
 fn without_comparisons_there_are_no_empty_columns() {
     let alone = "gained by joining";
-    assert!(page(&example(), &record()).contains(alone));
+    assert!(page(&example(), &example_job_log()).contains(alone));
     let uncompared = Summary {
         pooled_test_auc: None,
         pooled_test_accuracy: None,
         silo_test_auc: BTreeMap::new(),
         ..example()
     };
-    assert!(!page(&uncompared, &record()).contains(alone));
+    assert!(!page(&uncompared, &example_job_log()).contains(alone));
 }
 
 #[test]
@@ -318,6 +317,6 @@ fn report_without_noise_states_there_is_no_differential_privacy() {
     unprotected.planned_epsilon = None;
     unprotected.epsilon_by_round.clear();
     unprotected.epsilon_against.clear();
-    let page = page(&unprotected, &record());
+    let page = page(&unprotected, &example_job_log());
     assert!(page.contains("no differential privacy") && !page.contains("id=\"privacy-statement\""));
 }

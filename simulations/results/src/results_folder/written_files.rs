@@ -96,8 +96,8 @@ impl WrittenFiles {
     pub fn unmodified(&self) -> Result<Vec<String>, SimulationError> {
         let listed = self.listed()?;
         let existing = hashes(&self.root, listed.iter().map(|(name, _)| name))?;
-        let own = existing.into_iter().filter(|file| listed.contains(file));
-        Ok(own.map(|(name, _)| name).collect())
+        let unchanged = existing.into_iter().filter(|file| listed.contains(file));
+        Ok(unchanged.map(|(name, _)| name).collect())
     }
 
     /// Adds files to the list.
@@ -251,16 +251,16 @@ mod tests {
         };
         let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).unwrap();
         write("utility.md", "");
-        for own in ["mine", "{}", r#"{ "runs": [1] }"#] {
-            write("utility.json", own);
+        for contents in ["mine", "{}", r#"{ "runs": [1] }"#] {
+            write("utility.json", contents);
             let error = results().unwrap_err().to_string();
             assert!(error.contains("utility.json: is your own file"), "{error}");
         }
         write("utility.json", r#"{ "runs": [{ "key": "1f" }] }"#);
         make_folder(&dir.path().join("data/toy")).unwrap();
         write("data/toy/test.csv", "a");
-        let own = results().unwrap().unmodified().unwrap();
-        assert_eq!(own, ["data/toy/test.csv", "utility.json", "utility.md"]);
+        let contents = results().unwrap().unmodified().unwrap();
+        assert_eq!(contents, ["data/toy/test.csv", "utility.json", "utility.md"]);
         // The folder now has a list of written files, so a modified result counts as the user's own.
         write("utility.json", r#"{ "runs": [{ "key": "2e" }] }"#);
         assert!(results().is_err());

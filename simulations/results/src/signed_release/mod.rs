@@ -61,9 +61,9 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
         verdict.record_check("released", format!("{at} {text}"));
     }
     if !checked.same_documents_version {
-        let text = "of another version: the documents' contents other than model, job and datasets were NOT checked. Verify \
-         them with the software version that wrote them";
-        verdict.record_check("forms", text.to_owned());
+        let text = "from another software version: the documents' contents other than model, job and datasets were NOT checked. \
+         Verify them with the software version that wrote them";
+        verdict.record_check("format", text.to_owned());
     }
     // Free the model, which may take gigabytes, before replaying the evidence.
     files.remove(MODEL);

@@ -42,7 +42,7 @@ pub fn check(
         };
         if replayed.job_log.unmasked {
             let problem =
-                "is of a simulation in which no agency has signed anything: it proves nothing";
+                "comes from a simulation in which no agency has signed anything: it proves nothing";
             verdict.findings.push(format!("the evidence of job {} {problem}", job.job));
             continue;
         }
@@ -119,7 +119,7 @@ fn recompute(
         let text = "their software is older, or their source statements were omitted; in that case they are in their audit logs";
         verdict.record_check(
             "sources",
-            format!("none of {}: {text}", agencies_without_source.join(", ")),
+            format!("missing for {}: {text}", agencies_without_source.join(", ")),
         );
     }
     Ok(())

@@ -39,7 +39,7 @@ pub struct Summary {
     pub declared_records: BTreeMap<String, u64>,
     /// Certified secure rounds, the statistics round included.
     pub rounds: u32,
-    /// Training rounds among them.
+    /// Number of training rounds among `rounds`.
     pub training_rounds: u32,
     /// Whether the job's rounds and learning rate are at least those that it would get by default.
     #[serde(default, skip_serializing_if = "is_false")]
@@ -61,7 +61,7 @@ pub struct Summary {
     /// Warnings and advice about the job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remarks: Vec<String>,
-    /// Area under the ROC curve of the federated model on the test table; of a binary model only.
+    /// Area under the ROC curve of the federated model on the test table; absent unless the label is binary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub test_auc: Option<f64>,
     /// The federated model's accuracy, at threshold 0.5 or by the most probable class. Absent for regression.
@@ -251,7 +251,7 @@ pub struct Losses {
 pub struct CurvePoint {
     /// Secure rounds applied.
     pub round: u32,
-    /// AUC on the test table; of a binary model only.
+    /// AUC on the test table; absent unless the label is binary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub test_auc: Option<f64>,
     /// Accuracy on the test table; absent for regression.
@@ -276,7 +276,7 @@ pub struct AgainstAdversary {
     pub epsilon: Option<f64>,
 }
 
-/// Milliseconds of a round.
+/// Quantiles of the round duration, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RoundMillis {

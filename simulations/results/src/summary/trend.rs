@@ -77,16 +77,16 @@ impl Convergence {
         };
         let losses: Vec<_> = points.iter().map(|p| (p.round, -p.test_log_loss)).collect();
         let final_loss = points.last().map_or(1.0, |last| last.test_log_loss);
-        let fall = significant_rise(&losses)
-            .map(|fall| fall / (final_loss + fall))
+        let loss_decrease = significant_rise(&losses)
+            .map(|loss_decrease| loss_decrease / (final_loss + loss_decrease))
             .filter(|relative_gain| *relative_gain >= min_loss_share);
         let metric =
             |p: &CurvePoint| Some((p.round, p.test_explained.or(p.test_auc).or(p.test_accuracy)?));
-        // A squared error is the loss itself.
+        // A model that is measured by squared error has no quality metric besides its loss.
         let metric: Option<Vec<_>> = points.iter().map(metric).collect();
         let quality =
             metric.and_then(|metric| significant_rise(&metric)).filter(|gain| *gain >= min_gain);
-        let gain = fall.map(Gain::Loss).or(quality.map(Gain::Quality));
+        let gain = loss_decrease.map(Gain::Loss).or(quality.map(Gain::Quality));
         gain.map_or(Self::Converged, Self::StillLearning)
     }
 }
@@ -112,11 +112,12 @@ fn significant_rise(values: &[(u32, f64)]) -> Option<f64> {
 fn kendall_p_value(values: usize, inversions: usize) -> f64 {
     // Build the distribution of inversion counts by inserting each value at a uniformly random position.
     let mut distribution = BTreeMap::from([(0, 1.0)]);
-    for before in 1..values {
+    for inserted_count in 1..values {
         let mut next = BTreeMap::new();
         for (inversions, share) in &distribution {
-            for more in 0..=before {
-                *next.entry(inversions + more).or_insert(0.0) += share / (before + 1) as f64;
+            for new_inversions in 0..=inserted_count {
+                *next.entry(inversions + new_inversions).or_insert(0.0) +=
+                    share / (inserted_count + 1) as f64;
             }
         }
         distribution = next;

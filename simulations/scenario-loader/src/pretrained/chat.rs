@@ -69,7 +69,8 @@ pub(super) fn apply(text: &mut Table, folder: &Path) -> Result<(), String> {
         prompt.ok_or("data.text.chat: a template needs a question: set it in data.text.prompt")?;
     let prompt = match Template::from_folder(folder)? {
         Some(template) => {
-            let gaps = gaps(&template, &[User, Assistant]).map_err(template_error)?;
+            let gaps =
+                text_between_messages(&template, &[User, Assistant]).map_err(template_error)?;
             let prompt = format!("{}{prompt}{}", escaped(&gaps[0]), escaped(&gaps[1]));
             // Generation stops at the end marker, so drop the line feed that usually follows it.
             text.entry("end").or_insert(gaps[2].trim_end().into());
@@ -98,7 +99,7 @@ fn sample_conversation(roles: &[ChatRole]) -> Vec<(ChatRole, &'static str)> {
 }
 
 /// Returns the template's text before each message of a sample conversation, followed by its text after the last one.
-fn gaps(template: &Template, roles: &[ChatRole]) -> Result<Vec<String>, String> {
+fn text_between_messages(template: &Template, roles: &[ChatRole]) -> Result<Vec<String>, String> {
     let rendered = template
         .render(&sample_conversation(roles))
         .map_err(|error| format!("fails: {error:#}"))?;
@@ -115,7 +116,7 @@ fn gaps(template: &Template, roles: &[ChatRole]) -> Result<Vec<String>, String> 
 
 /// Derives a chat format that reproduces the template's output. Also returns the marker that ends an answer.
 fn derive_format(template: &Template) -> Result<(ChatFormat, String), String> {
-    let template_gaps = gaps(template, &THREE_EXCHANGES)?;
+    let template_gaps = text_between_messages(template, &THREE_EXCHANGES)?;
     let end = end_marker(&template_gaps[2], &template_gaps[6])
         .ok_or("writes nothing that ends an answer")?;
     let before_last_answer =
@@ -128,7 +129,7 @@ fn derive_format(template: &Template) -> Result<(ChatFormat, String), String> {
             .to_owned());
     }
     for (roles, positions) in OPTIONAL_ORDERS {
-        let Ok(template_gaps) = gaps(template, roles) else { continue };
+        let Ok(template_gaps) = text_between_messages(template, roles) else { continue };
         let mut extended = format.clone();
         store_prefixes(&mut extended, end, (roles, positions), &template_gaps);
         if reproduces(&extended, end, roles, &template_gaps) {
@@ -233,8 +234,9 @@ mod tests {
     fn a_conversation_is_written_as_its_template_writes_it() {
         let plain = formatted(WITH_DEFAULT_SYSTEM, &[(User, " a "), (User, "b"), (Assistant, "c")]);
         assert_eq!(plain.unwrap(), "<s>{be brief}<USER>a<e>\n<USER>b<e>\n<ASSISTANT>c<e>");
-        let own = formatted(WITH_DEFAULT_SYSTEM, &[(System, "s"), (User, "a"), (Assistant, "c")]);
-        assert_eq!(own.unwrap(), "<SYSTEM>s<e>\n<USER>a<e>\n<ASSISTANT>c<e>");
+        let with_system_prompt =
+            formatted(WITH_DEFAULT_SYSTEM, &[(System, "s"), (User, "a"), (Assistant, "c")]);
+        assert_eq!(with_system_prompt.unwrap(), "<SYSTEM>s<e>\n<USER>a<e>\n<ASSISTANT>c<e>");
     }
 
     #[test]

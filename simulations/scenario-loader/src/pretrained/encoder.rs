@@ -68,7 +68,7 @@ pub(super) fn set_default_adapters(section: &mut Table, is_private: bool) {
 }
 
 /// Completes a job's `model` section, and returns a description of the base.
-pub(super) fn describe(
+pub(super) fn complete_encoder(
     section: &mut Table,
     model: &Model,
     (kind, config): (EncoderKind, &Json),
@@ -77,7 +77,8 @@ pub(super) fn describe(
     check(kind, config)?;
     let names = list_weight_files(&model.folder).map_err(|error| error.to_string())?;
     if names != [WEIGHTS] {
-        return Err("its weights are in several files".to_owned());
+        return Err("the encoder's weights are in several files; only a single file is supported"
+            .to_owned());
     }
     let file = model.folder.join(WEIGHTS);
     let sha256 = file_sha256(&file).map_err(|error| error.to_string())?;

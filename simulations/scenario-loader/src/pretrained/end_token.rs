@@ -16,14 +16,17 @@ pub(super) fn non_default_end_token(
     vocabulary: &Vocabulary,
 ) -> Result<Option<String>, String> {
     let generation = optional_json(&folder.join(GENERATION_CONFIG))?;
-    let stops = [&generation, config]
+    let stop_token_ids = [&generation, config]
         .into_iter()
         .map(stop_tokens)
         .find(|ids| !ids.is_empty())
         .unwrap_or_default();
     let tokenizer = optional_json(&folder.join(TOKENIZER_CONFIG))?;
-    let named = special_token(&tokenizer, "eos_token").and_then(|name| vocabulary.id(name));
-    let end = named.filter(|id| stops.is_empty() || stops.contains(id)).or(stops.first().copied());
+    let tokenizer_end_id =
+        special_token(&tokenizer, "eos_token").and_then(|name| vocabulary.id(name));
+    let end = tokenizer_end_id
+        .filter(|id| stop_token_ids.is_empty() || stop_token_ids.contains(id))
+        .or(stop_token_ids.first().copied());
     Ok(end.filter(|id| Some(*id) != vocabulary.default_end()).and_then(|id| vocabulary.name(id)))
 }
 

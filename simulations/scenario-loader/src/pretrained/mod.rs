@@ -1,7 +1,8 @@
 //! Resolves the name of a pretrained model to its files and hashes, architecture, tokenizer and prompt format.
 //!
 //! A researcher gives only the model's usual name. It is resolved once, on this machine, into the values that every
-//! party verifies, so no hash or size is typed by hand. This module reads only model files and the job's text.
+//! party verifies, so no hash or size is typed by hand. A job that records these values is *pinned*. This module reads
+//! only model files and the job's text.
 
 mod chat;
 mod encoder;
@@ -174,7 +175,7 @@ fn complete(
                 section.entry("pairs").or_insert(true.into());
             }
             encoder::set_default_adapters(section, is_private && !are_pairs);
-            encoder::describe(section, model, (kind, &config), name)?
+            encoder::complete_encoder(section, model, (kind, &config), name)?
         }
         None => complete_decoder(section, model, (&config, name), is_private)?,
     };

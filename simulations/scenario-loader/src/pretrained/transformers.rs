@@ -96,7 +96,7 @@ impl Inspector {
     }
 }
 
-/// Why the trainers that are written in Rust cannot compute a base; `None` if one of them can.
+/// Returns why the built-in Rust trainers cannot run a base model, or `None` if one of them can.
 fn why_built_in_trainers_cannot_run(config: &Json) -> Option<String> {
     match encoder::kind(config) {
         Some(kind) => encoder::check(kind, config).err(),
@@ -161,6 +161,7 @@ pub(super) fn alphabet(folder: &Path) -> Result<(Table, Alphabet), String> {
         }
     }
     characters.push_str(" \t\r\n");
+    // The four white space characters are skipped. The last entry is the token for all other characters.
     tokens.extend([-1, -1, -1, -1, special("<unk>")? as i32]);
     let tokenizer = Table::from_iter([
         ("kind".to_owned(), "characters".into()),

@@ -206,6 +206,7 @@ impl PrivacyInputs {
         Ok(solution)
     }
 
+    /// Returns the given epsilon, noise multiplier (z), sampling rate (q) and number of rounds (t).
     fn given(&self) -> (Option<f64>, Option<f64>, Option<f64>, Option<u32>) {
         (self.epsilon, self.noise_multiplier, self.sampling_rate, self.rounds)
     }

@@ -44,7 +44,7 @@ fn federation_adds_bounds_per_adversary_and_lane_width() {
     }
     let lanes = answer.lanes.as_ref().unwrap();
     assert_eq!(lanes.vector_bytes, (10_000 * u64::from(lanes.bits)).div_ceil(8));
-    assert!(answer.to_string().contains("bytes against noise"));
+    assert!(answer.to_string().contains("MB / round"));
     let target = PrivacyInputs { epsilon: Some(2.0), noise_multiplier: None, ..example_inputs() };
     let calibrated = PrivacyInputs { federation: federation(), ..target }.calculate().unwrap();
     // The job fits a new budget of that epsilon, whose accounting is slightly conservative.

@@ -22,11 +22,12 @@ impl fmt::Display for PrivacySolution {
         writeln!(f, "rounds T             {}{}", self.rounds, mark("rounds"))?;
         writeln!(f, "delta                {:e}", self.delta)?;
         let bound = self.epsilon_bound;
-        let order = if self.order > 0 { format!(" (order {})", self.order) } else { String::new() };
+        let order =
+            if self.order > 0 { format!(" (Renyi order {})", self.order) } else { String::new() };
         writeln!(f, "epsilon, bound       {bound:.4}{order}{}", mark("epsilon"))?;
         writeln!(f, "epsilon, {PLD_LABEL}    {}", number(self.epsilon_estimate))?;
         if !self.adversaries.is_empty() {
-            writeln!(f, "\n{:>10} {PLD_LABEL:>10}  against", "bound")?;
+            writeln!(f, "\n{:>10} {PLD_LABEL:>10}    adversary", "bound")?;
         }
         for a in &self.adversaries {
             let (bound, estimate) = (number(a.epsilon_bound), number(a.epsilon_estimate));
@@ -46,7 +47,7 @@ impl fmt::Display for PrivacySolution {
             )?;
         }
         if !self.encodings.is_empty() {
-            writeln!(f, "\nbytes against noise  bits  MB a round    noise")?;
+            writeln!(f, "\nencoding             bits  MB / round    noise")?;
         }
         for e in &self.encodings {
             let name = e.resolution.map_or("wide".to_owned(), |r| format!("compact = {r}"));

@@ -192,7 +192,7 @@ pub enum Command {
     ///
     /// Prepares tables from the public inventory, trains adapters (LoRA) pooled, federated, and with
     /// differential privacy, and writes inventory.json and inventory.md to OUT. Only adapters
-    /// travel; the encoder stays where it is.
+    /// are transmitted; the encoder is frozen.
     #[command(hide = true)]
     Inventory(WithTraining<inventory::Options>),
     /// Train a character model on real text: pooled, federated, and with speaker-level privacy.
@@ -501,8 +501,8 @@ pub struct WithTraining<T: Args> {
 pub struct SweepArgs {
     #[command(flatten)]
     pub sweep: WithTraining<experiment::Options>,
-    /// Folder with the tokenizer and base model that the job names by their hashes [default: what the scenario says, or the
-    /// folder assets beside the table].
+    /// Folder with the tokenizer and base model that the job names by their hashes [default: the scenario's `assets`
+    /// setting, or the `assets` folder beside the table].
     #[arg(long, value_name = "DIR")]
     pub assets: Option<PathBuf>,
     #[command(flatten)]
@@ -529,8 +529,8 @@ pub struct RunArgs {
     /// aggregation as real agencies do, which takes longer, gives the same result and produces round certificates.
     #[arg(long, value_name = "sums|full")]
     pub protocol: Option<Protocol>,
-    /// Folder with the tokenizer and base model that the job names by their hashes [default: what the scenario says, or the
-    /// folder assets beside the table].
+    /// Folder with the tokenizer and base model that the job names by their hashes [default: the scenario's `assets`
+    /// setting, or the `assets` folder beside the table].
     #[arg(long, value_name = "DIR")]
     pub assets: Option<PathBuf>,
     /// Skip the pooled and single-agency baselines, which take longer than the federation on many records.
@@ -552,7 +552,7 @@ pub struct RunArgs {
 /// Arguments of `demo`.
 #[derive(Debug, Args)]
 pub struct DemoArgs {
-    /// Results folder: new, empty, or of an earlier demo.
+    /// Results folder, which must be new, empty, or from an earlier demo.
     #[arg(long, value_name = "DIR", default_value = "tributary-demo")]
     pub out: PathBuf,
     /// Training rounds; fewer are quicker and give a worse model.

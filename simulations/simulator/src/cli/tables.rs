@@ -16,7 +16,7 @@ pub struct TablesArgs {
     /// Write the rows of all agencies into this new CSV file instead, with a column that names each row's agency.
     #[arg(long, value_name = "FILE.csv", requires = "table")]
     pub pool: Option<PathBuf>,
-    /// As JSON.
+    /// Print the result as JSON.
     #[arg(long)]
     pub json: bool,
     /// Format settings that cannot be detected from the files.

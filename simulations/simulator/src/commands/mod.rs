@@ -1,4 +1,4 @@
-//! One file per subcommand that does more than call the library.
+//! Dispatches the subcommands of `simulate`. Each subcommand that does more than call a library has its own file.
 
 mod analysis;
 mod audit;
@@ -158,19 +158,19 @@ fn configure_trainer(args: &TrainingArgs) -> Result<TrainerKind> {
 }
 
 /// Prints a run's main results.
-fn print_summary(s: &Summary, out: &Path) {
+fn print_summary(summary: &Summary, out: &Path) {
     let pooled =
         |value: Option<f64>| value.map_or_else(String::new, |v| format!(", {v:.4} pooled"));
-    let pooled_text = pooled(s.pooled_quality());
-    println!("test {:<5} {:.4} federated{pooled_text}", s.metric_name(), s.quality());
-    if let Some(trees) = s.trees {
+    let pooled_text = pooled(summary.pooled_quality());
+    println!("test {:<5} {:.4} federated{pooled_text}", summary.metric_name(), summary.quality());
+    if let Some(trees) = summary.trees {
         println!("           {trees:.4} federated, with boosted trees instead of this model");
     }
-    if let Some((name, auc)) = s.best_silo() {
-        println!("           {auc:.4} best agency alone ({name})");
+    if let Some((name, quality)) = summary.best_silo() {
+        println!("           {quality:.4} best agency alone ({name})");
     }
-    if let Some(Calibration { kind, loss, means, .. }) = &s.calibration {
-        let pooled_text = pooled(s.pooled_test_log_loss);
+    if let Some(Calibration { kind, loss, means, .. }) = &summary.calibration {
+        let pooled_text = pooled(summary.pooled_test_log_loss);
         let name = calibration::loss_name(*kind);
         println!(
             "test loss  {:.4} federated{pooled_text}, {:.4} for a constant prediction ({name})",
@@ -182,43 +182,45 @@ fn print_summary(s: &Summary, out: &Path) {
             println!("test mean  {}{which}", printable(&calibration::format_mean(*kind, mean)));
         }
     }
-    if let Some(bits) = &s.bits_per_token {
+    if let Some(bits) = &summary.bits_per_token {
         let pooled_text = pooled(bits.pooled);
         println!("test bits  {:.4} federated{pooled_text}, per token", bits.federated);
         // For a pretrained model, the first point measures the base itself.
-        if let [first, .., last] = &s.learning_curve[..] {
+        if let [first, .., last] = &summary.learning_curve[..] {
             let [before, after] = [first, last].map(|point| point.test_log_loss.exp());
             println!("perplexity {after:.1}, {before:.1} before training");
         }
     }
-    if let Some(share) = s.backdoor_success {
+    if let Some(share) = summary.backdoor_success {
         println!(
             "backdoor   {share:.4} of the records with the trigger get the attacker's target label"
         );
     }
-    s.canaries.iter().for_each(|exposure| println!("canaries   {}", exposure.describe()));
-    match s.epsilon {
-        Some(epsilon) => println!("privacy    epsilon {epsilon:.3} at delta {:e}", s.delta),
+    summary.canaries.iter().for_each(|exposure| println!("canaries   {}", exposure.describe()));
+    match summary.epsilon {
+        Some(epsilon) => println!("privacy    epsilon {epsilon:.3} at delta {:e}", summary.delta),
         None => println!("privacy    none promised"),
     }
-    let total = s.seconds.get("total").copied().unwrap_or(0.0);
-    if s.simulated && s.epsilon.is_some() {
-        println!("           for a real run; this simulation's noise is derived from its seed");
+    let total = summary.seconds.get("total").copied().unwrap_or(0.0);
+    if summary.simulated && summary.epsilon.is_some() {
+        println!(
+            "           applies to a real run; this simulation's noise is derived from its seed"
+        );
     }
-    println!("rounds     {} in {total:.1} s in all", s.rounds);
-    if let Some(released) = &s.released {
+    println!("rounds     {} in {total:.1} s overall", summary.rounds);
+    if let Some(released) = &summary.released {
         let which = if released.best { "best" } else { "last" };
         println!("released   the {which} model, after {} training rounds", released.trained);
         if released.stopped_early {
             println!("           stopped early: {} no longer improved", released.metric);
         }
     }
-    if let Some(found) = &s.fairness {
+    if let Some(found) = &summary.fairness {
         println!("groups     {}", found.verdict_sentence());
         found.lines().iter().for_each(|line| println!("           {line}"));
     }
-    for (number, remark) in s.remarks.iter().enumerate() {
-        let level = if number < s.warning_count() { "warning" } else { "note" };
+    for (number, remark) in summary.remarks.iter().enumerate() {
+        let level = if number < summary.warning_count() { "warning" } else { "note" };
         println!("{level:<10} {}", printable(remark));
     }
     println!("results    {}", out.join(report::FILE).display());

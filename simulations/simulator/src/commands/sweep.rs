@@ -29,16 +29,16 @@ pub fn run(args: &SweepArgs) -> Result<()> {
     if args.cluster.slurm || args.cluster.kubernetes.is_some() {
         return submit(args);
     }
-    let on_cells_done = |CellsDone { done, total: of, remaining: left }: CellsDone| {
-        let left_seconds = left.map(|left| left.as_secs());
-        let event = Event { event: "cell", done, of, left_seconds };
+    let on_cells_done = |CellsDone { done, total: total, remaining: remaining }: CellsDone| {
+        let left_seconds = remaining.map(|remaining| remaining.as_secs());
+        let event = Event { event: "cell", done, of: total, left_seconds };
         match training.progress {
             ProgressFormat::Json => {
                 eprintln!("{}", serde_json::to_string(&event).unwrap_or_default())
             }
             // A cluster task has no terminal, so write progress to its log.
             ProgressFormat::Bar if options.task.is_some() => {
-                eprintln!("{done} of {of} cells are done")
+                eprintln!("{done} of {total} cells are done")
             }
             _ => {}
         }
@@ -81,8 +81,10 @@ fn submit(args: &SweepArgs) -> Result<()> {
     }
     let submitted = slurm::submit(&sweep)?;
     match submitted.jobs {
-        Some([array, last]) => {
-            println!("submitted  job {array} in {tasks} tasks; job {last} writes the tables");
+        Some([array_job, summary_job]) => {
+            println!(
+                "submitted  job {array_job} in {tasks} tasks; job {summary_job} writes the tables"
+            );
         }
         None => println!("{tasks} tasks\n{}", submitted.commands.join("\n")),
     }

@@ -63,6 +63,6 @@ fn column_lines(tables: &[LocalTable]) -> Vec<String> {
         );
     }
     rows.sort();
-    rows.insert(0, ["column", "agency", "holds"].map(str::to_owned).to_vec());
+    rows.insert(0, ["column", "agency", "values"].map(str::to_owned).to_vec());
     align_columns(&rows, |_| false)
 }

@@ -74,6 +74,7 @@ pub fn run(
         options.only.is_empty() || options.only.contains(&built_in::kind(&sweep_cell.cell))
     });
     let runner = Runner::new(&sweep, &written, trainer)?;
+    // The inputs of the cache keys that version 0.1.0 computed, so that its results are reused.
     let legacy_keys = ("tributary/language/v1", "", vec![data.test()]);
     let (runs, failure) =
         runner.run_by_seed(&cells, legacy_keys, on_status, |sweep_cell, run, on_status| {
@@ -92,8 +93,9 @@ pub fn run(
         rows.iter().filter_map(rounds).collect::<Vec<_>>().join(", ")
     );
     if let Some(percent) = ratio.map(|ratio| (ratio - 1.0) * 100.0) {
-        table +=
-            &format!("Federated without differential privacy: {percent:+.2} % against pooled.\n");
+        table += &format!(
+            "Federated without differential privacy: {percent:+.2} % bits per character relative to the pooled baseline.\n"
+        );
     }
     let cells = built_in::runs_to_json(&runs, &cells);
     let document = json!({"cells": cells, "federated_over_pooled": ratio});

@@ -9,7 +9,7 @@ use std::path::Path;
 use serde_json::json;
 use tributary_federation::error::{SimulationError, replace_file};
 
-use super::{Submission, check_memory_size, path_text, unprintable};
+use super::{Submission, check_memory_size, is_unprintable, path_text};
 
 /// Maximum restarts of a killed task.
 const MAX_RESTARTS: u32 = 3;
@@ -106,7 +106,7 @@ spec:
 
 /// Quotes a string as a YAML scalar.
 fn scalar(text: &str) -> Result<String, SimulationError> {
-    if text.contains(unprintable) {
+    if text.contains(is_unprintable) {
         Err(SimulationError::Settings(format!(
             "{text:?}: manifest values must not contain line breaks"
         )))

@@ -1,7 +1,7 @@
 //! Prepares a sweep for a cluster scheduler.
 //!
-//! Every task runs the ordinary command on a subset of the cells, and all write to one results folder. This module
-//! therefore copies no files, waits for no tasks and reads no results.
+//! Every task runs the ordinary command on a subset of the cells (the points of the sweep's settings grid), and all
+//! write to one results folder. This module therefore copies no files, waits for no tasks and reads no results.
 
 pub mod kubernetes;
 pub mod slurm;
@@ -122,7 +122,7 @@ impl<'a> Submission<'a> {
 
 /// Converts a path to a string that is safe to write into scripts and manifests.
 fn path_text(path: &Path) -> Result<String, SimulationError> {
-    let text = path.to_str().filter(|text| !text.contains(unprintable));
+    let text = path.to_str().filter(|text| !text.contains(is_unprintable));
     text.map(str::to_owned).ok_or_else(|| {
         let problem = "cluster paths must be UTF-8 without line breaks; rename the file or folder";
         SimulationError::Settings(format!("{path:?}: {problem}"))
@@ -130,7 +130,7 @@ fn path_text(path: &Path) -> Result<String, SimulationError> {
 }
 
 /// Whether a character is a control character, a line or paragraph separator, or a byte order mark.
-fn unprintable(c: char) -> bool {
+fn is_unprintable(c: char) -> bool {
     c.is_control() || ['\u{2028}', '\u{2029}', '\u{feff}'].contains(&c)
 }
 

@@ -132,7 +132,7 @@ mod tests {
         assert!(write_results(None, "x.json").unwrap_err().contains("x.json"));
         let both = write_results(Some("1 of 4 cells failed"), "x.json").unwrap_err();
         assert!(
-            both.starts_with("1 of 4 cells failed; nor can") && both.contains("x.json"),
+            both.starts_with("1 of 4 cells failed; the result tables") && both.contains("x.json"),
             "{both}"
         );
     }

@@ -78,6 +78,7 @@ fn varying_settings(runs: &[Run]) -> BTreeSet<&str> {
 /// Settings that every federated run records.
 const RECORDED_SETTINGS: [&str; 3] = ["rounds", "sampling_rate", "clip_norm"];
 
+/// Returns the value that a setting has in a run, as text.
 fn setting(run: &Run, name: &str) -> Option<String> {
     let recorded_value = match name {
         _ if run.what != TrainingMethod::Federated => None,

@@ -65,7 +65,8 @@ impl Sweep {
             let with_advice = |problem| misplaced_job_key_advice(&text).unwrap_or(problem);
             let experiment =
                 Experiment::parse(&text).map_err(|e| scenario_error(&path, &with_advice(e)))?;
-            let missing = "scenario: names no file that the cells start from";
+            let missing =
+                "scenario: is missing: name the scenario file on which the sweep is based";
             let scenario_file =
                 experiment.scenario.as_ref().ok_or_else(|| scenario_error(&path, missing))?;
             path = path.parent().unwrap_or(Path::new(".")).join(scenario_file);
@@ -301,7 +302,10 @@ mod tests {
     fn errors_omit_line_numbers_of_generated_toml() {
         for (text, expected) in [
             ("sede = 1", "unknown field `sede`, did you mean `seed`?"),
-            ("epsilon = [1, 2]", "epsilon: belongs in the job, under [privacy]; a [[vary]] lists"),
+            (
+                "epsilon = [1, 2]",
+                "epsilon: belongs in the job, under [privacy]; to try several values",
+            ),
             ("training.rounds = 3", "training: is a section of the job"),
             ("[[vary]]\ndelta = 1e-6", "unknown setting `delta`; did you mean `privacy.delta`?"),
             ("[[vary]]\nspread = 1.0", "did you mean `synthetic.spread`?"),

@@ -96,8 +96,9 @@ pub fn run(
 /// Callbacks for finished cells and for infeasible ones.
 pub type Listeners<'a> = (&'a (dyn Fn(CellsDone) + Sync), &'a dyn Fn(&InfeasibleCells));
 
-/// Like [`run`], with an optional assets folder (base models and tokenizers) that overrides the scenario's. `count` is
-/// called after each finished cell, and `left_out` for each infeasible cell before training starts.
+/// Like [`run`], with an optional assets folder (base models and tokenizers) that overrides the scenario's.
+/// `on_cells_done` is called after each finished cell, and `on_infeasible` for each infeasible cell before training
+/// starts.
 ///
 /// # Errors
 /// As [`run`].
@@ -105,7 +106,7 @@ pub fn run_with_listeners(
     (options, assets): (&Options, Option<&Path>),
     trainer: TrainerKind,
     on_status: ProgressCallback<'_>,
-    (count, left_out): Listeners<'_>,
+    (on_cells_done, on_infeasible): Listeners<'_>,
 ) -> Result<Option<String>, SimulationError> {
     let sweep = Sweep::load(&options.file)?.with_assets(assets)?;
     let cells = options.cells(&sweep)?;
@@ -116,7 +117,7 @@ pub fn run_with_listeners(
     let is_trained =
         |sweep_cell: &SweepCell| runner.cached_run(sweep_cell).is_ok_and(|run| run.is_some());
     let (cells, infeasible_cells) = infeasible::split_feasible(cells, (out, trainer), is_trained)?;
-    infeasible_cells.iter().for_each(left_out);
+    infeasible_cells.iter().for_each(on_infeasible);
     write_jobs(&written, &cells)?;
     let is_in_task = |at: usize| options.task.is_none_or(|task| task.has(at));
     let task_cells = cells
@@ -138,7 +139,7 @@ pub fn run_with_listeners(
     let (mut runs, mut failure) = runner.run(
         &task_cells,
         options.jobs,
-        (on_status, count),
+        (on_status, on_cells_done),
         |sweep_cell, run, on_status| runner.train(sweep_cell, run, on_status),
     )?;
     if options.task.is_some() {
@@ -185,9 +186,9 @@ fn combine_outcomes<T>(
     match (failure, written) {
         (None, written) => written,
         (Some(failure), Ok(_)) => Err(failure),
-        (Some(failure), Err(error)) => {
-            Err(SimulationError::Settings(format!("{failure}; nor can tables be written: {error}")))
-        }
+        (Some(failure), Err(error)) => Err(SimulationError::Settings(format!(
+            "{failure}; the result tables cannot be written either: {error}"
+        ))),
     }
 }
 

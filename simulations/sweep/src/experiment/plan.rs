@@ -132,7 +132,7 @@ impl Experiment {
     /// Parses the sweep keys of a scenario file.
     pub fn from_table(keys: Table) -> Result<Self, String> {
         if keys.get("vary").is_some_and(Value::is_table) {
-            return Err("vary: there may be several: write [[vary]] and not [vary]".into());
+            return Err("vary: must be an array of tables: write [[vary]] and not [vary]".into());
         }
         let parsed = keys.try_into::<Self>();
         parsed.map_err(|e| e.to_string().trim_end().replace('\n', " "))?.checked()

@@ -13,7 +13,7 @@ pub fn comparison(rows: &[Row], figures: &[&str], spread: &str) -> Option<String
     let mut chart = Chart::new(title(rows.first()?), "");
     for row in rows {
         let (name, selected_metrics) =
-            (row_label(row), FIGURES.iter().filter(|one| figures.contains(&one.0)));
+            (row_label(row), FIGURES.iter().filter(|entry| figures.contains(&entry.0)));
         chart.marks.extend(figures.is_empty().then(|| mark(&name, row.quality().0)));
         chart.marks.extend(selected_metrics.filter_map(|&(figure, heading, ..)| {
             Some(Mark { series: heading.to_owned(), ..mark(&name, row.figure(figure)?) })
@@ -115,7 +115,7 @@ mod tests {
         let whiskers = svg.split("class=\"reach\"").skip(1).step_by(3);
         let lengths: Vec<f64> = whiskers.map(length).collect();
         assert_eq!(lengths.len(), 3);
-        assert!(lengths.iter().all(|one| (one - lengths[0]).abs() < 0.3), "{lengths:?}");
+        assert!(lengths.iter().all(|entry| (entry - lengths[0]).abs() < 0.3), "{lengths:?}");
     }
 
     #[test]

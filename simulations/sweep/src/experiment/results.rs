@@ -53,7 +53,7 @@ pub struct Run {
     pub seed: u32,
     /// Accuracy on the held-out records, or per token for a language model; absent for regression.
     pub accuracy: Option<f64>,
-    /// Area under the ROC curve, of binary labels.
+    /// Area under the ROC curve; absent unless the label is binary.
     pub auc: Option<f64>,
     /// Metrics on each agency's own held-out records, if it has any.
     pub sites: BTreeMap<String, Site>,
@@ -73,7 +73,7 @@ pub struct Run {
     pub seconds: f64,
     /// The cache key: a hash of all inputs of the run.
     pub key: String,
-    /// Bits per token, of a language model.
+    /// Bits per token; absent unless the model is a language model.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bits: Option<f64>,
     /// Mean squared error on the held-out records, for regression.
@@ -239,10 +239,10 @@ pub const FIGURES: [Figure; 10] = [
     ("accuracy", "accuracy, %", 100.0, 1, |run| run.accuracy),
     ("explained", EXPLAINED, 1.0, 3, |run| run.explained),
     ("squared_error", SQUARED_ERROR, 1.0, 3, |run| run.squared_error),
-    ("sites", "mean of the sites, %", 100.0, 1, Run::mean_of_sites),
+    ("sites", "mean site accuracy, %", 100.0, 1, Run::mean_of_sites),
     ("auc", "AUC", 1.0, 3, |run| run.auc),
     ("bits", "bits per token", 1.0, 3, |run| run.bits),
-    ("backdoor_success", "backdoor works, %", 100.0, 1, |run| run.backdoor_success),
+    ("backdoor_success", "backdoor success, %", 100.0, 1, |run| run.backdoor_success),
     ("offset_auc", "AUC, own offsets", 1.0, 3, |run| Some(run.with_offsets?.auc)),
     ("offset_accuracy", "accuracy, own offsets, %", 100.0, 1, |r| Some(r.with_offsets?.accuracy)),
     ("own_auc", "AUC within an agency", 1.0, 3, |run| Some(run.quality?.own_auc)),
@@ -262,7 +262,7 @@ pub fn markdown(rows: &[Row], runs: &[Run]) -> String {
         let figures = figures(rows);
         let names = figures.iter().map(|(_, heading, ..)| *heading);
         let header: Vec<_> =
-            ["what", "epsilon", "delta"].into_iter().chain(names).chain(["seeds"]).collect();
+            ["method", "epsilon", "delta"].into_iter().chain(names).chain(["seeds"]).collect();
         let line = |row: &Row| {
             let if_private = |text: String| if row.target.is_some() { text } else { "-".into() };
             let mut line = vec![
@@ -338,7 +338,7 @@ fn table(header: &[&str], lines: &[Vec<String>]) -> String {
     out
 }
 
-/// Mean and standard deviation of a sample (n - 1).
+/// Returns the mean and the sample standard deviation (with divisor n - 1).
 pub fn mean_and_deviation(values: &[f64]) -> (f64, f64) {
     let n = values.len() as f64;
     let mean = values.iter().sum::<f64>() / n;

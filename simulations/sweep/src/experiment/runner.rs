@@ -63,6 +63,7 @@ impl<'a> Runner<'a> {
         };
         let tables = sweep_cell.source.digest(self.written.root())?;
         let mut parts = vec![tables.as_str(), &name, self.trainer.name(), result_key::KEY_VERSION];
+        // Simulated conditions enter the key only if there are faults, attacks, a defence or partial participation.
         // Masking does not change the sums, so the protocol alone does not change the key.
         let mut undisturbed = conditions.clone();
         (undisturbed.participation, undisturbed.defence) = Default::default();
@@ -121,14 +122,15 @@ impl<'a> Runner<'a> {
     /// Trains and evaluates one cell, and records the metrics in `run`.
     pub fn train(
         &self,
-        one: &SweepCell,
+        sweep_cell: &SweepCell,
         run: &mut Run,
         on_status: ProgressCallback<'_>,
     ) -> Result<(), SimulationError> {
-        let (data, mut cell) = (one.source.data(self.written.root())?, one.cell.clone());
+        let (data, mut cell) =
+            (sweep_cell.source.data(self.written.root())?, sweep_cell.cell.clone());
         let tables = data.load(&cell.job.agencies, &cell.job.data)?;
         let declared = tables.declared_records(cell.job.privacy.mode);
-        one.conditions.choose_hyperparameters(&mut cell.job, &declared);
+        sweep_cell.conditions.choose_hyperparameters(&mut cell.job, &declared);
         let (cell, job) = (&cell, &cell.job);
         tables.check(job, &data)?;
         let agency_specific = |agency: &String| {
@@ -142,7 +144,7 @@ impl<'a> Runner<'a> {
         let all_agencies: Vec<usize> = (0..tables.silos.len()).collect();
         let mut train_baselines = |groups: &[Vec<usize>]| match &cell.passes {
             Some(passes) => {
-                let one = |group: &Vec<usize>| {
+                let train_group = |group: &Vec<usize>| {
                     self.train_text_baseline(
                         (job, passes),
                         (&tables, &tests),
@@ -151,7 +153,7 @@ impl<'a> Runner<'a> {
                         on_status,
                     )
                 };
-                groups.iter().map(one).collect()
+                groups.iter().map(train_group).collect()
             }
             None => baselines::train(
                 job,
@@ -163,18 +165,25 @@ impl<'a> Runner<'a> {
         };
         // The first evaluation is on the common test table, and the rest are on each agency's own.
         let evaluation = match cell.method {
-            TrainingMethod::Federated => {
-                self.train_federated((cell, &one.conditions), (&tables, &tests), run, on_status)?
-            }
+            TrainingMethod::Federated => self.train_federated(
+                (cell, &sweep_cell.conditions),
+                (&tables, &tests),
+                run,
+                on_status,
+            )?,
             TrainingMethod::Pooled => train_baselines(&[all_agencies])?.concat(),
             TrainingMethod::Cyclic => baselines::train_cyclic(job, &tables, &tests, self.trainer)?,
             TrainingMethod::Alone => {
                 let per_agency =
                     train_baselines(&all_agencies.iter().map(|at| vec![*at]).collect::<Vec<_>>())?;
-                let common: Vec<_> =
-                    per_agency.iter().filter_map(|one| one.first().copied()).collect();
-                let agency_specific =
-                    per_agency.iter().enumerate().filter_map(|(at, one)| one.get(at + 1).copied());
+                let common: Vec<_> = per_agency
+                    .iter()
+                    .filter_map(|evaluations| evaluations.first().copied())
+                    .collect();
+                let agency_specific = per_agency
+                    .iter()
+                    .enumerate()
+                    .filter_map(|(at, evaluations)| evaluations.get(at + 1).copied());
                 [average_evaluations(&common)].into_iter().chain(agency_specific).collect()
             }
         };
@@ -348,7 +357,7 @@ fn curve_metric(job: &JobSpec, evaluation: &Evaluation) -> Result<f64, Simulatio
     )
 }
 
-/// Bits per token, of a language model.
+/// Returns the bits per token, or `None` unless the model is a language model.
 fn bits_per_token(job: &JobSpec, evaluation: &Evaluation) -> Option<f64> {
     let nats = evaluation.log_loss.filter(|_| job.data.is_language_model());
     nats.map(|nats| nats / std::f64::consts::LN_2)

@@ -1,4 +1,5 @@
-//! A part of a sweep's cells, for one of several processes that share a results folder.
+//! A subset of a sweep's cells (the points of its settings grid), for one of several processes that share a results
+//! folder.
 
 use std::str::FromStr;
 

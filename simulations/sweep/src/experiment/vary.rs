@@ -123,7 +123,8 @@ pub fn apply_to_job(base: &Table, mut overrides: Table) -> Result<JobSpec, Strin
         let first = first.ok_or_else(problem)?.to_vec();
         overrides.insert("agencies".to_owned(), Value::Array(first));
     }
-    // An overriding `epsilon` or `noise_multiplier` replaces both of these settings in the base job.
+    // An overriding `epsilon` or `noise_multiplier` replaces both of these settings (the first two of `NOISE_KEYS`) in
+    // the base job. Mode `none` removes all four noise settings.
     let noise = overrides.get("privacy").and_then(Value::as_table);
     let noise =
         noise.is_some_and(|privacy| NOISE_KEYS[..2].iter().any(|name| privacy.contains_key(*name)));
@@ -155,8 +156,8 @@ fn disables_privacy(overrides: &Table) -> bool {
 
 /// Formats settings as the suffix of a label.
 pub fn label_suffix(settings: &BTreeMap<String, String>) -> String {
-    let allowed_keys = settings.iter().filter(|(name, _)| *name != "algorithm");
-    allowed_keys.map(|(name, value)| format!(", {name} {value}")).collect()
+    let shown_settings = settings.iter().filter(|(name, _)| *name != "algorithm");
+    shown_settings.map(|(name, value)| format!(", {name} {value}")).collect()
 }
 
 /// Removes the settings suffix from a label, leaving the mode or algorithm.
@@ -174,7 +175,7 @@ fn shorten_name(mut name: String) -> String {
     name
 }
 
-/// Removes the first `count` noise settings.
+/// Removes the first `count` settings of `NOISE_KEYS` from the job.
 fn remove_noise_keys(job: &mut Table, count: usize) {
     if let Some(Value::Table(privacy)) = job.get_mut("privacy") {
         privacy.retain(|name, _| !NOISE_KEYS[..count].contains(&name));

@@ -193,6 +193,7 @@ fn node_seconds(lines: &[Value], bench: &str) -> ByKey {
     seconds
 }
 
+/// Collects a metric by cell name, that is, by number of nodes and vector length.
 fn by_cohort<'a>(
     lines: impl Iterator<Item = &'a Value>,
     metric: impl Fn(&Value) -> Option<f64>,
@@ -203,7 +204,7 @@ fn by_cohort<'a>(
     lines.filter_map(entry).collect()
 }
 
-/// A number of parameters: powers of ten from 10,000 on as `1e7`, everything else in digits.
+/// Formats a number of parameters: powers of ten from 10,000 upwards as `1e7`, and everything else in digits.
 fn format_dimension(d: u64) -> String {
     match d.checked_ilog10() {
         Some(exponent) if exponent >= 4 && 10_u64.checked_pow(exponent) == Some(d) => {

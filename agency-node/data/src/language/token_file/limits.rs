@@ -58,6 +58,7 @@ fn growth(part: &Value) -> f64 {
 
 /// Returns the longest replacement in SentencePiece's table, which holds the length of an index, the index, and
 /// zero-terminated texts.
+// The index's length is a little-endian u32, and the whole table is Base64-encoded.
 fn longest_replacement(table: &str) -> usize {
     let table = BASE64_STANDARD.decode(table).unwrap_or_default();
     let Some((index, rest)) = table.split_first_chunk::<4>() else { return 0 };

@@ -71,7 +71,7 @@ impl Vocabulary {
 /// A loaded `tokenizer.json`.
 #[derive(Debug)]
 pub(crate) struct TokenizerFile {
-    file: tokenizers::Tokenizer,
+    tokenizer: tokenizers::Tokenizer,
     /// For conversations, a copy that recognises special tokens in its input.
     special_token_aware: Option<tokenizers::Tokenizer>,
     layout: TextLayout,
@@ -118,7 +118,7 @@ impl TokenizerFile {
         file.with_truncation(truncation).map_err(to_error)?;
         let mut out = Self {
             special_token_aware: text.conversation.is_some().then(|| file.clone()),
-            file,
+            tokenizer: file,
             layout,
             separator: 0,
             mask: 0,
@@ -143,13 +143,13 @@ impl TokenizerFile {
         }
         if text.has_answers() || text.conversation.is_some() {
             out.frame = out.frame();
-            let added = out.file.get_added_tokens_decoder().into_iter();
+            let added = out.tokenizer.get_added_tokens_decoder().into_iter();
             let special = added.filter(|(_, token)| token.special && !token.content.is_empty());
             out.special_tokens = special.map(|(id, token)| (token.content, id)).collect();
             out.special_tokens.sort_by_key(|(name, id)| (std::cmp::Reverse(name.len()), *id));
         }
         // Treat the name of a special token in a record as plain text.
-        out.file.set_encode_special_tokens(true);
+        out.tokenizer.set_encode_special_tokens(true);
         Ok(out)
     }
 
@@ -173,7 +173,7 @@ impl TokenizerFile {
     pub(crate) fn encode(&self, text: &str, out: &mut Vec<u32>) -> bool {
         // The researcher chooses the tokenizer. A panic on one text must drop only that row, because other parties
         // would notice a node failure.
-        let encode = || self.file.encode(text, self.layout == TextLayout::Whole);
+        let encode = || self.tokenizer.encode(text, self.layout == TextLayout::Whole);
         match catch_unwind(AssertUnwindSafe(encode)) {
             Ok(Ok(encoding)) => out.extend_from_slice(encoding.get_ids()),
             Ok(Err(_)) | Err(_) => return false,
@@ -199,7 +199,7 @@ impl TokenizerFile {
     pub(crate) fn adds_prefix_space(&self) -> bool {
         let mut tokens = Vec::new();
         self.encode("a", &mut tokens);
-        let first = tokens.first().and_then(|token| self.file.id_to_token(*token));
+        let first = tokens.first().and_then(|token| self.tokenizer.id_to_token(*token));
         first.is_some_and(|token| token.starts_with('\u{2581}'))
     }
 
@@ -225,11 +225,11 @@ impl TokenizerFile {
     /// Tokens as text, without the special ones.
     pub(crate) fn decode(&self, tokens: &[u32]) -> Result<String, DataError> {
         let to_error = |e: tokenizers::Error| DataError::Tokenizer { problem: e.to_string() };
-        self.file.decode(tokens, true).map_err(to_error)
+        self.tokenizer.decode(tokens, true).map_err(to_error)
     }
 
     fn find_token(&self, names: &[&str]) -> Option<u32> {
-        names.iter().find_map(|name| self.file.token_to_id(name))
+        names.iter().find_map(|name| self.tokenizer.token_to_id(name))
     }
 
     /// Finds the end-of-text token by its conventional names, falling back to a line feed if that is a single token.
@@ -247,7 +247,7 @@ impl TokenizerFile {
 
     /// Returns the special tokens that the tokenizer adds before and after a single text.
     fn frame(&self) -> [Vec<u32>; 2] {
-        let Ok(encoding) = self.file.encode("a", true) else { return Default::default() };
+        let Ok(encoding) = self.tokenizer.encode("a", true) else { return Default::default() };
         let tokens = || encoding.get_ids().iter().zip(encoding.get_special_tokens_mask());
         if tokens().all(|(_, special)| *special == 1) {
             // Leading and trailing tokens cannot be distinguished.

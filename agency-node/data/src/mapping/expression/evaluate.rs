@@ -218,15 +218,15 @@ fn equal(left: &Value<'_>, right: &Value<'_>) -> Option<bool> {
 fn call<'a>(
     function: Function,
     arguments: &'a [Node],
-    apply: impl Fn(&'a Node) -> Value<'a>,
+    evaluate: impl Fn(&'a Node) -> Value<'a>,
     Inputs { zone, normalises_dates, .. }: Inputs<'_>,
 ) -> Result<Value<'a>, Value<'a>> {
     let as_text = |value: Value<'a>| {
         if normalises_dates { to_text(value).map(canonical_date) } else { to_text(value) }
     };
-    let argument = |i: usize| arguments.get(i).map_or(Value::Missing, &apply);
+    let argument = |i: usize| arguments.get(i).map_or(Value::Missing, &evaluate);
     let (mut argument_values, count) =
-        (arguments.iter().map(&apply), integer_literal(arguments.get(1)));
+        (arguments.iter().map(&evaluate), integer_literal(arguments.get(1)));
     let owned = |text: String| Value::Text(Cow::Owned(text));
     Ok(match function {
         Function::If => argument(if to_boolean(&argument(0))? { 1 } else { 2 }),
@@ -240,23 +240,23 @@ fn call<'a>(
                 Value::Boolean(argument_values.any(|other| equal(&wanted, &other) == Some(true)))
             }
         },
-        Function::Numeric(apply) => finite(apply(to_number(&argument(0))?)),
+        Function::Numeric(evaluate) => finite(evaluate(to_number(&argument(0))?)),
         Function::Round => {
             let power = 10f64.powi(count as i32);
             finite((to_number(&argument(0))? * power).round() / power)
         }
-        Function::Reduce(apply) => {
+        Function::Reduce(evaluate) => {
             let numbers =
                 argument_values.map(|value| to_number(&value)).collect::<Result<Vec<f64>, _>>()?;
-            numbers.into_iter().reduce(apply).map_or(Value::Missing, Value::Number)
+            numbers.into_iter().reduce(evaluate).map_or(Value::Missing, Value::Number)
         }
-        Function::DatePart(apply) => {
-            apply(to_moment(&argument(0), zone)?).map_or(Value::Missing, Value::Number)
+        Function::DatePart(evaluate) => {
+            evaluate(to_moment(&argument(0), zone)?).map_or(Value::Missing, Value::Number)
         }
-        Function::DateDifference(apply) => {
+        Function::DateDifference(evaluate) => {
             let (from, to) =
                 zip_operands(to_moment(&argument(0), zone), to_moment(&argument(1), zone))?;
-            Value::Number(apply(from, to))
+            Value::Number(evaluate(from, to))
         }
         Function::Date => {
             let date = to_text(argument(0))?;
@@ -270,7 +270,7 @@ fn call<'a>(
             owned(zone.to_local(moment, offset).to_string())
         }
         Function::Concat => owned(argument_values.map(as_text).collect::<Result<String, _>>()?),
-        Function::MapText(apply) => owned(apply(&to_text(argument(0))?)),
+        Function::MapText(evaluate) => owned(evaluate(&to_text(argument(0))?)),
         Function::First => owned(as_text(argument(0))?.chars().take(count).collect()),
         Function::Last => {
             let full_text = as_text(argument(0))?;
@@ -283,6 +283,7 @@ fn call<'a>(
     })
 }
 
+/// Combines two converted operands. If either failed, an invalid value takes precedence over a missing one.
 fn zip_operands<'a, T>(
     left: Result<T, Value<'a>>,
     right: Result<T, Value<'a>>,

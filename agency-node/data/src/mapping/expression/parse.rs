@@ -33,6 +33,7 @@ pub(super) fn parse(text: &str) -> Result<(Node, Vec<String>), String> {
     }
 }
 
+/// Splits an expression into tokens, each with its 1-based byte position.
 fn tokens(text: &str) -> Result<Vec<(Token, usize)>, String> {
     let mut tokens = Vec::new();
     let mut rest = text;
@@ -185,6 +186,7 @@ impl Parser {
     }
 }
 
+/// Binding power (precedence) of the comparison operators. A higher power binds more tightly.
 const COMPARISON_POWER: u8 = 3;
 const NEGATION_POWER: u8 = 6;
 

@@ -28,6 +28,7 @@ enum Derived {
     Combined(Box<Combinations>),
 }
 
+/// A dictionary of the distinct combinations of input cells that a derived column has seen.
 struct Combinations {
     /// The position of each input column, with its cells by code.
     inputs: Vec<(usize, Row)>,

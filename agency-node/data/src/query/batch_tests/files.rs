@@ -59,7 +59,7 @@ fn random_integer(random: &mut CaseGenerator, distinct_values: usize) -> i64 {
     if random.one_in(30) {
         random.choose(&[-99, -1, 20_240_131, 1 << 24, 1 << 32, 1_700_000_000_000, i64::MIN >> 2])
     } else {
-        random.below(distinct_values) as i64
+        random.random_below(distinct_values) as i64
     }
 }
 
@@ -141,7 +141,8 @@ fn write(random: &mut CaseGenerator, column: &mut ColumnWriter<'_>, levels: &[i1
         }
         ColumnWriter::Int64ColumnWriter(w) => write!(w, random_integer(random, distinct_values)),
         ColumnWriter::Int96ColumnWriter(w) => {
-            let mut word = || random.below(distinct_values) as u32;
+            // An INT96 timestamp has two words of nanoseconds within the day, followed by the Julian day number.
+            let mut word = || random.random_below(distinct_values) as u32;
             write!(w, Int96::from(vec![word(), word() % 20_000, 2_460_000 + word()]));
         }
         ColumnWriter::FloatColumnWriter(w) => {
@@ -171,7 +172,8 @@ pub(super) fn csv(random: &mut CaseGenerator, path: &Path, width: usize, rows: u
     let names: Vec<Vec<u8>> = names(width).into_iter().map(String::into_bytes).collect();
     let mut lines = vec![names.join(&delimiter[..])];
     for _ in 0..rows {
-        let cells = if random.one_in(defect_one_in) { random.below(width + 3) } else { width };
+        let cells =
+            if random.one_in(defect_one_in) { random.random_below(width + 3) } else { width };
         let cell = |_| {
             let text = text(random, distinct_values);
             let (prefix, suffix) =

@@ -17,16 +17,16 @@ use crate::source::{Batch, open};
 struct CaseGenerator(ChaCha20Rng);
 
 impl CaseGenerator {
-    fn below(&mut self, end: usize) -> usize {
+    fn random_below(&mut self, end: usize) -> usize {
         self.0.next_u32() as usize % end
     }
 
     fn one_in(&mut self, cases: usize) -> bool {
-        self.below(cases) == 0
+        self.random_below(cases) == 0
     }
 
     fn choose<T: Clone>(&mut self, choices: &[T]) -> T {
-        choices[self.below(choices.len())].clone()
+        choices[self.random_below(choices.len())].clone()
     }
 
     fn vec_up_to<T>(
@@ -34,7 +34,7 @@ impl CaseGenerator {
         max_length: usize,
         mut generate: impl FnMut(&mut Self) -> T,
     ) -> Vec<T> {
-        (0..self.below(max_length + 1)).map(|_| generate(self)).collect()
+        (0..self.random_below(max_length + 1)).map(|_| generate(self)).collect()
     }
 }
 
@@ -136,7 +136,7 @@ fn batches_match_rows_for_folders_with_differing_schemas() {
         for (part, value) in ["7", "a", "__HIVE_DEFAULT_PARTITION__", "07"].iter().enumerate() {
             let partition_folder = folder.join(format!("c4={value}"));
             std::fs::create_dir(&partition_folder).unwrap();
-            types[random.below(4)] = files::types(random, 1)[0];
+            types[random.random_below(4)] = files::types(random, 1)[0];
             // The last file lacks a column, but has too few rows to change the folder's schema.
             let (width, rows) =
                 if part == 3 { (3, 20) } else { (4, random.choose(&[0, 200, 200, 4200])) };
@@ -159,7 +159,7 @@ fn batches_match_rows_for_damaged_parquet_files() {
             let mut bytes = intact_bytes.clone();
             let end =
                 if random.one_in(5) { intact_bytes.len() } else { intact_bytes.len() - footer };
-            bytes[random.below(end)] ^= 1 << random.below(8);
+            bytes[random.random_below(end)] ^= 1 << random.random_below(8);
             std::fs::write(&path, bytes).unwrap();
             run_random_queries(random, &path, &files::names(2), 1)
         };

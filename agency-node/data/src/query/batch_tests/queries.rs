@@ -77,7 +77,7 @@ pub(super) fn mapping(
             writeln!(text, "[written.{column}]\n{}", random.choose(&COLUMN_FORMATS)).unwrap();
         }
     }
-    for rule in 0..random.below(4) {
+    for rule in 0..random.random_below(4) {
         writeln!(text, "[columns.m{rule}]\n{}", fill_random_template(random, &RULES)).unwrap();
         columns.push(format!("m{rule}"));
     }
@@ -87,7 +87,7 @@ pub(super) fn mapping(
 /// Returns a random query over some of these columns.
 pub(super) fn random_query(random: &mut CaseGenerator, sources: &[String]) -> QuerySpec {
     let mut spec = tests::query_with_tables(Vec::new());
-    let columns = if random.one_in(15) { 0 } else { 1 + random.below(4) };
+    let columns = if random.one_in(15) { 0 } else { 1 + random.random_below(4) };
     spec.columns = (0..columns).map(|at| column(random, sources, at)).collect();
     let columns = &spec.columns.clone();
     if columns.is_empty() {
@@ -95,7 +95,7 @@ pub(super) fn random_query(random: &mut CaseGenerator, sources: &[String]) -> Qu
     } else {
         spec.filter = random.one_in(3).then(|| random_filter(random, columns, 3));
         spec.groups = random.vec_up_to(2, |random| random_group_key(random, columns));
-        spec.tables = (0..=random.below(3)).map(|_| random_tally(random, columns)).collect();
+        spec.tables = (0..=random.random_below(3)).map(|_| random_tally(random, columns)).collect();
     }
     if random.one_in(4) {
         let (column, records) = (random.choose(sources), random.choose(&[1, 3, u32::MAX]));
@@ -111,7 +111,7 @@ fn column(random: &mut CaseGenerator, sources: &[String], at: usize) -> (String,
     let (column, (min, max)) = (random.choose(sources), random.choose(&[(0.0, 7.0), (-3.0, 1e5)]));
     let values = ["a", "b", "1", "2.5", "true", "2024-01-31", "a text of more than fifteen bytes"];
     let parts = [TimePart::Unit(TimeUnit::Day), TimePart::Field(TimeField::Hour)];
-    match random.below(5) {
+    match random.random_below(5) {
         0 => (column, Column::Text { values: values.map(str::to_owned).to_vec() }),
         1 => (format!("t{at}"), Column::Time { column, part: random.choose(&parts), min, max }),
         _ => (column, Column::Number { min, max }),
@@ -120,14 +120,14 @@ fn column(random: &mut CaseGenerator, sources: &[String], at: usize) -> (String,
 
 /// Returns a random column's name, and whether the column is numeric.
 fn random_column(random: &mut CaseGenerator, columns: &Columns) -> (String, bool) {
-    let (name, column) = columns.iter().nth(random.below(columns.len())).unwrap();
+    let (name, column) = columns.iter().nth(random.random_below(columns.len())).unwrap();
     (name.clone(), column.bounds().is_some())
 }
 
 fn random_filter(random: &mut CaseGenerator, columns: &Columns, depth: usize) -> Filter {
     use Comparison::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual};
     let part = |random: &mut CaseGenerator| random_filter(random, columns, depth - 1);
-    match (random.below(if depth == 0 { 4 } else { 9 }), random_column(random, columns)) {
+    match (random.random_below(if depth == 0 { 4 } else { 9 }), random_column(random, columns)) {
         (0, (column, _)) => Filter::Missing { column },
         (1..4, (column, true)) => {
             let is = random.choose(&[Less, LessOrEqual, Equal, GreaterOrEqual, Greater]);

@@ -315,6 +315,7 @@ fn has_digits(text: &[u8]) -> bool {
 /// number a code.
 fn is_code(text: &[u8], number: f64, is_typed: bool) -> bool {
     // Fast path for the most common cells.
+    // A number with fewer than 16 digits is exact in an f64.
     if text.len() < 16 && text.first().is_some_and(|byte| matches!(byte, b'1'..=b'9')) && !is_typed
     {
         return false;

@@ -105,6 +105,7 @@ fn columns_grouped_by_text(
     }
 }
 
+/// Returns whether the database may group this column by value ranges instead of by exact text.
 fn has_classes(column: &Column, typed: &TypedColumn) -> bool {
     match column {
         Column::Number { min, max } => {
@@ -121,6 +122,7 @@ fn has_classes(column: &Column, typed: &TypedColumn) -> bool {
     }
 }
 
+/// Returns the value ranges within which the query cannot distinguish a column's numbers.
 fn number_classes(direct: &[DirectColumn<'_>], spec: &QuerySpec) -> Classes {
     let exact_values =
         cut_points::ordered(direct.iter().flat_map(|direct| direct.typed.codes.clone()).collect());
@@ -129,6 +131,7 @@ fn number_classes(direct: &[DirectColumn<'_>], spec: &QuerySpec) -> Classes {
     Classes::Numbers { cuts: cut_points::ordered(cuts), exact_values: exact_values }
 }
 
+/// Returns the periods within which the query cannot distinguish a column's timestamps.
 fn time_classes(
     direct: &[DirectColumn<'_>],
     spec: &QuerySpec,

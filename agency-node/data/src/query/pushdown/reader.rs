@@ -139,6 +139,7 @@ struct SingleRowTable {
     pending: Rc<RefCell<PendingRow>>,
 }
 
+/// The next row of a `SingleRowTable`, and the indices of the database columns that were selected.
 #[derive(Default)]
 struct PendingRow {
     selected: Vec<usize>,

@@ -40,7 +40,7 @@ pub(super) fn for_query(
     }
     let tables: Result<_, _> =
         spec.tables.iter().map(|table| select_for_filter(&table.filter)).collect();
-    Ok(all(vec![query_selection, any(tables?)]))
+    Ok(conjunction(vec![query_selection, disjunction(tables?)]))
 }
 
 struct Selector<'a, 'b> {
@@ -65,9 +65,9 @@ impl Selector<'_, '_> {
                 let parts: Result<_, _> =
                     parts.iter().map(|part| self.select_rows(part, expected)).collect();
                 return parts.map(if matches!(filter, Filter::All(_)) == expected {
-                    all
+                    conjunction
                 } else {
-                    any
+                    disjunction
                 });
             }
             Filter::Compare { column, .. }
@@ -128,9 +128,10 @@ impl Selector<'_, '_> {
         };
         self.remaining_bytes = remaining_bytes;
         let among = (!texts.is_empty()).then_some(Selection::Among(column, texts));
-        Ok(any(among.into_iter().chain(null).collect()))
+        Ok(disjunction(among.into_iter().chain(null).collect()))
     }
 
+    /// Fetches the distinct values of the database column `column`, and interprets each as the query column `at`.
     fn values(&mut self, at: usize, column: usize) -> Result<Option<Values>, DataError> {
         let Some(texts) = self.database.distinct_values(column)? else { return Ok(None) };
         let (mut row, mut values) = (Row::default(), Vec::new());
@@ -172,7 +173,7 @@ impl Ranges<'_> {
             Some(at) => vec![(lower.unwrap_or(at).0, upper.unwrap_or(at).1)],
             None => lower.into_iter().chain(upper).collect(),
         };
-        any(ranges.into_iter().map(|(low, high)| self.select_between(low, high)).collect())
+        disjunction(ranges.into_iter().map(|(low, high)| self.select_between(low, high)).collect())
     }
 
     fn select_between(&self, low: f64, high: f64) -> Selection {
@@ -189,6 +190,8 @@ impl Ranges<'_> {
         }
     }
 
+    /// Selects the rows that the query may treat as missing: NULL, missing-value codes, non-finite numbers, and
+    /// timestamps outside the calendar.
     fn select_missing(&self) -> Selection {
         let TypedColumn { column, cell_type, codes } = self.typed;
         let mut parts = vec![Selection::Null(*column)];
@@ -204,15 +207,15 @@ impl Ranges<'_> {
             parts.push(self.select_between(f64::MAX, f64::INFINITY));
         }
         parts.extend(codes.iter().map(|code| self.select_between(*code, *code)));
-        any(parts)
+        disjunction(parts)
     }
 }
 
-fn all(mut parts: Vec<Selection>) -> Selection {
+fn conjunction(mut parts: Vec<Selection>) -> Selection {
     parts.retain(|part| *part != Selection::ALL_ROWS);
     Selection::All(parts)
 }
 
-fn any(parts: Vec<Selection>) -> Selection {
+fn disjunction(parts: Vec<Selection>) -> Selection {
     if parts.contains(&Selection::ALL_ROWS) { Selection::ALL_ROWS } else { Selection::Any(parts) }
 }

@@ -144,6 +144,7 @@ impl Measures {
 fn round_to_grid(value: f64, steps: f64, random: u32) -> i64 {
     /// Adding this constant moves an integer of up to 51 bits into the low bits of the mantissa.
     const SHIFT: f64 = (3_u64 << 51) as f64;
+    // Dividing by 2^32 gives a uniform value in `[0, 1)`.
     let uniform = f64::from(random) / 4_294_967_296.0;
     let exact = if value.is_nan() { 0.0 } else { value.clamp(-1.0, 1.0) * steps };
     let below = exact.floor();

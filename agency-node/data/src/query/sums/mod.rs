@@ -158,6 +158,7 @@ impl<'a> GroupingKey<'a> {
     }
 
     fn cell(&self, row: &[CellValue]) -> usize {
+        // The last result cell is for missing values, and the one before it for unlisted values.
         let missing = self.cells.saturating_sub(1);
         let unlisted_cell = missing.saturating_sub(1);
         match value_at(row, self.column) {

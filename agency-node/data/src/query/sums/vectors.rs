@@ -98,10 +98,10 @@ impl BatchAccumulator {
                         let all = sums.iter_mut().zip(&*steps).take(term_count);
                         all.for_each(|(sum, steps)| *sum += steps.iter().sum::<i64>());
                     }
-                    1 => add_up(sums, &first, [a]),
-                    2 => add_up(sums, &first, [a, b]),
-                    3 => add_up(sums, &first, [a, b, c]),
-                    _ => add_up(sums, &first, [a, b, c, d]),
+                    1 => add_to_consecutive_sums(sums, &first, [a]),
+                    2 => add_to_consecutive_sums(sums, &first, [a, b]),
+                    3 => add_to_consecutive_sums(sums, &first, [a, b, c]),
+                    _ => add_to_consecutive_sums(sums, &first, [a, b, c, d]),
                 }
             }
         }
@@ -168,7 +168,7 @@ impl BatchMatches {
 /// Adds each row's steps to `N` consecutive sums, starting at its index in `first`. The caller ensures that they cannot
 /// overflow.
 #[inline(never)]
-fn add_up<const N: usize>(sums: &mut [i64], first: &[u32], steps: [&[i64]; N]) {
+fn add_to_consecutive_sums<const N: usize>(sums: &mut [i64], first: &[u32], steps: [&[i64]; N]) {
     // Checking the lengths once removes the per-row bounds checks.
     if steps.iter().any(|steps| steps.len() != first.len()) {
         return;

@@ -33,7 +33,7 @@ pub enum RegistrationError {
     Data(#[from] DataError),
     /// The table's format cannot be inferred unambiguously.
     #[error(
-        "its format has to be declared, or a single row or person could decide how all others are read:\n\
+        "the table's format has to be declared, or a single row or person could decide how all others are read:\n\
          {problems}Check these lines, add them to the mapping, and pass it with --mapping FILE:\n\n\
          {lines}"
     )]
@@ -137,6 +137,8 @@ impl Records {
         missing_settings.into_error()
     }
 
+    /// Settles the header position, quoting, encoding and folder columns, and collects the settings that the owner must
+    /// declare.
     fn resolve_structure(&self, findings: &mut Findings, missing_settings: &mut MissingSettings) {
         if self.mapping.has_detected_format() {
             return;

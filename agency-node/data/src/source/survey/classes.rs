@@ -6,7 +6,7 @@ use std::ops::{Index, IndexMut};
 use tributary_value::calendar::Moment;
 use tributary_value::number::{parse_amount, parse_with_decimal_comma, parse_with_decimal_point};
 
-use crate::source::restored::{date_in_both_orders, without_decimals};
+use crate::source::restored::{date_in_both_orders, parse_integer_with_zero_fraction};
 
 /// The class of a cell that is not missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,6 +55,7 @@ pub(super) enum Order {
     Ambiguous,
 }
 
+/// The number of classes: 14 without parameters, and `OrderedDate` with 2 separators and 4 orders.
 const CLASSES: usize = 22;
 
 /// Longest text, in bytes, that is examined as a date without a pattern.
@@ -130,7 +131,11 @@ impl Class {
         fractional_class: Self,
         zero_decimals_class: Self,
     ) -> Self {
-        if without_decimals(text).is_some() { zero_decimals_class } else { fractional_class }
+        if parse_integer_with_zero_fraction(text).is_some() {
+            zero_decimals_class
+        } else {
+            fractional_class
+        }
     }
 
     fn number(bytes: &[u8]) -> Option<Self> {

@@ -195,6 +195,8 @@ impl ColumnStats {
     pub(super) fn century_ambiguity(&self, column: &str) -> Option<Ambiguity> {
         let (pattern, found) = self.short_years.as_ref()?;
         let unclassified_cells = self.counts[Class::Other];
+        // Only the first `MAX_EXAMINED` cells were checked, so their share of such dates is extrapolated to the
+        // column.
         if !consists_of(
             unclassified_cells * found / unclassified_cells.clamp(1, MAX_EXAMINED),
             &self.counts,

@@ -93,7 +93,7 @@ impl Ambiguity {
     /// The advice to declare the decimal mark. Commands without a mapping replace it with their option.
     pub const SET_DECIMAL: &'static str = "set decimal = \".\" or \",\"";
 
-    /// The advice to declare the order of day and month, which is replaced in the same way.
+    /// The advice to declare the order of day and month. Commands without a mapping replace it with their option.
     pub const SET_DATE_ORDER: &'static str = "set date = \"M/D/YYYY\" or \"D/M/YYYY\"";
 
     /// Returns the mapping section that resolves the ambiguity.

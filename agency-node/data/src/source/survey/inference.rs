@@ -55,7 +55,7 @@ pub(super) struct FileEvidence {
     /// The maximum, over all columns, of the number of cells with a decimal point minus the number of contradicting
     /// cells. One row changes it by at most two, which a sum over the columns would not guarantee.
     points: u64,
-    /// The same for decimal commas.
+    /// The corresponding maximum for cells with a decimal comma.
     commas: u64,
 }
 
@@ -230,6 +230,8 @@ pub(super) fn own_decimal_mark(counts: &Counts) -> Option<char> {
     (has_consensus(points, commas) && decides(points)).then_some('.')
 }
 
+/// Returns the decimal mark to store for a numeric column, or `None` if the default parsing is right. Evidence from the
+/// file's other columns is used only if the column's own cells are inconclusive.
 fn decimal_mark(counts: &Counts, file: FileEvidence) -> Result<Option<char>, UnresolvedSetting> {
     let (points, commas) = (counts.points(), counts.commas());
     let (ambiguous_points, ambiguous_commas) =
@@ -274,6 +276,8 @@ fn decimal_mark(counts: &Counts, file: FileEvidence) -> Result<Option<char>, Unr
     Err(UnresolvedSetting::Decimal)
 }
 
+/// Returns the separator index and the order of day and month to store for a date column, if it needs any. `ordered` is
+/// the number of cells of class `OrderedDate`.
 fn date_order(counts: &Counts, ordered: u64) -> Result<Option<(usize, Order)>, UnresolvedSetting> {
     let dates_with_separator = |separator_index| {
         counts.sum(|class| matches!(class, Class::OrderedDate(own, _) if own == separator_index))

@@ -215,6 +215,7 @@ fn absorbed_spending_of_a_merged_account_counts_in_each_original() {
         for (after, before) in charged(&local).into_iter().zip(before) {
             let (rdp, mu_squared) = (after.rdp - before.rdp, after.gaussian - before.gaussian);
             assert!(rdp >= third_job_rdp * (1.0 - 1e-12) && rdp < third_job_rdp + 1e-9);
+            // One release with noise multiplier 20 costs mu^2 = 1 / 20^2.
             assert!((mu_squared * 400.0 - 1.0).abs() < 1e-9, "{mu_squared}");
         }
         entries.extend(absorbed);

@@ -33,6 +33,7 @@ pub(super) fn gaussian(noise_multiplier: f64) -> RdpCurve {
 
 /// Returns the terms of an account that predates Gaussian accounting.
 pub(super) fn renyi_limit(epsilon: f64) -> BudgetLimit {
+    // A thousandth of delta is withheld for the terms that do not come from noise.
     let order = best_order(epsilon, 1e-6 * 0.999).unwrap();
     let rdp = epsilon - conversion_cost(order, 1e-6 * 0.999);
     BudgetLimit { gaussian: None, order, rdp, ..BudgetLimit::new(epsilon, 1e-6).unwrap() }

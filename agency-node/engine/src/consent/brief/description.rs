@@ -58,7 +58,7 @@ pub(super) fn describe_gate(spec: &JobSpec) -> Option<String> {
             }
             (max_difference, None) => {
                 format!(
-                    "{metric} by {}, at most {} apart",
+                    "{metric} by {}, at most {} apart between groups",
                     line.by,
                     max_difference.unwrap_or_default()
                 )
@@ -67,7 +67,7 @@ pub(super) fn describe_gate(spec: &JobSpec) -> Option<String> {
     };
     let lines: Vec<String> = gate.iter().map(line).collect();
     Some(printable(&format!(
-        "its model leaves the aggregator only if it passes the fairness gate, or if an operator waives the gate: {} \
+        "the model leaves the aggregator only if it passes the fairness gate, or if an operator waives the gate: {} \
          (a record is predicted positive from probability {threshold}). The job's author chose these limits, which \
          may be stricter than any model can meet",
         lines.join("; ")
@@ -270,7 +270,7 @@ mod tests {
         let description = describe_gate(&spec).unwrap();
         for part in [
             "true positive rate by sex, a ratio between groups of at least 0.8",
-            "; selection rate by sex, at most 0.5 apart (",
+            "; selection rate by sex, at most 0.5 apart between groups (",
             "from probability 0.7)",
         ] {
             assert!(description.contains(part), "{part}: {description}");

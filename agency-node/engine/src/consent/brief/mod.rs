@@ -337,6 +337,7 @@ fn budget_impact(job: &Job, inputs: &BriefInputs<'_>) -> Option<BudgetImpact> {
     })
 }
 
+/// Lists everything that would leave this node during the job, for the data steward.
 fn describe_disclosures(job: &Job) -> Vec<String> {
     let plan = job.plan();
     let describe_release = |planned: &OperationPlan| {

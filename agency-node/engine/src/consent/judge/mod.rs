@@ -187,6 +187,7 @@ impl JobCase<'_> {
 
 /// Decides whether a job may run.
 pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verdict {
+    // The verdict to return if none of the grounds for approval below applies.
     let mut withheld_verdict = None;
     // A refusal overrides later approvals: the job has ended, or ends as soon as the daemon sees the refusal.
     if let Some(refusal) = consent.refusal(case.job) {

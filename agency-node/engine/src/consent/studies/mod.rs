@@ -250,7 +250,7 @@ pub(super) fn check_access(
                 let awaiting_approval =
                     case.subject(Vec::new()).describe_awaited_stewards(&policy.approval, consent);
                 Verdict::Pending(format!(
-                    "{awaiting_approval}; {uncovered_reason}, so that its study {short_hash} does not cover it"
+                    "{awaiting_approval}; {uncovered_reason}, so its study {short_hash} does not cover it"
                 ))
             });
             awaiting_approval.map_or(Ok(grounds), Err)

@@ -415,8 +415,7 @@ fn a_study_that_lists_columns_covers_only_those_columns() {
 fn study_approval_does_not_cover_a_card_that_names_agencies() {
     let mut fixture = StudyFixture::approved();
     fixture.spec.card = Some(CardSpec { name_agencies: true, ..CardSpec::default() });
-    fixture
-        .assert_verdict("waits", "the documents of its model name this agency, so that its study");
+    fixture.assert_verdict("waits", "the model's documents would name this agency, so its study");
     fixture.approve("j", ("d", "v1"));
     fixture.assert_verdict("granted", "approved by jane");
 }

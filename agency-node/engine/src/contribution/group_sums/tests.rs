@@ -8,10 +8,11 @@ use tributary_job::{Job, ModelState};
 
 use super::super::score_records;
 use crate::fixtures::groups::{
-    Table, data, federation, job, job_of_persons, job_of_trees, states, vector,
+    Table, boosted_trees_job, data, federation, job, person_level_job, states, vector,
 };
 
-const TABLES: [Table; 5] = [Table::Apart, Table::Apart, Table::Turned, Table::Apart, Table::Apart];
+const TABLES: [Table; 5] =
+    [Table::Correlated, Table::Correlated, Table::Inverted, Table::Correlated, Table::Correlated];
 
 const ATTRIBUTION: &str = "attribution = true\n";
 
@@ -76,7 +77,7 @@ fn group_sums_match_a_reference_loop() {
 /// A person with many records has the same weight as one with few, regardless of the predictions.
 #[test]
 fn each_person_has_weight_one_in_group_sums() {
-    let federation = federation(&job_of_persons(ATTRIBUTION), TABLES);
+    let federation = federation(&person_level_job(ATTRIBUTION), TABLES);
     let (job, states, data) = (&federation.job, states(&federation), data(&federation, 0));
     let state = state_before(job, &states, "fairness");
     let planned = job.plan().next(&state).unwrap();
@@ -119,9 +120,9 @@ fn each_person_has_weight_one_in_group_sums() {
 /// Prepends one record, or all records of one person, to the table.
 #[test]
 fn one_unit_changes_group_sums_by_at_most_the_sensitivity() {
-    let trees = job_of_trees(ATTRIBUTION);
+    let trees = boosted_trees_job(ATTRIBUTION);
     for (text, unit_records) in
-        [(job(ATTRIBUTION), 1), (trees, 1), (job_of_persons(ATTRIBUTION), 4)]
+        [(job(ATTRIBUTION), 1), (trees, 1), (person_level_job(ATTRIBUTION), 4)]
     {
         let federation = federation(&text, TABLES);
         let (job, states) = (&federation.job, states(&federation));
@@ -161,7 +162,7 @@ fn one_unit_changes_group_sums_by_at_most_the_sensitivity() {
 /// The per-record scores that a steward sees sum to the agency score that the federation sees.
 #[test]
 fn records_add_up_to_the_agencys_own_score() {
-    for text in [job(ATTRIBUTION), job_of_trees(ATTRIBUTION)] {
+    for text in [job(ATTRIBUTION), boosted_trees_job(ATTRIBUTION)] {
         let federation = federation(&text, TABLES);
         let (job, states) = (&federation.job, states(&federation));
         let last = states.last().unwrap();

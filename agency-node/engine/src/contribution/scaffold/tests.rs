@@ -120,6 +120,7 @@ fn pooled_optimum() -> [f64; 2] {
     for _ in 0..10_000 {
         let mut gradient = [0.0; 2];
         for (x, y) in &rows {
+            // Scale x from its bounds, 0 to 10, to the range -1 to 1.
             let u = f64::from(*x) / 5.0 - 1.0;
             let residual = 1.0 / (1.0 + (-w[0] * u - w[1]).exp()) - f64::from(*y);
             gradient = [gradient[0] + residual * u, gradient[1] + residual];

@@ -23,6 +23,7 @@ fn planned_float_error_covers_every_summation_order() {
     assert!(records <= tributary_training::trainer::MAX_RECORDS);
     // Text windows are summed one by one within a chunk, and then over chunks.
     let windows = MAX_WINDOWS_PER_NODE as f64;
+    // The standard bound on summation error: the longest chain of additions times the unit roundoff.
     let depth =
         (SUM_GROUP_ROWS as f64 + windows / SUM_GROUP_ROWS as f64 + 16.0) * f64::EPSILON / 2.0;
     assert!(2.0 * windows * depth / (1.0 - depth) <= FLOAT_ERROR);

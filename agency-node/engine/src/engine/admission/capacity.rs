@@ -52,7 +52,7 @@ impl Engine {
         ] {
             if needed > limit {
                 let text = format!(
-                    "{needed} MiB of {resource} with the jobs in progress, at most {limit}"
+                    "together with the jobs in progress, this job needs {needed} MiB of {resource}; the limit is {limit}"
                 );
                 return Err(Refusal::new(RefusalCode::Busy, text));
             }

@@ -97,6 +97,7 @@ impl Engine {
         }
     }
 
+    /// Answers a repeated offer, or checks slots and rate limits before a new offer is considered.
     fn decide_offer(&mut self, now: &Now, offered: ParsedOffer, out: &mut Vec<Output>) {
         let (hash, slot) = (offered.job.hash().0, offered.job.spec().slot());
         if let Some(job) = self.jobs.get_mut(&hash) {
@@ -387,6 +388,7 @@ impl Engine {
         }
     }
 
+    /// Checks that the job fits both the dataset's permanent budget and the policy's yearly limit.
     fn check_budget(&self, now: &Now, job: &Job, cost: Option<&JobCost>) -> Result<(), Deferral> {
         let (dataset, job) = (&job.spec().dataset, job.hash().to_string());
         if let Some(cost) = cost {
@@ -456,6 +458,7 @@ impl Engine {
         Ok(())
     }
 
+    /// Verifies an offer's signature and parses its manifest.
     fn read_offer(&self, offer: &JobOffer) -> Result<ParsedOffer, Refusal> {
         let digest = offer_digest(&offer.manifest);
         self.setup.aggregator.verify(&digest.0, &offer.signature).map_err(|_| {
@@ -479,6 +482,8 @@ impl Engine {
         Ok(ParsedOffer { precedence: rank.map(|rank| (rank, job.hash().0)), job, origin })
     }
 
+    /// Loads an admitted job's data, reserves its privacy budget, and emits the state changes and the audit event of
+    /// the acceptance.
     fn accept_job(
         &mut self,
         now: &Now,

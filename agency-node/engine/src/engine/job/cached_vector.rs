@@ -43,7 +43,7 @@ mod tests {
     #[test]
     fn repeated_round_resends_the_cached_vector() {
         let mut federation = Federation::new(&job_without_noise()).accepted();
-        let (epoch_facts, full_cohort) = (federation.agree(1), NodeSet::full(5));
+        let (epoch_facts, full_cohort) = (federation.agree_keys(1), NodeSet::full(5));
         federation.attempt(0, &epoch_facts, full_cohort.clone());
         // Change the data so that a recomputation would give a different vector.
         let changed_data =

@@ -68,6 +68,7 @@ impl ClientState {
     /// Encodes the client state for the node's database, in little-endian order.
     pub(in crate::engine) fn encode(&self) -> Secret {
         let vectors = 1 + usize::from(self.pending.is_some());
+        // A pending update has a 36-byte header: the round number and the context hash.
         let mut out = Vec::with_capacity(MAGIC.len() + 36 + self.value.len() * 4 * vectors);
         out.extend_from_slice(MAGIC);
         let write_floats = |out: &mut Vec<u8>, values: &[f32]| {

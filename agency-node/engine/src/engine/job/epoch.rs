@@ -114,7 +114,7 @@ impl ActiveJob {
         out: &mut Vec<Output>,
     ) -> Result<(), Fault> {
         let out_of_order_note =
-            || Output::Note("a key-agreement message out of order; ignored".into());
+            || Output::Note("ignored a key-agreement message that arrived out of order".into());
         let context = message.context();
         let Some(pending) = self.keys.pending.take_if(|p| p.context == context) else {
             out.push(out_of_order_note());

@@ -226,7 +226,7 @@ mod tests {
     fn noise_is_sampled_before_a_round_and_consumed_by_it() {
         let mut federation = Federation::new(JOB).accepted();
         assert_eq!(has_pooled_noise(&federation), [true; 5]);
-        let epoch_facts = federation.agree(1);
+        let epoch_facts = federation.agree_keys(1);
         assert_eq!(has_pooled_noise(&federation), [true; 5]);
         // The sum is unmasked but not certified, so the attempt is still running and its noise is consumed.
         federation.attempt(0, &epoch_facts, NodeSet::full(5));

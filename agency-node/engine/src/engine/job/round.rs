@@ -100,6 +100,7 @@ impl ActiveJob {
         }
     }
 
+    /// Checks that this node may join the announced attempt, marks the attempt as used, and sends its commit message.
     fn open_round(
         &mut self,
         setup: &EngineSetup,
@@ -265,6 +266,8 @@ impl ActiveJob {
         }
     }
 
+    /// Performs the actions that the secure aggregation protocol requests, and any further actions that result from
+    /// them.
     fn process_outputs(
         &mut self,
         now: &Now,
@@ -322,13 +325,16 @@ impl ActiveJob {
         let Some(running) = &self.running else { return Ok(Lanes::from(Vec::<u32>::new())) };
         if running.attempt_kind == AttemptKind::Empty {
             let round = running.round;
-            out.push(Output::Note(format!("round {round} stays empty: this node sends zeros")));
+            out.push(Output::Note(format!(
+                "round {round} is closed as an empty round: this node sends zeros"
+            )));
             return Ok(running.operation.zero_lanes());
         }
         let noise_free = running.operation.release().is_none()
             && running.operation.version.repeats_exact_rounds();
         let noise_free = noise_free
             .then(|| exact::round_seed(&setup.identity, &self.job.hash(), &self.state_hash()));
+        // In a repeatable round without noise, `noise_free` holds the seed that makes the vector deterministic.
         let mut rng = match noise_free {
             Some(seed) => exact::randomness(seed),
             None => (setup.randomness)().map_err(training_failed)?,
@@ -469,8 +475,8 @@ impl ActiveJob {
                 BudgetError::AlreadyCharged { .. } if is_exact => {
                     let text = format!(
                         "{e}. Without noise a round is repeated only with the same vector: two sums would differ by \
-                         what has changed. If {dataset}, this software or the device that trains has changed since, \
-                         the round cannot be repeated here any more, and the job has to be submitted again"
+                         what has changed. If {dataset}, this software or the training device has changed since, the \
+                         round cannot be repeated here any more, and the job has to be submitted again"
                     );
                     return AttemptFailure(ReportCode::AttemptSpent, text);
                 }

@@ -41,9 +41,10 @@ pub(in crate::engine) fn verify_predecessor(
             Predecessor::verify(manifest, &offered_start.manifest, &offered_start.certificate)
                 .map(Some)
         }
-        (Some(start), None) => {
-            Err(StartError(format!("job {} did not come with the offer", start.job)))
-        }
+        (Some(start), None) => Err(StartError(format!(
+            "the offer does not include job {}, whose model is the starting point",
+            start.job
+        ))),
     }
 }
 

@@ -99,6 +99,7 @@ impl ActiveJob {
         }
     }
 
+    /// Receives one chunk, and adopts and returns the state once it is complete.
     fn take_chunk(&mut self, chunk: &StateChunk) -> Result<Option<ReceivedState>, TransferError> {
         let Some(completed) = Transfer::receive_chunk(&mut self.transfer, chunk, &self.job)? else {
             return Ok(None);

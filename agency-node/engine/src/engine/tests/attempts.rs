@@ -10,14 +10,14 @@ use tributary_wire::session::ReportCode;
 
 use crate::fixtures::certified::{Open, certify};
 use crate::fixtures::wire::charges;
-use crate::fixtures::{Federation, JOB, sends};
+use crate::fixtures::{Federation, JOB, outgoing_messages};
 
 /// Returns five agencies that have agreed on keys, for a job without a statistics round.
 fn new_federation() -> (Federation, EpochFacts) {
     let job = JOB.replace("rounds = 3", "rounds = 8");
     let job = job.replace("max = 10.0 }", "max = 10.0, scaling = \"unit\" }");
     let mut federation = Federation::new(&job).accepted();
-    let epoch_facts = federation.agree(1);
+    let epoch_facts = federation.agree_keys(1);
     (federation, epoch_facts)
 }
 
@@ -39,13 +39,13 @@ fn run_attempt(
         if let ServerOutput::Opened { sum, .. } = &output {
             unmasked_sum = Some(sum.unpack());
         }
-        for (node, message) in sends(vec![output]) {
+        for (node, message) in outgoing_messages(vec![output]) {
             if dropout == Some(node.0)
                 && message.kind() == tributary_secagg::messages::Kind::UploadTurn
             {
                 continue;
             }
-            for answer in federation.tell(usize::from(node.0), &message) {
+            for answer in federation.deliver_message(usize::from(node.0), &message) {
                 let is_share = matches!(answer, NodeMessage::UnmaskShares(_));
                 assert!(!is_share || kind != WholeCohort || server.survivors().unwrap().len() == 5);
                 queue.extend(server.handle(node, answer).unwrap());

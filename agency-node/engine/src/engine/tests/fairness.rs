@@ -14,12 +14,12 @@ const ATTRIBUTION: &str = "attribution = true\n";
 /// Runs a job until no round remains, and then sends its end to agency 0.
 fn run(tables: [Table; 5]) -> (Federation, CertifiedProgress) {
     let mut f = federation(&job(ATTRIBUTION), tables).accepted();
-    let facts = f.agree(1);
+    let facts = f.agree_keys(1);
     let mut certified = CertifiedProgress::initial(&f);
     certified.run_until(&mut f, &facts, |_| false);
     assert_eq!(f.reports, []);
     let end = certified.job_end_frame(&f);
-    f.give(0, end);
+    f.deliver_frame(0, end);
     assert_eq!(job_outcomes(&f), ["completed: it no longer improved"]);
     (f, certified)
 }
@@ -36,7 +36,7 @@ fn group_round_charges(f: &Federation) -> BTreeMap<&'static str, usize> {
 
 #[test]
 fn passing_verdict_ends_the_job_and_frees_its_reservation() {
-    let (f, CertifiedProgress { state, .. }) = run([Table::Alike; 5]);
+    let (f, CertifiedProgress { state, .. }) = run([Table::Independent; 5]);
     let fairness_report = f.job.fairness(&state).unwrap();
     assert_eq!(fairness_report.verdict, Verdict::Pass, "{fairness_report:?}");
     assert!(
@@ -49,7 +49,13 @@ fn passing_verdict_ends_the_job_and_frees_its_reservation() {
 
 #[test]
 fn failing_verdict_leads_to_attribution_by_agency() {
-    let tables = [Table::Apart, Table::Apart, Table::Turned, Table::Apart, Table::Apart];
+    let tables = [
+        Table::Correlated,
+        Table::Correlated,
+        Table::Inverted,
+        Table::Correlated,
+        Table::Correlated,
+    ];
     let (f, CertifiedProgress { state, .. }) = run(tables);
     let fairness_report = f.job.fairness(&state).unwrap();
     assert_eq!(fairness_report.verdict, Verdict::Fail, "{fairness_report:?}");

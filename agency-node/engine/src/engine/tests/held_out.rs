@@ -20,7 +20,7 @@ fn after_rounds(rounds: u32) -> Federation {
 }
 
 fn run_rounds(federation: &mut Federation, rounds: u32) {
-    let facts = federation.agree(1);
+    let facts = federation.agree_keys(1);
     CertifiedProgress::initial(federation)
         .run_until(federation, &facts, |certified| certified.state.completed == rounds);
 }
@@ -81,7 +81,7 @@ fn table_may_change_before_any_release_uses_the_holdout_split() {
 fn table_may_change_if_the_cost_does_not_rely_on_the_split() {
     for (job, version) in [(JOB.to_owned(), 12), (job_with_evaluation(), 11)] {
         let mut federation =
-            Federation::of_version(&job, vec![TABLE.to_owned(); 5], version).accepted();
+            Federation::with_manifest_version(&job, vec![TABLE.to_owned(); 5], version).accepted();
         run_rounds(&mut federation, 2);
         replace_table(&mut federation, "v2", &format!("{TABLE}4,1\n"));
         federation.restart(0);

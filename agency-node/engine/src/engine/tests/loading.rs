@@ -11,7 +11,7 @@ use tributary_wire::session::{FromNode, JobDecision, JobEnd, JobOutcome, Refusal
 
 use crate::budget_ledger::BudgetLedger;
 use crate::engine::{Engine, MakeTrainerError, Now, TrainerHandle, TrainerResult};
-use crate::fixtures::queries::ask;
+use crate::fixtures::queries::replace_with_query;
 use crate::fixtures::{Federation, JOB, policy};
 
 /// Returns a federation whose first agency finishes loading a model on a signal, the signal's sender, and a count of
@@ -42,7 +42,7 @@ pub(super) fn with_slow_loading() -> (Federation, mpsc::Sender<()>, Arc<AtomicU3
 
 fn offer(federation: &mut Federation) -> Vec<FromNode> {
     let offer = federation.offer();
-    federation.give(0, offer)
+    federation.deliver_frame(0, offer)
 }
 
 /// Waits for the thread that loads the model.
@@ -62,7 +62,7 @@ fn query_is_accepted_while_a_model_is_loading() {
     assert_eq!(offer(&mut federation), [], "no answer yet");
     assert_eq!(offer(&mut federation), [], "a repeated offer gets no answer either");
     let training_job = federation.job.clone();
-    federation.change(ask);
+    federation.change(replace_with_query);
     assert_eq!(federation.answer(0), JobDecision::Accepted);
     assert_eq!(federation.reconsider(0), []);
     finish_sender.send(()).unwrap();
@@ -80,7 +80,7 @@ fn job_that_ends_during_model_loading_does_not_block_the_next() {
     assert_eq!(offer(&mut federation), []);
     let (outcome, text) = (JobOutcome::Stopped, Text::clipped("enough"));
     let end = JobEnd { job: federation.job.hash().0, outcome, text, certificate: None };
-    assert_eq!(federation.give(0, ToNode::JobEnd(end)), []);
+    assert_eq!(federation.deliver_frame(0, ToNode::JobEnd(end)), []);
     // Models load one at a time, so the next job's model waits.
     federation.change(|manifest| manifest.nonce = "01".into());
     assert_eq!(offer(&mut federation), []);

@@ -45,7 +45,7 @@ fn cell_values_do_not_affect_the_answer_to_an_offer() {
     let tables = tables.map(str::to_owned).to_vec();
     // Every agency accepts the job and completes the round, regardless of its table's contents.
     let mut federation = Federation::with_tables(JOB, tables).accepted();
-    let epoch_facts = federation.agree(1);
+    let epoch_facts = federation.agree_keys(1);
     let full_cohort = tributary_secagg::NodeSet::full(5);
     let server = federation.attempt(0, &epoch_facts, full_cohort.clone());
     assert_eq!(server.survivors(), Some(&full_cohort));
@@ -279,7 +279,7 @@ fn a_job_that_ended_is_refused_also_after_a_restart() {
         let mut federation = Federation::new(&job);
         assert_eq!(federation.answer(0), JobDecision::Accepted);
         let end = job_end_frame(&federation);
-        federation.give(0, end);
+        federation.deliver_frame(0, end);
         let last = federation.persisted[0].last();
         assert!(matches!(last, Some(StateChange::Ended { entry: Some(_), .. })), "{last:?}");
         for _ in 0..2 {
@@ -301,7 +301,7 @@ fn outdated_manifest_is_refused_unless_its_job_was_already_accepted() {
     for (job, version) in [(&text, 1), (&job_without_negative_label, 2)] {
         let federation = |version| {
             let tables = vec![TABLE.to_owned(); 5];
-            Federation::of_version(job, tables, version)
+            Federation::with_manifest_version(job, tables, version)
         };
         assert_eq!(federation(version + 1).answer(0), JobDecision::Accepted);
         let mut older = federation(version);
@@ -343,7 +343,7 @@ fn a_job_that_cannot_be_resumed_is_refused_and_the_node_runs() {
     let end = job_end_frame(&federation);
     federation.change(|manifest| manifest.nonce = "01".into());
     assert_eq!(refusal_code_of(federation.answer(0)), RefusalCode::Busy);
-    federation.give(0, end);
+    federation.deliver_frame(0, end);
     assert!(matches!(federation.persisted[0].last(), Some(StateChange::Ended { .. })));
     assert_eq!(federation.answer(0), JobDecision::Accepted);
 }

@@ -8,15 +8,15 @@ use tributary_wire::session::{JobEnd, JobOutcome, ToNode};
 
 use super::scaffold::{client_state, quorum_certificate, send_certified_state};
 use crate::engine::{AgencyModel, StateChange, StoredJob};
-use crate::fixtures::certified::{certify, federation_of, job, open};
-use crate::fixtures::{Federation, sends, stored_jobs};
+use crate::fixtures::certified::{certify, federation_with_keys, job, open};
+use crate::fixtures::{Federation, outgoing_messages, stored_jobs};
 
 /// A logistic regression with a personalised intercept.
 fn federation() -> (Federation, EpochFacts) {
     let job = job()
         .replace("scaffold = true\n", "")
         .replace("rounds = 3", "rounds = 3\npersonal = [\"layers.0.bias\"]");
-    federation_of(&job)
+    federation_with_keys(&job)
 }
 
 fn initial_personal_tensors(federation: &Federation) -> Vec<f32> {
@@ -27,7 +27,7 @@ fn initial_personal_tensors(federation: &Federation) -> Vec<f32> {
 fn send_job_end(federation: &mut Federation, i: usize) {
     let (outcome, text) = (JobOutcome::Stopped, Text::clipped("enough"));
     let end = JobEnd { job: federation.job.hash().0, outcome, text, certificate: None };
-    federation.give(i, ToNode::JobEnd(end));
+    federation.deliver_frame(i, ToNode::JobEnd(end));
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn personal_tensors_persist_before_the_charge_and_apply_when_certified() {
     }
 }
 
-/// One node is killed with its vector in the sum, another's vector never arrives.
+/// One node is killed after its vector has entered the sum, and another node's vector never arrives.
 #[test]
 fn personal_tensor_update_survives_a_restart_and_skips_dropouts() {
     let (mut federation, epoch_facts) = federation();
@@ -103,8 +103,8 @@ fn node_that_missed_rounds_continues_with_its_personal_tensors() {
     };
     let (_, out) =
         ServerRound::open(&federation.server(), &epoch_facts, view, NodeSet::full(5)).unwrap();
-    let start = sends(out).into_iter().find(|(node, _)| node.0 == 0).unwrap().1;
-    let committed = federation.tell(0, &start);
+    let start = outgoing_messages(out).into_iter().find(|(node, _)| node.0 == 0).unwrap().1;
+    let committed = federation.deliver_message(0, &start);
     assert!(committed.len() == 1 && federation.reports.is_empty(), "{:?}", federation.notes);
 }
 

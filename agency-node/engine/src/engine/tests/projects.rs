@@ -13,7 +13,7 @@ use crate::budget_ledger::{BudgetLedger, project_key};
 use crate::consent::ANY_VERSION;
 use crate::engine::{Engine, job_cost};
 use crate::fixtures::now;
-use crate::fixtures::queries::{SHOWN, ask, card};
+use crate::fixtures::queries::{SHOWN, card, replace_with_query};
 use crate::fixtures::studies::{canonical, study};
 
 fn cardio_study(title: &str) -> Study {
@@ -120,7 +120,7 @@ fn leaving_a_project_stops_its_charges_and_queries() {
     );
     assert!(charge_count(&fixture) == 0 && fixture.federation.engines[0].job().is_none());
     fixture.federation.change(|manifest| {
-        ask(manifest);
+        replace_with_query(manifest);
         (manifest.version, manifest.spec.project) = (12, Some("cardio".into()));
     });
     assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::OutsideProject);

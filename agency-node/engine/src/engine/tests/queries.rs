@@ -12,7 +12,7 @@ use tributary_wire::session::{JobDecision, RefusalCode};
 use crate::engine::StoredJob;
 use crate::fixtures::queries::{QUESTION, card};
 use crate::fixtures::wire::charges;
-use crate::fixtures::{Federation, policy, sends};
+use crate::fixtures::{Federation, outgoing_messages, policy};
 use crate::policy::{Approval, Automatic, Policy};
 
 /// 100 rows with an even `x`, whose mean is 4, and 100 with an odd one.
@@ -54,8 +54,8 @@ fn run_query_attempt(
                 queue.extend(server.provide_state(next.hash(&federation.job.hash())));
             }
         }
-        for (node, message) in sends(vec![output]) {
-            for answer in federation.tell(usize::from(node.0), &message) {
+        for (node, message) in outgoing_messages(vec![output]) {
+            for answer in federation.deliver_message(usize::from(node.0), &message) {
                 queue.extend(server.handle(node, answer).unwrap());
             }
         }
@@ -66,7 +66,7 @@ fn run_query_attempt(
 #[test]
 fn query_answer_matches_the_tables_within_the_noise() {
     let mut federation = new_federation().accepted();
-    let epoch_facts = federation.agree(1);
+    let epoch_facts = federation.agree_keys(1);
     let sum = run_query_attempt(&mut federation, &epoch_facts, 0, false);
     assert!(federation.reports.is_empty(), "{:?}", federation.notes);
     let answer = federation.job.answer(&sum, 5).unwrap();
@@ -107,7 +107,7 @@ fn audit_log_describes_the_accepted_query() {
 #[test]
 fn each_attempt_has_noise_of_its_own_and_is_charged() {
     let mut federation = new_federation().accepted();
-    let epoch_facts = federation.agree(1);
+    let epoch_facts = federation.agree_keys(1);
     let sums: Vec<_> = (0..3)
         .map(|attempt| run_query_attempt(&mut federation, &epoch_facts, attempt, true))
         .collect();
@@ -125,7 +125,7 @@ fn query_runs_on_any_table_that_has_its_columns() {
         ["x,y\n", "x,y\nmany,?\n,\n", "x,y\n1\n1,0,0\n", "y,x\n1,99\n", "x,y,z\n1,0,\"open\n"];
     let tables = tables.map(str::to_owned).to_vec();
     let mut federation = Federation::with_tables(QUESTION, tables).accepted();
-    let epoch_facts = federation.agree(1);
+    let epoch_facts = federation.agree_keys(1);
     run_query_attempt(&mut federation, &epoch_facts, 0, false);
     assert!(federation.reports.is_empty(), "{:?}", federation.notes);
 }

@@ -10,7 +10,7 @@ use tributary_wire::session::{
 use crate::audit::Event;
 use crate::engine::Now;
 use crate::engine::admission::rate_limit::MAX_UNCHARGED_BYTES_PER_HOUR;
-use crate::fixtures::queries::ask;
+use crate::fixtures::queries::replace_with_query;
 use crate::fixtures::wire::charges;
 use crate::fixtures::{Federation, JOB, policy};
 
@@ -18,14 +18,14 @@ use crate::fixtures::{Federation, JOB, policy};
 fn with_training_and_query() -> (Federation, Job) {
     let mut federation = Federation::new(JOB).accepted();
     let training_job = federation.job.clone();
-    federation.change(ask);
+    federation.change(replace_with_query);
     (federation.accepted(), training_job)
 }
 
 fn send_job_end(federation: &mut Federation, i: usize) {
     let (outcome, text) = (JobOutcome::Stopped, Text::clipped("enough"));
     let end = JobEnd { job: federation.job.hash().0, outcome, text, certificate: None };
-    federation.give(i, ToNode::JobEnd(end));
+    federation.deliver_frame(i, ToNode::JobEnd(end));
 }
 
 fn refusal_code_of(answer: JobDecision) -> Option<RefusalCode> {
@@ -44,10 +44,10 @@ fn hello(federation: &mut Federation) -> Hello {
 fn training_keeps_its_keys_and_attempts_across_a_query() {
     let (mut federation, training_job) = with_training_and_query();
     let query_job = std::mem::replace(&mut federation.job, training_job.clone());
-    let (full_cohort, epoch_facts) = (NodeSet::full(5), federation.agree(1));
+    let (full_cohort, epoch_facts) = (NodeSet::full(5), federation.agree_keys(1));
     federation.attempt(0, &epoch_facts, full_cohort.clone());
     federation.job = query_job.clone();
-    let query_epoch = federation.agree(1);
+    let query_epoch = federation.agree_keys(1);
     let server = federation.attempt(0, &query_epoch, full_cohort.clone());
     assert_eq!(server.survivors(), Some(&full_cohort));
     send_job_end(&mut federation, 0);
@@ -75,7 +75,7 @@ fn ledger_holds_training_and_query_reservations_together() {
     };
     let (open_jobs, training_only) = committed(&federation);
     assert_eq!(open_jobs, 1);
-    federation.change(ask);
+    federation.change(replace_with_query);
     assert_eq!(federation.answer(0), JobDecision::Accepted);
     let (open_jobs, with_query) = committed(&federation);
     assert!(open_jobs == 2 && with_query > training_only, "{with_query} {training_only}");
@@ -86,7 +86,7 @@ fn ledger_holds_training_and_query_reservations_together() {
 
 /// Runs an attempt of the accepted query without certifying it, so that the query stays open.
 fn start_query_attempt(federation: &mut Federation) {
-    let epoch_facts = federation.agree(1);
+    let epoch_facts = federation.agree_keys(1);
     federation.attempt(0, &epoch_facts, NodeSet::full(5));
     assert!(federation.engines[0].is_answering_query());
 }
@@ -142,7 +142,7 @@ fn postponed_query_can_end_while_another_is_running() {
 fn restart_ends_the_query_but_not_the_training_job() {
     let (mut federation, training_job) = with_training_and_query();
     let query_job = std::mem::replace(&mut federation.job, training_job.clone());
-    let epoch_facts = federation.agree(1);
+    let epoch_facts = federation.agree_keys(1);
     federation.restart(0);
     let engine = &federation.engines[0];
     assert!(engine.job().is_some() && engine.jobs.query.is_none());
@@ -163,7 +163,7 @@ fn restart_ends_the_query_but_not_the_training_job() {
 fn hello_lists_the_training_job_and_the_query() {
     let (mut federation, training_job) = with_training_and_query();
     let query_job = std::mem::replace(&mut federation.job, training_job.clone());
-    federation.agree(1);
+    federation.agree_keys(1);
     let hello = hello(&mut federation);
     let resume = hello.resume.unwrap();
     assert_eq!((resume.job, resume.epoch), (training_job.hash().0, Some(1)));
@@ -204,7 +204,7 @@ fn jobs_that_end_uncharged_are_rate_limited() {
             .offer_limiter
             .record_uncharged_job(&now, MAX_UNCHARGED_BYTES_PER_HOUR - 1);
         if !is_training_job {
-            federation.change(ask);
+            federation.change(replace_with_query);
         }
         assert_eq!(federation.answer(0), JobDecision::Accepted);
         send_job_end(&mut federation, 0);
@@ -218,7 +218,7 @@ fn jobs_that_end_uncharged_are_rate_limited() {
 #[test]
 fn auto_accepted_query_has_a_single_audit_event() {
     let mut federation = Federation::new(JOB);
-    federation.change(ask);
+    federation.change(replace_with_query);
     assert_eq!(federation.answer(0), JobDecision::Accepted);
     let [(0, Event::JobAccepted { .. })] = &federation.audits[..] else {
         panic!("{:?}", federation.audits)

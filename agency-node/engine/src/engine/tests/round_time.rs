@@ -84,7 +84,7 @@ fn measure_work(capacity: usize, training_settings: &str, restart: Option<u32>) 
         .replace("sampling_rate = 0.5", "sampling_rate = 0.1");
     let rows: String = (0..TABLE_ROWS).map(|row| format!("{row},{}\n", row % 2)).collect();
     let tables = vec![format!("x,y\n{rows}"); 5];
-    let mut federation = Federation::declaring(1000, &job, tables, MANIFEST_VERSION);
+    let mut federation = Federation::with_declared_records(1000, &job, tables, MANIFEST_VERSION);
     let shared = SharedCache::new(Mutex::new((RecordCache::new(capacity), 0)));
     let (mut setup, trainer_cache) = (federation.setup(0), shared.clone());
     setup.trainers = Box::new(move |model, data, _| {
@@ -94,7 +94,7 @@ fn measure_work(capacity: usize, training_settings: &str, restart: Option<u32>) 
     federation.engines[0] =
         Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
     let mut federation = federation.accepted();
-    let epoch = federation.agree(1);
+    let epoch = federation.agree_keys(1);
     let mut certified = CertifiedProgress::initial(&federation);
     let counters = || {
         let (cache, lookups) = &*shared.lock().unwrap();
@@ -130,6 +130,7 @@ fn the_work_of_each_round_is_the_same_for_all_samples() {
             first_run.iter().all(|(rows, _)| (256..=2 * 256 + 32).contains(rows)),
             "{first_run:?}"
         );
+        // By the last round, the cache holds as many records as it can.
         let (_, last_misses) = first_run[5];
         match capacity {
             2000 => assert_eq!(last_misses, 0),

@@ -8,11 +8,11 @@ use tributary_wire::Text;
 use tributary_wire::session::{JobEnd, JobOutcome, ReportCode, StateChunk, ToNode};
 
 use crate::engine::StateChange;
-use crate::fixtures::certified::{certify, federation_of, job, open};
-use crate::fixtures::{Federation, TABLE, sends};
+use crate::fixtures::certified::{certify, federation_with_keys, job, open};
+use crate::fixtures::{Federation, TABLE, outgoing_messages};
 
 fn federation() -> (Federation, EpochFacts) {
-    federation_of(&job())
+    federation_with_keys(&job())
 }
 
 /// Sends the certified state to an agency that missed it.
@@ -25,10 +25,11 @@ pub(super) fn send_certified_state(
     let (job, round) = (federation.job.hash().0, state.completed);
     let (data, certificate) = (state.encode().into(), Some(result_certificate.encode()));
     let chunk = StateChunk { job, round, index: 0, count: 1, data, certificate };
-    federation.give(i, ToNode::StateChunk(chunk));
+    federation.deliver_frame(i, ToNode::StateChunk(chunk));
     assert_eq!(federation.engines[i].job().unwrap().state(), state);
 }
 
+/// Returns the private state that agency `i` keeps between rounds: its control variate or personalised tensors.
 pub(super) fn client_state(federation: &Federation, i: usize) -> Vec<f32> {
     let job = federation.engines[i].job().unwrap();
     job.client_state.as_ref().unwrap().value().to_vec()
@@ -95,8 +96,8 @@ fn abandoned_attempt_leaves_the_control_variate_unchanged() {
     // One agency loses its session, one is killed, and the others are notified that the attempt ended.
     federation.engines[0].hello("again");
     federation.restart(1);
-    for (node, message) in sends(attempt.server.cancel()) {
-        federation.tell(usize::from(node.0), &message);
+    for (node, message) in outgoing_messages(attempt.server.cancel()) {
+        federation.deliver_message(usize::from(node.0), &message);
     }
     assert!((0..5).all(|i| !federation.engines[i].in_attempt()));
     assert!((0..5).all(|i| is_zero(&client_state(&federation, i))));
@@ -177,8 +178,8 @@ fn node_stops_participating_if_it_cannot_tell_whether_its_vector_was_summed() {
     let (_, out) =
         ServerRound::open(&federation.server(), &epoch_facts, federation.view(1), NodeSet::full(5))
             .unwrap();
-    let start = sends(out).into_iter().find(|(node, _)| node.0 == 0).unwrap().1;
-    assert!(federation.tell(0, &start).is_empty());
+    let start = outgoing_messages(out).into_iter().find(|(node, _)| node.0 == 0).unwrap().1;
+    assert!(federation.deliver_message(0, &start).is_empty());
     assert_eq!(federation.reports, [(0, ReportCode::TrainingFailed)]);
     let is_logged = federation.notes.iter().any(|note| note.contains("vector of round 0"));
     assert!(is_logged, "{:?}", federation.notes);
@@ -190,8 +191,9 @@ fn state_with_adam_moments_can_be_transferred() {
     let adam = job()
         .replace("scaffold = true\n", "")
         .replace("rounds = 3", "rounds = 3\noptimiser = \"adam\"\nmomentum = 0.9");
-    let mut federation = Federation::of_version(&adam, vec![TABLE.to_owned(); 5], 1).accepted();
-    federation.agree(1);
+    let mut federation =
+        Federation::with_manifest_version(&adam, vec![TABLE.to_owned(); 5], 1).accepted();
+    federation.agree_keys(1);
     let initial = federation.job.initial_state();
     assert!(initial.second_moment.is_some());
     let later_state = ModelState { completed: 2, ..initial };
@@ -208,7 +210,7 @@ fn control_variate_is_required_in_states_and_dropped_when_the_job_ends() {
     let (job, round) = (federation.job.hash().0, without_variate.completed);
     let (data, certificate) = (without_variate.encode().into(), Some(result_certificate.encode()));
     let chunk = StateChunk { job, round, index: 0, count: 1, data, certificate };
-    federation.give(0, ToNode::StateChunk(chunk));
+    federation.deliver_frame(0, ToNode::StateChunk(chunk));
     assert_eq!(federation.engines[0].job().unwrap().state().completed, 0);
     certify(&mut federation, &mut attempt);
     // A node does not resume without its stored control variate, because zeros would bias every later round.
@@ -234,6 +236,6 @@ fn control_variate_is_required_in_states_and_dropped_when_the_job_ends() {
     assert!(problem.to_string().contains("control variate"), "{problem}");
     let (outcome, text) = (JobOutcome::Stopped, Text::clipped("enough"));
     let end = JobEnd { job: federation.job.hash().0, outcome, text, certificate: None };
-    federation.give(2, ToNode::JobEnd(end));
+    federation.deliver_frame(2, ToNode::JobEnd(end));
     assert!(federation.engines[2].job().is_none());
 }

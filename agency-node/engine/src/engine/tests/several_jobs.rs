@@ -12,7 +12,9 @@ use tributary_wire::session::{
 use crate::budget_ledger::{BudgetLedger, BudgetLimit};
 use crate::engine::{Engine, job_cost};
 use crate::fixtures::wire::charges;
-use crate::fixtures::{Federation, JOB, identity, now, policy, sends, stored_jobs, withdrawal};
+use crate::fixtures::{
+    Federation, JOB, identity, now, outgoing_messages, policy, stored_jobs, withdrawal,
+};
 use crate::policy::{EXAMPLE, Policy, resources};
 
 /// Switches the federation to a copy of its job with another nonce, and returns the new job.
@@ -23,7 +25,7 @@ fn switch_to_new_job(federation: &mut Federation, nonce: &str) -> Job {
 
 /// Returns a federation that has accepted two jobs.
 fn with_two_jobs() -> (Federation, [Job; 2]) {
-    let mut federation = Federation::new(JOB).taking_two().accepted();
+    let mut federation = Federation::new(JOB).with_two_training_slots().accepted();
     let jobs = [federation.job.clone(), switch_to_new_job(&mut federation, "01")];
     (federation.accepted(), jobs)
 }
@@ -35,7 +37,7 @@ fn two_job_policy() -> Policy {
 pub(super) fn send_job_end(federation: &mut Federation, job: &Job) {
     let (outcome, text) = (JobOutcome::Stopped, Text::clipped("enough"));
     let end = JobEnd { job: job.hash().0, outcome, text, certificate: None };
-    federation.give(0, ToNode::JobEnd(end));
+    federation.deliver_frame(0, ToNode::JobEnd(end));
 }
 
 fn refusal(answer: JobDecision) -> (RefusalCode, String) {
@@ -62,17 +64,17 @@ fn attempts_of_two_jobs_may_overlap_frame_by_frame() {
     let (mut federation, jobs) = with_two_jobs();
     let mut rounds = jobs.clone().map(|job| {
         federation.job = job.clone();
-        let (epoch_facts, view) = (federation.agree(1), federation.view(0));
+        let (epoch_facts, view) = (federation.agree_keys(1), federation.view(0));
         let opened = ServerRound::open(&federation.server(), &epoch_facts, view, NodeSet::full(5));
         let (server, out) = opened.unwrap();
-        (job, server, VecDeque::from(sends(out)))
+        (job, server, VecDeque::from(outgoing_messages(out)))
     });
     while rounds.iter().any(|(_, _, queue)| !queue.is_empty()) {
         for (job, server, queue) in &mut rounds {
             let Some((node, message)) = queue.pop_front() else { continue };
             federation.job = job.clone();
-            for answer in federation.tell(usize::from(node.0), &message) {
-                queue.extend(sends(server.handle(node, answer).unwrap()));
+            for answer in federation.deliver_message(usize::from(node.0), &message) {
+                queue.extend(outgoing_messages(server.handle(node, answer).unwrap()));
             }
         }
     }
@@ -87,12 +89,12 @@ fn attempts_of_two_jobs_may_overlap_frame_by_frame() {
 fn frame_sent_under_another_jobs_hash_is_rejected() {
     let (mut federation, [first, _]) = with_two_jobs();
     let second = std::mem::replace(&mut federation.job, first);
-    let (epoch_facts, view) = (federation.agree(1), federation.view(0));
+    let (epoch_facts, view) = (federation.agree_keys(1), federation.view(0));
     let (_, out) =
         ServerRound::open(&federation.server(), &epoch_facts, view, NodeSet::full(5)).unwrap();
     federation.job = second;
-    federation.agree(1);
-    assert!(federation.tell(0, &sends(out).remove(0).1).is_empty());
+    federation.agree_keys(1);
+    assert!(federation.deliver_message(0, &outgoing_messages(out).remove(0).1).is_empty());
     assert!(federation.reports.len() == 1 && !federation.engines[0].in_attempt());
 }
 
@@ -149,7 +151,7 @@ fn job_waits_for_budget_that_another_has_reserved() {
     let mut ledger = BudgetLedger::replay(&[]).unwrap();
     ledger.register("d", limit, &now().0, &identity(1)).unwrap();
     federation.engines[0] = Engine::new(federation.setup(0), ledger);
-    let mut federation = federation.taking_two();
+    let mut federation = federation.with_two_training_slots();
     assert_eq!(federation.answer(0), JobDecision::Accepted);
     switch_to_new_job(&mut federation, "01");
     assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "in job toy".into()));
@@ -181,7 +183,7 @@ fn restart_resumes_both_jobs_and_hello_lists_the_running_job_first() {
     let (mut federation, jobs) = with_two_jobs();
     let epoch_facts = [(0, 1), (1, 2)].map(|(job, epoch)| {
         federation.job = jobs[job].clone();
-        federation.agree(epoch)
+        federation.agree_keys(epoch)
     });
     assert_eq!(hello(&mut federation).training_jobs, 2);
     // Restart under a policy that now allows only one job.
@@ -233,7 +235,7 @@ fn suspension_and_withdrawal_stop_every_affected_job() {
 #[test]
 fn pending_and_accepted_offers_are_limited_by_slots() {
     for (slots, is_second_accepted) in [(2, true), (1, false)] {
-        let mut federation = Federation::new(JOB).taking_two();
+        let mut federation = Federation::new(JOB).with_two_training_slots();
         federation.engines[0].suspend("no policy at x");
         let jobs = ["01", "02", "03"].map(|nonce| {
             let job = switch_to_new_job(&mut federation, nonce);
@@ -252,17 +254,17 @@ fn pending_and_accepted_offers_are_limited_by_slots() {
 fn reconnect_during_an_attempt_is_allowed_only_before_upload() {
     let (mut federation, _) = with_two_jobs();
     assert!(federation.engines[0].may_reconnect(true), "idle jobs allow a reconnection");
-    let (epoch_facts, view) = (federation.agree(1), federation.view(0));
+    let (epoch_facts, view) = (federation.agree_keys(1), federation.view(0));
     assert!(
         !federation.engines[0].may_reconnect(false),
         "the start of an attempt may be in transit"
     );
     let opened = ServerRound::open(&federation.server(), &epoch_facts, view, NodeSet::full(5));
     let (mut server, out) = opened.unwrap();
-    let (mut queue, mut reconnect_opportunities) = (VecDeque::from(sends(out)), 0);
+    let (mut queue, mut reconnect_opportunities) = (VecDeque::from(outgoing_messages(out)), 0);
     while let Some((node, message)) = queue.pop_front() {
-        for answer in federation.tell(usize::from(node.0), &message) {
-            queue.extend(sends(server.handle(node, answer).unwrap()));
+        for answer in federation.deliver_message(usize::from(node.0), &message) {
+            queue.extend(outgoing_messages(server.handle(node, answer).unwrap()));
         }
         if node.0 == 0 && federation.engines[0].may_reconnect(true) {
             assert!(matches!(message, ServerMessage::UploadGrant(_)));

@@ -12,7 +12,7 @@ use tributary_wire::session::{JobDecision, JobStart, RefusalCode, ReportCode, St
 use super::scaffold::{assert_variates_consistent, quorum_certificate};
 use crate::engine::StateChange;
 use crate::fixtures::certified::{certify, open_from};
-use crate::fixtures::{Federation, JOB, TABLE, job_without_noise, policy, sends};
+use crate::fixtures::{Federation, JOB, TABLE, job_without_noise, outgoing_messages, policy};
 use crate::policy::Policy;
 
 /// A job that is over, at its last certified state.
@@ -24,7 +24,8 @@ struct FinishedJob {
 
 impl FinishedJob {
     fn new(job: &str) -> Self {
-        let federation = Federation::of_version(job, vec![TABLE.to_owned(); 5], FRESH_VERSION);
+        let federation =
+            Federation::with_manifest_version(job, vec![TABLE.to_owned(); 5], FRESH_VERSION);
         let mut state = federation.job.initial_state();
         state.completed = 2;
         state.parameters[0] = 7.5;
@@ -47,7 +48,7 @@ impl FinishedJob {
         next
     }
 
-    /// Returns the final state as the chunks that the aggregator sends.
+    /// Returns the final state, split into the chunks that the aggregator sends.
     fn state_chunks(&self) -> Vec<ToNode> {
         let state = self.state.encode();
         let (job, round) = (self.federation.job.hash().0, self.state.completed);
@@ -78,7 +79,7 @@ fn round_start(
     let view = RoundView { state_hash, ..federation.view(0) };
     let (_, out) =
         ServerRound::open(&federation.server(), epoch_facts, view, NodeSet::full(5)).unwrap();
-    sends(out).into_iter().find(|(node, _)| node.0 == 0).unwrap().1
+    outgoing_messages(out).into_iter().find(|(node, _)| node.0 == 0).unwrap().1
 }
 
 fn stored_initial_states(federation: &Federation) -> usize {
@@ -91,23 +92,23 @@ fn no_round_starts_before_the_initial_model_arrives() {
     let predecessor = FinishedJob::new(JOB);
     let mut successor = predecessor.successor(JOB).accepted();
     let (epoch_facts, initial_state) =
-        (successor.agree(1), predecessor.successor_initial_state(&successor));
+        (successor.agree_keys(1), predecessor.successor_initial_state(&successor));
     let start = round_start(&successor, &epoch_facts, &initial_state);
-    assert!(successor.tell(0, &start).is_empty());
+    assert!(successor.deliver_message(0, &start).is_empty());
     assert_eq!(successor.reports, [(0, ReportCode::StateMissing)]);
     for chunk in predecessor.state_chunks() {
-        successor.give(0, chunk);
+        successor.deliver_frame(0, chunk);
     }
     assert_eq!(successor.engines[0].job().unwrap().state(), &initial_state);
     assert_eq!(stored_initial_states(&successor), 1);
     // The state is sent again to a node that was offline.
     for chunk in predecessor.state_chunks() {
-        successor.give(0, chunk);
+        successor.deliver_frame(0, chunk);
     }
     assert_eq!(stored_initial_states(&successor), 1);
     successor.restart(0);
     assert_eq!(successor.engines[0].job().unwrap().state(), &initial_state);
-    assert_eq!(successor.tell(0, &start).len(), 1, "{:?}", successor.notes);
+    assert_eq!(successor.deliver_message(0, &start).len(), 1, "{:?}", successor.notes);
     assert_eq!(successor.reports.len(), 1);
 }
 
@@ -122,9 +123,12 @@ fn continued_job_numbers_training_rounds_consistently() {
     let mut successor = predecessor
         .successor(&job.replace("sampling_rate = 0.5", "sampling_rate = 1.0"))
         .accepted();
-    let epoch_facts = successor.agree(1);
+    let epoch_facts = successor.agree_keys(1);
     for i in 0..5 {
-        predecessor.state_chunks().into_iter().for_each(|chunk| drop(successor.give(i, chunk)));
+        predecessor
+            .state_chunks()
+            .into_iter()
+            .for_each(|chunk| drop(successor.deliver_frame(i, chunk)));
     }
     let (mut state, mut previous) = (predecessor.successor_initial_state(&successor), Digest::ZERO);
     for round in 0..3 {
@@ -147,18 +151,18 @@ fn a_node_that_dies_in_the_middle_of_the_transfer_gets_all_of_it_again() {
     successor.engines[0].set_policy(large_model_policy.clone());
     assert_eq!(successor.answer(0), JobDecision::Accepted);
     let [first_chunk, second_chunk]: [ToNode; 2] = predecessor.state_chunks().try_into().unwrap();
-    successor.give(0, first_chunk.clone());
+    successor.deliver_frame(0, first_chunk.clone());
     successor.restart(0);
     successor.engines[0].set_policy(large_model_policy);
-    successor.give(0, second_chunk.clone());
+    successor.deliver_frame(0, second_chunk.clone());
     assert!(
         stored_initial_states(&successor) == 0 && successor.reports.is_empty(),
         "{:?}",
         successor.notes
     );
     assert_eq!(successor.answer(0), JobDecision::Accepted);
-    successor.give(0, first_chunk);
-    successor.give(0, second_chunk);
+    successor.deliver_frame(0, first_chunk);
+    successor.deliver_frame(0, second_chunk);
     assert_eq!(stored_initial_states(&successor), 1, "{:?}", successor.notes);
     assert!(
         successor.engines[0].job().unwrap().state()
@@ -174,12 +178,12 @@ fn wrong_initial_state_is_rejected_and_the_right_one_accepted() {
     let mut other = FinishedJob::new(JOB);
     other.state.parameters[0] = 8.5;
     for chunk in other.state_chunks() {
-        successor.give(0, chunk);
+        successor.deliver_frame(0, chunk);
     }
     assert_eq!(stored_initial_states(&successor), 0);
     assert_eq!(successor.reports, [(0, ReportCode::StateMismatch)]);
     for chunk in predecessor.state_chunks() {
-        successor.give(0, chunk);
+        successor.deliver_frame(0, chunk);
     }
     assert_eq!(stored_initial_states(&successor), 1, "{:?}", successor.notes);
 }
@@ -193,7 +197,8 @@ fn policy_size_limits_apply_to_the_predecessor_job() {
     };
     assert_eq!(code, RefusalCode::PolicyOperation);
     assert!(
-        text.to_string().contains("the job to continue from: 201 rounds, at most 100"),
+        text.to_string()
+            .contains("the job to continue from: 201 rounds; the policy allows at most 100"),
         "{text}"
     );
 }

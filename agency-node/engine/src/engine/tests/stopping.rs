@@ -11,7 +11,7 @@ use tributary_wire::session::{JobEnd, JobOutcome, ReportCode, StateChunk, ToNode
 
 use crate::audit::Event;
 use crate::budget_ledger::BudgetEntry;
-use crate::fixtures::{Federation, JOB, job_without_noise, sends};
+use crate::fixtures::{Federation, JOB, job_without_noise, outgoing_messages};
 
 /// Early stopping that demands an impossible improvement of 8 nats. The job therefore stops at the second evaluation,
 /// or at the first if noise dominates the result.
@@ -75,8 +75,8 @@ impl CertifiedProgress {
                 }
                 ServerOutput::Certified(qc) => self.certificate = Some(qc),
                 output => {
-                    for (node, message) in sends(vec![output]) {
-                        for answer in federation.tell(usize::from(node.0), &message) {
+                    for (node, message) in outgoing_messages(vec![output]) {
+                        for answer in federation.deliver_message(usize::from(node.0), &message) {
                             queue.extend(server.handle(node, answer).unwrap());
                         }
                     }
@@ -113,6 +113,7 @@ impl CertifiedProgress {
     }
 }
 
+/// Returns the round, attempt number and operation of each charge in the budget ledger of agency `i`.
 pub(super) fn charged_attempts(federation: &Federation, i: usize) -> Vec<(u32, u16, Operation)> {
     let ledger_entries = federation.ledger_entries(i);
     let entries = ledger_entries.iter().map(|e| serde_json::from_value(e.body.clone()).unwrap());
@@ -139,7 +140,7 @@ pub(super) fn job_outcomes(federation: &Federation) -> Vec<String> {
 fn no_vector_is_sent_after_early_stopping() {
     for job in [job_without_noise(), JOB.to_owned()] {
         let mut federation = early_stopping_federation(&job);
-        let epoch_facts = federation.agree(1);
+        let epoch_facts = federation.agree_keys(1);
         let mut certified = CertifiedProgress::initial(&federation);
         certified.run_until(&mut federation, &epoch_facts, |_| false);
         assert!(federation.job.plan().stops_early(&certified.state));
@@ -157,7 +158,7 @@ fn no_vector_is_sent_after_early_stopping() {
 #[test]
 fn an_aggregator_that_calls_an_unfinished_job_completed_is_contradicted() {
     let mut federation = early_stopping_federation(&job_without_noise());
-    let epoch_facts = federation.agree(1);
+    let epoch_facts = federation.agree_keys(1);
     let mut certified = CertifiedProgress::initial(&federation);
     certified.run_until(&mut federation, &epoch_facts, |c| c.state.completed == 3);
     assert!(
@@ -165,7 +166,7 @@ fn an_aggregator_that_calls_an_unfinished_job_completed_is_contradicted() {
         "one evaluation is no reason to stop"
     );
     let end = certified.job_end_frame(&federation);
-    federation.give(0, end);
+    federation.deliver_frame(0, end);
     assert!(
         job_outcomes(&federation)[0].contains("not completed as the aggregator says"),
         "{:?}",
@@ -173,11 +174,11 @@ fn an_aggregator_that_calls_an_unfinished_job_completed_is_contradicted() {
     );
     // The same message is accepted once the job is really complete.
     let mut federation = early_stopping_federation(&job_without_noise());
-    let epoch_facts = federation.agree(1);
+    let epoch_facts = federation.agree_keys(1);
     let mut certified = CertifiedProgress::initial(&federation);
     certified.run_until(&mut federation, &epoch_facts, |_| false);
     let end = certified.job_end_frame(&federation);
-    federation.give(1, end);
+    federation.deliver_frame(1, end);
     assert_eq!(job_outcomes(&federation), ["completed: it no longer improved"]);
 }
 
@@ -185,13 +186,13 @@ fn an_aggregator_that_calls_an_unfinished_job_completed_is_contradicted() {
 #[test]
 fn a_state_with_another_history_than_the_certified_one_is_refused() {
     let mut federation = early_stopping_federation(&job_without_noise());
-    let epoch_facts = federation.agree(1);
+    let epoch_facts = federation.agree_keys(1);
     let mut certified = CertifiedProgress::initial(&federation);
     certified.run_until(&mut federation, &epoch_facts, |c| c.state.completed == 3);
     let node_state = federation.engines[0].job().unwrap().state().clone();
     let send_state = |federation: &mut Federation, state: &ModelState| {
         federation.reports.clear();
-        federation.give(
+        federation.deliver_frame(
             0,
             ToNode::StateChunk(StateChunk {
                 job: federation.job.hash().0,
@@ -231,7 +232,7 @@ fn early_stopping_frees_the_unused_reservation() {
         federation.engines[0].ledger().account("d").unwrap().open.values().next().unwrap();
     // Six evaluations plus ten shared spare attempts for retries.
     assert_eq!(reservation.remaining_releases().unwrap()[&Operation::Evaluation], 16);
-    let epoch_facts = federation.agree(1);
+    let epoch_facts = federation.agree_keys(1);
     let mut certified = CertifiedProgress::initial(&federation);
     let reserved = federation.engines[0].ledger().status("d").unwrap().committed;
     certified.run_until(&mut federation, &epoch_facts, |_| false);
@@ -241,7 +242,7 @@ fn early_stopping_frees_the_unused_reservation() {
         charged_attempts(&federation, 0).iter().filter(|c| c.2 == Operation::Evaluation).count();
     assert_eq!(evaluation_charges as u32, federation.job.plan().schedule.evaluations_in(rounds));
     let end = certified.job_end_frame(&federation);
-    federation.give(0, end);
+    federation.deliver_frame(0, end);
     let after = federation.engines[0].ledger().status("d").unwrap();
     // The committed epsilon equals the spent epsilon, so nothing stays reserved.
     assert!(after.committed < reserved, "{} of {reserved}", after.committed);
@@ -256,14 +257,14 @@ fn early_stopping_frees_the_unused_reservation() {
 #[test]
 fn crash_during_evaluation_charges_each_attempt_exactly_once() {
     let mut federation = early_stopping_federation(JOB);
-    let epoch_facts = federation.agree(1);
+    let epoch_facts = federation.agree_keys(1);
     let mut certified = CertifiedProgress::initial(&federation);
     certified.run_until(&mut federation, &epoch_facts, |c| c.state.completed == 2);
     let operation = federation.job.plan().operation(2).unwrap().operation;
     assert_eq!(operation, Operation::Evaluation);
     certified.run_round(&mut federation, &epoch_facts, 0, true);
     (0..5).for_each(|i| federation.restart(i));
-    let epoch_facts = federation.agree(2);
+    let epoch_facts = federation.agree_keys(2);
     certified.run_round(&mut federation, &epoch_facts, 0, true);
     assert_eq!(federation.reports, [0, 1, 2, 3, 4].map(|i| (i, ReportCode::AttemptSpent)));
     certified.run_round(&mut federation, &epoch_facts, 1, false);

@@ -13,7 +13,7 @@ use crate::consent::statement::parse_time;
 use crate::consent::{ANY_VERSION, Approval, Decision, MAX_WAITING};
 use crate::engine::{Engine, StateChange, job_cost};
 use crate::fixtures::now;
-use crate::fixtures::queries::{SHOWN, ask, card};
+use crate::fixtures::queries::{SHOWN, card, replace_with_query};
 use crate::fixtures::studies::{canonical, study};
 
 const APPROVAL_EXPIRY: &str = "2026-01-31T00:00:00Z";
@@ -21,7 +21,7 @@ const APPROVAL_EXPIRY: &str = "2026-01-31T00:00:00Z";
 /// Offers a study to the first agency and returns its replies.
 pub(super) fn offer(fixture: &mut ConsentFixture, study: &Study) -> Vec<FromNode> {
     let offer = fixture.federation.study_offer(study);
-    fixture.federation.give(0, offer)
+    fixture.federation.deliver_frame(0, offer)
 }
 
 /// Offers a study to all agencies and makes the fixture's job name it. Also publishes a dataset card that shows the
@@ -30,7 +30,7 @@ pub(super) fn attach_study_to_job(fixture: &mut ConsentFixture, study: &Study) -
     fixture.federation.engines[0].set_cards(card(SHOWN));
     for i in 0..5 {
         let offer = fixture.federation.study_offer(study);
-        fixture.federation.give(i, offer);
+        fixture.federation.deliver_frame(i, offer);
     }
     let (hash, _) = canonical(study);
     fixture.consent.studies.insert(hash.clone(), study.clone());
@@ -69,7 +69,7 @@ pub(super) fn send_study_end(fixture: &mut ConsentFixture, study: &Study) -> Vec
         panic!("expected a study offer")
     };
     offer.ended = Some(Text::clipped("researcher/ada has no access any more"));
-    fixture.federation.give(0, ToNode::StudyOffer(offer))
+    fixture.federation.deliver_frame(0, ToNode::StudyOffer(offer))
 }
 
 fn stored_study_count(fixture: &ConsentFixture) -> usize {
@@ -130,7 +130,7 @@ fn study_is_stored_once_and_answered_on_each_status_change() {
         software_version: Text::clipped(""),
         unix_seconds: 0,
     };
-    assert_eq!(fixture.federation.give(0, ToNode::Welcome(welcome)), []);
+    assert_eq!(fixture.federation.deliver_frame(0, ToNode::Welcome(welcome)), []);
     let sent = offer(&mut fixture, &Study { dataset: "e".into(), ..study });
     let [FromNode::StudyReply(first), FromNode::StudyReply(_)] = &sent[..] else {
         panic!("{sent:?}")
@@ -211,7 +211,7 @@ fn invalid_study_offer_is_neither_stored_nor_answered() {
         }
         other => panic!("{other:?}"),
     };
-    assert_eq!(fixture.federation.give(0, forged), []);
+    assert_eq!(fixture.federation.deliver_frame(0, forged), []);
     // A request dated two days ahead would make the study appear to fit terms that expire before it ends.
     let future_request = StudyRequester { on: "2026-01-03".into(), ..study("").asked };
     for other in [
@@ -387,7 +387,7 @@ fn query_and_training_job_share_their_studys_epsilon_limit() {
         ledger.committed_by_study("d", "any").unwrap()
     };
     let training_epsilon = reserve_job("trains", &fixture);
-    fixture.federation.change(ask);
+    fixture.federation.change(replace_with_query);
     let combined_epsilon = reserve_job("asks", &fixture);
     for (epsilon, fits) in [
         (1.01 * combined_epsilon, true),
@@ -398,7 +398,7 @@ fn query_and_training_job_share_their_studys_epsilon_limit() {
         approve(&mut fixture, &hash, "v1");
         assert_eq!(fixture.answer(), JobDecision::Accepted);
         fixture.federation.change(|manifest| {
-            ask(manifest);
+            replace_with_query(manifest);
             manifest.spec.study = Some(hash);
         });
         if fits {
@@ -415,7 +415,7 @@ fn study_approval_covers_only_columns_on_the_card() {
     let answer = |is_query: bool, cards: BTreeMap<String, String>| {
         let mut fixture = ConsentFixture::new();
         if is_query {
-            fixture.federation.change(ask);
+            fixture.federation.change(replace_with_query);
         }
         let hash = attach_study_to_job(&mut fixture, &study("Delays"));
         fixture.federation.engines[0].set_cards(cards);

@@ -7,6 +7,7 @@ use tributary_wire::session::ReportCode;
 use crate::budget_ledger::BudgetEntry;
 use crate::fixtures::{Federation, JOB, TABLE, job_without_noise};
 
+/// Returns the round and attempt number of each upload that agency `i` charged to its budget ledger.
 fn uploads(federation: &Federation, i: usize) -> Vec<(u32, u16)> {
     let attempts =
         |entry: &tributary_ledger::Entry| match serde_json::from_value(entry.body.clone()).unwrap()
@@ -18,16 +19,16 @@ fn uploads(federation: &Federation, i: usize) -> Vec<(u32, u16)> {
 }
 
 fn version_1_federation(job: &str) -> Federation {
-    Federation::of_version(job, vec![TABLE.to_owned(); 5], 1)
+    Federation::with_manifest_version(job, vec![TABLE.to_owned(); 5], 1)
 }
 
 #[test]
 fn noise_free_round_may_be_repeated_only_with_the_same_vector() {
     let mut federation = Federation::new(&job_without_noise()).accepted();
-    let (epoch_facts, full_cohort) = (federation.agree(1), NodeSet::full(5));
+    let (epoch_facts, full_cohort) = (federation.agree_keys(1), NodeSet::full(5));
     federation.attempt(0, &epoch_facts, full_cohort.clone());
     (0..5).for_each(|i| federation.restart(i));
-    let epoch_facts = federation.agree(2);
+    let epoch_facts = federation.agree_keys(2);
     federation.attempt(1, &epoch_facts, full_cohort.clone());
     assert_eq!(federation.reports, []);
     let vectors = |federation: &Federation, i: usize| -> Vec<String> {
@@ -47,7 +48,7 @@ fn noise_free_round_may_be_repeated_only_with_the_same_vector() {
     // Different records give a different vector, and the difference of the two sums would reveal them.
     federation.change_table(2, &TABLE.replace('1', "4"));
     federation.restart(2);
-    let epoch_facts = federation.agree(3);
+    let epoch_facts = federation.agree_keys(3);
     federation.attempt(2, &epoch_facts, full_cohort);
     assert!(
         federation.reports.contains(&(2, ReportCode::AttemptSpent)),
@@ -61,13 +62,13 @@ fn noise_free_round_may_be_repeated_only_with_the_same_vector() {
 fn noise_free_round_rejects_a_partial_cohort() {
     let partial_cohort = NodeSet::from_nodes(5, (0..4).map(tributary_secagg::NodeIndex));
     let mut noise_free = version_1_federation(&job_without_noise()).accepted();
-    let epoch_facts = noise_free.agree(1);
+    let epoch_facts = noise_free.agree_keys(1);
     noise_free.attempt(0, &epoch_facts, partial_cohort.clone());
     assert_eq!(noise_free.reports, [0, 1, 2, 3].map(|i| (i, ReportCode::ProtocolFault)));
     assert!((0..5).all(|i| uploads(&noise_free, i).is_empty()));
     // With noise, a subset of the roster is allowed, down to the minimum number of survivors.
     let mut noisy = Federation::new(JOB).accepted();
-    let epoch_facts = noisy.agree(1);
+    let epoch_facts = noisy.agree_keys(1);
     let server = noisy.attempt(0, &epoch_facts, partial_cohort.clone());
     assert_eq!(server.survivors(), Some(&partial_cohort));
 }
@@ -76,7 +77,7 @@ fn noise_free_round_rejects_a_partial_cohort() {
 fn noise_free_round_of_manifest_version_1_is_uploaded_once_across_restarts_and_epochs() {
     let mut federation = version_1_federation(&job_without_noise()).accepted();
     assert!(federation.engines[0].ledger().status("d").unwrap().unprotected);
-    let epoch_facts = federation.agree(1);
+    let epoch_facts = federation.agree_keys(1);
     let full_cohort = NodeSet::full(5);
     federation.attempt(0, &epoch_facts, full_cohort.clone());
     assert!((0..5).all(|i| uploads(&federation, i) == [(0, 0)]));
@@ -84,7 +85,7 @@ fn noise_free_round_of_manifest_version_1_is_uploaded_once_across_restarts_and_e
     assert_eq!(federation.reports, [0, 1, 2, 3, 4].map(|i| (i, ReportCode::AttemptSpent)));
     federation.reports.clear();
     (0..5).for_each(|i| federation.restart(i));
-    let epoch_facts = federation.agree(2);
+    let epoch_facts = federation.agree_keys(2);
     federation.attempt(2, &epoch_facts, full_cohort);
     assert_eq!(federation.reports, [0, 1, 2, 3, 4].map(|i| (i, ReportCode::AttemptSpent)));
     assert!((0..5).all(|i| uploads(&federation, i) == [(0, 0)]));
@@ -96,12 +97,12 @@ fn with_noise_every_attempt_is_charged_up_to_the_planned_number() {
     let full_cohort = NodeSet::full(5);
     // The plan allows three attempts of the statistics round, whatever the aggregator requests. A new key epoch does
     // not reset that count.
-    let epoch_facts = federation.agree(1);
+    let epoch_facts = federation.agree_keys(1);
     for attempt in 0..2 {
         federation.attempt(attempt, &epoch_facts, full_cohort.clone());
     }
     (0..5).for_each(|i| federation.restart(i));
-    let epoch_facts = federation.agree(2);
+    let epoch_facts = federation.agree_keys(2);
     federation.attempt(0, &epoch_facts, full_cohort.clone());
     // The ledger treats the same attempt number in another epoch as the same attempt.
     assert_eq!(federation.reports, [0, 1, 2, 3, 4].map(|i| (i, ReportCode::AttemptSpent)));

@@ -4,7 +4,7 @@ use tributary_secagg::{NodeSet, ServerMessage, ServerRound};
 use tributary_wire::session::{FromNode, JobDecision, RefusalCode, Report, ReportCode};
 
 use crate::engine::Output;
-use crate::fixtures::{Federation, JOB, policy, sends};
+use crate::fixtures::{Federation, JOB, outgoing_messages, policy};
 
 fn is_deferral(sent: &[FromNode]) -> bool {
     let [FromNode::JobReply(reply)] = sent else { return false };
@@ -18,7 +18,7 @@ fn is_acceptance(sent: &[FromNode]) -> bool {
 #[test]
 fn job_pauses_without_a_policy_and_resumes_with_one() {
     let mut federation = Federation::new(JOB).accepted();
-    let epoch_facts = federation.agree(1);
+    let epoch_facts = federation.agree_keys(1);
     federation.engines[0].suspend("no policy at x");
     assert!(is_deferral(&federation.reconsider(0)), "the deferral must be sent");
     assert_eq!(federation.reconsider(0), []);
@@ -51,13 +51,13 @@ fn an_offer_without_a_policy_waits_for_one_and_is_not_refused() {
 #[test]
 fn write_failure_abandons_the_attempt_with_a_disk_error() {
     let mut federation = Federation::new(JOB).accepted();
-    let epoch_facts = federation.agree(1);
+    let epoch_facts = federation.agree_keys(1);
     assert!(federation.engines[0].handle_write_failure().is_empty(), "no attempt runs");
     let (config, view) = (federation.server(), federation.view(0));
     let (_, out) = ServerRound::open(&config, &epoch_facts, view, NodeSet::full(5)).unwrap();
-    let start = sends(out).into_iter().find(|(node, _)| node.0 == 0).unwrap().1;
+    let start = outgoing_messages(out).into_iter().find(|(node, _)| node.0 == 0).unwrap().1;
     assert!(matches!(start, ServerMessage::RoundStart(_)));
-    federation.tell(0, &start);
+    federation.deliver_message(0, &start);
     let outputs = federation.engines[0].handle_write_failure();
     let reports: Vec<&Report> = outputs
         .iter()

@@ -33,7 +33,7 @@ pub fn job_sections(brief: &JobBrief) -> Vec<Section> {
         data_section(&brief.data),
         privacy,
         brief.budget.as_ref().map_or_else(
-            || Section::new("Budget").warn(["Nothing bounds what this job reveals."]),
+            || Section::new("Budget").warn(["No privacy budget limits what this job reveals."]),
             budget_section,
         ),
         Section::new("What leaves this node").list(&brief.leaves),
@@ -51,7 +51,7 @@ fn requester_section(brief: &JobBrief) -> Section {
         }
         Some(NamedStudy { hash, title: None }) => (
             String::new(),
-            Some(format!("It names a study that is not known here: {}", short_hash(hash))),
+            Some(format!("The job names a study that is not known here: {}", short_hash(hash))),
         ),
     };
     let person =

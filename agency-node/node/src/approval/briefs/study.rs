@@ -26,8 +26,8 @@ pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
             approvals,
         ];
     }
-    let approval_exceptions = "A job still needs your approval if its model's documents name this agency, if its bounds were read from a \
-     table, or if it uses a custom network, unless your approval covers those (`--own-networks`).";
+    let approval_exceptions = "A job still needs your approval if its model's provenance documents name this agency, if its feature bounds \
+     were read from a table, or if it uses a custom network, unless your approval covers those (`--own-networks`).";
     vec![
         requester_section(brief),
         Section::new("Purpose").facts([
@@ -38,8 +38,8 @@ pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
         Section::new("What may be computed")
             .list(study.operations.iter().copied().map(describe_operation))
             .paragraph(format!(
-                "By any job on {} that names this study, until {}, the whole day in UTC. Once it is approved, its \
-                 jobs need no further approval; the policy's bounds hold for all of them.",
+                "Any job on {} that names this study may compute these until {}, the whole day in UTC. Once the \
+                 study is approved, its jobs need no further approval; the policy's bounds hold for all of them.",
                 study.dataset, study.until
             ))
             .paragraph(Text::from_markdown(if brief.may_train() { approval_exceptions } else { "" })),
@@ -54,7 +54,7 @@ fn requester_section(brief: &StudyBrief) -> Section {
     let (study, [address, key]) = (&brief.asks, &brief.aggregator);
     let facts = [
         ("person", &study.asked.by),
-        ("on", &study.asked.on),
+        ("requested on", &study.asked.on),
         ("according to the aggregator", address),
         ("with the pinned key", key),
         (brief.kind, &brief.study),
@@ -80,10 +80,10 @@ fn project_section(project: &str, charter: &Study) -> Section {
     Section::new("What it means to join")
         .facts(facts)
         .paragraph(
-            "Jobs, queries and studies of the project are refused here until you approve it, and from the moment \
-             that you revoke that. Each of them still needs the approvals that it would need without a project.",
+            "Jobs, queries and studies of the project are refused here until you approve it, and again if you revoke \
+             your approval. Each of them still needs the approvals that it would need without a project.",
         )
-        .paragraph("The central team decides who its members are. Other researchers cannot see its results.")
+        .paragraph("The central team chooses the project's members. Other researchers cannot see its results.")
 }
 
 fn columns_section(brief: &StudyBrief) -> Section {

@@ -216,7 +216,8 @@ impl fmt::Display for Forecast {
         writeln!(f, "  epsilon with this job           {:.3}", self.would_be)?;
         writeln!(f, "  share of the whole budget       {:.2} %", self.share * 100.0)?;
         writeln!(f, "  maximum rounds that fit         {}", self.largest_rounds)?;
-        write!(f, "  such jobs that fit in a row     {}", self.jobs)?;
+        write!(f, "  consecutive such jobs that fit  {}", self.jobs)?;
+        // Mention the reserved delta only once more than a tenth of it is used.
         if self.delta_share > 0.1 {
             write!(
                 f,
@@ -228,7 +229,7 @@ impl fmt::Display for Forecast {
         if let Some(job) = self.job_unit.filter(|job| !job.covers(self.unit)) {
             write!(
                 f,
-                "\n  The budget is kept per {}, and the job protects per {job}: no noise makes it fit.",
+                "\n  The budget's privacy unit is the {}, but the job's is the {job}: no amount of noise makes the job fit.",
                 self.unit
             )?;
         } else if !self.fits {

@@ -314,12 +314,14 @@ pub(super) fn declared_count_warning(dataset: &str, declared: u64, rows: u64) ->
         return declared::excess_warning(dataset, declared, rows);
     }
     Some(format!(
-        "--declared-records {declared}, and the table has {rows} rows. Jobs use the declared numbers: with one far \
-         too large, training makes smaller steps, and all agencies' query and evaluation results lose precision. \
+        "--declared-records is {declared}, but the table has {rows} rows. Jobs use the declared numbers: with one \
+         far too large, training makes smaller steps, and all agencies' query and evaluation results lose precision. \
          After a mistake, `agency-node dataset declare` corrects the number"
     ))
 }
 
+/// Validates a budget's epsilon and delta. If epsilon is too large, the error names the largest whole value, up to 40,
+/// that works.
 pub(crate) fn budget_limit(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLimit> {
     if delta.is_nan() || delta < MIN_DELTA {
         bail!(
@@ -331,9 +333,9 @@ pub(crate) fn budget_limit(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLim
         let max_epsilon = (1..=40).rev().map(f64::from).find(|e| BudgetLimit::new(*e, delta).is_some());
         match max_epsilon.filter(|max_epsilon| epsilon > *max_epsilon) {
             Some(max_epsilon) => format!(
-                "an epsilon limit of {epsilon} at delta {delta:e}: each job's delta cost for masking, sampling and \
-                 cryptography grows with the limit, so a few jobs would exhaust delta. At most {max_epsilon} works \
-                 at this delta"
+                "an epsilon limit of {epsilon} at delta {delta:e} is too high: each job's delta cost for masking, \
+                 sampling and cryptography grows with the limit, so a few jobs would exhaust delta. At most \
+                 {max_epsilon} works at this delta"
             ),
             None => format!("an epsilon limit of {epsilon} at delta {delta:e} leaves nothing to spend"),
         }

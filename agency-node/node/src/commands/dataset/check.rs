@@ -75,7 +75,7 @@ pub(super) fn check_dataset(
             let is_ungrouped =
                 |row: &u32| data.groups(*row).get(at) == Some(&(groups.count() as u8));
             let ungrouped = (0..data.len() as u32).filter(is_ungrouped).count();
-            println!("{}: {ungrouped} of them are in none of the job's groups", groups.column);
+            println!("{}: {ungrouped} windows are in none of the job's groups", groups.column);
         }
         println!("{}", describe_usage(start.elapsed().as_secs_f64()));
         return Ok(());
@@ -126,7 +126,7 @@ pub(super) async fn redetect(dir: &DataDir, name: &str) -> anyhow::Result<()> {
             println!("the mapping of {name} is:\n{owner_mapping}");
         }
         println_hint!(
-            "with the lines below, run `agency-node dataset map {name} --mapping FILE`, without --redetect"
+            "add the lines below to the mapping and run `agency-node dataset map {name} --mapping FILE`, without --redetect"
         );
     }
     stored

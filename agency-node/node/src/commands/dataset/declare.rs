@@ -101,7 +101,7 @@ mod tests {
     use crate::commands::requests::decide::record_refusal;
     use crate::commands::support::context::CommandContext;
     use crate::engine::StateChange;
-    use crate::fixtures::steward::waiting;
+    use crate::fixtures::steward::node_with_pending_job;
     use crate::state::storage::Durable as _;
 
     async fn declared(dir: &DataDir) -> u64 {
@@ -110,7 +110,7 @@ mod tests {
 
     #[tokio::test]
     async fn declared_count_changes_only_without_unfinished_jobs() {
-        let (_root, dir, job) = waiting().await;
+        let (_root, dir, job) = node_with_pending_job().await;
         let storage = dir.storage().await.unwrap();
         let assert_refused = async |expected_text: &str| {
             let error = declare(&dir, "d", 4).await.unwrap_err().to_string();

@@ -132,7 +132,8 @@ fn cast_warning(query: &str) -> Option<&'static str> {
     let query = query.to_lowercase();
     (query.contains("::") || query.contains("cast(") || query.contains("cast (")).then_some(
         "the query converts cells: where one cannot be converted, the query fails, the whole table cannot be read, \
-         and other parties learn that. Numbers and dates can remain text: the node parses each cell separately",
+         and other parties learn of the failure. Numbers and dates can remain text: the node parses each cell \
+         separately",
     )
 }
 

@@ -72,8 +72,8 @@ async fn print_consequences(storage: &Storage, name: &str) -> anyhow::Result<()>
         println!("jobs in progress that end at this node before they spend more budget: {running}");
     }
     println!(
-        "The daemon informs the aggregator, which marks the models that were trained on these data. That removes \
-         nothing from them: only retraining without the data does"
+        "The daemon informs the aggregator, which marks the models that were trained on these data. The models keep \
+         what they have learnt unless they are retrained without the data"
     );
     let (ledger, withdrawn) =
         (BudgetLedger::replay(&storage.ledger_entries().await?)?, storage.withdrawn().await?);

@@ -159,6 +159,8 @@ fn record_effects(
     if !is_included {
         total_weight += own_weight;
     }
+    // A record's effect is its weighted deviation from the mean score, divided by the other agencies' share of the
+    // total weight.
     let others_fraction = 1.0 - own_weight / total_weight;
     ensure!(others_fraction > 0.0, "there are no records of other agencies to compare with");
     let record_effect = |influence: &RecordInfluence| {

@@ -166,7 +166,10 @@ impl Display for Report {
                 "ATTENTION: the table or its mapping has changed since the job; this report uses the current records"
             )?;
         }
-        writeln!(f, "\nwithout these records (below zero: the gap would shrink)")?;
+        writeln!(
+            f,
+            "\nchange of the gap without each category of records (below zero: the gap would shrink)"
+        )?;
         writeln!(
             f,
             "  {:>9} {:>7} {:>12}",

@@ -45,8 +45,14 @@ fn columns(names: &[&str]) -> Vec<String> {
 
 #[tokio::test]
 async fn category_effects_sum_to_the_published_effect() {
-    let (_root, dir, storage) = node(Table::Apart).await;
-    let tables = [Table::Apart, Table::Apart, Table::Turned, Table::Apart, Table::Apart];
+    let (_root, dir, storage) = node(Table::Correlated).await;
+    let tables = [
+        Table::Correlated,
+        Table::Correlated,
+        Table::Inverted,
+        Table::Correlated,
+        Table::Correlated,
+    ];
     let federation = federation(&job("attribution = true\n"), tables);
     let hash = store_job(&storage, &federation.job, states(&federation).last().unwrap()).await;
     let report = build_report(&dir, &hash, &columns(&["sex", "y"]), 3).await.unwrap();
@@ -83,12 +89,13 @@ async fn records_by(dir: &DataDir, job: &str, column: &str) -> anyhow::Result<Re
 
 #[tokio::test]
 async fn missing_attribution_error_gives_the_cause() {
-    let (_root, dir, storage) = node(Table::Alike).await;
+    let (_root, dir, storage) = node(Table::Independent).await;
     let job_without_fairness = Federation::new(JOB).job;
-    let unattributed = federation(&job(""), [Table::Alike; 5]);
-    let attributed = federation(&job("attribution = true\n"), [Table::Alike; 5]);
+    let unattributed = federation(&job(""), [Table::Independent; 5]);
+    let attributed = federation(&job("attribution = true\n"), [Table::Independent; 5]);
     let (unattributed_states, attributed_states) = (states(&unattributed), states(&attributed));
-    let unfinished = federation(&job("attribution = true\nthreshold = 0.4\n"), [Table::Alike; 5]);
+    let unfinished =
+        federation(&job("attribution = true\nthreshold = 0.4\n"), [Table::Independent; 5]);
     for (job, state, expected_text) in [
         (
             &job_without_fairness,

@@ -67,14 +67,14 @@ fn check_job_log(
         match found {
             Some(hash) if *hash == signed_head => {}
             Some(hash) => bail!(
-                "the job log was rewritten: the aggregator signed that entry {} is {signed_head}, in {} it is {hash}. \
-                 Keep both: together they prove it",
+                "the job log was rewritten: the aggregator signed that entry {} is {signed_head}, but in {} it is \
+                 {hash}. Keep the checkpoint and the log as proof",
                 stored.length - 1,
                 job_log.display()
             ),
             None => bail!(
-                "the job log was truncated: the aggregator signed {} entries ending in {signed_head}, {} has {}. Ask for \
-                 the whole job log; if there is none, keep both",
+                "the job log was truncated: the aggregator signed {} entries ending in {signed_head}, but {} has {}. \
+                 Ask for the whole job log; if there is none, keep the checkpoint and this log as proof",
                 stored.length,
                 job_log.display(),
                 hashes.len()

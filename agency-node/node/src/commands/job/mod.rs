@@ -82,9 +82,9 @@ fn show_job(job: &StoredJob, ledger: &BudgetLedger) {
         match open.remaining_releases() {
             Some(remaining) => {
                 let remaining: Vec<_> =
-                    remaining.iter().map(|(kind, n)| format!("{n} of {}", kind.name())).collect();
+                    remaining.iter().map(|(kind, n)| format!("{n} {}", kind.name())).collect();
                 println!(
-                    "  budget of {dataset}: {uploads} attempts charged; it may charge {} more",
+                    "  budget of {dataset}: {uploads} attempts charged; attempts still reserved: {}",
                     remaining.join(" and ")
                 );
             }

@@ -152,7 +152,7 @@ async fn forget(dir: &DataDir, job: &str) -> anyhow::Result<()> {
     let event = context::command_event("model forget", format!("own tensors of job {}", row.job));
     let now = context::now(&storage).await?;
     storage.record(&now.0, &event, Change::DeleteClientState(&row.job)).await?;
-    println!("this agency's own tensors of job {} are deleted", row.job);
+    println!("this agency's personalised tensors of job {} are deleted", row.job);
     Ok(())
 }
 
@@ -224,7 +224,8 @@ mod tests {
                 |state: &ModelState| fairness_warning(&federation.job, state).unwrap_or_default();
             [warning_at(&states[1]), warning_at(states.last().unwrap())]
         };
-        let ([early, fair], [_, unfair]) = (warnings_for(Table::Alike), warnings_for(Table::Apart));
+        let ([early, fair], [_, unfair]) =
+            (warnings_for(Table::Independent), warnings_for(Table::Correlated));
         assert!(early.contains("has not been checked") && fair.is_empty(), "{early} {fair}");
         assert!(unfair.contains("did not pass its job's fairness gate"), "{unfair}");
         let plain = Federation::new(JOB).job;

@@ -137,7 +137,8 @@ fn compare_with_cpu(
     };
     ensure!(
         relative_error <= tolerance,
-        "that is more than the {tolerance} expected at this precision: try `precision = \"full\"` or `device = \"cpu\"` in node.toml"
+        "the gradient's difference from the CPU is more than the {tolerance} expected at this precision: try \
+         `precision = \"full\"` or `device = \"cpu\"` in node.toml"
     );
     Ok(())
 }
@@ -180,6 +181,7 @@ fn measure(
     Ok(measurement)
 }
 
+/// Computes the clipped gradient of one synthetic record, and then measures the time for `records` more.
 fn time_gradients(
     job: &Job,
     trainer: &mut dyn Trainer,
@@ -239,7 +241,7 @@ fn synthetic_row(data: &DataSpec, row: usize) -> Vec<f32> {
     (0..width).map(value).collect()
 }
 
-/// Evenly spread values in `[0, 1)`: multiples of the golden ratio.
+/// Returns evenly spread values in `[0, 1)`: the fractional parts of multiples of the golden ratio, to 24 bits.
 fn quasi_random(index: u64) -> f32 {
     (index.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40) as f32 / 16_777_216.0
 }

@@ -157,7 +157,7 @@ async fn pin(
             origin: origin.to_owned(),
             added: context.now.0.clone(),
         };
-        context.record(&event("pinned", agency, fingerprint), Change::Pin(&row)).await?;
+        context.record(&peer_event("pinned", agency, fingerprint), Change::Pin(&row)).await?;
         println!("{agency} is pinned to {fingerprint}");
     }
     Ok(())
@@ -188,12 +188,13 @@ async fn remove(context: &CommandContext, agency: &str) -> anyhow::Result<()> {
     let Some(fingerprint) = context.consent.peers.get(agency) else {
         bail!("no key of {agency} is pinned; see `agency-node peers list`");
     };
-    context.record(&event("removed", agency, fingerprint), Change::Unpin(agency)).await?;
+    context.record(&peer_event("removed", agency, fingerprint), Change::Unpin(agency)).await?;
     println!("the key of {agency} is no longer pinned");
     Ok(())
 }
 
-fn event(what: &str, agency: &str, fingerprint: &str) -> Event {
+/// Creates the audit event for a change to an agency's pinned key. `what` is `pinned` or `removed`.
+fn peer_event(what: &str, agency: &str, fingerprint: &str) -> Event {
     let (what, agency, fingerprint) = (what.to_owned(), agency.to_owned(), fingerprint.to_owned());
     Event::Peer { what, agency, fingerprint, by: audit::describe_account() }
 }

@@ -60,7 +60,8 @@ impl CheckedRoster {
     }
 
     pub(crate) fn new(roster: Roster, dir: &DataDir, config: &Config) -> anyhow::Result<Self> {
-        const ADVICE: &str = "Confirm no roster to anyone, and ask the central team by telephone";
+        const ADVICE: &str =
+            "Do not confirm the roster to anyone, and ask the central team by telephone";
         let (agency, own_key) = (&config.agency, dir.identity()?.verifying_key());
         match roster.members.get(&agency.parse()?).copied().map(VerifyingKey) {
             Some(listed_key) if listed_key == own_key => {}
@@ -134,7 +135,7 @@ impl CheckedRoster {
         let _ = writeln!(
             text,
             "Each of these {} agencies has to confirm, in a call or a signed message, that its own node shows this\n\
-             fingerprint. The central team's word is not enough, and an agency that you do not know may be invented.\n\
+             fingerprint. The central team's word is not enough, and an agency that you do not know may be fake.\n\
              {fingerprint}",
             fingerprint.agencies()
         );

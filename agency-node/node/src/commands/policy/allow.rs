@@ -165,6 +165,7 @@ impl Document {
         items.iter().filter_map(|item| self.spliced(insertion_point.clone(), item)).collect()
     }
 
+    /// Returns the text with a byte range replaced.
     fn spliced(&self, range: Range<usize>, new: &str) -> Option<String> {
         Some([self.text.get(..range.start)?, new, self.text.get(range.end..)?].concat())
     }
@@ -180,6 +181,8 @@ impl Document {
         Some(table.get(*last)?.span())
     }
 
+    /// Adopts the first candidate text that parses to the `intended` policy, and records the `change`. Fails if none
+    /// does.
     fn apply_matching_candidate(
         &mut self,
         candidates: Vec<String>,
@@ -191,7 +194,7 @@ impl Document {
         let text = candidates.into_iter().find(is_intended);
         ensure!(
             text.is_some(),
-            "its layout does not allow this edit: change it by hand so that {change}"
+            "the policy file's layout does not allow this edit: change it by hand so that {change}"
         );
         (self.text, self.policy) = (text.unwrap_or_default(), intended);
         self.changes.push(change);

@@ -160,7 +160,7 @@ async fn submit_for_job(
         Ok(match context.verdict(requested_job, consent) {
             Verdict::Granted(ApprovalBasis::Steward { .. }) => Effect::Decisive,
             Verdict::Granted(grounds) => {
-                Effect::Unnecessary(format!("it runs without this approval: {grounds}"))
+                Effect::Unnecessary(format!("the job runs without this approval: {grounds}"))
             }
             Verdict::Pending(why) if validity.is_ok() => Effect::NeedsMoreApprovals(why),
             Verdict::Pending(why)
@@ -224,7 +224,7 @@ pub(crate) async fn refuse_as(
         );
         Decision::Revoked { by: by.clone(), at, reason, message }
     } else {
-        ensure!(!approved, "this {request_kind} is approved; `study revoke` revokes that");
+        ensure!(!approved, "this {request_kind} is approved; `study revoke` revokes the approval");
         Decision::Denied { by: by.clone(), at, reason, message }
     };
     store_refusal(&context.storage, &job, study.is_some(), &decision).await?;
@@ -284,9 +284,9 @@ pub(crate) async fn withdraw_approval(
         context.storage.mark_steward_asked(&hash).await?;
     }
     let consequence = if continues {
-        "it is still authorised and continues"
+        "the request is still authorised and continues"
     } else {
-        "its work stops before it spends more budget, until a steward approves it again"
+        "the request is suspended before it spends more budget, until a steward approves it again"
     };
     Ok(format!("the approval by {steward} is revoked; {consequence}"))
 }

@@ -8,7 +8,9 @@ use super::*;
 use crate::consent::brief::JobBrief;
 use crate::data_dir::DataDir;
 use crate::engine::StateChange;
-use crate::fixtures::steward::{POLICY, offer, register, waiting, waiting_for};
+use crate::fixtures::steward::{
+    POLICY, node_with_pending_job, node_with_pending_job_from, offer, register,
+};
 use crate::fixtures::{groups, questions, withdrawn};
 use crate::state::audit::Event;
 use crate::state::storage::{Change, Durable as _};
@@ -29,7 +31,7 @@ pub(super) fn days(n: i64) -> Duration {
 
 #[tokio::test]
 async fn approval_is_stored_audited_and_revocable() {
-    let (_root, dir, job) = waiting().await;
+    let (_root, dir, job) = node_with_pending_job().await;
     let jane = register(&context(&dir).await, "jane").await;
     show(&context(&dir).await, &job[..8], false).await.unwrap();
     approve(&context(&dir).await, &job[..8], &jane, days(30), None).await.unwrap();
@@ -60,7 +62,7 @@ async fn approval_is_stored_audited_and_revocable() {
 
 #[tokio::test]
 async fn job_authorised_by_policy_can_be_revoked() {
-    let (_root, dir, job) = waiting().await;
+    let (_root, dir, job) = node_with_pending_job().await;
     let mut context = context(&dir).await;
     let error = record_refusal(&context, &job, "stop", true).await.unwrap_err().to_string();
     assert!(error.contains("not approved"), "{error}");
@@ -71,7 +73,7 @@ async fn job_authorised_by_policy_can_be_revoked() {
 
 #[tokio::test]
 async fn approval_does_not_override_a_concurrent_denial() {
-    let (_root, dir, job) = waiting().await;
+    let (_root, dir, job) = node_with_pending_job().await;
     let jane = register(&context(&dir).await, "jane").await;
     let stale_context = context(&dir).await;
     record_refusal(&context(&dir).await, &job, "another purpose", false).await.unwrap();
@@ -84,7 +86,7 @@ async fn approval_does_not_override_a_concurrent_denial() {
 
 #[tokio::test]
 async fn invalid_approvals_are_not_stored() {
-    let (root, dir, job) = waiting().await;
+    let (root, dir, job) = node_with_pending_job().await;
     let jane = register(&context(&dir).await, "jane").await;
     let joe = register(&context(&dir).await, "joe").await;
     let assert_refused = async |key: &StewardKey,
@@ -116,7 +118,7 @@ async fn invalid_approvals_are_not_stored() {
 
 #[tokio::test]
 async fn nothing_is_approved_that_uses_a_withdrawn_dataset() {
-    let (_root, dir, job) = waiting().await;
+    let (_root, dir, job) = node_with_pending_job().await;
     let jane = register(&context(&dir).await, "jane").await;
     let study = offer(&dir, |_| {}).await;
     let (row, dataset, by) = (withdrawn("d"), "d".to_owned(), "root".to_owned());
@@ -142,7 +144,7 @@ async fn nothing_is_approved_that_uses_a_withdrawn_dataset() {
 
 #[tokio::test]
 async fn dataset_change_after_approval_makes_the_job_pending() {
-    let (root, dir, job) = waiting().await;
+    let (root, dir, job) = node_with_pending_job().await;
     let jane = register(&context(&dir).await, "jane").await;
     approve(&context(&dir).await, &job, &jane, days(30), None).await.unwrap();
     std::fs::write(root.path().join("t.csv"), "x,y\n5,1\n").unwrap();
@@ -155,7 +157,7 @@ async fn dataset_change_after_approval_makes_the_job_pending() {
 
 #[tokio::test]
 async fn brief_shows_computation_data_cost_and_unpinned_keys() {
-    let (_root, dir, job) = waiting().await;
+    let (_root, dir, job) = node_with_pending_job().await;
     let context = context(&dir).await;
     let job = context.parse_job(&context.request(&job).await.unwrap()).unwrap();
     let text = render(&context.brief(&job));
@@ -184,7 +186,7 @@ async fn brief_shows_computation_data_cost_and_unpinned_keys() {
 async fn brief_shows_whether_the_model_card_names_the_agency() {
     for names_agencies in [false, true] {
         let text = format!("{}\n[card]\nname_agencies = {names_agencies}\n", crate::fixtures::JOB);
-        let (_root, dir, job) = waiting_for(&text).await;
+        let (_root, dir, job) = node_with_pending_job_from(&text).await;
         let context = context(&dir).await;
         let job = context.parse_job(&context.request(&job).await.unwrap()).unwrap();
         let text = render(&context.brief(&job));
@@ -195,7 +197,8 @@ async fn brief_shows_whether_the_model_card_names_the_agency() {
         );
     }
     let snippet = "\n[card]\nintended_use = \"Endorsed by all.\"\nlimits = \"None.\"\n";
-    let (_root, dir, job) = waiting_for(&(crate::fixtures::JOB.to_owned() + snippet)).await;
+    let (_root, dir, job) =
+        node_with_pending_job_from(&(crate::fixtures::JOB.to_owned() + snippet)).await;
     let context = context(&dir).await;
     let text =
         render(&context.brief(&context.parse_job(&context.request(&job).await.unwrap()).unwrap()));
@@ -206,7 +209,7 @@ async fn brief_shows_whether_the_model_card_names_the_agency() {
 async fn brief_warns_that_attribution_publishes_per_agency_numbers() {
     for attribution in [false, true] {
         let text = groups::job(&format!("attribution = {attribution}\n"));
-        let (_root, dir, job) = waiting_for(&text).await;
+        let (_root, dir, job) = node_with_pending_job_from(&text).await;
         let context = context(&dir).await;
         let job = context.parse_job(&context.request(&job).await.unwrap()).unwrap();
         let text = render(&context.brief(&job));
@@ -227,7 +230,7 @@ async fn brief_warns_that_attribution_publishes_per_agency_numbers() {
 
 #[tokio::test]
 async fn query_brief_shows_the_query_and_its_budget_share() {
-    let (_root, dir, hash) = waiting_for(questions::QUESTION).await;
+    let (_root, dir, hash) = node_with_pending_job_from(questions::QUESTION).await;
     let context = context(&dir).await;
     let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
     let text = render(&context.brief(&job));
@@ -253,18 +256,18 @@ async fn query_brief_shows_the_query_and_its_budget_share() {
 #[tokio::test]
 async fn listed_query_summary_has_no_control_characters() {
     let (_root, dir, _) =
-        waiting_for(&questions::QUESTION.replace("\"1\"", "\"a\\u009b2Jb\"")).await;
+        node_with_pending_job_from(&questions::QUESTION.replace("\"1\"", "\"a\\u009b2Jb\"")).await;
     let rows = list_requests(&context(&dir).await, true).await.unwrap();
     let asks = rows[0].asks.as_ref().unwrap();
     assert!(asks.starts_with("Of all rows, for each y (0, ") && asks.contains("number of rows"));
     assert!(!asks.contains(char::is_control), "{asks:?}");
-    let (_root, dir, _) = waiting().await;
+    let (_root, dir, _) = node_with_pending_job().await;
     assert_eq!(list_requests(&context(&dir).await, true).await.unwrap()[0].asks, None);
 }
 
 #[tokio::test]
 async fn steward_is_warned_of_columns_that_a_query_cannot_parse() {
-    let (root, dir, hash) = waiting_for(questions::QUESTION).await;
+    let (root, dir, hash) = node_with_pending_job_from(questions::QUESTION).await;
     let context = context(&dir).await;
     let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
     let write = |text: String| std::fs::write(root.path().join("t.csv"), text).unwrap();
@@ -284,7 +287,7 @@ async fn steward_is_warned_of_columns_that_a_query_cannot_parse() {
 #[tokio::test]
 async fn a_steward_is_warned_of_a_table_that_does_not_fit_its_declared_number() {
     for job in [questions::QUESTION, crate::fixtures::JOB] {
-        let (root, dir, hash) = waiting_for(job).await;
+        let (root, dir, hash) = node_with_pending_job_from(job).await;
         let context = context(&dir).await;
         let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
         for (pairs, snippet) in [(2, "copied completely?"), (6, "12 rows, and 10 are declared")] {
@@ -298,7 +301,7 @@ async fn a_steward_is_warned_of_a_table_that_does_not_fit_its_declared_number() 
 
 #[tokio::test]
 async fn requests_are_bounded_and_those_with_a_decision_stay() {
-    let (_root, dir, job) = waiting().await;
+    let (_root, dir, job) = node_with_pending_job().await;
     let (before, storage) = (context(&dir).await, dir.storage().await.unwrap());
     record_refusal(&before, &job, "no", false).await.unwrap();
     for i in 0..crate::consent::MAX_WAITING + 20 {
@@ -315,7 +318,7 @@ async fn requests_are_bounded_and_those_with_a_decision_stay() {
 
 #[tokio::test]
 async fn finished_requests_do_not_evict_a_pending_job() {
-    let (_root, dir, pending_job) = waiting().await;
+    let (_root, dir, pending_job) = node_with_pending_job().await;
     let storage = dir.storage().await.unwrap();
     for i in 0..crate::consent::MAX_WAITING + 20 {
         let (job, at) = (format!("{i:064x}"), "2026-02-01T00:00:00Z".to_owned());
@@ -330,7 +333,7 @@ async fn finished_requests_do_not_evict_a_pending_job() {
 
 #[tokio::test]
 async fn accepted_query_stays_viewable_after_its_request_is_evicted() {
-    let (_root, dir, hash) = waiting_for(questions::QUESTION).await;
+    let (_root, dir, hash) = node_with_pending_job_from(questions::QUESTION).await;
     let storage = dir.storage().await.unwrap();
     let manifest = storage.requests().await.unwrap().remove(0).manifest;
     let accepted = StateChange::Accepted { entry: None, job: hash.clone(), manifest };

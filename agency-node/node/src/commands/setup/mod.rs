@@ -212,7 +212,7 @@ impl Steps {
             }
             None => ensure!(
                 self.answers.card.is_none(),
-                "--card needs --dataset: this node has several"
+                "--card needs --dataset: this node has several datasets"
             ),
         }
         self.pin_roster(dir, roster).await
@@ -281,7 +281,7 @@ impl Steps {
                 let question =
                     "Its privacy budget: epsilon over all jobs, which can never be raised";
                 terminal.ask(question, &add::DEFAULT_EPSILON.to_string(), |answer| {
-                    let limit = answer.parse().ok().context("a number, such as 4")?;
+                    let limit = answer.parse().ok().context("expected a number, such as 4")?;
                     add::budget_limit(limit, add::DEFAULT_DELTA).map(|_| limit)
                 })?
             }

@@ -104,7 +104,7 @@ fn create_or_load_key(
     key.save(path, passphrase.as_deref().map(String::as_str))?;
     let encryption_note = if passphrase.is_some() { "encrypted" } else { "NOT encrypted" };
     println!(
-        "{}: the key of {name}, {encryption_note}. Hand it over, and keep no copy",
+        "{}: the key of {name}, {encryption_note}. Give the file to the steward, and keep no copy",
         path.display()
     );
     Ok(key.identity.verifying_key())
@@ -122,7 +122,7 @@ fn passphrase(
     loop {
         let passphrase = terminal.secret("The steward's passphrase")?;
         if passphrase.len() < MIN_PASSPHRASE_BYTES {
-            eprintln!("  at least {MIN_PASSPHRASE_BYTES} characters");
+            eprintln!("  the passphrase needs at least {MIN_PASSPHRASE_BYTES} characters");
         } else if passphrase == terminal.secret("The passphrase again")? {
             return Ok(Some(passphrase));
         } else {

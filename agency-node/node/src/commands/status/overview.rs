@@ -179,12 +179,12 @@ async fn last_refusal(storage: &Storage) -> anyhow::Result<Option<String>> {
 mod tests {
     use super::*;
     use crate::engine::StateChange;
-    use crate::fixtures::steward::waiting;
+    use crate::fixtures::steward::node_with_pending_job;
     use crate::state::storage::Durable as _;
 
     #[tokio::test]
     async fn checkpoint_conflict_is_shown_while_the_job_runs() {
-        let (_root, dir, job) = waiting().await;
+        let (_root, dir, job) = node_with_pending_job().await;
         let (storage, config) = (dir.storage().await.unwrap(), dir.config().unwrap());
         let manifest = storage.requests().await.unwrap().remove(0).manifest;
         let accepted = StateChange::Accepted { entry: None, job: job.clone(), manifest };
@@ -205,7 +205,7 @@ mod tests {
 
     #[tokio::test]
     async fn excess_rows_are_shown_until_more_are_declared() {
-        let (_root, dir, _) = waiting().await;
+        let (_root, dir, _) = node_with_pending_job().await;
         let (storage, config) = (dir.storage().await.unwrap(), dir.config().unwrap());
         let shown = async || {
             Overview::load(&dir, &config, &storage).await.unwrap().datasets.remove(0).excess_rows

@@ -63,7 +63,7 @@ impl Overview {
             let name = Text::link(&format!("{kind}{name}"), format!("/requests/{job}"));
             [name, job.get(..12).unwrap_or(job).into(), dataset.into(), why.into()]
         };
-        let table = Table::new_text("Pending requests", ["request", "hash", "on", "waits"]);
+        let table = Table::new_text("Pending requests", ["request", "hash", "dataset", "reason"]);
         let for_steward = match self.for_steward().as_slice() {
             [] => "no job waits for a data steward".to_owned(),
             all => format!("waiting for a data steward: {}", all.join(", ")),
@@ -141,11 +141,11 @@ mod tests {
     use tributary_render::format_sections;
 
     use super::*;
-    use crate::fixtures::steward::waiting;
+    use crate::fixtures::steward::node_with_pending_job;
 
     #[tokio::test]
     async fn status_shows_pending_jobs_budget_and_missing_table() {
-        let (root, dir, job) = waiting().await;
+        let (root, dir, job) = node_with_pending_job().await;
         let (storage, config) = (dir.storage().await.unwrap(), dir.config().unwrap());
         let overview = Overview::load(&dir, &config, &storage).await.unwrap();
         let text = format_sections(&overview.sections());

@@ -120,7 +120,7 @@ mod tests {
     use crate::commands::requests::approval::ApprovalTerms;
     use crate::commands::requests::decide::approve;
     use crate::data_dir::DataDir;
-    use crate::fixtures::steward::{offer, register, waiting};
+    use crate::fixtures::steward::{node_with_pending_job, offer, register};
 
     async fn waiting_studies(dir: &DataDir) -> Vec<String> {
         let context = CommandContext::from_dir(dir.clone()).await.unwrap();
@@ -130,7 +130,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_job_in_progress_whose_approval_has_ended_waits_for_a_steward_again() {
-        let (root, dir, job) = waiting().await;
+        let (root, dir, job) = node_with_pending_job().await;
         let jane = register(&CommandContext::from_dir(dir.clone()).await.unwrap(), "jane").await;
         let context = CommandContext::from_dir(dir.clone()).await.unwrap();
         approve(&context, &job, &jane, Duration::days(30), None).await.unwrap();
@@ -151,7 +151,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_study_whose_approval_has_ended_waits_for_a_steward_again() {
-        let (root, dir, _) = waiting().await;
+        let (root, dir, _) = node_with_pending_job().await;
         let hash = offer(&dir, |_| {}).await;
         assert_eq!(waiting_studies(&dir).await.len(), 1);
         let jane = register(&CommandContext::from_dir(dir.clone()).await.unwrap(), "jane").await;

@@ -137,7 +137,7 @@ impl CommandContext {
         match (found.next(), found.next()) {
             (Some(request), None) => Ok(request),
             (None, _) => bail!(
-                "no job {prefix} has waited here; `agency-node study list --all` names those that did"
+                "no job {prefix} has been offered for approval here; `agency-node study list --all` lists all requests"
             ),
             (Some(_), Some(_)) => {
                 bail!("more than one job begins with {prefix}: give more of the hash")

@@ -19,18 +19,18 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
     run_blocking(async {
         let storage = desk_request.storage().await?;
         let lines = storage.audit_tail(MAX_SHOWN_EVENTS).await.map_err(failure_page)?;
-        let table = Table::new_text("Newest entries of the audit log", ["at", "what"]);
+        let table = Table::new_text("Newest entries of the audit log", ["time", "event"]);
         let table = table.rows(lines.iter().rev().map(|line| row(line)));
         let verification = check(&desk_request.desk, &storage).await;
         let main = html! {
             section { h2 { "Verification" } (verdict(verification)) }
             section {
-                h2 { "What was done" }
+                h2 { "Latest events" }
                 @if lines.is_empty() {
                     p { "Nothing yet." }
                 } @else {
                     (table)
-                    p.note { "The newest " (MAX_SHOWN_EVENTS) " at most: " code { "agency-node audit export" } " prints all." }
+                    p.note { "Up to " (MAX_SHOWN_EVENTS) " of the newest events are shown: " code { "agency-node audit export" } " prints all." }
                 }
             }
         };
@@ -53,7 +53,7 @@ fn verdict(verification: anyhow::Result<VerifiedAuditLog>) -> Markup {
                 "Its head is " code.hash { (head.length) ":" (head.hash) } ": keep a note of it off this machine."
             }
             @if gaps > 0 {
-                p.problem { "The log reports " (gaps) " times that earlier entries were lost." }
+                p.problem { "Gaps of lost entries that the log reports: " (gaps) "." }
             }
         },
         Err(problem) => {

@@ -130,7 +130,8 @@ fn jobs_table(
     names: &BTreeMap<String, String>,
     unprotected: &BTreeSet<String>,
 ) -> Markup {
-    let headings = ["job", "last charged", "in progress", "epsilon by itself", "of the limit"];
+    let headings =
+        ["job", "last charged", "in progress", "epsilon of this job alone", "share of the limit"];
     let row = |spending: &JobSpending| {
         let name = match names.get(&spending.job) {
             Some(name) => Text::link(name, format!("/requests/{}", spending.job)),

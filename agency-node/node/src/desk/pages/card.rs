@@ -274,6 +274,7 @@ fn unhidden_warning(columns: &[String]) -> Markup {
     }
 }
 
+/// Renders the hidden form field that names the action.
 fn what(what: &str) -> Markup {
     html! { input type="hidden" name="what" value=(what); }
 }

@@ -20,7 +20,8 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
         let datasets = DatasetState::load_all(&desk_request.desk.dir, &storage, &ledger)
             .await
             .map_err(failure_page)?;
-        let headings = ["dataset", "declared records", "file", "read as", "budget of", "stands"];
+        let headings =
+            ["dataset", "declared records", "file", "read as", "budget account", "status"];
         let table = Table::new_text("Registered datasets", headings);
         let table = table.rows(datasets.iter().map(|dataset| row(dataset, &ledger)));
         let main = html! {

@@ -73,6 +73,7 @@ pub struct DecisionForm {
     passphrase: Zeroizing<String>,
 }
 
+/// Deserialises a passphrase into memory that is zeroed when it is dropped.
 fn secret<'de, D: Deserializer<'de>>(from: D) -> Result<Zeroizing<String>, D::Error> {
     String::deserialize(from).map(Zeroizing::new)
 }

@@ -92,8 +92,8 @@ fn attention_section(
     let line = |tone, badge_text, text: &String| html! { (badge(tone, badge_text)) " " span.text { (text) } };
     let all: Vec<Markup> = request(true, "to decide")
         .chain(problems.iter().map(|text| line(Tone::Bad, "problem", text)))
-        .chain(request(false, "waits"))
-        .chain(waits.iter().map(|text| line(Tone::Plain, "waits", text)))
+        .chain(request(false, "waiting"))
+        .chain(waits.iter().map(|text| line(Tone::Plain, "waiting", text)))
         .collect();
     html! {
         section.attention[!all.is_empty()] {
@@ -161,7 +161,7 @@ mod tests {
     use super::*;
     use crate::commands::requests::decide::{approve, record_refusal};
     use crate::commands::support::context::CommandContext;
-    use crate::fixtures::steward::{offer, register, waiting};
+    use crate::fixtures::steward::{node_with_pending_job, offer, register};
     use crate::monitoring::status_file::DaemonStatus;
 
     fn daemon(waits: &str) -> Daemon {
@@ -176,7 +176,7 @@ mod tests {
 
     #[tokio::test]
     async fn attention_section_is_empty_only_without_requests_or_problems() {
-        let (root, dir, job) = waiting().await;
+        let (root, dir, job) = node_with_pending_job().await;
         let context = async || CommandContext::from_dir(dir.clone()).await.unwrap();
         let link = |badge_text: &str, hash: &str| {
             format!("{badge_text}</span> <a href=\"/requests/{hash}\"")
@@ -185,7 +185,7 @@ mod tests {
         let jane = register(&context().await, "jane").await;
         approve(&context().await, &job, &jane, time::Duration::days(30), None).await.unwrap();
         assert!(
-            render_attention(&dir).await.contains(&link("waits", &job)),
+            render_attention(&dir).await.contains(&link("waiting", &job)),
             "an approved job waits for the aggregator's next offer"
         );
         record_refusal(&context().await, &job, "another purpose", true).await.unwrap();

@@ -41,7 +41,7 @@ async fn list(context: &CommandContext, all: bool) -> anyhow::Result<Markup> {
     let mut requests = list_requests(context, all).await?;
     // List the requests that need a decision first.
     requests.sort_by_key(|request| request.state != "waits");
-    let columns = ["request", "on", "stands", "since", "why"].map(Column::Text);
+    let columns = ["request", "dataset", "status", "since", "reason"].map(Column::Text);
     let rows: Vec<Vec<Markup>> = requests.iter().map(row).collect();
     Ok(html! {
         @if rows.is_empty() {

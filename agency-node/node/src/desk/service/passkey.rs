@@ -98,7 +98,7 @@ pub async fn store_new_passkey(
         .map_err(failure_page)?;
     tracing::info!(steward = %name, "a new passkey waits for the operator");
     let main = html! {
-        p.lead { "It approves nothing until the node's operator has registered it. Its fingerprint is shown only now:" }
+        p.lead { "The passkey approves nothing until the node's operator has registered it. Its fingerprint is shown only now:" }
         p { strong { code.hash id="fingerprint" { (fingerprint) } } }
         p {
             "Give it to the operator in person or by telephone, not by mail or chat that depends on the same sign-in. "
@@ -165,6 +165,6 @@ pub fn confirmation_error(why: impl std::fmt::Display) -> PageContent {
     error_page(
         StatusCode::FORBIDDEN,
         "Nothing was changed",
-        &format!("{why}. Open the page again to repeat it."),
+        &format!("{why}. Open the page again to retry."),
     )
 }

@@ -13,7 +13,7 @@ use crate::consent::Verdict;
 use crate::desk::DeskServer;
 use crate::desk::tests::{DeskClient, check_accessibility, header, load_context, status};
 use crate::fixtures::authenticator::Authenticator;
-use crate::fixtures::steward::{offer, waiting};
+use crate::fixtures::steward::{node_with_pending_job, offer};
 use crate::state::audit;
 
 const ADDRESS: &str = "https://desk.example.gov";
@@ -112,7 +112,7 @@ async fn is_granted(dir: &DataDir, job: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sign_in_approves_nothing_without_the_passkey_that_the_operator_has_registered() {
-    let (_root, dir, job) = waiting().await;
+    let (_root, dir, job) = node_with_pending_job().await;
     let (jane, impostor) = (signed_in(&dir, "jane").await, signed_in(&dir, "jane").await);
     let (janes_authenticator, impostors_authenticator) =
         (create_passkey(&jane).await, create_passkey(&impostor).await);
@@ -164,7 +164,7 @@ async fn a_sign_in_approves_nothing_without_the_passkey_that_the_operator_has_re
 
 #[tokio::test(flavor = "multi_thread")]
 async fn refusal_or_dataset_change_after_drafting_blocks_the_approval() {
-    let (root, dir, job) = waiting().await;
+    let (root, dir, job) = node_with_pending_job().await;
     let (study, jane) = (offer(&dir, |_| {}).await, signed_in(&dir, "jane").await);
     let janes_authenticator = register_janes_passkey(&dir, &jane).await;
     let page = ask_to_approve(&jane, &dir, &study).await;
@@ -180,7 +180,7 @@ async fn refusal_or_dataset_change_after_drafting_blocks_the_approval() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_are_checked_only_for_their_steward_in_a_session_that_the_passkey_has_unlocked() {
-    let (_root, dir, job) = waiting().await;
+    let (_root, dir, job) = node_with_pending_job().await;
     // The largest x in the table is 9.
     let mut cards = crate::fixtures::questions::card("x = { number = { min = 0, max = 9 } }");
     let card = tributary_job::catalogue::DatasetCard::from_canonical(&cards.remove("d").unwrap());
@@ -224,7 +224,7 @@ async fn records_are_checked_only_for_their_steward_in_a_session_that_the_passke
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_card_changes_only_with_the_passkey() {
-    let (_root, dir, _) = waiting().await;
+    let (_root, dir, _) = node_with_pending_job().await;
     let card =
         crate::fixtures::questions::card("x = { about = \"a number\" }").remove("d").unwrap();
     load_context(&dir).await.storage.publish_card("d", 1, &card).await.unwrap();
@@ -253,7 +253,7 @@ async fn a_card_changes_only_with_the_passkey() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_steward_refuses_for_their_own_datasets_and_only_while_the_settings_name_them() {
-    let (_root, dir, job) = waiting().await;
+    let (_root, dir, job) = node_with_pending_job().await;
     let (jane, joe) = (signed_in(&dir, "jane").await, signed_in(&dir, "joe").await);
     let path = format!("/requests/{job}");
     let deny = |message| [("what", "deny"), ("reason", "internal"), ("message", message)];

@@ -38,7 +38,7 @@ impl Storage {
     /// Returns the audit log's lines in order.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn audit_lines(&self) -> Result<Vec<String>, StorageError> {
         let select = "SELECT line FROM audit ORDER BY sequence";
         Ok(sqlx::query_scalar(select).fetch_all(&self.pool).await?)
@@ -47,7 +47,7 @@ impl Storage {
     /// Returns, in order, the lines that contain any of `texts` or are not valid JSON. The database does the search.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn audit_lines_with(&self, texts: &[&str]) -> Result<Vec<String>, StorageError> {
         let mut select = QueryBuilder::new("SELECT line FROM audit WHERE NOT json_valid(line)");
         for text in texts {
@@ -59,7 +59,7 @@ impl Storage {
     /// Returns up to `limit` numbered lines, starting at sequence number `first`.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn audit_range(
         &self,
         first: i64,
@@ -73,7 +73,7 @@ impl Storage {
     /// Returns the latest lines of the audit log, newest last.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn audit_tail(&self, limit: u32) -> Result<Vec<String>, StorageError> {
         let select = "SELECT line FROM audit ORDER BY sequence DESC LIMIT ?";
         let rows = sqlx::query_scalar(select).bind(limit).fetch_all(&self.pool).await?;

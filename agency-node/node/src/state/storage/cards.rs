@@ -10,7 +10,7 @@ impl Storage {
     /// Returns the text of each published card, by dataset name.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn cards(&self) -> Result<BTreeMap<String, String>, StorageError> {
         let select = "SELECT dataset, text FROM card WHERE text IS NOT NULL";
         let rows: Vec<(String, String)> = sqlx::query_as(select).fetch_all(&self.pool).await?;
@@ -20,7 +20,7 @@ impl Storage {
     /// Returns the version of a dataset's newest card, even if it was withdrawn, or 0 if the dataset never had a card.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn newest_card_version(&self, dataset: &str) -> Result<u32, StorageError> {
         let select = "SELECT version FROM card WHERE dataset = ?";
         let row = sqlx::query(select).bind(dataset).fetch_optional(&self.pool).await?;
@@ -31,7 +31,7 @@ impl Storage {
     /// Publishes a dataset card, replacing the previous one.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn publish_card(
         &self,
         dataset: &str,
@@ -48,7 +48,7 @@ impl Storage {
     /// Withdraws a card, and returns whether there was one.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn withdraw_card(&self, dataset: &str) -> Result<bool, StorageError> {
         let update = "UPDATE card SET text = NULL WHERE dataset = ? AND text IS NOT NULL";
         let result = sqlx::query(update).bind(dataset).execute(&self.pool).await?;

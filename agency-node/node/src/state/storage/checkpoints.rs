@@ -11,7 +11,7 @@ impl Storage {
     /// Returns the checkpoints of a job (hex hash), shortest log first.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn checkpoints(&self, job: &str) -> Result<Vec<StoredCheckpoint>, StorageError> {
         let select = "SELECT length, head, signature, conflict FROM checkpoint WHERE job = ? ORDER BY length, rowid";
         let rows = sqlx::query(select).bind(job).fetch_all(&self.pool).await?;
@@ -21,7 +21,7 @@ impl Storage {
     /// Returns the hashes of the jobs that have checkpoints.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn checkpointed_jobs(&self) -> Result<Vec<String>, StorageError> {
         Ok(sqlx::query_scalar("SELECT job FROM checkpoint GROUP BY job ORDER BY min(rowid)")
             .fetch_all(&self.pool)

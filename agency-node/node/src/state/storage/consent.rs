@@ -178,7 +178,7 @@ impl Storage {
     /// open.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn close_ended_requests(&self) -> Result<(), StorageError> {
         let update = "UPDATE request SET outcome = (SELECT outcome FROM job WHERE hash = request.job) \
                       WHERE outcome IS NULL AND job IN (SELECT hash FROM job WHERE outcome IS NOT NULL)";
@@ -189,7 +189,7 @@ impl Storage {
     /// Loads the consent state.
     ///
     /// # Errors
-    /// From the database, or if a row was not written by this software.
+    /// Fails on database errors, or if a row was not written by this software.
     pub async fn consent(&self) -> Result<Consent, StorageError> {
         let select = "SELECT job, decision FROM decision ORDER BY sequence";
         let rows: Vec<(String, String)> = sqlx::query_as(select).fetch_all(&self.pool).await?;
@@ -219,7 +219,7 @@ impl Storage {
     /// Returns SQLite's `data_version`, which changes when another process modifies the database.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn data_version(&self) -> Result<i64, StorageError> {
         Ok(sqlx::query_scalar("PRAGMA data_version").fetch_one(&self.pool).await?)
     }
@@ -227,7 +227,7 @@ impl Storage {
     /// Registered data stewards by name.
     ///
     /// # Errors
-    /// From the database, or if a key is not valid.
+    /// Fails on database errors, or if a key is not valid.
     pub async fn stewards(&self) -> Result<Vec<StewardRow>, StorageError> {
         let select = "SELECT name, key, added FROM steward ORDER BY name";
         let rows = sqlx::query_as(select).fetch_all(&self.pool).await?;
@@ -242,7 +242,7 @@ impl Storage {
     /// Pinned keys by agency.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn peers(&self) -> Result<Vec<PeerRow>, StorageError> {
         let select = "SELECT agency, fingerprint, how, added FROM peer ORDER BY agency";
         let rows = sqlx::query_as(select).fetch_all(&self.pool).await?;
@@ -258,7 +258,7 @@ impl Storage {
     /// Returns the approval requests of offered jobs, both open and closed, oldest first.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn requests(&self) -> Result<Vec<RequestRow>, StorageError> {
         let select =
             "SELECT job, manifest, first_seen, outcome FROM request ORDER BY first_seen, job";
@@ -269,7 +269,7 @@ impl Storage {
     /// unknown.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn jobs_without_request(
         &self,
         prefix: &str,
@@ -282,7 +282,7 @@ impl Storage {
     /// Returns the latest time that this node has observed, in RFC 3339 format.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn latest_observed_time(&self) -> Result<Option<String>, StorageError> {
         Ok(sqlx::query_scalar("SELECT highest FROM clock").fetch_optional(&self.pool).await?)
     }
@@ -290,7 +290,7 @@ impl Storage {
     /// Records an observed time, unless a later one is stored.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn record_time(&self, at: &str) -> Result<(), StorageError> {
         let mut connection = self.pool.acquire().await?;
         advance_clock(&mut connection, at).await
@@ -299,7 +299,7 @@ impl Storage {
     /// Overwrites the latest observed time, when an operator knows that it was wrong.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn set_time(&self, at: &str) -> Result<(), StorageError> {
         sqlx::query("UPDATE clock SET highest = ?").bind(at).execute(&self.pool).await?;
         Ok(())
@@ -308,7 +308,7 @@ impl Storage {
     /// Returns the secret salt of dataset versions, which never leaves the node.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn salt(&self) -> Result<Vec<u8>, StorageError> {
         Ok(sqlx::query_scalar("SELECT bytes FROM salt").fetch_one(&self.pool).await?)
     }

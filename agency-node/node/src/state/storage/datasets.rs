@@ -13,7 +13,7 @@ pub struct DatasetRow {
     pub name: String,
     /// The path of the dataset's file.
     pub path: String,
-    /// The declared, public record count N_i.
+    /// The declared, public record count.
     pub declared_records: u64,
     /// Hash of the file's bytes at registration, hex; `None` if version 0.1 registered it. Never
     /// leaves the agency.
@@ -36,7 +36,7 @@ impl Storage {
     /// dataset's budget account.
     ///
     /// # Errors
-    /// From the database, also if the name is taken.
+    /// Fails on database errors, also if the name is taken.
     pub async fn add_dataset(
         &self,
         row: &DatasetRow,
@@ -65,7 +65,7 @@ impl Storage {
     /// Registered datasets by name.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn datasets(&self) -> Result<Vec<DatasetRow>, StorageError> {
         let select = "SELECT name, path, declared_records, content, source, mapping FROM dataset \
                       ORDER BY name";

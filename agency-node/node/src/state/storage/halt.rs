@@ -15,7 +15,7 @@ impl Storage {
     /// Returns the active or resolved halt. Normally there is none.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn halt(&self) -> Result<Option<Halt>, StorageError> {
         let select = sqlx::query("SELECT why, entries, mark FROM halt");
         let Some(row) = select.fetch_optional(&self.pool).await? else { return Ok(None) };
@@ -31,7 +31,7 @@ impl Storage {
     /// Replaces the halt. `None` clears it.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn set_halt(&self, halt: Option<&Halt>) -> Result<(), StorageError> {
         let query = match halt {
             None => sqlx::query("DELETE FROM halt"),
@@ -51,7 +51,7 @@ impl Storage {
     /// Stores every head of an absorbed budget ledger.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn store_absorbed_heads(&self, ledger: &[Entry]) -> Result<(), StorageError> {
         let mut transaction = self.pool.begin().await?;
         for Head { length, hash } in ledger.iter().map(head_after) {
@@ -79,7 +79,7 @@ impl Storage {
     /// Returns this ledger's head at `length`, or `None` if it is shorter.
     ///
     /// # Errors
-    /// From the database, or if the line is not an entry.
+    /// Fails on database errors, or if the line is not an entry.
     pub async fn ledger_head_at(&self, length: u64) -> Result<Option<Head>, StorageError> {
         let Some(sequence) =
             length.checked_sub(1).and_then(|sequence| i64::try_from(sequence).ok())

@@ -16,6 +16,7 @@ impl Storage {
     /// [`StorageError::LedgerHead`] if the two disagree. Its message includes the remedy.
     pub async fn check_ledger_head(&self) -> Result<(), StorageError> {
         let head = self.ledger_head.read()?;
+        // `since` is the sequence number of the first entry whose head was written to the head file.
         let select = sqlx::query_scalar("SELECT since FROM anchor");
         let since: Option<i64> = select.fetch_optional(&self.pool).await?;
         let since = since.map(u64::try_from).transpose();
@@ -44,7 +45,7 @@ impl Storage {
     /// ledger.
     ///
     /// # Errors
-    /// From the database or the file system.
+    /// Fails on database or file system errors.
     pub async fn append_all(&self, entries: &[Entry]) -> Result<(), StorageError> {
         let mut transaction = self.pool.begin().await?;
         for entry in entries {
@@ -60,7 +61,7 @@ impl Storage {
     /// Returns the budget ledger's lines in order.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn ledger_lines(&self) -> Result<Vec<String>, StorageError> {
         Ok(sqlx::query_scalar("SELECT line FROM book ORDER BY sequence")
             .fetch_all(&self.pool)
@@ -70,7 +71,7 @@ impl Storage {
     /// Returns the budget ledger's entries in order.
     ///
     /// # Errors
-    /// From the database, or if a line is not an entry.
+    /// Fails on database errors, or if a line is not an entry.
     pub async fn ledger_entries(&self) -> Result<Vec<Entry>, StorageError> {
         let lines = self.ledger_lines().await?;
         let parse = |(i, line): (usize, &String)| {

@@ -18,7 +18,7 @@ impl Storage {
     /// Returns the jobs that have a stored model, newest last.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn models(&self) -> Result<Vec<ModelRow>, StorageError> {
         let select =
             "SELECT hash, manifest, outcome FROM job WHERE state IS NOT NULL ORDER BY rowid";
@@ -30,7 +30,7 @@ impl Storage {
     /// Returns the stored state of a job (hex hash), from which its model is built.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn model(&self, job: &str) -> Result<Option<StoredJob>, StorageError> {
         Ok(self.jobs(Some(job)).await?.pop())
     }

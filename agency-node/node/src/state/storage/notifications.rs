@@ -11,7 +11,7 @@ impl Storage {
     /// clears the mark, so this returns `true` again after an approval expires, and the hook runs again.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn mark_steward_asked(&self, hash: &str) -> Result<bool, StorageError> {
         let job = "UPDATE request SET asked = 1, told = 0 WHERE job = ? AND asked = 0";
         let study = "UPDATE study SET asked = 1, told = 0 WHERE hash = ? AND asked = 0";
@@ -21,7 +21,7 @@ impl Storage {
     /// Marks a job or study (hex hash) as needing no decision, and returns whether that is a change.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn mark_steward_not_asked(&self, hash: &str) -> Result<bool, StorageError> {
         let job = "UPDATE request SET asked = 0 WHERE job = ? AND asked = 1";
         let study = "UPDATE study SET asked = 0 WHERE hash = ? AND asked = 1";
@@ -45,7 +45,7 @@ impl Storage {
     /// Hashes of the jobs and studies that wait for a data steward.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn waiting_for_steward(&self) -> Result<Vec<String>, StorageError> {
         let select = "SELECT job FROM request WHERE asked = 1 AND outcome IS NULL \
                       UNION ALL SELECT hash FROM waiting_study";
@@ -55,7 +55,7 @@ impl Storage {
     /// Returns the hash and manifest of each pending job for which the hook has not run, oldest first.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn jobs_not_notified(&self) -> Result<Vec<(String, String)>, StorageError> {
         let select = "SELECT job, manifest FROM request WHERE asked = 1 AND told = 0 AND outcome IS NULL \
                       ORDER BY first_seen, job";
@@ -65,7 +65,7 @@ impl Storage {
     /// Records that the hook has run for a job or study.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn mark_notified(&self, hash: &str) -> Result<(), StorageError> {
         let job = "UPDATE request SET told = 1 WHERE job = ?";
         let study = "UPDATE study SET told = 1 WHERE hash = ?";
@@ -75,7 +75,7 @@ impl Storage {
     /// How many jobs wait for a data steward.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn count_pending_jobs(&self) -> Result<u64, StorageError> {
         let select = "SELECT count(*) FROM request WHERE asked = 1 AND outcome IS NULL";
         Ok(sqlx::query_scalar(select).fetch_one(&self.pool).await?)
@@ -85,7 +85,7 @@ impl Storage {
     /// frame that opens a session holds at most `MAX_WAITING_JOBS` of them.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn waiting_jobs(&self) -> Result<Vec<[u8; 32]>, StorageError> {
         let select = "SELECT job FROM request WHERE outcome IS NULL AND job NOT IN (SELECT hash FROM job) \
                       ORDER BY first_seen DESC, job LIMIT ?";

@@ -27,7 +27,7 @@ impl Storage {
     /// The registered passkeys, by steward.
     ///
     /// # Errors
-    /// From the database, or if a row was not written by this software.
+    /// Fails on database errors, or if a row was not written by this software.
     pub async fn passkeys(&self) -> Result<Vec<PasskeyRow>, StorageError> {
         let select =
             "SELECT steward, passkey, added FROM passkey WHERE added IS NOT NULL ORDER BY steward";
@@ -43,7 +43,7 @@ impl Storage {
     /// until the operator registers it.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn add_pending_passkey(
         &self,
         steward: &str,
@@ -61,7 +61,7 @@ impl Storage {
     /// Returns a steward's passkeys that await registration by the operator.
     ///
     /// # Errors
-    /// From the database, or if a row was not written by this software.
+    /// Fails on database errors, or if a row was not written by this software.
     pub async fn pending_passkeys(&self, steward: &str) -> Result<Vec<Passkey>, StorageError> {
         let select = "SELECT passkey FROM passkey WHERE steward = ? AND added IS NULL";
         let rows: Vec<String> =
@@ -72,7 +72,7 @@ impl Storage {
     /// Stores the requester of a known job or study, unless it is already stored.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn set_requester(
         &self,
         hash: &str,
@@ -91,7 +91,7 @@ impl Storage {
     /// Returns the requesters, by job or study hash.
     ///
     /// # Errors
-    /// From the database, or if a row was not written by this software.
+    /// Fails on database errors, or if a row was not written by this software.
     pub async fn requesters(&self) -> Result<BTreeMap<String, Requester>, StorageError> {
         let select = "SELECT job, requester FROM request WHERE requester IS NOT NULL \
                       UNION ALL SELECT hash, requester FROM study WHERE requester IS NOT NULL";

@@ -8,7 +8,7 @@ impl Storage {
     /// Returns the retired datasets with their retirement times, in RFC 3339 format.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn retired(&self) -> Result<BTreeMap<String, String>, StorageError> {
         let rows: Vec<(String, String)> =
             sqlx::query_as("SELECT dataset, since FROM retired").fetch_all(&self.pool).await?;
@@ -18,7 +18,7 @@ impl Storage {
     /// Retires a dataset, or reinstates it if `since` is `None`. The call is idempotent.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn retire(&self, dataset: &str, since: Option<&str>) -> Result<(), StorageError> {
         let query = match since {
             Some(since) => {

@@ -65,7 +65,7 @@ impl Storage {
     /// All studies, the oldest first.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn studies(&self) -> Result<Vec<StudyRow>, StorageError> {
         let select = "SELECT hash, text, first_seen FROM study ORDER BY first_seen, hash";
         let rows = sqlx::query_as(select).fetch_all(&self.pool).await?;
@@ -82,7 +82,7 @@ impl Storage {
     /// Returns the hash and text of each pending study for which the notification hook has not run, oldest first.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn studies_not_notified(&self) -> Result<Vec<(String, String)>, StorageError> {
         let select =
             "SELECT hash, text FROM waiting_study WHERE told = 0 ORDER BY first_seen, hash";
@@ -92,7 +92,7 @@ impl Storage {
     /// Counts the studies that await a data steward's decision.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn count_pending_studies(&self) -> Result<u64, StorageError> {
         Ok(sqlx::query_scalar("SELECT count(*) FROM waiting_study").fetch_one(&self.pool).await?)
     }

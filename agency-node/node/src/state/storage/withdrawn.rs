@@ -30,7 +30,7 @@ impl Storage {
     /// Withdrawn datasets by name.
     ///
     /// # Errors
-    /// From the database, or if a row was not written by this software.
+    /// Fails on database errors, or if a row was not written by this software.
     pub async fn withdrawn(&self) -> Result<BTreeMap<String, WithdrawnRow>, StorageError> {
         let select = "SELECT dataset, unix_seconds, signature, reason FROM withdrawal";
         let rows = sqlx::query(select).fetch_all(&self.pool).await?;

@@ -90,7 +90,7 @@ impl Storage {
     /// Appends an entry of the budget ledger; an existing sequence number is an error.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn append_ledger_entry(&self, entry: &Entry) -> Result<(), StorageError> {
         self.persist(&StateChange::Ledger(entry.clone())).await
     }

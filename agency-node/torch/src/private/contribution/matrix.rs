@@ -18,6 +18,7 @@ pub(super) struct Matrix {
     right: Tensor,
     /// The embedding gradient of the same parameter, if it is also an embedding table (tied embeddings).
     table: Option<Table>,
+    /// Number of positions, and thus of outer products, per unit.
     terms: usize,
     rows: usize,
     columns: usize,

@@ -26,12 +26,12 @@ pub(crate) trait UnitGradients {
     /// Number of values held per unit.
     fn values_per_unit(&self) -> usize;
 
-    /// Computes the gradients of `units`, replacing the previous ones, and adds to `squared` an upper
-    /// bound of their squared L2 norms up to roundings in f64. Not finite where any value is not.
+    /// Computes the gradients of `units`, replacing the previous ones, and adds an upper bound on each unit's squared
+    /// L2 norm, up to f64 rounding, to `squared`. The bound is non-finite if any gradient value is.
     fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError>;
 
-    /// Adds those gradients times their weights to `sum`, the parameter's part of the flat vector. A
-    /// unit without a weight adds nothing, whatever it holds.
+    /// Adds the gradients from the last `compute`, times their weights, to `sum`, the parameter's part of the flat
+    /// vector. A unit whose weight is `None` adds nothing, even if its gradient is non-finite.
     fn add(&mut self, weights: &[Option<f64>], sum: &mut [f64]);
 }
 

@@ -14,6 +14,7 @@ pub(super) struct Table {
     indices: Vec<i64>,
     /// The output gradients, `[U, T, width]` in f32.
     values: Tensor,
+    /// Number of positions per unit, `T`.
     terms: usize,
     width: usize,
     /// For each row of `gradient_rows`, its unit (relative to the current range) and its table index.

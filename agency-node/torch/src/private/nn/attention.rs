@@ -169,7 +169,10 @@ impl Attention {
             return Err(PerSampleError::Network(message.into()));
         }
         let &[rows, positions, _] = &input.size()[..] else {
-            let message = format!("attention was given the shape {:?}", input.size());
+            let message = format!(
+                "attention needs an input with three dimensions, but was given the shape {:?}",
+                input.size()
+            );
             return Err(PerSampleError::Network(message));
         };
         let split = |values: Tensor| {

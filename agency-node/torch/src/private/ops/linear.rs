@@ -57,6 +57,7 @@ fn as_images(input: &Tensor, weight: &Tensor) -> Result<Option<Tensor>, PerSampl
     Ok(Some(images.f_permute([0, 3, 1, 2])?))
 }
 
+/// Computes the linear layer as a 1x1 convolution of `images`, which `as_images` made from `input`.
 fn linear_via_convolution(
     images: &Tensor,
     input: &Tensor,
@@ -82,6 +83,7 @@ static ONEDNN_IS_FASTER: LazyLock<bool> = LazyLock::new(|| {
 #[cfg(not(target_arch = "x86_64"))]
 static ONEDNN_IS_FASTER: LazyLock<bool> = LazyLock::new(|| false);
 
+/// Returns the per-row gradients of the weight and the bias in factored form, each only if its flag is set.
 pub(crate) fn gradient_forms(
     input: &Tensor,
     gradient: &Tensor,

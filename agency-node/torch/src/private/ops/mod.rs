@@ -39,7 +39,7 @@ pub(crate) enum Op {
 pub(crate) enum GradientForm {
     /// `sum_t left_t right_t^T`: left `[R, T, d]`, right `[R, T, p]`.
     Outer { left: Tensor, right: Tensor },
-    /// `sum_t e_(index_t) value_t^T`: indices `[R, T]`, values `[R, T, d]`.
+    /// `sum_t e_(index_t) value_t^T`, where `e_i` is a one-hot vector: indices `[R, T]`, values `[R, T, d]`.
     Table { indices: Tensor, values: Tensor },
     /// `sum_t value_t`: `[R, T, n]`.
     Vector { values: Tensor },
@@ -82,6 +82,8 @@ pub(crate) fn flatten_positions(values: &Tensor) -> Result<Tensor, PerSampleErro
         [_, _, _] => Ok(values.shallow_clone()),
         [rows, width] => Ok(values.f_view([rows, 1, width])?),
         [rows, .., width] => Ok(values.f_reshape([rows, -1, width])?),
-        _ => Err(PerSampleError::Network(format!("a recorded value has the shape {size:?}"))),
+        _ => Err(PerSampleError::Network(format!(
+            "a recorded value needs at least two dimensions, but has the shape {size:?}"
+        ))),
     }
 }

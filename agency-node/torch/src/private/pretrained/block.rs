@@ -21,6 +21,7 @@ pub(super) struct Block {
     down: Linear,
 }
 
+/// Adds the architecture's normalisation layer: layer norm for GPT-2, and RMS norm for Llama.
 pub(super) fn norm(
     parameters: &mut Parameters,
     name: &str,

@@ -45,8 +45,9 @@ impl PretrainedDecoder {
             rows.chunks(batch_size).zip(out.chunks_mut(batch_size)).enumerate()
         {
             let Some(min_length) = longest(rows) else { continue };
-            let fits = |length: &usize| (length * rows.len()).is_multiple_of(ROW_MULTIPLE);
-            let length = (min_length..context).find(fits).unwrap_or(context);
+            let has_aligned_row_count =
+                |length: &usize| (length * rows.len()).is_multiple_of(ROW_MULTIPLE);
+            let length = (min_length..context).find(has_aligned_row_count).unwrap_or(context);
             let selected =
                 tokens.f_narrow(0, (batch_index * batch_size) as i64, rows.len() as i64)?;
             let value = self

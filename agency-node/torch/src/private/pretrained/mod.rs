@@ -179,8 +179,9 @@ impl PretrainedDecoder {
         };
         if first + length > i64::from(self.network.positions) {
             let (total_length, limit) = (first + length, self.network.positions);
-            let message =
-                format!("{total_length} tokens, but the base model reads at most {limit}");
+            let message = format!(
+                "the text has {total_length} tokens, but the base model reads at most {limit}"
+            );
             return Err(PerSampleError::Examples(message));
         }
         let mut tape = Tape::plain(parameters);
@@ -243,6 +244,7 @@ impl PretrainedDecoder {
         tape.linear(value, self.output.unwrap_or(self.token_embeddings), None)
     }
 
+    /// Returns the rotary position embedding for `length` positions, if the architecture uses one.
     fn rotary(
         &self,
         length: i64,

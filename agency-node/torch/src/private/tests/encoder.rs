@@ -46,7 +46,7 @@ fn classifier(kind: Kind, outputs: i64) -> (Parameters, Classifier) {
     (p, Classifier { encoder, head })
 }
 
-/// Texts of one to six tokens.
+/// Returns texts of one to six tokens, padded with -1.
 fn texts(rows: i64) -> Tensor {
     let tokens = indices(&[rows, 6], 13, 2);
     for row in 0..rows {
@@ -70,7 +70,7 @@ fn masked_model_with_tied_embeddings_matches_the_naive_loop() {
     for kind in KINDS {
         let mut p = Parameters::new(kind, 1);
         let network = MaskedEncoder::new(&mut p, OPTIONS).unwrap();
-        // Two masked positions per text, some of which are ignored.
+        // Each text has two masked positions. The loss ignores those with the target -100.
         let targets = indices(&[6, 2], 13, 4);
         let _ = targets.select(0, 1).narrow(0, 0, 1).fill_(-100);
         let _ = targets.select(0, 2).narrow(0, 1, 1).fill_(-100);

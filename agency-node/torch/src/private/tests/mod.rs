@@ -18,7 +18,7 @@ use super::sums::Sums;
 use super::{Network, Parameters, PerSampleError, Tape, clipped_sum, plain_gradient};
 use crate::inputs::Inputs;
 
-/// A network made of a closure.
+/// A network whose per-row losses are computed by a closure.
 pub(super) struct Net<F>(pub(super) F);
 
 impl<F> Network for Net<F>

@@ -106,8 +106,8 @@ fn a_person_with_one_bad_row_adds_exact_zeros() {
     assert!(distance(&found.sum, &wanted) < 1e-9 * norm(&wanted));
 }
 
-/// Checks on this machine that other rows of a microbatch do not change a row's bits, as the sensitivity bound
-/// requires. Independence of position may vary by machine.
+/// Checks on this machine that a row's gradient is bit-identical whatever the other rows of its microbatch hold, as the
+/// sensitivity bound requires. Whether the row's position matters may vary by machine.
 #[test]
 fn row_gradient_is_bitwise_independent_of_other_rows() {
     let (p, network, inputs) = classifier();

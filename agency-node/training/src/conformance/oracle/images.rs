@@ -45,6 +45,7 @@ impl Images {
                 for (y, x) in
                     (0..pooled_height).flat_map(|y| (0..pooled_width).map(move |x| (y, x)))
                 {
+                    // Max pooling that starts from zero also applies ReLU.
                     let mut largest = 0.0f64;
                     for (py, px) in (0..p).flat_map(|py| (0..p).map(move |px| (py, px))) {
                         let (top, left) = (y * p + py, x * p + px);

@@ -67,7 +67,7 @@ impl Pass {
         }
     }
 
-    /// The logits of an image.
+    /// Computes the logits of an image into `output`.
     pub(super) fn forward(&mut self, shape: &Shape, layer_weights: &[Weights], image: &[f32]) {
         self.row.clear();
         self.row.extend_from_slice(image);
@@ -253,12 +253,12 @@ impl Block {
                             let value = values[part];
                             let is_greater = simd.less_than_f32s(best[part], value);
                             // Only NaN differs from itself, and no value compares greater than NaN.
-                            let number = simd.equal_f32s(value, value);
+                            let is_not_nan = simd.equal_f32s(value, value);
                             let selected = simd.select_f32s(is_greater, value, best[part]);
-                            best[part] = simd.select_f32s(number, selected, value);
+                            best[part] = simd.select_f32s(is_not_nan, selected, value);
                             let selected =
                                 simd.select_u32s(is_greater, position, best_positions[part]);
-                            best_positions[part] = simd.select_u32s(number, selected, position);
+                            best_positions[part] = simd.select_u32s(is_not_nan, selected, position);
                         }
                     }
                 }

@@ -72,6 +72,7 @@ fn exp<S: Simd>(simd: S, x: S::f32s) -> S::f32s {
     let x = simd.select_f32s(simd.less_than_f32s(high, x), high, x);
     let rounded = simd.mul_add_e_f32s(x, splat(std::f32::consts::LOG2_E), splat(ROUND));
     let power = simd.sub_f32s(rounded, splat(ROUND));
+    // Subtract `power * ln 2`, with ln 2 split into two constants for accuracy.
     let remainder = simd.mul_add_e_f32s(power, splat(-0.693_359_4), x);
     let remainder = simd.mul_add_e_f32s(power, splat(2.121_944_4e-4), remainder);
     let mut sum = splat(1.987_569_1e-4);
@@ -79,6 +80,7 @@ fn exp<S: Simd>(simd: S, x: S::f32s) -> S::f32s {
         sum = simd.mul_add_e_f32s(sum, remainder, splat(coefficient));
     }
     let sum = simd.mul_add_e_f32s(simd.mul_f32s(sum, remainder), remainder, remainder);
+    // Build `2^power` by writing `power + 127` into the exponent field of an f32.
     let bits = simd.transmute_u32s_f32s(rounded);
     let exponent = simd.splat_u32s(127u32.wrapping_sub(ROUND.to_bits()));
     let bits = simd.wrapping_dyn_shl_u32s(simd.add_u32s(bits, exponent), simd.splat_u32s(23));

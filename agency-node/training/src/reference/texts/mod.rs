@@ -159,6 +159,7 @@ impl Network for TextClassifier {
     /// For each adapter A, `[rank, inputs]`, and the transpose of B, `[rank, outputs]`; then the head and its bias.
     fn matrices(&self) -> Vec<[usize; 2]> {
         let (width, rank) = (self.base.width, self.lora.rank as usize);
+        // Layer 4 is the first feed-forward layer, whose output width is the hidden size.
         let hidden =
             self.base.blocks.first().map_or(0, |block| block.linear_layers[4].forward.width());
         let adapter_shapes = self.lora.targets.iter().flat_map(|target| {

@@ -93,6 +93,7 @@ fn fit_partial_likelihood(records: &[SurvivalRecord]) -> [f64; 3] {
     let mut beta = [0.0; 3];
     for _ in 0..25 {
         let (mut gradient, mut hessian) = ([0.0; 3], [[0.0; 3]; 3]);
+        // The sums of `risk`, `risk * x` and `risk * x x^T` over the risk set.
         let (mut s0, mut s1, mut s2) = (0.0, [0.0; 3], [[0.0; 3]; 3]);
         for (x, _, event) in &order {
             let risk = x.iter().zip(beta).map(|(x, b)| x * b).sum::<f64>().exp();

@@ -21,7 +21,7 @@ impl DoctorContext<'_> {
         &self,
         report: &mut Report,
         store: &Store,
-        is_served: bool,
+        is_service_running: bool,
     ) -> anyhow::Result<()> {
         let agencies =
             store.agencies().await?.into_iter().filter(|agency| agency.revoked_at.is_none());
@@ -59,16 +59,16 @@ impl DoctorContext<'_> {
         let agencies_with_datasets: BTreeSet<&String> =
             offered.iter().map(|offer| &offer.agency).collect();
         for agency in &agencies {
-            if locked_out.contains(agency) && !(is_served && connected.contains(agency)) {
+            if locked_out.contains(agency) && !(is_service_running && connected.contains(agency)) {
                 let message = format!(
                     "{agency} has no valid certificate, and needs a new invitation for `agency-node renew --token-file`"
                 );
                 report.problem("certificate", message, invite_again(agency)).with_subject(agency);
-            } else if is_served && !connected.contains(agency) {
+            } else if is_service_running && !connected.contains(agency) {
                 let message =
                     format!("{agency} is not connected; check the cause on the agency's machine");
                 report.problem("connection", message, NODE_DOCTOR).with_subject(agency);
-            } else if is_served && !agencies_with_datasets.contains(agency) {
+            } else if is_service_running && !agencies_with_datasets.contains(agency) {
                 let message = format!("{agency} has to register a dataset");
                 report
                     .problem("dataset", message, "agency-node dataset add NAME --path FILE")
@@ -98,6 +98,7 @@ impl DoctorContext<'_> {
     }
 }
 
+/// Reports datasets without a dataset card, and those that too few agencies offer. `agencies` is the number enrolled.
 fn check_offers(report: &mut Report, offered: &[OfferedDataset], agencies: usize) {
     let mut agencies_by_dataset = BTreeMap::<&str, Vec<&str>>::new();
     for OfferedDataset { agency, dataset, card, .. } in offered {

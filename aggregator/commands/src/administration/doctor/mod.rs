@@ -42,11 +42,11 @@ struct DoctorContext<'a> {
 
 impl Doctor {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
-        examine(&self.dir.data_dir, unix_now()).await.print(&self.options)
+        run_checks(&self.dir.data_dir, unix_now()).await.print(&self.options)
     }
 }
 
-async fn examine(path: &Path, now: i64) -> Report {
+async fn run_checks(path: &Path, now: i64) -> Report {
     let mut report = Report::default();
     if !report.check_access(path, &command(path, "doctor")) {
         return report;
@@ -127,8 +127,9 @@ impl DoctorContext<'_> {
         }
         let store = self.dir.store().await?;
         let processes = if store.is_shared() { store.processes().await? } else { Vec::new() };
-        let is_served = running::find_service(self.dir)?.is_some() || !processes.is_empty();
-        if !is_served {
+        let is_service_running =
+            running::find_service(self.dir)?.is_some() || !processes.is_empty();
+        if !is_service_running {
             report.problem("service", "the service is not running", self.command("serve"));
         } else if let Some(problem) = status::store_problem(&store, &store.outages().await?).await {
             report.problem("state", problem, self.command("status"));
@@ -152,7 +153,7 @@ impl DoctorContext<'_> {
             report.problem("clock", message, "sudo timedatectl set-ntp true");
         }
         self.check_expiries(report, &store).await?;
-        self.check_members(report, &store, is_served).await
+        self.check_members(report, &store, is_service_running).await
     }
 
     async fn check_expiries(&self, report: &mut Report, store: &Store) -> anyhow::Result<()> {
@@ -168,6 +169,7 @@ impl DoctorContext<'_> {
                         file.map(|file| quoted(self.dir.path().join(file))).unwrap_or_default();
                     ("portal", format!("cp NEW-CERTIFICATE {file}"))
                 }
+                // A user's certificate is renewed by any command that uses the identity.
                 Holder::Member(name) if name.contains('/') => {
                     (name.as_str(), "aggregator job list --identity DIR".to_owned())
                 }
@@ -215,7 +217,7 @@ mod tests {
         let offer = Offer { dataset: "visits".to_owned(), records: 100, card: None };
         store.put_offers("nih", &[offer]).await.unwrap();
         let problems = async |at: i64| {
-            let names = examine(dir.path(), at)
+            let names = run_checks(dir.path(), at)
                 .await
                 .problems
                 .iter()

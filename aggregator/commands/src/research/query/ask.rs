@@ -149,7 +149,7 @@ pub(super) async fn await_answer(
 ) -> anyhow::Result<VerifiedAnswer> {
     let status = client.status(job).await?;
     let is_query = status.rounds == 1 || status.name.starts_with("query-");
-    ensure!(is_query, "job {job} trains a model: `aggregator model export` writes it");
+    ensure!(is_query, "job {job} trains a model: `aggregator model export` writes the model");
     match interruptible(job, target_option, poll_until_ended(client, target_option, job, None))
         .await?
     {

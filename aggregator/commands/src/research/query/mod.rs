@@ -76,7 +76,7 @@ pub struct Query {
     /// Rerun an earlier query at the full privacy cost. By default its stored answer is shown at no cost.
     #[arg(long)]
     again: bool,
-    /// Show or wait for the answer of an earlier query. JOB is the identifier that was printed for it.
+    /// Show or wait for the answer of an earlier query. JOB is the identifier that was printed when it was submitted.
     #[arg(long, value_name = "JOB",
         conflicts_with_all = ["sql", "noise", "within", "person", "study", "project", "plan", "again"])]
     job: Option<String>,
@@ -193,7 +193,10 @@ impl Query {
         match verified_answer.failed_attempts() {
             0 => {}
             failed => {
-                eprintln!("note: it took {} attempts, each costing at most this much", failed + 1)
+                eprintln!(
+                    "note: it took {} attempts, each costing at most the stated privacy budget",
+                    failed + 1
+                )
             }
         }
         let warnings = mixed_units(verified_answer.spec(), catalogue);

@@ -81,13 +81,13 @@ impl Index {
             let mut word_scores: BTreeMap<usize, u32> = BTreeMap::new();
             let singular_term =
                 singular(&word).and_then(|singular_term| self.0.get_key_value(&singular_term));
-            let known = self.0.range(word.clone()..);
+            let later_terms = self.0.range(word.clone()..);
             for (_, positions) in
-                known.take_while(|(term, _)| term.starts_with(&word)).chain(singular_term)
+                later_terms.take_while(|(term, _)| term.starts_with(&word)).chain(singular_term)
             {
                 for (position, weight) in positions {
-                    let known = word_scores.entry(*position).or_default();
-                    *known = (*weight).max(*known);
+                    let best_weight = word_scores.entry(*position).or_default();
+                    *best_weight = (*weight).max(*best_weight);
                 }
             }
             total_scores = Some(match total_scores {

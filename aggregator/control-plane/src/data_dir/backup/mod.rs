@@ -32,7 +32,7 @@ pub struct CreatedBackup {
     pub index: BackupIndex,
     /// The path of the base backup, if this one is incremental.
     pub base: Option<PathBuf>,
-    /// Why it is a full backup although a base was given.
+    /// The reason why the backup is a full one although a base was given.
     pub why_full: Option<String>,
 }
 

@@ -22,8 +22,8 @@ pub(super) enum NoAccess {
     NotThatRole(Role),
     /// The operator role requires this authentication method.
     #[error(
-        "Operators have to sign in with \"{0}\", but your identity provider did not report that method. Sign out \
-         there, then sign in again with it."
+        "Operators have to sign in with \"{0}\", but your identity provider did not report that method. Sign out at \
+         the provider, then sign in again with that method."
     )]
     NeedsMethod(String),
     /// An operator has revoked the user, who has this account name.

@@ -164,6 +164,7 @@ fn choose_role(
                 email => format!("{email}, or to the subject {subject}"),
             })));
         }
+        // If the groups could not be read, report that failure instead of a missing role.
         claims.groups.as_ref().map_err(Refusal::clone)?;
     }
     let missing_method = settings

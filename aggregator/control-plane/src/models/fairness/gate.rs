@@ -103,7 +103,7 @@ pub fn parse_waiver_reason(text: &str) -> Result<Text, OperationError> {
     let text = text.trim();
     if text.is_empty() || text.chars().count() > MAX_TEXT_CHARS || !text.chars().all(is_printable) {
         return Err(OperationError::Invalid(format!(
-            "the reason appears on the model's card: 1 to {MAX_TEXT_CHARS} printable characters on one line"
+            "the reason appears on the model card, and must be 1 to {MAX_TEXT_CHARS} printable characters on one line"
         )));
     }
     Ok(Text::clipped(text))
@@ -131,7 +131,8 @@ pub async fn waive(
         submitters.iter().find(|submitter| person_name(submitter) == person_name(&caller_name))
     {
         return refuse(format!(
-            "was submitted by {same_person}: another operator must decide, under their own name here or with `--identity`"
+            "was submitted by {same_person}: another operator must decide, from their own account on the \
+             aggregator's machine or with `--identity`"
         ));
     }
     if !matches!(job.state, JobState::Done | JobState::Failed) {

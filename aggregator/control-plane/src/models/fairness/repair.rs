@@ -61,13 +61,14 @@ pub fn write_repair_job(id: &str, file: &str, results: &Fairness) -> anyhow::Res
     let (group_column, replaced_repair_warning) =
         (printable(group_column), replaced_repair_warning.unwrap_or_default());
     Ok(format!(
-        "# Job {id} once more. Training leaves records out ([repair]), so that positive labels are as frequent in \
-         one group\n\
-         # of {group_column} as in another; it sees about {share:.0} % of the records. The rates follow from counts that job \
+        "# Repair of job {id}. Training omits records ([repair]), so that positive labels are equally frequent in \
+         all groups\n\
+         # of {group_column}; it uses about {share:.0} % of the records. The rates are computed from counts that job \
          {id} has\n\
-         # published: no records were read for them. This job's gate shows whether the repair helps. The job has a \
-         cost of its\n\
-         # own; often the model is a little less accurate. `aggregator job submit` takes this file.{replaced_repair_warning}\n\n\
+         # published: no records were read for them. This job's fairness gate shows whether the repair helps. The \
+         job has its own\n\
+         # privacy cost; often the model is a little less accurate. Submit this file with `aggregator job \
+         submit`.{replaced_repair_warning}\n\n\
          {}",
         spec.to_full_toml()?
     ))
@@ -86,7 +87,7 @@ fn keep_rates(figures: &GroupFigures) -> anyhow::Result<RepairSpec> {
     // The last entry counts the records outside all of the job's groups. They are all kept.
     let (ungrouped_records, groups) = match figures.groups.split_last() {
         Some((last, groups)) if last.name == OTHER => (last.records.max(0.0), groups),
-        _ => bail!("nothing was counted by {group_column}"),
+        _ => bail!("the job has no group counts for {group_column}"),
     };
     let counts = groups.iter().map(counts).collect::<anyhow::Result<Vec<[f64; 2]>>>()?;
     let label_totals = counts.iter().fold([0.0; 2], |[negatives, positives], group| {

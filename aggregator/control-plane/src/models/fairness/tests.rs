@@ -191,7 +191,7 @@ async fn status_of_a_finished_job_includes_fairness_results() {
         status
             .section()
             .to_string()
-            .contains("groups        fail (`aggregator fairness show unfair`)")
+            .contains("fairness      fail (`aggregator fairness show unfair`)")
     );
     let json = serde_json::to_string(&status).unwrap();
     let remote = JobStatus::from_remote_json(&json).unwrap();
@@ -200,7 +200,7 @@ async fn status_of_a_finished_job_includes_fairness_results() {
     assert_eq!(remote.specification.as_deref(), Some(job_file_with_gate().as_str()));
     waive_as(&store, "unfair", "operator/bob").await.unwrap();
     let text = super::status(&store, "unfair", None).await.unwrap().section().to_string();
-    assert!(text.contains("groups        fail, waived by operator/bob (`"), "{text}");
+    assert!(text.contains("fairness      fail, waived by operator/bob (`"), "{text}");
     let listed = queue::statuses(&View::unrestricted(&store)).await.unwrap();
     assert!(listed.iter().all(|status| status.fairness.is_none()));
 }
@@ -260,7 +260,7 @@ fn repair_job_equalises_label_rates_between_groups() {
         &failed_gate([1000.0, 200.0], [1000.0, 400.0]),
     )
     .unwrap();
-    assert!(text.starts_with("# Job toy-1 once more.") && text.contains("about 67 %"), "{text}");
+    assert!(text.starts_with("# Repair of job toy-1.") && text.contains("about 67 %"), "{text}");
     let next = JobSpec::from_toml(&text).unwrap();
     let repair = next.repair.clone().unwrap();
     assert_eq!((next.name.as_str(), repair.by.as_str()), ("toy-repaired", "sex"));

@@ -94,7 +94,7 @@ pub async fn report_for_api(
     let json = report(view, subject).await?;
     if json.len() > MAX_REPORT_BYTES {
         return Err(OperationError::Refused(format!(
-            "this lineage has {} bytes, at most {MAX_REPORT_BYTES} can be sent: ask for it on the aggregator's own machine",
+            "this lineage has {} bytes, but at most {MAX_REPORT_BYTES} can be sent: ask for it on the aggregator's own machine",
             json.len()
         )));
     }

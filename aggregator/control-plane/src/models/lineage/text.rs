@@ -32,7 +32,8 @@ pub fn format_uses(uses: &DatasetUses) -> String {
         (count(models.len(), "model"), count(answers.len(), "answer"));
     let mut out = format!("{dataset} is in {model_count} and {answer_count}\n");
     if let Some(day) = withdrawn {
-        let text = format!("on {day}. It stays in these models: train again without it");
+        let text =
+            format!("on {day}. These models were trained on the dataset: train again without it");
         push_line(&mut out, "withdrawn", &text);
     }
     for DatasetUse { job, through, given: exports } in models {
@@ -57,18 +58,14 @@ fn format_recipients(exports: &[ExportEntry]) -> String {
     if exports.is_empty() {
         return "nobody yet".to_owned();
     }
-    let describe_export = |exports: &ExportEntry| {
-        let file = exports.sha256.get(..HASH_DIGITS).unwrap_or_default();
-        format!("{} on {} (file {file})", exports.to, exports.day())
+    let describe_export = |export: &ExportEntry| {
+        let file = export.sha256.get(..HASH_DIGITS).unwrap_or_default();
+        format!("{} on {} (file {file})", export.to, export.day())
     };
     // List a recipient once per file and day.
     let mut seen = BTreeSet::new();
     format_list(
-        exports
-            .iter()
-            .map(describe_export)
-            .filter(|describe_export| seen.insert(describe_export.clone()))
-            .collect(),
+        exports.iter().map(describe_export).filter(|line| seen.insert(line.clone())).collect(),
     )
 }
 
@@ -77,7 +74,7 @@ fn format_list(mut items: Vec<String>) -> String {
     let omitted_count = items.len().saturating_sub(MAX_LISTED);
     items.truncate(MAX_LISTED);
     if omitted_count > 0 {
-        items.push(format!("and {omitted_count} more (--json has them)"));
+        items.push(format!("and {omitted_count} more (--json lists all)"));
     }
     items.join(", ")
 }

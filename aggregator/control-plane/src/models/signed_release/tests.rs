@@ -42,5 +42,5 @@ async fn release_has_all_documents_and_a_certified_signing_key() {
     }
     assert_eq!(keys[0], keys[1], "the release key is created once and reused");
     let exports = store.exports(Some("old")).await.unwrap();
-    assert!(exports.len() == 2 && exports.iter().all(|exports| exports.member == "researcher/ada"));
+    assert!(exports.len() == 2 && exports.iter().all(|export| export.member == "researcher/ada"));
 }

@@ -13,10 +13,10 @@ use tributary_wire::control::FileChunk;
 use crate::models::transfer::file_sender::FileSender;
 
 /// The tar block size in bytes. A header is one block, and file contents are padded to whole blocks.
-const BLOCK: u64 = 512;
+const BLOCK_BYTES: u64 = 512;
 
 /// Two empty blocks, which end a tar.
-static END: [u8; 2 * BLOCK as usize] = [0; 2 * BLOCK as usize];
+static END: [u8; 2 * BLOCK_BYTES as usize] = [0; 2 * BLOCK_BYTES as usize];
 
 /// Packs the files under `folder` with the modification time `modified_at`, in Unix seconds. Returns the archive's size
 /// in bytes and its chunks.
@@ -27,12 +27,14 @@ pub fn tar(
 ) -> (u64, impl Stream<Item = anyhow::Result<Bytes>> + Send + 'static) {
     let file_sizes: VecDeque<(String, u64)> =
         files.files().map(|(path, bytes)| (path.to_owned(), bytes)).collect();
-    let bytes =
-        file_sizes.iter().map(|(_, bytes)| BLOCK + bytes.next_multiple_of(BLOCK)).sum::<u64>();
+    let bytes = file_sizes
+        .iter()
+        .map(|(_, bytes)| BLOCK_BYTES + bytes.next_multiple_of(BLOCK_BYTES))
+        .sum::<u64>();
     let mut packer = Packer { folder, modified_at, files: file_sizes, bytes: 0, remaining: 0 };
     let chunks = files.stream().map(move |chunk| packer.pack(chunk?));
     let end = tokio_stream::once(Ok(Bytes::from_static(&END)));
-    (bytes + 2 * BLOCK, chunks.chain(end))
+    (bytes + 2 * BLOCK_BYTES, chunks.chain(end))
 }
 
 /// The state of an archive that is being written.
@@ -49,7 +51,7 @@ struct Packer {
 impl Packer {
     /// Returns a chunk with any header before it and padding after it.
     fn pack(&mut self, chunk: FileChunk) -> anyhow::Result<Bytes> {
-        let mut out = Vec::with_capacity(chunk.data.len() + 2 * BLOCK as usize);
+        let mut out = Vec::with_capacity(chunk.data.len() + 2 * BLOCK_BYTES as usize);
         if self.remaining == 0 {
             let next = self.files.pop_front().filter(|(path, _)| *path == chunk.path);
             let (path, bytes) = next.with_context(|| format!("{} was not expected", chunk.path))?;
@@ -61,7 +63,7 @@ impl Packer {
         out.extend_from_slice(&chunk.data);
         self.remaining -= chunk_bytes;
         if self.remaining == 0 {
-            let padding = self.bytes.next_multiple_of(BLOCK) - self.bytes;
+            let padding = self.bytes.next_multiple_of(BLOCK_BYTES) - self.bytes;
             out.resize(out.len() + padding as usize, 0);
         }
         Ok(out.into())

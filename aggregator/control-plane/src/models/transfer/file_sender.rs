@@ -69,12 +69,12 @@ impl FileSender {
         Ok(())
     }
 
-    /// Leaves out all files but the one of this path.
+    /// Removes all files from the queue except the one with this path.
     pub fn retain_only(&mut self, path: &str) {
         self.files.retain(|file| file.path == path);
     }
 
-    /// Leaves out the file of this path.
+    /// Removes the file with this path from the queue.
     pub fn remove(&mut self, path: &str) {
         self.files.retain(|file| file.path != path);
     }

@@ -33,7 +33,7 @@ const CURVE_POINTS: u32 = 8;
 pub(super) enum Attempt {
     /// The job file and its notes.
     Fits(String, Vec<String>),
-    /// These agencies would refuse it, for these reasons. There is at least one.
+    /// The agencies that would refuse the job, each with the reason. There is at least one.
     RefusedBy(BTreeMap<String, String>),
 }
 
@@ -138,8 +138,9 @@ impl<'a> Fitting<'a> {
         }
         let possible_refusals = forecast::format_findings(findings.iter()).into_iter();
         notes.extend(
-            possible_refusals
-                .map(|possible_refusal| format!("warning: it may be refused {possible_refusal}")),
+            possible_refusals.map(|possible_refusal| {
+                format!("warning: the job may be refused {possible_refusal}")
+            }),
         );
         Ok(Attempt::Fits(text, self.notes().into_iter().chain(notes).collect()))
     }
@@ -158,8 +159,11 @@ impl<'a> Fitting<'a> {
         }
         if let Some(thresholds) = &self.thresholds {
             text += &format!(
-                "\n# What the agencies' policies require.\n[secure_aggregation]\nmin_survivors = {}\n\
-                 corrupt_fraction = {:?}\ndropout_fraction = {:?}\n",
+                "\n# Thresholds that the agencies' policies require.\n\
+                 [secure_aggregation]\n\
+                 min_survivors = {}\n\
+                 corrupt_fraction = {:?}\n\
+                 dropout_fraction = {:?}\n",
                 thresholds.min_survivors, thresholds.corrupt_fraction, thresholds.dropout_fraction
             );
         }
@@ -181,20 +185,20 @@ impl<'a> Fitting<'a> {
         }
         if let Some(rounds) = self.rounds {
             notes.push(format!(
-                "note: it trains for {rounds} rounds, to fit the agencies' max_rounds"
+                "note: the job trains for {rounds} rounds, to fit the agencies' max_rounds"
             ));
         }
         if self.request.learning_curve && !self.draws_learning_curve() {
-            notes.push("note: it has no learning curve: its target, its study or a policy allows no evaluation".to_owned());
+            notes.push("note: the job has no learning curve, because its target, its study or a policy allows no evaluation".to_owned());
         }
         if self.thresholds.is_some() {
             notes.push(
-                "note: [secure_aggregation] is raised to what the agencies require".to_owned(),
+                "note: the [secure_aggregation] thresholds are raised to meet the agencies' policies".to_owned(),
             );
         }
         if let Some(status) = self.scope.study.filter(|_| self.scope.is_study_implied) {
             notes.push(format!(
-                "note: it runs under your study only with `--study {}`",
+                "note: the job runs under your study only with `--study {}`",
                 status.short_hash()
             ));
         }
@@ -228,7 +232,10 @@ impl<'a> Fitting<'a> {
         };
         self.request.learning_curve
             && self.request.duration.is_none()
-            && Operation::usual().into_iter().filter(|kind| kind.is_evaluation()).all(is_allowed)
+            && Operation::allowed_by_default()
+                .into_iter()
+                .filter(|kind| kind.is_evaluation())
+                .all(is_allowed)
     }
 
     /// Returns the job with its defaults resolved as at submission, and its agencies' declared record counts.
@@ -275,7 +282,7 @@ impl<'a> Fitting<'a> {
         }
         let warning = |column| {
             format!(
-                "warning: study {short_hash} does not name {column}: the job waits for data stewards"
+                "warning: study {short_hash} does not name {column}: the job waits for data stewards to approve it"
             )
         };
         Ok(uncovered.into_iter().map(warning).collect())
@@ -286,7 +293,7 @@ impl<'a> Fitting<'a> {
         let short_hash = status.short_hash();
         if self.epsilon.is_none() {
             return Err(format!(
-                "study {short_hash} has a limit in epsilon, so its jobs need an epsilon"
+                "study {short_hash} has an epsilon limit, so its jobs need an epsilon"
             ));
         }
         let missing =

@@ -42,7 +42,8 @@ pub struct DraftRequest {
     pub duration: Option<String>,
     /// With `duration`, the value of the target that means that the event happened.
     pub event: Option<String>,
-    /// The class whose probability is predicted. The default: the one that means yes, or else the second on the cards.
+    /// The class whose probability is predicted. The default: the value that means yes, or else the second value on the
+    /// dataset cards.
     pub positive: Option<String>,
     /// The target's kind, if its bounds or values are ambiguous.
     pub kind: Option<Kind>,
@@ -164,7 +165,7 @@ fn check_study(status: &StudyStatus, dataset: &str) -> Result<(), String> {
     }
     if !study_dataset.eq_ignore_ascii_case(dataset) {
         return Err(format!(
-            "study {short_hash} is about the dataset {study_dataset}, and the job about {dataset}"
+            "study {short_hash} is about the dataset {study_dataset}, but the job uses {dataset}"
         ));
     }
     Ok(())
@@ -235,7 +236,7 @@ fn attempt(
         let draft =
             TuningDraft { origin, dataset, agencies, base, texts, context, person, epsilon, delta };
         let pin_hint =
-            "Before you submit it, pin its base: `simulate pin JOB.toml --out pinned.toml`."
+            "Before you submit the job, pin its base model: `simulate pin JOB.toml --out pinned.toml`."
                 .to_owned();
         let notes = notes.chain(fitting.notes()).chain([draft.texts.describe(), pin_hint]);
         return Ok(Attempt::Fits(fitting.complete(&draft.to_toml()), notes.collect()));
@@ -344,7 +345,8 @@ fn exclusion_reason(card: &DatasetCard, request: &DraftRequest) -> Option<String
         None => {
             let names = card.columns.iter().filter(|(_, column)| !column.hidden);
             let suggestion = nearest(&request.target, names.map(|(name, _)| name.as_str()));
-            let suggestion = suggestion.map(|name| format!(", but {name:?}")).unwrap_or_default();
+            let suggestion =
+                suggestion.map(|name| format!(" (did you mean {name:?}?)")).unwrap_or_default();
             return Some(format!("its card does not describe {:?}{suggestion}", request.target));
         }
         Some((_, column)) if column.hidden => {

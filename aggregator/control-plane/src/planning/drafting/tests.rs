@@ -124,7 +124,10 @@ fn drafting_errors_give_the_reason() {
     let entries =
         ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port_column_toml("\"x\"")), "record"));
     let error = draft_job(&draft_request("lat"), &entries).unwrap_err();
-    assert!(error.contains("ua: its card does not describe \"lat\", but \"Late\""), "{error}");
+    assert!(
+        error.contains("ua: its card does not describe \"lat\" (did you mean \"Late\"?)"),
+        "{error}"
+    );
     let other = DraftRequest { dataset: "flihgts".into(), ..draft_request("late") };
     let error = draft_job(&other, &entries).unwrap_err();
     assert!(error.contains("no agency offers") && error.contains("mean \"flights\"?"), "{error}");

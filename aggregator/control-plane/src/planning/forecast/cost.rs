@@ -66,6 +66,7 @@ impl<'a> Pricer<'a> {
     }
 }
 
+/// Returns the total cost of all of a job's releases, in both Rényi and Gaussian differential privacy.
 fn cost(privacy: &JobPrivacy, terms: &AccountTerms) -> Option<Spent> {
     let (mut rdp, mut gaussian) = (Vec::new(), Vec::new());
     for ReleaseSeries { release, count, part, .. } in privacy.releases() {

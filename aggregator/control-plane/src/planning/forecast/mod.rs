@@ -139,12 +139,13 @@ fn privacy_unit_mismatch(spec: &JobSpec, entry: &Entry) -> Option<String> {
     (spec.privacy.mode.is_private() && budget_unit != job_unit && budget_unit != "window").then(
         || {
             format!(
-                "the budget protects each {budget_unit}, and the job each {job_unit} (privacy.mode)"
+                "the budget protects each {budget_unit}, but the job protects each {job_unit} (privacy.mode)"
             )
         },
     )
 }
 
+/// Returns a finding if the job exceeds the agency's remaining budget, annual limit or whole budget.
 fn over_budget(pricer: &mut Pricer<'_>, limits: &Limits) -> Option<Finding> {
     let budget = limits.budget?;
     let share = pricer.share(budget)?;
@@ -163,6 +164,7 @@ fn over_budget(pricer: &mut Pricer<'_>, limits: &Limits) -> Option<Finding> {
         return Some(Finding::too_costly(
             &text,
             is_certain,
+            // A job's share of the budget grows roughly with the square of its epsilon.
             (remaining.unreserved_share / share).sqrt(),
         ));
     }
@@ -176,6 +178,7 @@ fn over_budget(pricer: &mut Pricer<'_>, limits: &Limits) -> Option<Finding> {
     (epsilon > limit * (1.0 + TOLERANCE)).then(|| Finding::too_costly(&text, true, factor))
 }
 
+/// Returns a finding if the job, composed with earlier jobs, exceeds a study's or project's epsilon at an agency.
 fn over_allowance(
     pricer: &mut Pricer<'_>,
     Allowance { name, epsilon: limit, spending }: &Allowance,

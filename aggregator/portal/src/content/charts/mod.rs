@@ -29,12 +29,12 @@ pub fn build_charts(query: &QuerySpec, answer: &Answer) -> Vec<(usize, Chart)> {
     let axis = axis(query, answer, &groupings);
     let groups = label_marks(answer, &groupings, axis.as_ref());
     let title_suffix = grouping_suffix(&groupings);
-    let figures = |column: usize| answer.rows.iter().filter_map(move |row| figure(row, column));
+    let values = |column: usize| answer.rows.iter().filter_map(move |row| figure(row, column));
     // In a noisy answer, a column without intervals is derived from the group labels and gets no chart.
-    let has_interval = |column: usize| figures(column).any(|figure| figure.within.is_some());
+    let has_interval = |column: usize| values(column).any(|figure| figure.within.is_some());
     let is_noisy = (0..answer.columns.len()).any(has_interval);
     let chart = |(column, name): (usize, &String)| {
-        let marks = groups.iter().zip(figures(column)).map(|(group, figure)| mark(group, figure));
+        let marks = groups.iter().zip(values(column)).map(|(group, figure)| mark(group, figure));
         let axis = axis.as_ref().map(|(grouping, _)| grouping.name.to_owned()).unwrap_or_default();
         (
             column,
@@ -48,12 +48,12 @@ pub fn build_charts(query: &QuerySpec, answer: &Answer) -> Vec<(usize, Chart)> {
 
 /// Returns a short title for a query from its column names, such as `n, AVG(late) by port`.
 pub fn title(query: &QuerySpec) -> String {
-    let figures =
+    let values =
         query.answer.columns.iter().filter(|one| !matches!(one.formula, Formula::Group(_)));
-    let figures: Vec<&str> = figures.map(|output| output.name.as_str()).collect();
-    let figures = if figures.is_empty() { "Groups".to_owned() } else { figures.join(", ") };
+    let values: Vec<&str> = values.map(|output| output.name.as_str()).collect();
+    let values = if values.is_empty() { "Groups".to_owned() } else { values.join(", ") };
     let filter_suffix = if query.filter.is_some() { ", filtered" } else { "" };
-    printable(&format!("{figures}{}{filter_suffix}", grouping_suffix(&groupings(query))))
+    printable(&format!("{values}{}{filter_suffix}", grouping_suffix(&groupings(query))))
 }
 
 fn grouping_suffix(groupings: &[Grouping<'_>]) -> String {
@@ -61,6 +61,7 @@ fn grouping_suffix(groupings: &[Grouping<'_>]) -> String {
     if names.is_empty() { String::new() } else { format!(" by {}", names.join(" and ")) }
 }
 
+/// Adds an estimate and its confidence interval to a labelled mark (a bar or a point).
 fn mark(group: &Mark, figure: Figure) -> Mark {
     let (shown, interval) = match figure {
         Figure { value: None, within: None } => ("no value".to_owned(), String::new()),
@@ -76,6 +77,7 @@ fn mark(group: &Mark, figure: Figure) -> Mark {
     }
 }
 
+/// Returns the numeric estimate in a column of a row, or `None` for a group label.
 fn figure(row: &[AnswerValue], column: usize) -> Option<Figure> {
     match row.get(column)? {
         AnswerValue::Figure(figure) => Some(*figure),
@@ -133,7 +135,7 @@ fn axis<'a>(query: &QuerySpec, answer: &Answer, groupings: &'a [Grouping<'a>]) -
 fn axis_positions(query: &QuerySpec, key: &Key) -> Option<BTreeMap<String, AxisPosition>> {
     let labels = (0..key.cells(&query.columns)).map(|cell| (cell, key.label(cell, &query.columns)));
     let labels = labels.filter(|(_, label)| !matches!(label, Label::Missing | Label::Others));
-    let mut is_code = false;
+    let mut is_integer_category = false;
     let position = |(cell, label): (usize, Label)| {
         let at = match (key, &label) {
             (_, Label::Number(number)) => *number,
@@ -141,7 +143,7 @@ fn axis_positions(query: &QuerySpec, key: &Key) -> Option<BTreeMap<String, AxisP
             (Key::Numbers { values, .. }, _) => *values.get(cell)?,
             (_, Label::Text(text)) => match text.parse::<i32>() {
                 Ok(number) => {
-                    is_code = true;
+                    is_integer_category = true;
                     f64::from(number)
                 }
                 Err(_) => Moment::parse(text).filter(|day| day.seconds.is_none())?.days as f64,
@@ -153,7 +155,9 @@ fn axis_positions(query: &QuerySpec, key: &Key) -> Option<BTreeMap<String, AxisP
     let mut all: Vec<(f64, String)> = labels.map(position).collect::<Option<_>>()?;
     all.sort_by(|a, b| a.0.total_cmp(&b.0));
     let steps = all.iter().zip(all.iter().skip(1)).map(|(a, b)| (b.0 - a.0) as i64);
-    if is_code && (all.len() < MIN_AXIS_CATEGORIES || steps.collect::<BTreeSet<_>>().len() > 1) {
+    if is_integer_category
+        && (all.len() < MIN_AXIS_CATEGORIES || steps.collect::<BTreeSet<_>>().len() > 1)
+    {
         return None;
     }
     Some(

@@ -1,4 +1,5 @@
-//! The fields of the training form, and the job file that [`drafting`] writes from them and the agencies' cards.
+//! The fields of the training form, and the job file that [`drafting`] writes from them and the agencies' dataset
+//! cards.
 
 use std::collections::BTreeMap;
 

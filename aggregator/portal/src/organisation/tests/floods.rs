@@ -11,29 +11,29 @@ use super::scene::{SignInFixture, WITH_SECRET};
 
 #[tokio::test]
 async fn replayed_callback_is_redeemed_once_and_logging_is_throttled() {
-    let scene = SignInFixture::start(WITH_SECRET).await;
-    let path = scene.folder.path().join("log");
+    let fixture = SignInFixture::start(WITH_SECRET).await;
+    let path = fixture.folder.path().join("log");
     let file = Arc::new(std::fs::File::create(&path).unwrap());
     // With a single dispatcher, a callsite that another test's thread reaches first would be disabled for all.
-    let _second = Dispatch::new(tracing_subscriber::registry());
+    let _second_dispatcher = Dispatch::new(tracing_subscriber::registry());
     let _log =
         tracing::subscriber::set_default(tracing_subscriber::fmt().with_writer(file).finish());
     let (query, cookie) =
-        scene.visit_provider("", &json!({}), |all| scene.provider.key.sign(all)).await;
+        fixture.visit_provider("", &json!({}), |all| fixture.provider.key.sign(all)).await;
     let state = query.split_once('&').unwrap().1;
     for number in 0..3 * MAX_LOG_LINES {
-        scene.callback(&format!("error=noise&{state}"), &cookie).await.assert_refused("noise");
-        scene
+        fixture.callback(&format!("error=noise&{state}"), &cookie).await.assert_refused("noise");
+        fixture
             .callback(&format!("code={number}&{state}"), &cookie)
             .await
             .assert_refused("Sign in again with cookies");
     }
-    assert_eq!(scene.provider.responses().redeemed, 1);
-    scene
+    assert_eq!(fixture.provider.responses().redeemed, 1);
+    fixture
         .sign_in("", json!({"sub": "guest-7", "groups": ["staff"]}))
         .await
         .assert_refused("none of your groups");
-    scene.sign_in("", json!({})).await.session();
+    fixture.sign_in("", json!({})).await.session();
     let log = std::fs::read_to_string(path).unwrap();
     let lines = log.lines().filter(|line| line.contains("a sign-in failed"));
     assert_eq!(lines.filter(|line| line.contains("noise")).count() as u64, MAX_LOG_LINES, "{log}");
@@ -42,17 +42,17 @@ async fn replayed_callback_is_redeemed_once_and_logging_is_throttled() {
 
 #[tokio::test]
 async fn audit_log_has_each_refusal_of_a_known_user_once_a_day() {
-    let scene = SignInFixture::start(WITH_SECRET).await;
-    let ada = scene.sign_in("", json!({})).await;
+    let fixture = SignInFixture::start(WITH_SECRET).await;
+    let ada = fixture.sign_in("", json!({})).await;
     for _ in 0..3 {
         for (subject, params) in [("1", ""), ("1", "role=auditor"), ("2", "")] {
-            let page = scene.sign_in(params, json!({"sub": subject, "groups": ["staff"]})).await;
+            let page = fixture.sign_in(params, json!({"sub": subject, "groups": ["staff"]})).await;
             page.assert_refused("of your groups grants");
         }
     }
-    assert_eq!(scene.audit_log().await.matches("sign-in-refused").count(), 2);
+    assert_eq!(fixture.audit_log().await.matches("sign-in-refused").count(), 2);
     let (refusal, now) = ((ada.member(), "no"), unix_now());
     for (since, is_new) in [(now - 1, true), (now - 1, false), (now, true)] {
-        assert_eq!(scene.store.is_new_refusal(refusal, since, now).await.unwrap(), is_new);
+        assert_eq!(fixture.store.is_new_refusal(refusal, since, now).await.unwrap(), is_new);
     }
 }

@@ -24,15 +24,15 @@ struct Work {
 
 /// Starts a test setup with the project `cardio`, whose member is the group `hearts`.
 async fn start(settings: &str) -> SignInFixture {
-    let scene = SignInFixture::start(&format!("{WITH_SECRET}\n{settings}")).await;
+    let fixture = SignInFixture::start(&format!("{WITH_SECRET}\n{settings}")).await;
     let offer = Offer { dataset: "toy".to_owned(), records: 300, card: None };
-    scene.store.put_offers("nih", &[offer]).await.unwrap();
+    fixture.store.put_offers("nih", &[offer]).await.unwrap();
     let project = file("cardio", "").replace(ADA, "group:hearts");
-    changed(&scene.store, ProjectChange::Create(project)).await.unwrap();
-    scene
+    changed(&fixture.store, ProjectChange::Create(project)).await.unwrap();
+    fixture
 }
 
-async fn submit(scene: &SignInFixture, member: &str, project: Option<&str>) -> Work {
+async fn submit(fixture: &SignInFixture, member: &str, project: Option<&str>) -> Work {
     let (mut spec, mut study) = (
         JobSpec::from_toml(JOB).unwrap(),
         "title = \"T\"\npurpose = \"P\"\ndataset = \"toy\"\nepsilon = 9\nuntil = \"2999-01-01\"\n"
@@ -42,26 +42,30 @@ async fn submit(scene: &SignInFixture, member: &str, project: Option<&str>) -> W
         spec = spec.in_project(project).unwrap();
         study += &format!("project = \"{project}\"");
     }
-    let job = submission::submit(&scene.store, &spec, None, member, &scene.actor).await.unwrap().id;
-    let study =
-        submission::request_study(&scene.store, &study, member, &scene.actor).await.unwrap().hash.0;
+    let job =
+        submission::submit(&fixture.store, &spec, None, member, &fixture.actor).await.unwrap().id;
+    let study = submission::request_study(&fixture.store, &study, member, &fixture.actor)
+        .await
+        .unwrap()
+        .hash
+        .0;
     Work { job, study }
 }
 
 /// Returns whether the job and the study are open, and asserts that both have the same state.
-async fn is_open(scene: &SignInFixture, work: &Work) -> bool {
-    let is_open = scene.store.job(&work.job).await.unwrap().unwrap().state == JobState::Waiting;
-    let studies = scene.store.studies().await.unwrap();
+async fn is_open(fixture: &SignInFixture, work: &Work) -> bool {
+    let is_open = fixture.store.job(&work.job).await.unwrap().unwrap().state == JobState::Waiting;
+    let studies = fixture.store.studies().await.unwrap();
     let study = studies.iter().find(|study| study.hash == work.study).unwrap();
     assert_eq!(study.ended_at.is_none(), is_open);
     is_open
 }
 
 /// Simulates a restart of the service with changed settings.
-async fn restart(scene: &SignInFixture, change: impl FnOnce(&mut SignInConfig)) {
-    let mut settings = scene.config.sign_in.clone().unwrap();
+async fn restart(fixture: &SignInFixture, change: impl FnOnce(&mut SignInConfig)) {
+    let mut settings = fixture.config.sign_in.clone().unwrap();
     change(&mut settings);
-    membership::start(scene.store.clone(), Some(settings), scene.actor.clone())
+    membership::start(fixture.store.clone(), Some(settings), fixture.actor.clone())
         .await
         .unwrap()
         .abort();
@@ -69,37 +73,39 @@ async fn restart(scene: &SignInFixture, change: impl FnOnce(&mut SignInConfig)) 
 
 #[tokio::test]
 async fn a_lost_group_ends_the_work_in_its_project_and_a_lost_role_ends_all() {
-    let scene = start("").await;
-    let ada = scene.sign_in("", json!({"groups": ["research", "hearts"]})).await;
-    let bob = scene.sign_in("", json!({"sub": "2", "groups": ["research", "hearts"]})).await;
-    let project_work = submit(&scene, ada.member(), Some("cardio")).await;
-    let work_without_project = submit(&scene, ada.member(), None).await;
-    let bobs_work = submit(&scene, bob.member(), Some("cardio")).await;
+    let fixture = start("").await;
+    let ada = fixture.sign_in("", json!({"groups": ["research", "hearts"]})).await;
+    let bob = fixture.sign_in("", json!({"sub": "2", "groups": ["research", "hearts"]})).await;
+    let project_work = submit(&fixture, ada.member(), Some("cardio")).await;
+    let work_without_project = submit(&fixture, ada.member(), None).await;
+    let bobs_work = submit(&fixture, bob.member(), Some("cardio")).await;
     let (project, remove) = (Text::clipped("cardio"), vec![Text::clipped(ada.member())]);
     let by_name =
-        changed(&scene.store, ProjectChange::Members { project, add: Vec::new(), remove }).await;
+        changed(&fixture.store, ProjectChange::Members { project, add: Vec::new(), remove }).await;
     assert!(by_name.unwrap_err().contains("through group:hearts"));
 
     let overage = json!({"groups": null, "_claim_names": {"groups": "a"}});
-    scene.sign_in("", overage).await.assert_refused("more groups than");
-    assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);
+    fixture.sign_in("", overage).await.assert_refused("more groups than");
+    assert_eq!(fixture.get("/jobs", &ada.session()).await.status(), 401);
     assert!(
-        is_open(&scene, &project_work).await,
+        is_open(&fixture, &project_work).await,
         "a token that omits groups because there are too many must not end her work"
     );
 
-    scene.sign_in("", json!({"groups": ["research"]})).await.session();
-    assert!(!is_open(&scene, &project_work).await && is_open(&scene, &work_without_project).await);
-    let reason = scene.store.job(&project_work.job).await.unwrap().unwrap().reason;
-    assert_eq!(reason, "cancelled by its submitter's leaving project cardio");
-    scene.sign_in("", json!({"groups": ["ops"], "amr": ["mfa"]})).await.session();
+    fixture.sign_in("", json!({"groups": ["research"]})).await.session();
     assert!(
-        is_open(&scene, &work_without_project).await,
+        !is_open(&fixture, &project_work).await && is_open(&fixture, &work_without_project).await
+    );
+    let reason = fixture.store.job(&project_work.job).await.unwrap().unwrap().reason;
+    assert_eq!(reason, "cancelled by its submitter's leaving project cardio");
+    fixture.sign_in("", json!({"groups": ["ops"], "amr": ["mfa"]})).await.session();
+    assert!(
+        is_open(&fixture, &work_without_project).await,
         "as an operator she keeps access to her job"
     );
-    scene.sign_in("", json!({"groups": null})).await.assert_refused("names no groups");
-    assert!(!is_open(&scene, &work_without_project).await && is_open(&scene, &bobs_work).await);
-    let audit_log = scene.audit_log().await;
+    fixture.sign_in("", json!({"groups": null})).await.assert_refused("names no groups");
+    assert!(!is_open(&fixture, &work_without_project).await && is_open(&fixture, &bobs_work).await);
+    let audit_log = fixture.audit_log().await;
     assert_eq!(
         [audit_log.matches("job-cancelled").count(), audit_log.matches("access-ended").count()],
         [2, 2]
@@ -108,22 +114,22 @@ async fn a_lost_group_ends_the_work_in_its_project_and_a_lost_role_ends_all() {
 
 #[tokio::test]
 async fn restart_ends_access_lost_through_settings_or_an_interrupted_change() {
-    let scene = start("people = { 2 = \"researcher\" }").await;
-    let ada = scene.sign_in("", json!({"groups": ["research", "hearts"]})).await;
-    let bob = scene.sign_in("", json!({"sub": "2", "groups": null})).await;
-    let project_work = submit(&scene, ada.member(), Some("cardio")).await;
+    let fixture = start("people = { 2 = \"researcher\" }").await;
+    let ada = fixture.sign_in("", json!({"groups": ["research", "hearts"]})).await;
+    let bob = fixture.sign_in("", json!({"sub": "2", "groups": null})).await;
+    let project_work = submit(&fixture, ada.member(), Some("cardio")).await;
     let (adas_work, bobs_work) =
-        (submit(&scene, ada.member(), None).await, submit(&scene, bob.member(), None).await);
+        (submit(&fixture, ada.member(), None).await, submit(&fixture, bob.member(), None).await);
     let sessions = async || {
         [
-            scene.get("/jobs", &ada.session()).await.status(),
-            scene.get("/jobs", &bob.session()).await.status(),
+            fixture.get("/jobs", &ada.session()).await.status(),
+            fixture.get("/jobs", &bob.session()).await.status(),
         ]
     };
     // Store Ada's account as an earlier release did, without group roles.
     let (groups, roles) = (["research".to_owned(), "hearts".to_owned()], ["researcher"]);
     let claims = ProviderClaims {
-        issuer: &scene.provider.issuer,
+        issuer: &fixture.provider.issuer,
         subject: "1",
         display_name: "ada",
         email: "",
@@ -133,83 +139,85 @@ async fn restart_ends_access_lost_through_settings_or_an_interrupted_change() {
         sign_in_role: None,
         names: &[],
     };
-    scene.store.record_sign_in(&claims, 1).await.unwrap().unwrap();
-    restart(&scene, |_| {}).await;
+    fixture.store.record_sign_in(&claims, 1).await.unwrap().unwrap();
+    restart(&fixture, |_| {}).await;
     assert_eq!(sessions().await, [200, 200]);
-    assert!(is_open(&scene, &project_work).await && is_open(&scene, &bobs_work).await);
+    assert!(is_open(&fixture, &project_work).await && is_open(&fixture, &bobs_work).await);
 
-    scene.store.change_members("cardio", &[], &["group:hearts".to_owned()]).await.unwrap();
-    restart(&scene, |settings| settings.people.clear()).await;
+    fixture.store.change_members("cardio", &[], &["group:hearts".to_owned()]).await.unwrap();
+    restart(&fixture, |settings| settings.people.clear()).await;
     assert_eq!(sessions().await, [200, 401]);
-    assert!(!is_open(&scene, &project_work).await && !is_open(&scene, &bobs_work).await);
+    assert!(!is_open(&fixture, &project_work).await && !is_open(&fixture, &bobs_work).await);
 
-    restart(&scene, |settings| {
+    restart(&fixture, |settings| {
         settings.roles = [("renamed".to_owned(), "researcher".to_owned())].into()
     })
     .await;
     assert_eq!(sessions().await, [401, 401]);
-    restart(&scene, |settings| settings.issuer.push('x')).await;
+    restart(&fixture, |settings| settings.issuer.push('x')).await;
     assert!(
-        is_open(&scene, &adas_work).await,
+        is_open(&fixture, &adas_work).await,
         "a renamed group or a misspelt issuer must lose no work"
     );
 }
 
 #[tokio::test]
 async fn unverified_email_ends_credentials_but_keeps_jobs_and_studies() {
-    let scene =
+    let fixture =
         start("people = { \"ada@example.gov\" = \"researcher\", 2 = \"researcher\" }").await;
     let with_email = async |email: &str, is_verified: bool| {
-        scene
+        fixture
             .sign_in("", json!({"groups": null, "email": email, "email_verified": is_verified}))
             .await
     };
     let ada = with_email("ada@example.gov", true).await;
-    let bob = scene.sign_in("", json!({"sub": "2", "groups": null})).await;
+    let bob = fixture.sign_in("", json!({"sub": "2", "groups": null})).await;
     let (adas_work, bobs_work) =
-        (submit(&scene, ada.member(), None).await, submit(&scene, bob.member(), None).await);
+        (submit(&fixture, ada.member(), None).await, submit(&fixture, bob.member(), None).await);
     with_email("ada@example.gov", false).await.assert_refused("have no role");
-    assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);
-    assert!(is_open(&scene, &adas_work).await);
+    assert_eq!(fixture.get("/jobs", &ada.session()).await.status(), 401);
+    assert!(is_open(&fixture, &adas_work).await);
 
-    restart(&scene, |settings| {
+    restart(&fixture, |settings| {
         let role = settings.people.remove("2").unwrap();
         settings.people.insert("bob@example.gov".to_owned(), role);
     })
     .await;
-    assert!(is_open(&scene, &bobs_work).await);
+    assert!(is_open(&fixture, &bobs_work).await);
     with_email("other@example.gov", true).await.assert_refused("have no role");
     assert!(
-        !is_open(&scene, &adas_work).await,
+        !is_open(&fixture, &adas_work).await,
         "a verified email address that the settings do not list must end her work"
     );
 }
 
 #[tokio::test]
 async fn userinfo_failure_ends_unconfirmed_credentials_but_keeps_work() {
-    let scene = start("people = { \"bob@example.gov\" = \"auditor\" }").await;
-    scene.provider.responses().description["userinfo_endpoint"] =
-        format!("{}/userinfo", scene.provider.issuer).into();
-    scene.provider.responses().user_info.0 = axum::http::StatusCode::SERVICE_UNAVAILABLE;
+    let fixture = start("people = { \"bob@example.gov\" = \"auditor\" }").await;
+    fixture.provider.responses().description["userinfo_endpoint"] =
+        format!("{}/userinfo", fixture.provider.issuer).into();
+    fixture.provider.responses().user_info.0 = axum::http::StatusCode::SERVICE_UNAVAILABLE;
     // The token lacks only the email address, on which her role does not depend.
-    let ada = scene.sign_in("", json!({"groups": ["research", "hearts"]})).await;
-    let work = submit(&scene, ada.member(), Some("cardio")).await;
-    scene.sign_in("", json!({"groups": null})).await.assert_refused("cannot be reached");
-    assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);
-    assert!(is_open(&scene, &work).await);
+    let ada = fixture.sign_in("", json!({"groups": ["research", "hearts"]})).await;
+    let work = submit(&fixture, ada.member(), Some("cardio")).await;
+    fixture.sign_in("", json!({"groups": null})).await.assert_refused("cannot be reached");
+    assert_eq!(fixture.get("/jobs", &ada.session()).await.status(), 401);
+    assert!(is_open(&fixture, &work).await);
 }
 
 #[tokio::test]
 async fn neither_a_role_nor_a_study_ends_without_its_audit_entry() {
-    let scene = start("people = { 1 = \"researcher\" }").await;
-    let ada = scene.sign_in("", json!({"groups": null})).await;
-    submit(&scene, ada.member(), None).await;
+    let fixture = start("people = { 1 = \"researcher\" }").await;
+    let ada = fixture.sign_in("", json!({"groups": null})).await;
+    submit(&fixture, ada.member(), None).await;
     // Damage the audit log, so that appending another entry fails.
-    scene.store.append_audit_entry(None, |_| Ok((1000, "damaged".to_owned()))).await.unwrap();
-    let mut settings = scene.config.sign_in.clone().unwrap();
+    fixture.store.append_audit_entry(None, |_| Ok((1000, "damaged".to_owned()))).await.unwrap();
+    let mut settings = fixture.config.sign_in.clone().unwrap();
     settings.people.clear();
-    membership::end_lost_work(&scene.store, Some(&settings), &scene.actor).await;
-    assert_eq!(scene.store.studies().await.unwrap()[0].ended_at, None);
-    membership::start(scene.store.clone(), Some(settings), scene.actor.clone()).await.unwrap_err();
-    assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 200);
+    membership::end_lost_work(&fixture.store, Some(&settings), &fixture.actor).await;
+    assert_eq!(fixture.store.studies().await.unwrap()[0].ended_at, None);
+    membership::start(fixture.store.clone(), Some(settings), fixture.actor.clone())
+        .await
+        .unwrap_err();
+    assert_eq!(fixture.get("/jobs", &ada.session()).await.status(), 200);
 }

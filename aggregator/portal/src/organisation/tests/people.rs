@@ -11,101 +11,104 @@ use super::scene::{SignInFixture, WITH_SECRET};
 
 #[tokio::test]
 async fn sign_in_returns_to_the_requested_page_across_processes() {
-    let scene = SignInFixture::start(&format!("{WITH_SECRET}\ncertificate_hours = 2")).await;
-    scene.get("/", "").await.assert_contains("href=\"/sign-in?next=/\"");
-    scene.get("/studies", "").await.assert_contains("href=\"/sign-in?next=/studies\"");
-    let page = scene.sign_in("next=/studies", json!({"groups": ["staff", "research"]})).await;
+    let fixture = SignInFixture::start(&format!("{WITH_SECRET}\ncertificate_hours = 2")).await;
+    fixture.get("/", "").await.assert_contains("href=\"/sign-in?next=/\"");
+    fixture.get("/studies", "").await.assert_contains("href=\"/sign-in?next=/studies\"");
+    let page = fixture.sign_in("next=/studies", json!({"groups": ["staff", "research"]})).await;
     page.assert_contains("refresh: 0; url=/studies\r\n");
     page.assert_contains("; Max-Age=7200; Path=/; HttpOnly; SameSite=Strict");
     page.assert_contains("tributary-sign-in=; Max-Age=0");
-    let studies = scene.get("/studies", &page.session()).await;
+    let studies = fixture.get("/studies", &page.session()).await;
     assert!(studies.status() == 200 && !studies.0.contains("/sign-in"), "{studies:?}");
-    assert_eq!(scene.store.groups_of(page.member()).await.unwrap(), ["research", "staff"]);
-    let audit_log = scene.audit_log().await;
+    assert_eq!(fixture.store.groups_of(page.member()).await.unwrap(), ["research", "staff"]);
+    let audit_log = fixture.audit_log().await;
     assert!(
         audit_log.contains("signed-in-by-provider") && !audit_log.contains("staff"),
         "{audit_log}"
     );
     let token = format!("token={}", studies.text_after("name=\"token\" value=\"", '"'));
-    assert_eq!(scene.post("/leave", &page.session(), &token).await.status(), 303);
-    assert_eq!(scene.get("/studies", &page.session()).await.status(), 401);
-    scene.sign_in("next=//other.example", json!({})).await.assert_contains("refresh: 0; url=/\r\n");
+    assert_eq!(fixture.post("/leave", &page.session(), &token).await.status(), 303);
+    assert_eq!(fixture.get("/studies", &page.session()).await.status(), 401);
+    fixture
+        .sign_in("next=//other.example", json!({}))
+        .await
+        .assert_contains("refresh: 0; url=/\r\n");
 }
 
 #[tokio::test]
 async fn user_is_identified_by_issuer_and_subject_not_by_name() {
-    let scene = SignInFixture::start(WITH_SECRET).await;
+    let fixture = SignInFixture::start(WITH_SECRET).await;
     let offer = Offer { dataset: "toy".to_owned(), records: 300, card: None };
-    scene.store.put_offers("nih", &[offer]).await.unwrap();
-    let ada = scene.sign_in("", json!({})).await;
+    fixture.store.put_offers("nih", &[offer]).await.unwrap();
+    let ada = fixture.sign_in("", json!({})).await;
     let study =
         "title = \"T\"\npurpose = \"P\"\ndataset = \"toy\"\nepsilon = 9\nuntil = \"2999-01-01\"";
     let study = tributary_control_plane::submission::request_study(
-        &scene.store,
+        &fixture.store,
         study,
         ada.member(),
-        &scene.actor,
+        &fixture.actor,
     )
     .await;
     let close = format!("/studies/{}/close", study.unwrap().hash);
-    let renamed = scene.sign_in("", json!({"preferred_username": "byron"})).await;
+    let renamed = fixture.sign_in("", json!({"preferred_username": "byron"})).await;
     assert_eq!(renamed.member(), ada.member());
-    assert_eq!(scene.get(&close, &renamed.session()).await.status(), 200);
+    assert_eq!(fixture.get(&close, &renamed.session()).await.status(), 200);
     let account_name = ada.member().split_once('/').unwrap().1;
     for (subject, username) in
         [("2", "ada"), ("3", account_name), ("4", ada.member()), ("5", "nih")]
     {
         let other =
-            scene.sign_in("", json!({"sub": subject, "preferred_username": username})).await;
+            fixture.sign_in("", json!({"sub": subject, "preferred_username": username})).await;
         assert!(other.member().starts_with("researcher/") && other.member() != ada.member());
-        assert!(scene.get(&close, &other.session()).await.status() >= 400, "{username}");
+        assert!(fixture.get(&close, &other.session()).await.status() >= 400, "{username}");
     }
     let member: Member = format!("auditor/{account_name}").parse().unwrap();
     let token =
-        admission::issue_token(&scene.store, Fingerprint([1; 32]), &member, 1, &scene.actor);
+        admission::issue_token(&fixture.store, Fingerprint([1; 32]), &member, 1, &fixture.actor);
     assert!(token.await.unwrap_err().to_string().contains("cannot get a token"));
 }
 
 #[tokio::test]
 async fn roles_follow_the_groups_and_a_revocation_holds_in_all() {
-    let scene = SignInFixture::start(WITH_SECRET).await;
+    let fixture = SignInFixture::start(WITH_SECRET).await;
     let claims_with_all_groups =
         |method: &str| json!({"groups": ["audit", "ops", "research"], "amr": [method]});
-    let researcher = scene.sign_in("", claims_with_all_groups("pwd")).await;
+    let researcher = fixture.sign_in("", claims_with_all_groups("pwd")).await;
     researcher.assert_contains("You do not have the operator role");
     assert!(researcher.member().starts_with("researcher/") && !researcher.0.contains("refresh:"));
-    let operator = scene.sign_in("", claims_with_all_groups("mfa")).await;
+    let operator = fixture.sign_in("", claims_with_all_groups("mfa")).await;
     assert!(operator.member().starts_with("operator/"));
     assert!(
-        scene
+        fixture
             .sign_in("role=auditor", claims_with_all_groups("mfa"))
             .await
             .member()
             .starts_with("auditor/")
     );
-    scene
+    fixture
         .sign_in("role=operator", claims_with_all_groups("pwd"))
         .await
         .assert_refused("Operators have to");
 
-    scene.sign_in("", json!({})).await.session();
-    assert_eq!(scene.get("/jobs", &operator.session()).await.status(), 401);
-    assert_eq!(scene.get("/jobs", &researcher.session()).await.status(), 200);
-    scene.sign_in("", json!({"groups": ["staff"]})).await.assert_refused("none of your groups");
-    assert_eq!(scene.get("/jobs", &researcher.session()).await.status(), 401);
-    assert_eq!(scene.audit_log().await.matches("role-ended").count(), 3);
+    fixture.sign_in("", json!({})).await.session();
+    assert_eq!(fixture.get("/jobs", &operator.session()).await.status(), 401);
+    assert_eq!(fixture.get("/jobs", &researcher.session()).await.status(), 200);
+    fixture.sign_in("", json!({"groups": ["staff"]})).await.assert_refused("none of your groups");
+    assert_eq!(fixture.get("/jobs", &researcher.session()).await.status(), 401);
+    assert_eq!(fixture.audit_log().await.matches("role-ended").count(), 3);
 
     let revocation =
         Revoke::Member { member: researcher.member().parse().unwrap(), keep_jobs: false };
-    admission::revoke(&scene.store, &revocation, &scene.actor).await.unwrap();
-    assert_eq!(scene.store.revoked_identities(unix_now()).await.unwrap().members.len(), 3);
-    scene.sign_in("", claims_with_all_groups("mfa")).await.assert_refused("was revoked");
+    admission::revoke(&fixture.store, &revocation, &fixture.actor).await.unwrap();
+    assert_eq!(fixture.store.revoked_identities(unix_now()).await.unwrap().members.len(), 3);
+    fixture.sign_in("", claims_with_all_groups("mfa")).await.assert_refused("was revoked");
 }
 
 #[tokio::test]
 async fn link_session_expires_with_its_certificate_and_cannot_approve_another() {
-    let scene = SignInFixture::start(WITH_SECRET).await;
-    let ada = scene.sign_in("", json!({})).await;
+    let fixture = SignInFixture::start(WITH_SECRET).await;
+    let ada = fixture.sign_in("", json!({})).await;
     let certificate = NewCertificate {
         member: ada.member().to_owned(),
         serial: "77".into(),
@@ -114,20 +117,25 @@ async fn link_session_expires_with_its_certificate_and_cannot_approve_another() 
         renewed_from: None,
         ends_at: unix_now() + 600,
     };
-    scene.store.put_renewed_certificate(&certificate, unix_now()).await.unwrap().unwrap();
+    fixture.store.put_renewed_certificate(&certificate, unix_now()).await.unwrap().unwrap();
     let member: Member = ada.member().parse().unwrap();
-    let link =
-        links::issue_link(&scene.store, Some(""), &member, links::IMMEDIATE_VALIDITY, &scene.actor)
-            .await;
-    let signed_in = scene.post(&link.unwrap().link, "", "").await;
+    let link = links::issue_link(
+        &fixture.store,
+        Some(""),
+        &member,
+        links::IMMEDIATE_VALIDITY,
+        &fixture.actor,
+    )
+    .await;
+    let signed_in = fixture.post(&link.unwrap().link, "", "").await;
     assert!(signed_in.text_after("Max-Age=", ';').parse::<u32>().unwrap() <= 600, "{signed_in:?}");
-    let page = scene.get("/connect", &signed_in.session()).await;
+    let page = fixture.get("/connect", &signed_in.session()).await;
     page.assert_contains("you must have just signed in");
     let form = format!(
         "token={}&code=BCDF-GHJK&decision=allow",
         page.text_after("name=\"token\" value=\"", '"')
     );
-    scene
+    fixture
         .post("/connect", &signed_in.session(), &form)
         .await
         .assert_contains("you must have just signed in");
@@ -135,13 +143,14 @@ async fn link_session_expires_with_its_certificate_and_cannot_approve_another() 
 
 #[tokio::test]
 async fn requester_details_have_latest_claims_and_only_verified_email() {
-    let scene = SignInFixture::start(&format!("{WITH_SECRET}\norganisation_claim = \"org\"")).await;
+    let fixture =
+        SignInFixture::start(&format!("{WITH_SECRET}\norganisation_claim = \"org\"")).await;
     for (is_verified, address) in [(true, "ada@example.gov"), (false, "")] {
         let claims = json!({
             "name": "Full Name", "org": "Census", "email": "ada@example.gov", "email_verified": is_verified,
         });
-        let page = scene.sign_in("", claims).await;
-        let details = scene.store.details_of(page.member()).await.unwrap();
+        let page = fixture.sign_in("", claims).await;
+        let details = fixture.store.details_of(page.member()).await.unwrap();
         let [shown_details] = &details[..] else { panic!("{details:?}") };
         let shown_details = [
             &shown_details.source,
@@ -149,6 +158,9 @@ async fn requester_details_have_latest_claims_and_only_verified_email() {
             &shown_details.organisation,
             &shown_details.email,
         ];
-        assert_eq!(shown_details, [scene.provider.issuer.as_str(), "Full Name", "Census", address]);
+        assert_eq!(
+            shown_details,
+            [fixture.provider.issuer.as_str(), "Full Name", "Census", address]
+        );
     }
 }

@@ -9,32 +9,32 @@ use tributary_control_plane::unix_now;
 use super::scene::{Page, SignInFixture, WITH_SECRET};
 use crate::fixtures::sign_in::Key;
 
+/// Starts a fixture whose provider advertises `endpoint` at `path` in its discovery document.
 async fn start_with(settings: &str, endpoint: &str, path: &str) -> SignInFixture {
-    let scene = SignInFixture::start(&format!("{WITH_SECRET}\n{settings}")).await;
-    scene.provider.responses().description[endpoint] =
-        format!("{}{path}", scene.provider.issuer).into();
-    scene
+    let fixture = SignInFixture::start(&format!("{WITH_SECRET}\n{settings}")).await;
+    fixture.provider.responses().description[endpoint] =
+        format!("{}{path}", fixture.provider.issuer).into();
+    fixture
 }
 
 /// Posts the sign-out form and returns the response.
-async fn sign_out(scene: &SignInFixture, session: &str) -> Page {
-    let page = scene.get("/jobs", session).await;
+async fn sign_out(fixture: &SignInFixture, session: &str) -> Page {
+    let page = fixture.get("/jobs", session).await;
     let token = format!("token={}", page.text_after("name=\"token\" value=\"", '"'));
-    scene.post("/leave", session, &token).await
+    fixture.post("/leave", session, &token).await
 }
 
 #[tokio::test]
 async fn groups_come_from_user_info_if_the_token_has_none() {
-    let scene = start_with("", "userinfo_endpoint", "/userinfo").await;
+    let fixture = start_with("", "userinfo_endpoint", "/userinfo").await;
     let sign_in_with_userinfo = async |status, body: String| {
-        scene.provider.responses().user_info = (status, body);
-        scene.sign_in("", json!({"groups": null})).await
+        fixture.provider.responses().user_info = (status, body);
+        fixture.sign_in("", json!({"groups": null})).await
     };
-    let info =
-        json!({"sub": "1", "groups": ["audit"], "iss": scene.provider.issuer, "aud": "tributary"});
+    let info = json!({"sub": "1", "groups": ["audit"], "iss": fixture.provider.issuer, "aud": "tributary"});
     let auditor = sign_in_with_userinfo(StatusCode::OK, info.to_string()).await;
     assert!(auditor.member().starts_with("auditor/"));
-    sign_in_with_userinfo(StatusCode::OK, scene.provider.key.sign(&info)).await.session();
+    sign_in_with_userinfo(StatusCode::OK, fixture.provider.key.sign(&info)).await.session();
     let other = json!({"sub": "2", "groups": ["research"]}).to_string();
     sign_in_with_userinfo(StatusCode::OK, other).await.assert_refused("another person");
     sign_in_with_userinfo(StatusCode::OK, Key::new("first").sign(&info))
@@ -44,31 +44,31 @@ async fn groups_come_from_user_info_if_the_token_has_none() {
         .await
         .assert_refused("cannot be reached");
     assert_eq!(
-        scene.store.groups_of(auditor.member()).await.unwrap(),
+        fixture.store.groups_of(auditor.member()).await.unwrap(),
         ["audit"],
         "a UserInfo outage must not remove stored groups"
     );
     assert!(
-        scene.sign_in("", json!({})).await.member().starts_with("researcher/"),
+        fixture.sign_in("", json!({})).await.member().starts_with("researcher/"),
         "UserInfo is not needed if the token has groups"
     );
 
-    let scene = start_with("userinfo = false", "userinfo_endpoint", "/userinfo").await;
-    scene.sign_in("", json!({"groups": null})).await.assert_refused("names no groups");
+    let fixture = start_with("userinfo = false", "userinfo_endpoint", "/userinfo").await;
+    fixture.sign_in("", json!({"groups": null})).await.assert_refused("names no groups");
 }
 
 #[tokio::test]
 async fn a_person_gets_a_role_by_subject_or_verified_email_at_the_required_level() {
     let settings = "acr_values = \"level-2 level-3\"\nrequired_claims = { hd = [\"example.gov\"] }\n\
                     people = { 7 = \"auditor\", \"sub:8@idp\" = \"auditor\", \"Ada@example.gov\" = \"researcher\" }";
-    let scene = SignInFixture::start(&format!("{WITH_SECRET}\n{settings}")).await;
-    scene.get("/sign-in", "").await.assert_contains("&acr_values=level-2+level-3");
+    let fixture = SignInFixture::start(&format!("{WITH_SECRET}\n{settings}")).await;
+    fixture.get("/sign-in", "").await.assert_contains("&acr_values=level-2+level-3");
     let sign_in = async |changes: Value| {
         let mut claims = json!({
             "groups": null, "acr": "level-3", "hd": "example.gov", "email": "ada@EXAMPLE.gov", "email_verified": true,
         });
         claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
-        scene.sign_in("", claims).await
+        fixture.sign_in("", claims).await
     };
     assert!(sign_in(json!({})).await.member().starts_with("researcher/"));
     assert!(sign_in(json!({"sub": "7", "email": null})).await.member().starts_with("auditor/"));
@@ -89,17 +89,18 @@ async fn a_person_gets_a_role_by_subject_or_verified_email_at_the_required_level
 
 #[tokio::test]
 async fn the_check_of_the_settings_finds_a_wrong_secret_and_an_unusable_key() {
-    let mut scene = SignInFixture::start(WITH_SECRET).await;
+    let mut fixture = SignInFixture::start(WITH_SECRET).await;
     let check = async || {
-        let sign_in = SignIn::from_config(&scene.config, scene.folder.path()).unwrap().unwrap();
+        let sign_in = SignIn::from_config(&fixture.config, fixture.folder.path()).unwrap().unwrap();
         tokio::task::spawn_blocking(move || sign_in.try_provider()).await.unwrap()
     };
     check().await.unwrap();
-    tributary_files::save(&scene.folder.path().join("secret"), b"of last year", true).unwrap();
+    tributary_files::save(&fixture.folder.path().join("secret"), b"of last year", true).unwrap();
     assert!(check().await.unwrap_err().contains("sign_in.client_secret_file"));
-    let settings = scene.config.sign_in.as_mut().unwrap();
+    let settings = fixture.config.sign_in.as_mut().unwrap();
     settings.client_key_file = settings.client_secret_file.take();
-    let error = SignIn::from_config(&scene.config, scene.folder.path()).err().unwrap().to_string();
+    let error =
+        SignIn::from_config(&fixture.config, fixture.folder.path()).err().unwrap().to_string();
     assert!(
         error.contains("must hold an unencrypted PEM key") && !error.contains("last year"),
         "{error}"
@@ -116,54 +117,54 @@ async fn sign_out_reaches_the_provider_and_next_sign_in_prompts_for_login() {
         ),
         ("sign_out = \"local\"", "location: /\r"),
     ] {
-        let scene = start_with(settings, "end_session_endpoint", "/end").await;
-        assert!(!scene.get("/sign-in", "").await.0.contains("prompt"));
-        let ada = scene.sign_in("", json!({})).await;
-        scene.get("/sign-out", &ada.session()).await.assert_contains("location: /\r");
-        let signed_out = sign_out(&scene, &ada.session()).await;
+        let fixture = start_with(settings, "end_session_endpoint", "/end").await;
+        assert!(!fixture.get("/sign-in", "").await.0.contains("prompt"));
+        let ada = fixture.sign_in("", json!({})).await;
+        fixture.get("/sign-out", &ada.session()).await.assert_contains("location: /\r");
+        let signed_out = sign_out(&fixture, &ada.session()).await;
         signed_out.assert_contains("location: /sign-out\r");
-        assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);
+        assert_eq!(fixture.get("/jobs", &ada.session()).await.status(), 401);
         let sign_out_page =
-            scene.get("/sign-out", &ada.cookie("tributary-id-token").unwrap()).await;
+            fixture.get("/sign-out", &ada.cookie("tributary-id-token").unwrap()).await;
         sign_out_page.assert_contains(expected);
         sign_out_page.assert_contains("tributary-id-token=; Max-Age=0");
 
         let signed_out_cookie = signed_out.cookie("tributary-signed-out").unwrap();
-        scene.get("/sign-in", &signed_out_cookie).await.assert_contains("&prompt=login");
+        fixture.get("/sign-in", &signed_out_cookie).await.assert_contains("&prompt=login");
         let (query, cookie) =
-            scene.visit_provider("", &json!({}), |all| scene.provider.key.sign(all)).await;
-        scene
+            fixture.visit_provider("", &json!({}), |all| fixture.provider.key.sign(all)).await;
+        fixture
             .callback(&query, &format!("{cookie}; {signed_out_cookie}"))
             .await
             .assert_contains("tributary-signed-out=; Max-Age=0");
     }
-    let scene = SignInFixture::start(WITH_SECRET).await;
-    scene.provider.responses().is_unavailable = true;
-    scene.get("/sign-out", "").await.assert_contains("you may still be signed in there");
+    let fixture = SignInFixture::start(WITH_SECRET).await;
+    fixture.provider.responses().is_unavailable = true;
+    fixture.get("/sign-out", "").await.assert_contains("you may still be signed in there");
 }
 
 #[tokio::test]
 async fn a_logout_token_of_the_provider_ends_the_sessions_of_its_subject() {
-    let scene = SignInFixture::start(WITH_SECRET).await;
+    let fixture = SignInFixture::start(WITH_SECRET).await;
     let (ada, bob) =
-        (scene.sign_in("", json!({})).await, scene.sign_in("", json!({"sub": "2"})).await);
+        (fixture.sign_in("", json!({})).await, fixture.sign_in("", json!({"sub": "2"})).await);
     let post = async |key: &Key, claim: &str, value: Value| {
         let mut claims = json!({
-            "iss": scene.provider.issuer, "aud": "tributary", "sub": "1", "iat": unix_now(), "exp": unix_now() + 120,
+            "iss": fixture.provider.issuer, "aud": "tributary", "sub": "1", "iat": unix_now(), "exp": unix_now() + 120,
             "events": {"http://schemas.openid.net/event/backchannel-logout": {}},
         });
         claims[claim] = value;
-        scene
+        fixture
             .post("/sign-in/logout", "", &format!("logout_token={}", key.sign(&claims)))
             .await
             .status()
     };
-    let key = &scene.provider.key;
+    let key = &fixture.provider.key;
     assert_eq!(post(&Key::new("first"), "jti", json!("1")).await, 400);
     // While the provider is unavailable, a request that needs its keys is answered with 503.
-    scene.provider.responses().is_unavailable = true;
+    fixture.provider.responses().is_unavailable = true;
     assert_eq!(post(key, "jti", json!("1")).await, 503);
-    assert_eq!(scene.post("/sign-in/logout", "", "logout_token=text").await.status(), 400);
+    assert_eq!(fixture.post("/sign-in/logout", "", "logout_token=text").await.status(), 400);
     for (claim, value) in [
         ("iss", json!("other")),
         ("aud", json!("payroll")),
@@ -173,9 +174,9 @@ async fn a_logout_token_of_the_provider_ends_the_sessions_of_its_subject() {
     ] {
         assert_eq!(post(key, claim, value).await, 400, "{claim}");
     }
-    scene.provider.responses().is_unavailable = false;
-    assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 200);
+    fixture.provider.responses().is_unavailable = false;
+    assert_eq!(fixture.get("/jobs", &ada.session()).await.status(), 200);
     assert_eq!(post(key, "jti", json!("1")).await, 200);
-    assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);
-    assert_eq!(scene.get("/jobs", &bob.session()).await.status(), 200);
+    assert_eq!(fixture.get("/jobs", &ada.session()).await.status(), 401);
+    assert_eq!(fixture.get("/jobs", &bob.session()).await.status(), 200);
 }

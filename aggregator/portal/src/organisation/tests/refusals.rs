@@ -9,14 +9,14 @@ use tributary_control_plane::unix_now;
 use super::scene::{Page, SignInFixture, WITH_SECRET};
 use crate::fixtures::sign_in::Key;
 
-async fn signed_by(scene: &SignInFixture, sign: impl Fn(&Value) -> String) -> Page {
-    let (query, cookie) = scene.visit_provider("", &json!({}), sign).await;
-    scene.callback(&query, &cookie).await
+async fn signed_by(fixture: &SignInFixture, sign: impl Fn(&Value) -> String) -> Page {
+    let (query, cookie) = fixture.visit_provider("", &json!({}), sign).await;
+    fixture.callback(&query, &cookie).await
 }
 
 #[tokio::test]
 async fn id_token_with_invalid_claims_or_no_role_is_refused() {
-    let (scene, now) = (SignInFixture::start(WITH_SECRET).await, unix_now());
+    let (fixture, now) = (SignInFixture::start(WITH_SECRET).await, unix_now());
     for (changes, expected) in [
         (json!({"aud": "payroll"}), "another application"),
         (json!({"aud": null}), "another application"),
@@ -34,40 +34,44 @@ async fn id_token_with_invalid_claims_or_no_role_is_refused() {
         (json!({"exp": null}), "lacks an issue time"),
         (json!({"sub": ""}), "has no valid subject"),
     ] {
-        scene.sign_in("", changes).await.assert_refused(expected);
+        fixture.sign_in("", changes).await.assert_refused(expected);
     }
-    assert_eq!(scene.audit_log().await, "", "invalid tokens must not be written to the audit log");
+    assert_eq!(
+        fixture.audit_log().await,
+        "",
+        "invalid tokens must not be written to the audit log"
+    );
     for (changes, expected) in [
         (json!({"groups": ["staff", "Research"]}), "none of your groups grants a role"),
         (json!({"groups": null}), "names no groups"),
         (json!({"groups": null, "_claim_names": {"groups": "a"}}), "more groups than"),
         (json!({"groups": ["ops"], "amr": ["pwd"]}), "Operators have to sign in with"),
     ] {
-        scene.sign_in("", changes).await.assert_refused(expected);
+        fixture.sign_in("", changes).await.assert_refused(expected);
     }
-    scene
+    fixture
         .sign_in("role=operator", json!({"amr": ["mfa"]}))
         .await
         .assert_refused("the role operator");
     assert_eq!(
-        scene.audit_log().await,
+        fixture.audit_log().await,
         "",
         "refusals of unknown users must not be written to the audit log"
     );
-    assert!(scene.store.accounts().await.unwrap().is_empty());
+    assert!(fixture.store.accounts().await.unwrap().is_empty());
     let shared = json!({"aud": ["tributary", "payroll"], "azp": "tributary", "iat": now - 300});
-    scene.sign_in("", shared).await.session();
+    fixture.sign_in("", shared).await.session();
 }
 
 #[tokio::test]
 async fn id_token_must_be_signed_by_a_currently_published_key() {
-    let scene = SignInFixture::start(WITH_SECRET).await;
-    let (first, forged, next) = (scene.provider.key.clone(), Key::new("first"), Key::new("next"));
+    let fixture = SignInFixture::start(WITH_SECRET).await;
+    let (first, forged, next) = (fixture.provider.key.clone(), Key::new("first"), Key::new("next"));
     let encoded = |part: &Value| URL_SAFE_NO_PAD.encode(part.to_string());
     let unsigned =
         |claims: &Value| format!("{}.{}.", encoded(&json!({"alg": "none"})), encoded(claims));
-    signed_by(&scene, unsigned).await.assert_refused("not signed by RSA");
-    scene
+    signed_by(&fixture, unsigned).await.assert_refused("not signed by RSA");
+    fixture
         .provider
         .responses()
         .keys
@@ -75,75 +79,77 @@ async fn id_token_must_be_signed_by_a_currently_published_key() {
     let shared = EncodingKey::from_secret(&[7; 32]).unwrap();
     let by_hmac =
         |claims: &Value| jsonwebtoken::encode(&Header::default(), claims, &shared).unwrap();
-    signed_by(&scene, by_hmac).await.assert_refused("not signed by RSA");
-    signed_by(&scene, |_| "junk".to_owned()).await.assert_refused("not signed by RSA");
-    signed_by(&scene, |claims| forged.sign(claims)).await.assert_refused("no key of the provider");
-    signed_by(&scene, |claims| next.sign(claims)).await.assert_refused("no key of the provider");
-    signed_by(&scene, |claims| first.sign(claims)).await.session();
+    signed_by(&fixture, by_hmac).await.assert_refused("not signed by RSA");
+    signed_by(&fixture, |_| "junk".to_owned()).await.assert_refused("not signed by RSA");
+    signed_by(&fixture, |claims| forged.sign(claims))
+        .await
+        .assert_refused("no key of the provider");
+    signed_by(&fixture, |claims| next.sign(claims)).await.assert_refused("no key of the provider");
+    signed_by(&fixture, |claims| first.sign(claims)).await.session();
 
-    scene.provider.responses().keys = vec![next.public()];
-    signed_by(&scene, |claims| next.sign(claims)).await.session();
-    signed_by(&scene, |claims| first.sign(claims)).await.assert_refused("no key of the provider");
-    scene.provider.responses().keys[0]["use"] = "enc".into();
-    signed_by(&scene, |claims| next.sign(claims)).await.assert_refused("no key of the provider");
+    fixture.provider.responses().keys = vec![next.public()];
+    signed_by(&fixture, |claims| next.sign(claims)).await.session();
+    signed_by(&fixture, |claims| first.sign(claims)).await.assert_refused("no key of the provider");
+    fixture.provider.responses().keys[0]["use"] = "enc".into();
+    signed_by(&fixture, |claims| next.sign(claims)).await.assert_refused("no key of the provider");
 }
 
 #[tokio::test]
 async fn callback_is_single_use_and_bound_to_the_initiating_browser() {
-    let scene = SignInFixture::start(WITH_SECRET).await;
+    let fixture = SignInFixture::start(WITH_SECRET).await;
     let begin_sign_in = async || {
-        scene.visit_provider("", &json!({}), |claims| scene.provider.key.sign(claims)).await
+        fixture.visit_provider("", &json!({}), |claims| fixture.provider.key.sign(claims)).await
     };
     let ((query, cookie), (other_query, other)) = (begin_sign_in().await, begin_sign_in().await);
     for wrong in ["", other.as_str(), cookie.replace("::", ":operator:").as_str()] {
-        scene.callback(&query, wrong).await.assert_refused("not started in this browser");
+        fixture.callback(&query, wrong).await.assert_refused("not started in this browser");
     }
-    let stranger = scene.callback("error=call+555&state=00", &cookie).await;
+    let stranger = fixture.callback("error=call+555&state=00", &cookie).await;
     assert!(stranger.status() == 400 && !stranger.0.contains("call 555"), "{stranger:?}");
     let state = query.split_once('&').unwrap().1;
     let declined =
-        scene.callback(&format!("error=no&error_description=%3Cb%3E&{state}"), &cookie).await;
+        fixture.callback(&format!("error=no&error_description=%3Cb%3E&{state}"), &cookie).await;
     declined.assert_refused("no (&lt;b&gt;)");
-    scene
+    fixture
         .callback(&format!("{query}&iss=https://other.example"), &cookie)
         .await
         .assert_refused("another issuer");
     // An intercepted code, used with the attacker's own cookie and state.
     let stolen = format!("{}&{state}", other_query.split_once('&').unwrap().0);
-    scene.callback(&stolen, &cookie).await.assert_refused("not started in this browser");
-    scene.callback(&query, &cookie).await.assert_refused("has already ended");
+    fixture.callback(&stolen, &cookie).await.assert_refused("not started in this browser");
+    fixture.callback(&query, &cookie).await.assert_refused("has already ended");
     let (query, cookie) = begin_sign_in().await;
-    scene.callback(&query, &cookie).await.session();
-    scene.callback(&query, &cookie).await.assert_refused("has already ended");
+    fixture.callback(&query, &cookie).await.session();
+    fixture.callback(&query, &cookie).await.assert_refused("has already ended");
 }
 
 #[tokio::test]
 async fn unreachable_or_misconfigured_provider_is_reported() {
-    let scene = SignInFixture::start(WITH_SECRET).await;
-    let good = scene.provider.responses().description.clone();
+    let fixture = SignInFixture::start(WITH_SECRET).await;
+    let good = fixture.provider.responses().description.clone();
     for (key, value, expected) in [
-        ("issuer", "https://other.example", "it reports the issuer"),
+        ("issuer", "https://other.example", "the provider reports the issuer"),
         ("token_endpoint", "ftp://127.0.0.1/token", "token_endpoint is not an https"),
         ("authorization_endpoint", "javascript:1", "authorization_endpoint is not an https"),
     ] {
-        scene.provider.responses().description[key] = value.into();
-        scene.get("/sign-in", "").await.assert_refused(expected);
-        scene.provider.responses().description = good.clone();
+        fixture.provider.responses().description[key] = value.into();
+        fixture.get("/sign-in", "").await.assert_refused(expected);
+        fixture.provider.responses().description = good.clone();
     }
-    scene.provider.responses().is_unavailable = true;
-    scene.get("/sign-in", "").await.assert_refused("cannot be reached");
-    scene.provider.responses().is_unavailable = false;
+    fixture.provider.responses().is_unavailable = true;
+    fixture.get("/sign-in", "").await.assert_refused("cannot be reached");
+    fixture.provider.responses().is_unavailable = false;
     let (query, cookie) =
-        scene.visit_provider("", &json!({}), |claims| scene.provider.key.sign(claims)).await;
-    scene.provider.responses().is_unavailable = true;
-    scene.callback(&query, &cookie).await.assert_refused("cannot be reached");
-    scene.provider.responses().is_unavailable = false;
+        fixture.visit_provider("", &json!({}), |claims| fixture.provider.key.sign(claims)).await;
+    fixture.provider.responses().is_unavailable = true;
+    fixture.callback(&query, &cookie).await.assert_refused("cannot be reached");
+    fixture.provider.responses().is_unavailable = false;
 
-    let secret = scene.folder.path().join("secret");
+    let secret = fixture.folder.path().join("secret");
     tributary_files::save(&secret, b"of last year", true).unwrap();
-    scene.sign_in("", json!({})).await.assert_refused("invalid_client");
+    fixture.sign_in("", json!({})).await.assert_refused("invalid_client");
     std::fs::remove_file(&secret).unwrap();
-    let page = scene.sign_in("", json!({})).await;
+    let page = fixture.sign_in("", json!({})).await;
     page.assert_refused("log has the reason");
     assert!(!page.0.contains(secret.to_str().unwrap()));
 }
@@ -151,9 +157,9 @@ async fn unreachable_or_misconfigured_provider_is_reported() {
 #[tokio::test]
 async fn client_uses_the_providers_token_endpoint_auth_method() {
     for (settings, method) in [(WITH_SECRET, "client_secret_post"), ("", "none")] {
-        let scene = SignInFixture::start(settings).await;
-        scene.provider.responses().description["token_endpoint_auth_methods_supported"] =
+        let fixture = SignInFixture::start(settings).await;
+        fixture.provider.responses().description["token_endpoint_auth_methods_supported"] =
             json!([method]);
-        scene.sign_in("", json!({})).await.session();
+        fixture.sign_in("", json!({})).await.session();
     }
 }

@@ -111,7 +111,7 @@ fn costs(spec: &JobSpec, metrics: &anyhow::Result<JobMetrics>) -> Section {
     };
     let Some(reserved) = metrics.reserved else {
         return section.paragraph(format!(
-            "No privacy budget is spent, since no noise is added: it {guarantee}."
+            "No privacy budget is spent, since no noise is added: the job {guarantee}."
         ));
     };
     let (max_epsilon, delta) = (reserved.epsilon, reserved.delta);
@@ -119,7 +119,7 @@ fn costs(spec: &JobSpec, metrics: &anyhow::Result<JobMetrics>) -> Section {
     let drawing = (metrics.spent.len() > 1)
         .then(|| rounds::spent_chart(&metrics.spent, max_epsilon).html("spent"));
     section
-        .paragraph(format!("It {guarantee}."))
+        .paragraph(format!("The job {guarantee}."))
         .facts([
             (
                 "epsilon",

@@ -73,9 +73,9 @@ pub async fn page(
     let columns = [
         Column::Text("job"),
         Column::Name("dataset"),
-        Column::Text("stands"),
+        Column::Text("status"),
         Column::Name("submitted by"),
-        Column::Name("on"),
+        Column::Name("submitted at"),
     ];
     let may_query = visitor.may_open("/ask");
     let main = html! {
@@ -95,6 +95,7 @@ fn row(job: &JobStatus) -> Vec<Markup> {
     let name = if job.purpose.is_empty() { &job.name } else { &job.purpose };
     // A completed job needs no reason.
     let why = if job.state == JobState::Done { "" } else { job.reason.as_str() };
+    // The first 16 characters of an RFC 3339 timestamp are `YYYY-MM-DDTHH:MM`.
     let minute = job.submitted_at.get(..16).unwrap_or_default().replace('T', " ");
     vec![
         html! { div { a href={ "/jobs/" (job.id) } { (name) } div.note { (nowrap(&job.id)) } } },

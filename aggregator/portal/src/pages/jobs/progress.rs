@@ -47,7 +47,9 @@ pub fn compact_status(job: &JobStatus) -> Markup {
 /// Renders a job's stages, rounds and estimated remaining time.
 pub fn section(job: &JobStatus, metrics: Option<&JobMetrics>, is_query: bool) -> Markup {
     // A job that stopped early counts as complete.
-    let (done, all) = (job.round, if job.state == JobState::Done { job.round } else { job.rounds });
+    let (done, total_rounds) =
+        (job.round, if job.state == JobState::Done { job.round } else { job.rounds });
+    // An index into `names` below; 4 means that all stages are done.
     let current_stage = match job.state {
         JobState::Done => 4,
         _ if job.hash.is_none() => 0,
@@ -67,17 +69,18 @@ pub fn section(job: &JobStatus, metrics: Option<&JobMetrics>, is_query: bool) ->
         _ => Step::Current,
     };
     let stages: Vec<(&str, Step)> = names.into_iter().zip((0..).map(step)).collect();
-    let mut label = format!("{done} of {all} rounds are certified");
+    let mut label = format!("{done} of {total_rounds} rounds are certified");
     // No estimate is possible while the job is stalled or lacks an agency.
     let is_progressing = job.state == JobState::Training
         && !job.stalled
         && job.missing.is_empty()
         && job.deferrals.is_empty();
-    let pace = metrics
+    let round_millis = metrics
         .and_then(|metrics| metrics.mean_round_millis)
-        .filter(|pace| is_progressing && *pace > 0);
-    if let Some(pace) = pace {
-        let remaining_seconds = pace.saturating_mul(u64::from(all.saturating_sub(done))) / 1000;
+        .filter(|round_millis| is_progressing && *round_millis > 0);
+    if let Some(round_millis) = round_millis {
+        let remaining_seconds =
+            round_millis.saturating_mul(u64::from(total_rounds.saturating_sub(done))) / 1000;
         label += &format!(
             "; the rest takes {} at the current pace",
             approximate_duration(remaining_seconds)
@@ -87,7 +90,7 @@ pub fn section(job: &JobStatus, metrics: Option<&JobMetrics>, is_query: bool) ->
         section {
             h2 { "Progress" }
             (steps("Steps of the job", &stages))
-            @if all > 1 { (progress(&label, f64::from(done), f64::from(all))) }
+            @if total_rounds > 1 { (progress(&label, f64::from(done), f64::from(total_rounds))) }
         }
     }
 }
@@ -121,7 +124,8 @@ pub fn agencies(names: &[String], job: &JobStatus, metrics: Option<&JobMetrics>)
     };
     let mut columns = vec![Column::Name("agency")];
     columns.extend((rounds > 0).then_some(Column::Text("rounds contributed")));
-    columns.extend(all.iter().any(|(_, status)| status.is_some()).then_some(Column::Text("now")));
+    columns
+        .extend(all.iter().any(|(_, status)| status.is_some()).then_some(Column::Text("status")));
     let agency_table =
         table("Agencies of the job", &columns, &all.iter().map(row).collect::<Vec<_>>());
     html! {

@@ -21,7 +21,7 @@ pub fn section(job: &JobStatus, actions: &Markup) -> Markup {
     };
     html! {
         section.attention[!reasons.is_empty()] {
-            h2 { "What it waits for" }
+            h2 { "What the job is waiting for" }
             @if reasons.is_empty() { p { "Nothing: the agencies are working on it." } }
             @for reason in reasons { p { (reason) } }
             (actions)
@@ -38,26 +38,26 @@ fn in_queue(job: &JobStatus) -> String {
         _ if job.held => held(),
         Some(WaitReason::Held) => held(),
         Some(WaitReason::AgenciesMissing { agencies }) => format!(
-            "It waits for {} to connect with the dataset {}, and then starts automatically. An operator can contact them.",
+            "The job waits for {} to connect with the dataset {}, and then starts automatically. An operator can contact them.",
             names(agencies),
             job.dataset
         ),
         Some(WaitReason::AgenciesOutdated { agencies }) => format!(
-            "It waits for a software update at {}, because the job uses features that are newer than the node there.",
+            "The job waits for a software update at {}, because the job uses features that are newer than the node there.",
             names(agencies)
         ),
         Some(WaitReason::ProjectNotJoined { agencies }) => {
-            format!("It waits for a data steward at {} to join the job's project.", names(agencies))
+            format!("The job waits for a data steward at {} to join the job's project.", names(agencies))
         }
         Some(WaitReason::NoCapacity) => {
-            "It waits for other jobs to end, because the aggregator has no free slot. It then starts automatically."
+            "The job waits for other jobs to end, because the aggregator has no free slot. It then starts automatically."
                 .to_owned()
         }
         Some(WaitReason::Damaged) => damaged(),
         None if job.reason.is_empty() => {
-            "It waits for the aggregator to take it from the queue, which usually takes a few seconds.".to_owned()
+            "The job waits for the aggregator to take it from the queue, which usually takes a few seconds.".to_owned()
         }
-        None => format!("It is in the queue: {}.", job.reason),
+        None => format!("The job is in the queue: {}.", job.reason),
     }
 }
 
@@ -75,32 +75,32 @@ fn while_running(job: &JobStatus) -> Vec<String> {
             let (absent, unanswered): (Vec<_>, Vec<_>) =
                 unexplained(agencies).into_iter().partition(|name| job.missing.contains(name));
             if !absent.is_empty() {
-                reasons.push(format!("It waits for {} to connect. An operator can contact them.", names(&absent)));
+                reasons.push(format!("The job waits for {} to connect. An operator can contact them.", names(&absent)));
             }
             if !unanswered.is_empty() {
                 reasons.push(format!(
-                    "It waits for {} to accept it. Nodes first check the job and read their table.",
+                    "The job waits for {} to accept it. Nodes first check the job and read their table.",
                     names(&unanswered)
                 ));
             }
         }
         Some(PauseReason::AgenciesBusy { agencies }) => reasons.push(busy(&unexplained(agencies))),
         Some(PauseReason::TooFewAgencies { agencies }) => reasons.push(format!(
-            "It waits for {} to take part again, because a secure round needs more agencies.",
+            "The job waits for {} to take part again, because a secure round needs more agencies.",
             names(agencies)
         )),
         Some(PauseReason::Turn) => reasons
-            .push("It takes turns with another job at the same agencies, and continues automatically.".to_owned()),
+            .push("The job takes turns with another job at the same agencies, and continues automatically.".to_owned()),
         Some(PauseReason::NextAttempt) => {
-            reasons.push("It waits a moment before the next attempt at this round.".to_owned());
+            reasons.push("The job waits a moment before the next attempt at this round.".to_owned());
         }
         Some(PauseReason::Handover) => reasons
-            .push("It waits for a process of the aggregator to take it over, and continues automatically.".to_owned()),
+            .push("The job waits for a process of the aggregator to take it over, and continues automatically.".to_owned()),
         Some(PauseReason::Halted) => {
-            reasons.push("It waits for an operator: the aggregator has halted it.".to_owned());
+            reasons.push("The job waits for an operator: the aggregator has halted it.".to_owned());
         }
         Some(PauseReason::StoreUnavailable) => reasons.push(
-            "It waits for the aggregator's storage, which an operator can repair. It then continues automatically."
+            "The job waits for the aggregator's storage, which an operator can repair. It then continues automatically."
                 .to_owned(),
         ),
         Some(PauseReason::Damaged) => reasons.push(damaged()),
@@ -125,41 +125,42 @@ fn deferrals(job: &JobStatus) -> Vec<String> {
     let mut sentences = Vec::new();
     if !awaiting_approval.is_empty() {
         sentences.push(format!(
-            "It waits for a data steward at {} to approve it. Stewards see it as request {}; the dataset's page names \
-             each agency's contact.",
+            "The job waits for a data steward at {} to approve it. Stewards see it as request {}; the dataset's page \
+             names each agency's contact.",
             names(&awaiting_approval),
             job.short_hash()
         ));
     }
     if !outside_hours.is_empty() {
         sentences.push(format!(
-            "It waits for the hours in which the policy of {} allows jobs.",
+            "The job waits for the operating hours that are set in the policy of {}.",
             names(&outside_hours)
         ));
     }
     if !occupied.is_empty() {
         sentences.push(busy(&occupied));
     }
-    let other =
-        |(text, agencies): (&str, Vec<&str>)| format!("It waits for {}: {text}.", names(&agencies));
+    let other = |(text, agencies): (&str, Vec<&str>)| {
+        format!("The job waits for {}: {text}.", names(&agencies))
+    };
     sentences.extend(others.into_iter().take(MAX_NAMES).map(other));
     sentences
 }
 
 fn busy<T: AsRef<str>>(agencies: &[T]) -> String {
     format!(
-        "It waits for other jobs at {} to free a slot, and then starts automatically.",
+        "The job waits for other jobs at {} to free a slot, and then starts automatically.",
         names(agencies)
     )
 }
 
 fn held() -> String {
-    "It is held back until its submitter or an operator resumes it with the command \"job resume\"."
+    "The job is on hold until its submitter or an operator resumes it with the command \"job resume\"."
         .to_owned()
 }
 
 fn damaged() -> String {
-    "It waits for an operator, because stored data that it needs is damaged.".to_owned()
+    "The job waits for an operator, because stored data that it needs is damaged.".to_owned()
 }
 
 #[cfg(test)]
@@ -181,7 +182,7 @@ mod tests {
         let reason = |code: &str| json!({"wait_reason": {"code": code, "agencies": ["nih", "va"]}});
         for (fields, expected) in [
             (json!({}), "take it from the queue"),
-            (json!({"held": true}), "held back"),
+            (json!({"held": true}), "on hold"),
             (json!({"reason": "<new cause>"}), "queue: &lt;new cause&gt;"),
             (reason("agencies-missing"), "nih, va to connect with the dataset flights"),
             (reason("agencies-outdated"), "software update at nih, va"),

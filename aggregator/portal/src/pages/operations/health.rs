@@ -49,7 +49,7 @@ pub fn problems(state: &Operations, now: i64) -> Markup {
         Tone::Bad,
         "not connected",
         absent(|agency| agency.report.certificate.is_some()),
-        "Jobs continue without them if they can. `agency-node doctor` at the agency gives the cause.",
+        "Jobs continue without these agencies if enough others remain. `agency-node doctor` at the agency gives the cause.",
     );
     let due = state
         .certificates
@@ -71,7 +71,7 @@ pub fn problems(state: &Operations, now: i64) -> Markup {
         section.attention[!found.is_empty()] {
             h2 { "Health" }
             @if found.is_empty() {
-                p { (badge(Tone::Good, "healthy")) " No fault is reported, no agency is absent, and no certificate is due." }
+                p { (badge(Tone::Good, "healthy")) " No fault is reported, all agencies are connected, and no certificate is due for renewal." }
             } @else {
                 ul.items { @for (tone, kind, text) in found { li { (badge(tone, kind)) " " (text) } } }
             }
@@ -127,6 +127,7 @@ pub fn certificates(state: &Operations, now: i64) -> Markup {
 /// How a certificate is renewed, as Markdown.
 fn renewal(holder: &Holder) -> &'static str {
     match holder {
+        // A person is named `role/name`; an agency's name has no slash.
         Holder::Member(name) if name.contains('/') => "The person's next command renews it.",
         Holder::Member(_) => "A running node renews it; `agency-node renew` does so at once.",
         Holder::Portal => "Replace the files that `portal.certificate` and `portal.key` name.",

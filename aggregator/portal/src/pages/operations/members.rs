@@ -48,7 +48,7 @@ pub fn agencies(all: &[AgencyState], search: &str) -> Markup {
         Column::Text("state"),
         Column::Text("version"),
         Column::Text("datasets"),
-        Column::Name("certificate until"),
+        Column::Name("certificate expires"),
     ];
     let commands =
         "`aggregator invite` invites an agency, and `aggregator node revoke` removes one.";
@@ -70,7 +70,7 @@ pub fn people(all: &[PersonState], search: &str) -> Markup {
         };
         let account = person.account.as_ref();
         let sign_in = account
-            .map(|one| format!("organisation, last on {}", format_utc_date(one.signed_in_at)));
+            .map(|one| format!("single sign-on, last on {}", format_utc_date(one.signed_in_at)));
         vec![
             html! { div { (nowrap(&person.member)) div.note { (person.description) } } },
             badge(tone, state),

@@ -210,7 +210,8 @@ fn form(
         value: &input.within,
     };
     let noise_hint = format!(
-        "{DEFAULT_NOISE} if both are empty. Twice the noise costs a quarter as much and doubles the error."
+        "The default is {DEFAULT_NOISE} if this field and the accuracy are both empty. Twice the noise costs a \
+         quarter as much and doubles the error."
     );
     let noise = Field {
         name: "noise",

@@ -27,12 +27,13 @@ pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageCont
     let (_, token) = visitor.require_member()?;
     let study = studies::status(&visitor.view(), &hash).await?;
     if !may_close(&visitor, &study) {
-        let text = format!("It belongs to {}. Status: {}.", study.submitter, study.summary());
+        let text =
+            format!("The study belongs to {}. Status: {}.", study.submitter, study.summary());
         return Err(ErrorPage::new(StatusCode::CONFLICT, "This study cannot be closed", &text));
     }
     let address = format!("/studies/{}", study.hash);
     let main = html! {
-        p { "No new job or query can use it. Waiting and running jobs continue." }
+        p { "No new job or query can use a closed study. Waiting and running jobs continue." }
         (forms::post(&format!("{address}/close"), token, &Markup::default(), "Close the study"))
         p { a href=(address) { "Leave it open" } }
     };

@@ -44,6 +44,6 @@ fn list(caption: &str, studies: &[StudyStatus]) -> Table {
             Text::from(&status.submitter),
         ]
     };
-    let headings = ["study", "dataset", "stands", "requested by"];
+    let headings = ["study", "dataset", "status", "requested by"];
     Table::new_text(caption, headings).rows(studies.iter().map(row))
 }

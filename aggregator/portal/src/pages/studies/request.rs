@@ -121,7 +121,7 @@ fn confirmation_page(
     SubmittedStudy { hash, submission_notes: notes }: &SubmittedStudy,
 ) -> PageContent {
     let main = html! {
-        p { "A data steward at each agency decides about it, once for all jobs that name it." }
+        p { "A data steward at each agency decides about the study, once for all jobs that name it." }
         ul {
             @for note in notes { li { (note.strip_prefix("note: ").unwrap_or(note)) } }
         }
@@ -179,7 +179,8 @@ fn fields(draft: &StudyForm, mistakes: &[Mistake]) -> Markup {
         (line(
             "columns",
             "Columns",
-            "The columns that its jobs read, separated by commas. Leave empty for those on each agency's card.",
+            "The columns that the study's jobs read, separated by commas. Leave empty for all columns on each \
+             agency's dataset card.",
             &draft.columns
         ))
         (line(
@@ -192,7 +193,7 @@ fn fields(draft: &StudyForm, mistakes: &[Mistake]) -> Markup {
         (line(
             "disease",
             "Disease identifier",
-            "In MONDO, as in MONDO:0005148. Only for research on a single disease.",
+            "The identifier in the MONDO disease ontology, such as MONDO:0005148. Only for research on a single disease.",
             &draft.disease
         ))
         (commercial(&draft.commercial))

@@ -37,7 +37,7 @@ pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageCont
         @for section in study.sections() { (section) }
         section {
             h2 { "Jobs" }
-            @if jobs.is_empty() { p { "No job has named it yet." } } @else { (list(&jobs)) }
+            @if jobs.is_empty() { p { "No job has used this study yet." } } @else { (list(&jobs)) }
         }
         @if may_submit {
             form action="/ask" {
@@ -72,6 +72,6 @@ fn list(jobs: &[(JobStatus, bool)]) -> Table {
         let address = format!("/{section}/{}", status.id);
         [Text::link(&status.id, address), Text::from(status.describe_state())]
     };
-    let table = Table::new_text("Jobs of the study, the newest first", ["job", "stands"]);
+    let table = Table::new_text("Jobs of the study, the newest first", ["job", "status"]);
     table.rows(jobs.iter().map(row))
 }

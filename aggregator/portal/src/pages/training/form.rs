@@ -152,7 +152,7 @@ fn preselect(choices: &mut Choices, columns: &[(&str, &ColumnCard)], studies: &[
     choices.0.extend(fields.map(|(name, value)| (name.to_owned(), value.to_owned())));
 }
 
-/// The first step: the datasets that have a card, each with the number of agencies that offer it.
+/// The first step: the datasets that have a dataset card, each with the number of agencies that offer it.
 fn dataset_step(entries: &[Entry], choices: &Choices) -> Markup {
     let mut datasets = BTreeMap::<&str, usize>::new();
     for entry in entries.iter().filter(|entry| entry.card.is_some()) {
@@ -164,7 +164,8 @@ fn dataset_step(entries: &[Entry], choices: &Choices) -> Markup {
     let labels: Vec<String> = datasets.iter().map(label).collect();
     let options: Vec<_> = datasets.keys().copied().zip(labels.iter().map(String::as_str)).collect();
     let value = choices.value("dataset");
-    let problem = format!("no card describes columns of a dataset {value:?} that a model can read");
+    let problem =
+        format!("no dataset card lists numeric or categorical columns for the dataset {value:?}");
     let problem = (!value.is_empty()).then_some(problem.as_str());
     let hint = "A job needs at least three agencies that describe the dataset in a card.";
     let field = Field { name: "dataset", label: "Dataset", hint, value };
@@ -233,15 +234,15 @@ impl Form<'_> {
         let problem = problem_of(self.field_error, "columns");
         let about = hint(
             problem,
-            "The target is left out even if ticked. Untick what is unknown when a prediction is needed.",
+            "The target is left out even if ticked. Untick columns whose values are unknown at prediction time.",
         );
         let curve = [(
             "yes",
             "Measure the model during training",
             self.choices.values("curve").next().is_some(),
         )];
-        let epsilon = "How much of each agency's privacy budget the job takes: more gives a better model. Leave it \
-                       empty for the most that the published limits and the study allow, up to 2.";
+        let epsilon = "The privacy budget that the job spends at each agency: more gives a better model. Leave it empty for the \
+         maximum that the published limits and the study allow, up to 2.";
         html! {
             (self.field("target", "Target", "The column that the model predicts.", |field| field.select(&targets)))
             (mark_invalid(problem, &checkboxes("columns", "Feature columns", &about, &features)))
@@ -268,7 +269,7 @@ impl Form<'_> {
             ("cox", "Cox model, for times to an event"),
         ];
         let kinds = [
-            ("", "As the cards suggest"),
+            ("", "Inferred from the dataset cards"),
             ("classes", "Classes"),
             ("number", "A number"),
             ("count", "A count"),
@@ -278,7 +279,8 @@ impl Form<'_> {
         let duration = "How long each record was followed, if the model is to predict when the target happens (--duration).";
         let exposure =
             "For a count: the column with the time or amount in which it was counted (--exposure).";
-        let person = "Needed where budgets protect persons with several records. The card's contact knows it (--person).";
+        let person = "Needed where budgets protect persons with several records. Ask the contact on the dataset card for the \
+         column's name (--person).";
         html! {
             details open[is_open] {
                 summary { "Further settings" }

@@ -122,9 +122,6 @@ fn summary(Review { preview, study, .. }: &Review) -> Markup {
             "study",
             study.unwrap_or_else(|| "none: data stewards may have to approve this job".to_owned()),
         ),
-        (
-            "project",
-            project.unwrap_or_else(|| "none: everybody with a role sees the job".to_owned()),
-        ),
+        ("project", project.unwrap_or_else(|| "none: all signed-in users see the job".to_owned())),
     ])
 }

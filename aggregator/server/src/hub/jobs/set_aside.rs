@@ -127,6 +127,7 @@ impl Hub {
                     stored_progress.unwrap_or_default();
                 let progress = Progress {
                     phase: JobPhase::Waiting,
+                    // Older clients recognise a stalled job by this prefix, so its wording is frozen.
                     step: format!("stands still: {text}"),
                     pause: Some(reason),
                     round,
@@ -215,13 +216,13 @@ fn describe_failure(id: &str, error: &anyhow::Error) -> (PauseReason, String) {
         Some(StoreError::BadObject { object, fault }) => {
             let name = object.rsplit('/').next().unwrap_or_default();
             format!(
-                "the object {name} of a model that it needs {fault}. The job resumes when an operator has restored \
-                 the object; `aggregator job cancel {id}` ends it"
+                "the object {name} of a model that the job needs {fault}. The job resumes when an operator has \
+                 restored the object; `aggregator job cancel {id}` ends it"
             )
         }
         Some(_) => format!(
-            "its stored state cannot be read, and the aggregator's log says why. The job resumes when an operator \
-             has repaired that; `aggregator job cancel {id}` ends it"
+            "the job's stored state cannot be read, and the aggregator's log says why. The job resumes when an \
+             operator has repaired that; `aggregator job cancel {id}` ends it"
         ),
         None => format!("{error:#}"),
     };

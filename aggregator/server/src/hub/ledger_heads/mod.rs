@@ -149,7 +149,7 @@ pub(super) fn describe_ledger_lag(hello: &Hello, known_head: Option<LedgerMark>)
             "has a different last entry".to_owned()
         }
         Some(node_ledger) => {
-            format!("has {} entries of {}", node_ledger.entries, known_head.entries)
+            format!("has only {} of {} known entries", node_ledger.entries, known_head.entries)
         }
         None => "is kept by an earlier version".to_owned(),
     };
@@ -165,7 +165,7 @@ pub(super) fn old_software_refusal(
     let LedgerMark { entries, .. } = known_head.filter(|_| hello.ledger.is_none())?;
     Some(format!(
         "this agency's budget ledger has {entries} entries, and the software of this node ({}, manifest version {}) \
-         cannot tell whether its own is an older copy. Update agency-node to {} with manifest version \
+         cannot tell whether its local ledger is an older copy. Update agency-node to {} with manifest version \
          {MIN_LEDGER_HEAD_VERSION}, or later",
         hello.software_version,
         hello.manifest_version,

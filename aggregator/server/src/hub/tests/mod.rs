@@ -402,7 +402,7 @@ async fn query_awaiting_approval_does_not_block_training() {
 async fn query_awaiting_approval_yields_to_the_next_and_resumes() {
     let (mut fixture, first, next) = HubFixture::with_query_awaiting_approval().await;
     let reported = fixture.hub.store.job("short").await.unwrap().unwrap().progress;
-    assert!(reported.contains("not yet: e (not-approved)"), "{reported}");
+    assert!(reported.contains("deferred by e (not-approved)"), "{reported}");
     fixture.all_accept(next).await;
     assert_eq!(fixture.take_frames(), [ReceivedFrame::KeyAgreement(next)]);
     // The first query is approved while the second one runs.
@@ -430,7 +430,7 @@ async fn unaccepted_query_times_out_with_a_reason() {
     fixture.tick().await;
     assert_eq!(fixture.take_frames(), [ReceivedFrame::End(first)]);
     let (state, reason) = fixture.state("short").await;
-    let expected = "not every agency accepted in time; missing: e; not yet: e (not-approved)";
+    let expected = "not every agency accepted in time; missing: e; deferred by e (not-approved)";
     assert_eq!((state, reason.as_str()), (JobState::Failed, expected));
     let job = fixture.hub.store.job("short").await.unwrap().unwrap();
     assert_eq!(job.reason_code.as_deref(), Some(r#"{"code":"not-accepted","agencies":["e"]}"#));

@@ -86,7 +86,8 @@ impl Interval {
         self.survivors() + self.events.sum
     }
 
-    /// The standard deviation of the noise in [`Self::at_risk`].
+    /// The standard deviation of the noise in [`Self::at_risk`], which sums the later cells and two cells of this
+    /// interval.
     pub(super) fn at_risk_noise(&self, noise: f64) -> f64 {
         noise * ((self.later_cells + 2) as f64).sqrt()
     }
@@ -95,6 +96,7 @@ impl Interval {
         self.later.sum + self.observed.sum
     }
 
+    /// Whether the numbers at risk and surviving are large enough, relative to their noise, for the curve to continue.
     fn is_usable(&self, noise: f64) -> bool {
         let deviation = self.at_risk_noise(noise);
         self.at_risk() > MIN_AT_RISK_DEVIATIONS * deviation

@@ -38,6 +38,7 @@ pub(super) fn log_rank(groups: &[&[Interval]], noise: f64, is_weighted: bool) ->
                 * (group_count as f64).sqrt();
         let risk_set_shares: Vec<f64> =
             intervals.iter().map(|interval| interval.at_risk() / at_risk).collect();
+        // The hypergeometric variance's correction for tied event times.
         let tie_correction = if at_risk > 1.0 {
             ((at_risk - events) / (at_risk - 1.0)).clamp(0.0, 1.0)
         } else {

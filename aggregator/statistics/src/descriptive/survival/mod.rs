@@ -117,7 +117,7 @@ fn event_value(formula: &Formula, schema: &Schema) -> Result<f64> {
                 Some(values) => values.iter().all(|value| [0.0, 1.0].contains(value)),
                 None => (*min, *max) == (0.0, 1.0) && *is_whole != Some(false),
             };
-            ensure!(is_binary, "{event} holds other numbers than 0 and 1; {remedy}");
+            ensure!(is_binary, "{event} holds numbers other than 0 and 1; {remedy}");
             Ok(1.0)
         }
         (ColumnKind::Date { .. }, _) => bail!(

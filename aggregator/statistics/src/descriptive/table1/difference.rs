@@ -32,6 +32,7 @@ pub(super) fn compare_means(group: &Moments, reference: &Moments) -> Difference 
         return Err(if pooled_noise > 0.0 { TOO_MUCH_NOISE } else { NO_VARIATION });
     }
     let estimate = (group.mean - reference.mean) / pooled_variance.sqrt();
+    // The estimate's derivative with respect to either group's variance, for the delta method.
     let variance_derivative = -estimate / (4.0 * pooled_variance);
     let (mut sampling_variance, mut noise_variance) = (0.0, 0.0);
     for (moments, sign) in [(group, 1.0), (reference, -1.0)] {
@@ -58,6 +59,7 @@ pub(super) fn compare_categories(group: &[Cell], reference: &[Cell], noise: f64)
         a.sum + b.sum > MIN_COUNT_DEVIATIONS * (2.0 * variance).sqrt()
     };
     let levels = group.iter().zip(reference).map(|(a, b)| (*a, *b, noise * noise));
+    // A binary column has three cells: its two levels, and the unlisted values.
     let is_binary =
         group.len() == 3 && levels.clone().map(|level| is_common(&level)).eq([true, true, false]);
     let (mut levels, rare): (Vec<_>, Vec<_>) = levels.partition(is_common);
@@ -77,6 +79,7 @@ pub(super) fn compare_categories(group: &[Cell], reference: &[Cell], noise: f64)
     }
 }
 
+/// Returns the standardised difference of the second level's proportions, with a delta-method interval.
 fn compare_two_levels(group: &Shares, reference: &Shares) -> Difference {
     let signed_shares = [(group.share(1), 1.0), (reference.share(1), -1.0)];
     let pooled_variance =

@@ -41,6 +41,9 @@ pub(super) struct Moments {
 
 impl Moments {
     /// Estimates the moments from the group's count and the column's cells; `None` if there are too few records.
+    ///
+    /// The cells `first` to `fourth` are sums of polynomials of that degree in the scaled value, and `missing` is the
+    /// number of missing values times `sqrt(2)`. `noise` is the standard deviation of the noise in one cell.
     pub(super) fn new(
         records: Cell,
         [first, second, missing, third, fourth]: [Cell; CELLS_PER_NUMBER],
@@ -51,6 +54,7 @@ impl Moments {
             records.sum - missing.sum / SQRT_2,
             (records.squared_weight_sum - missing.squared_weight_sum / SQRT_2).max(0.0),
         );
+        // The count is `records - missing / sqrt(2)`, so its noise variance is 1 + 1/2 times that of one cell.
         let count_noise = noise * 1.5_f64.sqrt();
         // Without noise, the count of a column that is always missing is a rounding error.
         if count <= (MIN_DENOMINATOR_DEVIATIONS * count_noise).max(1e-7 * records.sum.abs()) {

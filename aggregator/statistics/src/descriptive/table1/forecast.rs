@@ -38,6 +38,7 @@ pub(super) fn report(summary: &Summary, forecast: &Forecast) -> Result<Report> {
             Characteristic::Category(factor) => {
                 let levels = level_names(factor, context).len();
                 let shares = Shares::new(vec![(cell(1.0 / levels as f64), noise * noise); levels]);
+                // The factor 100² converts the variance of a proportion to that of a percentage.
                 ("percent", shares.map(|shares| 1e4 * shares.share(0).1.noise))
             }
         };
@@ -59,7 +60,7 @@ pub(super) fn report(summary: &Summary, forecast: &Forecast) -> Result<Report> {
     });
     let table = Table {
         numeric_columns: 2..3,
-        ..Table::new_text("Expected noise", ["column", "figure", "noise (95 %)"])
+        ..Table::new_text("Expected noise", ["column", "statistic", "noise (95 %)"])
             .rows(formatted_rows)
     };
     let section = Section::new("Expected precision")

@@ -95,6 +95,8 @@ impl Table1Statistics {
             .map(|(name, part)| Group::new(name, part.to_vec(), totals.noise));
         groups.extend(listed_groups.filter(|group| group.size != Some(0.0)));
 
+        // A group's first cell is its record count. A categorical column has a cell per level, one for unlisted values
+        // and one for missing values.
         let mut offset = 1;
         let block = |characteristic: &Characteristic| {
             let (block, cells) = match characteristic {

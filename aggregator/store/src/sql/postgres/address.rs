@@ -13,7 +13,7 @@ use url::Url;
 pub(crate) const APPLICATION: &str = "tributary-aggregator";
 
 const ADDRESS_FORMAT: &str =
-    "an address like postgres://USER@HOST:5432/DATABASE, with ?host=/FOLDER for a socket";
+    "expected an address like postgres://USER@HOST:5432/DATABASE, with ?host=/FOLDER for a socket";
 
 /// The address and TLS settings of a PostgreSQL database. A connection to another machine is encrypted, and the
 /// server's certificate and name are verified. This struct holds no secret, because secret files are read when a
@@ -69,7 +69,7 @@ impl Server {
                 "sslrootcert" | "sslcert" | "sslkey" => return Err("`ca`, `client_cert` and `client_key` under [store] name the files for TLS".into()),
                 "target_session_attrs" if value == "read-write" || value == "primary" => {}
                 "target_session_attrs" => return Err("target_session_attrs must be read-write, or left out: the aggregator always needs the primary".into()),
-                _ => return Err(format!("{ADDRESS_FORMAT}; user, sslmode and target_session_attrs are the other parameters")),
+                _ => return Err(format!("{ADDRESS_FORMAT}; user, sslmode and target_session_attrs are the only other parameters")),
             }
         }
         let hosts = server.hosts.iter().map(|(host, _)| host);

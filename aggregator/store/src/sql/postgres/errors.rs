@@ -55,6 +55,7 @@ fn timeout_message() -> &'static str {
 /// Classifies an SQLSTATE code, following appendix A of the PostgreSQL manual.
 fn classify_sqlstate(code: &str) -> FailureCause {
     match (code, code.get(..2).unwrap_or_default()) {
+        // 53100 is a full disk, and 25006 is a write in a read-only transaction.
         ("53100", _) => FailureCause::Full,
         ("25006", _) => FailureCause::ReadOnly,
         // A cancelled query, a deadlock, an unavailable lock, or exhausted memory or connections.

@@ -83,6 +83,7 @@ async fn pending_deletion_blocks_writes_of_that_object_only() {
             if status == 504 {
                 assert!(deletions.try_recv().is_err(), "a timed-out deletion is not retried");
                 assert_blocked().await;
+                // Move the deletion's start back by just over an hour, in milliseconds.
                 let age_deletion =
                     "UPDATE unnamed_object SET deleting_since = deleting_since - 3600001";
                 query(age_deletion).execute(&store.pool).await.unwrap();

@@ -263,8 +263,8 @@ impl Object {
     }
 }
 
-fn too_slow_error(objects: &Objects, label: &str) -> StoreError {
-    let problem = format!("{label} has taken too long; it will be retried");
+fn too_slow_error(objects: &Objects, operation: &str) -> StoreError {
+    let problem = format!("{operation} has taken too long; it will be retried");
     StoreError::Objects {
         place: objects.display_location(),
         cause: FailureCause::Unreachable,

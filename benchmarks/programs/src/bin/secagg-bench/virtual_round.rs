@@ -1,4 +1,5 @@
-//! `virtual`: the round of `simulate secagg`, with many nodes inside this process and without a network.
+//! The `virtual` benchmark: one secure-aggregation round, as in `simulate secagg`, with many nodes inside this process
+//! and without a network.
 
 use std::num::NonZeroUsize;
 

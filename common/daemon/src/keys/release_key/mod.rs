@@ -113,6 +113,7 @@ fn create(path: &Path) -> Result<(), String> {
 fn encode_pem(label: &str, der: &[u8]) -> Zeroizing<String> {
     let text = Zeroizing::new(STANDARD.encode(der));
     let mut out =
+        // The 80 extra bytes hold the BEGIN and END lines.
         Zeroizing::new(String::with_capacity(text.len() + text.len() / PEM_LINE_LENGTH + 80));
     out.push_str(&format!("-----BEGIN {label}-----\n"));
     let mut rest = text.as_str();

@@ -9,7 +9,7 @@ use super::*;
 use crate::notifications::delivery::{Failure, FailureKind, Report};
 use crate::notifications::notice::Notification;
 
-/// A follower with one target, `t`, that gets every entry of kind `waits` from the first on.
+/// A running delivery loop with one target, `t`, which receives every audit log entry of kind `waits`.
 struct Fixture {
     log: InMemoryLog,
     metrics: MetricSet,
@@ -80,7 +80,7 @@ fn mailbox(server: &Mock<Message>, recipient: &str) -> Vec<String> {
     own.flat_map(texts).collect()
 }
 
-fn accepted(server: &Mock<Request>) -> Vec<Value> {
+fn accepted_texts(server: &Mock<Request>) -> Vec<Value> {
     let accepted = server.received().into_iter().filter(|request| request.status == 200);
     accepted.map(|request| request.body["entry"]["body"].clone()).collect()
 }
@@ -104,7 +104,10 @@ async fn unknown_recipient_or_full_mailbox_does_not_block_other_recipients() {
     fixture.wait_for_failure().await;
     (0..300).for_each(|_| fixture.log.add("failed", "not wanted"));
     fixture.log.add("waits", "notice-2");
-    wait_until("ada has both", || mailbox(&server, "ada@x.example").len() == 2).await;
+    wait_until("the working recipient has both notifications", || {
+        mailbox(&server, "ada@x.example").len() == 2
+    })
+    .await;
     assert_eq!(fixture.log.cursor("t"), Some(0), "a restart must not lose the deferred mail");
     is_full.store(false, Ordering::SeqCst);
     assert_eq!(fixture.finish().await, 2);
@@ -171,7 +174,7 @@ async fn a_long_run_of_refused_entries_does_not_block_a_web_hook() {
         let fixture =
             Fixture::start(json!({ "to": format!("http://{}", server.address) }), &texts).await;
         assert_eq!(fixture.finish().await, count as u64);
-        let mut texts = accepted(&server);
+        let mut texts = accepted_texts(&server);
         if count > 9 {
             // After every nine refused entries, the newest entry is sent again to test whether the target still
             // accepts any.
@@ -227,7 +230,7 @@ async fn a_web_hook_that_refuses_some_entries_gets_the_later_ones_in_order() {
     let fixture =
         Fixture::start(json!({ "to": format!("http://{}", server.address) }), &texts).await;
     assert_eq!(fixture.finish().await, 5);
-    assert_eq!(accepted(&server), ["200 a", "200 b", "200 c"]);
+    assert_eq!(accepted_texts(&server), ["200 a", "200 b", "200 c"]);
 }
 
 #[tokio::test]
@@ -243,7 +246,7 @@ async fn a_web_hook_that_refuses_every_call_loses_nothing() {
             Fixture::start(json!({ "to": format!("http://{}", server.address) }), &["a", "b", "c"])
                 .await;
         assert_eq!(fixture.finish().await, 0, "{status}");
-        assert_eq!(accepted(&server), ["a", "b", "c"], "{status}");
+        assert_eq!(accepted_texts(&server), ["a", "b", "c"], "{status}");
     };
     tokio::join!(
         lose_nothing(400),

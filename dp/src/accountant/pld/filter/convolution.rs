@@ -1,9 +1,9 @@
 //! Composes privacy-loss distributions on a grid by direct convolution, using only sums of products of non-negative
 //! numbers.
 //!
-//! Such a sum of n terms has a relative rounding error of at most `n u`, however small it is (Higham, "Accuracy and
-//! stability of numerical algorithms", 2002, section 3.1). Bounds therefore stay valid far into the tail, where a fast
-//! Fourier transform leaves numerical noise.
+//! Such a sum of n terms has a relative rounding error of at most `n u` (u is the unit roundoff), however small it is
+//! (Higham, "Accuracy and stability of numerical algorithms", 2002, section 3.1). Bounds therefore stay valid far into
+//! the tail, where a fast Fourier transform leaves numerical noise.
 
 use super::super::grid::LossGrid;
 use super::super::mechanism::Direction;
@@ -56,6 +56,7 @@ pub(super) fn release_loss(
     }
     let mu = 1.0 / noise.noise_multiplier;
     // The normal tail bound Q(x) <= exp(-x^2/2) / 2 bounds the first of the two terms of G.
+    // Above g = 600, `loss` below uses an asymptotic form, because `exp(g)` approaches overflow.
     let max_unsampled_loss = mu * (mu / 2.0 + (2.0 * ln((q / tail_mass).max(1.0))).sqrt());
     let loss =
         |g: f64| if g > 600.0 { g + ln(q) } else { ln_1p(q * exp_m1(g)) }.min(MAX_FINITE_LOSS);
@@ -92,6 +93,7 @@ pub(super) fn release_loss(
         // Below the first grid point, the chord ends at `exp(l) = 0`.
         let fall = previous_height
             .map_or(*height, |previous_height: f64| (height - previous_height) / down);
+        // `heights` omits the curve of a zero-loss mechanism, which contributes a unit mass at loss 0.
         let kink = if index == 0 { 1.0 } else { 0.0 };
         mass.push((kink + rise - fall).max(0.0));
         previous_height = Some(*height);

@@ -122,6 +122,7 @@ impl GaussianLimit {
         let gaussian_delta = delta * (1.0 - INFINITE_LOSS_DELTA_SHARE - JUMP_DELTA_SHARE);
         let mu_squared =
             largest_fitting(|amount| hockey_stick(amount.sqrt(), epsilon).high <= gaussian_delta)?;
+        // The Gaussian's `ln delta` falls at a rate of about `epsilon / mu^2 - 1/2` per unit of epsilon.
         let decay = RELATIVE_JUMP_DECAY * (epsilon / mu_squared - 0.5).max(1.0);
         let pure_gaussian = Self { mu_squared, failure: 0.0, leak: 0.0, decay };
         let jump = PrivacyProfile::new(&pure_gaussian, mu_squared).jump_excess(epsilon);
@@ -170,6 +171,7 @@ impl GaussianLimit {
         }
     }
 
+    /// Returns the same rates with the largest `mu^2` that still gives (epsilon, delta)-privacy.
     fn with_epsilon(&self, epsilon: f64, delta: f64) -> Option<Self> {
         let fits = |amount: f64| PrivacyProfile::new(self, amount).at(epsilon).high <= delta;
         Some(Self { mu_squared: largest_fitting(fits)?, ..*self })

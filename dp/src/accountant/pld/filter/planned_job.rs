@@ -96,6 +96,7 @@ impl JobLoss {
         Arc::clone(cache.entry(key).or_default())
     }
 
+    /// Finds the smallest epsilon at `delta` by bisection, without the cache.
     fn search(&self, delta: f64) -> Option<f64> {
         let directions = [Direction::Remove, Direction::Add];
         let plds: Vec<_> = directions
@@ -144,9 +145,9 @@ impl JobLoss {
 
     /// Returns delta for one direction's loss distribution, at an epsilon of at least 0.
     fn delta(&self, pld: &LossGrid, epsilon: f64) -> f64 {
-        let noise = |epsilon: f64| hockey_stick(self.mu, epsilon).high;
+        let gaussian_delta = |epsilon: f64| hockey_stick(self.mu, epsilon).high;
         let losses = (pld.first..).map(|index| index as f64 * pld.step).zip(&pld.mass);
-        losses.fold(pld.infinity, |sum, (loss, mass)| sum + mass * noise(epsilon - loss))
+        losses.fold(pld.infinity, |sum, (loss, mass)| sum + mass * gaussian_delta(epsilon - loss))
             * self.rounding
     }
 }

@@ -103,7 +103,7 @@ pub(super) fn compute_price(
     let (positive, start) = window.positive_part();
     let mut first = (full_price - f64::from(steps) * each).max(0.0);
     for (step_count, directions) in (1..steps + 1).zip(&curves_by_step).rev() {
-        let covers = |first: f64| {
+        let is_covered = |first: f64| {
             let paid_profile = PrivacyProfile::new(limit, first + f64::from(step_count) * each);
             let maximum = positive.curve(|epsilon| paid_profile.at(epsilon));
             let below = |direction: &Vec<f64>| {
@@ -112,7 +112,7 @@ pub(super) fn compute_price(
             directions.iter().all(below)
         };
         first = find_smallest(
-            covers,
+            is_covered,
             first,
             PRECISION * full_price,
             MAX_PRICE_SHARE * limit.mu_squared,

@@ -44,13 +44,13 @@ pub(super) fn check_moments(design: &Design, scaling: &Scaling) -> Result<(), An
     if !empty.is_empty() {
         return Err(AnalysisError(format!(
             "no usable row has {}. Remove the term, or list the levels that occur, as in C(column, levels=c(\"a\", \"b\"))",
-            list(design, &empty)
+            format_term_names(design, &empty)
         )));
     }
     if !constant.is_empty() {
         return Err(AnalysisError(format!(
             "{}: constant in all usable rows, and so collinear with the intercept; remove it from the formula",
-            list(design, &constant)
+            format_term_names(design, &constant)
         )));
     }
     Ok(())
@@ -81,7 +81,7 @@ pub(in crate::regression) fn check_rank(
     };
     let others: Vec<usize> =
         order.iter().zip(weights).filter(is_involved).map(|(other, _)| *other).collect();
-    let name = list(design, &[dependent]);
+    let name = format_term_names(design, &[dependent]);
     if others.is_empty() {
         return Err(AnalysisError(format!(
             "{name} is constant, and so collinear with the intercept; remove it from the formula"
@@ -98,7 +98,10 @@ pub(in crate::regression) fn check_rank(
     } else {
         "their effects cannot be told apart. Remove one of them"
     };
-    Err(AnalysisError(format!("{name} is collinear with {}: {remedy}", list(design, &others))))
+    Err(AnalysisError(format!(
+        "{name} is collinear with {}: {remedy}",
+        format_term_names(design, &others)
+    )))
 }
 
 /// Describes estimates that grow without bound along `step`, in standardised coordinates.
@@ -123,6 +126,7 @@ pub(super) fn no_convergence(design: &Design, step: &[f64]) -> AnalysisError {
     ))
 }
 
+/// Names the terms whose change in `step` is at least 5 % of the largest change.
 fn moving_terms(design: &Design, step: &[f64]) -> String {
     let sizes = || step.iter().take(design.terms.len()).map(|value| value.abs());
     let largest = sizes().fold(0.0, f64::max);
@@ -131,10 +135,10 @@ fn moving_terms(design: &Design, step: &[f64]) -> String {
         .filter(|(_, size)| *size >= 0.05 * largest)
         .map(|(term, _)| term)
         .collect();
-    if moving.is_empty() { "the model".to_owned() } else { list(design, &moving) }
+    if moving.is_empty() { "the model".to_owned() } else { format_term_names(design, &moving) }
 }
 
-fn list(design: &Design, terms: &[usize]) -> String {
+fn format_term_names(design: &Design, terms: &[usize]) -> String {
     let name =
         |term: &usize| design.names.get(*term).map_or(crate::regression::INTERCEPT, String::as_str);
     terms.iter().map(name).collect::<Vec<_>>().join(", ")

@@ -20,6 +20,7 @@ use crate::{AnalysisError, PublishedSum, RoundProgram, Shape};
 
 /// Least squares is solved by one step; further ones only remove rounding errors.
 const MAX_LINEAR_STEPS: usize = 4;
+/// Maximum number of Newton rounds for the other model families.
 const MAX_STEPS: usize = 30;
 
 /// The iteration ends when the squared length of a step, in standard errors, is below this.
@@ -46,6 +47,7 @@ struct AcceptedStep {
     step: Vec<f64>,
 }
 
+/// The state of Newton's method between rounds.
 struct Iteration {
     scaling: Scaling,
     /// The point of the next round, with the risk sets that are predicted there.
@@ -64,6 +66,7 @@ struct Iteration {
     has_converged: bool,
 }
 
+/// The phases of a fit: measuring the terms' means and variances, Newton's method, and the result.
 enum Stage {
     Scaling(Box<Scaling>),
     Newton(Box<Iteration>),
@@ -101,6 +104,7 @@ pub(super) fn fit(design: &Design, sums: &[PublishedSum]) -> Result<Fit, Analysi
     }
 }
 
+/// Reconstructs the fit's current stage from the sums published so far.
 fn replay(design: &Design, sums: &[PublishedSum]) -> Stage {
     let mut stage = Stage::Scaling(Box::new(Scaling::new(design)));
     for sum in sums {
@@ -128,6 +132,8 @@ fn replay(design: &Design, sums: &[PublishedSum]) -> Stage {
 }
 
 impl Iteration {
+    /// Starts Newton's method at the model without terms. In `scaling`, the outcome, duration and weight follow the
+    /// terms.
     fn start(design: &Design, mut scaling: Scaling) -> Self {
         let count = design.terms.len();
         let (mean, spread) = scaling.moments(count);
@@ -251,6 +257,7 @@ impl Iteration {
             // deficiency.
             check_rank(design, &self.point.whitening.invert_lower().sandwich(information), None)?;
         }
+        // If the information matrix is nearly singular, add a small ridge before factorising it.
         let ridge = Matrix::diagonal(information.size(), 1e-7 * records + 1e-4);
         let root =
             information.cholesky(1e-7).or_else(|_| information.plus(1.0, &ridge).cholesky(0.0));
@@ -259,6 +266,7 @@ impl Iteration {
         let whitened_step = inverse_root.transpose().apply(&half_step);
         let step = self.point.whitening.transpose().apply(&whitened_step);
 
+        // The Newton decrement is the squared length of the step in standard errors.
         let mut decrement = dot(&half_step, &half_step);
         if design.family != Family::Cox {
             self.dispersion *= (values[scores::DISPERSION] / records).max(1e-6);
@@ -274,6 +282,7 @@ impl Iteration {
             && decrement < 1e-3
             && dot(&step, &step) > (0.5 * previous).max(1e-10);
         self.stalled_steps = if is_stalled { self.stalled_steps + 1 } else { 0 };
+        // Repeated long steps that barely improve the likelihood indicate separation.
         if self.stalled_steps == 3 {
             return Err(diagnosis::separation(design, &step));
         }
@@ -298,6 +307,7 @@ impl Iteration {
         Ok(())
     }
 
+    /// Returns the fraction of `step` to take, so that it respects `MAX_INDICATOR_STEP` where that limit applies.
     fn limit_step(&self, design: &Design, step: &[f64]) -> f64 {
         let changes = design.terms.iter().zip(step).zip(&self.point.standardisation.factors);
         let indicators =
@@ -313,6 +323,7 @@ impl Iteration {
         }
     }
 
+    /// Moves the next round's point to the accepted point plus `length` times its Newton step.
     fn move_along(&mut self, length: f64) {
         if let Some(best) = &self.accepted {
             self.step_length = length;
@@ -342,13 +353,13 @@ impl Iteration {
         let inverse = best.evaluation.information.inverse().ok_or_else(|| self.failure(design))?;
         let size = inverse.size();
         let meat = triangle::unpack(&values[scores::SCORE + size..], size, self.dispersion);
-        let to_own_units = design.to_own_units(&best.point.standardisation, size);
-        let bread = to_own_units.times(&best.point.whitening.transpose()).times(&inverse);
+        let to_original_units = design.to_original_units(&best.point.standardisation, size);
+        let bread = to_original_units.times(&best.point.whitening.transpose()).times(&inverse);
         let mut parameters = best.point.parameters.clone();
         add_scaled(&mut parameters, 1.0, &best.step);
         Ok(Fit::new(
             design,
-            &to_own_units.apply(&parameters),
+            &to_original_units.apply(&parameters),
             &bread.sandwich(&meat),
             self.scaling.counts,
         ))

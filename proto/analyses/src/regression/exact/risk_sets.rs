@@ -1,8 +1,9 @@
 //! Cox's partial likelihood with Efron's method for ties, on a fine grid of times.
 //!
-//! A record adds its risk `w exp(η)`, and that times its whitened terms `z`, to the last bin in which it is at risk. The
-//! risk sets are the sums over the later bins. The information also needs each record's cumulative hazard, which depends
-//! on the same round's sums; the round uses a prediction from the round before, which becomes exact on convergence.
+//! A record adds its risk `w exp(η)` (weight `w`, linear predictor `η`), and that times its whitened terms `z`, to the
+//! last bin in which it is at risk. The risk sets are the sums over the later bins. The information also needs each
+//! record's cumulative hazard, which depends on the same round's sums; the round uses a prediction from the round
+//! before, which becomes exact on convergence.
 
 use super::Evaluation;
 use crate::linear_algebra::{Matrix, add_scaled, dot};

@@ -23,6 +23,8 @@ const HEADER: usize = 3;
 /// The number of columns after the terms: outcome, duration and weight.
 const OTHER_COLUMNS: usize = 3;
 
+/// The running estimates of each column's centre and scale. A column is resolved once its variance clearly exceeds the
+/// rounding error. `times` holds a Cox model's time grid and histogram.
 #[derive(Debug, Clone)]
 pub(super) struct Scaling {
     design: Design,
@@ -93,6 +95,7 @@ impl Scaling {
             .iter()
             .zip(is_needed)
             .all(|(resolved, needed)| *resolved || !needed);
+        // A Cox model takes at least three rounds, so that its time grid is refined twice.
         let is_final = self.rounds == MAX_SCALING_ROUNDS
             || (others_are_resolved
                 && !self.is_resolved[..count].contains(&false)

@@ -34,7 +34,8 @@ const MAX_EXTRA_STEPS: usize = 4;
 /// The matrix's share of a pooled round's squared sensitivity.
 const POOLED_MATRIX_SHARE: f64 = 0.35;
 
-/// What one round measures.
+/// The statistic that one round measures. `Moments` gives the inputs' means and variances, `Times` a Cox model's
+/// histogram of follow-up times, and `Norms` the histogram of score norms that sets the clip norm.
 #[derive(Debug, Clone, Copy)]
 enum Phase {
     Moments,
@@ -56,6 +57,7 @@ fn schedule(design: &Design) -> Vec<Phase> {
     phases
 }
 
+/// Divides a round's squared sensitivity among the matrix, the dispersion and the score, which gets the remainder.
 fn shares(phase: Phase, newton: &Newton) -> Shares {
     match phase {
         Phase::Pooled(kind) => Shares { kind, matrix: POOLED_MATRIX_SHARE, dispersion: 0.0 },
@@ -88,7 +90,7 @@ struct State {
     pooled: Vec<newton::Measurement>,
 }
 
-/// Returns `None` before the first Newton round.
+/// Reconstructs the state from the sums published so far. Returns `None` before the first Newton round.
 fn replay(design: &Design, sums: &[PublishedSum]) -> Option<State> {
     let first = sums.first()?;
     let moments = Moments::decode(design, &first.values, first.noise);
@@ -182,7 +184,7 @@ pub(super) fn forecast(design: &Design, units: f64, noise: f64) -> Vec<Precision
     let whitening = &newton.point.whitening;
     let information = whitening.sandwich(&newton.information);
     let unwhiten = design
-        .to_own_units(&newton.point.standardisation, whitening.size())
+        .to_original_units(&newton.point.standardisation, whitening.size())
         .times(&whitening.transpose());
     let bread = unwhiten.times(&information.map_eigenvalues(|value| 1.0 / value.max(1e-9)));
     let sampling_covariance =

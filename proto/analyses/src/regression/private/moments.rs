@@ -53,6 +53,7 @@ enum InputMoments {
 impl Layout {
     pub fn new(design: &Design) -> Self {
         let (mut length, mut squared_norm) = (UNUSABLE + 1, 1.0_f64);
+        // Appends a block with this length and maximum squared norm, and returns its offset.
         let mut block = |values: usize, squares: f64| {
             length += values;
             squared_norm += squares;
@@ -81,6 +82,7 @@ fn encode_number(reader: &Reader, value: f64) -> [f64; 2] {
     [position, 2.0 * position * position - 1.0]
 }
 
+/// Maps a positive value to `[-1, 1]` twice: relative to `bound`, and relative to `bound * FINE_RANGE`.
 fn encode_positive(value: f64, bound: f64) -> [f64; 2] {
     [bound, bound * FINE_RANGE].map(|bound| 2.0 * (value / bound).min(1.0) - 1.0)
 }
@@ -183,6 +185,7 @@ impl Moments {
             let variance = (share(start + 1) - mean(start) * mean(start)).max(floor);
             (middle + radius * mean(start), radius * radius * variance)
         };
+        // Prefer the fine measurement, unless the coarse one shows that many values exceeded the fine range.
         let positive_mean = |start: usize, bound: f64| {
             let (coarse, fine) = (share(start), FINE_RANGE * share(start + 1).max(floor));
             bound * if coarse - fine > 2.0 * floor { coarse } else { fine }

@@ -48,11 +48,13 @@ pub(super) struct Measurement {
     pub matrix_noise: f64,
 }
 
+/// The state of the iteration. `ridge` and `cell_products` are the matrices of `TermMoments`, padded with zeros for the
+/// baseline. `trace_clip` bounds the trace of one unit's information matrix.
 #[derive(Debug, Clone)]
 pub(super) struct Newton {
     pub point: Point,
     family: Family,
-    /// Whether the scores may vary more than the model says: with overdispersion, weights or clusters.
+    /// Whether the scores may vary more than the model predicts: with overdispersion, weights or clusters.
     pub is_dispersed: bool,
     pub units: f64,
     /// The standard deviation of the noise in the first round, from which the clip norms are chosen.
@@ -311,10 +313,11 @@ impl Newton {
         (information_noise * (self.size() / 2.0).sqrt()).clamp(1e-9, 0.5)
     }
 
-    /// Each row of `map` combines the parameters into a coefficient. Returns for each the least change of the linear
-    /// predictor, among the records concerned, that changes the coefficient by 1. This is about 1 for an indicator, and
-    /// for a number its standard deviation given the other terms. The information changes by the exponential of it, so
-    /// the result is 0 for least squares, whose information is constant.
+    /// Returns a scale for each coefficient, where a row of `map` combines the parameters into one coefficient. The
+    /// scale is the smallest change of the linear predictor, among the affected records, that changes the coefficient
+    /// by 1. It is about 1 for an indicator; for a numeric term it is the standard deviation given the other terms. The
+    /// Fisher information changes by the exponential of that change. The scales are 0 for least squares, whose
+    /// information is constant.
     pub fn curvature_scales(&self, map: &Matrix) -> Vec<f64> {
         if self.family == Family::Linear {
             return vec![0.0; map.size()];

@@ -20,6 +20,7 @@ const MAX_DRIFT: f64 = 4.5;
 /// step changes it by about 1.
 const MAX_FINAL_STEP: f64 = 0.5;
 
+/// Computes the coefficients and their covariance, and marks the terms whose estimates must be withheld.
 pub(super) fn estimate(
     design: &Design,
     newton: &Newton,
@@ -33,12 +34,12 @@ pub(super) fn estimate(
     let floor = (information_noise * (size as f64 / 2.0).sqrt().min(3.0)).max(1e-9);
     let information = information.map_eigenvalues(|value| value.max(floor));
     let inverse = information.map_eigenvalues(|value| 1.0 / value.max(floor));
-    let to_own_units = design.to_own_units(&newton.point.standardisation, size);
-    let unwhiten = to_own_units.times(&newton.point.whitening.transpose());
+    let to_original_units = design.to_original_units(&newton.point.standardisation, size);
+    let unwhiten = to_original_units.times(&newton.point.whitening.transpose());
     let solve = |rounds: &[Measurement]| {
         let step = inverse.apply(&average(rounds.iter().map(|round| &round.score), size));
         let mut values =
-            to_own_units.apply(&average(rounds.iter().map(|round| &round.parameters), size));
+            to_original_units.apply(&average(rounds.iter().map(|round| &round.parameters), size));
         add_scaled(&mut values, 1.0, &unwhiten.apply(&step));
         (values, step)
     };
@@ -70,14 +71,15 @@ pub(super) fn estimate(
         bread.sandwich(&noise.plus(1.0 / newton.units, &meat).plus(1.0, &squared_bias));
 
     let (scales, noise_covariance) =
-        (newton.curvature_scales(&to_own_units), bread.sandwich(&noise));
+        (newton.curvature_scales(&to_original_units), bread.sandwich(&noise));
     let mut fit = Fit::new(design, &values, &covariance, counts);
     fit.has_long_tail = newton.has_long_tail;
     for (index, term) in fit.terms.iter_mut().enumerate() {
         let row = bread.row(index);
         let (scale, error) = (scales[index], covariance[(index, index)].sqrt());
         let noise_error = noise_covariance[(index, index)].sqrt();
-        // Noise can push a rare level to where it seems to have this many times its true information.
+        // Noise can move a rare level's coefficient to a point where its Fisher information is overestimated by this
+        // factor.
         let inflation = libm::exp(scale * noise_error);
         let relative_noise =
             inflation * information_noise * dot(row, row) / dot(row, unwhiten.row(index));

@@ -1,14 +1,14 @@
-//! The tail of the scores' norms, extrapolated from their noisy histogram.
+//! The upper tail of the distribution of the privacy units' score norms, extrapolated from a noisy histogram.
 //!
-//! A few units that the histogram's noise hides can carry much of a coefficient. A Pareto distribution, fitted to the
-//! last significant bins, predicts how much of their scores a clip norm removes.
+//! A few units with large scores, hidden by the histogram's noise, can strongly influence a coefficient. A Pareto
+//! distribution, fitted to the last significant bins, predicts how much of their scores a clip norm removes.
 
 use crate::regression::scores::{NORM_BINS, norm_bin_end};
 
 /// A bin is significant if its count exceeds this multiple of the noise's standard deviation.
 pub(super) const VISIBLE_COUNT: f64 = 3.5;
 
-/// The fitted bins should hold this many units, plus this multiple of the noise.
+/// The fitted bins should hold at least `FITTED_UNITS + FITTED_UNITS_PER_NOISE * noise` privacy units.
 const FITTED_UNITS: f64 = 50.0;
 const FITTED_UNITS_PER_NOISE: f64 = 20.0;
 

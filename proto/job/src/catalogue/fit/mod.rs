@@ -1,7 +1,7 @@
 //! Checks a study's purpose against a dataset's terms of use, and combines terms for a model.
 //!
-//! Codes are interpreted as the GA4GH Data Use Ontology defines them. Only clear cases are decided automatically; the
-//! rest need human review.
+//! Codes are interpreted as the GA4GH Data Use Ontology defines them; `catalogue/terms.rs` lists their meanings. Only
+//! clear cases are decided automatically; the rest need human review.
 
 use std::collections::BTreeSet;
 
@@ -22,6 +22,7 @@ pub enum Fit {
 }
 
 /// The outcome of checking one code against a study.
+/// `Yes` permits the study, `Ask` needs human review, and `No` excludes it.
 enum CodeOutcome {
     Yes,
     Ask,

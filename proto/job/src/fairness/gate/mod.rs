@@ -20,7 +20,7 @@ use crate::spec::GroupSpec;
 pub struct Gate {
     pub(crate) spec: FairnessSpec,
     pub(crate) groups: Vec<GroupSpec>,
-    /// Integer units of the sum per record.
+    /// Fixed-point scale: the integer value that represents one record in the sum.
     pub(crate) scale: f64,
     /// Standard deviation of the noise in each value of a sum over all agencies, in records. With dropouts there is
     /// less noise, so the intervals are then conservative.
@@ -243,7 +243,8 @@ impl Gap {
     }
 }
 
-/// The exponential for `x` in `[-800, 0]`, by a Taylor series of `x / 2048` and repeated squaring.
+/// The exponential for `x` in `[-800, 0]`, by a Taylor series of `x / 2048` and repeated squaring. Unlike `f64::exp`,
+/// it gives identical bits on every platform.
 fn exp(x: f64) -> f64 {
     let reduced = x / 2048.0;
     let series = (1..=16).rev().fold(1.0, |sum, n| 1.0 + reduced / f64::from(n) * sum);

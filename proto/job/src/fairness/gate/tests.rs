@@ -74,7 +74,7 @@ fn worst_criterion_sets_the_verdict_and_each_is_explained() {
     // The required group sizes can be computed in advance.
     let needed: Vec<f64> = gate.min_records().map(|(_, records)| records.ceil()).collect();
     assert_eq!(needed, [100.0, 71.0]);
-    // Just below the bound.
+    // This group's ratio of true positive rates, 0.83, is close to the bound of 0.8.
     let borderline = counts([[4100.0, 900.0], [1250.0, 1750.0]], 3000.0);
     let result = gate.evaluate(&sum(&gate, &[borderline, men, men]), Wording::Standard);
     assert_eq!(result.lines[1].verdict, Verdict::Inconclusive);
@@ -112,6 +112,7 @@ fn portable_exp_gives_the_same_z_scores() {
 /// Over repeated draws of records and noise, the simultaneous intervals reach their nominal coverage.
 #[test]
 fn intervals_reach_their_nominal_coverage() {
+    // A linear congruential generator of uniform values in (0, 1).
     let mut state = 7_u64;
     let mut uniform = move || {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -119,6 +120,7 @@ fn intervals_reach_their_nominal_coverage() {
     };
     // Per group: the share of positives, the false positive rate and the true positive rate.
     let groups = [(0.4, [0.2, 0.6]), (0.5, [0.2, 0.8])];
+    // The true difference or ratio for each of the criteria below.
     let truth = [0.2, 0.0, 0.08, 0.03, 0.72];
     let criteria = vec![
         criterion(Metric::TruePositiveRate, Some(0.1), None),

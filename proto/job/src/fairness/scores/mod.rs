@@ -60,7 +60,7 @@ pub struct AgencyPart {
     pub positives: [Option<Interval>; 2],
 }
 
-/// An agency's coordinates in real units.
+/// An agency's sum of scores and its record counts, after dividing out the round's weights.
 struct AgencySums<'a> {
     agency: &'a String,
     score: f64,

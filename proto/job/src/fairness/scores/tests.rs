@@ -54,6 +54,7 @@ fn train_model<'a>(records: impl Iterator<Item = &'a Record> + Clone, clip_norm:
 
 /// Generates records for five agencies. At the third, 60 % of the women's positive labels are flipped to negative.
 fn table() -> Vec<Record> {
+    // A linear congruential generator of uniform values in (0, 1).
     let mut state = 1_u64;
     let mut uniform = move || {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

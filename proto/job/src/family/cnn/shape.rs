@@ -60,7 +60,8 @@ impl ImageShape {
         check_bounded("model.image.height", self.height, 1024)?;
         check_bounded("model.image.width", self.width, 1024)?;
         check_bounded("model.image.channels", self.channels, 64)?;
-        let problem = format!("{} values per image; at most {MAX_INPUTS}", self.value_count());
+        let problem =
+            format!("an image has {} values; the maximum is {MAX_INPUTS}", self.value_count());
         require(self.value_count() <= MAX_INPUTS as u64, "model.image", problem)
     }
 

@@ -65,8 +65,8 @@ fn default_rotary_base() -> f64 {
     10_000.0
 }
 
-fn is_default_rotary_base(base_in_range: &f64) -> bool {
-    *base_in_range == default_rotary_base()
+fn is_default_rotary_base(rotary_base: &f64) -> bool {
+    *rotary_base == default_rotary_base()
 }
 
 impl Family for Decoder {

@@ -166,6 +166,7 @@ pub(super) fn memory(base: &Encoder, lora: &LoraSpec, microbatch: u64, data: &Da
     let Encoder { layers, width, hidden, vocabulary, positions, .. } = *base;
     let [layers, width, hidden, vocabulary, positions] =
         [layers, width, hidden, vocabulary, positions].map(u64::from);
+    // A block has four attention matrices and two feed-forward matrices.
     let block = width.saturating_mul(4 * width + 2 * hidden);
     let embeddings = width.saturating_mul(vocabulary + positions);
     let context = data.text.as_ref().map_or(0, |text| text.context);

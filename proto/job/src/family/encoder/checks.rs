@@ -82,7 +82,9 @@ impl Encoder {
             if tokens <= vocabulary {
                 return Ok(());
             }
-            let problem = format!("{tokens} tokens, the model has embeddings for {vocabulary}");
+            let problem = format!(
+                "the tokenizer has {tokens} tokens, the model has embeddings for {vocabulary}"
+            );
             return Err(SpecError::new("data.text.tokenizer.vocabulary", problem));
         }
         // A base model trained with masking also has an embedding for the mask token.

@@ -14,7 +14,9 @@ pub(super) fn parameters(encoder: &Encoder, logits: Option<u64>) -> Option<u64> 
     let Encoder { layers, width, hidden, vocabulary, positions, .. } = *encoder;
     let [layers, width, hidden, vocabulary, positions] =
         [layers, width, hidden, vocabulary, positions].map(u128::from);
+    // The extra rows are two token types, and the layer normalisation's weight and bias.
     let embeddings = (vocabulary + positions + 2 + 2) * width;
+    // `9 * width` covers five biases and two layer normalisations.
     let block = 4 * width * width + 2 * width * hidden + 9 * width + hidden;
     let head = match logits {
         Some(logits) => u128::from(logits) * (width + 1),

@@ -52,15 +52,20 @@ impl Graph {
         for (field, what, count, max) in [
             ("model.inputs", "inputs", self.inputs.len(), MAX_INPUTS),
             ("model.steps", "steps", self.steps.len(), MAX_STEPS),
-            ("model.steps", "numbers in steps \"constant\"", constants, MAX_CONSTANTS),
+            ("model.steps", "numbers in \"constant\" steps", constants, MAX_CONSTANTS),
             ("model.tensors", "tensors", self.tensor_shapes().count(), MAX_TENSORS),
         ] {
-            errors.require(count <= max, field, &format!("{count} {what}, at most {max}"));
+            errors.require(
+                count <= max,
+                field,
+                &format!("there are {count} {what}; the maximum is {max}"),
+            );
         }
         errors.into_result()?;
         let bytes = canonical_json(self).map_or(usize::MAX, |text| text.len());
         let problem = format!(
-            "{bytes} bytes as JSON, at most {MAX_BYTES}: long names and constants usually take the most space"
+            "the network takes {bytes} bytes as JSON; the maximum is {MAX_BYTES}: long names and constants usually \
+             take the most space"
         );
         require(bytes <= MAX_BYTES, "model", problem)
     }

@@ -162,7 +162,7 @@ impl Family for Graph {
         tensors.try_fold(0u64, |total, tensor| total.checked_add(tensor.parameters()?))
     }
 
-    /// The layout is the declared tensors, which validation has already checked against the data.
+    /// Returns the layout of the declared tensors, which validation has already checked against the data.
     fn layout(&self, _: usize, _: usize) -> ParameterLayout {
         let mut layout = ParameterLayout::empty();
         for tensor in &self.tensors {

@@ -57,7 +57,7 @@ impl Graph {
         let Some(number) = index_input else { return Ok(()) };
         let problem = format!(
             "value {number} holds embedding indices, which cannot be a regression target: with `target = \"inputs\"` \
-             let it read a feature of the kind \"category\""
+             the input must read a feature of the kind \"category\""
         );
         Err(SpecError::new("model.inputs", problem))
     }
@@ -72,8 +72,8 @@ fn check_no_category(data: &DataSpec, input_len: u64) -> Result<(), SpecError> {
             && end > input_len
         {
             let problem = format!(
-                "{column} is a category, which cannot be a regression target: let the network read it, or learn it \
-                 as a label in a job of its own"
+                "{column} is a category, which cannot be a regression target: make it an input of the network, or \
+                 the label of a separate job"
             );
             return Err(SpecError::new("data.features", problem));
         }

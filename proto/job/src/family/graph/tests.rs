@@ -298,11 +298,11 @@ fn network_size_limits_are_enforced() {
     let refused = |network: Graph| network.validate().unwrap_err().to_string();
     let (_, digits) = sample(DIGITS);
     let many = Graph { inputs: vec![digits.inputs[0].clone(); 257], ..digits.clone() };
-    assert!(refused(many).contains("model.inputs: 257 inputs, at most 256"));
+    assert!(refused(many).contains("model.inputs: there are 257 inputs; the maximum is 256"));
     let many = Graph { steps: vec![digits.steps[2].clone(); 4097], ..digits.clone() };
-    assert!(refused(many).contains("model.steps: 4097 steps, at most 4096"));
+    assert!(refused(many).contains("model.steps: there are 4097 steps; the maximum is 4096"));
     let many = Graph { tensors: vec![digits.tensors[0].clone(); 4097], ..digits.clone() };
-    assert!(refused(many).contains("model.tensors: 4097 tensors, at most 4096"));
+    assert!(refused(many).contains("model.tensors: there are 4097 tensors; the maximum is 4096"));
     let mut large = digits.clone();
     (large.tensors[0].shape, large.tensors[0].initial) =
         (vec![8192, 4097], GraphInitial::Normal(0.1));
@@ -315,10 +315,14 @@ fn network_size_limits_are_enforced() {
     };
     assert!(constants(0.5, 60_000).validate().is_ok());
     assert!(
-        refused(constants(0.5, 65_537)).contains("65537 numbers in steps \"constant\", at most")
+        refused(constants(0.5, 65_537))
+            .contains("65537 numbers in \"constant\" steps; the maximum")
     );
     let long = refused(constants(0.123_456, 60_000));
-    assert!(long.contains("bytes as JSON, at most 262144: long names and constants"), "{long}");
+    assert!(
+        long.contains("bytes as JSON; the maximum is 262144: long names and constants"),
+        "{long}"
+    );
 }
 
 #[test]

@@ -194,7 +194,7 @@ impl Family for Pretrained {
             errors.check(targets.map_err(|problem| SpecError::new("model.lora.targets", problem)));
         }
         let is_in_range = self.microbatch.is_none_or(|rows| (1..=256).contains(&rows));
-        errors.require(is_in_range, "model.microbatch", "between 1 and 256");
+        errors.require(is_in_range, "model.microbatch", "must be between 1 and 256");
         errors.into_result()
     }
 
@@ -209,12 +209,16 @@ impl Family for Pretrained {
          \"sentence-transformers/all-MiniLM-L6-v2\". Leave the label out, or use an encoder";
         require(data.is_language_model(), "data.label", problem)?;
         let network = &self.resolved.network;
-        let problem =
-            format!("{}: the base reads {} tokens at most", text.context, network.positions);
+        let problem = format!(
+            "{} is too long: the base model reads {} tokens at most",
+            text.context, network.positions
+        );
         require(text.context <= network.positions, "data.text.context", problem)?;
         let tokens = text.tokenizer.vocabulary();
-        let problem =
-            format!("{tokens} tokens, the base has embeddings for {}", network.vocabulary);
+        let problem = format!(
+            "the tokenizer has {tokens} tokens, but the base model has embeddings for {}",
+            network.vocabulary
+        );
         require(tokens <= network.vocabulary, "data.text.tokenizer.vocabulary", problem)?;
         // Whether one text fits in memory depends on the device and precision, so each node checks that itself.
         if self.microbatch_size() == 1 {

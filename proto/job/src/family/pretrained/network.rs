@@ -125,7 +125,7 @@ impl DecoderNetwork {
             ("positions", self.positions, 1 << 24),
         ] {
             if !(1..=max).contains(&value) {
-                return Err(format!("{name} is {value}: between 1 and {max}"));
+                return Err(format!("{name} is {value}: must be between 1 and {max}"));
             }
         }
         if !heads.is_multiple_of(key_value_heads) {
@@ -217,7 +217,7 @@ impl Config<'_> {
         self.value(field).and_then(Value::as_bool).unwrap_or(default)
     }
 
-    /// Rejects any value of `field` that is not in `known`. The first one is the default.
+    /// Rejects any value of `field` that is not in `known`. A missing field is accepted.
     fn require_one_of(&self, field: &str, known: &[&str]) -> Result<(), String> {
         match self.value(field).map(|value| value.as_str().unwrap_or_default()) {
             Some(found) if !known.contains(&found) => {

@@ -144,7 +144,7 @@ impl Architecture {
         require(
             count <= MAX_LINEAR_LAYERS,
             FIELD,
-            format!("{count} linear layers, at most {MAX_LINEAR_LAYERS}"),
+            format!("the base model has {count} linear layers; the maximum is {MAX_LINEAR_LAYERS}"),
         )?;
         let mut names = BTreeSet::new();
         for group in &self.maps {

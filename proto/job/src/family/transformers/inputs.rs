@@ -39,17 +39,16 @@ pub struct Pixels {
 
 /// Checks that the data suits the model's task.
 pub(super) fn check(model: &Transformers, data: &DataSpec) -> Result<(), SpecError> {
-    let problem = "this base was pinned to learn a label: name one in data.label, or pin the original job again";
+    let problem = "this base model was pinned to learn a label: name one in data.label, or pin the original job again";
     require(!model.task().has_head() || data.has_label(), "data.label", problem)?;
-    let problem =
-        "this base was pinned to generate text: leave the label out, or pin the original job again";
+    let problem = "this base model was pinned to generate text: leave the label out, or pin the original job again";
     require(model.task().has_head() || !data.has_label(), "data.label", problem)?;
     if model.task() == Task::ImageClassification {
         return check_images(model, data);
     }
-    require(model.image.is_none(), "model.image", "this base reads texts, not images")?;
+    require(model.image.is_none(), "model.image", "this base model reads texts, not images")?;
     let Some(text) = &data.text else {
-        return Err(SpecError::new("data.text", "this base reads text: specify the column"));
+        return Err(SpecError::new("data.text", "this base model reads text: specify the column"));
     };
     let has_prompt = text.prompt.is_some() && text.conversation.is_none();
     let problem = "an encoder-decoder learns the answer to a prompt: set `prompt` and `answer`. For whole texts or \
@@ -60,12 +59,16 @@ pub(super) fn check(model: &Transformers, data: &DataSpec) -> Result<(), SpecErr
 
 fn check_tokens(model: &Transformers, text: &TextSpec) -> Result<(), SpecError> {
     let (architecture, alphabet) = (&model.resolved.architecture, &model.resolved.alphabet);
+    // An alphabet adds one token before and one after each text.
     let max_context = architecture.positions.saturating_sub(if alphabet.is_some() { 2 } else { 0 });
-    let problem = format!("{}: the base reads {max_context} tokens at most", text.context);
+    let problem =
+        format!("{} is too long: the base model reads {max_context} tokens at most", text.context);
     require(text.context <= max_context, "data.text.context", problem)?;
     let (tokens, base_vocabulary) = (text.tokenizer.vocabulary(), architecture.vocabulary);
     let Some(alphabet) = alphabet else {
-        let problem = format!("{tokens} tokens, the base has embeddings for {base_vocabulary}");
+        let problem = format!(
+            "the tokenizer has {tokens} tokens, but the base model has embeddings for {base_vocabulary}"
+        );
         return require(tokens <= base_vocabulary, "data.text.tokenizer.vocabulary", problem);
     };
     let mut token_ids = alphabet.tokens.iter().map(|token| i64::from(*token));
@@ -80,7 +83,8 @@ fn check_tokens(model: &Transformers, text: &TextSpec) -> Result<(), SpecError> 
 
 fn check_images(model: &Transformers, data: &DataSpec) -> Result<(), SpecError> {
     check_no_text(data, &model.resolved.architecture.model_type, "the pixels of images")?;
-    let problem = "this base reads images: give their size, such as { height = 28, width = 28 }";
+    let problem =
+        "this base model reads images: give their size, such as { height = 28, width = 28 }";
     let image = model.image.ok_or_else(|| SpecError::new("model.image", problem))?;
     let problem = "pixels are features of kind \"block\", whose bounds scale them to [0, 1]";
     let is_block = |feature: &FeatureSpec| matches!(feature, FeatureSpec::Block { .. });
@@ -88,7 +92,7 @@ fn check_images(model: &Transformers, data: &DataSpec) -> Result<(), SpecError> 
     let dimensions = [image.height, image.width, image.channels].map(u128::from);
     let (values, found) = (dimensions.iter().product::<u128>(), data.input_width() as u128);
     let problem = format!(
-        "{values} values, but the features are {found}: list every pixel, row by row, with its channels together"
+        "an image has {values} values, but the features have {found}: list every pixel, row by row, with its channels together"
     );
     require(values == found, "model.image", problem)?;
     let field = "model.resolved.pixels";

@@ -5,8 +5,8 @@ use std::sync::OnceLock;
 /// Number of equal-width bins between a numeric column's bounds.
 const UNIFORM_BINS: usize = 128;
 
-/// How often the first and last bins are halved, because amounts and counts cluster near a bound. Each halving adds two
-/// bins.
+/// The number of times that the first and the last bin are halved, because skewed features cluster near a bound. Each
+/// halving adds two bins.
 const EDGE_HALVINGS: (usize, usize) = (10, 4);
 
 /// Returns the increasing bin edges of a numeric column whose bounds are scaled to -1 and 1.

@@ -23,8 +23,8 @@ struct Tuning {
     max_noise: f64,
     /// The signal-to-noise ratio below which `max_noise` is scaled down proportionally.
     full_signal: f64,
-    /// Maximum product of step size and curvature. With this momentum, descent diverges at 18 divided by the features'
-    /// largest eigenvalue, which centring keeps well below 1.
+    /// Maximum product of step size and curvature. With a momentum of 0.8, descent diverges at 18 divided by the
+    /// features' largest eigenvalue, which centring keeps well below 1.
     max_step: f64,
     /// The gradient magnitude at which a contribution reaches the clip norm. It is below 1 only if calibration rounds
     /// later remove the clipping bias. At 1, only records with unusual features are clipped.

@@ -17,8 +17,7 @@ pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
         if trees.method == Method::Greedy { 1 } else { Shape::new(trees, 1).candidate_count() };
     let leaves = (trees_in_sum as u64) << trees.depth.min(MAX_DEPTH);
     let is_valid = leaves.saturating_mul(spec.data.output_width().max(1) as u64) <= MAX_LEAVES;
-    let too_many =
-        "too many leaves a round for so many classes: fewer trees or levels, or family \"mlp\"";
+    let too_many = "each round would have too many leaves for this many classes: use fewer trees, a smaller depth, or family \"mlp\"";
     errors.require(is_valid, "model.candidates", too_many);
     let trees_added = u64::from(training.rounds) * u64::from(trees.trees_per_round);
     if trees_added > trees.trees.into() {
@@ -51,7 +50,11 @@ pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
                 "must be 1 with method \"greedy\"",
             );
             let fits = trees.candidates as usize <= trees.columns.len();
-            errors.require(fits, "model.candidates", "is more than the columns that the job reads");
+            errors.require(
+                fits,
+                "model.candidates",
+                "exceeds the number of columns that the job reads",
+            );
         }
     }
     let is_valid = !is_private || trees.sum_kind() == SumKind::Histograms || adds_all_candidates;

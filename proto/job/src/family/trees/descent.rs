@@ -11,7 +11,7 @@ use super::grow::{ForestGrower, Step};
 /// for small S. Tuned on eighteen public tables of 3,000 to 260,000 records.
 const TOTAL_STEP: (f64, f64) = (0.4, 1000.0);
 
-/// Maximum step per round. The curvature is at most 1, and descent with this momentum is stable up to 18.
+/// Maximum step per round. The curvature is at most 1, and descent with a momentum of 0.8 is stable up to 18.
 const MAX_STEP: f64 = 15.0;
 
 impl ForestGrower {
@@ -68,6 +68,7 @@ impl ForestGrower {
         for (number, tree) in trees.enumerate() {
             for (contrast, sums) in contrasts.iter().zip(tree.chunks_exact(outputs)) {
                 let Some(level) = contrast.level() else { continue };
+                // A stored split has three values, of which the first is its column. `level` counts from the deepest.
                 let split = self.shape.candidate(number).start + 3 * (depth - 1 - level);
                 let offset = self.shape.feature_stats().start
                     + FEATURE_STATS_LEN * parameters[split] as usize;

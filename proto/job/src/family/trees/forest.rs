@@ -192,10 +192,12 @@ impl Shape {
         1..1 + self.outputs
     }
 
+    /// Returns the index of the mean curvature, which is stored as the tensor `spread`.
     pub(super) fn curvature(&self) -> usize {
         self.intercepts().end
     }
 
+    /// Returns the range of the per-feature statistics, which are stored as the tensor `found`.
     pub(super) fn feature_stats(&self) -> Range<usize> {
         let start = self.curvature() + 1;
         start..start + self.columns * FEATURE_STATS_LEN
@@ -353,6 +355,7 @@ impl<'a> Forest<'a> {
         self.parameters[at].chunks_exact(SPLIT_LEN).map(|split| self.split(split)).collect()
     }
 
+    /// Decodes a stored split: its column, its cut and the branch of missing values.
     fn split(&self, stored: &[f32]) -> Split {
         let (column, cut) = (self.column(stored[0]), stored[1]);
         let categories = self.category_count(column);

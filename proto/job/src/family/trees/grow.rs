@@ -56,6 +56,7 @@ impl ForestGrower {
         for (cuts, values) in all_cuts.zip(&self.trees.columns) {
             cuts.copy_from_slice(&uniform_cuts(bins(*values) - 1));
         }
+        // The second derivative of the logistic loss at a probability of one half.
         parameters[self.shape.curvature()] = 0.25;
         parameters[self.shape.baseline()].fill(baseline::INITIAL_HAZARD);
         if self.trees.sum_kind() == SumKind::Centred {

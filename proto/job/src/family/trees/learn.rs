@@ -134,6 +134,7 @@ pub(super) fn store_estimates(
                     .sum()
             };
             let record_count: f64 = totals.iter().sum();
+            // A small floor keeps every category's weight positive.
             let floor = 0.001 * record_count.max(0.0) / order.len() as f64;
             // Values from the next rank onwards go right.
             quantile_cuts(

@@ -111,6 +111,7 @@ pub(super) fn curvature_of_count(moments: &[f64], noise: f64) -> f32 {
 /// Estimates the record count of each fine bin of a numeric column, followed by the count of missing values. All but
 /// the last are positive.
 fn fine_bins(counts: &[f64], bins_per_count: usize, noise: f64) -> Vec<f64> {
+    // Part of the noise is subtracted from each count, and a small floor keeps every bin positive.
     let fine_bin_count = bins(0) - 1;
     let size = |bin: usize| {
         let group = bin / bins_per_count;

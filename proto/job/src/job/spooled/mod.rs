@@ -21,7 +21,7 @@ const HASH_CHUNK_BYTES: usize = 4 * CHUNK_LANES;
 /// A state of a job. Clones share its vectors.
 #[derive(Debug, Clone)]
 pub struct SpooledState {
-    /// Secure rounds applied so far.
+    /// Number of rounds applied so far.
     pub completed: u32,
     outline: ModelState,
     /// Length of each vector.

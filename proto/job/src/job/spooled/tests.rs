@@ -12,6 +12,7 @@ fn compare_spooled_with_in_memory(text: &str) -> (ModelState, Vec<Operation>) {
     let (mut in_memory, mut operations) = (job.initial_state(), Vec::new());
     let mut spooled = job.spool(in_memory.clone(), &scratch);
     while let Some(operation) = job.plan().next(&in_memory) {
+        // A multiplicative hash gives reproducible values below 1024.
         let value =
             |i: u32| i64::from((i + in_memory.completed + 1).wrapping_mul(2_654_435_761) >> 22);
         let scale =

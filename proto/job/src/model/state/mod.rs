@@ -277,7 +277,7 @@ impl ModelState {
             _ => (None, rest),
         };
         if clip_factor.is_some_and(|f| !(1e-3..=1e3).contains(&f)) {
-            return Err(StateError("a clip norm out of bounds".into()));
+            return Err(StateError("the adaptive clip norm is out of bounds".into()));
         }
         let (kept_sums, rest) = if rest.starts_with(group_sums::TAG) {
             group_sums::decode(rest, stored_sum_lengths).map(|(sums, rest)| (Some(sums), rest))
@@ -291,6 +291,7 @@ impl ModelState {
                 Evaluations::decode(rest, parameters, evaluation_len).ok_or_else(length_error)?,
             ),
         };
+        // The header is 8 magic bytes, then the numbers of completed rounds, parameters and features as u32.
         let (header, body) = bytes.split_at(20);
         let word = |i: usize| {
             let mut w = [0; 4];
@@ -301,7 +302,7 @@ impl ModelState {
             return Err(StateError("unknown format".into()));
         }
         if word(1) as usize != parameters || word(2) as usize != features {
-            return Err(StateError("another model's shape".into()));
+            return Err(StateError("its shape is that of another model".into()));
         }
         let mut floats = body.chunks_exact(4).map(|c| f32::from_le_bytes([c[0], c[1], c[2], c[3]]));
         let mut take = |n: usize| -> Vec<f32> { floats.by_ref().take(n).collect() };

@@ -192,7 +192,8 @@ impl QuerySpec {
         let answer_rows = AnswerRows::new(self, accuracy)?;
         let expected = answer_rows.layout.len();
         if total.len() != expected {
-            let problem = format!("{} sums, the query has {expected}", total.len());
+            let problem =
+                format!("the total has {} sums, but the query has {expected}", total.len());
             return Err(SpecError::new("answer", problem));
         }
         answer_rows.answer(total)
@@ -219,6 +220,7 @@ impl QuerySpec {
                         // The last band holds missing values.
                         Measure::Rows if place.bands > 1 && band + 1 == place.bands => 0.0,
                         Measure::Rows | Measure::Product(_, [0, 0]) => share,
+                        // A uniform value in `[-1, 1]` has a mean square of one third.
                         Measure::Product(_, [2, 0] | [0, 2]) => share / 3.0,
                         Measure::Product(..) | Measure::Missing(_) => 0.0,
                     };

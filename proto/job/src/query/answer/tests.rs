@@ -114,13 +114,13 @@ fn intervals_cover_counts_near_the_suppression_threshold() {
 #[test]
 fn noise_dominated_value_is_suppressed() {
     let mut spec = spec();
-    let above_minimum = |left: Formula, minimum: f64| {
+    let root_of_excess = |left: Formula, minimum: f64| {
         let right = Box::new(Formula::Number(minimum));
         let rest = Formula::Combined { left: Box::new(left), by: Operator::Minus, right };
         Box::new(Formula::Root(Box::new(rest)))
     };
-    let of_rows = above_minimum(Formula::Rows { table: 0 }, 500.0);
-    let of_sum = above_minimum(Formula::Sum { table: 0, column: "x".into() }, 2500.0);
+    let of_rows = root_of_excess(Formula::Rows { table: 0 }, 500.0);
+    let of_sum = root_of_excess(Formula::Sum { table: 0, column: "x".into() }, 2500.0);
     let product = Formula::Combined { left: of_rows, by: Operator::Times, right: of_sum };
     spec.answer = selection(vec![output("root", product)]);
     let total = [500 * 1024 + 1, 0, 0];
@@ -180,8 +180,9 @@ fn having_order_limit_and_offset_are_applied() {
         by: Operator::Over,
         right: Box::new(Formula::Number(0.0)),
     };
-    let nothing = Having::Compare { left: divided, is: Comparison::Less, right: rows() };
-    spec.answer.having = Some(Having::Any(vec![nothing.clone(), Having::Not(Box::new(nothing))]));
+    let null_comparison = Having::Compare { left: divided, is: Comparison::Less, right: rows() };
+    spec.answer.having =
+        Some(Having::Any(vec![null_comparison.clone(), Having::Not(Box::new(null_comparison))]));
     assert!(
         group_names(&spec).is_empty(),
         "a comparison with NULL and its negation are both unknown"

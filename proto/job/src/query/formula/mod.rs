@@ -280,8 +280,9 @@ fn nonzero_variance(variance: f64) -> Option<f64> {
     (variance > 1e-12).then_some(variance)
 }
 
-/// Finds where the cumulative counts reach the fraction `at`, skipping cells that noise made negative.
-fn quantile(counts: &[f64], operand: &Key, at: f64, shift: f64) -> Option<f64> {
+/// Finds where the cumulative counts reach the fraction `at`, skipping cells that noise made negative. A `shift` of -1
+/// or 1 moves the result to the lower or upper end of its band; 0 interpolates.
+fn quantile(counts: &[f64], key: &Key, at: f64, shift: f64) -> Option<f64> {
     let n = positive(counts.iter().sum())?;
     // Returns the cell that contains a rank, and the rank's fractional position within the cell.
     let find = |rank: f64, is_integer_rank: bool| {
@@ -295,7 +296,7 @@ fn quantile(counts: &[f64], operand: &Key, at: f64, shift: f64) -> Option<f64> {
         }
         counts.iter().rposition(|count| *count > 0.0).map(|cell| (cell, 1.0))
     };
-    match operand {
+    match key {
         Key::Bands { width, first, .. } => {
             let (band, fraction) = find(at * n, false)?;
             let fraction = if shift == 0.0 { fraction } else { f64::from(u8::from(shift > 0.0)) };
@@ -452,7 +453,13 @@ impl<'a> Sums<'a> {
         Some(Count { from: self.index_of(Measure::Rows)?, cells, plus, minus, weight: 1.0 })
     }
 
-    fn axis(&self, columns: &[String], column: &str, squares: bool) -> Option<ScaledColumn> {
+    /// Locates the sum of `column` among the moments of `columns`, and its sum of squares if `squares` is set.
+    fn scaled_column(
+        &self,
+        columns: &[String],
+        column: &str,
+        squares: bool,
+    ) -> Option<ScaledColumn> {
         let (min, max) = self.spec.columns.get(column)?.bounds()?;
         let first = columns.first().is_some_and(|first| first == column);
         let power = |power: u8| if first { [power, 0] } else { [0, power] };
@@ -468,7 +475,7 @@ impl<'a> Sums<'a> {
     }
 
     fn univariate(&self, columns: &[String], squares: bool) -> Option<(Count, ScaledColumn)> {
-        Some((self.present(columns)?, self.axis(columns, columns.first()?, squares)?))
+        Some((self.present(columns)?, self.scaled_column(columns, columns.first()?, squares)?))
     }
 
     /// Returns the row count, the sums of both columns, and the index of their product. The sum of squares is required
@@ -482,7 +489,8 @@ impl<'a> Sums<'a> {
         let mut columns = [x.to_owned(), y.to_owned()];
         columns.sort();
         let product = self.index_of(Measure::Product(&columns, [1, 1]))?;
-        let (of_x, of_y) = (self.axis(&columns, x, true)?, self.axis(&columns, y, squares)?);
+        let (of_x, of_y) =
+            (self.scaled_column(&columns, x, true)?, self.scaled_column(&columns, y, squares)?);
         Some((self.present(&columns)?, of_x, of_y, product))
     }
 
@@ -491,8 +499,10 @@ impl<'a> Sums<'a> {
         columns.sort();
         let (n, product) =
             (self.present(&columns)?, self.index_of(Measure::Product(&columns, [1, 1]))?);
-        let (x, weight) =
-            (self.axis(&columns, column, false)?, self.axis(&columns, weight, false)?);
+        let (x, weight) = (
+            self.scaled_column(&columns, column, false)?,
+            self.scaled_column(&columns, weight, false)?,
+        );
         Some(CompiledFormula::Weighted { n, x, weight, product, is_mean })
     }
 

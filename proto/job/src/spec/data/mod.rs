@@ -71,7 +71,7 @@ pub enum BoundsFrom {
 }
 
 impl BoundsFrom {
-    /// How the author of a job gets rid of the warning.
+    /// The instruction for removing the warning about bounds that were read from a table.
     pub const REMEDY: &str = "To remove this mark, replace them with public ones and delete data.bounds_from from the job.";
 
     /// Returns the warning about information that epsilon does not cover, if any.
@@ -165,9 +165,10 @@ impl DataSpec {
     fn check_texts(&self) -> Result<(), SpecError> {
         let check_length = |field: &str, text: &str| match text.len() {
             0..=MAX_NAME_BYTES => Ok(()),
-            n => {
-                Err(SpecError::new(field, format!("a text of {n} bytes, at most {MAX_NAME_BYTES}")))
-            }
+            n => Err(SpecError::new(
+                field,
+                format!("a name or value has {n} bytes, but may have at most {MAX_NAME_BYTES}"),
+            )),
         };
         let check_column_name = |field: &str, text: &str| {
             check_length(field, text)?;
@@ -240,7 +241,7 @@ impl DataSpec {
         let has_target = self.has_label() || self.learns_numbers();
         errors.require(has_target, "data.label", NO_LABEL);
         if self.features.is_empty() || self.input_width() > MAX_INPUTS {
-            errors.report("data.features", "between 1 and 160,000 inputs");
+            errors.report("data.features", "must give between 1 and 160,000 inputs");
             return errors.into_result();
         }
         let mut columns = BTreeSet::new();
@@ -286,7 +287,7 @@ impl DataSpec {
                 Err(SpecError::new("data.person_column", problem))
             }
             (Some(_), Some(limit)) if !(1..=MAX_RECORDS_PER_PERSON).contains(&limit) => {
-                let problem = format!("between 1 and {MAX_RECORDS_PER_PERSON}");
+                let problem = format!("must be between 1 and {MAX_RECORDS_PER_PERSON}");
                 Err(SpecError::new("data.max_records_per_person", problem))
             }
             (Some(_), _) => Ok(()),

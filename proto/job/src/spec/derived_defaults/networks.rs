@@ -187,6 +187,7 @@ pub(super) fn widen_clip_norm(job: &mut JobSpec) {
     }
 }
 
+/// Returns the defaults for tabular models, from the total step length that the noise allows.
 fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
     let training = &job.training;
     let total_step = MAX_WEIGHT_NOISE * records * mu(job) * classes(job).sqrt();

@@ -154,6 +154,7 @@ fn greedy_learning_rate(job: &JobSpec, records: u64) -> f32 {
         _ if records >= 10_000 || job.data.output_width() > 1 => 1.0,
         _ => 0.5,
     };
+    // Raise the rate until rounds times rate is 40, but never above 2.5.
     (40.0 / job.training.rounds.max(1) as f32).clamp(by_size, 2.5)
 }
 
@@ -164,6 +165,7 @@ fn default_rounds(job: &JobSpec, method: Method, records: u64) -> u32 {
         Method::Greedy if selects_model(job) => MAX_GREEDY_ROUNDS,
         Method::Greedy => (1.5 * (records as f64).sqrt()).clamp(50.0, 400.0) as u32,
         _ if !job.privacy.mode.is_private() => 300,
+        // The product measures the job's signal-to-noise ratio; `mu` is its Gaussian privacy parameter.
         _ if mu(job) * information >= 2000.0 => 200,
         _ => 100,
     }

@@ -183,7 +183,10 @@ impl LabelSpec {
             }
             // A one-versus-rest label treats an empty cell as missing, so it cannot be the positive value.
             LabelValues::Binary { positive, negative: None } if positive.trim().is_empty() => {
-                Err(SpecError::new("data.label.positive", "is empty: name negative, too"))
+                Err(SpecError::new(
+                    "data.label.positive",
+                    "is empty, which is allowed only if data.label.negative is also set",
+                ))
             }
             LabelValues::Number { min, max } => {
                 let is_range =
@@ -195,7 +198,8 @@ impl LabelSpec {
             LabelValues::Count { max }
                 if !(1.0..=MAX_COUNT).contains(max) || max.fract() != 0.0 =>
             {
-                let problem = "the maximum count per record: a whole number from 1 to 16,777,216";
+                let problem =
+                    "the maximum count per record must be a whole number from 1 to 16,777,216";
                 Err(SpecError::new("data.label.max", problem))
             }
             LabelValues::Count { .. } | LabelValues::Binary { .. } | LabelValues::NextToken => {
@@ -205,7 +209,7 @@ impl LabelSpec {
                 // Cells are compared without the white space around them.
                 let distinct: BTreeSet<_> = classes.iter().map(|c| c.trim()).collect();
                 if !(2..=MAX_CLASSES).contains(&classes.len()) || distinct.len() != classes.len() {
-                    let problem = format!("between 2 and {MAX_CLASSES} distinct values");
+                    let problem = format!("needs between 2 and {MAX_CLASSES} distinct values");
                     return Err(SpecError::new("data.label.classes", problem));
                 }
                 Ok(())

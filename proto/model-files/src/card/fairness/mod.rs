@@ -133,7 +133,8 @@ impl Fairness {
         }
     }
 
-    /// Returns a caveat on claims that verification cannot prove; `None` if the model passed without a waiver.
+    /// Returns a caveat for a waiver, which verification cannot prove, or for a model that did not pass; `None` if the
+    /// model passed without a waiver.
     #[must_use]
     pub fn verification_caveat(&self) -> Option<String> {
         match &self.waiver {

@@ -108,7 +108,7 @@ fn verify(pem: &str, message: &[u8], signature: &[u8]) -> Result<(), String> {
 /// Regenerates the stored release with the given signer.
 fn release(golden: &Files, signer: &dyn ReleaseSigner) -> Files {
     let (lineage, card) = (read::<Lineage>(golden, LINEAGE), read::<ModelCard>(golden, card::JSON));
-    // The card's earlier description of its data is replaced.
+    // Remove the card's inherited terms, so that the release must derive them from the lineage.
     let card = ModelCard { origin: None, ..card };
     let given = [MODEL, SIGNED_KEY].map(|name| (name.to_owned(), golden[name].clone()));
     let files = release_files(&lineage, &card, given.into(), signer, RELEASED_AT).unwrap();

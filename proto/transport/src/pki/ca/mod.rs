@@ -54,9 +54,9 @@ pub struct CertificateAuthority {
 }
 
 impl CertificateAuthority {
-    /// A new authority, valid from `now` for `validity`. `name` is only for display.
+    /// Creates a CA that is valid from `now` for `validity`. `name` is only for display.
     ///
-    /// Returns it with its private key (PKCS#8 PEM), which the caller stores.
+    /// Returns the CA and its private key (PKCS#8 PEM), which the caller must store.
     ///
     /// # Errors
     /// [`CaError::Validity`] or [`CaError::Generator`].
@@ -77,7 +77,7 @@ impl CertificateAuthority {
         Ok((ca, key_pem))
     }
 
-    /// An authority from its stored certificate and key.
+    /// Loads a CA from its stored certificate and key.
     ///
     /// # Errors
     /// [`CaError::Authority`] if they are unreadable, do not belong together or are not an
@@ -112,8 +112,8 @@ impl CertificateAuthority {
         self.not_after
     }
 
-    /// A fresh key and certificate for the aggregator, valid for the given DNS names and IP
-    /// addresses. The chain ends in the authority's certificate, which a node that enrols needs.
+    /// Issues a new key and certificate for the aggregator, valid for the given DNS names and IP addresses. The chain
+    /// ends with the CA's certificate, which an enrolling node needs.
     ///
     /// # Errors
     /// Any [`CaError`] but `Request`.
@@ -206,7 +206,7 @@ impl CertificateAuthority {
         Issuer::from_ca_cert_der(&self.certificate, &*self.key).map_err(generator_error)
     }
 
-    /// Parameters of a leaf: never valid longer than the authority itself.
+    /// Returns the parameters of a leaf certificate, whose validity never extends beyond the CA's.
     fn leaf_parameters(
         &self,
         name: &str,

@@ -139,6 +139,7 @@ fn serial_numbers_do_not_repeat() {
         20,
         "certificates for the same key and name must have distinct serial numbers"
     );
+    // 16 bytes, each printed as two hex digits, with colons between them.
     assert!(serials.iter().all(|s| s.len() == 16 * 3 - 1), "{serials:?}");
 }
 

@@ -69,9 +69,11 @@ impl ForeignAuthority {
     }
 
     /// Parses the revocation lists and returns them with their earliest expiry.
-    fn parse_revocation_lists(&self) -> Result<(Lists, Option<SystemTime>), ForeignFault> {
+    fn parse_revocation_lists(
+        &self,
+    ) -> Result<(RevocationLists, Option<SystemTime>), ForeignFault> {
         let Some(pem) = &self.crl_pem else { return Ok((Vec::new(), None)) };
-        let lists: Lists = CertificateRevocationListDer::pem_slice_iter(pem.as_bytes())
+        let lists: RevocationLists = CertificateRevocationListDer::pem_slice_iter(pem.as_bytes())
             .collect::<Result<_, _>>()
             .map_err(|_| ForeignFault::List)?;
         let expiries = lists.iter().map(crl_expiry).collect::<Result<Vec<_>, _>>()?;
@@ -81,12 +83,15 @@ impl ForeignAuthority {
         }
     }
 
-    fn verifier(&self, lists: Lists) -> Result<Arc<dyn ClientCertVerifier>, ForeignFault> {
+    fn verifier(
+        &self,
+        lists: RevocationLists,
+    ) -> Result<Arc<dyn ClientCertVerifier>, ForeignFault> {
         webpki(certificate::from_pem(&self.ca_pem)?, lists).map_err(ForeignFault::Unusable)
     }
 }
 
-type Lists = Vec<CertificateRevocationListDer<'static>>;
+type RevocationLists = Vec<CertificateRevocationListDer<'static>>;
 
 /// Builds a client certificate verifier for the given CAs and revocation lists.
 pub(crate) fn webpki(

@@ -74,7 +74,7 @@ impl AttackSection {
         };
         let factor = self.factor.filter(|factor| (1e-6..=1e9).contains(factor));
         if factor != self.factor {
-            return Err("attacks.factor: between 0.000001 and 1,000,000,000".into());
+            return Err("attacks.factor: must be between 0.000001 and 1,000,000,000".into());
         }
         let kind = match self.kind {
             KindName::FlipLabels if classes(label).is_empty() => {
@@ -91,7 +91,7 @@ impl AttackSection {
                 let poisoned = self.poisoned.unwrap_or(DEFAULT_POISONED_SHARE);
                 if !(poisoned > 0.0 && poisoned <= 1.0) {
                     return Err(
-                        "attacks.poisoned: a share of the attackers' records, up to 1".into()
+                        "attacks.poisoned: the fraction of the attackers' records must be above 0 and at most 1".into()
                     );
                 }
                 let (trigger, target) = (self.trigger(job)?, class("target", &self.target)?);
@@ -102,7 +102,7 @@ impl AttackSection {
             KindName::FreeRider => {
                 let noise = self.noise.unwrap_or_default();
                 if !(0.0..=1e3).contains(&noise) {
-                    return Err("attacks.noise: between 0 and 1000".into());
+                    return Err("attacks.noise: must be between 0 and 1000".into());
                 }
                 AttackKind::FreeRider { noise }
             }

@@ -67,12 +67,12 @@ impl SavedRounds {
     pub fn open(folder: &Path, setup: &Setup<'_>) -> Result<Self, SimulationError> {
         let key = key(setup)?;
         let (folder_path, last) = (Some(folder.to_owned()), Some(Instant::now()));
-        let pace = (MIN_SAVE_INTERVAL, MIN_WORK_TO_SAVE_RATIO);
+        let save_thresholds = (MIN_SAVE_INTERVAL, MIN_WORK_TO_SAVE_RATIO);
         let mut saved = Self {
             folder: folder_path,
             key,
             last_save: last,
-            save_thresholds: pace,
+            save_thresholds: save_thresholds,
             ..Self::default()
         };
         let Ok(stored_key) = fs::read_to_string(folder.join(KEY_FILE)) else { return Ok(saved) };

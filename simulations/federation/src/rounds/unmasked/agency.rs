@@ -77,6 +77,7 @@ impl Agency {
 
     /// Returns the draws for the agency's vector in a committed attempt.
     pub fn take_draws(&mut self, operation: &OperationPlan) -> Draws {
+        // An exact (noiseless) round does not consume a draw.
         let is_exact = operation.release().is_none() && operation.version.repeats_exact_rounds();
         let round = if is_exact { self.next_draw } else { self.draw() };
         Draws { round, noise: self.noise_pool.take().map(|(_, draw)| draw) }
@@ -93,6 +94,7 @@ impl Agency {
         self.prepare_noise(Some(next));
     }
 
+    /// Consumes a draw for new noise, unless the presampled noise is already calibrated for `operation`.
     fn fill_noise_pool(&mut self, operation: &OperationPlan) {
         let parameters = operation.release().map(|release| &release.parameters);
         let required_calibration = parameters.map(|p| (operation.operation, p.min_survivors));

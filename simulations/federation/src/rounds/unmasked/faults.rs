@@ -35,7 +35,7 @@ impl Faults {
     }
 
     /// Returns the agencies that restart in time for this round.
-    pub fn returning(&mut self, round: u32) -> Vec<usize> {
+    pub fn restarting_agencies(&mut self, round: u32) -> Vec<usize> {
         self.restart_due(round + self.waited_rounds)
     }
 
@@ -46,7 +46,7 @@ impl Faults {
     }
 
     /// Returns the cohort members that crash during this round.
-    pub fn crashing(&mut self, round: u32, cohort: &[usize]) -> Vec<usize> {
+    pub fn crashing_agencies(&mut self, round: u32, cohort: &[usize]) -> Vec<usize> {
         let due = |fault: &&mut ScheduledFault| {
             fault.stage == Stage::Pending && round >= fault.from && cohort.contains(&fault.agency)
         };
@@ -94,23 +94,26 @@ mod tests {
     fn agency_crashes_and_restarts_on_schedule() {
         let fault = Fault { agency: "b".into(), from_round: 2, to_round: Some(4) };
         let mut faults = Faults::new(&[fault], &["a".to_owned(), "b".to_owned()]);
-        assert!(faults.crashing(1, &[0, 1]).is_empty() && faults.crashing(2, &[0]).is_empty());
-        assert_eq!((faults.crashing(2, &[0, 1]), faults.crashed()), (vec![1], vec![1]));
-        assert!(faults.returning(3).is_empty());
-        assert_eq!((faults.returning(4), faults.crashed()), (vec![1], vec![]));
+        assert!(
+            faults.crashing_agencies(1, &[0, 1]).is_empty()
+                && faults.crashing_agencies(2, &[0]).is_empty()
+        );
+        assert_eq!((faults.crashing_agencies(2, &[0, 1]), faults.crashed()), (vec![1], vec![1]));
+        assert!(faults.restarting_agencies(3).is_empty());
+        assert_eq!((faults.restarting_agencies(4), faults.crashed()), (vec![1], vec![]));
     }
 
     #[test]
     fn waiting_job_fails_only_if_no_agency_will_restart() {
         let fault = |to_round| Fault { agency: "a".into(), from_round: 0, to_round };
         let mut faults = Faults::new(&[fault(Some(2))], &["a".to_owned()]);
-        faults.crashing(0, &[0]);
+        faults.crashing_agencies(0, &[0]);
         faults.wait(0).unwrap();
-        assert!(faults.returning(0).is_empty());
+        assert!(faults.restarting_agencies(0).is_empty());
         faults.wait(0).unwrap();
-        assert_eq!(faults.returning(0), [0]);
+        assert_eq!(faults.restarting_agencies(0), [0]);
         let mut permanent_crash = Faults::new(&[fault(None)], &["a".to_owned()]);
-        permanent_crash.crashing(0, &[0]);
+        permanent_crash.crashing_agencies(0, &[0]);
         assert!(permanent_crash.wait(0).unwrap_err().contains("no crashed agency will restart"));
     }
 }

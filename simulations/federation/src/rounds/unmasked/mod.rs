@@ -172,7 +172,7 @@ impl<'a> Federation<'a> {
     ) -> Result<(), SimulationError> {
         let (round, seed, conditions) =
             (self.state.completed, self.setup.seed, self.setup.conditions);
-        for i in self.faults.returning(round) {
+        for i in self.faults.restarting_agencies(round) {
             self.agencies[i].restart(planned);
         }
         let crashed = self.faults.crashed();
@@ -185,9 +185,9 @@ impl<'a> Federation<'a> {
         cohort.iter().for_each(|i| self.agencies[*i].commit(&attempt));
         // A scheduled crash happens before the aggregator permits uploads. A random dropout happens afterwards, when
         // the other agencies' privacy budgets have already been charged.
-        let crashing = self.faults.crashing(round, &cohort);
+        let crashing = self.faults.crashing_agencies(round, &cohort);
         for i in &crashing {
-            tracing::info!(target: LOG_TARGET, agency = %self.agencies[*i].name, round, "dies");
+            tracing::info!(target: LOG_TARGET, agency = %self.agencies[*i].name, round, "node crashes");
             self.agencies[*i].crash();
         }
         let needed = self.min_survivors().max(operation.min_survivors().into());

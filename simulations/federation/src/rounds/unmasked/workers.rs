@@ -158,8 +158,8 @@ impl Worker {
     }
 }
 
-/// Divides items into `count` shares of about equal size: the largest first, each to the share that is smallest so far. The
-/// same items always give the same shares.
+/// Divides items into `count` shares of about equal total size, by assigning each item, largest first, to the currently
+/// smallest share. The result is deterministic.
 fn balanced_shares<T>(items: &[T], count: usize, size: impl Fn(&T) -> usize) -> Vec<Vec<&T>> {
     let mut largest_first: Vec<&T> = items.iter().collect();
     largest_first.sort_by_key(|item| Reverse(size(item)));

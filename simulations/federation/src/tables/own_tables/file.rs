@@ -56,7 +56,7 @@ impl TableFile {
         Self { is_plain, ..Self::new(path, read_options, Mapping::default()) }
     }
 
-    /// A file with its format.
+    /// Describes a file that needs the given read options and mapping.
     pub(super) fn new(path: &Path, read_options: ReadOptions, mapping: Mapping) -> Self {
         Self { path: path.to_owned(), read_options, mapping, is_plain: false }
     }
@@ -127,7 +127,7 @@ impl TableFile {
             .map(|file| BufReader::new(file.bytes))
     }
 
-    /// An open table with its mapping applied.
+    /// Wraps an open table so that this file's mapping is applied to each row.
     pub fn apply_mapping<'a>(&'a self, table: Box<dyn Table + 'a>) -> MappedTable<'a> {
         MappedTable::new(table, &self.mapping)
     }

@@ -32,7 +32,7 @@ fn rank(path: &Path) -> Option<u8> {
     }
 }
 
-/// Whether a path is a table by its name.
+/// Returns whether a path has a table's file extension or is a folder of Parquet files.
 pub(crate) fn has_table_name(path: &Path) -> bool {
     rank(path).is_some()
 }

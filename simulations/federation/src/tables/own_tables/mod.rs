@@ -286,7 +286,7 @@ impl TableFormat {
 }
 
 /// Returns the columns from which the number format of `wanted_columns` is inferred. These are all columns of the file
-/// unless it is comma-separated, where `"1,5"` may be two codes.
+/// unless it is comma-separated, where `"1,5"` may be a list of two codes instead of a decimal number.
 pub(crate) fn columns_to_survey(table: &dyn Table, wanted_columns: &[String]) -> Vec<String> {
     let separator = table.notes().dialect.and_then(|form| form.delimiter);
     let (mut names, mut others) = (wanted_columns.to_vec(), Vec::new());

@@ -31,7 +31,7 @@ const BACKSLASH_ADVICE: &str = "; quotation marks in cells are escaped with a ba
 /// Advice for fixed-width columns.
 const FIXED_WIDTH_ADVICE: &str = "; columns that are aligned with several blanks are fixed-width text: name its layout with --layout";
 
-/// Pairs of advice that the data crate gives to agencies and its replacement for simulation users.
+/// Pairs of advice that the data crate gives to agencies and the replacement advice for simulation users.
 const ADVICE_REPLACEMENTS: [(&str, &str); 4] = [
     (CONVERT_COMMAND, "simulate convert"),
     (DATE_ADVICE, "specify its format with date(column, 'DD.MM.YYYY')"),
@@ -97,6 +97,7 @@ impl TableFile {
         SimulationError::Data(format!("{path}: column {column:?}: {problem}{place}"))
     }
 
+    /// Returns advice to append to the message of `error`, if the file shows the probable cause.
     fn hint_for(&self, error: &DataError) -> Option<String> {
         match error {
             DataError::Ragged { line, .. } | DataError::Unreadable { line, .. }

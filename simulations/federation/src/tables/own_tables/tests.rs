@@ -74,11 +74,11 @@ fn folder(root: &Path, extension: &str, content: &[u8], settings: &str) -> OwnTa
 /// Returns an agency's converted table as UTF-8, or the error.
 fn read(extension: &str, content: &[u8], settings: &str) -> Result<String, String> {
     let (dir, job) = (tempfile::tempdir().unwrap(), job());
-    let own_tables = folder(&dir.path().join("own"), extension, content, settings);
-    let data = own_tables.prepare_data(&job, DataDir::new(dir.path().join("data")), false);
+    let user_tables = folder(&dir.path().join("own"), extension, content, settings);
+    let data = user_tables.prepare_data(&job, DataDir::new(dir.path().join("data")), false);
     let data = data.map_err(|e| e.to_string())?;
-    assert_eq!(data == own_tables.original_dir(), own_tables.are_plain(&job));
-    let source_error = own_tables.find_error(&job.agencies, &job.data, &Assets::none());
+    assert_eq!(data == user_tables.original_dir(), user_tables.are_plain(&job));
+    let source_error = user_tables.find_error(&job.agencies, &job.data, &Assets::none());
     match data.load(&job.agencies, &job.data) {
         Ok(_) => assert!(source_error.is_none()),
         Err(error) => return Err(source_error.unwrap_or(error).to_string()),
@@ -196,8 +196,8 @@ fn derived_column_may_differ_from_another_only_in_case() {
     let table = PLAIN.replace("zahl", "Zahl");
     let derived = "columns.zahl.expr = \"`größe` * 2\"\n";
     let refused = read("csv", table.as_bytes(), derived).unwrap_err();
-    let words = "tables.columns.zahl: the file already has a column \"Zahl\"";
-    assert!(refused.contains(words), "{refused}");
+    let expected_message = "tables.columns.zahl: the file already has a column \"Zahl\"";
+    assert!(refused.contains(expected_message), "{refused}");
     let cells = [",zahl\n", ",25\n", ",14\n", ",1\n"];
     let expected: String =
         table.lines().zip(cells).map(|(line, cell)| line.to_owned() + cell).collect();
@@ -250,15 +250,15 @@ fn title_lines_are_skipped_and_a_later_header_is_reported() {
 fn a_users_own_tables_are_copied_and_never_changed() {
     let (dir, job) = (tempfile::tempdir().unwrap(), job());
     let root = dir.path().join("own");
-    let own_tables = folder(&root, "csv", PLAIN.as_bytes(), "");
+    let user_tables = folder(&root, "csv", PLAIN.as_bytes(), "");
     fs::create_dir(root.join("assets")).unwrap();
     fs::write(root.join("assets/tokenizer.json"), "{}").unwrap();
     fs::write(root.join("isle/test.csv"), PLAIN).unwrap();
-    let copy = own_tables.prepare_data(&job, DataDir::new(dir.path().join("data")), true).unwrap();
+    let copy = user_tables.prepare_data(&job, DataDir::new(dir.path().join("data")), true).unwrap();
     copy.check(&job.agencies).unwrap();
     assert!(copy.root().join("assets/tokenizer.json").is_file());
     assert!(copy.root().join("isle/test.csv").is_file());
-    let same = own_tables.prepare_data(&job, DataDir::new(dir.path().join("data/../own")), true);
+    let same = user_tables.prepare_data(&job, DataDir::new(dir.path().join("data/../own")), true);
     let problem = same.unwrap_err().to_string();
     assert!(problem.contains("your own tables: name another --out"), "{problem}");
     assert_eq!(fs::read_to_string(root.join("isle/train.csv")).unwrap(), PLAIN);

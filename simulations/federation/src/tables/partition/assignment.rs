@@ -30,7 +30,7 @@ pub(super) fn assign_rows(
     let unit_count = rows.units();
     let unit_name = if rows.has_persons() { "persons" } else { "records" };
     if unit_count == 0 {
-        return Err("it has no records".to_owned());
+        return Err("the table has no records".to_owned());
     }
     // If the partition column identifies persons, some of its values must be held out entirely.
     let spare_keys = match by {
@@ -100,12 +100,12 @@ fn training_units(rows: &Rows, mut spare_keys: usize, test_share: f64, seed: u64
             return true;
         }
         let unit_rows = rows.unit_rows(unit);
-        let is_last = |row: &&u32| {
+        let takes_last_row_of_key = |row: &&u32| {
             let remaining = &mut remaining[rows.key(**row)];
             *remaining -= 1;
             *remaining == 0
         };
-        let exhausted_keys = unit_rows.iter().filter(is_last).count();
+        let exhausted_keys = unit_rows.iter().filter(takes_last_row_of_key).count();
         if exhausted_keys > spare_keys {
             unit_rows.iter().for_each(|row| remaining[rows.key(*row)] += 1);
             return true;

@@ -241,23 +241,23 @@ impl Partition {
         let mut reader = TextTable::open(&table)?;
         let paths = agencies.iter().map(|agency| root.train(agency));
         let mut train_writer = TableWriter::new(paths.collect(), reader.names())?;
-        let tests = match &self.test {
+        let test_output = match &self.test {
             TestRecords::Share(_) => vec![root.test()],
             TestRecords::Table(path) => {
                 write_plain(&self.format.detect_file_format(path, &numbers)?, &root.test())?;
                 Vec::new()
             }
         };
-        let mut tests = TableWriter::new(tests, reader.names())?;
+        let mut test_output = TableWriter::new(test_output, reader.names())?;
         for destination in destination {
             let Some(row) = reader.next()? else { break };
             match destination {
-                HELD_OUT => tests.add(0, row)?,
+                HELD_OUT => test_output.add(0, row)?,
                 agency => train_writer.add(agency as usize, row)?,
             }
         }
         train_writer.flush()?;
-        tests.flush()?;
+        test_output.flush()?;
         Ok(root.with_person_column(self.keep_together.clone()))
     }
 

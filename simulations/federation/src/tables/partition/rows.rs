@@ -13,7 +13,7 @@ use crate::error::join_truncated;
 #[derive(Debug, Default)]
 pub(super) struct Rows {
     /// Each row's partition key: its label, its value in a column, or a constant.
-    key_count: Vec<u32>,
+    key_by_row: Vec<u32>,
     key_by_text: HashMap<Box<[u8]>, u32>,
     /// The rows of each person. Empty if rows are not grouped by person.
     rows_by_person: Vec<Vec<u32>>,
@@ -28,12 +28,12 @@ impl Rows {
             self.key_by_text.insert(text.into(), next);
             next
         });
-        self.key_count.push(key);
+        self.key_by_row.push(key);
     }
 
     /// Sets the person of the last row. A row without a person forms its own unit.
     pub(super) fn set_person(&mut self, person: Option<&[u8]>) {
-        let row = self.key_count.len().saturating_sub(1) as u32;
+        let row = self.key_by_row.len().saturating_sub(1) as u32;
         let known = person.and_then(|person| self.person_by_id.get(person).copied());
         match known.and_then(|at| self.rows_by_person.get_mut(at)) {
             Some(person_rows) => person_rows.push(row),
@@ -47,7 +47,7 @@ impl Rows {
 
     /// Number of rows.
     pub(super) fn count(&self) -> usize {
-        self.key_count.len()
+        self.key_by_row.len()
     }
 
     /// Returns the number of distinct partition keys.
@@ -57,13 +57,13 @@ impl Rows {
 
     /// Returns a row's partition key.
     pub(super) fn key(&self, row: u32) -> usize {
-        self.key_count.get(row as usize).map_or(0, |kind| *kind as usize)
+        self.key_by_row.get(row as usize).map_or(0, |kind| *kind as usize)
     }
 
     /// Returns the number of rows per key.
     pub(super) fn counts(&self) -> Vec<usize> {
         let mut counts = vec![0; self.key_count()];
-        self.key_count.iter().for_each(|key| counts[*key as usize] += 1);
+        self.key_by_row.iter().for_each(|key| counts[*key as usize] += 1);
         counts
     }
 
@@ -86,7 +86,7 @@ impl Rows {
     ) -> Option<String> {
         let agency_by_key = self.matching_agencies(agencies);
         let mut mismatched_keys = vec![BTreeSet::new(); agencies.len()];
-        for (key, agency) in self.key_count.iter().zip(assignment) {
+        for (key, agency) in self.key_by_row.iter().zip(assignment) {
             // Held-out rows belong to no agency.
             if let Some(mismatched_keys) = mismatched_keys.get_mut(*agency as usize)
                 && agency_by_key[*key as usize] != Some(*agency as usize)
@@ -113,7 +113,7 @@ impl Rows {
 
     /// Returns the number of units to assign: persons if rows are grouped by person, and otherwise rows.
     pub(super) fn units(&self) -> usize {
-        if self.has_persons() { self.rows_by_person.len() } else { self.key_count.len() }
+        if self.has_persons() { self.rows_by_person.len() } else { self.key_by_row.len() }
     }
 
     /// Whether rows of one person stay together.

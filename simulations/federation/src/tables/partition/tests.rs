@@ -131,7 +131,7 @@ fn rows_of_one_person_share_a_split_and_an_agency() {
         assert_eq!((test.len(), held_out.len()), (100, 2), "{by:?}");
         let writers_by_agency: Vec<_> = agencies.iter().map(writers).collect();
         assert!(
-            writers_by_agency.iter().all(|own| own.is_disjoint(&held_out)),
+            writers_by_agency.iter().all(|agency_writers| agency_writers.is_disjoint(&held_out)),
             "{by:?}: {writers_by_agency:?}"
         );
         let places: usize = writers_by_agency.iter().map(BTreeSet::len).sum();
@@ -191,7 +191,9 @@ fn values_of_a_column_stay_together() {
             "{writers_by_agency:?}"
         );
         assert_eq!(writers_by_agency.iter().flatten().collect::<BTreeSet<_>>().len(), 10);
-        assert!(writers_by_agency.iter().all(|own| own.len() >= 10 / agencies));
+        assert!(
+            writers_by_agency.iter().all(|agency_writers| agency_writers.len() >= 10 / agencies)
+        );
     }
     let error = partitioned(500, 11, by()).unwrap_err();
     assert!(error.contains("has 10 values for 11 agencies: use at most 10"), "{error}");
@@ -282,8 +284,8 @@ fn spreadsheet_csv_is_partitioned_and_errors_cite_source_lines() {
     data.load(&job.agencies, &job.data).unwrap();
     assert!(partition.find_error(&job.data, &Assets::none()).is_none());
     std::fs::write(&path, format!("x1;y\n{rows}0,5;9\n")).unwrap();
-    let mistake = partition.find_error(&job.data, &Assets::none()).unwrap().to_string();
-    assert!(mistake.contains("table.csv: line 32: column \"y\""), "{mistake}");
+    let error = partition.find_error(&job.data, &Assets::none()).unwrap().to_string();
+    assert!(error.contains("table.csv: line 32: column \"y\""), "{error}");
 }
 
 #[test]

@@ -92,6 +92,7 @@ pub fn run(
     let runner = Runner::new(&sweep, &written, trainer)?;
     let agencies = Agencies::new(&data, &job, &runner)?;
     let trains = job.agencies.iter().map(|agency| data.train(agency));
+    // The inputs of the cache keys that version 0.1.0 computed, so that its results are reused.
     let legacy_keys =
         ("tributary/inventory/v1", " Federated", [data.test()].into_iter().chain(trains).collect());
     let (runs, failure) =
@@ -102,7 +103,7 @@ pub fn run(
     let TableStatistics { rows: (train, test), positive, .. } = prepared;
     let table = format!(
         "{}{count} agencies, {train} descriptions to train on ({} affect rights or safety), {test} held out ({}). \
-         Always \"no\" is right for {:.1} % of these.\n",
+         Always predicting \"no\" is correct for {:.1} % of these.\n",
         results::markdown(&rows, &runs),
         positive.0,
         positive.1,

@@ -1,5 +1,5 @@
-//! Predictions for the agencies' descriptions and their metrics, with and without a private offset that each agency
-//! adds to the shared model's logits.
+//! Predictions for the agencies' descriptions of AI use cases and their metrics, with and without a private offset that
+//! each agency adds to the shared model's logits.
 //!
 //! The positive rate varies widely between agencies. A model trained at one agency learns that rate for free; the
 //! offset gives a shared model the same information.
@@ -69,6 +69,7 @@ pub fn fit_offset((probabilities, labels): &Predictions) -> f64 {
             slope += p - f64::from(*label);
             curvature += p * (1.0 - p);
         }
+        // Limit the Newton step, which can overshoot where the curvature is small.
         offset -= (slope / curvature).clamp(-2.0, 2.0);
     }
     offset

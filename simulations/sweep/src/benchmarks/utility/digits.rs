@@ -43,21 +43,21 @@ pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
     }
     let columns = (0..INPUTS).fold("writer,digit".to_owned(), |all, i| format!("{all},p{i}"));
     let mut tables = Tables::new((0..AGENCIES).map(|i| format!("w{i}")), &columns, validation);
-    let (silos, mut seen) = (assign_writers(&writers), BTreeMap::new());
+    let (silos, mut image_counts) = (assign_writers(&writers), BTreeMap::new());
     let rows = images.chunks_exact(SIDE * SIDE).zip(&labels).zip(&writers);
     for (number, ((image, label), (digit, writer))) in rows.enumerate() {
         if u32::from(*label) != *digit {
             return Err(line_error(&path, number, "has a digit that differs from the label file"));
         }
-        let digits: &mut u32 = seen.entry(*writer).or_default();
-        *digits += 1;
+        let writer_image_count: &mut u32 = image_counts.entry(*writer).or_default();
+        *writer_image_count += 1;
         let mut inputs = [0u32; INPUTS];
         for (i, pixel) in image.iter().enumerate() {
             inputs[(i / SIDE / POOL) * (SIDE / POOL) + (i % SIDE) / POOL] += u32::from(*pixel);
         }
         let mut row = format!("{writer},{label}");
         inputs.iter().for_each(|sum| row += &format!(",{sum}"));
-        tables.push(silos[writer], *writer, digits.is_multiple_of(5), &row);
+        tables.push(silos[writer], *writer, writer_image_count.is_multiple_of(5), &row);
     }
     Ok(tables)
 }
@@ -81,6 +81,8 @@ fn read_idx(path: &Path, dimensions: u8) -> Result<Vec<u8>, SimulationError> {
     let mut bytes = Vec::new();
     let unpacked = GzDecoder::new(file).take(MAX_UNPACKED_BYTES).read_to_end(&mut bytes);
     unpacked.map_err(SimulationError::io(path))?;
+    // The header is two zero bytes, the element type (8 for bytes), the number of dimensions, and a 32-bit size per
+    // dimension.
     let header = 4 + 4 * usize::from(dimensions);
     let size = |s: &[u8]| s.iter().fold(0, |n, byte| n << 8 | u64::from(*byte));
     let header_is_valid = bytes.get(..header).is_some_and(|head| {

@@ -59,7 +59,7 @@ pub(super) fn read<R: Read>(
                 records.buffered_lines().next().and_then(declared_delimiter).filter(|_| above > 0);
             let header = records.buffered_lines().skip(above).skip_while(|line| line.is_empty());
             let header: Vec<&[u8]> = header.take(lines.unwrap_or(MAX_TITLE_LINES)).collect();
-            (above, fixed.or(declared).unwrap_or_else(|| separator_of_header(&header)))
+            (above, fixed.or(declared).unwrap_or_else(|| header_delimiter(&header)))
         }
     };
     for _ in 0..above {
@@ -83,7 +83,7 @@ pub(super) fn read<R: Read>(
 /// Detects the number of lines above the header, and the delimiter, from the file's first lines.
 fn detect(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
     let lines = lines.get(..2 * MAX_TITLE_LINES).unwrap_or(lines);
-    let found = find(lines, fixed);
+    let found = find_header_candidate(lines, fixed);
     title::header_below(lines, found, fixed).unwrap_or(found)
 }
 
@@ -116,7 +116,9 @@ pub(super) fn declared_delimiter(line: &[u8]) -> Option<u8> {
 }
 
 /// Returns the number of lines above the header, and the delimiter.
-fn find(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
+fn find_header_candidate(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
+    // `title` is the first line with a single name: its index, its delimiter, and whether it is padded with
+    // delimiters.
     let (mut declared, mut title): (_, Option<(usize, u8, bool)>) = (fixed, None);
     // These flags record whether an empty line has occurred, and whether the title has more than one line.
     let (mut seen_empty_line, mut has_multiline_title) = (false, false);
@@ -129,7 +131,7 @@ fn find(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
         if text.starts_with(b"# ") || text.starts_with(b"```") {
             continue;
         }
-        let detect_delimiter = || separator_of_header(lines.get(above..).unwrap_or_default());
+        let detect_delimiter = || header_delimiter(lines.get(above..).unwrap_or_default());
         let delimiter = declared.unwrap_or_else(detect_delimiter);
         let names = split_cells(line, delimiter);
         let non_empty_names = names.iter().filter(|name| !name.is_empty()).count();
@@ -173,22 +175,22 @@ fn find(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
 
 /// Returns the delimiter of a header that starts at the first line. If its first name spans several lines, the
 /// delimiter is sought after them.
-pub(super) fn separator_of_header(lines: &[&[u8]]) -> u8 {
+pub(super) fn header_delimiter(lines: &[&[u8]]) -> u8 {
     let first = lines.first().copied().unwrap_or_default();
-    let first_line_delimiter = separator(first);
+    let first_line_delimiter = best_delimiter(first);
     let closing_line = lines.iter().skip(1).position(|line| has_open_quote(line));
     match closing_line.and_then(|at| lines.get(..at + 2)) {
         Some(all)
             if has_open_quote(first) && split_cells(first, first_line_delimiter).len() == 1 =>
         {
-            separator(&all.join(&b'\n'))
+            best_delimiter(&all.join(&b'\n'))
         }
         _ => first_line_delimiter,
     }
 }
 
 /// Returns the delimiter that splits a line into the most cells.
-fn separator(line: &[u8]) -> u8 {
+fn best_delimiter(line: &[u8]) -> u8 {
     let count = |delimiter: &u8| split_cells(line, *delimiter).len();
     // `max_by_key` returns the last maximum, so reverse to prefer the most likely delimiter.
     DELIMITERS.into_iter().rev().max_by_key(count).unwrap_or(b',')

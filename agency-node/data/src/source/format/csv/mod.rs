@@ -212,8 +212,8 @@ impl<R: Read> Table for CsvTable<R> {
         }
         if found == RecordStatus::Unquoted {
             row.set_defect(Defect::Malformed(
-                "it has no text in quotation marks, unlike every row at registration, so it looks like part of a \
-                 multi-line text: put its texts in quotation marks",
+                "the row has no text in quotation marks, unlike every row at registration, so it looks like part of \
+                 a multi-line text: put its texts in quotation marks",
             ));
             return Ok(true);
         }

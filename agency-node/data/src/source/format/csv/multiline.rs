@@ -51,7 +51,7 @@ pub struct TextRule {
     pub backslashes: bool,
 }
 
-/// Cells in which a text may begin with a line break.
+/// The positions in a row at which a quoted cell may begin with a line break.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum OpenEnds {
@@ -81,6 +81,7 @@ impl TextRule {
     /// Returns all candidate rules, strongest first. Their line limits are filled in from the file later.
     pub(super) fn all() -> impl Iterator<Item = Self> {
         let ends = [OpenEnds::Later, OpenEnds::None, OpenEnds::All];
+        // The combinations of `whole_rows` and `loose_marks`.
         let kinds = [(true, false), (true, true), (false, false), (false, true)];
         let kinds = kinds.map(|(whole_rows, loose_marks)| (whole_rows, loose_marks, false));
         let rules = move |(whole_rows, loose_marks, quoted)| {

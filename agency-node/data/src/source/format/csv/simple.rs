@@ -112,6 +112,7 @@ impl StructuralScanner<'_> {
             self.next += BLOCK;
         }
         let at = self.next - BLOCK + self.found.trailing_zeros() as usize;
+        // Clear the lowest set bit.
         self.found &= self.found - 1;
         Some((at, *self.bytes.get(at)?))
     }

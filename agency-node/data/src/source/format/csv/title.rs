@@ -4,8 +4,7 @@
 //! The evidence for a header is a line of names with numbers below them.
 
 use super::header::{
-    MAX_TITLE_LINES, are_names, declared_delimiter, has_open_quote, separator_of_header,
-    split_cells,
+    MAX_TITLE_LINES, are_names, declared_delimiter, has_open_quote, header_delimiter, split_cells,
 };
 use crate::source::column_key;
 
@@ -31,7 +30,7 @@ pub(super) fn header_below(
         if has_open_quote(line) {
             return None;
         }
-        let separator = fixed.unwrap_or_else(|| separator_of_header(ahead));
+        let separator = fixed.unwrap_or_else(|| header_delimiter(ahead));
         let names = split_cells(line, separator);
         if !fits(line, delimiter, width) || (width == 1 && names.len() > 1) {
             if is_header(&names, separator, rest) {
@@ -63,7 +62,7 @@ pub(super) fn line_with<'a>(
     let has = |line, delimiter| split_cells(line, delimiter).into_iter().any(is_name);
     lines
         .take(MAX_TITLE_LINES)
-        .position(|line| has(line, delimiter) || has(line, separator_of_header(&[line])))
+        .position(|line| has(line, delimiter) || has(line, header_delimiter(&[line])))
 }
 
 /// Returns whether `names` look like column names and at least one column below them is mostly numeric. The first line

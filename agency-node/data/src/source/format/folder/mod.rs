@@ -57,7 +57,7 @@ impl Folder {
     /// [`DataError::Io`] if the folder cannot be listed.
     pub fn new(root: &Path, content: Content) -> Result<Self, DataError> {
         let mut files = Vec::new();
-        list(root, Path::new(""), 0, &mut files)?;
+        list_files(root, Path::new(""), 0, &mut files)?;
         files.sort();
         Ok(Self { root: root.to_owned(), content, files, columns: Vec::new(), next: 0 })
     }
@@ -100,7 +100,7 @@ impl Folder {
         let is_content_column = |column: &Column| matches!(column, Column::Text | Column::Pixel(_));
         let (mut bytes, needs_content) = (Vec::new(), self.columns.iter().any(is_content_column));
         if needs_content {
-            bytes = read(&self.root.join(file))?;
+            bytes = read_file(&self.root.join(file))?;
         }
         if self.columns.iter().any(|column| matches!(column, Column::Text)) {
             bytes = decode::normalise_text(bytes);
@@ -170,7 +170,7 @@ pub(crate) fn record_file_name(root: &Path, number: u64) -> Option<String> {
     Some(file.to_string_lossy().into_owned())
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, &'static str> {
+fn read_file(path: &Path) -> Result<Vec<u8>, &'static str> {
     if fs::metadata(path).is_ok_and(|meta| meta.len() > MAX_FILE_BYTES) {
         return Err("is larger than 64 MiB");
     }
@@ -180,7 +180,7 @@ fn read(path: &Path) -> Result<Vec<u8>, &'static str> {
     })
 }
 
-fn list(
+fn list_files(
     root: &Path,
     relative_dir: &Path,
     depth: usize,
@@ -199,7 +199,7 @@ fn list(
         }
         let path = relative_dir.join(name);
         if kind.is_dir() && depth < MAX_DEPTH {
-            list(root, &path, depth + 1, files)?;
+            list_files(root, &path, depth + 1, files)?;
         } else if kind.is_file() {
             files.push(path);
         }

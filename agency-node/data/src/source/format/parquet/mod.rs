@@ -51,10 +51,10 @@ pub struct ParquetTable {
 
 /// A selected column.
 struct Column {
-    leaf: usize,
-    max_level: i16,
+    leaf_index: usize,
+    max_definition_level: i16,
     kind: Kind,
-    levels: Vec<i16>,
+    definition_levels: Vec<i16>,
     values: Values,
     next_value: usize,
     conversion: Option<Conversion>,
@@ -182,7 +182,15 @@ impl ParquetTable {
             }
             _ => None,
         };
-        Ok(Column { leaf, max_level, kind, levels: Vec::new(), values, next_value: 0, conversion })
+        Ok(Column {
+            leaf_index: leaf,
+            max_definition_level: max_level,
+            kind,
+            definition_levels: Vec::new(),
+            values,
+            next_value: 0,
+            conversion,
+        })
     }
 
     /// If the open row group is exhausted, advances to the next non-empty one and returns the result of `open` for each
@@ -195,7 +203,7 @@ impl ParquetTable {
         while self.remaining_rows == 0 && self.group < self.reader.num_row_groups() {
             (self.remaining_rows, chunks) = catch_decoder_panic(|| {
                 let group = self.reader.get_row_group(self.group)?;
-                let open = |column: &Column| open(group.as_ref(), column.leaf);
+                let open = |column: &Column| open(group.as_ref(), column.leaf_index);
                 let chunks = self.columns.iter().map(open).collect::<Result<_, _>>()?;
                 Ok((usize::try_from(group.metadata().num_rows()).unwrap_or(0), Some(chunks)))
             })?;
@@ -214,9 +222,9 @@ impl ParquetTable {
             return Ok(false);
         }
         for (column, chunk) in self.columns.iter_mut().zip(&mut self.chunks) {
-            column.levels.clear();
+            column.definition_levels.clear();
             column.next_value = 0;
-            let Column { values, levels, .. } = column;
+            let Column { values, definition_levels: levels, .. } = column;
             check_length(
                 catch_decoder_panic(|| values.read(chunk, requested_rows, levels))?,
                 requested_rows,
@@ -248,8 +256,8 @@ impl Table for ParquetTable {
         self.row += 1;
         row.start(self.row, self.columns.len());
         for (i, column) in self.columns.iter_mut().enumerate() {
-            let level = column.levels.get(self.at).copied();
-            if column.max_level > 0 && level != Some(column.max_level) {
+            let level = column.definition_levels.get(self.at).copied();
+            if column.max_definition_level > 0 && level != Some(column.max_definition_level) {
                 continue;
             }
             column.put((&column.values, column.next_value), (&mut *row, i), &self.zone);
@@ -296,15 +304,16 @@ impl Table for ParquetTable {
     fn notes(&self) -> Notes {
         let leaves = self.leaf_names();
         let instants = self.columns.iter().filter(|column| column.is_instant());
-        let instants = instants.filter_map(|column| leaves.get(column.leaf).cloned()).collect();
+        let instants =
+            instants.filter_map(|column| leaves.get(column.leaf_index).cloned()).collect();
         let schema = self.reader.metadata().file_metadata().schema_descr();
         let types = self.columns.iter().filter_map(|column| {
             let ColumnClass::Cells(found) =
-                ColumnClass::from_descriptor(&schema.column(column.leaf))
+                ColumnClass::from_descriptor(&schema.column(column.leaf_index))
             else {
                 return None;
             };
-            Some((leaves.get(column.leaf)?.clone(), found?))
+            Some((leaves.get(column.leaf_index)?.clone(), found?))
         });
         Notes { instants, types: types.collect(), ..Notes::default() }
     }

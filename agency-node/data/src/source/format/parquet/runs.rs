@@ -137,6 +137,7 @@ impl Runs {
         let header = header.iter().rev().fold(0, |all, byte| all << 7 | u64::from(byte & 0x7f));
         let (is_packed, start) = (header & 1 == 1, self.next + length);
         // Some writers pad pages with zeros.
+        // A bit-packed run's header counts groups of eight values.
         let count = u32::try_from(if is_packed { header / 2 * 8 } else { header / 2 });
         let count = count.ok().filter(|_| header > 0)? as usize;
         let size =

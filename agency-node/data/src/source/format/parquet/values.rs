@@ -283,7 +283,7 @@ fn widen_f32(value: f32) -> f64 {
     value.to_string().parse().unwrap_or(f64::from(value))
 }
 
-/// A number of 16 bits (IEEE 754 binary16), least significant byte first.
+/// Decodes a little-endian half-precision float (IEEE 754 binary16).
 fn decode_f16(bytes: &[u8]) -> Option<f64> {
     let bits = u16::from_le_bytes(<[u8; 2]>::try_from(bytes).ok()?);
     let (exponent, fraction) = (i32::from(bits >> 10 & 0x1f), f64::from(bits & 0x3ff) / 1024.0);
@@ -334,6 +334,7 @@ fn put_decimal(value: i128, scale: u32, cell: usize, row: &mut Row) {
             Err(_) => row.set_text(cell, value.to_string().as_bytes()),
         };
     }
+    // A 128-bit decimal has at most 38 digits.
     let scale = scale.min(38) as usize;
     let digits = format!("{:0>width$}", value.unsigned_abs(), width = scale + 1);
     let (integer_part, fraction) = digits.split_at(digits.len() - scale);

@@ -52,6 +52,7 @@ impl Value {
         if serial.is_duration() {
             return Self::Number(days);
         }
+        // Ten million days is far beyond the year 9999. Rejecting larger values keeps the arithmetic below in range.
         if days.is_nan() || days.abs() > 1e7 {
             return Self::Error;
         }

@@ -17,13 +17,14 @@ use crate::audit::Event;
 use crate::budget_ledger::BudgetLedger;
 use crate::consent::{Approval, Consent, Decision};
 use crate::engine::{Engine, Now, StateChange};
-use crate::fixtures::queries::{SHOWN, ask, card};
+use crate::fixtures::queries::{SHOWN, card, replace_with_query};
 use crate::fixtures::{Federation, JOB};
 use crate::policy::{Approval as Rules, Hours, Policy, RosterTrust};
 
 /// A federation whose first agency requires a data steward's approval.
 pub(super) struct ConsentFixture {
     pub(super) federation: Federation,
+    /// The signing identity of the data steward, Jane.
     pub(super) jane: Identity,
     pub(super) consent: Consent,
 }
@@ -226,7 +227,7 @@ fn pending_job_is_accepted_in_the_same_session_once_approved() {
 #[test]
 fn query_awaiting_approval_does_not_block_other_queries() {
     let mut fixture = ConsentFixture::new();
-    fixture.federation.change(ask);
+    fixture.federation.change(replace_with_query);
     let first = fixture.federation.job.clone();
     assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
     for i in 1..5 {
@@ -236,7 +237,7 @@ fn query_awaiting_approval_does_not_block_other_queries() {
     fixture.approve("2026-01-31T00:00:00Z");
     fixture.assert_all_accept();
     let full_cohort = NodeSet::full(5);
-    let epoch_facts = fixture.federation.agree(1);
+    let epoch_facts = fixture.federation.agree_keys(1);
     let server = fixture.federation.attempt(0, &epoch_facts, full_cohort.clone());
     assert_eq!(server.survivors(), Some(&full_cohort));
     let end = job_end_frame(&fixture);
@@ -244,11 +245,11 @@ fn query_awaiting_approval_does_not_block_other_queries() {
     fixture.approve("2026-01-31T00:00:00Z");
     assert_eq!(fixture.federation.reconsider(0), [], "only one query runs at a time");
     for i in 0..5 {
-        fixture.federation.give(i, end.clone());
+        fixture.federation.deliver_frame(i, end.clone());
     }
     // The other agencies still hold the query, so they need no new offer.
     assert_eq!(only_answer(&fixture.federation.reconsider(0)), JobDecision::Accepted);
-    let epoch_facts = fixture.federation.agree(1);
+    let epoch_facts = fixture.federation.agree_keys(1);
     let server = fixture.federation.attempt(0, &epoch_facts, full_cohort.clone());
     assert_eq!(server.survivors(), Some(&full_cohort));
     assert_eq!(charge_count(&fixture), 2);
@@ -265,7 +266,7 @@ fn query_awaiting_approval_does_not_block_other_queries() {
 #[test]
 fn number_of_pending_queries_is_limited() {
     let mut fixture = ConsentFixture::new();
-    fixture.federation.change(ask);
+    fixture.federation.change(replace_with_query);
     let mut offer = |i: usize| {
         fixture.federation.change(|manifest| manifest.nonce = format!("{i:04x}"));
         refusal_code_of(&fixture.answer())
@@ -355,7 +356,7 @@ pub(super) fn run_with_upload_hook(
     fixture: &mut ConsentFixture,
     before_upload: impl FnOnce(&mut ConsentFixture),
 ) -> usize {
-    let epoch_facts = fixture.federation.agree(1);
+    let epoch_facts = fixture.federation.agree_keys(1);
     run_attempt_with_upload_hook(fixture, &epoch_facts, before_upload)
 }
 
@@ -368,7 +369,7 @@ fn run_attempt_with_upload_hook(
     let view = fixture.federation.view(0);
     let (mut server, out) =
         ServerRound::open(&config, epoch_facts, view, NodeSet::full(5)).unwrap();
-    let mut queue: std::collections::VecDeque<_> = crate::fixtures::sends(out).into();
+    let mut queue: std::collections::VecDeque<_> = crate::fixtures::outgoing_messages(out).into();
     let mut hook = Some(before_upload);
     let mut uploaded = 0;
     while let Some((node, message)) = queue.pop_front() {
@@ -383,7 +384,7 @@ fn run_attempt_with_upload_hook(
                     job: fixture.federation.job.hash().0,
                     frame: message.encode().into(),
                 };
-                let sent = fixture.federation.give(0, ToNode::Secagg(frame));
+                let sent = fixture.federation.deliver_frame(0, ToNode::Secagg(frame));
                 let limits = fixture.federation.limits;
                 let message = |frame| match frame {
                     FromNode::Secagg(s) => Some(NodeMessage::decode(&s.frame, &limits).unwrap()),
@@ -391,11 +392,11 @@ fn run_attempt_with_upload_hook(
                 };
                 sent.into_iter().filter_map(message).collect()
             }
-            _ => fixture.federation.tell(usize::from(node.0), &message),
+            _ => fixture.federation.deliver_message(usize::from(node.0), &message),
         };
         for answer in answers {
             uploaded += usize::from(node.0 == 0 && matches!(answer, NodeMessage::MaskedDone(_)));
-            queue.extend(crate::fixtures::sends(server.handle(node, answer).unwrap()));
+            queue.extend(crate::fixtures::outgoing_messages(server.handle(node, answer).unwrap()));
         }
     }
     assert!(hook.is_none(), "agency 0 was never invited to upload");
@@ -440,7 +441,7 @@ fn only_final_steps_of_a_charged_attempt_skip_reloading_decisions() {
     let round_result =
         RoundResult { context: zero, manifest: zero, sum_root: zero, signature: [0; 64] };
     let round_result = ServerMessage::from(round_result);
-    let epoch_facts = fixture.federation.agree(1);
+    let epoch_facts = fixture.federation.agree_keys(1);
     let check_before_charge =
         |fixture: &mut ConsentFixture| assert!(needs_decisions(fixture, &round_result));
     assert_eq!(run_attempt_with_upload_hook(&mut fixture, &epoch_facts, check_before_charge), 1);
@@ -448,7 +449,7 @@ fn only_final_steps_of_a_charged_attempt_skip_reloading_decisions() {
     // The aggregator begins another attempt without having ended this one.
     let (config, view) = (fixture.federation.server(), fixture.federation.view(1));
     let (_, out) = ServerRound::open(&config, &epoch_facts, view, NodeSet::full(5)).unwrap();
-    assert!(needs_decisions(&fixture, &crate::fixtures::sends(out)[0].1));
+    assert!(needs_decisions(&fixture, &crate::fixtures::outgoing_messages(out)[0].1));
 }
 
 #[test]
@@ -715,7 +716,7 @@ fn job_that_ended_while_the_node_was_offline_is_listed_in_hello_and_closed() {
     };
     assert_eq!(waiting_jobs_in_hello(&mut fixture), [job]);
     for _ in 0..2 {
-        fixture.federation.give(0, end.clone());
+        fixture.federation.deliver_frame(0, end.clone());
         assert!(matches!(
             fixture.federation.persisted[0].pop(),
             Some(StateChange::RequestClosed { .. })
@@ -726,7 +727,7 @@ fn job_that_ended_while_the_node_was_offline_is_listed_in_hello_and_closed() {
     assert_eq!(waiting_jobs_in_hello(&mut fixture), [job]);
     fixture.approve("2026-01-31T00:00:00Z");
     assert_eq!(fixture.answer(), JobDecision::Accepted);
-    fixture.federation.give(0, end);
+    fixture.federation.deliver_frame(0, end);
     assert_eq!(
         fixture.audit_event_kinds(),
         ["job-ended", "offer-seen", "job-accepted", "job-ended"]
@@ -738,7 +739,7 @@ fn the_end_of_a_job_that_waits_closes_the_request() {
     let mut fixture = ConsentFixture::new();
     assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
     let end = job_end_frame(&fixture);
-    fixture.federation.give(0, end.clone());
+    fixture.federation.deliver_frame(0, end.clone());
     let Some(StateChange::RequestClosed { outcome, .. }) = fixture.federation.persisted[0].pop()
     else {
         panic!("the approval request was not closed")
@@ -748,7 +749,7 @@ fn the_end_of_a_job_that_waits_closes_the_request() {
     assert_eq!(fixture.federation.reconsider(0), [], "approving an ended job has no effect");
     // The job's end was not persisted before the crash, and the aggregator sends it again.
     fixture.federation.restart(0);
-    fixture.federation.give(0, end);
+    fixture.federation.deliver_frame(0, end);
     assert!(matches!(
         fixture.federation.persisted[0].last(),
         Some(StateChange::RequestClosed { .. })
@@ -794,7 +795,7 @@ fn audit_events_for_offers_are_rate_limited() {
         assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
         assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
         let end = job_end_frame(&fixture);
-        fixture.federation.give(0, end);
+        fixture.federation.deliver_frame(0, end);
     }
     assert_eq!(fixture.audit_event_kinds().len(), 100);
     fixture.federation.time = time_at("2026-01-01T01:00:00Z");

@@ -9,7 +9,7 @@ use tributary_wire::session::{FromNode, JobDecision};
 use super::ConsentFixture;
 use crate::audit::Event;
 use crate::engine::Output;
-use crate::fixtures::queries::{ask, card};
+use crate::fixtures::queries::{card, replace_with_query};
 use crate::fixtures::{Federation, JOB, now};
 
 fn key(federation: &Federation, i: usize) -> &VerifyingKey {
@@ -27,7 +27,7 @@ fn sent_statement(federation: &Federation, i: usize, sent: &[FromNode]) -> Sourc
 
 fn offer(federation: &mut Federation, i: usize) -> SourceStatement {
     let offer = federation.offer();
-    let sent = federation.give(i, offer);
+    let sent = federation.deliver_frame(i, offer);
     sent_statement(federation, i, &sent)
 }
 
@@ -64,7 +64,7 @@ fn every_acceptance_carries_a_signed_source_statement() {
     };
     (0..5).for_each(|i| check(&mut federation, i));
     assert_eq!(audited_statements(&federation).len(), 1);
-    federation.change(ask);
+    federation.change(replace_with_query);
     (1..5).for_each(|i| check(&mut federation, i));
 }
 
@@ -121,7 +121,7 @@ fn job_is_accepted_even_if_its_statement_cannot_be_created() {
     let mut federation = Federation::new(JOB);
     *federation.versions[0].lock().unwrap() = Ok("v".repeat(5000));
     let offer = federation.offer();
-    let sent = federation.give(0, offer);
+    let sent = federation.deliver_frame(0, offer);
     let [FromNode::JobReply(reply)] = &sent[..] else { panic!("{sent:?}") };
     assert_eq!((&reply.answer, &reply.source), (&JobDecision::Accepted, &None));
     assert!(federation.notes.iter().any(|note| note.contains("without a source statement")));

@@ -5,7 +5,7 @@ use tributary_wire::session::{FromNode, JobDecision, RefusalCode};
 use super::{ConsentFixture, charge_count, only_answer, refusal_code_of, run_with_upload_hook};
 use crate::budget_ledger::BudgetLedger;
 use crate::engine::{Engine, Output, StateChange};
-use crate::fixtures::queries::ask;
+use crate::fixtures::queries::replace_with_query;
 use crate::fixtures::{Federation, JOB, now, stored_jobs, withdrawal};
 
 fn withdraw(engine: &mut Engine) {
@@ -78,7 +78,7 @@ fn unresumable_job_ends_when_its_dataset_is_withdrawn() {
 fn withdrawal_ends_resumed_training_jobs_and_queries() {
     let mut federation = Federation::new(JOB).accepted();
     federation.restart(0);
-    federation.change(ask);
+    federation.change(replace_with_query);
     assert_eq!(federation.answer(0), JobDecision::Accepted);
     withdraw(&mut federation.engines[0]);
     let FromNode::Hello(hello) = federation.engines[0].hello("test") else { panic!("no hello") };

@@ -62,12 +62,13 @@ fn competing_jobs(affordable_jobs: usize) -> (Federation, Vec<Job>) {
     (federation, jobs)
 }
 
-/// Offers a job to the first agency, with its index as its rank if `is_ranked`.
+/// Offers a job to the first agency. If `is_ranked`, the job's index is its precedence rank; a lower rank means an
+/// older job.
 fn offer(federation: &mut Federation, jobs: &[Job], index: usize, is_ranked: bool) -> Answers {
     federation.job = jobs[index].clone();
     let ToNode::JobOffer(mut offer) = federation.offer() else { panic!("no offer") };
     offer.rank = is_ranked.then_some(index as u64);
-    answers(jobs, federation.give(0, ToNode::JobOffer(offer)))
+    answers(jobs, federation.deliver_frame(0, ToNode::JobOffer(offer)))
 }
 
 fn answers(jobs: &[Job], sent: Vec<FromNode>) -> Answers {
@@ -109,9 +110,10 @@ fn no_job_is_preempted_without_ranks_or_after_the_first_key_agreement() {
     assert_eq!(offer(&mut federation, &jobs, 0, false), [(0, BUSY)]);
     offer(&mut federation, &jobs, 1, true);
     let start = federation.epoch_start(1);
-    assert_eq!(federation.tell(0, &start).len(), 1);
+    assert_eq!(federation.deliver_message(0, &start).len(), 1);
     assert_eq!(offer(&mut federation, &jobs, 0, true), [(0, BUSY)]);
-    // This must survive a restart, or the aggregator could get two answers for the same key epoch.
+    // The node must remember the key agreement across a restart, or the aggregator could get two answers for the same
+    // key epoch.
     federation.restart(0);
     offer(&mut federation, &jobs, 1, true);
     assert_eq!(offer(&mut federation, &jobs, 0, true), [(0, BUSY)]);
@@ -177,7 +179,7 @@ fn job_over_budget_is_refused_regardless_of_younger_jobs() {
 #[test]
 fn reservation_with_a_charged_attempt_is_never_released() {
     let mut federation = Federation::new(JOB).accepted();
-    let (job, epoch_facts) = (federation.job.hash().to_string(), federation.agree(1));
+    let (job, epoch_facts) = (federation.job.hash().to_string(), federation.agree_keys(1));
     federation.attempt(0, &epoch_facts, tributary_secagg::NodeSet::full(5));
     let mut ledger = BudgetLedger::replay(&federation.ledger_entries(0)).unwrap();
     assert!(!ledger.is_unused(&job));

@@ -136,7 +136,7 @@ pub(crate) async fn absorb(dir: &DataDir, file: &Path, key: Option<&str>) -> any
     let entries = ledger.absorb(&local_entries, &other_entries, &timestamp(), &identity)?;
     storage.append_all(&entries).await?;
     match entries.len() {
-        0 => println!("all of its charges are already counted here"),
+        0 => println!("all charges of that ledger are already counted here"),
         _ => print_accounts(&ledger),
     }
     resolve_halt(&storage, file, &other_entries).await
@@ -358,6 +358,7 @@ async fn warn_if_outdated(storage: &Storage) {
     }
 }
 
+/// Verifies the hash chain and signatures of a ledger's JSON lines, and returns its head.
 fn check_lines(lines: &[String], key: &VerifyingKey) -> anyhow::Result<Head> {
     Ok(tributary_ledger::verify_lines(lines.join("\n").as_bytes(), &key.0, |_| {})?)
 }

@@ -102,7 +102,7 @@ pub(crate) async fn publish(
     warn_of_unhidden_columns(&before, Some(&card));
     let study_warning = study_exposure_warning(storage, &before, &card).await?;
     study_warning.iter().for_each(|warning| eprintln_hint!("warning: {warning}"));
-    println!("The aggregator gets it from the running daemon and shows it to its users");
+    println!("The running daemon sends the card to the aggregator, which shows it to its users");
     if storage.retired().await?.contains_key(name) {
         println_hint!(
             "{name} is retired: nobody sees its card until `agency-node dataset retire --undo`"
@@ -311,8 +311,8 @@ fn unparsed_cells_warning(
     let ColumnContent { cells, .. } = content;
     (2 * parsed < cells).then(|| {
         format!(
-            "columns.{name}.{type_name}: of {cells} cells {parsed} are read as a {type_name}, and all others count as missing. \
-             Specify their format, as in {remedy} under [written.{}] of the mapping",
+            "columns.{name}.{type_name}: of {cells} cells, only {parsed} are read as a {type_name}, and all others \
+             count as missing. Specify their format, as in {remedy} under [written.{}] of the mapping",
             toml_key(name)
         )
     })

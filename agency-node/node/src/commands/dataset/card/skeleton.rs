@@ -24,9 +24,9 @@ email = ""
 permission = ""
 modifiers = []                            # such as "NCU" (no commercial use), "IRB" and "TS:12"
 
-# Columns of numbers and of days may have bounds, and columns of codes their values. All of it is public knowledge, never
+# Numeric and date columns may have bounds, and categorical columns a list of values. All of it is public knowledge, never
 # taken from the records: number = { min = 0, max = 120, unit = "years" }    category = { values = ["f", "m"] }
-# date = { min = "2013-01-01", max = "2013-12-31" }, with time = true if the hour may be asked for
+# date = { min = "2013-01-01", max = "2013-12-31" }, with time = true if queries may use the hour
 "#;
 
 /// Returns the comment above a template that is printed to the terminal.

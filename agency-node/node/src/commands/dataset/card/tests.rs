@@ -5,7 +5,7 @@ use super::*;
 use crate::budget_ledger::BudgetLimit;
 use crate::commands::support::context::CommandContext;
 use crate::consent::{Approval, Decision};
-use crate::fixtures::steward::{offer, register, waiting};
+use crate::fixtures::steward::{node_with_pending_job, offer, register};
 use crate::session::timestamp;
 use crate::state::storage::Source;
 
@@ -161,7 +161,7 @@ fn column_derived_from_a_hidden_one_gives_a_warning() {
 /// An approved study without a column list may read every column on the card, including those added later.
 #[tokio::test]
 async fn exposing_new_columns_to_approved_studies_gives_a_warning() {
-    let (_root, dir, _) = waiting().await;
+    let (_root, dir, _) = node_with_pending_job().await;
     let context = CommandContext::from_dir(dir.clone()).await.unwrap();
     let jane = register(&context, "jane").await;
     let study = offer(&dir, |_| {}).await;

@@ -229,7 +229,7 @@ pub(super) async fn submit_for_study(
         Ok(match offered.status(context, consent) {
             StudyStatus::Approved { grounds: ApprovalBasis::Study { .. }, .. } => Effect::Decisive,
             StudyStatus::Approved { grounds, .. } => {
-                Effect::Unnecessary(format!("it needs no approval: {grounds}"))
+                Effect::Unnecessary(format!("the request needs no approval: {grounds}"))
             }
             StudyStatus::Excluded(why) => {
                 bail!("{why}. No approval changes that; only a dataset card with other terms does")

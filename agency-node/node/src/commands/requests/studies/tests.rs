@@ -11,7 +11,9 @@ use crate::data_dir::DataDir;
 use crate::engine::StateChange;
 use crate::fixtures::JOB;
 use crate::fixtures::questions::card;
-use crate::fixtures::steward::{offer, register, waiting, waiting_for};
+use crate::fixtures::steward::{
+    node_with_pending_job, node_with_pending_job_from, offer, register,
+};
 use crate::fixtures::studies::{canonical, study};
 use crate::state::storage::Durable as _;
 
@@ -29,7 +31,7 @@ fn thirty_days(any_version: bool) -> ApprovalTerms<'static> {
 
 #[tokio::test]
 async fn study_approval_expires_with_the_study_and_can_be_revoked() {
-    let (_root, dir, _) = waiting().await;
+    let (_root, dir, _) = node_with_pending_job().await;
     let before = context(&dir).await;
     let jane = register(&before, "jane").await;
     let soon = before.now.time().unwrap() + Duration::days(2);
@@ -60,7 +62,7 @@ async fn study_approval_expires_with_the_study_and_can_be_revoked() {
 
 #[tokio::test]
 async fn approval_covers_custom_networks_only_on_request() {
-    let (_root, dir, _) = waiting().await;
+    let (_root, dir, _) = node_with_pending_job().await;
     let jane = register(&context(&dir).await, "jane").await;
     let hash = offer(&dir, |_| {}).await;
     for own_networks in [false, true] {
@@ -79,7 +81,7 @@ async fn approval_covers_custom_networks_only_on_request() {
 
 #[tokio::test]
 async fn invalid_study_approval_is_not_stored() {
-    let (root, dir, _) = waiting().await;
+    let (root, dir, _) = node_with_pending_job().await;
     let jane = register(&context(&dir).await, "jane").await;
     let joe = register(&context(&dir).await, "joe").await;
     let hash = offer(&dir, |study| study.commercial = true).await;
@@ -116,7 +118,7 @@ async fn invalid_study_approval_is_not_stored() {
 #[tokio::test]
 async fn study_brief_is_complete_and_job_brief_names_the_study() {
     let (hash, _) = canonical(&study("Delays by hour of day"));
-    let (_root, dir, job) = waiting_for(&format!("study = \"{hash}\"\n{JOB}")).await;
+    let (_root, dir, job) = node_with_pending_job_from(&format!("study = \"{hash}\"\n{JOB}")).await;
     let brief_and_status = async |dir: &DataDir| {
         let context = context(dir).await;
         let request = context.request(&job).await.unwrap();
@@ -124,7 +126,7 @@ async fn study_brief_is_complete_and_job_brief_names_the_study() {
         (brief, request_status(&context, &request))
     };
     let (brief, state) = brief_and_status(&dir).await;
-    assert!(brief.contains("It names a study that is not known here"), "{brief}");
+    assert!(brief.contains("The job names a study that is not known here"), "{brief}");
     assert_eq!(state.state, "refused", "{}", state.why);
     assert_eq!(offer(&dir, |_| {}).await, hash);
     let (brief, state) = brief_and_status(&dir).await;
@@ -167,7 +169,7 @@ async fn study_brief_is_complete_and_job_brief_names_the_study() {
 
 #[tokio::test]
 async fn closed_study_cannot_be_approved() {
-    let (_root, dir, _) = waiting().await;
+    let (_root, dir, _) = node_with_pending_job().await;
     let jane = register(&context(&dir).await, "jane").await;
     let hash = offer(&dir, |_| {}).await;
     let (by, reason) = ("the aggregator".to_owned(), "researcher/ada has closed it".to_owned());
@@ -186,7 +188,7 @@ async fn closed_study_cannot_be_approved() {
 #[tokio::test]
 async fn revoking_a_study_ends_its_jobs_permanently() {
     let (hash, _) = canonical(&study("Delays by hour of day"));
-    let (_root, dir, job) = waiting_for(&format!("study = \"{hash}\"\n{JOB}")).await;
+    let (_root, dir, job) = node_with_pending_job_from(&format!("study = \"{hash}\"\n{JOB}")).await;
     offer(&dir, |_| {}).await;
     let jane = register(&context(&dir).await, "jane").await;
     let before = context(&dir).await;

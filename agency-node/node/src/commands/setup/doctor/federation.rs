@@ -152,17 +152,20 @@ impl Examination<'_> {
         let (enrolled, expected) = (lines.len(), lines.len() + invited.len());
         if enrolled < needed {
             let message = format!(
-                "the policy allows only sums over {needed} agencies, and {enrolled} are enrolled"
+                "the policy requires sums over at least {needed} agencies, but only {enrolled} are enrolled"
             );
             let (advice, fix) = if expected >= needed {
                 ("wait for the invited agencies", self.command("peers roster"))
             } else if expected >= 3 {
                 (
-                    "allow smaller sums, or wait for more",
+                    "allow sums over fewer agencies, or wait for more to enrol",
                     self.command(&format!("policy allow --min-survivors {expected}")),
                 )
             } else {
-                ("the central team has to invite more", "aggregator invite AGENCY".to_owned())
+                (
+                    "the central team has to invite more agencies",
+                    "aggregator invite AGENCY".to_owned(),
+                )
             };
             report.problem("too-few-agencies", format!("{message}: {advice}"), fix);
         }

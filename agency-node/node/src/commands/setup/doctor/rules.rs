@@ -123,7 +123,7 @@ impl Examination<'_> {
                 (format!("the policy names {name}, who has no registered key"), add_command(name))
             }
             (None, Some(name)) => (
-                format!("{name} is registered, but not named for it in the policy"),
+                format!("{name} is registered, but the policy does not name them for this dataset"),
                 allow_command(name),
             ),
             (None, None) => (
@@ -132,7 +132,7 @@ impl Examination<'_> {
             ),
         };
         let message = format!(
-            "jobs on {dataset} need {needed} of its data stewards, and it has {}: {cause}",
+            "jobs on {dataset} need approval by {needed} of its data stewards, but {} can approve: {cause}",
             registered.len()
         );
         report.problem("steward", message, fix).with_subject(dataset);

@@ -51,6 +51,7 @@ pub(super) async fn open(config: &Config) -> Result<(PgConnection, Vec<(String, 
     })?;
     let mut connection = connection.map_err(|e| {
         let has_no_password = config.password_file.is_none() && config.password_env.is_none();
+        // SQLSTATE 28P01 is `invalid_password`.
         let is_password_error =
             e.as_database_error().is_some_and(|e| e.code().as_deref() == Some("28P01"));
         let hint = if has_no_password && is_password_error {

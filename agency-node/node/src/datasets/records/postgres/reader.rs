@@ -159,7 +159,8 @@ impl Reader<'_> {
 impl Failure {
     fn from_error(error: &sqlx::Error, timed_out: bool) -> Self {
         let code = error.as_database_error().and_then(|error| error.code());
-        // Class 08 is a connection error. Class 57 is an operator's intervention or the timeout.
+        // SQLSTATE class 08 is a connection error. Class 57 is an operator's intervention, and its code 57014 also
+        // covers the statement timeout.
         let is_recoverable = code.is_some_and(|code| match code.get(..2) {
             Some("08") => false,
             Some("57") => timed_out && code == "57014",
@@ -178,6 +179,8 @@ async fn disconnect(mut connection: PgConnection) {
     _ = tokio::time::timeout(CLOSE_TIMEOUT, closing).await;
 }
 
+/// Converts a database row to text cells, spelling booleans as `true` and `false`. `number` is the row's position in
+/// the result.
 fn convert_row(
     row: &PgRow,
     column_indices: Option<&[usize]>,

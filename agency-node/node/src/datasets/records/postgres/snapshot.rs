@@ -20,7 +20,7 @@ use super::{NAME, Query};
 
 /// Buffer size in bytes at which a chunk is written.
 const CHUNK_BYTES: usize = 1 << 20;
-/// The length that marks a NULL cell. PostgreSQL limits real lengths to a quarter of it.
+/// The length that marks a NULL cell. No real cell has this length, because PostgreSQL limits values to 1 GB.
 const NULL: u32 = u32::MAX;
 
 /// A query's rows, to be read any number of times.

@@ -71,6 +71,7 @@ impl Source<'_> {
         self.with_positional_columns(without_order(self.query))
     }
 
+    /// Wraps a query as the subquery `q`, with its columns renamed to `c0`, `c1` and so on.
     fn with_positional_columns(&self, query: &str) -> String {
         let names = list((0..self.types.len()).map(|at| format!("c{at}")));
         if names.is_empty() {
@@ -92,14 +93,18 @@ impl Source<'_> {
         classes: &Classes,
         key: &mut dyn FnMut(String) -> String,
     ) -> String {
-        let (cell, of) = (format!("c{at}"), self.type_of(at));
+        let (cell, column_type) = (format!("c{at}"), self.type_of(at));
         match classes {
-            Classes::Texts => key(of.text_key(&cell)),
-            Classes::Numbers { cuts, exact_values: exact_values } => {
+            Classes::Texts => key(column_type.text_key(&cell)),
+            Classes::Numbers { cuts: bucket_edges, exact_values: exact_values } => {
                 // PostgreSQL sorts NaN above all numbers.
-                let cuts = list(cuts.iter().map(|cut| format!("{cut:e}")));
-                let cuts = format!("('{{-Infinity, {cuts}, Infinity, NaN}}'::float8[])");
-                let cut = format!("{cuts}[{}]", key(format!("width_bucket(x{at}, {cuts})")));
+                let bucket_edges = list(bucket_edges.iter().map(|cut| format!("{cut:e}")));
+                let bucket_edges =
+                    format!("('{{-Infinity, {bucket_edges}, Infinity, NaN}}'::float8[])");
+                let cut = format!(
+                    "{bucket_edges}[{}]",
+                    key(format!("width_bucket(x{at}, {bucket_edges})"))
+                );
                 if exact_values.is_empty() {
                     return cut;
                 }
@@ -110,7 +115,7 @@ impl Source<'_> {
                 format!("coalesce({}, {cut}::text)", key(exact_key))
             }
             Classes::Moments { offsets, periods } => {
-                let timestamp_type = of.timestamp_type();
+                let timestamp_type = column_type.timestamp_type();
                 let [from, before] =
                     [Classes::YEARS.start, Classes::YEARS.end].map(timestamp_literal);
                 let in_supported_years = format!(
@@ -129,12 +134,16 @@ impl Source<'_> {
                         "{cell} + ('{{{utc_offset}}}'::interval[])[width_bucket({cell}, {changes})]"
                     );
                 }
-                let mut period =
-                    |of: String| key(format!("CASE WHEN {in_supported_years} THEN {of} END"));
+                let mut period = |expression: String| {
+                    key(format!("CASE WHEN {in_supported_years} THEN {expression} END"))
+                };
                 let period_start = match periods {
                     Periods::From(seconds) => {
-                        let cuts = array(&mut seconds.iter().copied());
-                        format!("{cuts}[{}]", period(format!("width_bucket({local_time}, {cuts})")))
+                        let bucket_edges = array(&mut seconds.iter().copied());
+                        format!(
+                            "{bucket_edges}[{}]",
+                            period(format!("width_bucket({local_time}, {bucket_edges})"))
+                        )
                     }
                     Periods::Every(unit) => {
                         period(format!("date_trunc('{}', {local_time})", unit_name(*unit)))
@@ -212,6 +221,7 @@ fn scaled(Factor { column, middle, half_range: half_range, .. }: &Factor) -> Str
             float_literal(limit)
         )
     };
+    // Clamp to a range beyond every permitted bound first, so that the arithmetic below cannot overflow.
     let bounded = clamped(format!("x{column}"), 4.0 * Factor::MAX_BOUND);
     let distance = format!("({bounded} - {})", float_literal(*middle));
     let scaled = clamped(format!("{distance} / {}", float_literal(*half_range)), 1.0);
@@ -238,6 +248,7 @@ fn unit_name(unit: TimeUnit) -> &'static str {
     }
 }
 
+/// Joins the items with commas.
 fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
 }

@@ -74,6 +74,7 @@ impl Type {
             // The cast fails for numbers that would round to 0 or infinity, so those are handled separately, starting
             // at the rounding midpoints.
             Self::Numeric => {
+                // Half of the smallest positive `f64`, 2^-1074, whose exact decimal form has 1074 places.
                 let underflow_limit = format!("{:.1074} * 0.5", f64::from_bits(1));
                 let overflow_limit =
                     format!("{:.0} + {:.0}", f64::MAX, (f64::MAX - f64::MAX.next_down()) / 2.0);

@@ -72,6 +72,7 @@ impl Credentials {
     }
 }
 
+/// Whether the text is non-empty and consists only of visible ASCII characters.
 pub(super) fn is_word(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic())
 }

@@ -61,7 +61,8 @@ pub(super) struct Bucket {
 
 impl Bucket {
     pub(super) fn new(address: &str, access: BucketAccess) -> Result<Self, String> {
-        const FORM: &str = "an address like s3://BUCKET/PREFIX, of letters, digits and . - _";
+        const FORM: &str =
+            "expected an address like s3://BUCKET/PREFIX, of letters, digits and . - _";
         let BucketAccess { endpoint, region, authorities, credentials, encryption } = access;
         let has_valid_characters =
             |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c));

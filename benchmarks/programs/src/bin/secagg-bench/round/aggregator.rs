@@ -91,6 +91,7 @@ async fn listen(
     Ok(server)
 }
 
+/// Runs key agreement, one warm-up round and the timed rounds, and returns the measurements as JSON.
 fn measure(plan: &Plan, federation: Federation, mut hub: Hub, dir: &Path) -> Result<Value> {
     let size = federation.size.clone();
     let quorum = federation.roster.thresholds.quorum;

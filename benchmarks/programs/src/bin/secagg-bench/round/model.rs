@@ -1,4 +1,4 @@
-//! The aggregator's model, kept as `aggregator serve` keeps its own: in scratch files, read and written piece by piece.
+//! The aggregator's model. As in `aggregator serve`, it is stored in scratch files, and read and written in chunks.
 
 use std::path::Path;
 

@@ -124,10 +124,11 @@ async fn session(args: &NodeProcessArgs) -> Result<()> {
             }
         }
     }
+    // The additional round is the untimed warm-up.
     let expected_rounds = plan.rounds + 1;
     ensure!(
         party.certified_rounds == expected_rounds,
-        "the session ended after {} rounds of {expected_rounds}",
+        "the session ended after {} of {expected_rounds} rounds",
         party.certified_rounds
     );
     Ok(())

@@ -71,6 +71,7 @@ impl Arithmetic {
 
     /// Returns the given range of the initial model's parameters.
     pub fn initial_model(parameters: Range<u32>) -> Vec<f32> {
+        // A multiplicative hash maps each index to a pseudo-random value in `[0, 1)`.
         let value = |i: u32| (i.wrapping_mul(2_654_435_761) >> 16) as f32 / 65_536.0;
         parameters.map(|i| 0.2 * value(i) - 0.1).collect()
     }
@@ -234,6 +235,7 @@ impl Arithmetic {
         [[even, 1.0 - even], [1.0 - even, even]]
     }
 
+    /// Replaces `value` by the mean that `word` encodes, and returns its deviation from the exact mean.
     #[inline(always)]
     fn apply_word(&self, word: u32, value: &mut f32, weights: [f64; 2]) -> f64 {
         let exact =
@@ -243,6 +245,7 @@ impl Arithmetic {
         (mean - exact).abs()
     }
 
+    /// Sign-extends one lane of the sum and scales it to the mean over the nodes.
     #[inline(always)]
     fn decode_mean(&self, word: u32) -> f64 {
         let unused_bits = 32 - u32::from(self.bits.bits());

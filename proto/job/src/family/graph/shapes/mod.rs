@@ -248,7 +248,10 @@ impl<'a> Scope<'a> {
 /// Validates a shape given in the job.
 fn checked_shape(sizes: &[u32]) -> ShapeResult {
     if sizes.len() > MAX_DIMENSIONS {
-        return Err(format!("{} dimensions, at most {MAX_DIMENSIONS}", sizes.len()));
+        return Err(format!(
+            "the shape has {} dimensions; the maximum is {MAX_DIMENSIONS}",
+            sizes.len()
+        ));
     }
     if sizes.contains(&0) {
         return Err(format!("{sizes:?} has a size of 0"));

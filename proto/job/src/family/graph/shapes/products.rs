@@ -51,7 +51,11 @@ pub(super) fn norm(step: &Norm, scope: &Scope<'_>) -> ShapeResult {
         (NormOver::Layer | NormOver::Rms, None) => {
             let first = x.len().checked_sub(step.dims as usize).filter(|_| step.dims > 0);
             first.and_then(|first| x.get(first..)).ok_or_else(|| {
-                format!("`dims` is {}: from 1 to the {} dimensions of {x:?}", step.dims, x.len())
+                format!(
+                    "`dims` is {}: must be from 1 to the {} dimensions of {x:?}",
+                    step.dims,
+                    x.len()
+                )
             })?
         }
     };
@@ -109,7 +113,7 @@ pub(super) fn attention(step: &Attention, scope: &Scope<'_>) -> ShapeResult {
     let scores = concat_shapes(&batch_dims, &[*queries, *keys]);
     match step.mask {
         Some(_) if step.causal => {
-            return Err("has a mask and is `causal`: put both into the mask".to_owned());
+            return Err("has a mask and is `causal`: remove `causal` and include the causal pattern in the mask".to_owned());
         }
         Some(mask) => {
             let mask = scope.shape(mask)?;

@@ -67,15 +67,18 @@ fn convolutions_have_the_sizes_of_pytorch() {
     let image: &[&[u32]] = &[&[1, 16, 6, 6]];
     let weight: Tensors<'_> = &[("w", &[8, 16, 3, 3])];
     for (extra_fields, expected) in [
-        (json!({ "stride": [2] }), "step 1 (conv): `stride` is [2]: one number for each of 2"),
+        (
+            json!({ "stride": [2] }),
+            "step 1 (conv): `stride` is [2]: needs one number for each of 2",
+        ),
         (
             json!({ "stride": [2, 0] }),
-            "`stride` is [2, 0]: one number for each of 2 dimensions, 1 or",
+            "`stride` is [2, 0]: needs one number for each of 2 dimensions, each at least 1",
         ),
         (json!({ "output_padding": [1, 1] }), "for transposed convolutions: leave it out"),
-        (json!({ "groups": 2 }), "a weight of [8, 16, 3, 3] with `groups` = 2 does not read 16"),
-        (json!({ "groups": 0 }), "with `groups` = 0 does not read 16 channels"),
-        (json!({ "transposed": true }), "does not read 16 channels"),
+        (json!({ "groups": 2 }), "a weight of [8, 16, 3, 3] with `groups` = 2 does not match 16"),
+        (json!({ "groups": 0 }), "with `groups` = 0 does not match 16 input channels"),
+        (json!({ "transposed": true }), "does not match 16 input channels"),
         (
             json!({ "dilation": [3, 3] }),
             "windows of [3, 3] do not fit into [1, 16, 6, 6]: use smaller",
@@ -158,7 +161,7 @@ fn pooling_resizing_and_padding_have_the_sizes_of_pytorch() {
         image,
         &[],
         pad(&[1, 2, 3]),
-        "`by` has 3 numbers: two for each of the last dimensions",
+        "`by` has 3 numbers: needs two for each of the last dimensions",
     );
     assert_rejected(image, &[], pad(&[0; 10]), "`by` has 10 numbers");
 }
@@ -244,7 +247,7 @@ fn norms_scale_channels_or_the_last_dimensions() {
         ("group", json!({ "groups": 2, "dims": 2 }), "`dims` is for `layer` and `rms`"),
         ("layer", json!({ "groups": 2 }), "`groups` is for `group`: leave it out"),
         ("layer", json!({}), "tensor \"w\" is [6], [5] is needed"),
-        ("layer", json!({ "dims": 0 }), "`dims` is 0: from 1 to the 4 dimensions"),
+        ("layer", json!({ "dims": 0 }), "`dims` is 0: must be from 1 to the 4 dimensions"),
         ("layer", json!({ "dims": 5 }), "`dims` is 5"),
         ("rms", json!({ "bias": "w" }), "has no `bias`: leave it out"),
         ("rms", json!({ "eps": -1.0 }), "`eps` is -1: must be non-negative"),
@@ -275,10 +278,7 @@ fn attention_needs_queries_keys_and_values_that_fit() {
         &[1, 2, 7, 3],
     );
     for (extra_fields, expected) in [
-        (
-            json!({ "mask": 3, "causal": true }),
-            "has a mask and is `causal`: put both into the mask",
-        ),
+        (json!({ "mask": 3, "causal": true }), "has a mask and is `causal`: remove `causal`"),
         (json!({ "mask": 0 }), "cannot be broadcast"),
         (json!({ "adds_mask": true }), "`adds_mask` without a mask: leave it out"),
         (json!({ "v": 0 }), "needs [.., queries, width], [.., keys, width] and [.., keys, values]"),
@@ -325,7 +325,7 @@ fn reshaping_steps_infer_shapes_and_reject_mismatches() {
         (json!({ "op": "reshape", "x": 0, "to": [3, 7] }), "have different numbers of elements"),
         (
             json!({ "op": "reshape", "x": 0, "to": [1, 1, 1, 1, 1, 1, 1, 6, 4] }),
-            "9 dimensions, at most 8",
+            "9 dimensions; the maximum is 8",
         ),
         (
             json!({ "op": "permute", "x": 0, "to": [2, 0, 0] }),
@@ -480,7 +480,7 @@ fn forward_references_and_unused_parts_are_rejected() {
         (json!([4]), "value 0: [4] must begin with a batch dimension of 1"),
         (json!([1, 0]), "has a size of 0"),
         (json!([1, u32::MAX, u32::MAX, 2]), "too many elements"),
-        (json!([1, 1, 1, 1, 1, 1, 1, 1, 1]), "9 dimensions, at most 8"),
+        (json!([1, 1, 1, 1, 1, 1, 1, 1, 1]), "9 dimensions; the maximum is 8"),
     ] {
         let network = network(json!([{ "shape": shape }]), &[], json!([relu(0)]));
         let error = network.shapes().unwrap_err();

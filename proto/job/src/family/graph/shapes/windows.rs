@@ -39,7 +39,7 @@ pub(super) fn conv(step: &Conv, scope: &Scope<'_>) -> ShapeResult {
         in_channels == Some(channels) && is_divisible(channels) && is_divisible(*out_channels)
     };
     let out_channels = out_channels.filter(fits).ok_or_else(|| {
-        format!("a weight of {weight:?} with `groups` = {groups} does not read {channels} channels")
+        format!("a weight of {weight:?} with `groups` = {groups} does not match {channels} input channels")
     })?;
     scope.check_tensors([&step.bias], &[out_channels])?;
     let axis = |i: usize| {
@@ -152,7 +152,7 @@ pub(super) fn pad(step: &Pad, scope: &Scope<'_>) -> ShapeResult {
     let pairs = step.by.chunks_exact(2);
     if !pairs.remainder().is_empty() || pairs.len() > shape.len() {
         return Err(format!(
-            "`by` has {} numbers: two for each of the last dimensions of {shape:?}",
+            "`by` has {} numbers: needs two for each of the last dimensions of {shape:?}",
             step.by.len()
         ));
     }
@@ -184,7 +184,7 @@ fn per_dimension(name: &str, list: &[u32], dimensions: usize, default: u64) -> S
     let list: Shape = list.iter().copied().map(u64::from).collect();
     if list.len() != dimensions || list.iter().any(|number| *number < default) {
         return Err(format!(
-            "`{name}` is {list:?}: one number for each of {dimensions} dimensions, {default} or more"
+            "`{name}` is {list:?}: needs one number for each of {dimensions} dimensions, each at least {default}"
         ));
     }
     Ok(list)

@@ -23,7 +23,10 @@ pub type Value = u32;
 /// One operation of a custom network, selected by `op`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "op", rename_all = "snake_case")]
-#[allow(missing_docs, reason = "it would replace the struct's text in the reference")]
+#[allow(
+    missing_docs,
+    reason = "a variant's doc comment would replace its struct's in the settings reference"
+)]
 pub enum Step {
     Map(Map),
     Linear(Linear),

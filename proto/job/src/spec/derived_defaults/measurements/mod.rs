@@ -47,7 +47,7 @@ const MIN_STATISTICS_NOISE: f64 = 20.0;
 /// The noise multipliers of measurements that a job's file has left out.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct OpenNoise {
-    /// Not set for trees, whose first round has a default of its own.
+    /// Whether the statistics round's noise is open. False for trees, whose statistics round has its own default.
     statistics: bool,
     evaluation: bool,
     fairness: bool,
@@ -124,9 +124,9 @@ impl OpenNoise {
         rest.set_fairness(job, noise_for(attempts, budget_per_kind, 3));
     }
 
-    /// Returns the budget of each kind of held-out round whose noise is unset: an equal part of the budget that remains
-    /// after the other rounds on those records. Training does not read them. The result is not positive if nothing
-    /// remains.
+    /// Returns the budget of each kind of round on held-out records whose noise is open: an equal part of the budget
+    /// that remains after the other rounds on those records. Training does not read them. The result is not positive if
+    /// nothing remains.
     fn held_out_budget(self, job: &JobSpec, budget: f64) -> f64 {
         let attempts = f64::from(job.secure_aggregation.max_attempts);
         let mut spent = 0.0;
@@ -143,7 +143,7 @@ impl OpenNoise {
                 spent += attempts / (ATTRIBUTION_NOISE_FACTOR * fairness.noise_multiplier).powi(2);
             }
         }
-        // Explicit settings may have taken most of the margin, too.
+        // If explicit settings leave little or nothing of that share, use half of the unspent budget instead.
         let remaining = (HELD_OUT_SHARE * budget - spent).max((budget - spent) / 2.0);
         if self.evaluation && self.fairness { remaining / 2.0 } else { remaining }
     }

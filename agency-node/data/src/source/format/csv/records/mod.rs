@@ -22,7 +22,7 @@ const MAX_QUOTED_BYTES: usize = 16 << 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RecordStatus {
     /// The record is complete.
-    Whole,
+    Complete,
     /// A quoted cell is never closed. The record consists of its first line only.
     Unclosed,
     /// The record has no quoted cell, although the file's rule requires one.
@@ -169,16 +169,16 @@ impl<R: Read> RecordReader<R> {
                 MultilineMode::Rule(rule) if rule.quoted => RecordStatus::Unquoted,
                 MultilineMode::Detect(_) if !record.is_blank() => {
                     self.evidence.add_unquoted(line);
-                    RecordStatus::Whole
+                    RecordStatus::Complete
                 }
-                _ => RecordStatus::Whole,
+                _ => RecordStatus::Complete,
             }));
         }
         let end = self.lines.find_line_end(0)?;
         let status = match self.read_quoted(end, record)? {
             Ok(end) => {
                 self.lines.consume(end);
-                return Ok(Some(RecordStatus::Whole));
+                return Ok(Some(RecordStatus::Complete));
             }
             Err(status) => status,
         };
@@ -258,6 +258,8 @@ impl<R: Read> RecordReader<R> {
         let (delimiter, width, mode) = (self.delimiter, self.width, self.multiline);
         let (mut last, mut open) = (end, Some(open));
         let (mut shapes, mut scratch) = (vec![first], Record::default());
+        // `rows` counts the continuation lines that are valid rows, for detecting a stray quotation mark.
+        // `row_like_lines` is checked against the stored rule's limit.
         let (mut lines, mut rows, mut row_like_lines) = (1, 0, 0);
         let mut is_proper = first.line.is_proper;
         let quotes_all = self.evidence.quotes_every_row();
@@ -349,7 +351,7 @@ mod tests {
     fn unclosed_quote_invalidates_only_its_own_row() {
         // No row between two stray quotes is lost, and no part of a quoted text becomes a row.
         let rows = read("a,1\n\"b,2\nc,3\n5\",4\n\"d\",5\n", MultilineMode::SingleLine);
-        assert_eq!(rows.iter().filter(|row| row.1 == RecordStatus::Whole).count(), 4);
+        assert_eq!(rows.iter().filter(|row| row.1 == RecordStatus::Complete).count(), 4);
         assert_eq!(cells("\"a\nx,1\nx,1\"\nb,2\n").len(), 2);
         for rest in ["4,5\n6,7\n", "4,\"5\"\n6,7\n", "4,\"\"\n6,7\n", "4,5\" pipe\n6,7\n"] {
             let rows =

@@ -38,8 +38,8 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Pixels, &'static str> {
     }
 }
 
-fn check_size(width: usize, height: usize, bytes: usize) -> Result<(), &'static str> {
-    let size = width.checked_mul(height).and_then(|pixels| pixels.checked_mul(bytes));
+fn check_size(width: usize, height: usize, bytes_per_pixel: usize) -> Result<(), &'static str> {
+    let size = width.checked_mul(height).and_then(|pixels| pixels.checked_mul(bytes_per_pixel));
     let fits_in_memory = size.is_some_and(|size| size <= MAX_MEMORY);
     if width <= MAX_SIDE && height <= MAX_SIDE && fits_in_memory { Ok(()) } else { Err(TOO_LARGE) }
 }

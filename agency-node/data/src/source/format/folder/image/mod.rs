@@ -84,6 +84,7 @@ impl Pixels {
         }
         let shade = |pixel: &[u8]| {
             let part = |i: usize| u32::from(pixel[i]);
+            // The weights 0.299, 0.587 and 0.114 in 16-bit fixed point. Adding 32,768 rounds to the nearest level.
             ((19_595 * part(0) + 38_470 * part(1) + 7_471 * part(2) + 32_768) >> 16) as u8
         };
         let values = self.values.chunks_exact(3).map(shade).collect();

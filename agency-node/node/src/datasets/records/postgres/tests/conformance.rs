@@ -77,6 +77,7 @@ fn database_sums_equal_node_sums_for_random_queries() {
             }
         }
     }
+    // Count the logged statements in which the database itself computed a fixed-point sum.
     let summed_in_sql =
         server.log().split("statement: ").filter(|said| said.contains("sum(ceil(")).count();
     println!(

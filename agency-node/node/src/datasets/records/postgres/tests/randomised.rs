@@ -69,6 +69,7 @@ impl CaseGenerator {
         choices[self.random_below(choices.len())].clone()
     }
 
+    /// Returns a random item of these lists, each a text whose items are split at `separator`.
     fn one_of(&mut self, lists: &[&str], separator: char) -> String {
         self.pick(&lists.iter().flat_map(|list| list.split(separator)).collect::<Vec<_>>())
             .to_owned()
@@ -93,6 +94,7 @@ impl CaseGenerator {
         statements
     }
 
+    /// Returns a random SQL literal for one of the `COLUMNS`: NULL, an edge case of its type, or an ordinary value.
     fn cell(&mut self, column: &str) -> String {
         let fraction = f64::from(self.0.next_u32()) / 2f64.powi(31) - 1.0;
         let cell = match (column, self.random_below(10)) {

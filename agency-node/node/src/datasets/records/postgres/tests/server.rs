@@ -24,7 +24,7 @@ pub struct Pool(Child);
 impl Server {
     /// Starts the server. Prints a note and returns `None` if PostgreSQL or PgBouncer is not installed.
     pub fn start() -> Option<Self> {
-        // Debian installs it in `/usr/sbin`, which is not on every user's PATH.
+        // Debian installs PgBouncer in `/usr/sbin`, which is not on every user's PATH.
         let path = std::env::var_os("PATH").unwrap_or_default();
         let directories = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
         let Some(pgbouncer) =
