@@ -7,6 +7,7 @@ use crate::{Sensitivity, Variable, VariableKind, sum_units};
 /// The columns `y`, `x`, `z` and `t`.
 type Row = [f64; 4];
 
+/// A linear congruential generator for reproducible test data.
 struct Random(u64);
 
 impl Random {
@@ -75,6 +76,7 @@ fn sum_round(
     )
 }
 
+/// Runs all rounds and returns their sums, with Gaussian noise of standard deviation `noise`.
 fn publish(
     model: &Regression,
     context: &Context,
@@ -325,6 +327,22 @@ fn fit_costs(transform: fn(f64) -> f64, random: &mut Random) -> Fit {
     };
     let rows: Vec<Row> = (0..5000).map(row).collect();
     model.fit(&context, &publish(&model, &context, &table(&rows, 1), 8.0, random)).unwrap()
+}
+
+#[test]
+fn noisy_score_gets_a_larger_share_within_the_same_sensitivity() {
+    let (model, mut context) = (model(Family::Linear, &["x"]), context(false, None));
+    context.variables[0].kind = VariableKind::Number { min: 0.0, max: 2000.0 };
+    context.variables[1].kind = VariableKind::Number { min: 0.0, max: 1.0 };
+    let mut random = Random(11);
+    let row = |index: u32| [libm::exp(1.5 * random.normal()), f64::from(index % 2), 0.0, 1.0];
+    let rows: Vec<Row> = (0..20_000).map(row).collect();
+    let sums = publish(&model, &context, &table(&rows, 1), 16.0, &mut random);
+    // The sixth round is the first pooled one. This row's score exceeds the clip norm.
+    let values = sum_round(&model, &context, &sums[..5], &table(&[[2000.0, 1.0, 0.0, 1.0]], 1));
+    let squared_norm = |part: &[f64]| part.iter().map(|value| value * value).sum::<f64>();
+    let score_share = squared_norm(&values[scores::SCORE..][..2]);
+    assert!(score_share > 0.8 && squared_norm(&values) <= 1.0 + 1e-9, "{values:?}");
 }
 
 #[test]

@@ -19,14 +19,16 @@ const MAX_PREDICTOR_STEP: f64 = 1.5;
 /// A step that changes the linear predictor by more than this began too far from the estimate to be pooled.
 const MAX_POOLED_STEP: f64 = 0.3;
 
-/// The clip norm rises until the scores that it may remove amount to at most this many standard errors.
+/// The clip norm rises until the scores that it may remove amount to at most this many standard errors. These
+/// errors assume the default shares, and are up to 11 % smaller with a lower [`Newton::information_share`].
 const MAX_CLIPPING_BIAS: f64 = 1.5;
 
 /// Where noise dominates the score, the information's share of a pooled round shrinks, but not below this share, and
 /// only while the noise of the pooled whitened information stays below [`MAX_INFORMATION_NOISE`].
 const MIN_INFORMATION_SHARE: f64 = 0.12;
 
-/// The largest standard deviation of that noise. The whitened information is close to the identity matrix.
+/// The accepted standard deviation of that noise if all information rounds are pooled. Except for rare levels, the
+/// whitened information is close to the identity matrix.
 const MAX_INFORMATION_NOISE: f64 = 0.025;
 
 /// The result reports a long tail if the tail raises the clip norm by more than this factor.
@@ -55,11 +57,13 @@ pub(super) struct Measurement {
     pub matrix_noise: f64,
 }
 
+/// The state of the iteration. `ridge` and `cell_products` are the matrices of `TermMoments`, padded with zeros for the
+/// baseline. `trace_clip` bounds the trace of one unit's information matrix.
 #[derive(Debug, Clone)]
 pub(super) struct Newton {
     pub point: Point,
     family: Family,
-    /// Whether the scores may vary more than the model says: with overdispersion, weights or clusters.
+    /// Whether the scores may vary more than the model predicts: with overdispersion, weights or clusters.
     pub is_dispersed: bool,
     pub units: f64,
     /// The standard deviation of the noise in the first round, from which the clip norms are chosen.
@@ -328,10 +332,11 @@ impl Newton {
         (information_noise * (self.size() / 2.0).sqrt()).clamp(1e-9, 0.5)
     }
 
-    /// Each row of `map` combines the parameters into a coefficient. Returns for each the least change of the linear
-    /// predictor, among the records concerned, that changes the coefficient by 1. This is about 1 for an indicator, and
-    /// for a number its standard deviation given the other terms. The information changes by the exponential of it, so
-    /// the result is 0 for least squares, whose information is constant.
+    /// Returns a scale for each coefficient, where a row of `map` combines the parameters into one coefficient. The
+    /// scale is the smallest change of the linear predictor, among the affected records, that changes the coefficient
+    /// by 1. It is about 1 for an indicator; for a numeric term it is the standard deviation given the other terms. The
+    /// Fisher information changes by the exponential of that change. The scales are 0 for least squares, whose
+    /// information is constant.
     pub fn curvature_scales(&self, map: &Matrix) -> Vec<f64> {
         if self.family == Family::Linear {
             return vec![0.0; map.size()];
