@@ -57,7 +57,7 @@ class Trainers(unittest.TestCase):
         start = frames.write({"version": 0, "compute": compute, "assets": None})
         self.addCleanup(worker.end, "test")
         answer = frames.header(worker.answer("test", start, frames.write({})))
-        self.assertRegex(answer["Refused"]["Other"], f"^{socket.gethostname()}: .*version 0 was asked for")
+        self.assertRegex(answer["Refused"]["Other"], f"^{socket.gethostname()}: .*version 0 was requested")
 
 
 @unittest.skipUnless(importlib.util.find_spec("distributed"), "Dask is not installed")
