@@ -366,11 +366,12 @@ fn intervals_cover_the_effect_on_a_long_tailed_outcome() {
 }
 
 #[test]
-fn wide_bounds_alone_make_no_long_tail() {
+fn wide_bounds_alone_rarely_make_a_long_tail() {
     let mut random = Random(10);
-    for _ in 0..10 {
-        assert!(!fit_costs(|normal| 50.0 + 10.0 * normal, &mut random).has_long_tail);
-    }
+    let fits = (0..200).map(|_| fit_costs(|normal| 50.0 + 10.0 * normal, &mut random));
+    // The histogram's noise sometimes looks like a tail. At most 5 % of the fits may report one.
+    let false_alarms = fits.filter(|fit| fit.has_long_tail).count();
+    assert!(false_alarms <= 10, "{false_alarms} of 200");
 }
 
 /// Fits 7,000 rows with 3,500 events at `x = 0`, and 3,000 rows with `events` at `x = 1`.

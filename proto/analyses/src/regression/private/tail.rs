@@ -13,7 +13,7 @@ const FITTED_UNITS: f64 = 50.0;
 const FITTED_UNITS_PER_NOISE: f64 = 20.0;
 
 /// A first bin that adds this much to the chi-square belongs to the distribution's body, and is left out of the fit.
-const MAX_BIN_MISFIT: f64 = 6.0;
+const MAX_BIN_MISFIT: f64 = 4.0;
 
 /// The number of standard deviations that [`Tail::excess`] allows for. It is large because the extreme records of real
 /// tables follow a fitted tail only roughly.
@@ -77,9 +77,11 @@ impl Tail {
             };
             antiderivative(self.end) - antiderivative(clip_norm)
         };
-        let mean = integral(1.0);
+        let mean = integral(1.0).max(0.0);
         let variance = 2.0 * (integral(2.0) - clip_norm * mean);
-        libm::hypot(mean.max(0.0), EXCESS_DEVIATIONS * variance.max(0.0).sqrt())
+        // A larger deviation comes from units that most likely do not exist, so wide bounds alone must not raise it.
+        let deviation = variance.max(0.0).sqrt().min(mean);
+        libm::hypot(mean, EXCESS_DEVIATIONS * deviation)
     }
 }
 
@@ -103,10 +105,12 @@ mod tests {
 
     #[test]
     fn excess_combines_the_mean_and_deviation_of_the_clipped_total() {
-        // One unit is expected above the norm 2. Its excess has a Lomax distribution with shape 3 and scale 2, whose
+        // Nine units are expected above the norm 2. Each excess has a Lomax distribution with shape 3 and scale 2, whose
         // mean is 1 and whose mean square is 4.
-        let tail = Tail { start: 1.0, end: 1e12, units: 8.0, index: 3.0 };
-        assert!((tail.excess(2.0) - libm::hypot(1.0, 2.0 * EXCESS_DEVIATIONS)).abs() < 1e-9);
+        let tail = Tail { start: 1.0, end: 1e12, units: 72.0, index: 3.0 };
+        assert!((tail.excess(2.0) - libm::hypot(9.0, 6.0 * EXCESS_DEVIATIONS)).abs() < 1e-9);
+        // Above the norm 6, the mean total is 1 and limits the deviation.
+        assert!((tail.excess(6.0) - libm::hypot(1.0, EXCESS_DEVIATIONS)).abs() < 1e-9);
         assert!(tail.excess(2e12).abs() < f64::EPSILON);
     }
 }
