@@ -167,7 +167,7 @@ pub fn replay_with<E: From<EvidenceError>>(
             EvidenceError::refused(what, problem)
         })?;
     }
-    Ok(Replay { job, job_log: job_log, state, evaluations, remarks })
+    Ok(Replay { job, job_log, state, evaluations, remarks })
 }
 
 /// Returns the state before the first round. If the job continues another job, this is that job's verified model.

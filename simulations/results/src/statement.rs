@@ -25,9 +25,7 @@ const SIMULATED: &str =
 ///
 /// # Errors
 /// If privacy accounting fails, or the job log shows more attempts than the plan reserves.
-pub fn build(
-    Replay { job, job_log: job_log, .. }: &Replay,
-) -> Result<PrivacyStatement, SimulationError> {
+pub fn build(Replay { job, job_log, .. }: &Replay) -> Result<PrivacyStatement, SimulationError> {
     let plan = job.plan();
     let refuse = |e: tributary_dp::DpError| SimulationError::evidence("privacy statement", e);
     let about = Identification {

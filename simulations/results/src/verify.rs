@@ -157,7 +157,7 @@ fn mismatched_metadata_key(
 
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Replay { job, job_log: job_log, state, .. } = &self.replay;
+        let Replay { job, job_log, state, .. } = &self.replay;
         let plan = job.plan();
         writeln!(f, "job         {}", job.hash())?;
         if job.manifest().is_simulated() {

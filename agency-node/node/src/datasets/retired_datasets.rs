@@ -58,7 +58,7 @@ impl RetiredDatasets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::queries::ask;
+    use crate::fixtures::queries::replace_with_query;
     use crate::fixtures::{Federation, JOB};
     use tributary_wire::session::{JobDecision, RefusalCode};
 
@@ -86,7 +86,7 @@ mod tests {
         assert!(!retired_datasets.has_changed() && federation.engines[0].datasets().count() == 1);
         assert_eq!(federation.answer(0), JobDecision::Accepted);
         // A concurrent query counts as a new job, and is refused.
-        federation.change(ask);
+        federation.change(replace_with_query);
         let JobDecision::Refused { code, .. } = federation.answer(0) else { panic!("accepted") };
         assert_eq!(code, RefusalCode::UnknownDataset);
     }

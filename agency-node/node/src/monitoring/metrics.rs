@@ -321,7 +321,7 @@ mod tests {
     fn every_job_in_progress_is_shown_until_it_is_over() {
         let dir = tempfile::tempdir().unwrap();
         let metrics = Metrics::new(dir.path());
-        let mut federation = Federation::new(JOB).taking_two().accepted();
+        let mut federation = Federation::new(JOB).with_two_training_slots().accepted();
         federation.change(|manifest| manifest.spec.name = "other".into());
         metrics.observe_engine(&federation.accepted().engines[0]);
         let text = metrics.metrics();

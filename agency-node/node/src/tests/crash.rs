@@ -10,14 +10,14 @@ use tributary_wire::session::{JobEnd, JobOutcome, ToNode};
 
 use super::disk::{Disk, Machine, daemon_driver, send_first_driver};
 use crate::budget_ledger::BudgetLedger;
-use crate::fixtures::queries::ask;
-use crate::fixtures::wire::{charges, noted_as_sent};
+use crate::fixtures::queries::replace_with_query;
+use crate::fixtures::wire::{charges, sent_attempts};
 
 impl Machine {
     fn offer(&mut self) {
         for i in 0..5 {
             let offer = self.federation.offer();
-            self.federation.give(i, offer);
+            self.federation.deliver_frame(i, offer);
         }
     }
 
@@ -34,7 +34,7 @@ impl Machine {
             text: Text::clipped("enough"),
             certificate: None,
         });
-        self.federation.give(0, end);
+        self.federation.deliver_frame(0, end);
     }
 
     /// Runs three attempts of the statistics round, with a new key epoch for the last, restarting the node after a
@@ -46,13 +46,13 @@ impl Machine {
             crashed = true;
             self.offer();
         }
-        let epoch_facts = self.federation.try_agree(1);
+        let epoch_facts = self.federation.try_agree_keys(1);
         crashed |= self.revive();
         for attempt in 0..2 {
             self.attempt(attempt, epoch_facts.as_ref());
             crashed |= self.revive();
         }
-        let epoch_facts = self.federation.try_agree(2);
+        let epoch_facts = self.federation.try_agree_keys(2);
         crashed |= self.revive();
         self.attempt(2, epoch_facts.as_ref());
         crashed |= self.revive();
@@ -76,7 +76,7 @@ fn assert_ledger_invariants(disk: &Disk) {
     assert!(sent.len() <= charges.len());
     let complete_uploads: BTreeSet<_> =
         disk.sent_vectors.iter().filter_map(|(_, root)| root.as_ref()).collect();
-    for number in noted_as_sent(&ledger) {
+    for number in sent_attempts(&ledger) {
         let charge = charges.iter().find(|c| (c.round, c.attempt) == number).unwrap();
         assert!(
             complete_uploads.contains(&charge.payload),
@@ -93,7 +93,7 @@ fn everything_sent_is_charged_after_a_crash_at_any_step() {
         let disk = uncrashed.disk.0.lock().unwrap();
         assert_ledger_invariants(&disk);
         assert_eq!(charges(&disk.ledger_entries()).len(), 3);
-        assert_eq!(noted_as_sent(&disk.ledger_entries()), [(0, 0), (0, 1), (0, 2)]);
+        assert_eq!(sent_attempts(&disk.ledger_entries()), [(0, 0), (0, 1), (0, 2)]);
         (disk.steps, disk.sent_vectors.len())
     };
     assert!(steps > 40 && sent >= 6, "{steps} steps, {sent} messages");
@@ -104,7 +104,7 @@ fn everything_sent_is_charged_after_a_crash_at_any_step() {
         let disk = machine.disk.0.lock().unwrap();
         assert_ledger_invariants(&disk);
         let ledger = disk.ledger_entries();
-        unmarked_charges += charges(&ledger).len() - noted_as_sent(&ledger).len();
+        unmarked_charges += charges(&ledger).len() - sent_attempts(&ledger).len();
     }
     assert!(unmarked_charges > 0, "no crash occurred between a charge and its sent marker");
 }
@@ -113,14 +113,14 @@ fn everything_sent_is_charged_after_a_crash_at_any_step() {
 fn attempt_takes_two_transactions_and_defers_its_sent_marker() {
     let mut machine = Machine::new(None);
     machine.offer();
-    let epoch_facts = machine.federation.agree(1);
+    let epoch_facts = machine.federation.agree_keys(1);
     let before = machine.disk.0.lock().unwrap().transactions;
     for attempt in 0..3 {
         machine.attempt(attempt, Some(&epoch_facts));
         let (disk, done) = (machine.disk.0.lock().unwrap(), usize::from(attempt) + 1);
         assert_eq!(disk.transactions - before, 2 * done);
         assert_eq!(
-            (charges(&disk.ledger_entries()).len(), noted_as_sent(&disk.ledger_entries()).len()),
+            (charges(&disk.ledger_entries()).len(), sent_attempts(&disk.ledger_entries()).len()),
             (done, done - 1)
         );
     }
@@ -131,7 +131,7 @@ fn attempt_takes_two_transactions_and_defers_its_sent_marker() {
 fn query_with_crash(crash_step: Option<usize>) -> usize {
     let mut machine = Machine::new(None);
     machine.offer();
-    let epoch_facts = machine.federation.agree(1);
+    let epoch_facts = machine.federation.agree_keys(1);
     let training = machine.federation.job.clone();
     let (before, training_commitment) = {
         let mut disk = machine.disk.0.lock().unwrap();
@@ -141,9 +141,9 @@ fn query_with_crash(crash_step: Option<usize>) -> usize {
             BudgetLedger::replay(&disk.ledger_entries()).unwrap().status("d").unwrap().committed,
         )
     };
-    machine.federation.change(ask);
+    machine.federation.change(replace_with_query);
     machine.offer();
-    let query_facts = machine.federation.try_agree(1);
+    let query_facts = machine.federation.try_agree_keys(1);
     machine.attempt(0, query_facts.as_ref());
     machine.end();
     let steps = machine.disk.0.lock().unwrap().steps - before;
@@ -177,11 +177,11 @@ fn crashed_query_keeps_its_charges_and_frees_its_reservation() {
 /// its own charges.
 fn two_jobs_with_crash(crash_step: Option<usize>) -> usize {
     let Machine { federation, disk } = Machine::new(None);
-    let mut machine = Machine { federation: federation.taking_two(), disk };
+    let mut machine = Machine { federation: federation.with_two_training_slots(), disk };
     let jobs = ["00", "01"].map(|nonce| {
         machine.federation.change(|manifest| manifest.nonce = nonce.into());
         machine.offer();
-        (machine.federation.job.clone(), machine.federation.agree(1))
+        (machine.federation.job.clone(), machine.federation.agree_keys(1))
     });
     let attempt_both_jobs = |machine: &mut Machine, attempt| {
         for (job, epoch_facts) in &jobs {
@@ -231,13 +231,13 @@ fn a_daemon_that_sends_before_it_writes_would_be_noticed() {
 fn interrupted_upload_is_charged_but_not_marked_as_sent() {
     let mut machine = Machine::new(None);
     machine.offer();
-    let epoch_facts = machine.federation.agree(1);
+    let epoch_facts = machine.federation.agree_keys(1);
     machine.disk.0.lock().unwrap().drops_next_upload = true;
     machine.attempt(0, Some(&epoch_facts));
     {
         let disk = machine.disk.0.lock().unwrap();
         assert_eq!(
-            (charges(&disk.ledger_entries()).len(), noted_as_sent(&disk.ledger_entries()).len()),
+            (charges(&disk.ledger_entries()).len(), sent_attempts(&disk.ledger_entries()).len()),
             (1, 0)
         );
         assert!(disk.sent_vectors.is_empty());
@@ -248,7 +248,7 @@ fn interrupted_upload_is_charged_but_not_marked_as_sent() {
     machine.end();
     let disk = machine.disk.0.lock().unwrap();
     assert_eq!(charges(&disk.ledger_entries()).len(), 2);
-    assert_eq!(noted_as_sent(&disk.ledger_entries()), [(0, 1)]);
+    assert_eq!(sent_attempts(&disk.ledger_entries()), [(0, 1)]);
     assert_ledger_invariants(&disk);
 }
 
@@ -264,14 +264,14 @@ proptest! {
         let mut machine = Machine::new(None);
         machine.offer();
         let (mut epoch, mut attempt) = (1, 0);
-        let mut facts = machine.federation.try_agree(epoch);
+        let mut facts = machine.federation.try_agree_keys(epoch);
         let mut highest_spent: f64 = 0.0;
         for (event_kind, number) in events {
             match event_kind {
                 0 => machine.offer(),
                 1 => {
                     epoch += 1;
-                    facts = machine.federation.try_agree(epoch);
+                    facts = machine.federation.try_agree_keys(epoch);
                 }
                 2..=5 => {
                     machine.attempt(attempt, facts.as_ref());

@@ -12,7 +12,7 @@ use tributary_wire::session::{FromNode, ToNode};
 use tributary_wire::v1::NodeFrame;
 
 use crate::engine::{Engine, Output, Secret, StateChange};
-use crate::fixtures::{Federation, JOB, book_of, now, stored_jobs, wire};
+use crate::fixtures::{Federation, JOB, now, persisted_ledger_entries, stored_jobs, wire};
 use crate::session::{SessionEnd, process_outputs};
 use crate::state::gate::Gate;
 use crate::state::ledger_head::{LedgerHeadError, LedgerHeadFile, head_after};
@@ -50,7 +50,7 @@ pub(super) struct SharedDisk(pub(super) Arc<Mutex<Disk>>);
 impl Disk {
     /// Returns the budget ledger as a restart would find it.
     pub(super) fn ledger_entries(&self) -> Vec<Entry> {
-        book_of(&self.durable)
+        persisted_ledger_entries(&self.durable)
     }
 
     /// Runs the startup check on a ledger.
@@ -80,7 +80,7 @@ impl Disk {
         self.step()?;
         let waits_for_head = |record: &StateChange| {
             !Write::Record(record).is_deferrable()
-                && !book_of(std::slice::from_ref(record)).is_empty()
+                && !persisted_ledger_entries(std::slice::from_ref(record)).is_empty()
         };
         let is_flushed = cached.iter().any(waits_for_head);
         self.durable.extend(cached);
@@ -94,8 +94,12 @@ impl Disk {
     }
 
     fn record_sent(&mut self, frame: &FromNode, limits: &Limits) {
-        self.uncharged_frames.extend(wire::unpaid(frame, &self.ledger_entries(), limits));
-        self.sent_vectors.extend(wire::masked(frame, limits));
+        self.uncharged_frames.extend(wire::find_missing_charge(
+            frame,
+            &self.ledger_entries(),
+            limits,
+        ));
+        self.sent_vectors.extend(wire::masked_vector_ids(frame, limits));
     }
 }
 
@@ -142,7 +146,7 @@ impl Machine {
         }
         (disk.dead, disk.dies_at, disk.is_revived) = (false, None, true);
         disk.check(&disk.ledger_entries()).unwrap();
-        let mut engine = self.federation.revived(0, &disk.durable);
+        let mut engine = self.federation.rebuild_engine(0, &disk.durable);
         for query in stored_jobs(&disk.durable).iter().filter(|job| job.is_query()) {
             for output in engine.end_interrupted(&now(), query) {
                 if let Output::Persist(record) = output {

@@ -12,8 +12,8 @@ use tributary_wire::session::{FromNode, Secagg, ToNode};
 
 use super::disk::SharedDisk;
 use crate::engine::{Output, StateChange};
-use crate::fixtures::wire::{charges, masked};
-use crate::fixtures::{Federation, JOB, book_of, job_without_noise, now};
+use crate::fixtures::wire::{charges, masked_vector_ids};
+use crate::fixtures::{Federation, JOB, job_without_noise, now, persisted_ledger_entries};
 use crate::session::process_outputs;
 use crate::state::gate::Gate;
 
@@ -85,7 +85,7 @@ fn records_reach_the_wire_in_one_place_and_only_after_a_charge() {
 fn every_upload_comes_after_a_durable_charge_of_its_attempt() {
     for job in [JOB.to_owned(), job_without_noise()] {
         let mut federation = Federation::new(&job).accepted();
-        let facts = federation.agree(1);
+        let facts = federation.agree_keys(1);
         // Observe the engine's outputs in the order in which it emits them.
         let observations = std::sync::Arc::new(std::sync::Mutex::new((Gate::default(), 0)));
         let shared_observations = observations.clone();
@@ -120,7 +120,7 @@ fn every_upload_comes_after_a_durable_charge_of_its_attempt() {
 #[test]
 fn repeated_upload_is_identical_and_charged_once() {
     let mut federation = Federation::new(JOB).accepted();
-    let facts = federation.agree(1);
+    let facts = federation.agree_keys(1);
     let observations = std::sync::Arc::new(std::sync::Mutex::new((Vec::new(), Vec::new())));
     let shared_observations = observations.clone();
     federation.driver = Some(Box::new(move |engine, frame| {
@@ -163,7 +163,7 @@ fn repeated_upload_is_identical_and_charged_once() {
         uploads[0] == uploads[1] && uploads[0] == uploads[2],
         "uploads for the same context differ"
     );
-    let ledger = book_of(records);
+    let ledger = persisted_ledger_entries(records);
     let kinds: Vec<_> = ledger.iter().map(|entry| entry.kind.as_str()).collect();
     assert_eq!(kinds, ["budget-charged", "budget-sent"]);
     let charge = &charges(&ledger)[0];
@@ -175,7 +175,7 @@ fn repeated_upload_is_identical_and_charged_once() {
 #[test]
 fn an_upload_whose_charge_got_lost_on_its_way_is_stopped_at_the_gate() {
     let mut federation = Federation::new(JOB).accepted();
-    let facts = federation.agree(1);
+    let facts = federation.agree_keys(1);
     let (disk, stopped) = (SharedDisk::default(), std::sync::Arc::new(std::sync::Mutex::new(0)));
     let (observations, limits) = (stopped.clone(), federation.limits);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
@@ -196,7 +196,7 @@ fn an_upload_whose_charge_got_lost_on_its_way_is_stopped_at_the_gate() {
         let mut sent = Vec::new();
         while let Ok(frame) = outgoing.try_recv() {
             let frame = FromNode::try_from(frame).unwrap();
-            assert!(masked(&frame, &limits).is_none(), "a vector passed the gate");
+            assert!(masked_vector_ids(&frame, &limits).is_none(), "a vector passed the gate");
             sent.push(frame);
         }
         sent

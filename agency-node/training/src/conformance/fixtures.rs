@@ -246,7 +246,7 @@ impl Case {
     }
 
     fn predicts_row_values(&self) -> bool {
-        self.model.family().learns_numbers()
+        self.model.family().targets_are_features()
     }
 }
 

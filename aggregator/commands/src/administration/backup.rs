@@ -166,7 +166,7 @@ async fn restore(file: &Path, dir: &DataDirArg, keys: Option<PathBuf>) -> anyhow
     );
     println!("  members enrolled since then need a new token; repeat any later revocations");
     println_hint!(
-        "  `aggregator audit verify FILE` lists the lost entries, given a newer copy of the audit log"
+        "  `aggregator audit verify FILE` lists the lost audit events; FILE is a newer copy of the audit log"
     );
     if authorities.next().is_some() {
         println_hint!("  the certificate authority is being rotated: see `aggregator ca status`");

@@ -389,7 +389,7 @@ impl Coordinator {
                 }
                 let agencies = self.members_where(|m| !m.connected);
                 let missing = agencies.join(", ");
-                let text = format!("too few agencies reconnected in time; missing: {missing}");
+                let text = format!("too few agencies came back in time; missing: {missing}");
                 let text = self.with_deferrals(&text);
                 self.end(now, EndReason::AgenciesLost { agencies }, text, effects);
             }

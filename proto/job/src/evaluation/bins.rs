@@ -37,7 +37,7 @@ impl Bins {
     /// Returns the scheme that a job's evaluations use.
     #[must_use]
     pub fn from_spec(spec: &JobSpec, version: Version) -> Self {
-        if spec.data.learns_numbers() {
+        if spec.data.targets_are_features() {
             return Self::Numbers;
         }
         if spec.data.label.is_number() {

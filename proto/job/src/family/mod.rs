@@ -166,7 +166,7 @@ pub trait Family {
     }
 
     /// Whether the targets are numeric features instead of a label.
-    fn learns_numbers(&self) -> bool {
+    fn targets_are_features(&self) -> bool {
         false
     }
 

@@ -68,7 +68,8 @@ pub(super) fn quality(
     let (pointwise, simultaneous) = (point.measured?, point.among_all?);
     let wording = job.wording();
     let data = &job.spec().data;
-    let (is_language_model, has_numeric_target) = (data.is_language_model(), data.learns_numbers());
+    let (is_language_model, has_numeric_target) =
+        (data.is_language_model(), data.targets_are_features());
     let losses = (pointwise.log_loss, simultaneous.log_loss);
     let scale = LabelScale::from_data(data, &state.normalisation);
     let regression_figures =

@@ -111,7 +111,7 @@ pub(super) enum Recipe {
 impl Recipe {
     pub(super) fn for_job(job: &JobSpec, candidates: BaselineModels) -> Self {
         match (job.data.text.is_some(), job.training.local) {
-            (false, _) if job.data.learns_numbers() => Self::Regression,
+            (false, _) if job.data.targets_are_features() => Self::Regression,
             (false, _) if candidates == BaselineModels::Best => Self::ToConvergence,
             (false, _) => Self::Table,
             (true, Some(local)) => Self::Language(local, job.training.rounds),

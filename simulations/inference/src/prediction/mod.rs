@@ -95,7 +95,7 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
     if model.data.is_language_model() {
         return Err(refuse("is a language model: it predicts no label".to_owned()));
     }
-    if !inputs && model.data.learns_numbers() {
+    if !inputs && model.data.targets_are_features() {
         let problem =
             "predicts numbers and has no label: run its network in Python, with `tributary.load`";
         return Err(refuse(problem.to_owned()));

@@ -17,8 +17,8 @@ use super::remarks::{default_training, remarks, trains_at_least_as_much};
 use super::{FinishTask, accuracy, auc, explained_fraction, require_defined, tree_comparison};
 use crate::statement;
 use crate::summary::{
-    AgainstAdversary, Amounts, CurvePoint, Losses, Models, RecordHead, ReleasedModelChoice,
-    RoundMillis, Summary,
+    AgainstAdversary, CurvePoint, MetricByModel, Models, RecordHead, RegressionMetrics,
+    ReleasedModelChoice, RoundMillis, Summary,
 };
 
 /// Builds the summary of a verified run. The caller adds the `finish` and `total` timings, the backdoor success rate
@@ -30,7 +30,7 @@ pub(super) fn summarise(
     (final_evaluation, calibration): (&Evaluation, Option<Calibration>),
     baselines: &Baselines,
 ) -> Result<Summary, SimulationError> {
-    let Replay { job, job_log: job_log, .. } = replayed;
+    let Replay { job, job_log, .. } = replayed;
     let (spec, plan) = (job.spec(), job.plan());
     let refuse = |e: tributary_dp::DpError| SimulationError::evidence("privacy", e);
     let statement = statement::build(replayed)?;
@@ -107,7 +107,7 @@ pub(super) fn summarise(
             .then(|| losses(final_evaluation, best_baselines, LN_2))
             .transpose()?,
         squared_error: data
-            .learns_numbers()
+            .targets_are_features()
             .then(|| losses(final_evaluation, best_baselines, 1.0))
             .transpose()?,
         amounts: data
@@ -193,9 +193,9 @@ fn regression_metrics(
     data: &DataSpec,
     final_evaluation: &Evaluation,
     best_baselines: BestBaselines<'_>,
-) -> Result<Amounts, SimulationError> {
+) -> Result<RegressionMetrics, SimulationError> {
     let error = |e: &Evaluation| require_defined("error", e.errors.map(|errors| errors.absolute));
-    Ok(Amounts {
+    Ok(RegressionMetrics {
         counts: matches!(data.label.values, LabelValues::Count { .. }),
         explained: metric_for_all(final_evaluation, best_baselines, explained_fraction)?,
         loss: losses(final_evaluation, best_baselines, 1.0)?,
@@ -208,7 +208,7 @@ fn losses(
     final_evaluation: &Evaluation,
     best_baselines: BestBaselines<'_>,
     divisor: f64,
-) -> Result<Losses, SimulationError> {
+) -> Result<MetricByModel, SimulationError> {
     metric_for_all(final_evaluation, best_baselines, |e| {
         Ok(require_defined("loss", e.log_loss)? / divisor)
     })
@@ -219,9 +219,9 @@ fn metric_for_all(
     final_evaluation: &Evaluation,
     best_baselines: BestBaselines<'_>,
     metric: impl Fn(&Evaluation) -> Result<f64, SimulationError>,
-) -> Result<Losses, SimulationError> {
+) -> Result<MetricByModel, SimulationError> {
     let (pooled, silos) = metric_for_baselines(best_baselines, |e| metric(e).map(Some))?;
-    Ok(Losses { federated: metric(final_evaluation)?, pooled, silos })
+    Ok(MetricByModel { federated: metric(final_evaluation)?, pooled, silos })
 }
 
 /// Computes a metric for the pooled and single-agency baselines, where it is defined.

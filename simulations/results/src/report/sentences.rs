@@ -10,7 +10,7 @@ use crate::summary::trend::Convergence;
 pub fn privacy_unit(summary: &Summary) -> &'static str {
     match summary.mode.as_str() {
         "silo" => "agency",
-        mode if mode == "person" || s.protects_persons => "person",
+        mode if mode == "person" || summary.protects_persons => "person",
         _ => "record",
     }
 }

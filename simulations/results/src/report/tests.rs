@@ -9,7 +9,9 @@ use tributary_ledger::Head;
 use tributary_model_files::card::Fairness;
 
 use super::*;
-use crate::summary::{AgainstAdversary, CurvePoint, Losses, Models, RecordHead, RoundMillis};
+use crate::summary::{
+    AgainstAdversary, CurvePoint, MetricByModel, Models, RecordHead, RoundMillis,
+};
 
 /// Returns the summary of six rounds with three agencies. `b` drops out in round 2 and rejoins in round 4.
 pub fn example() -> Summary {
@@ -111,7 +113,7 @@ pub(crate) fn regression_example() -> Summary {
         silo_test_accuracy: BTreeMap::new(),
         pooled_models: None,
         silo_models: BTreeMap::new(),
-        squared_error: Some(Losses { federated: 0.5, pooled: Some(0.4), silos }),
+        squared_error: Some(MetricByModel { federated: 0.5, pooled: Some(0.4), silos }),
         ..example()
     }
 }

@@ -131,13 +131,13 @@ pub struct Summary {
     pub canaries: Vec<Exposure>,
     /// Bits per token of a language model: per byte or character, where those are the tokens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub bits_per_token: Option<Losses>,
+    pub bits_per_token: Option<MetricByModel>,
     /// Error metrics, if the label is a number or a count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub amounts: Option<Amounts>,
+    pub amounts: Option<RegressionMetrics>,
     /// Mean squared error on the model's input scale, for a network that predicts numeric features.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub squared_error: Option<Losses>,
+    pub squared_error: Option<MetricByModel>,
     /// Privacy mode, as in the job.
     pub mode: String,
     /// Whether the privacy unit is the person. Summaries from before 0.4.0 lack this field.
@@ -224,21 +224,21 @@ fn is_false(value: &bool) -> bool {
 /// Regression metrics on the test table, in the label's unit.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Amounts {
+pub struct RegressionMetrics {
     /// Whether the label is a count.
     pub counts: bool,
     /// R squared for a number, or the explained deviance for a count.
-    pub explained: Losses,
+    pub explained: MetricByModel,
     /// Mean squared error for a number, or mean Poisson deviance for a count.
-    pub loss: Losses,
+    pub loss: MetricByModel,
     /// Mean absolute error.
-    pub absolute_error: Losses,
+    pub absolute_error: MetricByModel,
 }
 
 /// One test metric, such as the mean loss, for the federated model and its baselines.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Losses {
+pub struct MetricByModel {
     /// Value for the federated model.
     pub federated: f64,
     /// Value for the pooled baseline.
@@ -359,7 +359,7 @@ impl Summary {
     }
 
     /// Returns the primary metric of all models if it is neither AUC nor accuracy.
-    fn regression_metric(&self) -> Option<&Losses> {
+    fn regression_metric(&self) -> Option<&MetricByModel> {
         self.amounts.as_ref().map(|amounts| &amounts.explained).or(self.squared_error.as_ref())
     }
 

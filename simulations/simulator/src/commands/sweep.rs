@@ -29,7 +29,7 @@ pub fn run(args: &SweepArgs) -> Result<()> {
     if args.cluster.slurm || args.cluster.kubernetes.is_some() {
         return submit(args);
     }
-    let on_cells_done = |CellsDone { done, total: total, remaining: remaining }: CellsDone| {
+    let on_cells_done = |CellsDone { done, total, remaining }: CellsDone| {
         let left_seconds = remaining.map(|remaining| remaining.as_secs());
         let event = Event { event: "cell", done, of: total, left_seconds };
         match training.progress {

@@ -346,7 +346,7 @@ pub fn write_jobs(written: &WrittenFiles, cells: &[SweepCell]) -> Result<(), Sim
 
 /// Returns the metric that a learning curve shows.
 fn curve_metric(job: &JobSpec, evaluation: &Evaluation) -> Result<f64, SimulationError> {
-    let error = evaluation.log_loss.filter(|_| job.data.learns_numbers());
+    let error = evaluation.log_loss.filter(|_| job.data.targets_are_features());
     let explained = evaluation.errors.and_then(|errors| errors.explained);
     require_defined(
         bits_per_token(job, evaluation)

@@ -210,7 +210,7 @@ mod tests {
 
     use crate::commands::Cli;
     use crate::engine::{AgencyModel, StateChange};
-    use crate::fixtures::certified::{self, certify, federation_of, open};
+    use crate::fixtures::certified::{self, certify, federation_with_keys, open};
     use crate::fixtures::groups::{Table, federation, job, states};
     use crate::fixtures::{Federation, JOB, enrolled_data_dir, stored_jobs};
     use crate::state::storage::Durable as _;
@@ -238,7 +238,7 @@ mod tests {
         let job = certified::job()
             .replace("scaffold = true\n", "")
             .replace("rounds = 3", "rounds = 3\npersonal = [\"layers.0.bias\"]");
-        let (mut federation, facts) = federation_of(&job);
+        let (mut federation, facts) = federation_with_keys(&job);
         let mut attempt = open(&mut federation, &facts, None);
         certify(&mut federation, &mut attempt);
         let stored = stored_jobs(&federation.persisted[0]).remove(0);

@@ -99,7 +99,7 @@ async fn a_killed_process_has_charged_whatever_it_sent() {
             sent_rounds.iter().all(|round| charged.contains(round)),
             "{sent_rounds:?} {charged:?}"
         );
-        assert!(wire::noted_as_sent(&entries).iter().all(|(round, _)| sent_rounds.contains(round)));
+        assert!(wire::sent_attempts(&entries).iter().all(|(round, _)| sent_rounds.contains(round)));
         storage.close().await;
     }
     let mut deduplicated = sent_rounds.clone();

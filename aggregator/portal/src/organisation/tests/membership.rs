@@ -12,7 +12,7 @@ use tributary_wire::Text;
 use tributary_wire::control::ProjectChange;
 
 use super::scene::{SignInFixture, WITH_SECRET};
-use crate::fixtures::projects::{ADA, changed, file};
+use crate::fixtures::projects::{ADA, apply_change, project_toml};
 
 const JOB: &str = include_str!("../../../../../simulations/scenarios/toy-job.toml");
 
@@ -28,7 +28,7 @@ async fn start(settings: &str) -> SignInFixture {
     let offer = Offer { dataset: "toy".to_owned(), records: 300, card: None };
     fixture.store.put_offers("nih", &[offer]).await.unwrap();
     let project = file("cardio", "").replace(ADA, "group:hearts");
-    changed(&fixture.store, ProjectChange::Create(project)).await.unwrap();
+    apply_change(&fixture.store, ProjectChange::Create(project)).await.unwrap();
     fixture
 }
 
@@ -81,7 +81,8 @@ async fn a_lost_group_ends_the_work_in_its_project_and_a_lost_role_ends_all() {
     let bobs_work = submit(&fixture, bob.member(), Some("cardio")).await;
     let (project, remove) = (Text::clipped("cardio"), vec![Text::clipped(ada.member())]);
     let by_name =
-        changed(&fixture.store, ProjectChange::Members { project, add: Vec::new(), remove }).await;
+        apply_change(&fixture.store, ProjectChange::Members { project, add: Vec::new(), remove })
+            .await;
     assert!(by_name.unwrap_err().contains("through group:hearts"));
 
     let overage = json!({"groups": null, "_claim_names": {"groups": "a"}});

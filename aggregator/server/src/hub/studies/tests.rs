@@ -322,16 +322,16 @@ async fn charter_is_offered_to_supporting_nodes_before_project_jobs() {
 async fn an_older_study_is_not_offered_while_a_project_hides_the_dataset_from_its_requester() {
     use tributary_wire::control::ProjectChange;
 
-    use crate::fixtures::projects::{ADA, EVE, changed, file};
+    use crate::fixtures::projects::{ADA, EVE, apply_change, project_toml};
 
     let (_dir, mut hub) = hub().await;
     request_study(&hub, &Study { title: "older".into(), dataset: "flights".into(), ..study() })
         .await;
     let project = file("cardio", "hide_datasets = true").replace(ADA, EVE);
-    changed(&hub.store, ProjectChange::Create(project)).await.unwrap();
+    apply_change(&hub.store, ProjectChange::Create(project)).await.unwrap();
     let mut received = open_session(&mut hub, 1, MANIFEST_VERSION).await;
     assert_eq!(titles(&hub, &mut received), ["Title of cardio"]);
-    changed(&hub.store, ProjectChange::Close(Text::clipped("cardio"))).await.unwrap();
+    apply_change(&hub.store, ProjectChange::Close(Text::clipped("cardio"))).await.unwrap();
     hub.offer_studies().await;
     assert!(titles(&hub, &mut received).contains(&"older".to_owned()));
 }

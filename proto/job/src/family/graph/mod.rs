@@ -149,7 +149,7 @@ impl Family for Graph {
         &self.intervals
     }
 
-    fn learns_numbers(&self) -> bool {
+    fn targets_are_features(&self) -> bool {
         self.target.is_some()
     }
 

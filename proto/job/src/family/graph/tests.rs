@@ -151,7 +151,9 @@ fn a_network_has_to_fit_the_data() {
 #[test]
 fn numeric_targets_replace_the_label_and_are_validated() {
     let (job, network) = forecast();
-    assert!(job.data.learns_numbers() && !job.data.has_label() && !job.data.is_language_model());
+    assert!(
+        job.data.targets_are_features() && !job.data.has_label() && !job.data.is_language_model()
+    );
     assert_eq!((job.data.input_width(), job.data.output_width()), (10, 0));
     assert_eq!((network.input_len(), job.model.parameters(10, 0)), (Some(7), Some(24)));
     let autoencoder = FORECAST

@@ -134,13 +134,13 @@ impl DataSpec {
     }
 
     /// Whether the data is an unlabelled table whose features are the targets.
-    pub fn learns_numbers(&self) -> bool {
+    pub fn targets_are_features(&self) -> bool {
         !self.has_label() && self.text.is_none() && !self.features.is_empty()
     }
 
     /// Whether the model's predictions are numeric rather than classes.
     pub fn has_numeric_predictions(&self) -> bool {
-        self.learns_numbers() || self.label.is_number()
+        self.targets_are_features() || self.label.is_number()
     }
 
     /// Returns the number of standardised columns: the features, followed by a numeric or count label and its exposure.
@@ -238,7 +238,7 @@ impl DataSpec {
             return errors.into_result();
         }
         // Whether a table without a label is acceptable depends on the model, and is checked separately.
-        let has_target = self.has_label() || self.learns_numbers();
+        let has_target = self.has_label() || self.targets_are_features();
         errors.require(has_target, "data.label", NO_LABEL);
         if self.features.is_empty() || self.input_width() > MAX_INPUTS {
             errors.report("data.features", "must give between 1 and 160,000 inputs");

@@ -231,10 +231,10 @@ fn long_or_padded_names_are_rejected_before_blocks_are_expanded() {
 fn tabular_data_may_omit_the_label() {
     let label = "label = { column = \"y\", positive = \"1\", negative = \"0\" }\n";
     let spec = parse(&BASIC_DATA.replace(label, "")).unwrap();
-    assert!(spec.learns_numbers() && !spec.is_language_model());
+    assert!(spec.targets_are_features() && !spec.is_language_model());
     assert_eq!((spec.input_width(), spec.output_width(), spec.numeric_count()), (3, 0, 1));
     assert!(!canonical_json(&spec).unwrap().contains("label"));
-    assert!(!parse(BASIC_DATA).unwrap().learns_numbers());
+    assert!(!parse(BASIC_DATA).unwrap().targets_are_features());
     let job = crate::plan::tests::JOB;
     let (before, after) = job.split_once("label = ").unwrap();
     let without = format!("{before}{}", after.split_once('\n').unwrap().1);

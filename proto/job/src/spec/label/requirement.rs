@@ -6,7 +6,7 @@ use crate::spec::{ModelSpec, SpecError};
 impl DataSpec {
     /// Checks that a job without a label has a model that needs none.
     pub(crate) fn check_label_for(&self, model: &ModelSpec) -> Result<(), SpecError> {
-        if !self.learns_numbers() || model.family().learns_numbers() {
+        if !self.targets_are_features() || model.family().targets_are_features() {
             return Ok(());
         }
         let problem = match model.family().custom_network() {

@@ -68,13 +68,8 @@ impl SavedRounds {
         let key = key(setup)?;
         let (folder_path, last) = (Some(folder.to_owned()), Some(Instant::now()));
         let save_thresholds = (MIN_SAVE_INTERVAL, MIN_WORK_TO_SAVE_RATIO);
-        let mut saved = Self {
-            folder: folder_path,
-            key,
-            last_save: last,
-            save_thresholds: save_thresholds,
-            ..Self::default()
-        };
+        let mut saved =
+            Self { folder: folder_path, key, last_save: last, save_thresholds, ..Self::default() };
         let Ok(stored_key) = fs::read_to_string(folder.join(KEY_FILE)) else { return Ok(saved) };
         saved.lock = files::try_lock_folder(folder)?;
         if saved.lock.is_none() {
