@@ -27,7 +27,7 @@ async fn start(settings: &str) -> SignInFixture {
     let fixture = SignInFixture::start(&format!("{WITH_SECRET}\n{settings}")).await;
     let offer = Offer { dataset: "toy".to_owned(), records: 300, card: None };
     fixture.store.put_offers("nih", &[offer]).await.unwrap();
-    let project = file("cardio", "").replace(ADA, "group:hearts");
+    let project = project_toml("cardio", "").replace(ADA, "group:hearts");
     apply_change(&fixture.store, ProjectChange::Create(project)).await.unwrap();
     fixture
 }

@@ -327,7 +327,7 @@ async fn an_older_study_is_not_offered_while_a_project_hides_the_dataset_from_it
     let (_dir, mut hub) = hub().await;
     request_study(&hub, &Study { title: "older".into(), dataset: "flights".into(), ..study() })
         .await;
-    let project = file("cardio", "hide_datasets = true").replace(ADA, EVE);
+    let project = project_toml("cardio", "hide_datasets = true").replace(ADA, EVE);
     apply_change(&hub.store, ProjectChange::Create(project)).await.unwrap();
     let mut received = open_session(&mut hub, 1, MANIFEST_VERSION).await;
     assert_eq!(titles(&hub, &mut received), ["Title of cardio"]);
