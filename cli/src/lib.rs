@@ -30,7 +30,8 @@ pub fn run(arguments: Vec<OsString>) -> ExitCode {
             program.run(&matches)
         }
         Invocation::Completions(shell) => {
-            // The generator panics if it cannot write, for example into a closed pipe.
+            // Generate the script in memory, because `clap_complete` panics if it cannot write, for example into a
+            // closed pipe.
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut tree::visible_command_tree(), NAME, &mut script);
             exit_code(std::io::stdout().write_all(&script), "the completion script")

@@ -35,7 +35,8 @@ static SPELLINGS: LazyLock<BTreeMap<String, BTreeMap<String, String>>> = LazyLoc
 pub fn respell_commands(text: &str) -> String {
     let mut respelled = String::with_capacity(text.len());
     for piece in text.split_inclusive(['`', '\n']) {
-        // A space after a backtick means that the backtick closed a span.
+        // Do not skip spaces after a backtick: a space there means that the backtick closed a code span, so no command
+        // follows.
         let words = if respelled.ends_with('`') { piece } else { piece.trim_start_matches(' ') };
         let words = words.strip_prefix("next: ").unwrap_or(words);
         match respell_start(words) {

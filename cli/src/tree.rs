@@ -80,8 +80,8 @@ fn extend_group(mut group: Command, members: Vec<Command>) -> Command {
     if members.is_empty() {
         return group;
     }
-    // The group passes `--identity` and `--data-dir` down to every member that does not declare them. A member that works
-    // on local files gets hidden copies, which keep the two out of its help.
+    // The group passes `--identity` and `--data-dir` down to every subcommand that does not declare them. A subcommand
+    // that works on local files declares hidden copies, which keep both options out of its help.
     let inherited: Vec<Arg> =
         group.get_arguments().filter(|option| option.is_global_set()).cloned().collect();
     for mut member in members {

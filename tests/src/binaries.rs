@@ -50,7 +50,7 @@ pub fn path(program: Program) -> PathBuf {
         return Path::new(&folder).join(program.name());
     }
     static CHECKED: Mutex<BTreeMap<Program, PathBuf>> = Mutex::new(BTreeMap::new());
-    // A panic in another test leaves the map valid.
+    // Ignore lock poisoning: the map of checked programs stays valid if another test panics.
     let mut checked = CHECKED.lock().unwrap_or_else(PoisonError::into_inner);
     checked.entry(program).or_insert_with(|| build_if_stale(program)).clone()
 }
@@ -93,8 +93,8 @@ fn build_if_stale(program: Program) -> PathBuf {
 fn build(program: Program, folder: &Path) {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
-    // Include a small test, because dev-dependencies affect feature unification, and different features would rebuild
-    // hundreds of crates.
+    // Also build one small test target, so that Cargo enables the dev-dependencies' features as it does for
+    // `cargo test`. Different features would rebuild hundreds of crates.
     let feature_arguments = ["--workspace", "--exclude", "tributary-torch", "--test", "fuzz_smoke"];
     command
         .current_dir(crate::root())

@@ -53,7 +53,8 @@ impl Process {
 
     /// Sends SIGTERM and returns the exit code, which is 0 after a clean shutdown.
     pub fn terminate(mut self, within: Duration) -> Option<i32> {
-        // A process that has already exited still has an exit code.
+        // Ignore a failure to send the signal: the process has then already exited, and its exit code is still
+        // available.
         let _ = self.0.signal(Signal::SIGTERM);
         self.0.wait(within).unwrap().code()
     }

@@ -50,7 +50,8 @@ pub fn environment(venv_dir: &Path) -> Result<Command, String> {
     if uses_system_pip {
         install.arg("--python").arg(&venv_python);
     }
-    // Compiling all modules takes longer than most tests, which import few of them.
+    // Skip bytecode compilation: compiling all installed modules takes longer than most tests, which import few of
+    // them.
     install.args(["install", "--quiet", "--no-compile"]);
     Ok(install)
 }

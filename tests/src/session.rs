@@ -125,7 +125,7 @@ impl RawSession {
         let mut refused = None;
         loop {
             match self.receive() {
-                // Other frames may have been on their way already.
+                // Skip other frames, which the aggregator may have sent before it decided to end the session.
                 Received::Frame(ToNode::Refused(frame)) => refused = Some(frame),
                 Received::Frame(_) => {}
                 Received::Ended(words) => match refused {

@@ -90,7 +90,7 @@ fn job_waits_for_steward_approval_and_the_audit_log_records_it() {
     check_tampering(&federation);
 }
 
-/// Checks that a request is closed if its job ended while the node was offline.
+/// Checks that a pending approval request is closed if its job ended while the node was offline.
 fn check_job_ended_while_offline(federation: &mut Federation) {
     let job = federation.aggregator.submit(&federation.job(1));
     let south = federation.node("south");

@@ -279,7 +279,7 @@ fn pending_approval_is_counted_and_runs_the_on_request_hook_once() {
         std::thread::sleep(Duration::from_millis(50));
     }
 
-    // The job is offered again after the daemon restarts, but the hook does not run a second time.
+    // The job is offered again after the daemon restarts, but the `on_request` hook does not run a second time.
     federation.nodes[0].process().wait_for_log("on_request: /bin/sh was run", SHORT_TIMEOUT);
     assert_eq!(federation.nodes[0].terminate(), Some(0));
     federation.nodes[0].serve();
@@ -318,7 +318,7 @@ fn retired_dataset_gets_no_job_until_retirement_is_undone() {
 fn closed_stdout_pipe_does_not_cause_a_panic() {
     let federation = Federation::enrolled(&["north"]);
     let show = federation.nodes[0].command(&[]);
-    // This command takes no data directory.
+    // Reuse only the program's path, because `policy example` takes no data directory.
     let mut child = Command::new(show.get_program())
         .args(["policy", "example"])
         .stdout(Stdio::piped())

@@ -24,7 +24,8 @@ const AFTER_LEAP_SECONDS: [(i64, u32); 27] = [
     (2006, 1), (2009, 1), (2012, 7), (2015, 7), (2017, 1),
 ];
 
-/// SAS formats of days. The first group also has variants with a letter for the separator, such as `MMDDYYS`.
+/// SAS date formats that also have variants with a trailing letter for the separator, such as `MMDDYYS`. `SAS_DATES`
+/// lists the other date formats.
 const SAS_SEPARATED_DATES: &str = "DDMMYY MMDDYY YYMMDD MMYY YYMM YYQ YYQR";
 const SAS_DATES: &str = "DATE DAY DOWNAME JULDAY JULIAN MONNAME MONTH MONYY QTR QTRR WEEKDATE WEEKDATX WEEKDAY WEEKU WEEKV \
                          WEEKW WORDDATE WORDDATX YEAR YYMON B8601DA E8601DA IS8601DA EURDFDD EURDFDE EURDFMY EURDFWDX \

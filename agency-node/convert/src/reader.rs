@@ -164,7 +164,8 @@ impl Reader {
 
     /// Waits for the script to end; `None` if a signal ended it.
     fn exit_code(&mut self) -> Option<i32> {
-        // A script that is still writing would wait for a reader forever.
+        // Drain the script's output first, because a script that is still writing would block on the full pipe and
+        // never exit.
         _ = io::copy(&mut self.output, &mut io::sink());
         self.child.wait().ok()?.code()
     }
@@ -193,7 +194,7 @@ impl Reader {
 
 impl Drop for Reader {
     fn drop(&mut self) {
-        // Both fail only if the process has ended already.
+        // `kill` and `wait` fail only if the process has ended already.
         _ = self.child.kill();
         _ = self.child.wait();
     }

@@ -35,7 +35,8 @@ pub(crate) fn check_transport(path: &Path, rows: u64, row_bytes: u64) -> Result<
     let file = File::open(path).map_err(|error| error.to_string())?;
     let size = file.metadata().map_err(|error| error.to_string())?.len();
     let (mut source, mut record) = (BufReader::with_capacity(1 << 16, file), [0; RECORD_BYTES]);
-    // The offset at which the rows that were read end, once the header before them is found.
+    // `rows_end` is the byte offset just past the rows that pyreadstat read. It is set at the `OBS` header record,
+    // which precedes the rows.
     let (mut rows_end, mut has_trailing_data) = (None, false);
     for offset in (0..size).step_by(RECORD_BYTES) {
         source.read_exact(&mut record).map_err(|error| match error.kind() {

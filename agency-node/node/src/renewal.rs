@@ -172,10 +172,12 @@ async fn renew_if_due(
         credentials.ca_pem = ca_pem;
         dir.save_credentials(config, &credentials)?;
         tracing::info!("the federation's certificate authorities have changed and were updated");
-        // A second refresh confirms the new CA certificates to the aggregator, which waits for that confirmation.
+        // Fetch the credential status again to report the new CA certificates to the aggregator, which waits for that
+        // confirmation.
         fetch_credential_status(channel.clone(), &credentials).await?;
     }
-    // A certificate from the agency's own authority is polled for, not renewed.
+    // This node does not renew a certificate from the agency's own authority, so there is no renewal time to wait for.
+    // The caller caps the wait at the regular check interval, which detects a replaced certificate.
     let time_left = due.duration_since(SystemTime::now()).unwrap_or_default();
     Ok(NextAction::Wait(if own_tls {
         Duration::MAX

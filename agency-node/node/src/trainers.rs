@@ -173,7 +173,7 @@ impl Trainers {
             format!("{threads} thread{}", if threads.get() == 1 { "" } else { "s" });
         let mut families = trainers::libtorch_families(self.kind, device);
         families.retain(|family| policy.model_families.iter().any(|allowed| allowed == family));
-        // The record of an earlier start may be outdated.
+        // Remove the trainer's device record from an earlier start of the daemon, which may be outdated.
         let _ = std::fs::remove_file(self.data_dir.join(TRAINER_INFO_FILE));
         let mut descriptions = vec![thread_summary];
         let types = policy.allowed_model_types();

@@ -127,8 +127,9 @@ fn padded<T: Copy>(values: &[T], length: usize, filler: T) -> Vec<T> {
     padded_values
 }
 
-/// Returns element `i` of the golden-ratio sequence, which covers `[0, 1)` evenly with full mantissas. It generates
-/// distinct rows for the independence probe, which checks that a row's gradient does not depend on other rows.
+/// Returns element `i` of the golden-ratio sequence, which covers `[0, 1)` evenly with numbers that use all mantissa
+/// bits. It generates distinct rows for the independence probe, which checks that a row's gradient does not depend on
+/// other rows.
 pub(crate) fn quasi_random(i: usize) -> f64 {
     ((i + 1) as f64 * 0.618_033_988_749_894_9).fract()
 }

@@ -1,7 +1,7 @@
 //! The sandbox that the trainer program enters before it receives a record.
 //!
-//! The program keeps its socket, memory and threads. Landlock restricts only threads that start later, so files are
-//! locked before any other thread exists. System calls are filtered after the device is opened.
+//! The program keeps its socket, memory and threads. Landlock restricts only threads that start later, so file access
+//! is restricted before any other thread exists. System calls are filtered after the compute device is opened.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -38,7 +38,8 @@ pub fn lock_files(assets: Option<&Path>, gpu: Option<&Confinement>) -> Result<Fi
         let torch_folders = torch_folders.flat_map(|folder| [folder.join("../../nvidia"), folder]);
         let libraries = gpu.readable.iter().cloned().chain(torch_folders);
         let libraries: Vec<_> = libraries.filter_map(|path| path.canonicalize().ok()).collect();
-        // The node's keys are in the parent directory of its base models.
+        // The parent of the base model directory is the data directory, which holds the node's keys. It must not lie
+        // within a library folder that the sandbox leaves readable.
         let data_dir = assets.and_then(Path::parent).and_then(|folder| folder.canonicalize().ok());
         if let Some(folder) = libraries.iter().find(|f| data_dir.iter().any(|b| b.starts_with(f))) {
             return Err(format!(
@@ -91,7 +92,7 @@ fn filter_calls_with(
     };
     match filter_result {
         Ok(()) => Ok(format!("no network, no other programs, {files}")),
-        // A container may forbid the filter itself.
+        // A container may forbid installing a seccomp filter. Continue with only the file restriction.
         Err(_) if lock.is_enforced => {
             Ok(format!("{files}; network and other programs are not restricted"))
         }

@@ -202,7 +202,8 @@ impl<N: Network> TrainerCore<N> {
         if let Some(microbatch) = probed_sizes.get(&name) {
             return Ok(*microbatch);
         }
-        // A tensor's tail beyond whole SIMD blocks is rounded differently, and the probe may miss that.
+        // Elements after a tensor's last whole SIMD block are rounded differently, and the probe may miss that. Allow
+        // only microbatch sizes that leave no such elements.
         let fills_simd_blocks = |size: &usize| {
             (size * self.batching.row_size_divisor).is_multiple_of(SIMD_BLOCK as usize)
         };
@@ -211,7 +212,8 @@ impl<N: Network> TrainerCore<N> {
             Some(size) => {
                 let rows = probe()?;
                 let probe_result = || {
-                    // Adapters start at zero, which would hide most dependence between rows.
+                    // Probe with perturbed parameters, because LoRA adapters start at zero, which would hide most
+                    // dependence between rows.
                     let parameters = self.parameters.perturbed()?;
                     let rows = rows.tensors(0, rows.len(), rows.len(), parameters.device())?;
                     probe_independence(&self.network, &parameters, &rows, size)

@@ -247,7 +247,8 @@ mod tests {
                 prop_assert_eq!(part.unit_ranges().last().unwrap().end, part.len());
                 prop_assert_eq!(part.rows().values(), part.labels());
             }
-            // The rounding error bound relies on this property.
+            // Any two neighbouring microbatches together hold more than `MICROBATCH` records. The rounding error bound
+            // relies on this.
             prop_assert!(parts.windows(2).all(|w| w[0].len() + w[1].len() > MICROBATCH));
         }
     }

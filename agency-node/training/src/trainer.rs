@@ -60,8 +60,8 @@ pub trait Trainer: Send {
     /// model that predicts values of its own input row instead of a label.
     fn outputs(&self) -> usize;
 
-    /// Sum over the batch of the units' gradients, each clipped to `clip_norm` in L2 (Abadi et
-    /// al. 2016, Algorithm 1, before the noise). Length d; exact zeros for an empty batch.
+    /// Sum over the batch of the units' gradients, each clipped to `clip_norm` in L2 (Abadi et al. 2016, Algorithm 1,
+    /// before the noise). The sum has `sum_len()` values, which are exact zeros for an empty batch.
     ///
     /// # Errors
     /// Parameters or features of the wrong length, a clip norm that is not within `1e-30..=1e30`,
@@ -119,8 +119,8 @@ pub trait Trainer: Send {
         Ok(None)
     }
 
-    /// Returns the unclipped sum of the records' gradients, of length d. Non-private baselines and the privacy mode
-    /// `none` use it.
+    /// Returns the unclipped sum of the records' gradients, with one value per parameter. Non-private baselines and the
+    /// privacy mode `none` use it.
     ///
     /// # Errors
     /// As [`Trainer::clipped_gradient_sum`], and [`TrainerError::NonFinite`] if any record has a
@@ -147,8 +147,8 @@ pub trait Trainer: Send {
     }
 
     /// Returns predictions `[rows, outputs]`, row major: the probability of the positive class, of every class, or of
-    /// an event by the end of the last interval. A non-finite model gives NaN. For numeric and count targets the result
-    /// is the raw output, whose unit [`LabelScale`](tributary_job::LabelScale) defines.
+    /// an event by the end of a survival model's last time interval. A non-finite model gives NaN. For numeric and
+    /// count targets the result is the raw output, whose unit [`LabelScale`](tributary_job::LabelScale) defines.
     ///
     /// # Errors
     /// Parameters or features of another length, or a failure of the tensor library.

@@ -334,7 +334,8 @@ pub enum AuditEvent {
         /// The backup's creation time in Unix seconds.
         made_at: i64,
     },
-    /// A moved state was reopened, without the changes made at its destination.
+    /// A database that `store copy` had marked as moved was reopened, without the changes made at the copy's
+    /// destination.
     StateReopened {
         /// The destination of the abandoned move.
         copy: String,

@@ -2,7 +2,7 @@
 //! leaving a project ends the user's open work (unfinished jobs and studies).
 //!
 //! The checks compare the stored state with the `[sign_in]` settings and are not triggered by events. They therefore
-//! also repair inconsistencies left by a crash, a concurrent submission or an earlier release.
+//! also repair inconsistencies left by a crash, a concurrent submission or an earlier software version.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -97,8 +97,9 @@ async fn end_lost_credentials(
 ) -> Result<(), StoreError> {
     for account in store.accounts().await? {
         if let Some(settings) = settings.filter(|_| account.group_roles.is_empty()) {
-            // Without the stored roles, renaming a group would later end the work of a person who last signed in
-            // before an upgrade.
+            // An account that last signed in before an upgrade has no record of the roles that its groups granted.
+            // Store them now; otherwise renaming a group would later look like a lost role and end that person's jobs
+            // and studies.
             let roles = settings.roles_of_groups(&groups_of(store, &account).await?);
             let roles: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
             store.fill_group_roles(&account.name, &roles).await?;

@@ -1,7 +1,7 @@
 //! The project file that an operator writes, and the charters that are derived from it for agencies.
 //!
-//! A charter is a study-shaped document for one dataset, which an agency approves to join the project. Charters do not
-//! list members, because membership changes and agencies could not verify it.
+//! A charter is a document in the format of a study (data access request) for one dataset, which an agency approves to
+//! join the project. Charters do not list members, because membership changes and agencies could not verify it.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

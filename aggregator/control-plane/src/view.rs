@@ -104,7 +104,7 @@ impl View {
         {
             return Ok(None);
         }
-        // Error messages quote the wait reason, which may name a hidden job.
+        // Redact the reason why the job is waiting: error messages quote it, and it may name a hidden job.
         if job.manifest.is_none() {
             job.reason = self.job_visibility().await?.redact(&job.reason);
         }

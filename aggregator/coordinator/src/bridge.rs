@@ -87,7 +87,8 @@ impl Bridge {
         self.start = None;
     }
 
-    /// Sets the rank that offers carry from now on: see [`crate::precedence`].
+    /// Sets the rank (the job's priority at nodes; lower goes first) that offers carry from now on: see
+    /// [`crate::precedence`].
     pub fn set_rank(&mut self, rank: Option<u64>) {
         self.offer.rank = rank;
     }
@@ -148,7 +149,8 @@ impl Bridge {
                         code if code.is_temporary() => Refusal::NotYet,
                         _ => Refusal::Final,
                     };
-                    // For these details, the code would wrongly blame the schema or a data steward.
+                    // For an unreadable dataset or a missing model, show the refusal's detail instead of its code,
+                    // which would wrongly blame the schema or a data steward.
                     let label = match detail.filter(|detail| detail.replaces_code()) {
                         Some(RefusalDetail::DatasetUnreadable) => UNREADABLE_PREFIX,
                         Some(detail) => detail.as_str(),

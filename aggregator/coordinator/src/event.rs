@@ -148,8 +148,8 @@ pub struct DurableUpdate {
     pub finished: Option<(bool, String)>,
     /// The typed reason that belongs to `finished`.
     pub end_reason: Option<EndReason>,
-    /// The head of the job log after an irreversible step. It is signed and sent to every agency, but only once the
-    /// step is durable.
+    /// The head of the job log after an irreversible step (a certified round or the job's end). It is signed and sent
+    /// to every agency, but only once the step is durable.
     pub checkpoint: Option<Head>,
 }
 

@@ -94,12 +94,14 @@ impl Gathering {
         self.declared.values().any(is_old) && *self.needs_headroom.get_or_init(needs_headroom)
     }
 
-    /// Describes what the outdated agencies' software would do, for the wait message.
+    /// Describes how the outdated agencies' software falls short for this job, for the message that explains why the
+    /// job waits.
     pub fn outdated_consequence(&self) -> &'static str {
         if self.lacks_headroom() {
             return Version::LACKS_HEADROOM;
         }
-        // Report the job's other requirements instead if they need at least as new a version.
+        // Report missing support for continuing a model only if that needs a newer manifest version than the job's own
+        // settings do.
         if self.continues_job && Version::minimum_for(&self.spec) < Version::WITH_CONTINUATION {
             Version::LACKS_CONTINUATION
         } else {
@@ -193,7 +195,8 @@ mod tests {
             [0, 1, 2, 3, 4, 9].map(|max_version| version(&new_job(max_version))),
             [1, 1, 2, 3, 3, 3]
         );
-        // The job specifies an epsilon, which needs less noise if all agencies support manifest version 11.
+        // The job specifies a target epsilon, and reaching it needs less noise if all agencies support manifest
+        // version 11.
         assert_eq!([10, 11].map(|max_version| version(&new_job(max_version))), [3, 11]);
         assert!(new_job(3).outdated().is_empty());
         let continuing_job =
@@ -242,7 +245,8 @@ mod tests {
         assert!(gathering_with(5_000_000, 3).outdated().is_empty());
     }
 
-    /// Standardising by truncated counts would make the columns useless, while the cost would still be charged.
+    /// Without lane headroom, the statistics round's counts would be truncated. Standardising with them would make the
+    /// feature columns useless, while the privacy cost would still be charged.
     #[test]
     fn job_waits_for_an_agency_that_lacks_required_lane_headroom() {
         let spec = with_hundred_agencies(JOB);

@@ -27,7 +27,7 @@ pub struct Snapshot {
     pub spent: u32,
     /// The head of the job log.
     pub head: Head,
-    /// The head of the job log after the latest irreversible step, as signed and sent to the agencies.
+    /// The head of the job log after the latest certified round or the job's end, as signed and sent to the agencies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checkpoint: Option<Head>,
     /// The reason for each exclusion from the job, by roster index.

@@ -224,7 +224,8 @@ fn end_reason_lists_exclusions_when_too_few_agencies_remain() {
     assert!(!complete && reason.ends_with(expected), "{reason}");
 }
 
-/// The node may still hold the job without being able to continue it, and then refuses all others until this one ends.
+/// A node that refuses in the middle of a job may still hold a slot for it. The node then refuses all other jobs until
+/// it is notified of this job's end.
 #[test]
 fn excluded_or_busy_agency_is_notified_of_the_jobs_end() {
     for refusal in [Refusal::Final, Refusal::Busy] {

@@ -67,7 +67,7 @@ fn an_agency_that_leaves_again_and_again_does_not_keep_the_others_from_beginning
         assert!(entries.iter().all(|e| e["text"] == "left during key agreement"));
         entries.len()
     };
-    // From the fourth disconnection on, the event is logged only once.
+    // The agency's fourth disconnection is logged, but later ones are not.
     for _ in 0..3 {
         f.disconnect(3);
         f.connect(3);

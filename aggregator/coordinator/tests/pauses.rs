@@ -129,7 +129,7 @@ fn up_to_c_agencies_ahead_sit_out_and_more_halt_the_job() {
     ] {
         assert!(reason.contains(expected), "{reason}");
     }
-    // The job can resume from the latest state, so no agency is notified of an end.
+    // The job can resume once the aggregator's latest state is restored, so no agency is notified of an end.
     assert_eq!((f.finished.clone(), f.entries(KIND_END).len()), (None, 0));
     assert!(!f.coordinator.in_attempt());
 

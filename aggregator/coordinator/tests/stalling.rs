@@ -123,7 +123,7 @@ fn only_nodes_with_an_upload_turn_count_as_late() {
     assert_done(&mut f);
 }
 
-/// A progressing upload does not mask a stalled one.
+/// A stalled upload is detected even while another upload makes progress.
 #[test]
 fn each_stalled_upload_admits_one_more_upload() {
     let mut f = Federation::with_hidden(WIDE);
@@ -204,7 +204,8 @@ fn stragglers_get_as_long_again_as_the_quorum_took() {
     assert_eq!(f.coordinator.state().completed, 2);
 }
 
-/// A node that has left does not count towards the quorum, so the result is not certain yet.
+/// A node that has left does not count towards the quorum of signatures, so the coordinator must keep waiting for the
+/// other nodes.
 #[test]
 fn training_timeout_applies_until_a_quorum_has_signed() {
     let mut f = Federation::new();
@@ -243,7 +244,8 @@ fn leaving_after_the_upload_grant_is_logged_and_suspends_the_node() {
     assert_eq!(names(&rounds[3]["cohort"]), ["a", "b", "c", "d", "e"]);
 }
 
-/// An attempt that cannot start does not shorten a suspension.
+/// A late agency is suspended from the following attempts. An attempt that cannot start does not count towards that
+/// suspension.
 #[test]
 fn waiting_does_not_shorten_a_suspension() {
     let mut f = Federation::new();

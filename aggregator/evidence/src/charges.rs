@@ -61,7 +61,8 @@ impl Charges {
 
 /// Returns the cumulative epsilon charged after each round. Empty in mode `none`.
 ///
-/// It is evaluated at the delta that remains for the whole job, so that the last value matches the privacy statement.
+/// Every epsilon is evaluated at the delta that the whole job's guarantee uses for its conversion to epsilon
+/// (`delta_terms.remaining`), so that the last value matches the privacy statement.
 ///
 /// # Errors
 /// Fails if privacy accounting fails.

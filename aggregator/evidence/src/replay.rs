@@ -30,7 +30,7 @@ pub struct Replay {
     pub state: ModelState,
     /// The published sum of each evaluation round, as packed integers (lanes), by round number.
     pub evaluations: BTreeMap<u32, Vec<u8>>,
-    /// Warnings about the sums, such as variances that they do not reveal and counts that may have been truncated.
+    /// Warnings about the sums, such as columns without a measurable variance and counts that may have been truncated.
     pub remarks: BTreeSet<String>,
 }
 

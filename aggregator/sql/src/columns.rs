@@ -79,7 +79,7 @@ impl<'a> Columns<'a> {
                     Kind::Text { values, .. } => {
                         Column::Text { values: values.clone().unwrap_or_default() }
                     }
-                    // Handled by the first arm.
+                    // Unreachable: the outer `match` has already handled `Kind::Time`.
                     Kind::Time(_) => Column::Text { values: Vec::new() },
                 });
                 Ok((column_name.to_owned(), Cow::Borrowed(kind)))

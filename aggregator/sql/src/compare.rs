@@ -175,7 +175,8 @@ pub(crate) fn compare_date(
         );
         return refuse(name.location, problem);
     }
-    // A timestamp inside a unit is later than the unit's start.
+    // The column's values are truncated to the start of their time unit. If the constant lies inside a unit, that
+    // unit's values are earlier than it, so `<` becomes `<=` and `>=` becomes `>`.
     let (unit_index, unit_start) = (part.extract(moment), part.is_unit_start(moment));
     let is_equal = comparison == Comparison::Equal;
     let adjusted_comparison = match comparison {

@@ -149,7 +149,8 @@ fn classify_values(
     {
         return Some(("times", in_range));
     }
-    // `2013-02` and `2013-W06` sort lexicographically; `10. 2.` does not.
+    // Dates that start with the year, such as `2013-02` and `2013-W06`, sort chronologically as text. Others, such as
+    // `10. 2.`, do not.
     let has_year = |value: &String| value.bytes().take(4).filter(u8::is_ascii_digit).count() == 4;
     let is_lexicographic = matching::parse_moment(text).is_none() || values.iter().all(has_year);
     let (text, compare_case_folded) =

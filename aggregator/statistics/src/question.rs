@@ -205,7 +205,8 @@ fn column_kind(kind: &Kind, max_listed: usize) -> Option<ColumnKind> {
             let (min, max) = TimePart::Unit(TimeUnit::Day).bounds(days.first, days.last);
             Some(ColumnKind::Date { min: min as f64, max: max.max(min + 1) as f64 })
         }
-        // Non-numeric cells then count as missing, which a note reports.
+        // A text column with numeric bounds and no short value list is analysed as numbers. Its non-numeric cells
+        // count as missing, which a note reports.
         Kind::Text { numbers: Some((min, max)), values, .. }
             if min < max && values.as_ref().is_none_or(|values| values.len() > max_listed) =>
         {

@@ -63,7 +63,8 @@ impl Store {
             }
         }
         for Offer { dataset, records, card } in offers {
-            // The right-hand sides of an UPDATE see the old row.
+            // The right-hand sides of an UPDATE see the old row, so this statement can compare the old card hash with
+            // the new one while replacing it.
             query(
                 "INSERT INTO offer (agency, dataset, records, hash) VALUES ($1, $2, $3, $4)
                  ON CONFLICT (agency, dataset) DO UPDATE SET records = excluded.records,

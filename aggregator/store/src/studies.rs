@@ -59,7 +59,7 @@ impl Store {
     /// Returns two change counters that are cheap to poll. The first grows with each new study, and one of them changes
     /// whenever a study ends early.
     pub async fn study_changes(&self) -> Result<(u64, u64), StoreError> {
-        // Row identifiers only increase.
+        // Row identifiers only increase, so the largest one serves as a change counter for new studies.
         let count = query_as("SELECT coalesce(max(rowid), 0), count(ended_at) FROM study");
         count.fetch_one(&self.pool).await
     }

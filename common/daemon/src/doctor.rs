@@ -177,7 +177,7 @@ fn push<'a>(
     message: &dyn Display,
 ) -> &'a mut Finding {
     let index = list.len();
-    // The alternate form of an error includes its causes.
+    // The alternate format (`{:#}`) of an error includes its causes.
     list.push(Finding { check, subject: None, message: format!("{message:#}"), fix: None });
     #[allow(clippy::indexing_slicing, reason = "the element was just pushed")]
     &mut list[index]

@@ -35,7 +35,8 @@ fn translate_filter(filter: &str, moved: &[(&str, &str)]) -> String {
         .split(',')
         .map(|directive| directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len())))
         .collect();
-    // The longest target wins, and of two equal directives the later one.
+    // Sort by target length. Several directives may translate to the same path, where the last one wins, and that must
+    // be the one whose original target was the most specific.
     directives.sort_by_key(|(target, _)| target.len());
     let mut translated = filter.to_owned();
     for (former, current) in moved {

@@ -50,8 +50,8 @@ pub fn explain(error: &(dyn Error + 'static), ca_setting: &str) -> Option<String
 }
 
 fn explain_certificate(fault: &CertificateError, ca_setting: &str) -> String {
-    // The first two cases below are common: PostgreSQL's manual shows commands that create such certificates, and
-    // libpq accepts them.
+    // Two faults are common: a CA certificate used as the server's certificate, and a host name that is missing from
+    // `subjectAltName`. PostgreSQL's manual shows commands that create such certificates, and libpq accepts them.
     let remedy = format!(
         "It must name the host as subjectAltName and must not be a CA certificate: `openssl req -new -x509 -days 365 \
          -nodes -out server.crt -keyout server.key -subj /CN=HOST -addext subjectAltName=DNS:HOST -addext \

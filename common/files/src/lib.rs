@@ -188,7 +188,8 @@ fn write_synced(path: &Path, content: &[u8], secret: bool) -> Result<(), FileErr
 /// Creates a file, first removing any leftover at that path.
 fn create(path: &Path, secret: bool) -> Result<File, FileError> {
     let error = |e: io::Error| io_error(path, &e);
-    // A leftover file may have a different mode, and `create_new` does not follow symbolic links.
+    // Remove any leftover file instead of reusing it, because it may have a different mode or be a symbolic link.
+    // `create_new` then never follows a link.
     if_exists(fs::remove_file(path)).map_err(error)?;
     create_new(path, if secret { 0o600 } else { 0o644 }).map_err(error)
 }

@@ -42,7 +42,8 @@ pub fn write_marker(path: &Path, content: &[u8], flush: Flush) -> Result<(), Fil
 /// Any [`FileError`] but `Exposed`.
 pub fn read_marker(path: &Path) -> Result<String, FileError> {
     let mut file = File::open(path).map_err(|error| io_error(path, &error))?;
-    // On file systems without locks, writers do not overwrite in place.
+    // A locking error is ignored: on file systems without locks, writers replace the file instead of overwriting it in
+    // place.
     let _ = file.lock_shared();
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).map_err(|error| io_error(path, &error))?;
@@ -53,7 +54,7 @@ pub fn read_marker(path: &Path) -> Result<String, FileError> {
 /// has no reader.
 fn open_in_place(path: &Path, length: usize) -> Option<File> {
     let metadata = std::fs::symlink_metadata(path).ok()?;
-    // A hard-linked copy must not change.
+    // Do not overwrite a file that has several hard links, because the linked copy would change too.
     #[cfg(unix)]
     if std::os::unix::fs::MetadataExt::nlink(&metadata) != 1 {
         return None;

@@ -109,8 +109,9 @@ impl Client {
         let folder = model_dir.join(&commit);
         std::fs::create_dir_all(&folder).map_err(|e| HubError::file(&folder, e))?;
         self.fetch((name, &commit, CONFIG), &folder.join(CONFIG), None, on_progress)?;
-        // Returns whether the repository has the file. Access has been granted by now, and mirrors on object stores answer
-        // 403 for a file that they lack.
+        // Downloads an optional file, and returns whether the repository has it. A 403 counts as a missing file: an
+        // earlier request has shown that access is granted, and mirrors on object stores answer 403 for a file that
+        // they lack.
         let mut fetch_optional = |file: &str| match self.fetch(
             (name, &commit, file),
             &folder.join(file),

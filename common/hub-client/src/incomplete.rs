@@ -111,10 +111,11 @@ fn open_locked(path: &Path) -> io::Result<File> {
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => file.lock()?,
-            // Some network file systems have no locks.
+            // Continue without a lock, because some network file systems do not support locking.
             Err(TryLockError::Error(_)) => return Ok(file),
         }
-        // The other process may have renamed or removed the file meanwhile.
+        // Check that the path still names the opened file. The process that held the lock may have renamed or removed
+        // it.
         let opened = file.metadata()?.ino();
         if path.metadata().is_ok_and(|current| current.ino() == opened) {
             return Ok(file);

@@ -160,8 +160,9 @@ pub fn find(
     let Some(mut model) = cache::cached_model(name, revision) else {
         return Client::from_env()?.download((name, revision), store, check, on_progress);
     };
-    // `from_pretrained` does not download the model card. A job with a fixed model revision already states the
-    // licence.
+    // Ask the hub for the licence if the cache lacks it: the licence is in the model card, which transformers'
+    // `from_pretrained` does not download. This is unnecessary with a fixed `revision`, because the job then already
+    // states the licence.
     if let (None, None, Some(commit)) = (&model.licence, revision, &model.revision) {
         match Client::from_env()
             .and_then(|client| client.fetch_commit_and_licence(name, commit, on_progress))

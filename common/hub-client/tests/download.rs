@@ -66,7 +66,7 @@ fn sharded_model_downloads_with_commit_and_licence() {
     );
 }
 
-/// The size of a configuration file is unknown before it is downloaded.
+/// A configuration file's size is unknown before it is downloaded, so the limit must be enforced during the download.
 #[test]
 fn oversized_config_is_rejected_and_deleted() {
     let endless = " ".repeat((64 << 20) + 1);

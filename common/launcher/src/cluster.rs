@@ -52,7 +52,8 @@ impl Cluster {
         first.call(&["init", "--settings", &file.to_string_lossy()])?;
         // The first start generates the release key, which all members must share.
         let mut process = first.serve()?;
-        // The process appends `service-started` to the audit log once its signal handlers are installed.
+        // Wait for the audit event `service-started`, which shows that the signal handlers are installed, so that
+        // SIGTERM causes a clean exit.
         let has_started = |audit_log: String| audit_log.contains("\"service-started\"");
         process.wait_until("serve", PROCESS_TIMEOUT, |_| {
             first.call(&["audit", "export"]).is_ok_and(has_started)

@@ -106,7 +106,8 @@ impl ProxyVariables {
     }
 }
 
-/// Whether a fallback names a proxy that the client supports. Another kind, such as SOCKS, is meant for other programs.
+/// Whether a fallback variable, such as `ALL_PROXY`, names a proxy with one of the supported `schemes`. Another kind,
+/// such as SOCKS, is assumed to be meant for other programs and is ignored with a warning.
 fn has_scheme((name, text): &Variable, schemes: &[&str]) -> bool {
     static WARNING: Once = Once::new();
     let scheme = text.split_once("://").map_or("http", |(scheme, _)| scheme);

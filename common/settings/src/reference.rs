@@ -58,7 +58,7 @@ impl<'a> Page<'a> {
             };
             let _ = writeln!(out, "{} {title}\n", self.heading);
         }
-        // The caller writes the introduction to the whole file.
+        // Skip the top level's description, because the caller writes the introduction to the whole file.
         if let Some(text) = description(schema).filter(|_| !path.is_empty()) {
             let _ = writeln!(out, "{}\n", to_single_line(text));
         }

@@ -100,7 +100,7 @@ impl<'a> AmountParser<'a> {
     }
 
     fn take_trailing_sign(&mut self) -> bool {
-        // A single digit with a minus, such as 2-, is a school grade.
+        // A single digit with a trailing minus, such as `2-`, is a school grade and not a negative amount.
         let rest = self.text.strip_suffix('-').filter(|rest| rest.len() > 1);
         let found = self.take(rest);
         self.signs += u32::from(found);

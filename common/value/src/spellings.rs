@@ -54,7 +54,7 @@ fn find_booleans<'a>(list: &[&'a str], all_boolean: bool) -> [Option<&'a str>; 2
     let has_letter = |letter: &str| list.iter().any(|text| text.eq_ignore_ascii_case(letter));
     let has_letters = list.len() <= 4 && has_letter("y") && has_letter("n");
     let denotes_boolean = |text: &str, wanted: bool| {
-        // A lone `f` often means female.
+        // `f` and `t` count as booleans only in a list of two values, because `f` often means female.
         let is_word = match text.len() {
             1 if matches!(text, "y" | "Y" | "n" | "N") => all_boolean || has_letters,
             1 => all_boolean && !matches!(text, "f" | "F" | "t" | "T"),

@@ -7,9 +7,9 @@
 //! a job fits only the second, the first is permanently exhausted.
 //!
 //! The combination is also a privacy filter. Let A be the event that all spending stays within the first method's
-//! limit. Any event E splits into `E and A`, which gains at most the first method's part of delta, and `E and not A`,
-//! where all spending is within the second limit and which gains at most the second method's part. Accounts created by
-//! earlier versions always use only the second method.
+//! limit. Any event E splits into `E and A` and `E and not A`; in the latter, all spending is within the second limit.
+//! Their probabilities exceed `e^epsilon` times those on a neighbouring dataset by at most the first and the second
+//! method's part of delta, respectively. Accounts created by earlier versions always use only the second method.
 //!
 //! This module is independent of the ledger: the caller records who spends what on which data.
 
@@ -120,7 +120,8 @@ impl AccountTerms {
     pub fn can_replace(&self, account: &Self) -> bool {
         let is_gaussian_compatible = match (&self.gaussian, &account.gaussian) {
             (Some(limit), Some(old)) => limit.bounds(old) && limit.mu_squared <= old.mu_squared,
-            // Renyi accounting would get all of the spendable delta, which is more than it had.
+            // A Gaussian limit cannot be dropped: Renyi accounting would then get all of the spendable delta, which is
+            // more than its share under the old terms.
             (None, Some(_)) => false,
             (_, None) => true,
         };
@@ -159,7 +160,8 @@ impl AccountTerms {
     /// value above 1 means that the cost exceeds the remaining budget.
     pub fn share_of_remaining(&self, spent: &Spent, cost: &Spent) -> f64 {
         let share = |spent: f64, cost: f64, capacity: f64| {
-            // Slightly stricter than the comparison in `method_with_room`.
+            // Reduce the capacity slightly, so that a cost with a share of at most 1 also passes `method_with_room`
+            // despite rounding.
             let remaining = capacity * (1.0 - 1e-9) - spent;
             if remaining > 0.0 { cost / remaining } else { f64::INFINITY }
         };

@@ -45,7 +45,8 @@ pub(crate) fn exp(x: f64) -> f64 {
     let shifted = x * LOG2_E + 0.5;
     let power = shifted as i32 - i32::from(f64::from(shifted as i32) > shifted);
     let remainder = (x - f64::from(power) * LN_2_HIGH) - f64::from(power) * LN_2_LOW;
-    // Scale in two steps, because a single power of two cannot reach either end of the range.
+    // Multiply by `2^power` in two halves, because near overflow and underflow that factor alone is not a normal
+    // `f64`.
     let half = power >> 1;
     (1.0 + exp_m1_series(remainder)) * power_of_two(half) * power_of_two(power - half)
 }

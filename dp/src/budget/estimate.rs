@@ -20,7 +20,8 @@ impl JobPrivacy {
         let delta = bound.delta_terms.remaining;
         let estimate_part = |unit| self.estimate_for(unit, adversary, delta);
         let estimates = self.unit_parts().map(estimate_part).collect::<Result<Vec<f64>, _>>()?;
-        // A bound from loss distributions is about as tight as the estimate, which may slightly exceed it.
+        // Cap the estimate at the guaranteed bound. A bound from loss distributions is about as tight as the estimate,
+        // so the estimate could otherwise slightly exceed it.
         Ok(estimates.into_iter().fold(0.0, f64::max).min(bound.epsilon.epsilon))
     }
 

@@ -61,7 +61,8 @@ impl JobPrivacy {
             let main = ReleaseSeries { kind: kind.to_owned(), release, count, part };
             Ok(Self { others: others.clone(), main, delta, accountant })
         };
-        // Deductions from delta and discrete noise cost a little more than the ideal.
+        // The search above assumed continuous noise and no deductions from delta, which cost a little extra. Raise the
+        // noise multiplier until the real job meets the target.
         let (mut steps, mut stride) = (steps, 1.0);
         loop {
             let candidate = job(steps / STEPS_PER_UNIT)?;

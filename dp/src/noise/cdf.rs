@@ -28,7 +28,7 @@ pub(super) fn lower_tail(weights: &[UBig]) -> Vec<u128> {
     let mut tail = Vec::with_capacity(weights.len());
     for weight in weights.iter().rev() {
         cumulative += weight;
-        // Below one half, so the conversion cannot fail.
+        // The lower tail's probability is below one half, so its value in units of 2^-128 fits a `u128`.
         let threshold = u128::try_from((&cumulative << 128) / &total).unwrap_or(u128::MAX / 2);
         if threshold > 0 {
             tail.push(threshold);

@@ -5,7 +5,7 @@ use crate::error::{DpError, check_range};
 /// Largest sigma served by one table.
 const SINGLE_TABLE_MAX: f64 = 1024.0;
 
-/// Smoothing parameter, which limits the stride k: `1 + k^2 <= sigma / SMOOTHING`.
+/// Smoothing parameter. It limits the stride k of a two-draw sample `x1 + k * x2`: `1 + k^2 <= sigma / SMOOTHING`.
 const SMOOTHING: f64 = 2.13;
 
 /// How far a table reaches, in units of its sigma: `exp(-13.4^2 / 2) < 2^-129`.
@@ -35,8 +35,8 @@ impl Layout {
         }
         let stride = (sigma / SMOOTHING - 1.0).sqrt().floor();
         let root = (1.0 + stride * stride).sqrt();
-        // 1 + k^2 is exact; root and quotient are correctly rounded, so four units in the last place
-        // on top make sure that (1 + k^2) table_sigma^2 >= sigma^2.
+        // With the stride k, `1 + k^2` is exact, and the square root and the division are correctly rounded. Raising
+        // the result by four units in the last place therefore ensures `(1 + k^2) table_sigma^2 >= sigma^2`.
         let table_sigma = sigma / root * (1.0 + 4.0 * f64::EPSILON);
         let total_variation = 2.0 * table_variation(table_sigma) + ULP_128;
         Ok(Self { sigma, table_sigma, stride: stride as i64, total_variation })
@@ -92,7 +92,7 @@ mod tests {
             let requested = exact(sigma) * exact(sigma);
             prop_assert!(realised >= requested);
             prop_assert!(realised <= requested * exact(1.0 + 1e-14));
-            // The smoothing condition, exactly.
+            // Check the smoothing condition `1 + k^2 <= sigma / SMOOTHING` in exact arithmetic.
             prop_assert!(factor * exact(SMOOTHING) <= exact(sigma));
         }
     }

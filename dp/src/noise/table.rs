@@ -7,7 +7,7 @@
 /// Number of leading bits of a word that are compared first.
 const PREFIX_BITS: u32 = 32;
 
-/// Set in cells whose thresholds have to be searched.
+/// Marks a cell of the guide table that contains several thresholds, which must be searched.
 const SEARCH_FLAG: u32 = 1 << 31;
 
 /// Ascending thresholds in units of 2^-128, and a guide table indexed by a word's leading bits.
@@ -20,7 +20,7 @@ pub(super) struct Table {
     cells: Box<[u64]>,
     /// How far a 32-bit word is shifted to give its cell.
     shift: u32,
-    /// Value of a word below all thresholds, negated.
+    /// The magnitude of the smallest sample: a word below all thresholds gives `-offset`.
     offset: i64,
 }
 

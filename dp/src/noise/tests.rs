@@ -9,7 +9,8 @@ use crate::rng::SecretRng;
 fn chi_square_z_score(sampler: &DiscreteGaussian, sigma: f64, n: usize, seed: u8) -> f64 {
     let mut rng = SecretRng::danger_deterministic([seed; 32]);
     let width = ((sigma / 8.0).floor() as i64).max(1);
-    // Odd multiples of half the width: no edge falls on a stride, zero is in the middle of a bin.
+    // The bin edges are odd multiples of half the bin width, so that zero is in the middle of a bin and the edges
+    // avoid the sampler's stride.
     let half = ((3.2 * sigma) as i64 / width).max(3);
     let bins = (2 * half + 1) as usize;
     let bin = |x: i64| {
@@ -123,11 +124,13 @@ fn log_ratio(s: f64, k: i64) -> f64 {
 
 #[test]
 fn two_level_sum_is_gaussian_only_under_the_smoothing_condition() {
-    // v = s^2 / (1 + k^2): at v = 2.13^2 the deviation is below what f64 resolves.
+    // With the table's sigma s, let `v = s^2 / (1 + k^2)`. At `v = 2.13^2`, the deviation from the discrete Gaussian
+    // is below the resolution of f64.
     for k in [2, 5, 20] {
         let root = ((1 + k * k) as f64).sqrt();
         assert!(log_ratio(2.13 * root, k) < 1e-12, "k {k}");
-        // Without the smoothing condition, the deviation reaches the bound, for the shifts that occur.
+        // At `v = 0.25`, which violates the smoothing condition, the deviation comes close to its theoretical bound
+        // `4 exp(-2 pi^2 v)`.
         let bound = 2.0 * 2.0 * (-2.0 * std::f64::consts::PI.powi(2) * 0.25).exp();
         let observed = log_ratio(0.5 * root, k);
         assert!(
@@ -141,8 +144,8 @@ fn two_level_sum_is_gaussian_only_under_the_smoothing_condition() {
 fn a_vector_has_the_samples_of_single_draws() {
     for sigma in [5.0, 1000.0, 4e4] {
         let sampler = DiscreteGaussian::new(sigma).unwrap();
-        // The two methods agree only until a word ties with a table threshold, because they then draw the further
-        // words in a different order.
+        // `add_noise` and repeated calls of `sample` agree only until a random word ties with a table threshold,
+        // because they draw the tie-breaking words in a different order.
         let mut rng = SecretRng::danger_deterministic([9; 32]);
         let mut values = vec![0; 1500];
         sampler.add_noise(&mut values, &mut rng);

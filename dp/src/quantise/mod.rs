@@ -116,7 +116,8 @@ fn quantise_tiles<T, L, R>(
         let shared = rng.next_u64() >> (64 - SHARED_BITS);
         upper_bits.fill([0; 2]);
         fill_keystream(&mut stream, upper_bits.as_flattened_mut());
-        // Compiled once for each instruction set; the same operations, hence the same bits.
+        // The closure is compiled once for each instruction set. All versions perform the same operations, so their
+        // results are bit-identical.
         arch.dispatch(
             #[inline(always)]
             || {
@@ -138,7 +139,8 @@ fn new_keystream<R: RngCore + CryptoRng + ?Sized>(rng: &mut R) -> Ctr128BE<Aes25
     keystream_from_key(&key)
 }
 
-// These two functions are not generic, so that they are compiled and optimised here instead of in each calling crate.
+// `keystream_from_key` and `fill_keystream` are not generic, so that they are compiled and optimised here instead of
+// in each calling crate.
 
 fn keystream_from_key(key: &[u8; 32]) -> Ctr128BE<Aes256> {
     Ctr128BE::new(key.into(), &[0; 16].into())

@@ -156,7 +156,8 @@ pub struct AdversaryClaim {
     pub adversary: Adversary,
     /// Noise shares of a main release that this adversary does not know.
     pub honest_shares: u16,
-    /// The guarantee; absent if the deductions from delta leave none to state.
+    /// The guarantee. It is absent if the allowances for rounding, sampler error, masking and cryptography use up all
+    /// of delta.
     pub guarantee: Option<Guarantee>,
     /// Numerical ESTIMATE of epsilon by privacy-loss distributions, below the bound; not a bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -67,7 +67,8 @@ const POISSON: &str = "Poisson: each unit at a node is sampled independently at 
     sampling rate, using a ChaCha20 generator seeded with 256 bits from the operating system; the \
     realised batch size is never published; every attempt draws a new sample";
 
-/// Describes the mechanism. `has_room` indicates that a release's scale depends on its `room` parameter.
+/// Describes the mechanism. `has_room` indicates that a release's scale depends on its `room` parameter, the magnitude
+/// that a coordinate must hold without clamping.
 pub(super) fn mechanism(
     parameters: &ReleaseParameters,
     has_room: bool,

@@ -50,7 +50,7 @@ impl PrivacyStatement {
             wording.pick(SIMULATION_TRUST, legacy::SIMULATION_TRUST),
         );
         if let Some(claims) = &mut self.claims {
-            // A simulation's generator has a public seed.
+            // The sampling claim holds only for a real job, because a simulation's random generator has a public seed.
             claims.sampling = format!("a real job: {}", claims.sampling);
         }
         if is_unmasked {
@@ -60,7 +60,7 @@ impl PrivacyStatement {
             );
         }
         if is_unmasked && !has_noise {
-            // The remaining limitations concern masking.
+            // All limitations after the first concern masking, which this simulation did not use.
             self.not_covered.truncate(1);
         }
         let limitation = if has_noise {

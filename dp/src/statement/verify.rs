@@ -135,7 +135,8 @@ fn compare(stated: &Claims, derived: &Claims) -> Result<(), DpError> {
         let (variation, expected) =
             (stated.sampler.total_variation, derived.sampler.total_variation);
         check_close("total_variation", variation, expected)?;
-        // Deserialising derives a release again; one that was changed in memory is caught here.
+        // Deserialisation recomputes a release's derived values from its parameters. Recompute them here too, to
+        // detect a release that was modified in memory.
         let rederived = crate::mechanism::Release::derive(&stated.release.parameters)?;
         check_equal("release", &stated.release, &rederived)?;
     }
@@ -150,7 +151,8 @@ fn compare_guarantee(stated: &Guarantee, derived: &Guarantee) -> Result<(), DpEr
     check_equal("adversary order", &stated.epsilon.order, &derived.epsilon.order)?;
     let (s, d) = (&stated.delta_terms, &derived.delta_terms);
     check_close("delta_terms.rounding", s.rounding, d.rounding)?;
-    // e^epsilon magnifies a difference of 1e-9 in a large epsilon.
+    // Some terms of delta are multiplied by `e^epsilon`, which magnifies a rounding difference in a large epsilon, so
+    // their tolerance grows with epsilon.
     let tolerance_factor = 1.0 + d.at_epsilon;
     check_within("delta_terms.sampler", s.sampler, d.sampler, tolerance_factor)?;
     check_close("delta_terms.masking", s.masking, d.masking)?;

@@ -121,7 +121,8 @@ pub fn sum_units(
         }
     }
     flush(&mut group);
-    // Keep the compiler from skipping discarded units, which would make the running time depend on the row filter.
+    // Keep the compiler from skipping the units that fail the analysis' row filter, which would make the running time
+    // depend on the row filter.
     std::hint::black_box(discarded);
     total
 }

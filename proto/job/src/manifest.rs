@@ -125,7 +125,7 @@ impl Manifest {
 
     /// Validates the specification, and checks that the roster lists exactly its agencies.
     pub fn validate(&self) -> Result<(), ManifestError> {
-        // A refusal is a single line, so only the first error is reported.
+        // The error becomes a node's one-line reason for refusing the job, so only the first error is reported.
         let validation =
             if self.is_simulated() { self.spec.validate_simulated() } else { self.spec.validate() };
         validation.map_err(SpecError::first)?;

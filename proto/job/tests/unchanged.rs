@@ -87,7 +87,7 @@ fn jobs_in(folder: &Path, found: &mut BTreeMap<String, JobSpec>) {
         if path.is_dir() {
             jobs_in(&path, found);
         } else if path.ends_with("demo/flights-trees.toml") {
-            // The demo shows the newest defaults, so its plan is meant to change.
+            // Skip this demo job: it uses the newest defaults, so its plan is meant to change.
         } else if path.extension().is_some_and(|kind| kind == "toml") {
             let text = fs::read_to_string(&path).unwrap();
             let table: toml::Table = toml::from_str(&text).unwrap_or_default();
@@ -275,7 +275,8 @@ fn questions_are_what_they_were() {
     for (name, query) in [("rows", rows), ("persons", persons)] {
         let query = serde_json::from_value(query).unwrap();
         let mut spec = JobSpec::from_query(query, "flights", &agencies, 1e-6).unwrap();
-        // The value with which the snapshot was made; a job sets its own minimum.
+        // Use the `min_survivors` with which the snapshot was made. It is an ordinary job setting, so its default may
+        // change without a new manifest version.
         spec.secure_aggregation.min_survivors = 3;
         let name = format!("{name}: {}", spec.name);
         describe(&mut out, &name, &spec, RECORDS, &QUERY_VERSIONS);

@@ -29,7 +29,8 @@ pub fn write_config(
     for (name, content) in companion_files(&file, model, data)? {
         let path = model_path.with_file_name(name);
         let written = match name {
-            // If the model file itself has this name, do not overwrite it: it also contains the classification head.
+            // If the model file already has the name of PEFT's weights file, do not overwrite it with the extracted
+            // adapters, which lack the classification head.
             peft::TENSORS if path == model_path => continue,
             peft::TENSORS | xgboost::FILE => write_with_permissions_of(model_path, &path, &content),
             _ => tributary_files::replace(&path, &content, None),

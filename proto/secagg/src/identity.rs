@@ -98,8 +98,8 @@ impl Identity {
     pub fn to_pkcs8(&self) -> Zeroizing<Vec<u8>> {
         match self.pair.to_pkcs8() {
             Ok(document) => Zeroizing::new(document.as_ref().to_vec()),
-            // The pair was accepted when it was built, so this cannot happen; an
-            // empty document is refused by every reader.
+            // The library validated the key pair when it was built, so encoding cannot fail. If it did, every PKCS#8
+            // parser would reject the empty document.
             Err(_) => Zeroizing::new(Vec::new()),
         }
     }

@@ -240,7 +240,7 @@ fn shamir_source_has_no_lookup_table() {
     for table in tables {
         assert!(!code.contains(table), "shamir.rs holds {table:?}");
     }
-    // The one array of 256 entries counts slots, which are public.
+    // The only array of 256 entries detects repeated slots (the shares' x-coordinates), which are public.
     assert_eq!(code.matches("256]").count(), 1);
     assert!(code.contains("let mut seen = [false; 256]"));
 }

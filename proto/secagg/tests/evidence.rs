@@ -263,7 +263,8 @@ fn a_framing_dealer_and_aggregator_cannot_convict_the_holder() {
         let forged = forged.clone().signed_by(by);
         assert_inconclusive(&cluster, &claim(&NodeMessage::from(forged).encode()), expected_text);
     }
-    // Had it accepted that relay, its share would be the wrong one.
+    // If the holder had really signed a `Ready` for the second relay, its revealed share would contradict that relay
+    // and convict it.
     let accepted = forged.signed_by(&cluster.identities[0]);
     let accepted = claim(&NodeMessage::from(accepted).encode());
     assert_proves(&cluster, &accepted, Party::Node(VICTIM), "a share of node 3 that differs");

@@ -160,7 +160,7 @@ fn run_with_withheld_coins(
 ) -> (Option<NodeSet>, BTreeMap<NodeIndex, EpochSetupState>, Log) {
     let setup = Setup::new(ring_thresholds());
     let config = ServerConfig::new(setup.roster.clone(), setup.aggregator.clone()).unwrap();
-    // The number of a node's hellos identifies the restart.
+    // The number of hellos that a node has sent so far shows which restart this is.
     let mut hellos: BTreeMap<NodeIndex, u8> = BTreeMap::new();
     let (server, states, log) = key_agreement(&setup.node_configs, &config, |node, message| {
         if message.kind() == Kind::EpochHello {
@@ -206,7 +206,7 @@ fn withheld_coin_restarts_the_epoch_without_its_node() {
     );
     let excluded = NodeSet::from_nodes(16, [NodeIndex(4)]);
     assert_eq!(restarts(&log), [(0, NodeSet::new(16)), (1, excluded)]);
-    // The first setup is discarded: the keys derive from the second coin.
+    // The first setup is discarded: the keys come from the restarted setup, which excludes node 4.
     let EpochSetupState::Done(epoch) = &states[&NodeIndex(0)] else {
         panic!("node 0 has its keys")
     };

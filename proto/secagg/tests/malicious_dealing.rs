@@ -115,7 +115,7 @@ fn assert_pair_evicted((outcome, vectors): Round) -> Outcome {
     outcome
 }
 
-/// A holder detects a bad parcel at the relay, before any upload, and complains.
+/// A holder detects a bad parcel when the aggregator relays it, before any upload, and complains.
 #[test]
 fn bad_shares_for_one_holder_evict_dealer_and_holder() {
     type Cheat = (fn(&mut RoundCommit), &'static str);
@@ -184,8 +184,8 @@ fn swapped_slots_are_complained_about_by_both_holders() {
     assert_eq!(outcome.complaints.len(), 2);
 }
 
-/// A dealer cheats all holders while a node is missing. The attempt aborts, but the dealer is still identified for the
-/// next one.
+/// A dealer cheats all holders while a node is missing. The attempt aborts, but the dealer is still identified so that
+/// the next attempt can exclude it.
 #[test]
 fn bad_parcels_to_many_name_the_dealer_although_the_attempt_ends() {
     let mut cluster = common::attack::cluster();
@@ -351,7 +351,7 @@ fn conflicting_complaints_yield_equivocation_evidence() {
         };
         vec![complaint(&[1]), complaint(&[3]), message.clone()]
     });
-    // Its first complaint was still pending, but no other node is evicted with it.
+    // The cheating node's first complaint was still pending, but the node that it accused is not evicted with it.
     let outcome = assert_cheater_evicted(conflicting, "sent two different Complaint", false);
     assert_cheating_proven(&outcome, "signed two different Complaint messages");
 }
@@ -387,7 +387,8 @@ fn wrong_escrowed_edge_is_blamed_on_the_dropout() {
         &outcome,
         "escrowed a pairwise mask secret that contradicts its published tag",
     );
-    // Unless the node drops out, its escrow is never opened, so the corruption has no effect.
+    // Unless the node drops out, its encrypted pairwise mask secrets are never decrypted, so corrupting one has no
+    // effect.
     let (outcome, _) = with_altered_commit(|commit| commit.entries[3].sealed_edge[0] ^= 1);
     assert_eq!(outcome.node_certified.len(), 6);
 }

@@ -67,7 +67,8 @@ fn node_enforces_the_epoch_and_restart_limits() {
     assert_blames(open(1, u8::MAX), AGGREGATOR, "with at most 3 restarts");
 }
 
-/// Epochs start at 1. Allowing epoch 0 would give 17 epochs and 68 coin tosses, but the thresholds allow for only 64.
+/// Epochs start at 1, and each draws the graph up to four times. Allowing epoch 0 would give 17 epochs and 68 draws,
+/// but the thresholds' failure bound allows only 64.
 #[test]
 fn node_rejects_epoch_zero() {
     let setup = Setup::new(four_node_thresholds());

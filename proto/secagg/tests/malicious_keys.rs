@@ -147,7 +147,7 @@ fn the_aggregator_refuses_bad_hellos_and_goes_on() {
     let stale = resigned(&setup, 1, |hello| hello.context.0[0] ^= 1);
     let result = setup.server.handle(NodeIndex(1), stale.into());
     assert!(matches!(result, Err(Fault::Stale { .. })));
-    // A repetition is harmless, a second key is not.
+    // Repeating a hello is harmless, but a second hello with a different key is a violation.
     let honest = setup.hellos[1].clone();
     for _ in 0..2 {
         let out = setup.server.handle(NodeIndex(1), honest.clone().into()).unwrap();

@@ -170,7 +170,7 @@ fn duplicate_node_messages_are_ignored() {
         assert!(outcome.evicted.is_empty(), "{kind}: {outcome:?}");
         assert_eq!(outcome.node_certified.len(), 6);
     }
-    // The same holds for a message from a finished phase.
+    // A repeated message from a finished phase is also ignored.
     let mut old = None;
     let (outcome, _) = cheat(Kind::Ready, |_, message| vec![message]);
     assert!(outcome.evicted.is_empty());
@@ -273,7 +273,7 @@ fn conflicting_or_unsigned_ready_evicts_its_sender() {
     assert!(outcome.evidence.is_empty());
 }
 
-/// A node whose `Ready` names a relay that the aggregator did not send must not be in the sum.
+/// A node whose `Ready` acknowledges a `ShareRelay` that the aggregator did not send must not be in the sum.
 #[test]
 fn ready_for_a_different_relay_evicts_its_sender() {
     let expected_text = "acknowledged a share relay other than the one it was sent";
@@ -283,7 +283,7 @@ fn ready_for_a_different_relay_evicts_its_sender() {
     });
     let outcome = assert_cheater_evicted(unknown_relay, expected_text, false);
     assert!(outcome.evidence.is_empty());
-    // The `Ready` names the relay of another node, which received different shares.
+    // The `Ready` acknowledges the `ShareRelay` of another node, which received different shares.
     let mut other_nodes_relay = None;
     let mut cluster = six_node_cluster();
     let identity = cluster.identities[usize::from(CHEATER.0)].clone();

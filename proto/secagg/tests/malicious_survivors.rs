@@ -99,7 +99,7 @@ fn peer_cannot_be_both_survivor_and_dropout() {
             (&[0, 1, 2, 3][..], &[4][..])
         );
     }
-    // A manifest cannot claim both: one that lists node 4's root without listing it as a survivor is rejected.
+    // A manifest is rejected if it lists the root hash of node 4's upload without listing node 4 as a survivor.
     let both = with_manifest(|manifest| {
         manifest.survivors = nodes(&[0, 1, 2, 3]);
     });
@@ -146,7 +146,7 @@ fn node_without_a_manifest_reveals_no_shares() {
         .collect();
     assert_eq!(sent_kinds.last(), Some(&Kind::MaskedDone), "{sent_kinds:?}");
     assert!(!sent_kinds.contains(&Kind::UnmaskShares));
-    // Shown a quorum without the manifest, it refuses.
+    // The victim rejects the quorum's signatures, because it has not received the manifest.
     let mut nodes = outcome.nodes;
     let quorum = tap.sent_to(1, Kind::SurvivorQc);
     let expected_text = "sent a SurvivorQc while this node was waiting for the list of survivors";
@@ -168,7 +168,8 @@ fn node_never_reveals_both_share_kinds_for_one_peer() {
             *manifest.borrow_mut() = Some(found.clone());
             vec![found.into()]
         }
-        // With the quorum in hand, ask again with node 4 "dropped".
+        // After the quorum has signed the real manifest, request shares again with a manifest in which node 4 has
+        // dropped out.
         ServerMessage::SurvivorQc(quorum) if node == VICTIM => {
             let mut other: SurvivorManifest = manifest.borrow().clone().unwrap();
             restrict_survivors(&mut other, nodes(&[0, 1, 2, 3]));
@@ -273,7 +274,8 @@ fn invalid_tags_of_colluders_are_reported_as_a_dispute() {
     assert_eq!((t.corrupt, t.quorum, t.u_min), (2, 7, 9));
     let vectors = cluster.vectors(3);
     let view = cluster.view(0, 0, 3);
-    // Two nodes drop out before acknowledging and two collude, so nine sign and seven signatures count.
+    // Of eleven nodes, two drop out before acknowledging, so nine sign. Two of these send the victim invalid tags, so
+    // it counts seven signatures.
     let colluders = |colluding_nodes: &'static [u16]| {
         move |node: NodeIndex, message: NodeMessage| match message {
             NodeMessage::SurvivorAck(mut ack) if colluding_nodes.contains(&node.0) => {

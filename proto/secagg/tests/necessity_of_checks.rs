@@ -244,7 +244,7 @@ fn without_the_quorum_threshold_two_manifests_recover_a_vector() {
     );
     assert_eq!(x, vectors[0], "the victim's vector is recovered although every node is honest");
 
-    // The roster type refuses these numbers, and with sound ones neither half is a quorum.
+    // `Roster::new` rejects these thresholds. With valid thresholds, neither pair of nodes is a quorum.
     let members = cluster.roster.members.clone();
     let refusal = Roster::new(cluster.roster.job, members, cluster.roster.aggregator, weak);
     let text = refusal.unwrap_err().to_string();

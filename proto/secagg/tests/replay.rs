@@ -82,8 +82,8 @@ fn two_cohorts_of_one_attempt_cannot_both_reach_a_quorum() {
     let [one, other] =
         [&[0, 1, 2, 3][..], &[0, 1, 2, 4][..]].map(|set| signed_start(&cluster, &view, nodes(set)));
     assert_ne!(one.context, other.context);
-    // The aggregator gets 0 and 1 into the first, 2 into the second; 3 and 4 are corrupt
-    // and sign whatever it likes.
+    // Nodes 0 and 1 join the first cohort and node 2 the second. Nodes 3 and 4 are corrupt and sign anything that the
+    // aggregator requests.
     let mut machines = BTreeMap::new();
     for (node, start, second) in [(0, &one, &other), (1, &one, &other), (2, &other, &one)] {
         let node = NodeIndex(node);
@@ -208,8 +208,9 @@ fn no_bit_of_the_ready_depends_on_the_vector() {
 }
 
 /// This crate cannot detect a rollback of its stored state. An older copy reopens the attempt, and the caller must
-/// prevent that with its budget ledger and anchored log. Even so, the seeds are fresh and the seal is randomised, so
-/// the two commits leak nothing. The second commit convicts the node of equivocation instead of entering a sum.
+/// prevent that with its budget ledger and anchored log. Even so, the seeds are fresh and the encryption of the shares
+/// is randomised, so the two commits leak nothing. The second commit convicts the node of equivocation instead of
+/// entering a sum.
 #[test]
 fn commit_after_a_restored_backup_is_fresh_and_detected() {
     let mut cluster = cluster();

@@ -153,7 +153,7 @@ fn earlier_protocol_versions_are_rejected() {
 #[test]
 fn only_lane_widths_of_1_to_32_bits_decode() {
     let mut bytes = server_message(Kind::RoundStart).encode();
-    // The field follows epoch, round, attempt, operation and vector length.
+    // The lane width follows the epoch, round, attempt, operation and vector length.
     let at = HEADER_BYTES + 4 + 4 + 2 + 1 + 4;
     assert_eq!(bytes[at], 26);
     for bits in 0..=u8::MAX {
@@ -258,7 +258,8 @@ fn decoder_enforces_size_limits() {
     let bytes = node_message(Kind::RoundCommit).encode();
     let small = Limits { max_frame: bytes.len() - 1, ..limits() };
     assert!(matches!(NodeMessage::decode(&bytes, &small), Err(DecodeError::TooLarge { .. })));
-    // Indices and sets are those of this roster.
+    // Node indices and node sets are validated against the roster size, so these messages are malformed for a roster
+    // of four.
     let other = Limits::for_members(4);
     for kind in [Kind::SurvivorAck, Kind::ResultAck, Kind::Complaint, Kind::EpochDone] {
         assert!(matches!(

@@ -169,7 +169,8 @@ async fn request_enrolment(
     let unacceptable = EnrolError::Unacceptable;
     let authorities = certificate::from_pem(&reply.ca_pem)
         .map_err(|_| unacceptable("the CA certificate cannot be parsed"))?;
-    // The reply may list further CAs during a rotation. They are trusted because this CA authenticated the connection.
+    // The reply may list further CAs during a rotation. They are trusted because the CA that the token identifies
+    // authenticated the connection.
     if !authorities.iter().any(|ca| Fingerprint::from_der(ca) == token.ca_fingerprint()) {
         return Err(unacceptable("no CA certificate matches the token's fingerprint"));
     }

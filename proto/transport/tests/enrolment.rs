@@ -48,7 +48,8 @@ async fn a_token_of_another_authority_is_not_shown_to_this_server() {
 
 #[tokio::test]
 async fn pinning_the_leaf_is_not_enough() {
-    // The fingerprint must be an authority's that the leaf verifies under, not the leaf's own.
+    // The token must carry the fingerprint of the CA that issued the server's certificate. The fingerprint of that
+    // certificate itself is rejected.
     let ca = new_test_ca();
     let credentials = ca.issue_server(&["127.0.0.1"], HOUR, SystemTime::now()).unwrap();
     let leaf = pki::certificate::leaf_from_pem(&credentials.chain_pem).unwrap();

@@ -54,7 +54,7 @@ impl RogueCa {
 async fn client_certificate_from_an_unknown_ca_is_rejected() {
     let test_server = TestServer::start().await;
     let mut foreign = node_credentials(&new_test_ca(), "north", SystemTime::now());
-    // The node trusts the right server; it is the server that does not know the node.
+    // The node trusts the server's CA, so the only failure is that the server does not trust the node's CA.
     foreign.ca_pem = test_server.ca.certificate_pem().to_owned();
     let error = test_server.connection_error(&foreign).await;
     assert_eq!(error, TransportError::OwnCertificateForeign { endpoint: test_server.address() });

@@ -36,7 +36,7 @@ pub const MAX_LINK_CHARS: usize = 1024;
 /// Maximum size of a job manifest, in bytes of canonical JSON.
 pub const MAX_MANIFEST_BYTES: usize = 3 * 1024 * 1024;
 /// Maximum size of an offer in bytes: the manifest, plus the manifest and certificate of a job that it continues. It
-/// leaves room for the envelope.
+/// leaves room for the enclosing protobuf message.
 pub const MAX_OFFER_BYTES: usize = MAX_MESSAGE_BYTES - 64 * 1024;
 /// Maximum size of a secure-aggregation frame, in bytes. It leaves room for the enclosing protobuf message.
 pub const MAX_SECAGG_BYTES: usize = MAX_MESSAGE_BYTES - 64 * 1024;

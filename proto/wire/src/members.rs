@@ -101,7 +101,7 @@ impl FromStr for Member {
 
     fn from_str(text: &str) -> Result<Self, MemberError> {
         match text.split_once('/') {
-            // A name has no slash, so the two forms cannot be mistaken for each other.
+            // A name contains no slash, so a user's `role/name` cannot be mistaken for an agency's name.
             Some((role, name)) => Ok(Self::Person(role.parse()?, PersonName::new(name)?)),
             None => Ok(Self::Agency(AgencyName::new(text)?)),
         }

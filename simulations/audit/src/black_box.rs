@@ -66,8 +66,8 @@ impl SortedWorlds {
         Self { without_canary: sorted(without_canary), with_canary: sorted(with_canary) }
     }
 
-    /// Returns candidate events, with thresholds at ranks 1, 2, 3, ... from either end of either world, at growing
-    /// intervals.
+    /// Returns candidate events, with thresholds at ranks 1, 2, 3, ... from either end of either world, with growing
+    /// steps between the ranks.
     fn events(&self) -> Vec<Event> {
         let mut events = Vec::new();
         for values in [&self.without_canary, &self.with_canary] {

@@ -35,7 +35,8 @@ impl Runner<'_> {
                 records.push(Record::for_probe(canaries, canary, 1.0, positive));
             }
             included.push(is_in);
-            // The gradient of a logit's weight is (p - label) times the input.
+            // Record the sign of the canary's gradient, which is (p - label) times the input, for a predicted
+            // probability p.
             signs.push(if positive { -1.0 } else { 1.0 });
         }
         let nodes = [setting.dataset(&records)?];

@@ -37,7 +37,7 @@ use tributary_federation::error::SimulationError;
 pub const CONFIDENCE: f64 = 0.95;
 
 /// A delta at which the black-box bound is tight as well as valid, because the tail events that determine it are
-/// frequent enough to count. A guarantee holds at every delta on its curve, so any delta may be audited.
+/// frequent enough to count. A mechanism has an epsilon for every delta, so any delta may be audited.
 pub const AUDIT_DELTA: f64 = 1e-2;
 
 /// Maximum probability that a correct pipeline fails any p-value or interval test.

@@ -58,7 +58,8 @@ impl Moments {
             self.sum_of_squares +=
                 first_difference * first_difference + second_difference * second_difference;
             self.differences += 2;
-            // Neither difference has a release in common with the other.
+            // Correlate `a - c` with `b - d`, the same difference one round later. The two share no release, so they
+            // are uncorrelated if each round's noise is independent.
             self.rounds.add((a - c) as f64, (b - d) as f64);
             if let Some(previous_difference) = previous_difference {
                 self.coordinates.add(previous_difference, first_difference);

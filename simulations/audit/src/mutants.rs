@@ -42,13 +42,13 @@ pub enum Mutant {
     SampleReused,
     /// Values are always rounded down.
     RoundingDown,
-    /// Values are rounded to the nearest integer.
+    /// Values are rounded to the nearest integer instead of stochastically.
     RoundingToNearest,
     /// Compact encoding: every node applies a different rotation.
     RotationOwn,
     /// Compact encoding: the rotation is not normalised, so norms grow.
     RotationStretched,
-    /// Compact encoding: one draw rounds all coordinates.
+    /// Compact encoding: stochastic rounding uses one random number for all coordinates.
     RoundingShared,
     /// Compact encoding: the noise is calibrated to the clip norm and ignores the rounding error.
     RoundingUncounted,
@@ -108,7 +108,8 @@ impl MutantPipeline {
         self.pipeline.vector(&MechanismCall { noise: Some(&scaled_sampler), ..*call }, trainer)
     }
 
-    /// Returns a sampler for one call. The most recent sampler is retained to keep its table alive.
+    /// Returns a noise sampler for one call. The most recent sampler is retained, so that its shared lookup table need
+    /// not be rebuilt for the next call.
     pub(super) fn sampler(&mut self, sigma: f64) -> Result<DiscreteGaussian, SimulationError> {
         let sampler = DiscreteGaussian::new(sigma).map_err(SimulationError::settings)?;
         Ok(self.last_sampler.insert(sampler).clone())

@@ -151,7 +151,7 @@ mod tests {
             let s = score(m as u64, guesses as u64, correct as u64);
             let bound = epsilon_lower_bound(s, delta, significance);
             assert!((bound - expected).abs() < 1e-4, "{line}: {bound}");
-            // This column is stated at delta 1e-5 throughout, whatever the row's delta.
+            // The reference file's Gaussian bound is always at delta 1e-5, whatever the row's delta.
             let bound = gaussian_epsilon_lower_bound(s, 1e-5, significance);
             assert!((bound - gaussian).abs() < 1e-4, "{line}: {bound}");
             rows += 1;

@@ -65,8 +65,8 @@ impl Runner<'_> {
         let mut setting = self.subject.setting(1.0, noise_multiplier)?;
         let (canary, gradient) =
             setting.canary(&mut audit_rng(self.seed, Stream::Canary as u32))?;
-        // The background gradients oppose the canary's, so a mechanism that divides by the record count moves twice as
-        // far.
+        // The background gradients oppose the canary's. If a faulty mechanism divides by the record count, adding the
+        // canary then moves its output twice as far.
         let background = vec![canary.opposite(); BACKGROUND_RECORDS];
         let pair = neighbours(&setting, &canary, &background, &gradient)?;
         let mut moments = Moments::default();
@@ -87,7 +87,7 @@ impl Runner<'_> {
             self.subject.setting(parameters.sampling_rate, parameters.noise_multiplier)?;
         let (canary, gradient) =
             setting.canary(&mut audit_rng(self.seed, Stream::Canary as u32))?;
-        // Other records would only add the noise of their own sampling.
+        // Use no background records: their random inclusion would only add variance that hides the canary.
         let pair = neighbours(&setting, &canary, &[], &gradient)?;
         let mut unused = Moments::default();
         let worlds =
@@ -104,7 +104,8 @@ impl Runner<'_> {
         (self.progress)("sensitivity", 0, 1);
         let mut setting = self.subject.setting(1.0, FAINT_NOISE_MULTIPLIER)?;
         if self.subject.is_compact() {
-            // Compact encoding has so few integer units that even the smallest permitted noise hides the sum.
+            // Disable noise: with compact encoding the sum spans so few integer units that even the smallest permitted
+            // noise would hide it.
             setting = setting.without_noise();
         }
         let mut rng = audit_rng(self.seed, Stream::Canary as u32);

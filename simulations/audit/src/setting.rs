@@ -252,7 +252,7 @@ impl Setting {
         values
     }
 
-    /// Disables noise, so that the preceding steps can be examined.
+    /// Disables noise, so that sampling, clipping and rounding can be examined.
     #[must_use]
     pub fn without_noise(mut self) -> Self {
         self.operation = self.operation.without_noise();

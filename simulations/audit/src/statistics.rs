@@ -156,7 +156,7 @@ mod tests {
         );
         assert!(gaussian_epsilon(1.0, 0.01, 1e-5) < 2.0);
         assert_eq!(gaussian_epsilon(0.0, 1.0, 1e-5), 0.0);
-        // Never above the accountant's bound.
+        // The exact epsilon never exceeds the accountant's upper bound.
         for (q, z) in [(1.0, 1.0), (0.5, 2.0), (0.1, 0.7), (0.01, 1.0)] {
             let curve = tributary_dp::subsampled_gaussian(q, z).unwrap();
             for delta in [1e-2, 1e-5] {

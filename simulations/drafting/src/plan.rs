@@ -62,7 +62,8 @@ impl<'a> Plan<'a> {
     /// The `[tables]` section of the scenario. `names` are all columns of the table.
     pub fn tables(&self, format: &TableFormat, names: &[String]) -> TableFormat {
         let mut rules = self.rules.clone();
-        // A rule would also be applied to a column whose name differs only in case, unless that has a rule of its own.
+        // A column's rule would also apply to a column whose name differs only in case, so give that other column an
+        // empty rule of its own.
         let keys: Vec<String> = rules.keys().map(|name| column_key(name)).collect();
         for name in names.iter().filter(|name| keys.contains(&column_key(name))) {
             rules.entry(name.clone()).or_insert_with(|| Table::new().into());

@@ -114,7 +114,8 @@ fn program(library: Library, assets: Option<&Path>) -> Arc<Process> {
     let compute = programs.compute;
     let (path, count) = match library {
         Library::Libtorch => launch_settings(),
-        // Every process holds a copy of the base model.
+        // Every transformers process holds its own copy of the base model, so use only one on a GPU and a limited
+        // number on the CPU.
         _ if trainers::has_cuda(compute.device) => (None, NonZeroUsize::MIN),
         _ => (None, cores().min(MAX_PYTHON_PROCESSES)),
     };

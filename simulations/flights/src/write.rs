@@ -168,7 +168,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         write_test_data(dir.path());
         let ua = dir.path().join("ua/train.csv");
-        // Unknown tail and destination; the weather of 8 o'clock belongs to 9 o'clock departures.
+        // The aircraft's tail number and the destination are not in the source tables. A 9 o'clock departure gets the
+        // weather of 8 o'clock.
         let names = ["plane_age", "seats", "block_minutes", "temp"];
         assert_eq!(cells(&ua, 1, &names), ["", "", "", "88"]);
         // No weather row at Newark.

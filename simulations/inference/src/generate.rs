@@ -209,7 +209,8 @@ fn generate_tokens(
     while sequence.len() < question.len() + options.tokens {
         // Drop the oldest tokens that exceed the context.
         let window_start = sequence.len().saturating_sub(text.context as usize);
-        // An encoder receives the tokens marked as input-only, and needs at least one.
+        // An encoder-decoder model passes the prompt's tokens to its encoder, so the window must keep at least one of
+        // them.
         let window_start = if has_encoder {
             window_start.min(question.len().saturating_sub(1))
         } else {

@@ -23,7 +23,7 @@ pub fn build(replayed: &Replay) -> Result<ModelCard, SimulationError> {
     card.warning =
         replayed.job.manifest().is_simulated().then(|| card.simulation_warning().to_owned());
     // A simulation without noise may sum a cohort or groups of agencies, and the evidence does not record their
-    // minimum size.
+    // minimum size, so the card claims no minimum.
     if replayed.job_log.unmasked && replayed.job.plan().privacy.is_none() {
         card.silos.min_survivors = 0;
     }
@@ -77,7 +77,8 @@ pub fn check_figures(path: &Path, replayed: &Replay) -> Result<ModelCard, Simula
     let refuse = |problem: String| SimulationError::evidence(path.display().to_string(), problem);
     let stated = serde_json::from_str::<Value>(&read_text(path)?);
     let stated = stated.map_err(|e| refuse(format!("not a model card: {e}")))?;
-    // Some fairness details are known only to the aggregator.
+    // Some fairness details are known only to the aggregator and cannot be recomputed, so take them from the stored
+    // card.
     let stated_fairness =
         stated.get("fairness").and_then(|value| serde_json::from_value(value.clone()).ok());
     let mut derived = build(replayed)?.with_stated_fairness(stated_fairness);

@@ -27,7 +27,7 @@ pub struct Verdict {
     sources: usize,
     /// Agencies without a source statement, although others have one.
     without_source: Vec<String>,
-    /// Agencies that have withdrawn the dataset since.
+    /// Agencies that have withdrawn the dataset since the run.
     withdrawn: Vec<String>,
     /// The answer, if the job is a query.
     answer: Option<Answer>,
@@ -142,7 +142,7 @@ fn mismatched_metadata_key(
             return Ok(Some(key));
         }
     }
-    // Models of earlier manifest versions were written without the mark.
+    // Models of earlier manifest versions lack the metadata that marks them as simulated.
     let manifest = replay.job.manifest();
     if manifest.version >= FIRST_MARKED_VERSION
         && manifest.is_simulated() != metadata.contains_key(KEY_SIMULATION)

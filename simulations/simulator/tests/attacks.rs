@@ -98,8 +98,8 @@ fn median_of_groups_stops_a_scaled_backdoor() {
     assert!(defended.success.unwrap() < 0.4 && defended.auc > HONEST.auc - 0.05, "{defended:?}");
 }
 
-/// Sun et al. 2019: a small norm bound costs little accuracy and removes most of the backdoor. It must also be enforced
-/// on the attackers' software.
+/// Sun et al. 2019: a small norm bound costs little accuracy and removes most of the backdoor. The job's clip norm
+/// alone does not suffice, because attackers can skip clipping: the `bounded-norm` defence must enforce it.
 #[test]
 fn norm_bound_weakens_a_backdoor() {
     let (attack, job) = (format!("{BACKDOOR}{SCALE}"), format!("{JOB}clip_norm = 0.3\n"));
@@ -166,7 +166,7 @@ fn summary_reports_the_backdoor_success_rate() {
     let (dir, job) = (tempfile::tempdir().unwrap(), JOB.replace("rounds = 20", "rounds = 2"));
     let sections = format!("{BACKDOOR}{SCALE}").replace("share = 0.1", "share = 1.0");
     let mut scenario = scenario(dir.path(), &sections, &job);
-    // Three agencies are enough for this.
+    // Three agencies are enough to check that the summary reports the success rate.
     scenario.job.agencies.truncate(3);
     let data = scenario.data(dir.path()).unwrap();
     let tables = data.load(&scenario.job.agencies, &scenario.job.data).unwrap();

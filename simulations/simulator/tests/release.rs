@@ -216,7 +216,8 @@ fn evidence_confirms_a_release_and_exposes_a_false_lineage() {
         matches!(&findings[..], [_, finding] if finding.contains(".hides_agencies")),
         "{findings:?}"
     );
-    // The job's evidence cannot show that a dataset was withdrawn later.
+    // A withdrawal that the evidence does not mention is accepted, because it may have happened after the evidence was
+    // exported.
     released.write(|lineage| lineage.datasets[0].withdrawn = Some("2026-12-05".into()));
     let (findings, text) = verdict(&dir, None, Some(run.root()));
     assert!(findings.is_empty() && text.contains("withdrawn on 2026-12-05\n"), "{findings:?}");

@@ -191,7 +191,8 @@ fn without_early_stopping_keep_selects_the_best_or_last_model() {
             (run_summary.rounds, run_summary.training_rounds, run_summary.evaluations.len()),
             (49, 40, 8)
         );
-        // `west` missed an evaluation round, received its result with the state, and rejoined.
+        // Agency `west` missed an evaluation round, received that round's result as part of the certified state, and
+        // rejoined.
         assert!(run_summary.survivors.last().unwrap().contains(&"west".to_owned()));
         let auc = run_summary.evaluations[7].measured.unwrap().auc.unwrap();
         assert!(auc.low > 0.6, "the AUC must exceed chance: {auc:?}");

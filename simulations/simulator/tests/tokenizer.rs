@@ -50,7 +50,8 @@ fn tokenizer_is_trained_on_text_generated_by_a_released_model() {
     job.data.text.as_mut().unwrap().tokenizer = learned.spec;
     job.validate().unwrap();
 
-    // A model with this tokenizer can generate text for the next one, if the same tokenizer file is beside it.
+    // A model that uses this tokenizer can generate the text from which a further tokenizer is learned, if its
+    // tokenizer file is beside the model file.
     let folder = folder.path().join("next");
     std::fs::create_dir(&folder).unwrap();
     let (inputs, outputs) = (job.data.input_width(), job.data.output_width());

@@ -125,7 +125,8 @@ fn dropout_is_recorded_and_rejoins() {
     assert_eq!(summary.attempts, 41, "no charged attempt was aborted");
 }
 
-/// Masks cancel and agencies make the same random draws without them, so skipping them only saves time.
+/// Masks cancel in the sum, and agencies draw the same samples and noise with or without masks, so omitting the masks
+/// only saves time.
 #[test]
 fn unmasked_protocol_gives_a_bit_identical_model() {
     let dir = tempfile::tempdir().unwrap();
@@ -660,7 +661,8 @@ fn a_statement_that_is_consistent_but_of_fewer_attempts_is_refused() {
     let mut fewer = true_statement.job().unwrap();
     let reserved = fewer.main.count;
     fewer.main.count = reserved - 1;
-    // The logged attempts fit the smaller reservation, so only the plan exposes the false statement.
+    // The forged statement claims fewer reserved attempts. The attempts in the job log fit within that number, so only
+    // a comparison with the plan exposes the forgery.
     let forged_statement = PrivacyStatement::for_job(&fewer, true_statement.about).unwrap();
     let forged_statement = forged_statement.simulated(true_statement.simulation.unwrap());
     forged_statement.verify().unwrap();

@@ -143,7 +143,8 @@ impl ResultCache {
             let [stem, kind] =
                 [path.file_stem(), path.extension()].map(|part| part.and_then(OsStr::to_str));
             let stem = stem.unwrap_or_default();
-            // Another sweep may share this folder. Temporary names end in six random characters.
+            // Another sweep may share this folder, so remove only temporary folders of the named cells. Such a
+            // folder's name is the cell's name followed by six random characters.
             let belongs_to_cell = || {
                 names.iter().any(|name| stem.strip_prefix(name).is_some_and(|rest| rest.len() == 6))
             };

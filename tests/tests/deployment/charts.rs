@@ -46,7 +46,7 @@ fn the_charts_are_of_this_version_and_share_their_helpers() {
         let version = format!("\nappVersion: \"{}\"\n", env!("CARGO_PKG_VERSION"));
         assert!(read(chart, "Chart.yaml").contains(&version), "{chart} lacks {version}");
     }
-    // Each chart is distributed separately, so each has its own copy.
+    // Each chart is distributed separately, so each has its own copy of these shared templates.
     for file in ["templates/_shared.tpl", "templates/state.yaml", "templates/maintenance.yaml"] {
         assert_eq!(read(charts[0], file), read(charts[1], file), "{file}");
     }

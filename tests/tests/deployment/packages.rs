@@ -201,7 +201,8 @@ fn assert_state_is_kept(debs: &[PathBuf], root: &Path) {
     let dpkg = |action: &str, packages: &[&OsStr]| {
         let mut command = Command::new("dpkg");
         command.arg(format!("--root={}", root.display()));
-        // There are no other packages and no shell in that root.
+        // The temporary root directory has no other packages and no shell, so dpkg must ignore dependencies and run
+        // package scripts without a chroot.
         command.args(["--force-depends", "--force-script-chrootless", "--force-unsafe-io"]);
         call_within(command.arg(action).args(packages), TIMEOUT).ok()
     };

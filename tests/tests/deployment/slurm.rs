@@ -159,7 +159,7 @@ fn slurm_runs_a_sweep_and_requeues_a_killed_task() {
     assert!(read("slurm/task-1.txt").contains("REQUEUE"), "{}", read("slurm/task-1.txt"));
     assert_eq!(read("results.csv").lines().count(), 1 + 4, "{}", read("slurm/tables.txt"));
     assert!(read("slurm/tables.txt").contains(read("results.md").trim_end()));
-    // The last job trained nothing, because all cells were already complete.
+    // All cells are cached, so running the sweep again locally prints the same results table.
     let mut rerun = Command::new(binaries::path(Program::Simulate));
     rerun.args(["sweep", "--trainer", "reference", "--out"]).arg(&out).arg(&file);
     assert!(call_within(&mut rerun, JOB_TIMEOUT).ok().contains(read("results.md").trim_end()));

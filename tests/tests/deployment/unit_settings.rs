@@ -44,7 +44,7 @@ impl Unit {
 
     fn allows(&self, permission: &Permission) -> bool {
         match permission {
-            // Lower ports need a capability.
+            // Ports below 1024 count as forbidden, because listening on them needs `CAP_NET_BIND_SERVICE`.
             Permission::Listen(port) => {
                 *port >= 1024
                     && self.directive_values("SocketBindAllow").contains(&&*format!("tcp:{port}"))
@@ -164,7 +164,8 @@ fn gpu_drop_in_allows_devices_and_jit_compilation() {
         unit.directive_values("DevicePolicy").is_empty()
             && unit.directive_values("DeviceAllow").is_empty()
     );
-    // Threads of torch and CUDA set their affinity and memory policy.
+    // Threads of torch and CUDA set their CPU affinity and memory policy, so the unit must not block the `@resources`
+    // system calls.
     let filter = unit.directive_values("SystemCallFilter");
     assert!(!filter.iter().any(|group| group.ends_with("@resources")), "{filter:?}");
 }

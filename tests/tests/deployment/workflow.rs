@@ -30,7 +30,8 @@ fn the_workflow_packages_with_existing_xtask_commands() {
         text.lines().filter_map(|line| line.trim().strip_prefix("- run: cargo xtask ")).collect();
     assert!(commands.contains(&"package"), "{commands:?}");
     for command in commands {
-        // An unknown command or option is reported before `--help` takes effect.
+        // Appending `--help` validates the command without running it, because an unknown command or option is
+        // reported first.
         let mut xtask = Command::new(binaries::path(Program::Xtask));
         call(xtask.args(command.split_whitespace()).arg("--help")).ok();
     }

@@ -118,7 +118,7 @@ fn a_project_is_made_joined_used_and_closed() {
         ("Work in a project", &["4 of 5 agencies", "researcher/ada  project returns"]),
         ("Project isolation", &["\n[]\n"]),
         ("Change or close a project", &["researcher/ada  project returns", "returns is closed"]),
-        // An agency that was not included has received nothing.
+        // An agency that is not in the project has received no request.
         ("Beside it", &["[]\n"]),
     ] {
         let stdout = chapter(&stdout, title);

@@ -153,7 +153,8 @@ fn five_agencies_give_a_first_answer_after_eleven_commands() {
         terminal.expect("the set-up is complete");
         assert!(!fs::read_to_string(&terminal.log).unwrap().contains(PASSPHRASE));
     }
-    // `doctor` changes nothing. Polling it replaces the time that human operators would take.
+    // `doctor` is read-only, so poll it until the party is ready. Human operators would be slow enough not to need
+    // this wait.
     let wait_until_ready = |party: &str, data_dir: &str, folder: &Path| {
         eventually("`doctor` reports no problem", SHORT_TIMEOUT, || {
             let doctor = call(&mut shell(

@@ -26,7 +26,8 @@ fn guide_writes_synthetic_tables_that_queries_and_jobs_can_use() {
     assert!((3600..4400).contains(&lines("results/data/test.csv")));
     assert!((3000..3400).contains(&lines("results/data/north/train.csv")));
     assert!(dir.path().join("results/model.safetensors").is_file());
-    // The real mean ages are 64 in the heart ward and 39 in the others. Independent columns give 47 everywhere.
+    // The real mean ages are 64 in the heart ward and 39 in the others. Synthesising the columns independently would
+    // give 47 in every ward.
     let table = fs::read_to_string(dir.path().join("mock/north/visits.csv")).unwrap();
     assert!(table.starts_with("day,ward,age,cost,back\n"), "{:?}", table.lines().next());
     let heart = table.lines().filter_map(|line| line.split_once(",heart,")?.1.split(',').next());

@@ -132,7 +132,8 @@ fn component(table: &Table, Component { name, description }: &Component) -> Valu
     })
 }
 
-/// Returns a deterministic UUID in version 4 format, from the hash of a first log entry that contains `subject`.
+/// Returns a deterministic UUID in version 4 format, derived from `subject`. A new hash chain with one entry serves
+/// only to hash the JSON value.
 fn uuid(subject: Value) -> String {
     let hash = Chain::new().append("", NAMESPACE, subject, |_| [0; 64]).unwrap().hash;
     let part = |from: usize, to: usize| hash.get(from..to).unwrap();

@@ -47,7 +47,7 @@ fn a_stolen_certificate_is_cut_off_and_stays_refused_after_its_agency_is_back() 
     for old in [&stolen, &renewed] {
         assert_eq!(try_connect(&federation.aggregator, old), refused);
     }
-    // The other agency has not noticed anything, until it is revoked itself.
+    // East's node is unaffected by the revocation of another agency's certificate. Now revoke east itself.
     assert!(federation.nodes[1].process().exit_status().is_none());
     revoke_and_readmit_east(&mut federation);
     // The certificates stay revoked after a restart of the service.

@@ -28,7 +28,7 @@ fn the_authority_is_replaced_while_a_federation_works() {
     check_renewal_often(&west);
     let west_credentials = NodeCredentials::load(west.dir()).unwrap();
     assert_eq!(west_credentials.authorities().unwrap().len(), 2);
-    // That node is not running, so it has not reported which authorities it trusts.
+    // West's node is not running, so it has not reported which certificate authorities it trusts.
     federation.aggregator.call(&["ca", "retire"]).refused(&["not ready", "west", "ca status"]);
     federation.aggregator.call(&["node", "revoke", "west"]).ok();
 

@@ -139,7 +139,8 @@ fn interrupted_setup_resumes_and_a_bad_invitation_changes_nothing() {
     fixture.setup("a", "thief", "").refused(&["used already", "invite a --again"]);
     fixture.setup("b", "a", "").refused(&["the node of a", "nothing was changed"]);
 
-    // The key file exists, as after an interruption before its registration.
+    // Create the steward's key file in advance, as if an earlier `node setup` was interrupted before it registered the
+    // key.
     let public_key =
         fixture.run("tributary node steward key jane --key a.key --no-passphrase").last_line();
     expect_words(

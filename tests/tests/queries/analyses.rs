@@ -97,7 +97,8 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
         std::fs::create_dir_all(data.join(agency)).unwrap();
         std::fs::write(data.join(agency).join("toy.csv"), table(seed, RECORDS)).unwrap();
     }
-    // Local files list categories alphabetically, so the reference level is named.
+    // For local files, categories are ordered alphabetically and not as in the dataset card, so name the reference
+    // level to get the same model.
     let local = [
         "regress",
         "x1 ~ C(kind, ref='red')",

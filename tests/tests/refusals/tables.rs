@@ -23,7 +23,7 @@ fn malformed_or_duplicate_table_is_not_registered() {
     ]);
     try_add_dataset(node, "").refused(&["more.csv is not registered", "empty"]);
     try_add_dataset(node, &format!("{HEADER}\n")).refused(&["more.csv is not registered", "empty"]);
-    // The same records under another name would have a second budget.
+    // Registering the same records under another name is refused, because they would get a second privacy budget.
     let toy = node.dir().join("toy.csv");
     let toy = toy.to_str().unwrap();
     node.call(&["dataset", "add", "--name", "again", "--path", toy])

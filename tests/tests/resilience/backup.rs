@@ -69,7 +69,8 @@ fn job_resumes_after_restoring_an_up_to_date_backup() {
     federation.aggregator.kill();
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     let file = backup(&federation, "newest.tar", &[]);
-    // A restore overwrites nothing. Then simulate the loss of the disk, with only the keys kept elsewhere.
+    // `backup restore` refuses to overwrite an existing database. After checking that, simulate the loss of the disk,
+    // of which only the keys were kept elsewhere.
     let over_existing = federation.aggregator.call(&["backup", "restore", file.to_str().unwrap()]);
     over_existing.refused(&[
         "aggregator.db already exists",
@@ -244,8 +245,8 @@ fn node_detects_its_rollback_from_the_certificate_and_releases_nothing() {
     let charges_before = federation.node("isle").charges();
     federation.node("isle").serve();
     federation.aggregator.serve();
-    // The aggregator has seen a longer budget ledger. Even if the operator declares that nothing is missing, the
-    // newest sum contradicts that.
+    // The aggregator has seen a longer budget ledger. Even if the operator accepts the restored ledger as complete,
+    // the node detects the rollback: the newest sum includes its vector, for which that ledger has no charge.
     let isle = federation.node("isle");
     isle.process().wait_for_log("has seen a budget ledger of this agency with", SHORT_TIMEOUT);
     isle.terminate();

@@ -124,7 +124,7 @@ fn jobs_are_spread_handed_over_and_taken_from_a_process_that_is_frozen() {
     cluster.federation.freeze(owner, true).unwrap();
     cluster.wait_for_progress(&first_job);
     assert_ne!(cluster.owner(&first_job), owner);
-    // The process resumes in the middle of a round that has long ended, and writes nothing for it.
+    // The former owner resumes in the middle of a round that has long ended, and must write nothing for it.
     cluster.federation.freeze(owner, false).unwrap();
     [&first_job, &second_job].into_iter().for_each(|job| cluster.wait_for_progress(job));
     [&first_job, &second_job].into_iter().for_each(|job| cluster.verify(job));

@@ -44,7 +44,7 @@ fn every_cluster_process_reports_an_object_store_outage() {
 
     fs::rename(&objects, &moved_objects).unwrap();
     for member in &federation.cluster.as_ref().unwrap().members {
-        // This includes the job that is only waiting for its turn.
+        // Every job reports the outage as its pause reason, including the one that is only waiting for its turn.
         for job in &jobs {
             eventually("the job is paused", LONG_TIMEOUT, || {
                 let status = member.status(job).unwrap();

@@ -18,7 +18,7 @@ fn five_agencies_train_one_model_and_everything_about_it_can_be_checked() {
     let mut federation = Federation::start(&AGENCIES);
     let job = federation.aggregator.submit(&federation.job(ROUNDS));
     let status = federation.aggregator.wait_until_done(&job);
-    // The statistics round adds one.
+    // The round count includes the statistics round.
     assert_eq!(status["round"], ROUNDS + 1);
 
     // The exported evidence verifies on its own, and no agency dropped out.
@@ -84,7 +84,7 @@ fn spent(node: &Node, planned: f64) -> String {
     let spent = budget["spent"].as_f64().unwrap();
     let limit = budget["limit"].as_f64().unwrap();
     assert!(spent > 0.0 && spent <= limit, "{budget}");
-    // The planned epsilon includes attempts that were not needed.
+    // The spent epsilon may be well below the planned one, which also covers retry attempts that were not needed.
     assert!(spent > planned / 3.0, "{budget} for a plan of {planned}");
     budget["spent"].to_string()
 }

@@ -63,7 +63,7 @@ pub fn provider() -> Option<PathBuf> {
     let source = tributary_tests::root().join("tests/provider");
     let provider_dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("provider");
     fs::create_dir_all(&provider_dir).unwrap();
-    // Both tests may run this concurrently.
+    // The sign-in test and the desk test may install the provider concurrently.
     let lock_file = File::create(provider_dir.join("turn")).unwrap();
     lock_file.lock().unwrap();
     for name in ["package.json", LOCK, "provider.mjs"] {

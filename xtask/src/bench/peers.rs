@@ -69,7 +69,8 @@ impl Peer {
     pub fn command(&self, python: &Path, script: &str, repo: &Repo, out: &Path) -> Command {
         let mut command = Command::new(python);
         command.arg(self.scripts(repo).join(script)).envs(self.env.iter().copied());
-        // Ray's workers import the apps by name.
+        // The Ray workers of Flower's simulation import the benchmark's client and server modules by name, so the
+        // scripts' folder must be on their path.
         command.env("PYTHONPATH", self.scripts(repo));
         // Keep Flower's files out of the user's home, and bytecode out of the scripts' folder.
         command.env("FLWR_HOME", out.join("flower")).env("PYTHONDONTWRITEBYTECODE", "1");

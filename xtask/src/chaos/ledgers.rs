@@ -86,7 +86,8 @@ impl BudgetLedger {
                     "{agency}: round {round}, attempt {attempt}: {charge_count} charges"
                 ));
             }
-            // A failed attempt is missing from the job log if the aggregator crashed during it.
+            // A failed attempt is missing from the job log if the aggregator crashed during it. Therefore accept a
+            // charge for any attempt up to a round's certified one, and for the first uncertified round.
             let is_possible = match certified.get(round) {
                 Some(entry) => *attempt <= entry.attempt,
                 None => *round as usize == rounds.len(),

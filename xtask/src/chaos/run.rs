@@ -81,7 +81,8 @@ pub fn run_disturbed(
     while summary.kills < args.kills || !open_jobs.is_empty() {
         let are_kills_done = summary.kills >= args.kills;
         federation.revive(are_kills_done)?;
-        // The next job is offered in the middle of another's rounds.
+        // Submit the next job only after every open job has certified a round, so that it is offered during another
+        // job's training.
         let has_room =
             open_jobs.len() < CONCURRENT_JOBS && open_jobs.iter().all(|job| job.round > 0);
         if has_room && (!are_kills_done || submitted < CONCURRENT_JOBS) {

@@ -27,7 +27,8 @@ pub fn force(processes: &mut Federation, job: &str, freeze: bool) -> Result<Opti
         _ = processes.kill(owner)?;
     }
     let started_at = Instant::now();
-    // A write that was in flight may still be stored.
+    // Wait briefly, so that a round that the old owner was still writing is not mistaken for the new owner's first
+    // round.
     interrupt::sleep(POLL)?;
     let (before, _) = next_round(processes, job, started_at)?;
     let seconds = started_at.elapsed().as_secs_f64();

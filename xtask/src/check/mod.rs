@@ -59,7 +59,8 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
     let selection = args.quick.then(|| select(repo, args.base.as_deref())).transpose()?;
     setup::run(repo, &Plan { libtorch: !args.no_torch, data: true })?;
     let mut elapsed = Vec::new();
-    // Only the tests need these tools, and installation is mostly waiting, so it runs in the background.
+    // Install the programs that tests start (such as databases) in the background: the lints and the build do not need
+    // them, and installation is mostly waiting.
     let (programs, has_databases) = std::thread::scope(|scope| -> Result<_> {
         let installed = scope.spawn(|| install(repo, args));
         let site = if args.quick { Vec::new() } else { site_steps(repo)? };
@@ -172,8 +173,8 @@ fn steps_before_tests(repo: &Repo, no_torch: bool) -> Vec<Step> {
     ]
 }
 
-/// Builds programs and tests together, because dev-dependencies affect features. Examples are only linted, because
-/// nothing runs them.
+/// Builds programs and tests together, because dev-dependencies change the enabled features, so separate builds would
+/// compile dependencies twice. Examples are only linted, because nothing runs them.
 fn all_programs(repo: &Repo, no_torch: bool) -> Command {
     let messages = "--message-format=json-render-diagnostics";
     workspace(repo, no_torch, &["build", "--bins", "--tests", messages], &[])
@@ -225,7 +226,8 @@ fn reuse_clippy_artefacts(command: &mut Command) {
 fn variables(args: &TestArgs, has_databases: bool) -> Vec<(&'static str, &'static str)> {
     let mut variables = Vec::new();
     if !args.no_torch {
-        // The second implementation of the protocol is in Python, which the set-up needs anyway.
+        // Require Python, so that the tests against the Python implementation of secure aggregation cannot be skipped.
+        // `cargo xtask setup` needs Python anyway.
         variables.extend([("TRIBUTARY_REQUIRE_PYTHON", "1"), ("TRIBUTARY_REQUIRE_TRAINER", "1")]);
     }
     if has_databases {

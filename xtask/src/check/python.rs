@@ -16,7 +16,7 @@ const UNCHECKED: &str = "tests/python/unchecked.txt";
 
 const REQUIREMENTS: &str = "tests/python/requirements/lint.txt";
 
-/// Installs both tools if they are missing, and returns their steps.
+/// Installs ruff and mypy if they are missing, and returns the steps that run them.
 pub(super) fn steps(repo: &Repo) -> Result<Vec<Step>> {
     let root = repo.root();
     let (requirements, probe) = (&[root.join(REQUIREMENTS)], "import mypy, ruff");

@@ -21,7 +21,8 @@ const MAX_BATCH_SIZE: usize = 12;
 /// The package whose tests start whole federations: they come first, a few at a time.
 pub(super) const END_TO_END_PACKAGE: &str = "tributary-tests";
 
-/// Packages with long, compute-bound tests. They run next, so that none runs alone at the end.
+/// Packages with long, compute-bound tests. They run right after the end-to-end tests, so that no long test is left
+/// running alone at the end.
 const COMPUTE_BOUND_PACKAGES: [&str; 3] = ["simulate", "tributary-simulator", "tributary-torch"];
 
 /// Number of slowest tests that are listed at the end.

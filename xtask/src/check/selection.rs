@@ -35,7 +35,7 @@ struct Package {
 #[derive(Debug, Deserialize)]
 struct Dependency {
     name: String,
-    /// `dev`, `build`, or none for an ordinary one.
+    /// The kind of dependency: `dev`, `build`, or `None` for an ordinary one.
     kind: Option<String>,
 }
 
@@ -112,7 +112,7 @@ impl Workspace {
 }
 
 impl Package {
-    /// Whether it depends directly on one of these crates.
+    /// Whether this package depends directly on one of `crates`.
     fn uses(&self, crates: &BTreeSet<&str>, with_dev: bool) -> bool {
         self.dependencies.iter().any(|dependency| {
             let is_relevant = with_dev || dependency.kind.as_deref() != Some("dev");

@@ -168,7 +168,7 @@ impl Phases {
         Self { start: now, last: now, seconds: BTreeMap::new() }
     }
 
-    /// Ends the phase that began with the last call.
+    /// Records the time since the previous call as the duration of `phase`.
     pub fn end(&mut self, phase: &'static str) {
         let now = Instant::now();
         self.seconds.insert(phase, now - self.last);

@@ -74,7 +74,8 @@ fn command(repo: &Repo, profile: Profile, trainer: bool) -> Command {
     }
     args.push("--message-format=json-render-diagnostics");
     let mut command = cargo(repo, args);
-    // Development packages are not distributed, so the trainer need not be relinked.
+    // Omitting this machine's libtorch path forces the trainer to be relinked. Skip that for development packages,
+    // which are not distributed.
     if profile == Profile::Release {
         command.env(NO_RPATH, "1");
     }

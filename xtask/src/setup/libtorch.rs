@@ -64,7 +64,7 @@ pub fn ensure(repo: &Repo, found: Installation) -> Result<()> {
         }
         Installation::Missing => {
             let lock = repo.cache().lock()?;
-            // Another set-up may have made it while this one waited.
+            // Another `cargo xtask setup` may have assembled libtorch while this process waited for the cache lock.
             if !matches!(find(repo)?, Installation::Cached(_)) {
                 assemble::make(&home(repo), &repo.cache().path().join("libtorch.partial"))?;
             }

@@ -125,7 +125,8 @@ impl ConversationEncoder {
                 shortened(bytes, first_answer + 1).is_ok_and(|t| prompt_length(&t) <= prompt_limit)
             };
             let longest = messages.iter().take(first_answer).map(|(_, text)| text.len()).max();
-            // If the template's own text leaves no room for the messages, keep the end of the prompt instead.
+            // If the chat template's own text leaves no room for the messages, `bytes` is 0. The messages are then not
+            // shortened, and the prompt's leading tokens are dropped instead.
             let bytes = longest_fitting(longest.unwrap_or(0), fits);
             if bytes > 0 {
                 tokens = shortened(bytes, messages.len())?;
@@ -176,7 +177,7 @@ impl ConversationEncoder {
         let messages: Vec<_> = given.chain([(ChatRole::Assistant, "")]).collect();
         let mut parts =
             self.format.parts(&messages, &self.end_marker).ok_or(ConversationError::Order)?;
-        // Drop the empty answer and its end marker.
+        // Drop the empty assistant message that was appended above, and its end marker.
         parts.truncate(parts.len().saturating_sub(2));
         Ok(self.tokenize_parts(&parts, tokenizer).into_iter().map(|(token, _)| token).collect())
     }

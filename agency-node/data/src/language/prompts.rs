@@ -31,7 +31,8 @@ pub(crate) struct AnswerEncoder {
     /// The space between prompt and answer: tokenizers keep it with the word that follows.
     space: &'static str,
     end_tokens: Vec<u32>,
-    /// Whether the prompt is truncated before the answer. See [`TextSpec::prefers_answer`].
+    /// Whether an overlong record is shortened in its prompt first, to keep more of its answer. See
+    /// [`TextSpec::prefers_answer`].
     prefers_answer: bool,
 }
 
@@ -163,7 +164,8 @@ impl AnswerEncoder {
         if cuts_prompt && !self.prefers_answer {
             let shortened = |bytes| self.encode_prompt(row, bytes, tokenizer);
             let fits = |bytes| shortened(bytes).is_ok_and(|prompt| prompt.len() <= prompt_limit);
-            // If the template leaves no room for the cells, keep the end of the prompt instead.
+            // If the template leaves no room for the cells, `bytes` is 0. The cells are then not shortened, and only
+            // the prompt's last tokens are kept.
             let bytes = longest_fitting(self.max_cell_bytes(), fits);
             if bytes > 0 {
                 prompt = shortened(bytes)?;

@@ -214,7 +214,9 @@ impl Rule {
                         number_override
                             .into_iter()
                             .for_each(|number| out.override_number(at, number));
-                        // A code table or a format restricts what a job may see, and cannot apply to a list.
+                        // A JSON array is passed on only if the rule merely renames the column. A code table or a
+                        // format cannot be applied to an array, which would therefore expose values that the rule
+                        // hides from jobs.
                         let list = positions
                             .first()
                             .and_then(|position| row.list(*position))

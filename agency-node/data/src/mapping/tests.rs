@@ -211,7 +211,7 @@ fn columns_that_differ_only_in_case_are_not_confused() {
         let named = format!("[columns]\n\"y\" = {{}}\n{mapping}");
         assert_eq!(mapped(&named, table, &both).unwrap(), ["0 10"]);
     }
-    // Both spellings refer to the same column if only one exists or the rule reads it.
+    // `y` and `Y` refer to the same column if the file has no column `y`, or if the rule for `Y` reads `y`.
     for (mapping, table) in [
         ("[columns.Y]\nfrom = \"raw\"", "raw\n10\n"),
         ("[columns.Y]\nfrom = \"y\"", "y\n10\n"),

@@ -102,8 +102,8 @@ fn select_columns(table: &mut dyn Table, spec: &QuerySpec) -> Result<usize, Data
     Ok(spec.columns.len())
 }
 
-/// The scan loop. It is not generic, because it would then be compiled in the caller's crate, and daemons are optimised
-/// for size.
+/// The scan loop. It is not generic, because it would then be compiled in the caller's crate, and the daemons' crates
+/// are optimised for size rather than speed.
 fn scan(
     table: &mut dyn Table,
     spec: &QuerySpec,

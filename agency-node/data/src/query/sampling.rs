@@ -109,7 +109,8 @@ impl RowSampler {
     /// Registers the next row of a person and allocates more slots if needed.
     pub(super) fn register_row(&mut self, PersonRef { number, seed, .. }: PersonRef) -> PersonRow {
         let max_rows = self.max_rows;
-        // Capacity doubles regardless of whether rows match.
+        // A person's number of slots doubles as their rows arrive, whether or not the rows match, so memory use does
+        // not reveal how many match.
         let capacity = |rows: u32| match rows as usize {
             0 => 0,
             rows => rows.min(max_rows).next_power_of_two().min(max_rows),

@@ -171,7 +171,8 @@ mod tests {
         Records::new(path, Source::File, Some(mapping)).unwrap()
     }
 
-    /// The file has only a header, so all row statistics must come from the single pass.
+    /// The file on disk has only a header, and the rows are supplied as a separate in-memory table. A second pass would
+    /// reopen the file and find no rows.
     #[test]
     fn rows_are_read_once() {
         let dir = tempfile::tempdir().unwrap();

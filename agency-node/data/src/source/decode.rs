@@ -108,7 +108,8 @@ impl<R: Read> Read for Utf8Reader<R> {
         }
         let Some(mut transcoder) = self.transcoder.take() else {
             if self.at >= self.input.len() {
-                // The examined prefix is consumed, so read directly without copying.
+                // The bytes that were buffered to detect the encoding are consumed, so read directly from the source
+                // without copying.
                 return self.source.read(out);
             }
             return Ok(copy_available(&self.input, &mut self.at, out));

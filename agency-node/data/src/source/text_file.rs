@@ -16,7 +16,8 @@ pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Table>,
         return Ok(Box::new(WorkbookTable::open(path, options)?));
     }
     let Unpacked { start, bytes, member } = open_unpacked(path, &options.part)?;
-    // CSV is the default for any name, so in that case the member's name is a better indicator than the archive's.
+    // CSV is also the fallback format for an unrecognised archive name such as `export.zip`, so in that case the
+    // format is inferred from the member's name.
     let format = match member {
         Some(member) if options.format == Format::Csv => Format::from_path(Path::new(&member)),
         _ => options.format,

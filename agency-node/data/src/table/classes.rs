@@ -16,7 +16,7 @@ impl Classes {
     /// Builds the lookup from a label specification.
     pub(crate) fn from_spec(label: &LabelSpec) -> Self {
         let (values, unlisted_class): (Vec<(u32, &str)>, _) = match &label.values {
-            // The positive value wins if the two differ only in white space.
+            // If the positive and negative values differ only in white space, a matching cell is positive.
             LabelValues::Binary { positive, negative } => {
                 let values = [(1, Some(positive)), (0, negative.as_ref())].into_iter();
                 let values = values.filter_map(|(class, value)| Some((class, value?.as_str())));

@@ -129,7 +129,8 @@ impl<'a> Columns<'a> {
         }
         out.person.clear();
         if let Some(at) = self.person {
-            // Two people with the same identifier would be bounded as one privacy unit.
+            // Reject a missing or possibly rounded identifier, because several people could share it and would then be
+            // bounded as one privacy unit.
             if !row.is_valid_identifier(at) {
                 return Err(RowProblem::MissingPersonId);
             }

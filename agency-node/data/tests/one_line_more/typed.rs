@@ -303,7 +303,7 @@ fn schema_change_in_one_file_leaves_the_folder_readable() {
     let codes = |rows: i64| (0..rows).map(|row| format!("{row}"));
     let path_in_folder = |name: &str| folder.path().join(name);
     for (what, columns) in [
-        // The row index, which is written because a row was dropped.
+        // pandas writes its row index as an extra column once a row has been dropped.
         (
             "index",
             vec![("x", x(ROWS - 1)), ("__index_level_0__", x(ROWS - 1)), ("code", x(ROWS - 1))],

@@ -32,8 +32,9 @@ impl BudgetLedger {
         if counted_entries == other_entries.len() {
             return Ok(Vec::new());
         }
-        // Both ledgers may have fully charged a job that was open when they diverged. A job that was open when an
-        // earlier part was absorbed is already counted.
+        // The jobs that the other ledger has charged since the counted prefix. If such a job was open when the ledgers
+        // diverged, each ledger may have charged it in full. If it was open when an earlier part was absorbed, its
+        // whole reservation was counted then.
         let uncounted_entries = other_entries.get(counted_entries..).unwrap_or_default().iter();
         let newly_charged_jobs: BTreeSet<String> = uncounted_entries
             .filter_map(|entry| match BudgetEntry::from_body(&entry.body) {
@@ -72,7 +73,8 @@ impl BudgetLedger {
                     .is_none_or(|already_counted| !already_counted.unprotected.contains(*job))
             };
             let unprotected: Vec<_> = account.unprotected.iter().filter(is_new).cloned().collect();
-            // The charges in lost entries are unknown.
+            // If the other account was written off since the counted prefix, its lost entries may hold any charges, so
+            // it counts as having new spending.
             let newly_written_off = account.written_off
                 && !prefix_account.is_some_and(|prefix_account| prefix_account.written_off);
             let spent = additional != Spent::default() || newly_written_off;

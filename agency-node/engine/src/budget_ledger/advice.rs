@@ -44,7 +44,7 @@ impl BudgetAdvice {
         if cost.releases.len() > 1 && budget_fraction_with(None) >= 1.0 {
             return Self::default();
         }
-        // A query has one round.
+        // Fewer rounds are suggested only for training, because a query has a single round.
         let releases = if kind.is_training() {
             find_release_count(planned, budget_fraction_with)
         } else {

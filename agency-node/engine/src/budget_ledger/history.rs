@@ -56,7 +56,7 @@ impl BudgetLedger {
                     continue;
                 }
                 let (status, balances) = (account.status(), days.entry(name.clone()).or_default());
-                // A clock may have been set back.
+                // The clock may have been set back, so never date an entry earlier than the previous balance.
                 let date = balances.last().map_or(date, |last| date.max(last.date));
                 balances.push(DailyBalance {
                     date,

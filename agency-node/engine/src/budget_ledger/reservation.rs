@@ -62,7 +62,8 @@ impl Reservation {
         let Some(grant) = &self.grant else { return Spent::default() };
         let rdp = match grant.plan {
             PlanKind::Adaptive => self.adaptive_rdp,
-            // Multiply instead of summing the charges, so that rounding never exceeds the reservation.
+            // Multiply each release's cost by the number used, as the reservation did. Summing the charges one by one
+            // could round to more than the reservation.
             PlanKind::Static => {
                 total_rdp(grant.lines.iter().map(|(kind, line)| (line, self.used(*kind))))
             }

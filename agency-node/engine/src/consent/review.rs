@@ -97,7 +97,8 @@ pub(super) fn find_review_reason(
     let (mut names_agencies, mut has_agency_text) =
         (false, agencies.iter().any(|agency| has_word(description, agency)));
     if let Some(CardSpec { intended_use, limits, name_agencies }) = card {
-        // Recipients of the model read these texts as statements by its makers, which are the agencies.
+        // Recipients of the model read the model card's intended use and limitations as statements by the agencies
+        // that trained it, so these texts need review.
         has_agency_text |= intended_use.is_some() || limits.is_some();
         names_agencies = *name_agencies;
     }

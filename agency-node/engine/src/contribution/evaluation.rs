@@ -19,7 +19,7 @@ impl Contribution for Evaluation {
             None => held_out.chunks(1).collect(),
             Some(persons) => held_out.iter().map(|person| persons.rows_of(*person)).collect(),
         };
-        // The vector holds two histograms of equal size and one further value.
+        // The vector holds two histograms of equal size, followed by the loss.
         let bin_count = (operation.vector_len as usize).saturating_sub(1) / 2;
         let bins = match input.trainer.outputs() {
             1 if operation.version.counts_by_log_odds() => Bins::LogOdds,

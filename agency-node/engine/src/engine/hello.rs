@@ -31,7 +31,7 @@ impl Engine {
         for job in self.jobs.iter_mut().filter(|job| attempt_lost.contains(&job.hash())) {
             job.abandon_round();
         }
-        // The aggregator offers pending jobs again.
+        // Pending offers can be dropped, because the aggregator offers their jobs again in the new session.
         self.waiting.clear();
         self.study_replies.reset();
         self.published_limits.clear();

@@ -115,7 +115,7 @@ impl JobInput {
             )));
         }
         let (data, version) = load(source, job)?;
-        // A tensor library's error message may reveal anything about this machine.
+        // The error's text stays local, because a tensor library's message may reveal details of this machine.
         let trainer = trainer.map_err(|error| {
             tracing::error!("no trainer for this model: {error}");
             Refusal::new(RefusalCode::Unsupported, "this node has no trainer for the model")
@@ -182,7 +182,8 @@ fn read_consistently<T>(
         // The details of a mismatch still stay at the agency.
         let read_result = match read() {
             Err(unreadable @ DatasetProblem::Unreadable(_)) => return Err(unreadable),
-            // A half-written file may have no columns, which is not a mismatch with the job.
+            // Hold back a schema mismatch until the version is confirmed to be unchanged, because a half-written file
+            // may lack columns that the complete file has.
             read_result => read_result,
         };
         let version_after = version()?;

@@ -430,7 +430,8 @@ impl Engine {
 
     /// Replaces the policy. It also applies to running jobs from their next step.
     pub fn set_policy(&mut self, policy: Policy) {
-        // The machine's settings are not in the policy file.
+        // Keep the current `machine` settings (trainers, device and precision), which come from `node.toml` and not
+        // from the policy file.
         let policy = Policy { machine: self.setup.policy.machine, ..policy };
         self.setup.policy = policy;
         self.study_replies.invalidate();
@@ -644,7 +645,8 @@ impl Engine {
     /// Handles the aggregator's notice that a job has ended, whether the job is waiting, running or unresumable.
     fn handle_job_end(&mut self, now: &Now, end: &session::JobEnd, out: &mut Vec<Output>) {
         let mut outcome = released::outcome_text(end.outcome, &end.text.to_string());
-        // This includes requests from before this process started, which are not in memory.
+        // Close the job's stored approval request unconditionally, because it may predate this process and so not be
+        // in memory.
         self.close_request(end.job, outcome.clone(), out);
         let was_earlier_request = self.earlier_requests.remove(&end.job);
         let waiting_count = self.waiting.len();

@@ -180,7 +180,8 @@ impl Engine {
     fn forget_ended_studies(&mut self) -> Vec<String> {
         let Consent { decisions, studies, .. } = &self.consent;
         let ended = |(hash, decision): (&String, &Decision)| match decision {
-            // An approved study would be `Revoked` instead.
+            // `Denied` by the aggregator marks a study that ended undecided. A study that ended after its approval is
+            // recorded as `Revoked`.
             Decision::Denied { by, at, .. } if by == AGGREGATOR && studies.contains_key(hash) => {
                 Some((at.clone(), hash.clone()))
             }
@@ -349,7 +350,8 @@ impl Engine {
             at: now.0.clone(),
         }));
         if study.charter {
-            // The project's studies may have been offered before the project itself.
+            // Recheck all study replies: the project's studies may have been offered before this charter, and their
+            // status depends on it.
             self.study_replies.invalidate();
         }
         self.consent.studies.insert(hash, study);

@@ -81,10 +81,10 @@ pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
             .saturating_add(query_bytes(query, declared_records))
             .saturating_add(BASE_BYTES));
     }
-    // Evaluation vectors are short for every model.
+    // Evaluation rounds are left out of the estimate, because their vectors are short for every model.
     let non_evaluation_releases =
         plan.releases().filter(|planned| !planned.operation.is_evaluation());
-    // A round's vector may be shorter than the model.
+    // Count at least the model's parameters, because the rounds' vectors may all be shorter than the model.
     let coordinates =
         non_evaluation_releases.map(|planned| u64::from(planned.vector_len)).max().unwrap_or(0);
     let coordinates = coordinates.max(plan.layout.total() as u64);

@@ -153,7 +153,8 @@ async fn restore(
         path.display()
     );
     let is_new_dir = !path.exists();
-    // The marker keeps the ledger from being trusted before it is reconciled, even if this process is killed.
+    // This marker file prevents the restored budget ledger from being used before `reconcile` has brought it up to
+    // date, even if this process is killed.
     let pending = path.join(RESTORE_PENDING_FILE);
     tributary_files::create_folder(path)?;
     tributary_files::save(
@@ -170,12 +171,13 @@ async fn restore(
     let dir = DataDir::open(path)?;
     let reconciled = reconcile(&dir, has_head, later_charges).await;
     if reconciled.is_err() && !has_head {
-        // Without a head file, the older ledger could be mistaken for the latest one.
+        // Remove the restored database: without a head file, its outdated ledger could be mistaken for the latest one.
         for suffix in ["", "-wal", "-shm"] {
             let _ = std::fs::remove_file(path.join(format!("{}{suffix}", storage::FILE)));
         }
     }
-    // Without a database, or with a head file, an outdated ledger cannot be mistaken for the latest one.
+    // Remove the marker file once an outdated ledger cannot be mistaken for the latest one: `reconcile` succeeded, a
+    // head file would reveal the rollback, or no database is left.
     if reconciled.is_ok() || has_head || !path.join(storage::FILE).exists() {
         std::fs::remove_file(&pending)?;
     }

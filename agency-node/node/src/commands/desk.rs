@@ -50,7 +50,8 @@ impl Desk {
         tokio::spawn(desk.serve());
         eprintln!("this link opens the desk, once; Ctrl-C closes it:");
         println!("{}", *link);
-        // Keep the browser's launch page until the desk closes.
+        // `page` holds the private redirect file through which the browser opens the link. Keep it until the desk
+        // closes.
         let page = (!self.no_open).then(|| browser::open_link(&link));
         if let Some(Err(problem)) = &page {
             eprintln!("note: {problem}: open the link yourself");

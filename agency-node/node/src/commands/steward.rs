@@ -99,7 +99,8 @@ impl Steward {
                     }
                     (None, Some(path)) => {
                         let public = create_key_file(&name, &path, &passphrase, no_passphrase)?;
-                        // An unregistered key file is useless and would block the next attempt.
+                        // If registration fails, remove the new key file. It would be useless, and would make a retry
+                        // fail because key files are never overwritten.
                         register_steward(&context, name, public).await.inspect_err(|_| {
                             if std::fs::remove_file(&path).is_ok() {
                                 eprintln!(
@@ -370,7 +371,8 @@ mod tests {
         assert!(key.exists(), "a registered steward's key file must be kept");
     }
 
-    /// This also holds if an earlier version removed the steward without withdrawing the approvals.
+    /// A removed steward's approvals stay void even if an earlier software version removed the steward without
+    /// withdrawing them.
     #[tokio::test]
     async fn approvals_stay_void_when_a_removed_key_is_registered_again() {
         let (_root, dir, job) = node_with_pending_job().await;

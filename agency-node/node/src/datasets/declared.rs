@@ -54,7 +54,7 @@ pub fn size_warning(dataset: &str, declared: u64, rows: u64) -> Option<String> {
              completely?"
         )
     };
-    // The smallest default count is expected to exceed a small table.
+    // Do not warn if the declared count is the smallest default, because even the smallest tables get that count.
     let is_far_below = declared != MIN_DEFAULT_RECORDS && rows < declared / 2;
     excess_warning(dataset, declared, rows).or_else(|| is_far_below.then(shortfall_warning))
 }

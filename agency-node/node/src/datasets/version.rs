@@ -193,7 +193,8 @@ mod tests {
         );
     }
 
-    /// Otherwise a file that is replaced within one clock tick by another of the same length would keep its version.
+    /// If the hash of a recently written file were cached, a file that is replaced within one clock tick by another of
+    /// the same length would keep its version.
     #[test]
     fn recently_written_file_is_not_cached() {
         let dir = tempfile::tempdir().unwrap();

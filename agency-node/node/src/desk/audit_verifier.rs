@@ -38,8 +38,8 @@ impl AuditVerifier {
         Ok(self.verified.clone())
     }
 
-    /// Verifies the new lines. Returns `false` if the log no longer starts with the verified ones, which cannot happen
-    /// if there are none.
+    /// Verifies the new lines. Returns `false` if the log no longer starts with the previously verified lines, which
+    /// cannot happen if no line has been verified yet.
     async fn verify_new_lines(
         &mut self,
         storage: &Storage,

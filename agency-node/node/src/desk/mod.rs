@@ -2,7 +2,8 @@
 //!
 //! It runs either locally, opened by a one-time link and approving with a key file, or as a service (`service/`) with
 //! the agency's sign-in and passkeys. `gate.rs` authenticates HTTP requests. `pages/` has one file per page, which
-//! calls the same functions as the commands. The desk must not itself decide whether an approval or a card is valid.
+//! calls the same functions as the commands. The desk must not itself decide whether an approval or a dataset card is
+//! valid.
 
 pub(crate) mod audit_verifier;
 mod gate;
@@ -40,7 +41,7 @@ const ENTER_PATH: &str = "/enter/{secret}";
 /// The target of the sign-out form.
 const LEAVE_PATH: &str = "/leave";
 
-/// Maximum size of a form in bytes, which fits the largest card after URL encoding.
+/// Maximum size of a form in bytes, which fits the largest dataset card after URL encoding.
 const MAX_FORM_BYTES: usize = 4 * MAX_CARD_BYTES;
 
 /// The content of a page.
@@ -59,7 +60,7 @@ struct Desk {
     audit_verifier: tokio::sync::Mutex<audit_verifier::AuditVerifier>,
 }
 
-/// The owner of a session: a steward in service mode, or `None` for the user of the link.
+/// The owner of a session: a steward in service mode, or `None` for the user of a local desk's one-time link.
 type SessionOwner = Option<Arc<Steward>>;
 
 /// The authentication method.

@@ -147,7 +147,7 @@ impl StatusFile {
                 engine.training_jobs().iter().max_by_key(|job| job.state().completed);
             let (words, should_log) = match (known_reason, most_advanced_job) {
                 _ if !state.status.connected => (None, false),
-                // This reason is already logged.
+                // The reason for a paused job or an idle node was logged when it was received.
                 (Some(why), _) => (Some(why.clone()), false),
                 (None, None) => (Some(NOTHING_TO_DO.to_owned()), true),
                 (None, Some(job)) if job.state().completed == 0 && !engine.in_attempt() => {

@@ -234,7 +234,8 @@ async fn maintain_session(
                 return Ok(wait_while_halted(&why, dir, metrics, stop).await);
             }
         };
-        // An interrupted upload resumes in the next session.
+        // Release the data directory only if the engine can restart. An interrupted upload, for example, must stay in
+        // memory to resume in the next session.
         let can_restart = engine.can_restart();
         tokio::select! {
             () = stop_requested(stop) => return Ok(LoopExit::Shutdown),

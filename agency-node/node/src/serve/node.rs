@@ -234,8 +234,8 @@ async fn persist_outputs(outputs: Vec<Output>, storage: &Storage, now: &Now) -> 
     Ok(())
 }
 
-/// Writes the audit events of a start: the policy and any changed datasets. The versions come from the engine, which
-/// caches them, so the first job need not read a large file twice.
+/// Writes the audit events of a start: the policy and any changed datasets. The dataset versions come from the engine,
+/// which caches them, so the first job need not read a large file twice.
 async fn audit_startup(
     dir: &DataDir,
     config: &Config,

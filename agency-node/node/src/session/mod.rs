@@ -38,7 +38,8 @@ use crate::state::lock::DirLock;
 use crate::state::storage::{Storage, StorageError};
 use crate::stop::{Stop, Stopping, immediate_stop_requested, stop_requested};
 
-/// Interval for checking decisions and permitted hours, and for flushing deferred writes.
+/// Interval for checking the data stewards' decisions and the policy's permitted hours, and for flushing deferred
+/// writes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// After this long without a job message, none is assumed to be in flight.
@@ -216,7 +217,7 @@ async fn exchange_frames(
         if operator.retired_datasets.has_changed() && may_reconnect {
             return Ok(SessionEnd::HelloOutdated);
         }
-        // When draining, finish the running attempt and start no other.
+        // During a graceful shutdown, finish the running attempt and start no other.
         if *stop.borrow() >= Stop::Drain && !engine.in_attempt() {
             return Ok(SessionEnd::Stopped);
         }
@@ -242,7 +243,7 @@ async fn exchange_frames(
                     if !pause(session_resources, stop).await? {
                         return Ok(SessionEnd::Stopped);
                     }
-                    // Job messages may have arrived during the pause.
+                    // Job messages may have arrived while the daemon was paused for a command.
                     last_job_frame = Instant::now();
                 }
                 handover_requested = ledger_handover::is_requested(dir.path()) && !ledger_handover::is_pause_requested(dir.path());

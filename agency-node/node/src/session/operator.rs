@@ -1,5 +1,5 @@
 //! Keeps the engine up to date with external changes: approvals, the policy file, retired and withdrawn datasets,
-//! dataset cards and the time. It also drives the request hook.
+//! dataset cards and the time. It also drives the `on_request` hook, which notifies data stewards.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,8 @@ use crate::state::audit::Event;
 use crate::state::clock::Clock;
 use crate::state::storage::{DatasetRow, Durable, Storage, StorageError};
 
-/// Maximum interval between reloads of the decisions, even if the database reports no change.
+/// Maximum interval between reloads of the operator's and data stewards' decisions, even if the database reports no
+/// change.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Delay before rereading an unusable policy, because many editors remove the old file while saving.
@@ -168,7 +169,8 @@ impl OperatorState {
             if needs_steward && storage.mark_steward_asked(&job).await? {
                 self.hook.notify();
             }
-            // Force a recount, because the database does not report this process's own changes.
+            // Force a recount of the pending requests, because SQLite's `data_version` does not reflect this process's
+            // own changes.
             if needs_steward || storage.mark_steward_not_asked(&job).await? {
                 self.last_load = None;
             }
@@ -250,7 +252,7 @@ mod tests {
             outputs.iter().any(|output| matches!(output, Output::Send(FromNode::JobReply(_))))
         };
         assert!(pauses_job(&engine.reconsider(&now)));
-        // The approval may not be needed, so no steward is notified in the meantime.
+        // The repaired policy may require no approval, so no steward is notified while the policy is unusable.
         let hash = offer(&dir, |_| {}).await;
         operator.update_pending(&storage, vec![(hash.clone(), true)]).await.unwrap();
         assert_eq!(storage.count_pending_studies().await.unwrap(), 0);

@@ -9,7 +9,7 @@ use time::{Duration, OffsetDateTime};
 
 use crate::engine::Now;
 
-/// How far time moves before it is stored again.
+/// How far the node's time must advance before it is written to the database again.
 const STORE_AFTER: Duration = Duration::seconds(30);
 
 /// The clock difference above which the operator is warned.

@@ -157,7 +157,8 @@ impl LedgerHeadFile {
     ) -> Result<(), LedgerHeadError> {
         let (path, found) = (self.path.clone(), ledger.len() as u64);
         let Some(head) = head else {
-            // The file may also be missing after a crash between the first such entry and its write.
+            // The head file may also be missing after a crash between the commit of entry `since` and the file's first
+            // write.
             let may_have_crashed = |since: u64| found <= since.saturating_add(1);
             return match since {
                 Some(since) if !may_have_crashed(since) => Err(LedgerHeadError::Missing { path }),

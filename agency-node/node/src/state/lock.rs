@@ -17,7 +17,8 @@ const LEDGER_LOCK_FILE: &str = "book.lock";
 /// The description of a holder that has not written its name into the lock file.
 const UNKNOWN_HOLDER: &str = "another process";
 
-/// Number of tries to take the lock. Querying the holder also takes it briefly.
+/// Number of tries to take the lock. One try is not enough, because a process that only asks for the lock's holder also
+/// takes the lock briefly.
 const TRIES: u32 = 11;
 
 /// The lock, held until it is dropped or the process ends.
@@ -172,7 +173,8 @@ mod tests {
         assert!(!is_daemon(&held_by(dir.path()).unwrap().unwrap()));
         drop(command);
         assert_eq!(held_by(dir.path()).unwrap(), None);
-        // A probe holds the lock only briefly, so a process that arrives during it waits.
+        // A check for the lock's holder takes the lock only briefly, so a process that arrives during that check waits
+        // instead of failing.
         let probe = File::open(dir.path().join(FILE)).unwrap();
         probe.try_lock_shared().unwrap();
         let release_thread = std::thread::spawn(move || {

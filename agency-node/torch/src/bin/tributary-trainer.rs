@@ -22,7 +22,8 @@ struct Torch {
 impl Backend for Torch {
     fn start(&mut self, compute: &Compute, assets: &Assets) -> Result<(String, String), String> {
         version::check()?;
-        // A GPU's libraries start threads when the device is opened, and these must be restricted too.
+        // Restrict file access before opening the device, because a GPU's libraries then start threads, which must
+        // inherit the restriction.
         let gpu = has_cuda(compute.device).then(|| Confinement::new(true));
         let gpu_file_lock =
             gpu.map(|gpu| sandbox::lock_files(assets.folder(), Some(&gpu))).transpose()?;

@@ -59,7 +59,7 @@ pub(super) fn attention(
     };
     let (rows, heads) =
         (leading_dims.first().copied().unwrap_or(1), leading_dims.iter().skip(1).product::<i64>());
-    // libtorch's fused kernels need a single head dimension.
+    // libtorch's fused attention kernels need all heads along a single tensor dimension.
     let flatten_heads =
         |value: &Tensor, heads: i64, leading_dims: &[i64]| -> Result<Tensor, PerSampleError> {
             let size_from_end = |from_end: usize| {
@@ -74,7 +74,7 @@ pub(super) fn attention(
         None => None,
         Some(mask) => {
             let mask = align_rank(mask, size.len())?;
-            // Most masks are the same for all heads.
+            // Most masks are the same for all heads, and need not be expanded to one copy per head.
             let is_shared_by_heads =
                 mask.size().iter().take(leading_dims.len()).skip(1).all(|size| *size == 1);
             let mask = if is_shared_by_heads {

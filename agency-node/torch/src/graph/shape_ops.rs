@@ -72,7 +72,7 @@ pub(super) fn constant(
 pub(super) fn reduce(x: &Tensor, step: &Reduce) -> Result<Tensor, PerSampleError> {
     let dims: Vec<i64> = step.dims.iter().map(|dim| tensor_dim(*dim)).collect();
     if dims.is_empty() {
-        // libtorch would reduce over all dimensions, including the batch.
+        // With an empty list of dimensions, libtorch would reduce over all dimensions, including the batch.
         return Err(PerSampleError::Network("a reduction needs at least one dimension".into()));
     }
     Ok(match step.f {

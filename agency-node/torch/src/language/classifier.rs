@@ -1,7 +1,7 @@
 //! [`Trainer`] for text classification: an encoder with a classification head, or adapters and a head on a frozen base
 //! model.
 //!
-//! A base is a file that the job names by its hash; it is read once, checked, and shared by all trainers of
+//! A base model is a file that the job names by its hash; it is read once, checked, and shared by all trainers of
 //! the process. The job's layout lists the parameters that are trained and aggregated: all of them, or the
 //! adapters (Hu et al. 2022, "LoRA") and the head.
 

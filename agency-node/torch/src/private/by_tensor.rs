@@ -1,5 +1,5 @@
-//! The weighted sum of the privacy units' gradients, using only tensor operations. It serves networks on a GPU, whose
-//! memory `kernels.rs` cannot read, and f64 test oracles.
+//! The sum of the privacy units' gradients, weighted by their clip factors, using only tensor operations. It serves
+//! networks on a GPU, whose memory `kernels.rs` cannot read, and f64 test oracles.
 //!
 //! Units are processed one at a time with identical shapes, so they are independent of each other. Only norms and the
 //! final sums leave the device.

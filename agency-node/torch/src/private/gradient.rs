@@ -1,4 +1,5 @@
-//! Processes one microbatch: a forward pass, one backward pass, and the weighted sum of the privacy units' gradients.
+//! Processes one microbatch: a forward pass, one backward pass, and the sum of the privacy units' gradients, weighted
+//! by their clip factors.
 //!
 //! The caller divides the examples into microbatches.
 

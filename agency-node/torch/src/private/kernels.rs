@@ -7,7 +7,7 @@ use std::array;
 
 use pulp::Arch;
 
-/// Rows and columns of a [`Tile`]: twelve registers of 256 bits, or six of 512.
+/// Rows and columns of a [`Tile`]: one tile fills twelve SIMD registers of 256 bits, or six of 512.
 pub(crate) const ROWS: usize = 6;
 pub(crate) const COLUMNS: usize = 16;
 /// Number of tile rows that fit in registers as f64.
@@ -82,7 +82,7 @@ pub(crate) fn add_outer_sums(
     dispatch_simd(
         #[inline(always)]
         |multiply_add| {
-            // Iterate along a row, so that the sum is prefetched.
+            // The innermost loop moves along the rows of `sum`, so that the CPU can prefetch them.
             for (chunk, right) in right.chunks(CACHED_PANELS * terms).enumerate() {
                 let rows = sum.chunks_mut(ROWS * columns.max(1));
                 for (left, sum) in left.chunks_exact(terms).zip(rows) {

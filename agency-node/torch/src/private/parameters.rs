@@ -161,7 +161,7 @@ impl Parameters {
     ) -> Result<(), PerSampleError> {
         self.share(id, origin)?;
         let entry = self.entries.get_mut(id.0).ok_or_else(unknown_parameter)?;
-        // Copy the tensor, because steps update it in place and other trainers share the origin.
+        // Copy the tensor, because training steps update it in place and other trainers share the origin.
         let copy = entry.value.f_add_scalar(0.0)?;
         entry.origin = Some(std::mem::replace(&mut entry.value, copy));
         Ok(())

@@ -25,9 +25,9 @@ pub struct Independence {
     pub of_position: bool,
 }
 
-/// Compares the factors and the norm of a row's gradient bit for bit: among other rows, among copies of itself, and at
-/// different positions. `inputs` must hold at least two distinct rows of the training shape, which are repeated to fill
-/// `microbatch` rows.
+/// Compares the factored form (`GradientForm`) and the norm of a row's gradient bit for bit: among other rows, among
+/// copies of itself, and at different positions. `inputs` must hold at least two distinct rows of the training shape,
+/// which are repeated to fill `microbatch` rows.
 ///
 /// # Errors
 /// Fewer rows, inputs that do not fit, or a failure of libtorch.

@@ -164,7 +164,8 @@ impl TreeBuilder<'_> {
         );
         let missing = sums.len() - 1;
         let threshold_bin = first_bins.iter().copied().filter(|bin| *bin != missing).max();
-        // Empty bins follow the threshold, or else go to the larger child.
+        // An empty bin of an ordered column goes to its side of the split's threshold. An empty category or
+        // missing-value bin goes to the larger child.
         let goes_first = |bin: usize| {
             if sums[bin][1] > 0.0 {
                 first_bins.contains(&bin)

@@ -55,7 +55,8 @@ pub(super) fn cases(config: &SuiteConfig<'_>) -> Vec<Case> {
     config.models.iter().map(|model| case(config, model)).collect()
 }
 
-/// Builds a case with the model's initial parameters, or with synthetic ones if those cannot distinguish records.
+/// Builds a case with the model's initial parameters. A survival model gets random parameters instead, because its
+/// initial ones cannot distinguish records.
 fn case(config: &SuiteConfig<'_>, (model, inputs, outputs): &Model) -> Case {
     let trainer = (config.make)(model, *inputs, *outputs);
     let mut parameters =

@@ -191,7 +191,8 @@ pub(super) fn a_non_finite_record_zeroes_its_unit(config: &SuiteConfig<'_>) {
     }
 }
 
-/// One-record units match plain records: exactly, or approximately if the trainer has a separate code path for units.
+/// One-record units match the same records in a batch without unit lengths: exactly, or approximately if the trainer
+/// has a separate code path for units.
 pub(super) fn one_record_units_match_plain_records(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let records = case.random_records(MICROBATCH + 30, 2.0, 59);

@@ -11,15 +11,16 @@ use crate::numerics::clipping::MIN_NORM_FRACTION;
 /// batches that differ in one record, the computed sums differ by at most `C * (1 + eta)` in L2 norm.
 ///
 /// # Derivation
-/// Let `x_i` be the exact product of a record's rounded gradient factors and clip factor. Then `||x_i|| <= C`, because
-/// the norm is rounded up by more than its rounding error (see [`crate::numerics::clipping`]). `x_i` is the same in
-/// both batches, because a record's gradient is bitwise independent of other records. Each coordinate is a sum of at
-/// most m = `max_records` terms through at most `k = MICROBATCH + ceil(m / MICROBATCH) + 4` roundings. In any order,
-/// and with or without fused multiply-add, its error is at most `gamma_k * sum_i |x_i|` with
-/// `gamma_k = k u / (1 - k u)` and `u = 2^-53` (Higham, *Accuracy and Stability of Numerical Algorithms*, section 4.2).
-/// In L2 norm that is at most `gamma_k * m * C`. Both sums may have this error, so `eta = 2 m gamma_k`. The factor m is
-/// necessary, because changing one record may change the rounding of every other (Casacuberta et al. 2022, "Widespread
-/// Underestimation of Sensitivity in Differentially Private Libraries").
+/// Let `x_i` be the exact product of a record's rounded gradient factors (each layer's output gradient and input) and
+/// clip factor. Then `||x_i|| <= C`, because the norm is rounded up by more than its rounding error (see
+/// [`crate::numerics::clipping`]). `x_i` is the same in both batches, because a record's gradient is bitwise
+/// independent of other records. Each coordinate is a sum of at most m = `max_records` terms through at most
+/// `k = MICROBATCH + ceil(m / MICROBATCH) + 4` roundings. In any order, and with or without fused multiply-add, its
+/// error is at most `gamma_k * sum_i |x_i|` with `gamma_k = k u / (1 - k u)` and `u = 2^-53` (Higham, *Accuracy and
+/// Stability of Numerical Algorithms*, section 4.2). In L2 norm that is at most `gamma_k * m * C`. Both sums may have
+/// this error, so `eta = 2 m gamma_k`. The factor m is necessary, because changing one record may change the rounding
+/// of every other (Casacuberta et al. 2022, "Widespread Underestimation of Sensitivity in Differentially Private
+/// Libraries").
 ///
 /// The result is rounded up. It is 6.7e-10 at ten thousand and 2.4e-4 at 2^24 records.
 pub fn float_error(max_records: usize) -> f64 {
@@ -161,7 +162,8 @@ mod tests {
         assert!(table_float_error(1 << 20) < 2e-6);
         let bounds = [1, 100, 10_000, 1_000_000, 50_000_000].map(table_float_error);
         assert!(bounds.windows(2).all(|w| w[0] < w[1]));
-        // One call of a trainer has one group, and its own bound is no larger.
+        // One trainer call sums at most one group of `SUM_GROUP_ROWS` records, and the bound for that call must not
+        // exceed `table_float_error`.
         for records in [1, 256, 257, SUM_GROUP_ROWS] {
             assert!(float_error(records) <= table_float_error(records), "{records}");
         }

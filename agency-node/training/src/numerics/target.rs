@@ -17,8 +17,8 @@ use crate::numerics::softmax;
 /// The residual, in standard deviations, that has a gradient of 1, unless the target is [bounded](Target::bounded).
 const RESIDUAL_SCALE: f32 = 4.0;
 
-/// The residual at which a bounded gradient saturates at 1. It is smaller, so that gradients are larger relative to the
-/// noise.
+/// The residual at which a bounded gradient saturates at 1. It is smaller than `RESIDUAL_SCALE`, so that gradients are
+/// larger relative to the noise.
 const BOUNDED_RESIDUAL_SCALE: f32 = 1.0;
 
 /// Upper limit on the log of an expected count, which is measured in units of at least 4 times the mean.

@@ -1,4 +1,5 @@
-//! Plain gradient descent that keeps the weights in the kernels' layout between steps.
+//! Plain gradient descent that keeps the weights in the memory layout of the matrix multiplication kernels between
+//! steps.
 //!
 //! All arithmetic is f32, as in tensor libraries. No sum over records leaves this module, so no rounding error bound
 //! depends on it. It uses the gradient kernels, and updates the weights in place.
@@ -22,7 +23,8 @@ pub(super) const MAX_ROWS: usize = 256;
 pub(super) struct Descent {
     /// The initial parameters and network. They are cached because all agencies of a round start from the same model.
     origin: (Vec<f32>, Network),
-    /// Whether `origin` has its first layer's weights loaded. The sparse path does not need them.
+    /// Whether `origin` has its first layer's weights loaded. They are not needed if `sparse_layer` computes that
+    /// layer.
     has_first_weights: bool,
     network: Network,
     pass: Pass,

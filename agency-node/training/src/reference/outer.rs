@@ -40,7 +40,7 @@ pub(super) fn add_products<S: Simd>(
         let mut row = 0;
         while row < rows {
             let right = &right[row..];
-            // Choose the tile from the SIMD width and the number of remaining rows.
+            // Choose how many records to accumulate at once from the SIMD width and the number of remaining rows.
             row += match (S::F32_LANES, right.len()) {
                 (16, 8..) => accumulate_rows::<S, 8, 1>(simd, (left, row), right, out),
                 (16, 4..) => accumulate_rows::<S, 4, 1>(simd, (left, row), right, out),

@@ -39,7 +39,8 @@ pub(super) struct Pass {
 
 /// Activations and gradients of a microbatch in one layer.
 pub(super) struct LayerPass {
-    /// The layer's input, `[rows, inputs]`; zeros where a record has no weight.
+    /// The layer's input, `[rows, inputs]`; zeros for a record that has no clip factor because its privacy unit's
+    /// gradient is not finite.
     pub(super) inputs: Panels<f32>,
     /// Gradient of each record's loss with respect to the layer's output, `[rows, outputs]`.
     pub(super) gradients: Panels<f32>,
@@ -207,7 +208,8 @@ fn outputs<'a>(
 }
 
 impl LayerPass {
-    /// Multiplies each record's gradient by its weight. A record without one leaves exact zeros.
+    /// Multiplies each record's gradient by its weight (clip factor). A record whose weight is `None` contributes exact
+    /// zeros.
     fn apply_weights(&mut self, weights: &[Option<f64>]) {
         for (row, _) in weights.iter().enumerate().filter(|(_, weight)| weight.is_none()) {
             // Clear both the inputs and the gradients, because zero times NaN is NaN.

@@ -86,7 +86,8 @@ impl WithSimd for Product<'_> {
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) {
-        // The constants are the rows per register tile and the registers per panel row.
+        // The const generic arguments are the number of output rows that are held in registers at once (a tile), and
+        // the number of SIMD registers per 16-column panel row.
         match S::F32_LANES {
             16 => self.run::<S, 16, 1>(simd),
             8 => self.run::<S, 6, 2>(simd),
@@ -297,7 +298,7 @@ mod tests {
         assert_eq!(rows(&out, 5, 1), [0.0, 0.0, 0.0, 2.0, 0.0]);
     }
 
-    /// The sensitivity bound relies on this property.
+    /// The sensitivity bound relies on a row's result being bit-identical at every position in the batch.
     #[test]
     fn row_result_is_bit_identical_at_every_position() {
         for (inner, width) in [(1, 9), (8, 1), (9, 17), (17, 7), (85, 64), (270, 8)] {

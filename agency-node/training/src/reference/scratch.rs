@@ -15,8 +15,8 @@ const MAX_RETAINED_BYTES: usize = 1 << 22;
 pub(super) struct ScratchBuffers(Vec<Pass>);
 
 impl ScratchBuffers {
-    /// Returns how many microbatches of `rows` records a thread computes before they are summed. Using all retained
-    /// memory lets threads synchronise less often.
+    /// Returns how many microbatches of `rows` records a thread computes before they are summed. Filling
+    /// `MAX_RETAINED_BYTES` lets threads synchronise less often.
     pub(super) fn microbatches_per_thread(shape: &MlpShape, rows: usize) -> usize {
         (MAX_RETAINED_BYTES / Pass::bytes(shape, rows)).max(1)
     }

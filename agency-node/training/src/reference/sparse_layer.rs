@@ -100,7 +100,7 @@ impl<W: SparseKernel> WithSimd for KernelLoop<'_, W> {
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) {
-        // The constants are the panels per kernel call and the registers per panel.
+        // The const generic arguments are the panels per kernel call and the registers per panel.
         match S::F32_LANES {
             16 => self.run::<S, 8, 1>(simd),
             8 => self.run::<S, 4, 2>(simd),

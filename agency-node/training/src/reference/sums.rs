@@ -109,7 +109,7 @@ impl WithSimd for Outer<'_, '_> {
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) {
-        // The constants are the outputs per register tile and the registers per strip.
+        // The const generic arguments are the outputs per register tile and the registers per strip.
         match S::F64_LANES {
             8 => self.run::<S, 16, 1>(simd),
             4 => self.run::<S, 6, 2>(simd),

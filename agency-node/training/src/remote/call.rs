@@ -97,7 +97,7 @@ pub(super) struct Call {
     pub(super) width: usize,
     /// Number of labels, f32.
     pub(super) labels: usize,
-    /// Length of the u32 array of record counts per privacy unit; `None` if each record is a unit.
+    /// Length of the u32 array that holds each privacy unit's record count; `None` if each record is a unit.
     pub(super) units: Option<usize>,
 }
 
@@ -110,7 +110,8 @@ pub(super) enum Method {
         clip_norm: f64,
     },
     Sum,
-    /// Plain gradient descent. The unit lengths give the batch sizes.
+    /// Plain gradient descent. The call's `units` array holds the batch sizes instead of the privacy units' record
+    /// counts.
     Descend {
         learning_rate: f32,
     },

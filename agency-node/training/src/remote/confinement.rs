@@ -13,7 +13,7 @@ mod calls {
     /// that would get around the other restrictions.
     pub(super) const REFUSED: [libc::c_long; 61] = [
         libc::SYS_socket,
-        // An unconnected datagram socket of a pair could send to any socket in the file system.
+        // One socket of a datagram `socketpair` could be used to send to any Unix socket in the file system.
         libc::SYS_socketpair,
         libc::SYS_connect,
         libc::SYS_bind,
@@ -95,7 +95,7 @@ mod calls {
     pub(super) const SELF_ONLY: [libc::c_long; 2] = [libc::SYS_tgkill, libc::SYS_prlimit64];
 }
 
-/// Other systems have no such filter, and a trainer program reports that it is not confined.
+/// Other platforms have no system call filter, and a trainer program reports that it is not confined.
 #[cfg(not(target_os = "linux"))]
 mod calls {
     pub(super) const REFUSED: [i64; 0] = [];
@@ -157,7 +157,7 @@ impl Confinement {
             let nvidia =
                 files.filter(|file| file.file_name().as_encoded_bytes().starts_with(b"nvidia"));
             devices.extend(nvidia.map(|file| file.path()));
-            // The driver names its threads by writing to their `comm` files.
+            // NVIDIA's driver names its threads by writing to their `comm` files.
             devices.push("/proc/self/task".into());
         }
         let refused_calls = [&calls::REFUSED[..], &calls::REFUSED_LEGACY[..]].concat();

@@ -44,8 +44,8 @@ pub fn contribution(
 ) -> Result<Vec<f64>, TrainerError> {
     let mut inputs = Vec::new();
     if !dataset.has_labels() {
-        // Unlabelled records are text windows, or rows whose values are predicted. Each predicted value counts as an
-        // incorrect token.
+        // Unlabelled records are text windows, or rows whose values are predicted. Such rows reuse the text format,
+        // with each predicted value counted as an incorrect token.
         let full_window_tokens = trainer.window_tokens().max(1);
         return clipped_sum(units, TOKENS_LEN, false, |rows| {
             dataset.features(rows, normalisation, &mut inputs);
@@ -362,7 +362,8 @@ mod tests {
         assert!((clipped_count(distinct_bins) - 8.0_f64.sqrt()).abs() < 1e-6);
     }
 
-    /// Predicted values count as incorrect tokens, with their squared error as the loss.
+    /// A model that predicts values of its own row reuses the language models' format: its predicted values count as
+    /// incorrect tokens, with their squared error as the loss.
     #[test]
     fn numeric_record_adds_a_count_and_its_mean_squared_error() {
         let contribution_of =

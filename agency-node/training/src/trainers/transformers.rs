@@ -124,7 +124,7 @@ pub fn open(
     network: &Network,
 ) -> Result<(SplitTrainer<RemoteTrainer>, TrainerStatus), String> {
     // Without adapted layers, the frozen base model's outputs are cached. Use one process, so that the node can fill
-    // the cache in table order.
+    // the cache in table order, which keeps timing independent of the rounds' secret samples.
     let has_cache = network.adapters.as_ref().is_some_and(|request| request.maps.is_empty());
     let processes = if has_cache { Some(NonZeroUsize::MIN) } else { processes };
     let threads_per_process =

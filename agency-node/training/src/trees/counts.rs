@@ -96,7 +96,8 @@ pub(super) fn sum_counts(
     total.iter().map(|fixed_point_sum| *fixed_point_sum as f64 / FIXED_POINT_SCALE).collect()
 }
 
-/// Returns a record's outcomes with their weights, which sum to 1.
+/// Returns the outcomes under which a record is counted, with weights that sum to 1. An outcome is the record's class;
+/// any other label is divided between a low and a high outcome.
 fn outcome_weights(kind: Outcomes, table: &Dataset, row: u32) -> Option<Vec<(usize, f64)>> {
     let scaled_label = table.label_cells(row).first().copied().map(f64::from);
     let high_outcome_weight = match kind {

@@ -191,7 +191,8 @@ impl<'a> HistogramSum<'a> {
         all
     }
 
-    /// Returns the multiclass sketches, laid out as `[rows][projected gradients, mean curvature]`.
+    /// Returns the sketches (low-dimensional projections) of multiclass derivatives, laid out as
+    /// `[rows][projected gradients, mean curvature]`.
     fn sketches(&self, derivatives: &[f32]) -> Vec<f32> {
         let (outputs, mut all) = (self.target.outputs(), Vec::new());
         for (gradients, curvatures) in

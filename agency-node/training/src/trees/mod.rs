@@ -71,7 +71,7 @@ impl TreesTrainer {
         Self { threads, ..self }
     }
 
-    /// Applies the link function to raw outputs, `[rows, outputs]`.
+    /// Converts raw outputs, `[rows, outputs]`, to predictions, such as class or event probabilities.
     fn to_predictions(&self, forest: &Forest<'_>, mut scores: Vec<f32>) -> Vec<f32> {
         scores
             .chunks_exact_mut(self.outputs)

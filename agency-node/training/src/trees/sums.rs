@@ -180,8 +180,8 @@ impl<'a> LeafSum<'a> {
         told
     }
 
-    /// Adds single-record privacy units. A record's vector is its gradient times the features of its leaves, so its
-    /// norm is the product of their norms.
+    /// Adds single-record privacy units. A record's vector is its gradient times its leaves' coefficients in the
+    /// contrasts (the leaf features), so its norm is the product of their norms.
     fn add_single_record_units(
         &self,
         records: &CachedRecords,

@@ -82,8 +82,9 @@ impl Audit {
     }
 }
 
-/// Splits the file, followed by the stored audit log, into current and lost entries if backup restores explain why the
-/// file is not a prefix of that log. Otherwise returns `None`, and the ordinary check reports any problem.
+/// Handles an exported audit log (`check.file`) that diverges from the stored log because a backup was restored.
+/// Returns the verifying key, and the entries of both logs split into current and lost ones. Returns `None` if the logs
+/// agree or restores do not explain the difference; the ordinary verification then reports any problem.
 fn split_restored_branches(
     check: &AuditLogCheck,
     stored_log: Option<&LocalAuditLog>,

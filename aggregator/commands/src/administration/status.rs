@@ -65,7 +65,7 @@ pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let config = dir.config()?;
     let agencies = store.agencies().await?;
     let locked_out = locked_out_members(&store.certificates().await?, unix_now());
-    // The user who runs this command may have fewer permissions than the service.
+    // Ignore permission errors, because the user who runs this command may have fewer permissions than the service.
     let problem =
         disk::find_write_problem(dir.path()).filter(|problem| problem.cause != DiskCause::Denied);
     let outages = if is_service_running { store.outages().await? } else { Vec::new() };
@@ -132,7 +132,7 @@ pub(super) async fn store_problem(store: &Store, outages: &[Outage]) -> Option<S
     if let Some(problem) = store.server_problem().await {
         return Some(problem.to_string());
     }
-    // This user may lack the service's credentials or rights.
+    // Ignore denied access, because the user who runs this command may lack the service's credentials or rights.
     let problem = store.object_store_problem().await?;
     let is_denied =
         matches!(problem.failure_cause(), FailureCause::Refused | FailureCause::ReadOnly);

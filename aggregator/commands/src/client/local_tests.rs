@@ -30,8 +30,8 @@ async fn local_client_works_with_and_without_a_running_service() {
     };
     assert_eq!(submit().await, (false, true));
 
-    // `control` reports that no service is running, so that note in a reply shows that the call went through the
-    // socket.
+    // `control` was created before the service lock was taken, so its replies note that no service is running. That
+    // note therefore shows that a call went through the socket to `control`.
     let control = ControlService::standalone(&dir).await.unwrap();
     let _running = ServiceLock::acquire(&dir, "127.0.0.1:7443".parse().unwrap()).unwrap();
     assert_eq!(

@@ -64,7 +64,8 @@ impl LineageArgs {
                 let hash = sha256(&content);
                 let matches_export = report.given.iter().any(|export| export.sha256 == hash);
                 let verdict = if matches_export {
-                    // The file is identical to an exported one. Scripts match this wording.
+                    // This phrase states that the model file is identical to one that the aggregator exported. Scripts
+                    // match this wording.
                     "is as it was given out"
                 } else {
                     "is NOT among the exported files: it was changed, or predates the logging of exports"

@@ -62,7 +62,7 @@ impl Model {
 }
 
 async fn export(target: &TargetArgs, job: &str, out: &Path) -> anyhow::Result<()> {
-    // Check this before the aggregator logs the export.
+    // Check the output path first, so that the audit log records no export that cannot be saved.
     check_output_path(out)?;
     target.open().await?.fetch_model(job).await?.save_model(out).await?;
     println!("{}: the newest certified model of {job}", out.display());
@@ -79,7 +79,7 @@ fn check_output_path(file: &Path) -> anyhow::Result<()> {
 }
 
 async fn release(target: &TargetArgs, job: &str, out: &Path) -> anyhow::Result<()> {
-    // Check this before the aggregator logs the export.
+    // Check the output folder first, so that the audit log records no export that cannot be saved.
     check_empty_folder(out)?;
     target.open().await?.fetch_signed_release(job).await?.save_signed_release(out).await?;
     println_hint!("{}: the signed release of {job}; `simulate verify` checks it", out.display());

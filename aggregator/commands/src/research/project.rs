@@ -78,7 +78,8 @@ impl ProjectCommand {
             Self::Create { file: None, .. } => print!("{}", template_text()),
             Self::Create { file: Some(file), .. } => {
                 let text = tributary_files::read_text(&file).context("reading the project")?;
-                // Validate locally so that all errors can be reported; a remote error holds only one line.
+                // Validate locally so that all errors can be reported; an error returned by the aggregator holds only
+                // one line.
                 let requester =
                     StudyRequester { by: LOCAL.to_owned(), on: format_utc_date(unix_now()) };
                 let project = Project::from_toml(&text, &requester).map_err(|problem| {

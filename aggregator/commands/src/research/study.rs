@@ -114,7 +114,8 @@ async fn request(target: &TargetArgs, file: &Path, project: Option<String>) -> a
     Ok(())
 }
 
-/// Reads a study file. It is validated locally so that all errors can be reported; a remote error holds only one line.
+/// Reads a study file. It is validated locally so that all errors can be reported; an error returned by the aggregator
+/// holds only one line.
 fn read_study(file: &Path) -> anyhow::Result<Study> {
     let text = tributary_files::read_text(file).context("reading the study")?;
     let requester = StudyRequester { by: LOCAL.to_owned(), on: format_utc_date(unix_now()) };

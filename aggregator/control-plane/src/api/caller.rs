@@ -69,7 +69,8 @@ impl Caller {
     /// # Errors
     /// As [`require_member`].
     pub fn from_request<T>(request: &Request<T>) -> Result<Self, Status> {
-        // Only code in this process can set an extension. Tests of other crates name the caller this way.
+        // A `Caller` in the request's extensions is trusted, because only code in this process can set one. Tests of
+        // other crates name the caller this way.
         if let Some(caller) = request.extensions().get::<Self>() {
             return Ok(caller.clone());
         }

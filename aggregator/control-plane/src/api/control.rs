@@ -190,7 +190,8 @@ impl Control for ControlService {
     ) -> Reply<v1::IssueTokenReply> {
         let (caller, ask): (_, IssueToken) = parse_request(request)?;
         if matches!(ask.member, Member::Person(Role::Operator, _)) && caller.member().is_some() {
-            // Otherwise one stolen operator certificate could be turned into permanent access.
+            // Operator tokens are issued only on the aggregator's machine. Otherwise one stolen operator certificate
+            // could be turned into permanent access.
             return Err(Status::permission_denied(
                 "operators can be created on the aggregator's own machine only: run `aggregator role \
                  token` there",

@@ -127,9 +127,9 @@ impl StoreConfig {
         Ok(CredentialSource::WebIdentity(identity))
     }
 
-    /// Returns the default security token service (STS) endpoint. Servers other than Amazon's provide it at the
-    /// bucket's address, and their tokens must not be sent to Amazon. Conversely, a token from the environment may have
-    /// been issued for Amazon, and must not be sent to those servers.
+    /// Returns the default security token service (STS) endpoint. S3 servers other than Amazon's provide STS at the
+    /// bucket's address, and web identity tokens meant for them must not be sent to Amazon. Conversely, a token from
+    /// the environment may have been issued for Amazon, and must not be sent to those servers.
     fn default_token_service(
         &self,
         bucket_endpoint: Option<&str>,

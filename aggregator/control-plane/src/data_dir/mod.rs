@@ -77,7 +77,7 @@ impl DataDir {
         self.0.join("signing-key.hex")
     }
 
-    /// The path of the release signing key, which is created for the first release.
+    /// The path of the release signing key, which is created for the first signed model release.
     pub fn release_key(&self) -> PathBuf {
         self.0.join("release-key.pem")
     }
@@ -111,8 +111,8 @@ impl DataDir {
         signing_key::save(&self.signing_key(), identity)
     }
 
-    /// Returns the `[store]` settings. If the file does not mention the store, errors in it do not block access to the
-    /// state.
+    /// Returns the `[store]` settings. If `aggregator.toml` does not mention the store, errors in that file do not
+    /// block access to the database.
     ///
     /// # Errors
     /// As [`Config::load`].
@@ -221,8 +221,8 @@ impl DataDir {
         self.open_file().await
     }
 
-    /// Returns the path of the SQLite file, which must exist. An empty replacement would have no agencies, and would
-    /// end their running jobs.
+    /// Returns the path of the SQLite file, which must exist. A missing file is not recreated, because an empty
+    /// database would list no agencies and would end their running jobs.
     fn expect_file(&self) -> anyhow::Result<PathBuf> {
         let path = self.database();
         ensure!(

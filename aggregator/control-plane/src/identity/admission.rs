@@ -20,7 +20,7 @@ use crate::jobs::reasons;
 use crate::text::join_truncated;
 use crate::unix_now;
 
-/// Maximum number of names in one note. The lists and the audit log have all of them.
+/// Maximum number of names in one note. The job and study lists and the audit log have all of them.
 const MAX_NAMES_PER_NOTE: usize = 4;
 
 /// The number of hex digits in a study's short hash.

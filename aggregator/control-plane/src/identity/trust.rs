@@ -127,11 +127,12 @@ impl Trust {
         match revocation_set(store).await {
             Ok(revocation_set) => {
                 if self.revocations.replace(revocation_set) {
-                    // Every enrolment changes the set too, because it revokes the member's earlier certificates.
+                    // Log only at debug level: every enrolment also changes the revocation list, because it revokes
+                    // the member's earlier certificates.
                     tracing::debug!("the revocation list has changed");
                 }
             }
-            // Keep the last known set, so that an error never readmits a revoked member.
+            // Keep the last known revocation list, so that an error never readmits a revoked member.
             Err(_) if self.outage_log_throttle.admit_line(Instant::now()).is_none() => {}
             Err(error) => tracing::warn!(%error, "cannot reload the revocation list"),
         }
@@ -336,7 +337,8 @@ async fn revocation_set(store: &Store) -> anyhow::Result<RevocationSet> {
             .iter()
             .filter_map(|(text, seconds)| Some((member(text)?, to_time(*seconds))))
             .collect(),
-        // Include the second of the revocation, because the order of events within it is unknown.
+        // Add one second to each sign-out time, so that the sign-out covers the whole second in which it happened. The
+        // order of events within that second is unknown.
         signed_out: revoked
             .signed_out
             .iter()

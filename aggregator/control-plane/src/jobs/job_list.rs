@@ -23,7 +23,7 @@ pub const STATES: [(&str, &[JobState]); 6] = [
     ("done", &[JobState::Done]),
     ("failed", &[JobState::Failed]),
     ("open", &[JobState::Waiting, JobState::Training]),
-    // The state's name in JSON output.
+    // `training` is the name of the running state in JSON output.
     ("training", &[JobState::Training]),
 ];
 

@@ -33,9 +33,9 @@ pub fn limit_to_agencies(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -
     note
 }
 
-/// Leaves most of the budget to training if the job may get a manifest version before 12, under which the costs of
-/// evaluations and of training add up. A job that needs no newer version does not wait for an upgrade, so here an agency
-/// that has not connected yet counts as old.
+/// Adds more noise to evaluations, which leaves most of the privacy budget to training, if the job may get a manifest
+/// version before 12, under which the costs of evaluations and of training add up. A job that needs no newer version
+/// does not wait for an upgrade, so here an agency that has not connected yet counts as old.
 pub fn limit_evaluations(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Option<String> {
     let supports_version_12 =
         |name: &&str| versions.get(*name).is_some_and(|v| *v >= Version::TWELVE.number());
@@ -81,7 +81,8 @@ pub fn specification_as_run(job: &StoredJob) -> String {
 pub fn limit_to_older_aggregator(spec: &mut JobSpec) -> Option<String> {
     let before = spec.clone();
     spec.limit_defaults_to(Version::TWELVE.number());
-    // An older aggregator does not report the versions that it and its agencies support.
+    // An older aggregator does not report the manifest versions that it and its agencies support. Assume one before
+    // 12, under which the privacy costs of evaluations and training add up.
     spec.assume_sequential_composition();
     downgrade_note("the aggregator's software is older", &before, spec)
 }

@@ -64,7 +64,8 @@ pub fn choose_defaults(
         )
     });
     let choice_note = spec.resolve_defaults(&declared_records);
-    // Mention the assumed counts only if a choice depended on them.
+    // Mention the record counts that were assumed for agencies that declare none only if a chosen default depended on
+    // them.
     let choice_note =
         choice_note.map(|choice_note| [assumption_note, Some(format!("note: {choice_note}"))]);
     choice_note.into_iter().flatten().flatten().collect()

@@ -196,7 +196,7 @@ pub async fn arrange_job(
         };
         return Err(OperationError::Refused(format!("job {id} is {}: {requirement}", job.state)));
     }
-    // The audit log keeps the value that earlier releases wrote.
+    // A resumed job is logged as "released", the value that earlier software versions wrote to the audit log.
     let how = if arrangement == Arrangement::Release {
         "released"
     } else {

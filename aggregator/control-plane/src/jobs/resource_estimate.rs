@@ -27,7 +27,8 @@ impl ResourceEstimate {
         let (main_operation, state_bytes) = (plan.main(), plan.state_bytes(training).1 as u64);
         let packed_sum_bytes =
             main_operation.lanes().packed_bytes(main_operation.vector_len as usize) as u64;
-        // Compact encoding inverts the rotation of the whole sum in 64-bit values.
+        // With compact encoding, the aggregator undoes the vectors' random rotation on the whole sum, in a buffer of
+        // 64-bit values.
         let rotation_buffer =
             main_operation.rotation_key.map_or(0, |_| 8 * u64::from(main_operation.vector_len));
         let memory = state_bytes + state_bytes.max(packed_sum_bytes + rotation_buffer);

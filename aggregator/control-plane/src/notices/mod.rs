@@ -1,5 +1,5 @@
-//! The background task that appends audit events derived from the state, and sends the audit log to the `[[follow]]`
-//! targets.
+//! The background task that appends audit events for changes that it detects in the database, such as the end of a job,
+//! and sends the audit log to the `[[follow]]` targets.
 //!
 //! It depends on the store but not on the code that runs rounds, and never delays a round.
 

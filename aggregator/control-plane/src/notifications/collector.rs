@@ -48,7 +48,7 @@ async fn job_notification(view: &View, id: &str) -> Result<Option<Notification>,
     let Some(job) = view.job(id).await? else { return Ok(None) };
     let (status, is_query) = (JobStatus::from_job(&job), job.is_known_query());
     let noun = if is_query { "query" } else { "job" };
-    // A reason may name a job of another project.
+    // Redact the job's end reason, because it may name a job of another project.
     let reason = view.job_visibility().await?.redact(&status.reason);
     let (kind, outcome) = match status.state {
         JobState::Done => ("job-done", "is done".to_owned()),

@@ -21,7 +21,8 @@ const MIN_MAIL_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after the server was unavailable or deferred a message.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 
-/// Seconds after which a notification that could not be mailed stays only in the list.
+/// Seconds after which a notification that could not be mailed is no longer retried. It stays in the user's list of
+/// notifications.
 const GIVE_UP_SECONDS: i64 = 3 * SECONDS_PER_DAY;
 
 /// Number of random bytes in a confirmation code. Guessing is infeasible, so failed attempts need no rate limit.

@@ -124,8 +124,8 @@ async fn change_members(
     check_members(&all).map_err(OperationError::Invalid)?;
     let leaving = MembershipChange { before: &before, after: &all };
     let cancelled_by = format!("its submitter's leaving project {name}");
-    // End the work before the change, because a removal cannot be repeated after an interruption, and again afterwards
-    // for work submitted in between.
+    // End the removed members' jobs and studies before storing the new member list: once they are off the list, an
+    // interrupted removal cannot be repeated. End them again afterwards, to cover work submitted in between.
     let mut ended = end_work(store, name, Some(&leaving), &cancelled_by, actor).await?;
     store.change_members(name, &added, &removed).await?;
     let ended_after_change = end_work(store, name, Some(&leaving), &cancelled_by, actor).await?;

@@ -163,7 +163,8 @@ impl Columns {
         if majority != ColumnType::Texts {
             return None;
         }
-        // A value that matches several of the merged values would be lost.
+        // Exclude the agency if its card lists a category value that matches several values of the merged column,
+        // because that value could not be assigned to any of them.
         let values = merged_column.values();
         let index = ValueIndex::new((0..).zip(values.iter().copied()));
         let listed = column.category.iter().flat_map(|category| &category.values);

@@ -1,5 +1,5 @@
-//! Detects cards whose bounds are far wider than those of the other agencies. A column's widest bounds determine the
-//! noise, and extreme bounds make every query impossible, so one agency must not be able to impose them.
+//! Detects dataset cards whose column bounds are far wider than those of the other agencies. A column's widest bounds
+//! determine the noise, and extreme bounds make every query impossible, so one agency must not be able to impose them.
 
 use tributary_job::catalogue::DatasetCard;
 
@@ -21,7 +21,8 @@ impl AcceptedBounds {
             let (mut minima, mut maxima): (Vec<f64>, Vec<f64>) = all.unzip();
             minima.sort_by(f64::total_cmp);
             maxima.sort_by(f64::total_cmp);
-            // With an even number of cards, take the outer medians so that both halves are accepted.
+            // With an even number of cards there are two medians. Take the lower one of the minima and the upper one
+            // of the maxima, so that neither half of the cards is rejected.
             let (low, high) =
                 (minima.get(minima.len().checked_sub(1)? / 2)?, maxima.get(maxima.len() / 2)?);
             // A column with a single value has zero range, so use 1 instead.

@@ -174,7 +174,8 @@ impl PreparedQuery {
             }
         }
         if cards.is_empty() {
-            // Otherwise compilation would report a misleading unknown column.
+            // Report now that no agency is eligible. Compiling the query without any dataset card would instead report
+            // a misleading unknown column.
             bail!(too_few_message(0, &dataset, left_out.iter().map(OmittedAgency::to_string)));
         }
         let protection = PrivacyUnit::from_cards(&dataset, &cards, person.is_some())?;

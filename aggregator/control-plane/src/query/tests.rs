@@ -511,7 +511,8 @@ fn wait_outcome_is_an_answer_or_the_blocking_agencies() {
         build(JobState::Failed, "cancelled by ada", true),
         Err("no answer: cancelled by ada".into())
     );
-    // The agency can answer, so a retry need not exclude it.
+    // This refusal means only that the agency's node restarted. The agency can still answer, so a retry need not
+    // exclude it.
     let closed = "ua refuses the job: unsupported: this job has ended here before";
     let message = build(JobState::Failed, closed, true).unwrap_err();
     assert!(message.contains("ua restarted") && message.contains("ask again"), "{message}");

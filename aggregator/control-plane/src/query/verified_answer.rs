@@ -74,7 +74,8 @@ impl VerifiedAnswer {
             tempfile::tempdir().context("cannot create a temporary folder for the evidence")?;
         evidence.save_evidence(folder.path()).await?;
         Self::read(folder.path(), job, key).map_err(|error| {
-            // The folder no longer exists when the message is read.
+            // Remove the temporary folder's path from the error, because the folder no longer exists when the user
+            // reads the message.
             let folder_prefix = format!("{}/", folder.path().display());
             anyhow::Error::msg(format!("{error:#}").replace(&folder_prefix, ""))
         })

@@ -48,8 +48,8 @@ pub struct Coordinator {
     members: Vec<Member>,
     stage: Stage,
     epoch: u32,
-    /// The outcome of the newest key epoch, including its key holders. A node's own claims can disqualify it, but never
-    /// add it.
+    /// The outcome of the newest key epoch, including the nodes that hold its keys. A node's report that it lacks the
+    /// keys makes it ineligible, but claiming to have them never makes it a key holder.
     epoch_facts: Option<EpochFacts>,
     next_attempt: u16,
     /// The cause of the last failed attempt in this process, which is reported if no attempts remain.
@@ -278,7 +278,7 @@ impl Coordinator {
         self.certificate.as_ref()
     }
 
-    /// Returns the head of the job log after the latest irreversible step.
+    /// Returns the head of the job log after the latest certified round or the job's end.
     pub fn checkpoint(&self) -> Option<&Head> {
         self.checkpoint.as_ref()
     }
@@ -335,7 +335,8 @@ impl Coordinator {
             Event::Secagg(node, frame) => self.on_secagg_frame(now, node, &frame, &mut effects),
             Event::Computing(node) => self.on_still_computing(now, node),
             Event::Reported { node, round, attempt, lacks_state, text } => {
-                // A missing state matters regardless of the attempt that the report refers to.
+                // Record that the node lacks the certified state even if its report refers to an attempt that is
+                // already over.
                 if lacks_state {
                     self.forget_state(node);
                 }
@@ -382,8 +383,9 @@ impl Coordinator {
             }
             Stage::Running(_) => self.on_round_tick(now, effects),
             Stage::Waiting { deadline, .. } if has_passed(*deadline) => {
-                // Ending is irreversible at every agency, so halt instead if even one agency reports a later round or
-                // epoch than the aggregator's: the claim may be true.
+                // If even one agency reports a later round or key epoch than the aggregator's, halt the job (start no
+                // further attempts) instead of ending it. The aggregator may really have been restored from an older
+                // backup, and ending a job is irreversible at every agency.
                 if let Some(reason) = self.rollback_reason_above(0) {
                     return self.halt(reason, effects);
                 }

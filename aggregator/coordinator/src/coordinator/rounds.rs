@@ -39,7 +39,7 @@ impl Coordinator {
         }
         let plan = self.job.plan();
         let max_total_attempts = plan.rounds + self.job.spare_attempts();
-        // A job without noise spends no privacy budget, so the limit does not apply to it.
+        // A job without noise spends no privacy budget, so the plan's limit on total attempts does not apply to it.
         if self.total_attempts >= max_total_attempts && plan.privacy.is_some() {
             let text = format!("all {max_total_attempts} attempts of the plan are spent");
             return self.end(now, EndReason::Other, text, effects);
@@ -350,8 +350,8 @@ impl Coordinator {
 
     fn on_aborted(&mut self, now: Now, abort: &Abort, effects: &mut Vec<Effect>) {
         let Some(attempt) = self.take_attempt(now) else { return };
-        // No node charges privacy budget before uploads are permitted, so such an attempt does not count towards the
-        // limit.
+        // No node charges privacy budget before uploads are permitted, so an attempt that is aborted before then does
+        // not count towards the plan's limit on total attempts.
         let is_empty = attempt.kind == AttemptKind::Empty;
         if !attempt.upload_granted && !is_empty {
             self.total_attempts = self.total_attempts.saturating_sub(1);
@@ -393,7 +393,7 @@ impl Coordinator {
         match std::mem::replace(&mut self.stage, waiting) {
             Stage::Running(attempt) => {
                 // Ignore attempts with dropouts: waiting for a silent agency does not measure the job's work, and this
-                // duration is the time that other jobs get before its next turn.
+                // duration is the time that other jobs get before this job's next turn.
                 if attempt.late.is_empty() && attempt.dropped.is_empty() {
                     self.last_attempt_millis = now.millis.saturating_sub(attempt.started);
                 }
@@ -462,7 +462,7 @@ impl Coordinator {
             self.timeouts.rejoin.max(if has_deferrals { self.timeouts.gather } else { 0 });
         let rejoin_deadline = now.millis + self.timeouts.rejoin;
         let deadline = match self.stage {
-            // No deadline was running until now.
+            // `u64::MAX` means that the job had no deadline, for example while it was held, so start one now.
             Stage::Waiting { deadline: u64::MAX, .. } => now.millis + timeout,
             Stage::Waiting { deadline, .. } if !has_deferrals || deadline > rejoin_deadline => {
                 deadline

@@ -1,7 +1,7 @@
 //! A job's status: its progress, the reason for a pause, and the agencies at which it holds resources.
 //!
-//! The status is derived from the current members and stage, so that a wait caused by the aggregator is never
-//! attributed to agencies.
+//! The status is derived from the current state of each agency and the coordinator's `Stage`, so that a wait caused by
+//! the aggregator is never attributed to agencies.
 
 use tributary_wire::reasons::{EndReason, PauseReason};
 

@@ -161,7 +161,8 @@ impl Federation {
         Self::with_version(QUERY_JOB, MANIFEST_VERSION)
     }
 
-    // In later manifest versions a job without noise waits for all agencies, but most tests need dropouts.
+    // Use manifest version 1, because most tests need dropouts, and in later versions a job without noise waits for
+    // all agencies.
     fn from_job_file(job: &str) -> Self {
         Self::with_version(job, 1)
     }

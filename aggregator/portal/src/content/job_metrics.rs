@@ -154,7 +154,7 @@ pub(crate) mod tests {
         store.commit(id, &step).await.unwrap();
     }
 
-    /// Publishes a statistics sum for such a job in which every column has zero variance.
+    /// Publishes a statistics sum in which every column has zero variance, for a job from `add_started_job`.
     pub(crate) async fn publish_zero_variance_sum(store: &Store, id: &str) {
         let manifest = store.job(id).await.unwrap().unwrap().manifest.unwrap();
         let planned = tributary_job::Job::from_canonical(&manifest).unwrap();

@@ -236,7 +236,7 @@ impl QueryBackend for Backend<'_> {
         let (portal, (member, _)) = (&self.visitor.portal, self.visitor.require_member()?);
         let who = member.to_string();
         self.check_access(spec).await?;
-        // A query without a valid plan is reported beside the field with its text.
+        // Derive the plan before submitting, so that a planning error is shown beside the form field that caused it.
         prepared.forecast(&spec.agencies).map_err(query_field_error)?;
         if let Some(job) = find_open_job(&self.view, &spec.name, &who).await? {
             return Ok(job);

@@ -95,8 +95,8 @@ impl StudyForm {
             commercial: self.commercial == "yes",
             ethics: one_line(&self.ethics),
             operations: self.operations.clone(),
-            // Unparsable input becomes 0, which validation reports together with all other errors. It cannot do that
-            // for NaN.
+            // Unparsable or non-finite input becomes 0, because the study's validation reports an epsilon of 0
+            // together with all other errors, which it cannot do for NaN.
             epsilon: self
                 .epsilon
                 .trim()

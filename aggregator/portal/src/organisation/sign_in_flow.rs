@@ -129,7 +129,8 @@ fn refusal_page(
     subject: Option<&str>,
     next: &str,
 ) -> ErrorPage {
-    // A missing cookie is of no use to an operator, so it is not logged.
+    // `UnknownSignIn` means that the browser has no matching sign-in cookie. An operator cannot act on that, so it is
+    // not logged.
     if *refusal != Refusal::UnknownSignIn {
         organisation.sign_in.provider.log(refusal, subject);
     }

@@ -74,7 +74,7 @@ impl Item {
         };
         let why = if why.is_empty() { why } else { format!(": {why}") };
         let purpose = if job.purpose.is_empty() { &job.name } else { &job.purpose };
-        // Jobs that differ only in their settings often have the same purpose.
+        // Also show the job's name, because jobs that differ only in their settings often have the same purpose.
         let needs_no_name = query_title.is_some() || *purpose == job.name;
         let name = if needs_no_name { String::new() } else { format!("{}: ", job.name) };
         Self {

@@ -1,5 +1,5 @@
-//! The `/enter/SECRET` and `/leave` routes, which sign in by link and sign out. Only the button consumes a link,
-//! because mail programs prefetch links.
+//! The `/enter/SECRET` and `/leave` routes, which sign in by link and sign out. Mail programs prefetch links, so
+//! opening a link only shows a button, and pressing that button consumes the link.
 
 use std::time::SystemTime;
 

@@ -56,7 +56,7 @@ impl Visitor {
         name == submitter || (submitter == LOCAL && name.strip_prefix("operator/") == Some(LOCAL))
     }
 
-    /// Returns the visitor's view of the state.
+    /// Returns the store as the visitor may see it under project isolation.
     pub fn view(&self) -> View {
         View::for_member(&self.portal.store, self.member())
     }

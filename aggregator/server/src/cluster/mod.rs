@@ -121,7 +121,8 @@ impl Cluster {
 
     /// Waits until `process` has left the cluster.
     pub(crate) async fn wait_for_departure(&self, process: &str) {
-        // The hub may see a new process before the next renewal does.
+        // `others` is updated only when the lease is renewed, so it may still lack a process that has just joined.
+        // Wait for a renewal first.
         sleep(2 * RENEWAL_INTERVAL).await;
         self.wait_until(|state| !state.others.iter().any(|other| other == process)).await;
     }

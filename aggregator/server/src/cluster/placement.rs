@@ -46,7 +46,8 @@ pub(crate) fn place_jobs<'a>(
         let assigned_process =
             begun.clone().chain(members()).find_map(|job| job.owner).or_else(|| {
                 let training = members().filter(|job| !job.is_query).count();
-                // Ignore the load for queries, which finish faster than sessions can move.
+                // A group with only queries ignores the processes' training load, because a query finishes faster than
+                // sessions can move to another process.
                 let cost = |process: &&'a str| {
                     let local_agencies =
                         agencies().filter(|name| sessions.get(name.as_str()) == Some(process));
@@ -138,7 +139,8 @@ mod tests {
             (&["ab runs B", "cd waits"], "BA", "BBAAB-"),
             // The second job's owning process has left the cluster.
             (&["ab runs B", "cd runs"], "BA", "BBAAB-"),
-            // A new job links two groups: the agencies of the younger one follow once it is handed over.
+            // A new job links two groups. The younger running job's agencies move to process `A` only after that job
+            // is handed over.
             (&["ab runs A", "cd runs B", "bce waits"], "AAA", "AABBA-"),
             (&["ab runs A", "cd runs", "bce waits A"], "AAA", "AAAAA-"),
             // A job that was claimed in a race but has not started takes no agency from a running job.

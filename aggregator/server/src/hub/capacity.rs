@@ -78,7 +78,8 @@ impl<'a> CapacityTracker<'a> {
                 "job {first} runs first: {agency} has reached its limit of {max_jobs} at a time"
             ))
         });
-        // Queries start one at a time, and count only after they start.
+        // A waiting query reserves no slot here. Queries start one at a time, and each occupies its agencies' query
+        // slots only after it starts.
         if job.is_query {
             return agency_shortage.map_or(Ok(()), Err);
         }

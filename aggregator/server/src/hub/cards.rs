@@ -57,7 +57,8 @@ impl Hub {
     fn request_cards(&self, agency: &str, datasets: Vec<String>) {
         let Some(session) = self.sessions.get(agency) else { return };
         for dataset in datasets.into_iter().filter_map(|name| DatasetName::new(name).ok()) {
-            // Ignore a full queue: the next job frame then closes the session.
+            // If the session's frame queue is full, drop the request. The next job frame that does not fit closes the
+            // session.
             let _ = session.frames.try_send(ToNode::CardRequest { dataset });
         }
     }
@@ -79,7 +80,7 @@ impl Hub {
                 if error.is::<StoreError>() {
                     self.recorded_sessions.0.remove(agency);
                 }
-                // The error may quote the card.
+                // Truncate the error, because it may quote the card that the agency sent.
                 let error = Text::clipped(format!("{error:#}"));
                 tracing::warn!(%agency, %dataset, %error, "dataset card rejected");
             }

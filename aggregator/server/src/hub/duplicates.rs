@@ -24,7 +24,8 @@ pub(super) struct DuplicateNodes {
 
 impl Hub {
     /// Returns whether a node must first verify that its longer ledger extends the known head. Only the agency can
-    /// check this, and the connected node stays meanwhile. A node that reconnects has passed the check.
+    /// check this, and the agency's already connected node keeps its session meanwhile. If the process that was asked
+    /// to check connects again, it has passed.
     pub(super) fn must_compare_ledger(
         &mut self,
         agency: &str,

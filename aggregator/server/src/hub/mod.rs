@@ -67,7 +67,8 @@ pub struct Hub {
     queue: Vec<QueuedJob>,
     /// The state of each waiting job, by identifier.
     waiting: HashMap<String, waiting::WaitingJob>,
-    /// Unfinished jobs whose tasks have exited. Their agencies' hello frames are out of date.
+    /// Unfinished jobs whose tasks have exited. The progress that their nodes reported in hello frames is out of date,
+    /// so the nodes must reconnect when such a job resumes.
     interrupted_jobs: HashSet<String>,
     /// Jobs whose tasks have failed, and that are tried again later.
     set_aside: jobs::SetAside,

@@ -67,7 +67,8 @@ impl Hub {
         &mut self,
         cluster_jobs: &mut ClusterJobs,
     ) -> Result<HashSet<String>, StoreError> {
-        // Read owners first: a process acquires its lease before it claims a job.
+        // Read the job owners before the list of live processes. A process acquires its lease before it claims a job,
+        // so in this order a new owner is never mistaken for a dead one.
         let ownerships = self.store.owners().await?;
         let (processes, connected) =
             (self.store.processes().await?, self.store.connected_with_process().await?);
@@ -192,7 +193,8 @@ impl Hub {
         false
     }
 
-    /// Reloads the state of a disconnected agency, which may have sent updates to another process.
+    /// Reloads a disconnected agency's ledger head and study answers, which it may have updated through another
+    /// process.
     pub(super) async fn reload_agency_state(&mut self, agency: &str) -> Result<(), StoreError> {
         if self.sharing.is_none() || self.sessions.contains_key(agency) {
             return Ok(());

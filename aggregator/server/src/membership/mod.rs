@@ -99,7 +99,8 @@ impl MembershipService {
         }
         let expires_at =
             codes::allowed_until(&self.store, &token).await.map_err(unavailable_status)?;
-        // Take the time before issuing: a certificate older than the last enrolment counts as replaced.
+        // Read the enrolment time before issuing the certificate. A certificate that predates its member's last
+        // enrolment counts as replaced, so the other order could invalidate the new one.
         let now = unix_now();
         // Validate the request before consuming the token, so that an invalid request leaves the token usable.
         let (chain, certificate) = match &parsed.certificate_request {

@@ -60,7 +60,8 @@ impl Runner {
         }
     }
 
-    /// Makes a step durable. If the step is irrevocable, sends the job log's checkpoint to all connected agencies.
+    /// Makes a step durable. If the coordinator attached a checkpoint of the job log, which it does for steps that
+    /// cannot be undone, sends it to all connected agencies.
     async fn persist(&mut self, update: DurableUpdate) -> anyhow::Result<()> {
         let checkpoint = update.checkpoint.as_ref().and_then(|head| self.bridge.checkpoint(head));
         let aborted = update.entries.iter().any(|entry| entry.kind == KIND_ABORT);

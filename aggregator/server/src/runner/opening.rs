@@ -185,7 +185,8 @@ async fn load_predecessor(
     }
 }
 
-/// Builds a job's protocol bridge, starting model and coordinator setup.
+/// Builds a job's `Bridge`, which converts between network frames and the coordinator's messages, with its starting
+/// model and coordinator setup.
 fn coordinator_inputs(
     context: &Context,
     job: &Job,
@@ -199,7 +200,7 @@ fn coordinator_inputs(
         } else {
             configured_timeouts.step
         };
-        // Both wait only briefly for a node to reconnect.
+        // Analyses and SQL queries both wait only briefly for a node to reconnect, because they pause training.
         let rejoin = crate::turns::max_training_pause(configured_timeouts);
         Timeouts { train, rejoin, ..configured_timeouts }
     } else {

@@ -56,7 +56,7 @@ impl Runner {
         if let Some(source) = &reply.source
             && let Err(error) = verify_and_queue(&store, self, agency, source).await
         {
-            // The error may quote the agency's text.
+            // Truncate the error, because it may quote text that the agency sent.
             let error = Text::clipped(format!("{error:#}"));
             tracing::warn!(%agency, job = %self.id, %error, "source statement rejected");
         }

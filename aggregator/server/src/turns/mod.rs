@@ -58,7 +58,7 @@ struct TurnState {
     turn: Turn,
     /// When the job gained or lost the turn.
     since: u64,
-    /// Sequence number of that change, which orders changes within one millisecond.
+    /// Sequence number of the job's last gain or loss of the turn, which orders such changes within one millisecond.
     sequence: u64,
     /// Whether a query has overtaken the job while it waited.
     was_overtaken: bool,
@@ -91,8 +91,8 @@ impl Turns {
                 previous_state.unwrap_or_else(|| self.next_state(Turn::Waiting, now)),
             ));
         }
-        // Map each agency to the job that holds or is next for its turn, and to the query for which it has agreed on
-        // keys.
+        // `turn_holders` maps each agency to the job that holds the turn there or gets it next. `active_queries` maps
+        // each agency to its query that is past the offer phase.
         let (mut turn_holders, mut active_queries) = (HashMap::new(), HashMap::new());
         for (i, (scheduled, state)) in job_states.iter().enumerate() {
             let agencies = || scheduled.agencies.iter().map(move |agency| (agency, i));

@@ -33,8 +33,8 @@ pub(super) fn context(model: &Regression, schema: &Schema) -> Result<Context> {
 pub(super) fn check(model: &Regression, schema: &Schema) -> Result<()> {
     let context = context(model, schema)?;
     model.shape(&context)?;
-    // Skip the check for comparisons: random rows can miss the narrow range in which one holds, and the term would
-    // then look constant.
+    // Skip the collinearity check if a term contains a comparison, such as `age > 65`. Random rows can miss the narrow
+    // range in which the comparison holds, and the term would then look constant.
     let is_comparison = |operation: &Transformation| {
         use Transformation::{Above, AtLeast, AtMost, Below, Differs, Equals, Is, IsNot};
         matches!(

@@ -245,7 +245,7 @@ fn warnings(terms: &[Term<'_>], fit: &Fit, outcome: &Outcome) -> Vec<String> {
                 .to_owned(),
         );
     }
-    // Report the count only if it exceeds five standard deviations of its noise.
+    // Report the number of omitted rows only if it exceeds five standard deviations of its noise.
     if counts.left_out > 5.0 * noise {
         warnings.push(format!(
             "Left out for a missing, unlisted or invalid value: {}{} {}.",

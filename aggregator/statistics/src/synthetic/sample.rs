@@ -38,7 +38,8 @@ struct ColumnSampler<'a> {
 
 impl<'a> Sampler<'a> {
     pub(super) fn new(counts: &'a Counts, mixture: &Mixture, random: &mut Random) -> Self {
-        // Square roots of distinct primes are linearly independent over the rationals.
+        // Each column's step in the Kronecker sequence comes from the square root of a different prime. These roots
+        // are linearly independent over the rationals, so the sequence is equidistributed.
         let primes =
             (2_u32..).filter(|&number| (2..=number.isqrt()).all(|divisor| number % divisor != 0));
         let columns =

@@ -110,8 +110,8 @@ impl Store {
     }
 }
 
-/// Stores another certificate for an enrolled member, unless its parent is revoked, its key was used before, or the
-/// member has too many.
+/// Stores another certificate for an enrolled member, unless the certificate that it renews is revoked, its key was
+/// used before, or the member has too many.
 pub(crate) async fn renew(
     tx: &mut Transaction,
     certificate: &NewCertificate,

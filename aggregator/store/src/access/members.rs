@@ -66,7 +66,7 @@ impl Store {
                 return Ok(Err(TokenRefusal::KeyTaken));
             }
         }
-        // Earlier credentials may belong to a different person.
+        // Invalidate the earlier credentials under this name, because they may belong to a different person.
         end_credentials(&mut tx, &member, now).await?;
         if identity::insert(certificate, now).execute(&mut tx).await?.rows_affected() == 0 {
             return Ok(Err(TokenRefusal::KeyUsed));

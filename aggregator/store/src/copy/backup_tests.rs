@@ -152,7 +152,8 @@ async fn a_lost_object_is_named_in_backups_and_copies_and_can_be_put_back() {
         fs::write(object(&moved), piece).unwrap();
         assert_eq!(moved.state("damaged").await.unwrap().unwrap().bytes, model);
 
-        // The next incremental backup completes the chain once the object is back.
+        // Once the lost object is restored, the next incremental backup includes it, so the backups together are
+        // complete again.
         fs::write(object(&store), piece).unwrap();
         store.recheck_lost_objects().await.unwrap();
         let repaired_backup = store.snapshot_since(&file("mended"), Some(&base)).await.unwrap();

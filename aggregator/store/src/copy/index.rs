@@ -144,7 +144,8 @@ impl BackupIndex {
         let removed = base.jobs.keys().filter(|id| !self.jobs.contains_key(*id));
         let mut jobs: BTreeMap<_, _> = removed.map(|id| (id.clone(), WHOLE_JOB)).collect();
         for (id, job) in &mut self.jobs {
-            // An object that the base lacks may have been put back since.
+            // Build on the base backup's copy of a job only if every object that it lacks is still lost. If one has
+            // been restored since, back up the whole job again.
             let is_usable = |base_job: &&JobIndex| {
                 base_job.lost.iter().all(|name| lost.binary_search(name).is_ok())
             };

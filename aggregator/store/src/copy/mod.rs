@@ -168,7 +168,8 @@ impl Store {
     ) -> Result<CopySummary, StoreError> {
         let tables = tables::without_pieces().await?;
         if let Some(objects) = objects {
-            // Attaching objects records their folder in the target, so first check that it holds no other state.
+            // `with_objects` writes the object folder's name to the target database, so first check that this database
+            // is empty.
             drop(CopyEndpoint::lock_empty(target.clone(), &tables).await?);
             target = target.with_objects(objects).await?;
         }
@@ -246,8 +247,8 @@ impl CopyEndpoint {
         let tx = store.pool.begin().await?;
         let mut endpoint = Self { store, tx };
         if endpoint.store.is_shared() {
-            // The transaction idles while it waits for the source and objects. The database is empty, so this blocks
-            // no service.
+            // Raise the idle timeout, because this transaction waits for the source database and the object store. The
+            // target database is empty, so holding its lock blocks no service.
             let set_timeout = "SET LOCAL idle_in_transaction_session_timeout = '10min'";
             query(set_timeout).execute(&mut endpoint.tx).await?;
         }

@@ -33,7 +33,7 @@ pub(super) async fn hash_and_copy_table(
     from: &mut CopyEndpoint,
     mut to: Option<&mut CopyEndpoint>,
 ) -> Result<Contents, StoreError> {
-    // Two separate hashes make the result independent of the batch size.
+    // Rows and large values are hashed separately, so that the result does not depend on how batches interleave them.
     let (mut hash, mut values_hash) = (Context::new(&SHA256), Context::new(&SHA256));
     let (mut count, mut bytes, mut last_key) = (0, 0, Vec::new());
     loop {

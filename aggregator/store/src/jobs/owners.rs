@@ -225,7 +225,8 @@ pub(crate) mod tests {
             if store.is_shared() {
                 let frozen = store.pool.begin().await.unwrap();
                 store.acquire_lease(&process("a"), LONG_LEASE).await.unwrap();
-                // If that call had waited for the lock, the server would have aborted this transaction.
+                // If `acquire_lease` had waited for the write lock, the server would have aborted the idle transaction
+                // `frozen`, and this commit would fail.
                 frozen.commit().await.unwrap();
             }
         })

@@ -89,7 +89,8 @@ impl Store {
         notification: Option<&Notification>,
     ) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
-        // A revocation renames the submitter, so that neither statement matches afterwards.
+        // Both statements match on the submitter's name. A revocation changes that name, so they then update no row
+        // and no notification is stored.
         let mark = match event {
             Event::JobEnded { job, submitter } => query(
                 "UPDATE job SET end_notified = 1 WHERE id = $1 AND submitter = $2 AND end_notified = 0",

@@ -30,7 +30,8 @@ pub(crate) fn options(path: &Path) -> SqliteConnectOptions {
 pub(crate) async fn open(options: SqliteConnectOptions) -> Result<SqlitePool, sqlx::Error> {
     let pool = SqlitePoolOptions::new().max_connections(4).after_release(|connection, _| {
         Box::pin(async move {
-            // On a full disk SQLite rolls back by itself, but sqlx would treat the transaction as open forever.
+            // Discard a connection that sqlx still considers to be in a transaction. On a full disk SQLite rolls back
+            // by itself, but sqlx would treat the transaction as open forever.
             connection.ping().await?;
             Ok(!connection.is_in_transaction())
         })

@@ -118,7 +118,8 @@ impl Store {
         let running_processes = format!(
             "SELECT name || ' (version ' || software || ')' FROM process WHERE until > {clock} ORDER BY name"
         );
-        // Read leases first: a process of this version migrates before it takes a lease.
+        // Read the leases before the applied migrations. A process of this version migrates before it takes a lease,
+        // so in this order it is never mistaken for an older process.
         let running_processes =
             query_scalar::<String>(running_processes).fetch_all(&self.pool).await?;
         let applied = query_scalar::<i64>("SELECT version FROM _sqlx_migrations");

@@ -177,7 +177,7 @@ impl Store {
     pub(crate) async fn write_obstacle(&self) -> Option<String> {
         let disk = if self.is_shared() { None } else { disk::find_write_problem(&self.folder) };
         let disk = disk.map(|problem| problem.cause);
-        // A command may run as a user who lacks the service's write permissions.
+        // Ignore a permission error, because a command may run as a user who lacks the service's write permissions.
         if let Some(cause) = disk.filter(|cause| *cause != DiskCause::Denied) {
             return Some(cause.to_string());
         }

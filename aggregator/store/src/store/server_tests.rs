@@ -73,7 +73,7 @@ async fn a_step_waits_for_no_other_job_and_a_frozen_process_loses_its_locks() {
         .await
         .unwrap();
     other.commit("b", &log_commit(0, "goes on")).await.unwrap();
-    // The transaction is still open, so the step did not wait for it.
+    // `open_transaction` still works, which shows that the commit for job `b` did not wait for it to time out.
     let select_timeout = "SELECT current_setting('idle_in_transaction_session_timeout')";
     assert_eq!(
         query_scalar::<String>(select_timeout).fetch_one(&mut open_transaction).await.unwrap(),

@@ -98,7 +98,8 @@ impl Store {
 
     /// The newest certified state.
     pub async fn state(&self, job: &str) -> Result<Option<CertifiedState>, StoreError> {
-        // Read from one snapshot, because the next step replaces the column and the pieces.
+        // Read from one snapshot, because a concurrent `Store::commit` may replace the `state` row and the state's
+        // remaining pieces.
         let mut tx = self.pool.begin_reading().await?;
         let select =
             query_as::<(u32, Vec<u8>)>("SELECT round, certificate FROM state WHERE job = $1");

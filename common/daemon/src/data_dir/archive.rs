@@ -214,7 +214,8 @@ pub fn restore_with_state(
     let contents = verify(file)?;
     let (mut keys_to_copy, mut missing) = (Vec::new(), Vec::new());
     for part in parts {
-        // SQLite would apply a journal left by a killed process to the restored database.
+        // Look for SQLite's side files too, because SQLite would apply a journal left by a killed process to the
+        // restored database.
         let has_side_file = |suffix| {
             part.rule == RestoreRule::MustBeAbsent && with_suffix(&part.path, suffix).exists()
         };

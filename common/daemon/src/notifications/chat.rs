@@ -44,7 +44,7 @@ impl BodyFormat {
     pub(super) fn body(self, notice: &Notification, sender: &Sender) -> Value {
         let text = without_markup(&format!("{}: {}", sender.name, notice.text));
         let extra_fields = match self {
-            // Slack decodes HTML entities, even without formatting.
+            // Escape `&`, because Slack decodes HTML entities even with formatting disabled.
             Self::Slack => return json!({ "text": text.replace('&', "&amp;"), "mrkdwn": false }),
             // Google Chat answers 400 to any field that its `Message` lacks.
             Self::GoogleChat => return json!({ "text": text }),

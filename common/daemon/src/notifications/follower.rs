@@ -23,8 +23,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(300);
 /// Number of entries read per batch.
 const BATCH: u32 = 256;
 
-/// Maximum number of batches scanned before the target is called. While one call keeps failing, only the notifications
-/// in these batches can reach other recipients.
+/// Maximum number of batches scanned before the target is called. While one recipient of a mail target keeps failing,
+/// the cursor stays in place, so its other recipients get only the notifications in these batches.
 const MAX_BATCHES: usize = 64;
 
 /// Maximum number of later calls to try after an ambiguous refusal, before trying the newest notification.
@@ -256,8 +256,8 @@ impl<S: Source> DeliveryTask<S> {
             }
             refused.push_back(probe);
         }
-        // The newest notification changes as the log grows, so no run of refused entries blocks the target
-        // indefinitely.
+        // Finally, use the newest notification as a probe. It changes as the log grows, so even a long series of
+        // refused entries cannot block the target indefinitely.
         let newest = self.newest_notice(length).await.map_err(|error| format!("{error:#}"))?;
         let is_untried = |newest: &Notification| {
             !refused.iter().any(|call| matches!(call, [only] if only.sequence == newest.sequence))

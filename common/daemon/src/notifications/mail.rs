@@ -226,7 +226,8 @@ impl Mail {
             0 => String::new(),
             more => format!(" (and {more} more)"),
         };
-        // Mail clients decode the text after `=?`, which could contain a line feed.
+        // In a subject, `=?` starts an encoded word (RFC 2047) that mail clients decode, and that could hide a line
+        // feed. Break that sequence up.
         let text = truncate_text(&first.text, MAX_SUBJECT_CHARS).replace("=?", "= ?");
         let paragraphs =
             notices.iter().map(|one| format!("{} {}\n{}\n\n", one.at, one.kind, one.text));

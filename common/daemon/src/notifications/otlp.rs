@@ -50,7 +50,7 @@ pub(super) fn can_share_request(first: &Notification, second: &Notification) -> 
 
 /// Reports the `partialSuccess` of an `ExportLogsServiceResponse`. OTLP forbids sending the rejected records again.
 pub(super) fn read_response(body: &str, notices: &[Notification], report: &mut Report) {
-    // Protobuf's JSON allows both spellings of a field, and a 64-bit number as a string.
+    // Protobuf's JSON allows a field's name in camel case or snake case, and a 64-bit number as a string.
     fn field<'a>(object: &'a Value, names: [&str; 2]) -> &'a Value {
         names.into_iter().find_map(|name| object.get(name)).unwrap_or(&Value::Null)
     }

@@ -20,7 +20,7 @@ const TOO_MANY_RECIPIENTS: &str = "5.5.3";
 /// The enhanced status codes for a message that is too large (RFC 3463, sections 3.3 and 3.4).
 const SIZE_CODES: [&str; 2] = ["5.2.3", "5.3.4"];
 
-/// The reply to such a message from a server without enhanced status codes (RFC 1870, section 6).
+/// The reply code for a message that is too large, from a server without enhanced status codes (RFC 1870, section 6).
 const SIZE_REPLY: u16 = 552;
 
 /// The delivery outcome for one recipient.
@@ -83,7 +83,8 @@ pub(super) fn send(
     match connection.message(message) {
         Ok(_) => Ok(outcomes),
         Err(error) if is_permanent(&error) => {
-            // Some servers, such as Exchange Online, refuse the sender only after the message.
+            // A refusal for anything but size is ambiguous: it may not concern this message, because some servers,
+            // such as Exchange Online, refuse the sender only after receiving the message.
             let kind = if is_too_large(&error) {
                 FailureKind::RefusedTogether
             } else {

@@ -134,7 +134,8 @@ impl WebHook {
                 return Err("the webhook's URL is invalid".to_owned().into());
             }
             Err(error) => {
-                // Drop the cached client, because the trust store may change before the next attempt.
+                // Drop the cached client, so that the next attempt reloads the trust store, which may have been
+                // corrected by then.
                 *self.cached_client.lock().unwrap_or_else(PoisonError::into_inner) = None;
                 let explained = tls_trust::explain(&error, "ca");
                 return Err(explained.unwrap_or_else(|| error.to_string()).into());
@@ -157,7 +158,7 @@ impl WebHook {
             500..=599 if self.is_collector => FailureKind::Ambiguous,
             _ => FailureKind::Temporary { retry_after },
         };
-        // Error pages for other statuses say little, and often quote the request.
+        // Report the response body only for these statuses. Other error pages say little, and often quote the request.
         let has_reason = matches!(status.as_u16(), 400 | 413 | 422);
         let reason = if has_reason { text.trim() } else { "" };
         let separator = if reason.is_empty() { "" } else { ": " };
@@ -242,7 +243,7 @@ mod tests {
         let (to, ca) = ("https://localhost".to_owned(), Some("ca.pem".into()));
         let config = FollowConfig { to, ca, ..FollowConfig::default() };
         let hook = WebHook::parse(&config, dir.path()).unwrap();
-        // Each call has a clone of its target.
+        // Clone the webhook, as each delivery does, to check that clones share the cached client.
         let agent = || hook.clone().agent();
         renew();
         let (first, second) = (agent().unwrap(), agent().unwrap());

@@ -150,7 +150,8 @@ impl RelyingParty {
                 }
                 _ => Ok(None),
             };
-            // A UserInfo failure is not fatal: the token identifies the user, whose unconfirmed roles must be revoked.
+            // Pass a UserInfo failure on in the claims instead of failing here. The ID token still identifies the
+            // user, and the caller needs that to revoke the roles that can no longer be confirmed.
             let check =
                 |body: Vec<u8>| id_token::check_user_info(&body, &keys, settings, &verified);
             let user_info = body.and_then(|body| body.map(check).transpose());

@@ -23,8 +23,8 @@ use super::unix_now;
 /// one page.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long the discovery document is cached. The time is short so that this site, not the browser, reports a provider
-/// outage.
+/// How long the discovery document is cached. The time is short so that this site detects a provider outage and shows
+/// an error, instead of redirecting the browser to an unreachable provider.
 const DISCOVERY_CACHE_LIFETIME: Duration = Duration::from_secs(10);
 
 /// A client for the organisation's identity provider.

@@ -14,7 +14,7 @@ impl Cookie {
     /// Defines a cookie. `same_site` is `Strict` or `Lax`. `is_secure` means that browsers connect only over TLS, which
     /// may end at a proxy.
     pub fn new(name: &str, same_site: &str, is_secure: bool) -> Self {
-        // With this prefix, browsers accept the cookie only from this exact host.
+        // With the `__Host-` prefix, browsers accept the cookie only from this exact host.
         let (prefix, secure) = if is_secure { ("__Host-", "; Secure") } else { ("", "") };
         let attributes = format!("Path=/; HttpOnly; SameSite={same_site}{secure}");
         Self { name: format!("{prefix}{name}"), attributes }

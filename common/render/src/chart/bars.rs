@@ -98,7 +98,7 @@ fn name(mark: &Mark) -> &str {
     if mark.series.is_empty() { &mark.group } else { &mark.series }
 }
 
-/// Draws a bar, or a dot if there is no origin.
+/// Draws a bar that starts at the value `origin`, or a dot if `origin` is `None`.
 fn draw_bar(
     svg: &mut Svg,
     (x, origin): (&Scale, Option<f64>),

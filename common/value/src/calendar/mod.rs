@@ -73,7 +73,8 @@ impl CivilDate {
         )
     }
 
-    /// Converts days since 1970-01-01 to a date. This is the inverse of `days`, which explains the constants.
+    /// Converts days since 1970-01-01 to a date. This is the inverse of `days`; the comment there explains the
+    /// constants.
     pub fn from_days(days: i64) -> Self {
         let shifted = days.saturating_add(719_468);
         let (cycle, offset_in_cycle) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
@@ -206,7 +207,7 @@ mod tests {
             ("20240310T050000Z", utc),
             ("20240310T0500", None),
             ("2024.03.10 05:00", None),
-            // SQL Server, Oracle, C, browsers, mail, Java.
+            // The date formats of SQL Server, Oracle, C, browsers, mail and Java.
             ("Mar 10 2024  5:00AM", None),
             ("10-MAR-2024 05.00.00.000000 AM", None),
             ("10-MAR-2024 05.00.00.000000 AM +01:00", Some(3600)),

@@ -117,7 +117,8 @@ impl Composition {
         let size = points.next_power_of_two();
         let sum = self.tilted_sum(theta, size)?;
         let [k, ..] = self.cumulant(theta);
-        // Scan from the highest loss downwards: delta grows by (1 - e^-step) times the discounted mass above.
+        // Scan epsilon from the highest loss downwards. Each grid step adds to delta `1 - e^-step` times the mass at
+        // higher losses, in which each point is weighted by `e^-distance` from `next_loss`.
         let gain = -(-step).exp_m1();
         let mut discounted = 0.0;
         for index in (first..first + size as i64).rev() {

@@ -150,7 +150,7 @@ mod tests {
         for (value, expected) in values.iter().zip(numbers(size)) {
             assert!((value.re / size as f64 - expected.re).abs() < 1e-14);
         }
-        // Three coin tosses.
+        // Cubing the transform of one fair coin toss gives the binomial distribution of three tosses.
         let mut coin = vec![Complex::real(0.0); 8];
         coin[..2].fill(Complex::real(0.5));
         let transform = Fourier::new(8);

@@ -87,7 +87,7 @@ fn epsilon_is_below_the_rdp_bound_and_monotone_in_steps() {
         let larger_epsilon = pld_epsilon(&[(sampled(q, z), steps + 1)], delta).unwrap();
         assert!(larger_epsilon >= value, "q={q} z={z}");
     }
-    // So little loss that delta alone covers it.
+    // The privacy loss is so small that delta alone covers it, so epsilon is 0.
     assert_eq!(pld_epsilon(&[(sampled(0.01, 1000.0), 1)], 1e-3).unwrap(), 0.0);
 }
 

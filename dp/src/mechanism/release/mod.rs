@@ -81,9 +81,9 @@ impl Release {
     /// nothing is ever clamped; in the second it takes `L / (s C)` units that point along one coordinate. A clamp below
     /// both would trade accuracy for bandwidth, by an amount that depends on the data; so lanes are narrow exactly
     /// where `max_units_per_node` is a node's true maximum, and 32 bits wide where it is a generous cap. In compact
-    /// encoding the first is `kappa s C (1 + eta) m / sqrt(block)`, m the most units that sampling at the rate q draws:
-    /// this bounds a coordinate of the rotated sum except with probability 1e-6. If each coordinate belongs to a single
-    /// node, L replaces `n L`.
+    /// encoding the most that a batch can reach is taken to be `kappa s C (1 + eta) m / sqrt(block)`, m the most units
+    /// that sampling at the rate q draws: this bounds a coordinate of the rotated sum except with probability 1e-6. If
+    /// each coordinate belongs to a single node, L replaces `n L`.
     ///
     /// Privacy depends on neither clamp nor lane width, and the accountant reads neither. The clamp is
     /// 1-Lipschitz and comes before the noise, so the sensitivity holds with any; the reduction
@@ -137,7 +137,8 @@ impl Release {
         let combined_norm = (one_unit * one_unit + count * count).sqrt() * (1.0 + SLACK);
         let worst_case = (combined_norm + rounding) * (1.0 + SLACK);
         let sensitivity = match p.compact {
-            // Floating-point error in the product changes the input of stochastic rounding, so it is added first.
+            // Floating-point error in the product `scale * S` changes the input of stochastic rounding, so add it to
+            // the distance before applying `rounded_distance`.
             Some(_) => {
                 let product_error = root_d * 2.0_f64.powi(-20);
                 worst_case.min(rounded_distance(combined_norm + product_error, p.dimension as f64))

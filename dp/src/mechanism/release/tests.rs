@@ -142,7 +142,8 @@ fn the_discrete_correction_is_charged_for_more_than_one_share() {
         let z = release.noise_multiplier_with(honest).unwrap();
         let ideal = subsampled_gaussian(p.sampling_rate, z).unwrap();
         let charged = release.rdp_with_honest(honest).unwrap();
-        // The correction is far below one unit in the last place; adding it rounds up by one.
+        // The correction for summing several discrete Gaussian shares is far below one unit in the last place, but
+        // adding it still rounds the curve up by one such unit.
         let pairs = || charged.values().iter().zip(ideal.values());
         assert!(if has_correction { pairs().all(|(c, i)| c > i) } else { charged == ideal });
     }

@@ -73,7 +73,8 @@ pub(super) struct GroupReader<'a> {
 
 impl<'a> GroupReader<'a> {
     pub(super) fn new(factors: &'a [Factor], context: &Context) -> Result<Self, AnalysisError> {
-        // Factors with one level add no groups, but a long list would make the time of a round depend on which rows match.
+        // `MAX_GROUPS` does not limit factors with one level. Their number must be limited too: `group` stops at the
+        // first factor that a row does not match, so a long list would make the running time depend on the data.
         if factors.len() > MAX_FACTORS {
             return Err(AnalysisError(format!("group by at most {MAX_FACTORS} columns")));
         }

@@ -99,7 +99,8 @@ fn group_numbers(rows: &[f64], noise: f64, max_groups: usize) -> Vec<Vec<usize>>
     let (base_distance, limit) = if occupied.len() <= FEW_VALUES {
         (1.0, min_limit)
     } else {
-        // A small table keeps a few bins, although their counts are noisy.
+        // Capping the loss at `total / MAX_LOSS` leaves a dataset with few rows several bins, although their counts
+        // are noisy.
         (jaggedness(&occupied), (MAX_LOSS * noise).min(total / MAX_LOSS).max(min_limit))
     };
     let loss = |a: f64, b: f64| {

@@ -10,7 +10,8 @@ use crate::{Context, Contribution, PublishedSum, RoundProgram, Unit};
 /// The first round has the most axes: two per column (grid cell and decimal places), and one for the rows per person.
 const MAX_AXES: usize = 2 * MAX_COLUMNS + 1;
 
-/// A table's weight is its number of cells to this power, because noise adds up over the cells.
+/// A table's weight is proportional to its number of cells raised to this power. Larger tables get more weight because
+/// their noise adds up over more cells.
 const WEIGHT_EXPONENT: f64 = 0.2;
 
 /// Published numbers are cut off here, so that no dishonest sum makes later arithmetic overflow.

@@ -40,7 +40,8 @@ pub(super) fn estimate(
     if matches!(grid, Grid::Ranges(_)) {
         keep_significant_runs(present, &mut totals);
     } else {
-        // Listed values are known to be possible, so a rare one only has its count reduced.
+        // The dataset card lists these values as possible, so an insignificant count is reduced by half a standard
+        // deviation instead of being set to zero.
         for (total, cell) in
             totals.iter_mut().zip(present).filter(|(_, cell)| !cell.is_significant())
         {

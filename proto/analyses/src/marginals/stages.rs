@@ -66,7 +66,7 @@ impl<'a> Stages<'a> {
         let grids: Vec<Grid> =
             columns.map(|(column, variable)| Grid::new(column, &variable.kind)).collect();
         let has_triples = settings.target.is_some() && grids.len() > 2;
-        // Exact counts gain nothing from repetition.
+        // Repeated rounds only average out noise, so exact counts need no repetition.
         let (pair_rounds, triple_rounds) = match (context.is_exact, has_triples) {
             _ if grids.len() < 2 => (0, 0),
             (true, _) => (1, usize::from(has_triples)),
@@ -121,7 +121,7 @@ impl<'a> Stages<'a> {
             read_into(&mut tables, &self.triple_counter(&columns, pair_sums), triple_sums);
         }
 
-        // Every table counts every row, so each total estimates their number.
+        // Every contingency table counts every row, so each table's total estimates the number of rows.
         let singles = self.first_counter().read(first);
         let precision =
             |table: &CountTable| 1.0 / (table.noise * table.noise * table.counts.len() as f64);
@@ -234,7 +234,8 @@ impl<'a> Stages<'a> {
                 }
                 _ => None,
             };
-            // The vector has no room for cells narrower than 1 in a column that is declared as integer.
+            // Do not refine a column that is declared as integer below a cell width of 1, because the length of the
+            // round's vector was planned without such cells.
             let finest = if self.settings.columns[column].is_whole { Some(0) } else { decimals };
             let (grid, parts) = grid.refine(&counts.counts, counts.noise, finest);
             Refinement { counts, decimals, grid, parts }

@@ -50,7 +50,7 @@ pub(super) fn choose(
             .max_by(|a, b| a.1.total_cmp(&b.1));
         let Some((index, _)) = best.filter(|(_, score)| *score > 0.0) else { break };
         let triple = candidates.remove(index);
-        // Halving spreads the later choices over other pairs.
+        // Halve the dependence scores of the chosen triple's pairs, so that later choices favour other pairs.
         pairs_of(triple).into_iter().for_each(|pair| strengths[pair] /= 2.0);
         free_cells -= cells_of(triple);
         chosen.push(triple.to_vec());

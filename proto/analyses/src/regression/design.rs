@@ -78,7 +78,8 @@ impl Design {
         let mut terms = model.terms.clone();
         let mut names =
             terms.iter().map(|term| name_term(model, term)).collect::<Result<Vec<_>, _>>()?;
-        // The first round releases every input's moments, but the formula that a steward reads shows only the terms.
+        // Reject inputs that no term uses. The first round would release their moments, although the formula that a
+        // data steward reads does not show them.
         let is_used = |input: usize| terms.iter().flatten().any(|factor| factor.input == input);
         if let Some((_, input)) =
             model.inputs.iter().enumerate().find(|(index, _)| !is_used(*index))

@@ -114,7 +114,8 @@ impl Reader {
         if self.codes.is_empty() {
             return Some(value);
         }
-        // A search that stops early would mispredict a branch in most rows.
+        // Compare the value with all levels, because a search that stops at the match would mispredict a branch in
+        // most rows.
         let positions = self
             .codes
             .iter()

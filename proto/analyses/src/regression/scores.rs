@@ -12,7 +12,7 @@ use super::triangle::{self, LowerTriangle};
 use crate::linear_algebra::{Matrix, add_scaled, dot};
 use crate::{Contribution, RoundProgram, Unit};
 
-/// The index of the sum of squared residuals.
+/// The index, in a round's vector, of the sum of squared residuals.
 pub(super) const DISPERSION: usize = 0;
 /// The index of the negative log-likelihood. Only exact rounds send it.
 pub(super) const LOSS: usize = 1;

@@ -338,7 +338,8 @@ fn noisy_score_gets_a_larger_share_within_the_same_sensitivity() {
     let row = |index: u32| [libm::exp(1.5 * random.normal()), f64::from(index % 2), 0.0, 1.0];
     let rows: Vec<Row> = (0..20_000).map(row).collect();
     let sums = publish(&model, &context, &table(&rows, 1), 16.0, &mut random);
-    // The sixth round is the first pooled one. This row's score exceeds the clip norm.
+    // The sixth round is the first of those that are averaged into the estimate. This row's score exceeds the clip
+    // norm.
     let values = sum_round(&model, &context, &sums[..5], &table(&[[2000.0, 1.0, 0.0, 1.0]], 1));
     let squared_norm = |part: &[f64]| part.iter().map(|value| value * value).sum::<f64>();
     let score_share = squared_norm(&values[scores::SCORE..][..2]);

@@ -105,7 +105,8 @@ impl Fit {
                 }
             }
             (Statistic::Slope, [residual, derivative, ..]) => {
-                // Raise a derivative that is below the noise level to that level, which keeps the step small.
+                // If the derivative is below the noise's standard deviation, raise it to that value, which keeps the
+                // Newton step small.
                 let derivative = derivative.max(noise).max(1e-3);
                 let derivative = derivative / (DERIVATIVE_WEIGHT * DERIVATIVE_GAIN);
                 self.update_scale(residual / SLOPE_WEIGHT, derivative, noise / SLOPE_WEIGHT);
@@ -148,8 +149,8 @@ impl Fit {
         for (shift, centre) in self.shifts.iter_mut().zip(centres) {
             *shift += step * (*shift - centre);
         }
-        // Scaling moves the mean prediction. The effect is smaller for a numeric label, whose scores are nearly
-        // centred on the mean.
+        // Changing the scale also moves the mean prediction, so the shifts become less certain. The effect is smaller
+        // for a numeric label, whose scores are nearly centred on the mean.
         let shift_uncertainty =
             STEP_ERROR * step * if self.response == Response::Number { 0.5 } else { 1.0 };
         self.shift_variances

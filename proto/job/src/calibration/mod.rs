@@ -214,7 +214,8 @@ impl Plan {
 pub(crate) fn default_rounds(spec: &JobSpec) -> u32 {
     // Fairness attribution linearises training around its final state, which recalibration would change.
     let has_attribution = spec.fairness.as_ref().is_some_and(|fairness| fairness.attribution);
-    // Defaults are filled in before the job is validated, and laying out an unchecked model can take any amount of memory.
+    // Check the data and model first: defaults are filled in before the job is validated, and computing the parameter
+    // layout of an unchecked model can take any amount of memory.
     let (data, model) = (&spec.data, &spec.model);
     let is_valid = data
         .validate()

@@ -72,7 +72,7 @@ impl Study {
             return Vec::new();
         }
         let names = ColumnNames::new(&self.columns);
-        // `px*` covers every numeric suffix.
+        // A study's column name that ends in `*`, such as `px*`, covers that prefix with any numeric suffix.
         let wildcard_prefixes =
             self.named_columns().into_iter().filter_map(|named| Some(named.block()?.0));
         let wildcard_prefixes: BTreeSet<String> = wildcard_prefixes.collect();
@@ -151,7 +151,8 @@ mod tests {
         let block = FeatureSpec::Block { prefix: "Px".into(), count: 784, min: 0.0, max: 1.0 };
         spec.data.features.push(block);
         assert_eq!(study(&uppercase_names).uncovered_columns(&spec, None), ["Px0 to Px783"]);
-        // A single column with the name of a block of numbered columns does not match any of them.
+        // A study that names a single column called "Px0 to Px783" does not thereby cover the numbered columns, which
+        // are displayed under the same name.
         let block = spec.data.features.pop().unwrap();
         let decoy =
             FeatureSpec::Category { column: "Px0 to Px783".into(), values: vec!["a".into()] };

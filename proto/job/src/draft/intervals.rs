@@ -44,7 +44,7 @@ mod tests {
             intervals_from_events(times),
             [15.0, 29.0, 43.0, 58.0, 72.0, 86.0, 110.0, 120.0, 130.0, 150.0]
         );
-        // Whole weeks, nearly all of them the same.
+        // Nearly all event times are tied, so the quantiles give only two distinct interval ends.
         assert_eq!(
             intervals_from_events([vec![4.0; 50], vec![0.0, 9.0, 9.0]].concat()),
             [4.0, 9.0]

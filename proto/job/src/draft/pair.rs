@@ -118,7 +118,8 @@ fn event_score(value: &str) -> i32 {
     if !words.iter().any(|word| NEGATIONS.contains(&word.as_str())) {
         return score;
     }
-    // "alive, no relapse" and "dead without relapse" depend on which event is studied.
+    // Whether values such as "alive, no relapse" and "dead without relapse" mean an event depends on which event is
+    // studied.
     if words.iter().filter(|word| word_score(word) != 0).count() > 1 {
         return 0;
     }

@@ -30,7 +30,7 @@ pub enum PredictionKind {
     /// The probability of each class. The curve is that of the most probable class.
     Classes,
     /// The probability of the most probable class alone, which is all that an evaluation round counts. The class shares
-    /// are unknown, so the constant gives every class the same probability.
+    /// are unknown, so the constant prediction that serves as the baseline gives every class the same probability.
     TopClass,
     /// The probability of the event by the end of the last interval. Observed rates are Kaplan-Meier estimates.
     Event,
@@ -60,9 +60,9 @@ pub struct Comparison {
 pub struct Mean {
     /// The outcome, such as `late = 1`.
     pub outcome: String,
-    /// Its mean prediction and its observed mean.
+    /// The outcome's mean prediction and observed mean.
     pub overall: Comparison,
-    /// Whether they differ by more than 15 % and by more than chance explains.
+    /// Whether the mean prediction and the observed mean differ by more than 15 % and by more than chance explains.
     pub is_biased: bool,
 }
 
@@ -90,7 +90,7 @@ pub struct Calibration {
     pub means: Vec<Mean>,
     /// Groups of similar predictions, ascending; empty where the curve was not measured.
     pub curve: Vec<Comparison>,
-    /// Whether the loss is above the constant's by more than its margin.
+    /// Whether the model's loss exceeds that of a constant prediction by more than the noise margin.
     pub is_worse_than_constant: bool,
     /// Whether the calibration curve's distance from the diagonal exceeds its error margins by more than 0.05 on
     /// average. Only probabilities are checked.

@@ -22,7 +22,7 @@ const MIN_SIGNAL_TO_NOISE: f64 = 5.0;
 struct Bin {
     /// The prediction in its middle.
     predicted: f64,
-    /// How far a prediction in it can be from the middle.
+    /// The maximum distance of a prediction in this bin from the bin's middle.
     half_width: f64,
     records: f64,
     /// Positive records, or those whose most probable class is right.
@@ -60,8 +60,8 @@ impl Calibration {
                     constant: (classes.len() as f64).ln(),
                     margin: z_score(1) * counts.log_loss_noise(source.sigma),
                 };
-                // Only the curve is tested here, because a tolerance relative to an error rate near 0 would be far too
-                // strict.
+                // Do not test the mean for bias: its tolerance is relative to the error rate, and would be far too
+                // strict for a rate near 0. The calibration curve is still tested.
                 let outcome = "the most probable class".to_owned();
                 (PredictionKind::TopClass, loss, Mean { outcome, overall, is_biased: false })
             }

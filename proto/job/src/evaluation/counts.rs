@@ -219,7 +219,7 @@ impl<'a> Counts<'a> {
 #[derive(Default)]
 struct Group {
     records: f64,
-    /// Observed minus predicted number of hits.
+    /// Observed minus predicted number of hits: positive records, or correct predictions for a multiclass model.
     gap: f64,
     /// Sampling variance of the number of hits if the model is calibrated.
     sampling_variance: f64,

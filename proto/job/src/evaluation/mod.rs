@@ -223,7 +223,8 @@ mod tests {
         assert_eq!(invalid_field_in("every = 2\nkeep = \"best\""), None);
         assert_eq!(invalid_field_in("keep = \"last\""), None);
         assert!(toml::from_str::<EvaluationSpec>("evry = 2").is_err());
-        // A job without the newer fields serialises as before.
+        // Unset optional fields (`every`, `keep`, `stopping`) are not serialised, so that older jobs keep their
+        // hashes.
         assert_eq!(serde_json::to_value(base).unwrap().as_object().unwrap().len(), 3);
     }
 }

@@ -155,7 +155,8 @@ impl SelectionRules {
             Metric::Accuracy => {
                 Reading { value: counts.accuracy(), noise: counts.accuracy_noise(self.sigma) }
             }
-            // Evaluations of manifest version 1 keep their original interpretation.
+            // Discard the AUC if noise dominates a class count. This applies only to log-odds bins, so that jobs of
+            // manifest version 1, which use probability bins, keep their original results.
             Metric::Auc
                 if self.bins == Bins::LogOdds && !counts.classes_exceed_noise(self.sigma) =>
             {

@@ -21,11 +21,11 @@ pub(crate) const PRIMARY_WEIGHT: f64 = 0.8;
 /// norm is at most 1 in both rounds.
 pub(super) const SECONDARY_WEIGHT: f64 = 0.6;
 
-/// Margin of the ridge, in noise standard deviations, above the noise matrix's expected largest eigenvalue of
-/// `sqrt(2 width)` standard deviations.
+/// The ridge, which is added to the diagonal of the noisy Hessian, exceeds the noise matrix's expected largest
+/// eigenvalue (`sqrt(2 width)` noise standard deviations) by this many standard deviations.
 pub(super) const RIDGE_MARGIN: f64 = 3.0;
 
-/// Minimum ridge as a fraction of the trace. Without it, an unused category makes the matrix singular.
+/// Minimum ridge as a fraction of the Hessian's trace. Without it, an unused category makes the Hessian singular.
 pub(super) const MIN_RIDGE: f64 = 1e-6;
 
 /// Maximum number of times that the ridge is doubled to make the matrix positive definite.

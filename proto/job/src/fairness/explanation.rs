@@ -76,7 +76,8 @@ fn explain_inconclusive(
             legacy::gap_at_limit(&low, &high),
         );
     }
-    // Round in the direction that makes the verdict conclusive.
+    // Round the factor on the records up and the noise multiplier down, so that the suggested values still give a
+    // conclusive verdict.
     let factor = (factor * 10.0).ceil() / 10.0;
     let reduced_noise = reduced_noise
         .map(|reduced_noise| (reduced_noise * noise * 10.0).floor() / 10.0)

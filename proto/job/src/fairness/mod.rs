@@ -3,8 +3,9 @@
 //!
 //! After the last evaluation, one round counts held-out records by group, label and prediction. If the model does not
 //! pass, two more rounds can estimate how the gap would change without each agency's records. All three use the
-//! parameters that would be released. Every party computes the verdict, direction and scores from the certified sums in
-//! its own state. This module accesses neither records nor trainers.
+//! parameters that would be released. Every party computes the verdict, the influence direction (`H^-1 g`, see
+//! `direction`) and each agency's estimated effect on the gap from the certified sums in its own state. This module
+//! accesses neither records nor trainers.
 
 mod cells;
 mod clipping;

@@ -148,7 +148,8 @@ fn ratio(low: &Rate, high: &Rate, deviations: f64) -> Interval {
     let (b, c) = (high.value * low.value, low.value * low.value - low_margin_squared);
     let root = (b * b - a * c).max(0.0).sqrt();
     let (lower_end, upper_end) = (((b - root) / a).max(0.0), ((b + root) / a).max(0.0));
-    // Noise may have swapped the order of the two rates.
+    // If the interval reaches above 1, noise may have swapped the order of the two rates, so the interval must also
+    // cover the reciprocal of its upper end.
     let lower_end = if upper_end > 1.0 { lower_end.min(1.0 / upper_end) } else { lower_end };
     Interval { value, low: lower_end, high: upper_end.min(1.0) }
 }

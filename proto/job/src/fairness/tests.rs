@@ -120,7 +120,8 @@ fn fairness_attempts_are_planned_and_the_gate_limit_is_hashed() {
     assert_ne!(hash(&job), hash(&other));
 }
 
-/// In a coordinate that all nodes add to, each node must leave headroom for the others.
+/// Each agency has its own coordinates in the attribution round, so its clamp need not leave headroom for other
+/// agencies' values.
 #[test]
 fn attribution_counts_are_not_clamped_with_many_agencies() {
     let mut spec = JobSpec::from_toml(&text(ATTRIBUTION)).unwrap();
@@ -200,7 +201,7 @@ fn state_with_inconsistent_fairness_sums_is_rejected() {
     assert!(plan.check_fairness(&without_sums).is_err());
     let hash = |state: &ModelState| state.hash(&job.hash());
     assert_ne!(hash(&without_sums), hash(&good));
-    // Jobs without a fairness gate neither write nor accept these bytes.
+    // The state of a job without a fairness gate has no `kept_sums`, and one that has them is rejected.
     let plain = of(JOB);
     let first = plain.initial_state();
     let with_unexpected_sums = ModelState { kept_sums: Some(Vec::new()), ..first.clone() };

@@ -51,7 +51,7 @@ impl Job {
     }
 
     /// Whether [`Job::attribution`] needs the state's adaptive clip norm in addition to the fairness sums. This happens
-    /// only for small models.
+    /// only for models without hidden layers, whose attribution accounts for clipping.
     #[must_use]
     pub fn attributes_by_clip_norm(&self) -> bool {
         let has_attribution =

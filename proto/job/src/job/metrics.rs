@@ -62,7 +62,8 @@ impl Job {
     pub fn evaluation_source(&self) -> Option<SumProperties> {
         let (spec, operation) = (self.spec(), self.plan.evaluation()?);
         let weight = match operation.unit {
-            // A privacy unit's total count is at most its L2 norm times the square root of the number of counts.
+            // Clipping bounds a privacy unit's L2 norm by `sqrt(2)`, so by the Cauchy-Schwarz inequality its counts
+            // add up to at most `sqrt(2 * vector_len)`.
             Unit::Person => {
                 let max_weight = (2.0 * f64::from(operation.vector_len)).sqrt();
                 f64::from(spec.data.records_per_person()).min(max_weight)

@@ -117,8 +117,8 @@ impl Job {
     #[must_use]
     pub fn spare_attempts(&self) -> u32 {
         if self.spec().analysis().is_some() {
-            // Budget for spare attempts would reduce the analysis's epsilon and widen every confidence interval, and
-            // its rounds take only seconds.
+            // An analysis gets no spare attempts. Reserving budget for them would leave less for its rounds and widen
+            // every confidence interval, and its rounds take only seconds.
             0
         } else if self.spec().is_query() {
             // Agencies have reserved budget for every attempt of a query's single round.

@@ -68,7 +68,8 @@ impl Plan {
         let parameters = self.layout.total();
         let has_third_vector = optional_vectors(training) != (false, false);
         let min_bytes = fixed_len(parameters, has_third_vector, self.numeric_features);
-        // An adaptive clip norm is appended, followed by the sums that determine further rounds.
+        // A state may also hold an adaptive clip factor, the evaluation history, and the sums of fairness or analysis
+        // rounds.
         let clip = if self.main().count_scale().is_some() { 8 } else { 0 };
         let evaluations = match (&self.rules, self.evaluation()) {
             (Some(_), Some(evaluation)) => {

@@ -22,7 +22,8 @@ pub struct Best {
     pub parameters: Vec<f32>,
 }
 
-/// The section tag. Read as a float it is far below any clip factor, which may occupy the same position.
+/// The tag that starts the evaluation history in an encoded state. An adaptive clip factor may occupy the same
+/// position, but the two cannot be confused: read as a float, the tag is far below any valid factor.
 pub(crate) const TAG: &[u8; 8] = b"TRBEVAL1";
 /// Sentinel index for no best evaluation.
 const NO_BEST_EVALUATION: u32 = u32::MAX;

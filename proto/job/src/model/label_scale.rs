@@ -160,7 +160,8 @@ impl LabelRange {
                 }
             }
             Self::Count { max, exposed } => {
-                // Noise may hide the mean. For values in the range 0 to 1, the mean is at least the variance.
+                // Noise may make the estimated mean zero or negative, so derive a positive floor from the variance:
+                // for values from 0 to 1, the mean is at least the variance.
                 let mean = mean.max(deviation * deviation / 4.0) * max;
                 let deviation = deviation * max;
                 let unit = (DEVIATIONS_PER_UNIT * mean.max(deviation)).max(1.0);

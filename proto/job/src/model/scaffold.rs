@@ -76,7 +76,8 @@ pub(crate) fn check(training: &TrainingSpec, mode: PrivacyMode) -> Result<(), Sp
     require(local.optimiser == OptimiserKind::Sgd, "training.local.optimiser", local_sgd_problem)?;
     require(local.momentum == 0.0, "training.local.momentum", local_sgd_problem)?;
     require(local.proximal == 0.0, "training.local.proximal", local_sgd_problem)?;
-    // Control variates are model updates divided by this rate.
+    // Control variates are model updates divided by the decayed local learning rate, so that rate must not be close to
+    // zero even in the last round.
     let last_rate = total_step_size(1, &local, training.rounds.saturating_sub(1));
     let problem = format!(
         "with scaffold the agencies' learning rate must still be at least {MIN_LEARNING_RATE:e} in the \
@@ -251,7 +252,7 @@ pub(crate) mod tests {
             let error = JobSpec::from_toml(&text).unwrap_err();
             assert_eq!(error.field, field, "{to}: {error}");
             assert!(error.problem.contains(expected), "{to}: {error}");
-            // Without SCAFFOLD, this check does not apply to these settings.
+            // The same settings are valid without SCAFFOLD.
             let without_scaffold = text.replace("scaffold = true\n", "");
             if !field.ends_with("scaffold") {
                 assert!(JobSpec::from_toml(&without_scaffold).is_ok(), "{to}");

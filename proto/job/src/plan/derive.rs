@@ -177,7 +177,8 @@ fn thresholds(n: usize, job: &JobSpec, version: Version) -> Result<Thresholds, P
         _ if job.analysis().is_some() => true,
         // The central-DP baseline needs every agency's share of the noise.
         PrivacyMode::Central => true,
-        // Two exact sums of one round over different agencies differ by a single agency's vector.
+        // Without noise, repeating a round after a dropout could reveal that agency's vector as the difference of the
+        // two sums. Manifest versions that repeat such rounds therefore require all agencies.
         PrivacyMode::None => version.repeats_exact_rounds(),
         _ => false,
     };

@@ -105,7 +105,7 @@ impl QuerySpec {
         }
     }
 
-    /// Returns the column that a power refers to, with its bounds.
+    /// Describes the column that has the nonzero exponent in `powers`, with its bounds.
     fn describe_operand(&self, columns: &[String], powers: &[u8; 2]) -> String {
         let Some(name) = columns.get(usize::from(powers.first() == Some(&0))) else {
             return String::new();
@@ -182,7 +182,8 @@ impl QuerySpec {
                 let to = name.unwrap_or_else(|| to.to_string());
                 format!("{} {} {to}", self.display_name(column), is.describe())
             }
-            // List all values, because the last one may be the one that matters.
+            // List all values of a filter without abbreviation, because any of them may affect the data steward's
+            // decision.
             Filter::In { column, values } => {
                 let values: Vec<_> = values.iter().map(|value| quoted(value)).collect();
                 format!("{} is {}", self.display_name(column), values.join(", "))

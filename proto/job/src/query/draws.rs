@@ -19,7 +19,7 @@ impl Draws {
     pub(super) fn new() -> Self {
         const STEP: f64 = 1e-3;
         let density = |x: f64| (-x * x / 2.0).exp() / std::f64::consts::TAU.sqrt();
-        // Find the midpoint of each range by integrating the density.
+        // Find the median of each stratum by integrating the normal density.
         let (mut x, mut cdf) = (-6.0, 0.0);
         let midpoints = (0..DRAWS).map(|draw| (draw as f64 + 0.5) / DRAWS as f64);
         let deviates = midpoints.map(|probability| {
@@ -50,7 +50,7 @@ fn splitmix64(state: &mut u64) -> u64 {
 }
 
 /// Returns the central 95 % interval of the values; `None` if more than 5 % of the draws gave no value. An interval
-/// from the rest would undercover: 83 % for a correlation with a nearly constant column.
+/// from the remaining draws would be too narrow: its coverage is 83 % for a correlation with a nearly constant column.
 pub(super) fn percentile_interval(mut values: Vec<f64>) -> Option<(f64, f64)> {
     if values.len() < DRAWS - DRAWS / 20 {
         return None;

@@ -59,7 +59,7 @@ struct Search {
     tables: Vec<(Condition, u64)>,
     /// The value classes of each column.
     value_classes: Vec<Vec<usize>>,
-    /// Total number of conditions, the cost of one bound.
+    /// Total number of conditions, which is the search budget that one call of `bound` uses.
     size: usize,
     row: Vec<Option<usize>>,
     remaining_budget: usize,

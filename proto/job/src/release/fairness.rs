@@ -51,7 +51,7 @@ pub(crate) fn gate(spec: &JobSpec, planned: &[OperationPlan], n: u16) -> Option<
         groups: spec.data.groups.clone(),
         scale: round.scale(),
         sigma: round.noise_in_units(usize::from(n)),
-        // A privacy unit with several records contributes their mean.
+        // A privacy unit with several records contributes their mean, so it never weighs more than one record.
         weight: 1.0,
     })
 }

@@ -12,7 +12,8 @@ fn noise_by_version() -> Vec<[(JobPrivacy, f64); 2]> {
     let states = include_str!("../../../../simulations/scenarios/states-job.toml");
     let compare_versions = |text| {
         let mut spec = JobSpec::from_toml(text).unwrap();
-        // The software releases that created these manifest versions had this fixed default.
+        // The software releases that introduced these manifest versions used an evaluation noise multiplier of 10 by
+        // default.
         if spec.fairness.is_some() {
             spec.evaluation.as_mut().unwrap().noise_multiplier = 10.0;
         }
@@ -41,7 +42,7 @@ fn version_11_charges_training_and_evaluation_sequentially() {
     }
 }
 
-/// From version 12, nodes ensure that no record is in both parts.
+/// From version 12, nodes ensure that no record is both trained on and held out.
 #[test]
 fn version_12_composes_training_and_evaluation_in_parallel() {
     for [_, (job, ratio)] in noise_by_version() {
@@ -55,7 +56,8 @@ fn version_12_composes_training_and_evaluation_in_parallel() {
     }
 }
 
-/// An agency that is one privacy unit contributes to both parts, and a job without noise has no privacy cost.
+/// An agency that is one privacy unit contributes to both training and evaluation, and a job without noise has no
+/// privacy cost.
 #[test]
 fn silo_and_noiseless_jobs_get_no_parallel_composition() {
     let toy = include_str!("../../../../simulations/scenarios/toy-job.toml");

@@ -125,7 +125,8 @@ mod tests {
         assert_eq!((spec.min_survivors, spec.dropout_fraction), (5, 0.2));
     }
 
-    /// The default is lowered only if no secure aggregation graph of that size tolerates it.
+    /// The default dropout fraction is lowered only if no secure aggregation graph for that number of agencies
+    /// tolerates it.
     #[test]
     fn default_dropout_fraction_is_lowered_for_large_rosters() {
         let dropouts = |agencies: usize, lines: &str| {

@@ -157,7 +157,8 @@ impl JobSpec {
             (PrivacyMode::Person, None) => {
                 refuse("mode \"person\" needs the column that identifies each record's person")
             }
-            // Capping a person's rows lets one record displace another, so adding one record would change two.
+            // A person column limits each person's rows, so an added record could displace another one. It would then
+            // change two contributions, although mode `record` accounts for only one.
             (PrivacyMode::Record, Some(_)) => refuse(
                 "mode \"record\" protects single records and needs no person column: persons are the unit of mode \
                  \"person\"",

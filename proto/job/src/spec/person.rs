@@ -65,7 +65,8 @@ mod tests {
         assert!(error.contains("wh1 identifies persons, and WH1 is read"), "{error}");
     }
 
-    /// Such jobs must remain readable, both in evidence and when agencies upgrade during the job.
+    /// Older jobs that read the person column under another spelling must remain readable, both in evidence and when
+    /// agencies upgrade during the job.
     #[test]
     fn older_job_that_reads_the_person_column_still_loads() {
         let text = JOB.replace("mode = \"record\"", "mode = \"person\"");

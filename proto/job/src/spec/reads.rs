@@ -94,10 +94,10 @@ impl JobSpec {
         let Self {
             data,
             query,
-            // These use only the columns of `data.groups`.
+            // The fairness and repair sections use only the columns of `data.groups`.
             fairness: _,
             repair: _,
-            // These refer to inputs by index, if at all.
+            // The following sections name no columns. They refer to model inputs by index, if at all.
             model: _,
             evaluation: _,
             name: _,

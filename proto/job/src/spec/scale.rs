@@ -129,7 +129,7 @@ mod tests {
                 assert!(scale.apply(after.into()) >= input, "{bounds:?} {input}: {min_value}");
                 assert!(scale.apply(before.into()) < input, "{bounds:?} {input}: {min_value}");
             }
-            // Every number reaches the lower bound, and none is beyond the upper one.
+            // Every value scales to at least -1, and none scales to more than 1.
             assert_eq!(scale.min_value_for(-1.0), f32::MIN);
             assert_eq!(scale.min_value_for(1.5), f32::INFINITY);
         }

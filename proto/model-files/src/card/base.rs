@@ -49,7 +49,7 @@ impl Base {
     pub(super) fn facts(&self) -> [(&'static str, Text); 4] {
         let commit =
             self.revision.as_ref().map(|commit| format!(", commit {commit}")).unwrap_or_default();
-        // As a JSON string, in which line feeds are visible.
+        // Quote the text as a JSON string, so that its line feeds are visible.
         let quoted = |text: &Option<String>| {
             Text::from(
                 text.as_deref()

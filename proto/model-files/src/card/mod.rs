@@ -360,7 +360,8 @@ fn privacy(job: &Job) -> Result<Privacy, PlanError> {
         unit: unit(spec.privacy.mode, spec.data.person_column.is_some()).to_owned(),
         epsilon: plan.epsilon()?.map(|e| e.epsilon),
         delta: spec.privacy.delta,
-        // Exactly three counts, for compatibility with stored cards.
+        // Stored cards have exactly these three release counts, so fairness releases are counted separately in
+        // `comparisons`.
         releases: ["statistics", "training", "evaluation"].map(reserved),
         comparisons: fairness_operations.map(|kind| reserved(kind.name())).sum(),
         not_covered: spec.data.bounds_from.warning().map(str::to_owned),

@@ -101,7 +101,8 @@ fn model_card(card: &ModelCard, datasets: &[String]) -> Value {
         json!(assessments),
         !assessments.is_empty(),
     );
-    // The format allows one interval, so use the simultaneous one, which is valid after model selection.
+    // CycloneDX allows one confidence interval per metric. Use the one that holds simultaneously for all evaluations,
+    // which remains valid after model selection.
     let figures = quality.iter().flat_map(|quality| &quality.figures);
     let figures = figures.map(|figure| metric(&figure.name, &figure.among_all));
     let by_group = card.fairness.as_ref().map(group_metrics).unwrap_or_default();

@@ -47,7 +47,7 @@ impl Categories {
                 offsets.push(bytes.len());
             }
             let mut order: Vec<usize> = (0..names.len()).collect();
-            // XGBoost searches this order, and compares bytes as signed numbers.
+            // XGBoost looks up category names in this sorted order, and compares their bytes as signed numbers.
             order.sort_by_key(|code| &bytes[offsets[*code]..offsets[code + 1]]);
             sorted.extend(order);
             segments.push(sorted.len());

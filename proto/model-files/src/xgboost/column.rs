@@ -119,8 +119,9 @@ fn thresholds(scale: Scale, offset: f64, inputs: Inputs) -> Vec<f32> {
         let rounded = *edge as f32;
         let input = if f64::from(rounded) < *edge { rounded.next_up() } else { rounded };
         let nearest = (scale.exact_min_value_for(input) - offset) as f32;
-        // Cells on both sides of the edge may round to `nearest`. The one with the fewest digits is the likeliest in a
-        // table (0.7 or 2020), so it decides on which side `nearest` lies.
+        // Table values on both sides of the bin edge may round to the f32 `nearest`. Of these, the one with the fewest
+        // decimal digits (such as 0.7 or 2020) is the most likely to occur, so `nearest` is assigned to that value's
+        // side.
         let likeliest = nearest.to_string().parse::<f64>().unwrap_or(f64::from(nearest));
         let is_left = scale.apply(likeliest + offset) < input;
         let mut threshold = if is_left { nearest.next_up() } else { nearest };

@@ -71,7 +71,7 @@ impl Stream {
     fn apply_unaligned<L: Lane, const MINUS: bool>(&self, first: u128, bytes: &mut [u8]) {
         let group = size_of::<Group>() as u128;
         let start = first * L::BYTES as u128;
-        // `first` is below 2^65, so the number of a group is below 2^58.
+        // `first` is below 2^65, so the group index is below 2^58 and fits into a u64.
         let (mut number, offset) = ((start / group) as u64, (start % group) as usize);
         let mut rest = bytes;
         if offset > 0 {

@@ -142,7 +142,7 @@ fn kernels_agree<L: Lane>(from: u128, length: usize) {
 
 #[test]
 fn kernels_agree_where_counters_carry() {
-    // Around 2^8, 2^16, 2^32 and 2^56 blocks.
+    // Test byte offsets around 2^8, 2^16, 2^32 and 2^56 AES blocks, where the counter carries into a higher byte.
     for power in [12, 20, 36, 60] {
         for before in [0, 2, 14, 16, 100, 510, 512, 514, 3000] {
             for length in [1, 7, 8, 255, 256, 257, 3001] {

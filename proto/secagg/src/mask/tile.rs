@@ -75,7 +75,8 @@ fn run<L: Lane, R: Send>(
         loop {
             let next = queue.lock().unwrap_or_else(PoisonError::into_inner).next();
             let Some((index, lanes)) = next else { return results };
-            // A block starts inside the vector: neither factor nor sum overflows.
+            // `index * block` is an offset within the vector, so it fits into a usize, and adding `first` cannot
+            // overflow a u128.
             apply_tiled(streams, u128::from(first) + (index * block) as u128, lanes);
             results.push((index, on_block(index, lanes)));
         }

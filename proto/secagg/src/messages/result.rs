@@ -11,7 +11,8 @@ use crate::identity::Signature;
 use crate::ids::{NodeIndex, NodeSet};
 use crate::roster::Roster;
 
-/// The sum is complete. It stays provisional until a [`ResultQc`] names it.
+/// The aggregator's notice that it has sent the whole sum. The sum stays provisional until a round certificate
+/// ([`ResultQc`]) covers it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RoundResult {
     /// The attempt's context hash.

@@ -1,4 +1,5 @@
-//! Messages of the upload phase: the grant, the turn and the masked vector.
+//! Messages of the upload phase: the list of nodes that may upload (the grant), the request to one node to start
+//! uploading (its turn), and the masked vector.
 
 use super::Wire;
 use super::statement::{Kind, signed_message};

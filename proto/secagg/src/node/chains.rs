@@ -23,10 +23,9 @@ pub const MAX_STEPS_AHEAD: u64 = 1 << 16;
 
 /// A node's secrets of one epoch: a forward ratchet towards every peer.
 ///
-/// The step number of a chain is `round * max_attempts + attempt`; using a step
-/// irreversibly advances every chain past it. A node that was absent hashes forward and
-/// cannot be out of step. Store it ([`Self::to_secret_bytes`]) before the commit
-/// of an attempt is sent.
+/// The step number of a chain is `round * max_attempts + attempt`; using a step irreversibly advances every chain past
+/// it. A node that was absent catches up by advancing its ratchets to the current step. Store the epoch
+/// ([`Self::to_secret_bytes`]) before the commit of an attempt is sent.
 pub struct NodeEpoch {
     roster: Digest,
     size: u16,

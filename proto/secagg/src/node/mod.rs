@@ -283,7 +283,8 @@ impl NodeRound {
             (State::Attested(state), ServerMessage::ResultQc(quorum)) => {
                 state.on_quorum(attempt, quorum)
             }
-            // Turns and chunks are not signed statements, so late or repeated ones are ignored.
+            // `UploadTurn` and `SumChunk` messages are unsigned and cannot prove equivocation, so late or repeated
+            // ones are ignored.
             (
                 state @ (State::AwaitingCharge(_)
                 | State::Acknowledged(_)

@@ -77,7 +77,8 @@ impl Committed {
         if let Err(Fault::PeerMisbehaved { .. }) =
             attempt.check_set("committed nodes", &accepted, &attempt.cohort)
         {
-            // The complaint is still sent, so that the aggregator can identify the offender.
+            // Too few acceptable dealers remain. Stop through an output instead of an error, so that the complaint is
+            // still sent and the aggregator can identify the offender.
             outputs.push(NodeOutput::Stopped(Fault::disputed(
                 refused.iter().next(),
                 format!("this node cannot use the shares of nodes {refused}, too many to go on"),

@@ -38,13 +38,15 @@ impl Acknowledged {
         let roster = &attempt.config.roster;
         let signers =
             named_signers(roster, &self.survivors, &quorum.signatures).map_err(no_quorum)?;
-        // Check the tags first, because they are much cheaper than signatures.
+        // Check the tags (the signers' pairwise MACs on the survivor manifest) first, because they are much cheaper to
+        // verify than signatures.
         let invalid_tag_signers = self.wrong_tags(attempt, &signers, quorum)?;
         verify_quorum(roster, &invalid_tag_signers, &quorum.statement(), &quorum.signatures).map_err(|what| {
             if invalid_tag_signers.is_empty() {
                 return no_quorum(what);
             }
-            // The aggregator cannot check tags, so the signers may be at fault.
+            // The aggregator lacks the pairwise keys that verify tags, so it may have relayed a signer's invalid tag
+            // in good faith. Report a dispute instead of blaming it.
             let what = format!(
                 "no quorum on the manifest without the wrong tags of nodes {invalid_tag_signers}: {what}"
             );

@@ -157,7 +157,8 @@ impl Phase for Training {
     }
 
     fn shortfall(&self, core: &AttemptState) -> Option<Shortfall> {
-        // A node that complained may have stopped. Wait for the other complaints, which identify the offender.
+        // Do not abort yet, even if too few nodes remain because complaining nodes have stopped. The outstanding nodes
+        // may also complain, which identifies the dealer of the bad shares.
         if !self.complaints.is_empty() && !self.awaited(core).is_empty() {
             return None;
         }

@@ -412,7 +412,8 @@ impl ServerEpoch {
         kems: &BTreeMap<NodeIndex, EpochKem>,
         out: &mut Vec<ServerOutput>,
     ) -> Stage {
-        // A node that would reach too few peers could only refuse the epoch.
+        // Leave out any node of which too few peers have answered to hold `shamir_t` shares of its seeds. That node
+        // would refuse the epoch anyway.
         let answered = NodeSet::from_nodes(self.config.roster.size(), kems.keys().copied());
         let members = graph.openable_subset(answered, self.config.roster.thresholds.shamir_t);
         if self.abort_if_too_few(&members, out) {

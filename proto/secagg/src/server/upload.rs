@@ -198,7 +198,8 @@ impl Phase for Uploading {
         }
         let Self { relays, granted, granted_hash, roots, sum, .. } = *self;
         let survivors = NodeSet::from_nodes(core.config.roster.size(), roots.keys().copied());
-        // A survivor with too few share holders cannot be excluded, because its vector is already in the sum.
+        // Abort if a survivor has too few surviving share holders to reconstruct its self mask. It cannot be excluded
+        // instead, because its vector is already in the sum.
         let need = core.config.roster.thresholds.shamir_t;
         let min_holders = core.graph.min_holders(&survivors);
         if let Some(short) = Shortfall::check(AbortReason::TooFewShares, min_holders, need) {

@@ -86,7 +86,7 @@ pub fn unmask_single_vector(
         let pad = expand(&escrow_seed, "seal", &[&ctx.0, &peer.0.to_le_bytes()]);
         let mut edge = entry.sealed_edge;
         edge.iter_mut().zip(pad).for_each(|(byte, pad)| *byte ^= pad);
-        // The lower index had added the mask.
+        // In each pair, the node with the lower index added the mask and the other subtracted it.
         let sign = if victim < peer { Sign::Minus } else { Sign::Plus };
         remove_mask(&expand(&edge, "mask", &[]), sign, &mut x);
     }

@@ -88,7 +88,8 @@ pub fn decode_result_qc(bytes: &[u8]) {
     let fixture = fixture();
     if let Ok(certificate) = ResultQc::decode(bytes, &fixture.limits) {
         assert_eq!(certificate.encode(), bytes, "the encoding must be canonical");
-        // The digest leaves the signatures out and nothing else.
+        // The digest covers everything except the signatures, so any certificate that verifies has the digest of the
+        // fixture's certificate.
         let genuine = certificate.verify(&fixture.roster).is_ok();
         assert!(!genuine || certificate.digest() == fixture.certificate.digest());
     }
@@ -388,7 +389,8 @@ fn check_server_outputs(
                         survivors.iter().map(|node| fixture.vectors[usize::from(node.0)][lane]);
                     lanes.fold(0u32, u32::wrapping_add)
                 };
-                // A node that re-signs its messages may send any vector.
+                // The sum is checked only for honest nodes, because a node that re-signs its altered messages may send
+                // any vector.
                 assert!(!honest || (0..sum.len()).all(|lane| sum[lane] == expected(lane)));
                 let more = machine.provide_state(hash("state", &[]));
                 check_server_outputs(fixture, machine, more, honest);

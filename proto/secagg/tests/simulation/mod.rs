@@ -228,7 +228,7 @@ fn a_driver_that_restores_an_old_epoch_is_found() {
     });
     let expected_text = "sent conflicting messages under one context: RoundCommit";
     assert!(found.iter().any(|what| what.contains(expected_text)), "{found:?}");
-    // The same crash with the newest copy is harmless.
+    // The same crash is harmless if the node restores its latest stored epoch.
     let sound = violations(|seed| Plan { crash_at: Some(crash), ..Plan::fault_free(seed) });
     assert_eq!(sound, Vec::<String>::new());
 }

@@ -19,7 +19,7 @@ use crate::common::{EpochSetupState, lanes, words};
 #[derive(Default)]
 pub struct Disk {
     pub epoch: Option<Vec<u8>>,
-    /// The first epoch bytes ever stored; only a broken driver reads them.
+    /// The first key epoch that the node stored. Only `Driver::RestoresOldBackup` reads it.
     pub old_backup: Option<Vec<u8>>,
     /// The (epoch, restart) of the last `EpochStart` that the node answered.
     pub answered: Option<(u32, u8)>,

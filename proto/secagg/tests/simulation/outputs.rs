@@ -70,7 +70,7 @@ impl World {
                         self.schedule(5, Event::NextActivity { incarnation });
                     }
                 } else if machine.waiting_for().is_empty() {
-                    // Aborted: neither complete nor waiting for anybody.
+                    // The state machine is neither complete nor waiting for a node, so it has aborted.
                     self.aggregator.activity = Activity::Idle;
                     self.schedule(60, Event::NextActivity { incarnation });
                 } else if sent {
@@ -118,7 +118,8 @@ impl World {
         true
     }
 
-    /// Sends a message to `nodes`, after persisting the state that it requires once per message kind.
+    /// Sends a message to `nodes`. Before the first message of each kind, persists the state on which that message
+    /// depends.
     fn store_and_send_all(
         &mut self,
         nodes: &NodeSet,

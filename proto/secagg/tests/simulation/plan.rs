@@ -52,7 +52,7 @@ pub enum Driver {
     Sound,
     /// Negative control: releases the upload without storing the charge.
     ForgetsCharge,
-    /// Negative control: after a crash an old copy of the epoch comes back.
+    /// Negative control: restores an outdated copy of the key epoch after a crash.
     RestoresOldBackup,
 }
 

@@ -110,7 +110,7 @@ fn words(lanes: &Lanes) -> String {
     }
 }
 
-// The sections of the file.
+// The functions below generate the sections of the JSON vector file.
 
 fn hashes() -> Vec<String> {
     let cases: [(&str, &[&[u8]]); 5] = [

@@ -23,7 +23,7 @@ impl Address {
     /// `host:port`.
     pub(crate) fn authority(&self) -> String {
         let Self { host, port, .. } = self;
-        // IPv6 addresses need their brackets back.
+        // An IPv6 address is stored without brackets, but needs them before a port.
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
 

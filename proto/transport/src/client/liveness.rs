@@ -109,7 +109,8 @@ impl<S: AsyncRead + Unpin> MonitoredStream<S> {
                 }
                 return Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, text));
             }
-            // Check again soon, because a heartbeat may be negotiated in the meantime.
+            // Check again soon, because the aggregator may agree to send heartbeats in the meantime, which makes the
+            // shorter limit apply.
             self.alarm.as_mut().reset(Instant::now() + time_left.min(with_pulse / 4));
         }
     }
@@ -135,7 +136,7 @@ impl<S: AsyncRead + Unpin> MonitoredStream<S> {
                 }
                 self.read_ahead.extend_from_slice(buf.filled());
                 self.last_received = Instant::now();
-                // Wake the pending reader.
+                // Wake the task, so that a pending read receives the bytes in `read_ahead`.
                 cx.waker().wake_by_ref();
             }
         }

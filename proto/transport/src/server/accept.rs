@@ -292,7 +292,8 @@ impl AsyncRead for PeerStream {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        // An HTTP/2 connection always has a read pending, so this notices the end at once.
+        // An HTTP/2 connection always has a read pending, so checking here closes the connection as soon as there is a
+        // reason to.
         if self.ended.is_none()
             && let Poll::Ready(end) = self.close_signal.as_mut().poll(cx)
         {

@@ -188,7 +188,8 @@ fn parse_hello(m: v1::Hello) -> Result<Hello, WireError> {
             all.into_iter().map(parse_withdrawal).collect::<Result<_, _>>()?
         },
         ledger: m.book.map(|ledger| parse_ledger_mark("hello.book.mark", &ledger)).transpose()?,
-        // Newer software may support more jobs.
+        // A newer node may report more training slots than this version supports, so clamp the number instead of
+        // rejecting the frame.
         training_jobs: m.training_jobs.clamp(1, MAX_TRAINING_JOBS),
         other_jobs,
     })

@@ -198,7 +198,7 @@ codes! {
         BadHello = "bad-hello",
         /// A later frame broke the format.
         BadFrame = "bad-frame",
-        /// The certificate is fine but the agency is not enrolled.
+        /// The client certificate is valid, but the agency is not enrolled.
         UnknownAgency = "unknown-agency",
         /// The agency is revoked.
         Revoked = "revoked",

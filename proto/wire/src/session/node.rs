@@ -154,7 +154,7 @@ pub enum JobDecision {
     Refused {
         /// The reason.
         code: RefusalCode,
-        /// The special case of that reason, if any.
+        /// A more specific case of `code`, if any.
         detail: Option<RefusalDetail>,
         /// Public values that accompany the code; with [`RefusalCode::ApprovalRefused`], a data steward's message to
         /// the submitter.

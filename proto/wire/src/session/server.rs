@@ -124,7 +124,7 @@ pub struct JobOffer {
 /// An earlier job whose model is the starting point of an offered job.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JobStart {
-    /// Canonical JSON of its manifest, at most [`crate::limits::MAX_MANIFEST_BYTES`].
+    /// Canonical JSON of the earlier job's manifest, at most [`crate::limits::MAX_MANIFEST_BYTES`].
     pub manifest: Vec<u8>,
     /// The round certificate (a quorum's signatures) for the hash of that job's state, at most
     /// [`crate::limits::MAX_CERTIFICATE_BYTES`].

@@ -26,7 +26,8 @@ pub(super) fn person_positions(
 ) -> Result<Option<Vec<Vec<f64>>>, SimulationError> {
     let mut positions_by_agency = Vec::new();
     for (agency, data) in agencies.iter().map(|index| &tables.silos[*index]) {
-        // For a language model, one table row yields several records.
+        // Positions are unnecessary if the job identifies persons. They do not apply to a language model, where one
+        // table row yields several records.
         if data.persons().is_some() || data.is_language_model() {
             return Ok(None);
         }
@@ -116,7 +117,8 @@ mod tests {
         let (dir, agencies) = (tempfile::tempdir().unwrap(), ["a", "b"].map(str::to_owned));
         let plain = DataDir::new(dir.path());
         let partitioned_by_person = plain.clone().with_person_column(Some("who".into()));
-        // With two persons a tenth rounds to zero, and a single person is in both the training and the validation set.
+        // Besides 200 persons, test two edge cases: two persons, of whom a tenth rounds to zero, and one person, who
+        // must then be in both the training and the validation set.
         for people in [200, 2, 1] {
             for (path, rows_per_person) in
                 [(plain.train("a"), 15), (plain.train("b"), 12), (plain.test(), 1)]

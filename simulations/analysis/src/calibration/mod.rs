@@ -138,8 +138,8 @@ impl Comparer {
     fn compare_values(self, outcome: String, pairs: Vec<Pair>) -> (Vec<Mean>, Vec<Comparison>) {
         let overall = self.compare(&pairs);
         let label_std_dev = average(&pairs, |(_, label)| (label - overall.observed).powi(2)).sqrt();
-        // A tolerance relative to the mean is meaningless for labels of both signs, and too wide for labels far
-        // from 0.
+        // Choose the scale of the tolerated calibration error. The mean label alone would be meaningless for labels of
+        // both signs, and too large for labels far from 0, so use at most their standard deviation.
         let is_signed = pairs.iter().any(|(_, label)| *label < 0.0);
         let scale = if is_signed { label_std_dev } else { label_std_dev.min(overall.observed) };
         (vec![Mean::new(outcome, overall, scale, 1)], self.curve(pairs))

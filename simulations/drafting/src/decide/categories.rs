@@ -79,7 +79,7 @@ pub(crate) fn finish(
     }
     let fits = |limit: usize| {
         let values = lists.iter().flat_map(|(_, values)| values.iter().take(limit));
-        // Quotes, a comma and a blank surround each value.
+        // In the job file, each value also takes two quotes, a comma and a space.
         let (count, bytes) =
             values.fold((0, 0), |(count, bytes), value| (count + 1, bytes + value.len() + 4));
         count <= MAX_TOTAL.0 && bytes <= MAX_TOTAL.1

@@ -236,7 +236,8 @@ fn check_leak(
         None => return Ok(()),
         Some(Leak::ConstantPerValue) => {
             suggest_person(column, context.threshold, plan);
-            // A measurement that is made once for each person, such as a birth weight, has the same pattern.
+            // A measurement that is made once for each person, such as a birth weight, also has the same target in all
+            // rows of each value, but is not a leak.
             let is_measurement =
                 column.is_nearly_numeric() && identifier.is_none() && !is_dense(column);
             let is_personal = column.values().filter(|value| value.persons == 1).count() * 2
@@ -346,8 +347,8 @@ fn numeric(column: &mut Column, context: Context<'_>, plan: &mut Plan<'_>) -> Fe
     }
     let bounds::Scale { min, max, transform } = bounds::scale(&numbers, &feature_target_pairs);
     if !numbers.sentinels.is_empty() {
-        // Clamping is preferred because it is part of the model, so exported models predict the same on uncleaned
-        // tables.
+        // Prefer clamping sentinels to reading them as missing. Bounds are part of the model, whereas mapping rules
+        // are not, so an exported model then predicts the same on uncleaned tables.
         let (sentinel_description, texts) =
             (numbers.describe_sentinels(&name), numbers.sentinel_texts());
         let decision = if context.is_for_trees || !numbers.has_remote_sentinels() {

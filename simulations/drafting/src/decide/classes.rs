@@ -161,7 +161,8 @@ fn drop_rare_classes<'a>(
     );
     plan.decisions
         .push(Decision::new(Topic::Classes, name, text).with_option("--keep", name).warn_if(true));
-    // Filter by the shorter of the two lists, because the length of an expression is limited.
+    // Filter by the rare classes or by the common ones, whichever list is shorter, because the length of an expression
+    // is limited.
     plan.conditions.push(if rare.len() < common_values.len() {
         format!("not {}", is_one_of(name, rare))
     } else {

@@ -10,7 +10,8 @@ use super::sentinels::Measurements;
 /// A column is skewed if its largest value is this many times its mean.
 const MIN_SKEW_RATIO: f64 = 20.0;
 
-/// Acceptable [`Bins::coarseness`]: that of 26 equally filled bins. A normal distribution has a quarter of it.
+/// Acceptable [`Bins::coarseness`]: that of 26 equally filled bins. A normally distributed column has about a quarter
+/// of this coarseness.
 const MAX_COARSENESS: f64 = 1.5e-3;
 
 /// Shares of the rows that may be clamped at either end, in the order in which they are tried.
@@ -20,7 +21,8 @@ const CLAMPED_SHARES: [f64; 6] = [0.0, 0.001, 0.004, 0.01, 0.025, 0.05];
 /// [`MAX_COARSENESS`].
 const CLAMPING_COST: f64 = 0.15;
 
-/// A later candidate must reduce the cost at least by this factor.
+/// A candidate scale replaces the best earlier one only if its cost (coarseness plus clamping penalty) is below this
+/// fraction of that one's cost.
 const MIN_IMPROVEMENT: f64 = 0.85;
 
 /// A tail is not clamped if the differences within it explain more than this share of a numeric target's variance.
@@ -59,7 +61,8 @@ pub(crate) fn scale(numbers: &Measurements, with_target: &[(f64, f64)]) -> Scale
         let mut candidates: Vec<Scale> =
             allowed.map(|transform| Scale::new(range, *transform, numbers)).collect();
         if numbers.sentinels.iter().all(|(number, _)| *number > range.0) {
-            // The finest bins are next to the lower bound, and rounding moves it away from values that crowd there.
+            // Also try a more finely rounded lower bound. The trees' narrowest bins are next to that bound, and the
+            // usual rounding may move it away from values that cluster at the minimum.
             let min = round_to_digits(range.0, (range.1 - range.0) / 1000.0, f64::floor);
             candidates.push(Scale { min, ..Scale::new(range, Transform::Identity, numbers) });
         }

@@ -99,15 +99,17 @@ fn varies_erratically(sorted_pairs: &[(f64, f64)], score: impl Fn(f64) -> f64) -
     if groups.len() < MIN_VALUES || variance <= 0.0 {
         return false;
     }
-    // Without any effect, each term has a chi-squared distribution with mean 1 and variance 2.
+    // Each term is the squared, standardised difference between the mean scores of two adjacent values. If the target
+    // does not depend on the value, it is chi-squared with mean 1 and variance 2.
     let term = |a: (f64, f64), b: (f64, f64)| {
         (a.0 / a.1 - b.0 / b.1).powi(2) / (1.0 / a.1 + 1.0 / b.1) / variance
     };
     let terms: Vec<f64> = groups.windows(2).map(|pair| term(pair[0], pair[1])).collect();
     let count = terms.len() as f64;
     let excess = terms.iter().sum::<f64>() / count - 1.0;
-    // A few large jumps or a rare outcome inflate the terms' empirical variance. With few values this caps the
-    // attainable z-score, so the second threshold is lowered.
+    // Test `excess` twice: against the terms' theoretical variance, and against their empirical variance, which a few
+    // large jumps or a rare outcome inflate. With few values the second test cannot reach `MIN_Z_SCORE`, so it
+    // requires a lower z-score.
     let term_variance = terms.iter().map(|term| (term - 1.0 - excess).powi(2)).sum::<f64>() / count;
     let is_significant = excess > MIN_Z_SCORE * (3.0 / count).sqrt()
         && excess > MIN_Z_SCORE.min(0.45 * count.sqrt()) * (term_variance / count).sqrt();
@@ -120,7 +122,8 @@ fn varies_erratically(sorted_pairs: &[(f64, f64)], score: impl Fn(f64) -> f64) -
 
 /// Merges neighbouring groups (sum and rows) into a few ranges with about equally many rows.
 fn ranges(groups: &[(f64, f64)], rows: f64) -> Vec<(f64, f64)> {
-    // A value that fills most rows, such as 0, must not leave the others with a single range.
+    // Exclude the most frequent value when sizing the ranges. Otherwise a value that fills most rows, such as 0, would
+    // leave all other values in a single range.
     let largest = groups.iter().map(|(_, rows)| *rows).fold(0.0, f64::max);
     let size = (rows - largest) / (groups.len() / 5).clamp(3, 16) as f64;
     let mut ranges: Vec<(f64, f64)> = Vec::new();

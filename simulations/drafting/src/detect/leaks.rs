@@ -127,7 +127,8 @@ fn separation(pairs: &[(f64, f64)], distinct_values: usize) -> Option<Leak> {
 /// Whether a numeric target is a linear function of the number, up to rounding, or a monotonic one such as its logarithm.
 fn is_function(mut pairs: Vec<(f64, f64)>) -> bool {
     let Moments { xx, yy, xy } = Moments::new(pairs.iter().copied());
-    // A monotonic function is correlated with its argument. This saves the sorting for most columns.
+    // A monotonic function is correlated with its argument, so a nearly uncorrelated column is ruled out without
+    // sorting its values.
     if xy * xy < 0.01 * xx * yy {
         return false;
     }

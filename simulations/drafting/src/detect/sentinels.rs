@@ -56,7 +56,7 @@ impl Measurements {
         sorted.sort_unstable_by(f64::total_cmp);
         let (mut low_sentinels, mut high_sentinels) = (0, 0);
         if let Some(strictness) = strictness.filter(|_| numbers.count >= MIN_NUMBERS) {
-            // Quartiles of the distinct values, which a sentinel does not move however many rows it fills.
+            // Use the quartiles of the distinct values, so that a sentinel counts once however many rows contain it.
             let mut distinct = sorted.clone();
             distinct
                 .extend(numbers.lowest.iter().chain(&numbers.highest).map(|(number, _)| *number));

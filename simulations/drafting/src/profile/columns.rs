@@ -202,7 +202,8 @@ impl Column {
         scratch: &mut Vec<u8>,
     ) -> SampledCell {
         let number = row.number(column_index);
-        // A number's text is only needed when it is new. Formatting a Parquet float for every cell would be slow.
+        // Format a number as text only on its first occurrence in the column. Formatting a Parquet float for every
+        // cell would be slow.
         let is_word =
             |text: &[u8]| text.eq_ignore_ascii_case(b"yes") || text.eq_ignore_ascii_case(b"no");
         let (code, number) = match number {
@@ -295,7 +296,8 @@ impl Column {
         code
     }
 
-    /// Reclassifies missing-value markers that the column's other words show to be real values, and frees the indexes.
+    /// Reclassifies missing-value markers that the column's other words show to be real values, and frees the maps from
+    /// values to their codes.
     fn finish(&mut self) {
         let is_value =
             |marker: &&Value| is_real_value(&marker.text, self.values().map(|v| v.text.as_str()));

@@ -122,7 +122,8 @@ impl Canaries {
             let text = secret();
             let record = line(&text, &format!("canary {number}"));
             add_line(&record, &mut secrets_table);
-            // Another table may have its columns in another order.
+            // `append` receives the column names, because this agency's table may order its columns differently from
+            // the first agency's.
             let agency = job.agencies.get(number % job.agencies.len()).unwrap_or(first);
             append(&data.train(agency), &names.all, &record, repeats)?;
         }

@@ -140,7 +140,8 @@ impl Defence {
                  cohort of {cohort_size} allows at most {limit}"
             ));
         }
-        // A private sum needs more than half of all agencies, so no two groups can both be large enough.
+        // With differential privacy, a sum can be unmasked only if it covers more than half of all agencies, so no two
+        // disjoint groups can both be large enough.
         if mode.is_private() {
             return Err(format!(
                 "defence: mode {:?} relies on the noise of more than half of all agencies in every unmasked sum, and \

@@ -150,7 +150,8 @@ impl Participation {
         let share = cohort_size as f32 / agencies as f32;
         let training = &mut job.training;
         match &mut training.server {
-            // Scaling `tau` by the same factor as the gradient leaves the step unchanged.
+            // A sum over only the cohort scales the gradient by `share`. Scaling `tau` by the same factor leaves the
+            // adaptive optimiser's step unchanged.
             Some(rule) => rule.tau = (rule.tau * share).max(MIN_TAU),
             None if training.optimiser == OptimiserKind::Adam => {}
             None => {
@@ -257,7 +258,7 @@ mod tests {
         let mut unchanged = job(20);
         with_cohort(None, 0.1).average_over_cohort(&mut unchanged);
         assert_eq!(unchanged, job(20));
-        // Adam's step size does not scale with the gradient.
+        // Adam's step size does not scale with the gradient, so its learning rate needs no rescaling.
         let mut adam = job(20);
         adam.training.optimiser = OptimiserKind::Adam;
         let before = adam.clone();

@@ -162,7 +162,8 @@ impl Table for SurveyingTable<'_> {
             survey.add(row, self.missing)?;
         }
         if row.len() > self.width && !row.is_utf8() {
-            // Columns that were not requested may have any encoding.
+            // Clear the cells of the columns that were not requested, so that invalid UTF-8 in them does not make the
+            // row unreadable.
             (self.width..row.len()).for_each(|at| row.set_text(at, b""));
         }
         Ok(true)
@@ -180,7 +181,7 @@ impl FirstRows {
         Self { table, remaining_rows: rows }
     }
 
-    /// Uses up one row of the limit. Returns false if none was left.
+    /// Decrements `remaining_rows`. Returns false if it was already 0.
     fn take(&mut self) -> bool {
         let more = self.remaining_rows > 0;
         self.remaining_rows = self.remaining_rows.saturating_sub(1);
@@ -229,7 +230,7 @@ mod tests {
     fn skipped_rows_report_line_numbers() {
         assert_eq!(read_and_finish(b"x,who\n1,a\n2,b\n", 0).unwrap(), None);
         assert_eq!(read_and_finish(b"x,who\n1,a\n2,\n3,\n", 2).unwrap(), Some(3));
-        // The error is also reported after a row without a person identifier.
+        // An unreadable row is reported even if a row without a person identifier precedes it.
         for text in [&b"x,who\n1,\n2,b\n3\n"[..], b"x,who\n1,\n2,b\n3,\xfc\n"] {
             let error = read_and_finish(text, 2).unwrap_err().to_string();
             assert!(error.contains("line 4"), "{error}");

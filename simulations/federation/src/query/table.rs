@@ -229,7 +229,8 @@ impl AgencyTable {
         let mut resolved = settings.tables.resolve_findings(findings, columns);
         self.apply_date_pattern(&mut resolved, columns, settings).map_err(to_table_error)?;
         if !resolved.ambiguous.is_empty() {
-            // Registration inspects all columns, and the other columns may resolve the ambiguity.
+            // Survey all columns, as dataset registration does, because those that the query does not use may resolve
+            // the ambiguity.
             let table = self.file.open();
             let all =
                 table.and_then(|mut table| survey(table.as_mut(), &self.file.mapping().missing()));
@@ -325,7 +326,8 @@ impl AgencyTable {
         let counted = open().and_then(|mut table| {
             let (result, sums) = read(&mut table)?;
             let blank = table.notes().blank_rows;
-            // A row that is skipped for any other reason is an error.
+            // Only rows without a person identifier may be skipped. `finish` returns an error if a row was skipped
+            // because it is unreadable.
             let unidentified =
                 table.finish(sums.skipped_rows, open)?.map(|line| (sums.skipped_rows, line));
             Ok((result, AgencyCounts { sums, unidentified, blank }))

@@ -209,7 +209,7 @@ impl VirtualNode {
             constant_time: false,
             simulated: true,
             randomness: Box::new(move || {
-                // The counter survives restarts, so noise is never reused.
+                // The `draws` counter survives restarts, so no seed, and hence no noise, is ever reused.
                 let draw = draws.fetch_add(1, Ordering::Relaxed);
                 Ok(SecretRng::danger_deterministic(derive_seed(seed, "randomness", &agency, draw)))
             }),
@@ -307,7 +307,8 @@ pub fn sufficient_budget_for(job: &Job) -> Result<BudgetLimit, SimulationError> 
     let cost =
         JobCost::from_privacy(privacy, unit, 0).map_err(|e| federation_error(e.to_string()))?;
     let mut epsilon = privacy.epsilon().map_err(|e| federation_error(e.to_string()))?.epsilon;
-    // The budget accounts for adaptively chosen jobs, which costs slightly more than the job's own epsilon.
+    // A budget must hold for adaptively chosen jobs, so it charges slightly more than the job's own epsilon. Raise the
+    // limit until the job fits.
     for _ in 0..64 {
         if let Some(limit) = limit_with(epsilon).filter(|limit| limit.fits_job(&cost)) {
             return Ok(limit);

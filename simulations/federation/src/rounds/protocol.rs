@@ -28,8 +28,8 @@ use crate::{parallel, trainers};
 /// The name by which filters in `SIMULATE_LOG` select this module. It does not follow the module path.
 const LOG_TARGET: &str = "tributary_simulations::federation::protocol";
 
-/// Timeouts in virtual milliseconds. A crashed node is detected immediately, so they only end a job that cannot
-/// continue.
+/// Timeouts in virtual milliseconds. A crashed node is detected immediately, so the timeouts serve only to end a job
+/// that cannot continue.
 const TIMEOUTS: Timeouts =
     Timeouts { gather: 60_000, step: 60_000, train: 600_000, rejoin: 600_000 };
 
@@ -169,8 +169,8 @@ impl Federation {
         }
         self.apply_effects(on_round)?;
         if !self.nodes.iter().any(VirtualNode::has_frames) {
-            // No frames are pending, so advance the clock. Waiting for missing agencies brings their restart closer;
-            // the pause before a retry does not.
+            // No frames are pending, so advance the clock. A tick spent waiting for crashed agencies counts as a round
+            // towards their scheduled restart. A tick in the pause before a retry does not.
             let progress = self.coordinator.progress();
             let present = self.nodes.len().saturating_sub(progress.missing.len());
             let needed = usize::from(self.coordinator.job().plan().thresholds.u_min);

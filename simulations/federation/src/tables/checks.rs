@@ -17,7 +17,8 @@ use crate::tables::text_table::TextTable;
 /// Fraction of a column's cells from which a warning is given.
 const WARNING_SHARE: f64 = 0.05;
 
-/// Warning threshold for out-of-bounds cells. It is low because a missing-value code may be rare.
+/// Warning threshold for out-of-bounds cells. It is low because such cells may hold a missing-value code such as -999,
+/// even if they are rare.
 const CLAMPED_WARNING_SHARE: f64 = 0.01;
 
 /// Warning threshold for out-of-bounds cells if `simulate new` chose the bounds. It is higher than the fraction that

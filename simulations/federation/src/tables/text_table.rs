@@ -71,7 +71,8 @@ impl<'a> TextTable<'a> {
             || self.names.iter().position(|n| column_key(n) == column_key(column));
         let found = self.names.iter().position(|name| name == column).or_else(by_normalised_name);
         found.ok_or_else(|| {
-            // Selecting the column from the file gives a more helpful error.
+            // The column is missing. Ask the file's reader to select it, because the reader's error can suggest a
+            // similar name.
             let selected =
                 self.file.open().and_then(|mut table| table.select(&[column.to_owned()]));
             let missing = || DataError::MissingColumn { column: column.to_owned(), nearest: None };
@@ -89,7 +90,8 @@ impl<'a> TextTable<'a> {
         let error = match self.row.defect() {
             None => match self.derived.iter().find(|at| self.row.cell(**at).is_invalid()) {
                 None => return Ok(Some(&self.row)),
-                // In the copy, the invalid cell would be read as missing.
+                // Report an invalid derived cell now, because in the CSV copy of this table it would be read as
+                // missing.
                 Some(at) if self.row.is_invalid_date(*at) => {
                     DataError::Date { line, column: self.names[*at].clone() }
                 }

@@ -252,7 +252,8 @@ fn numpy_header(rows: usize, width: usize) -> Vec<u8> {
     const MAGIC: &[u8] = b"\x93NUMPY\x01\x00";
     let mut header_dict =
         format!("{{'descr': '<f4', 'fortran_order': False, 'shape': ({rows}, {width}), }}");
-    // The values begin at a multiple of 64 bytes, after a line feed. Two bytes hold the length of this text.
+    // Pad the header so that the array data begins at a multiple of 64 bytes. The count includes the header's two-byte
+    // length field and its final line feed.
     while !(MAGIC.len() + 2 + header_dict.len() + 1).is_multiple_of(64) {
         header_dict.push(' ');
     }

@@ -347,7 +347,7 @@ fn absent_out_of_range_and_unknown_inputs_cause_warnings() {
     let line = |age: &str, town: &str| format!("{{{age},\"town\":\"{town}\",\"p0\":1,\"p1\":2}}\n");
     let warnings = |table: String| predictions_and_warnings(&example_model(), "a.jsonl", &table).1;
     let reference = line("\"age\":30", "Rome").repeat(200);
-    // One value just beyond a bound, and one unknown value, are to be expected of new rows.
+    // One value just beyond a bound and one unknown category are normal in new rows, so they cause no warning.
     assert_eq!(warnings(reference.clone() + &line("\"age\":101", "Oslo")), [""; 0]);
     for (table, expected) in [
         (line("\"years\":30", "Rome").repeat(3), "\"age\" is absent or empty in every row"),

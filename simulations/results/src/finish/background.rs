@@ -73,7 +73,7 @@ impl BackgroundEvaluator {
 
     /// Submits a state of the run. Repeated states are ignored.
     pub fn submit(&mut self, plan: &Plan, state: &ModelState) {
-        // Progress is reported only after training ends.
+        // Discard the queued progress messages, because evaluation progress is shown only after training ends.
         self.progress.try_iter().for_each(drop);
         let round = state.completed;
         if self.last_round.replace(round) != Some(round) && self.schedule.includes(plan, round) {

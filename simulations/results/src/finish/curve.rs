@@ -8,8 +8,8 @@ use tributary_job::spec::ModelSpec;
 const POINTS: u32 = 25;
 /// Early training rounds that are also evaluated, because most learning happens there.
 const EARLY_ROUNDS: [u32; 5] = [1, 2, 3, 5, 8];
-/// Points for a pretrained model, for text generation and for classification. Each evaluation costs as much as several
-/// training rounds.
+/// Number of learning curve points for a pretrained model, as `[text generation, classification]`. There are few
+/// because each evaluation costs as much as several training rounds.
 const PRETRAINED_POINTS: [u32; 2] = [4, 10];
 
 /// The evaluation schedule of a learning curve.

@@ -172,7 +172,8 @@ fn compute_results(
             progress(&format!("{round}, measured on {done} of {records} test records"));
         })
     })?;
-    // A manifest omits the settings that its version implies.
+    // A manifest omits the secure aggregation settings that its version implies, so normalise the job file's settings
+    // likewise before comparing.
     let secure_aggregation =
         task.job.secure_aggregation.for_version(replayed.job.plan().main().version);
     if *replayed.job.spec() != (JobSpec { secure_aggregation, ..task.job.clone() }) {

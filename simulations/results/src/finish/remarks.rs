@@ -33,7 +33,7 @@ pub(super) fn remarks(
 /// job has no such defaults.
 pub(super) fn default_training(job: &Job) -> Option<TrainingSpec> {
     let mut file: Table = toml::from_str(&job.spec().to_toml().ok()?).ok()?;
-    // The number of trees is derived from the rounds, so remove it too.
+    // Remove the settings whose defaults are wanted. The number of trees is derived from the rounds, so remove it too.
     for (section, key) in
         [("training", "rounds"), ("training", "learning_rate"), ("model", "trees")]
     {

@@ -47,8 +47,8 @@ impl ModelEvaluator {
         assets: &Assets,
     ) -> Result<Self, SimulationError> {
         let trainer = trainers::make_multithreaded(kind, (&job.model, &job.data), assets)?;
-        // Large enough to use every core, and small enough to report progress and to free the trainer process for
-        // agencies.
+        // A chunk is large enough to use every core, but small enough that progress is reported often and that
+        // agencies do not wait long for the shared trainer process.
         let chunk_size =
             if has_base(&job.model) { WINDOW_BATCH_SIZE * cores().get() } else { CHUNK };
         Ok(Self { trainer, chunk_size, cache: Vec::new() })

@@ -86,7 +86,8 @@ fn to_tree_job(job: &JobSpec, epsilon: Option<f64>) -> Result<JobSpec, String> {
     if let Some(privacy) = file.get_mut("privacy").and_then(Value::as_table_mut) {
         privacy.retain(|name, _| GUARANTEE_KEYS.contains(&name));
         if let Some(epsilon) = epsilon {
-            // The job may specify a noise multiplier instead of epsilon.
+            // If the job specifies a noise multiplier instead of epsilon, give the trees the epsilon that resulted
+            // from it.
             privacy.entry("epsilon").or_insert(Value::from(epsilon));
         }
     }

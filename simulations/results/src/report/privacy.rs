@@ -16,7 +16,8 @@ pub fn spent(s: &Summary) -> Markup {
                 h2 { "Privacy spent" }
                 p {
                     b { "This run promises no differential privacy." }
-                    // A simulation may use no masks, and a sum may hold a single vector.
+                    // Claim secure aggregation only for a real run: a simulation may use no masks, and one of its sums
+                    // may hold a single agency's vector.
                     @if !s.simulated { " Secure aggregation hid each agency's vector within a sum, but no" } @else { " No" }
                     " noise hides what the sums and the model say about a record."
                 }

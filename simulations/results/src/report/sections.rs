@@ -83,7 +83,7 @@ pub fn remarks(summary: &Summary) -> Markup {
 pub fn learning(s: &Summary) -> Markup {
     let metric_heading = format!("test {}", s.metric_name());
     let mut columns = vec![Number("round"), Number(&metric_heading)];
-    // A squared error is the loss itself.
+    // If the primary metric is the squared error, it equals the loss, so omit the separate loss column.
     columns.extend((!s.less_is_better()).then_some(Number(s.loss_name())));
     let rows: Vec<Vec<Markup>> = s
         .learning_curve
@@ -186,7 +186,8 @@ pub fn participation(summary: &Summary, job_log: &JobLog) -> Markup {
             h2 { "Who took part" }
             p.note {
                 "Each line is an agency, each column a round."
-                // A simulation without noise may sum a smaller cohort or groups of agencies.
+                // Do not state a minimum number of survivors for an unmasked simulation without noise, which may sum a
+                // smaller cohort or groups of agencies.
                 @if !job_log.unmasked || summary.epsilon.is_some() {
                     " A sum is unmasked only with at least " (summary.min_survivors) " of " (summary.agencies.len()) " agencies in it."
                 }
@@ -225,7 +226,7 @@ fn incidents(summary: &Summary, job_log: &JobLog) -> Vec<(u32, String)> {
             let rejoined = match rejoined {
                 Some(later) => format!(" It took part again from round {} on.", later.from),
                 None if span.to == summary.rounds => String::new(),
-                // The agency may have been invited again, and dropped out again.
+                // Do not claim that the agency stayed away: it may have been invited again and dropped out again.
                 None => " It contributed to no later round.".to_owned(),
             };
             let text = format!(

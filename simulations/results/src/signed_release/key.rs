@@ -40,7 +40,8 @@ pub fn check(
     };
     let text = match files.get(SIGNED_KEY) {
         Some(text) => text,
-        // An attacker could re-sign a release and omit facts that the evidence does not contain.
+        // If the aggregator's key is available, the release key must be certified. Otherwise an attacker could re-sign
+        // the release with another key and omit facts that the evidence does not contain.
         None if given.is_some() || known.is_some() => {
             return Err(refuse("missing: the key that signed this release is not certified"));
         }

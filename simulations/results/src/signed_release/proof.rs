@@ -105,7 +105,7 @@ fn recompute(
                  withdrawal or hides it. Ask the aggregator for a new release"
             ));
         }
-        // The release may be newer than the evidence.
+        // Accept the withdrawal that the release states, because it may have happened after the evidence was exported.
         used.withdrawn = claimed;
     }
     let json = |lineage: &Lineage| serde_json::to_value(lineage).unwrap_or_default();

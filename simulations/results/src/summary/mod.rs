@@ -143,8 +143,8 @@ pub struct Summary {
     /// Whether the privacy unit is the person. Summaries from before 0.4.0 lack this field.
     #[serde(default, skip_serializing_if = "is_false")]
     pub protects_persons: bool,
-    /// Epsilon of the statement: for every attempt the agencies reserved, against the aggregator
-    /// with the tolerated colluders. Absent in mode `none`.
+    /// The epsilon in the privacy statement. It covers every attempt for which the agencies reserved budget, and holds
+    /// against the aggregator with the tolerated colluders. Absent in mode `none`.
     pub epsilon: Option<f64>,
     /// Delta of the whole job.
     pub delta: f64,

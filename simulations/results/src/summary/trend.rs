@@ -13,7 +13,7 @@ const MIN_POINTS: usize = 5;
 const SIGNIFICANCE: f64 = 0.01;
 /// Smallest improvement worth more rounds: relative for the loss, and absolute for AUC, accuracy or explained variance.
 const MIN_GAIN: f64 = 0.005;
-/// The higher threshold for a run with default hyperparameters.
+/// The value that replaces `MIN_GAIN` for a run with default hyperparameters.
 const MIN_GAIN_WITH_DEFAULTS: f64 = 0.01;
 
 /// The properties of a run, besides its learning curve, that determine whether more training would help.
@@ -21,7 +21,7 @@ const MIN_GAIN_WITH_DEFAULTS: f64 = 0.01;
 pub struct RunProperties {
     /// Whether early stopping ended the run.
     pub stopped_early: bool,
-    /// Whether its rounds and its learning rate are at least the defaults.
+    /// Whether the run's rounds and learning rate are at least the defaults.
     pub has_default_training: bool,
     /// Whether the run uses differential privacy.
     pub is_private: bool,
@@ -48,9 +48,9 @@ pub enum Gain {
 }
 
 impl Convergence {
-    /// Assesses the convergence of a run. With noise the curve rises to the end whatever the number of rounds, because
-    /// each round spends more of the budget; the default rounds already weigh that against the noise that more rounds
-    /// would need.
+    /// Assesses the convergence of a run. A private run with default training counts as converged. Its curve rises to
+    /// the end whatever the number of rounds, because each round spends more of the privacy budget, and the default
+    /// number of rounds already balances further training against the extra noise per round that it would need.
     pub fn from_run(curve: &[CurvePoint], run: RunProperties) -> Self {
         match run {
             RunProperties { stopped_early: true, .. }
@@ -93,7 +93,7 @@ impl Convergence {
 
 /// Returns the total increase of `values` if the Mann-Kendall test finds a significant upward trend (Mann 1945, Kendall
 /// 1975). The size comes from the median pairwise slope (Sen 1968), which is robust to outliers. If a curve approaches
-/// its limit as `1 / rounds`, the same amount remains to be gained.
+/// its limit as `1 / rounds`, its rise over the second half of training equals the rise that is still possible.
 fn significant_rise(values: &[(u32, f64)]) -> Option<f64> {
     let (mut inversions, mut slopes) = (0, Vec::new());
     for (at, (round, value)) in values.iter().enumerate() {

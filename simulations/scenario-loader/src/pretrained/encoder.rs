@@ -103,7 +103,8 @@ pub(super) fn complete_encoder(
     if !kind.is_bert() {
         section.insert("kind".into(), stringify_error(Value::try_from(kind))?);
     }
-    // Record an origin only for hub models, since a local folder may have a hub model's name.
+    // Record an origin only for a model that came from the Hugging Face hub, since a local folder may have the same
+    // name as an unrelated hub model.
     if let Some(revision) = &model.revision {
         let (revision, licence) = (Some(revision.clone()), model.licence.clone());
         let origin = Origin { name: name.to_owned(), revision, licence, bytes };

@@ -200,7 +200,8 @@ fn complete(
     let context = i64::from(default_context).min(positions.unwrap_or(i64::MAX));
     text.entry("context").or_insert(context.into());
     if task == Some(Task::Seq2seq) && text.get("chat").is_some_and(Value::is_str) {
-        // The encoder reads the prompt by itself, so nothing has to separate it from the answer.
+        // In an encoder-decoder model the prompt goes to the encoder and the answer to the decoder, so no chat
+        // template has to separate them.
         text.remove("chat");
     }
     chat::apply(text, &model.folder)?;
@@ -216,7 +217,8 @@ fn complete(
         let is_decoder = task.map_or(encoder::kind(&config).is_none(), |task| !task.has_head());
         let end = end_token::non_default_end_token(&model.folder, &config, &vocabulary)?;
         match end.filter(|_| is_decoder && !text.contains_key("end")) {
-            // Only warn for a pinned job, because it must be simulated exactly as it would be submitted.
+            // Do not add the end token to a pinned job, but warn instead, because the job must be simulated exactly as
+            // it would be submitted.
             Some(end) if is_pinned => on_note(&format!(
                 "the base ends texts with {end}, but this job trains it to end with another token: add end = {end:?} to [data.text]"
             )),

@@ -126,7 +126,7 @@ fn adam_is_the_default_without_an_optimiser_or_local_training() {
         resolved_settings("[training]\noptimiser = \"sgd\"", plain).0,
         (OptimiserKind::Sgd, 0.5)
     );
-    // The server takes the mean of the agencies' models.
+    // With local training, the server averages the agencies' models, which is SGD with a learning rate of 1.
     let local = "[training.local]\nepochs = 1\nbatch_size = 8\nlearning_rate = 0.1";
     assert_eq!(resolved_settings(local, plain).0, (OptimiserKind::Sgd, 1.0));
     let silo = resolved_settings(local, "mode = \"silo\"\nepsilon = 8.0\ndelta = 1e-6");

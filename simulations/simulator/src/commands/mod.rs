@@ -185,7 +185,7 @@ fn print_summary(summary: &Summary, out: &Path) {
     if let Some(bits) = &summary.bits_per_token {
         let pooled_text = pooled(bits.pooled);
         println!("test bits  {:.4} federated{pooled_text}, per token", bits.federated);
-        // For a pretrained model, the first point measures the base itself.
+        // For a pretrained model, the first point of the learning curve measures the base model before tuning.
         if let [first, .., last] = &summary.learning_curve[..] {
             let [before, after] = [first, last].map(|point| point.test_log_loss.exp());
             println!("perplexity {after:.1}, {before:.1} before training");

@@ -13,7 +13,7 @@ use tributary_federation::error::SimulationError;
 
 use crate::experiment::{self, count_cells};
 
-/// Default maximum number of tasks. Slurm's usual array size limit is one more.
+/// Default maximum number of tasks. It fits Slurm's usual array size limit of 1001.
 const DEFAULT_MAX_TASKS: usize = 1000;
 
 /// Maximum length of a name. Kubernetes appends a suffix and allows 63 characters.

@@ -147,7 +147,8 @@ pub fn run_with_listeners(
         for sweep_cell in &cells {
             match runner.cached_run(sweep_cell)? {
                 Some(run) => runs.push(run),
-                // Do not wait for failed cells.
+                // A cell that failed in any task counts as finished, so that the other cells' results are still
+                // written.
                 None if runner
                     .cache
                     .has_failed(&sweep_cell.cell.name, &runner.key(sweep_cell)?) => {}

@@ -108,9 +108,9 @@ pub struct Cell {
     pub seed: u32,
     /// The values of the varied settings, except mode and epsilon.
     pub settings: BTreeMap<String, String>,
-    /// The values that its `[[vary]]` entry sets, including those that do not vary.
+    /// The values that the cell's `[[vary]]` entry sets, including those that do not vary.
     pub given: BTreeMap<String, String>,
-    /// The scenario that it runs in, without job and seed.
+    /// The scenario in which the cell runs, without job and seed.
     pub scenario: Table,
     /// A baseline's training schedule, if the file gives one.
     pub passes: Option<Passes>,

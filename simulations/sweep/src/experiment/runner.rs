@@ -190,14 +190,14 @@ impl<'a> Runner<'a> {
         for (at, evaluation) in evaluation.iter().enumerate() {
             let agency = at.checked_sub(1).and_then(|at| job.agencies.get(at));
             if job.data.has_numeric_predictions() {
-                // Sites are compared by accuracy, which regression lacks.
+                // Per-agency results (`sites`) hold an accuracy, so they are recorded only for classification.
                 if agency.is_none() {
                     run.squared_error = Some(require_defined(evaluation.log_loss)?);
                     run.explained = evaluation.errors.and_then(|errors| errors.explained);
                 }
                 continue;
             }
-            // A NaN prediction merely counts as wrong, so only the loss reveals divergence.
+            // Accuracy counts a NaN prediction merely as wrong, so check the loss to detect that training diverged.
             require_defined(evaluation.log_loss)?;
             let accuracy = require_defined(evaluation.accuracy)?;
             match agency {

@@ -17,14 +17,15 @@ use tributary_scenario_loader::keys::SHORTHAND_KEYS;
 /// The job overrides of each named algorithm.
 const ALGORITHMS: &str = include_str!("algorithms.toml");
 
-/// The other keys allowed in a `[[vary]]` entry.
+/// The keys allowed in a `[[vary]]` entry besides the shorthand job settings and the scenario sections.
 const OTHER_KEYS: &str =
     "name algorithm agencies data model training privacy evaluation secure_aggregation";
 
 /// Maximum length of a cell's name before it is shortened with a hash.
 const MAX_NAME_LENGTH: usize = 180;
 
-/// Noise settings: two that set its amount, then two that shape it.
+/// The `[privacy]` keys that apply only with noise. The first two set the amount of noise; the last two configure
+/// adaptive clipping and compact encoding.
 const NOISE_KEYS: [&str; 4] = ["epsilon", "noise_multiplier", "adaptive_clip", "compact"];
 
 /// Returns one cell, without a seed, per combination. The entry may also override settings of the `scenario`.
@@ -116,7 +117,7 @@ pub fn apply_to_job(base: &Table, mut overrides: Table) -> Result<JobSpec, Strin
         }
     }
     if let Some(Value::Integer(count)) = overrides.get("agencies") {
-        // A number selects the job's first agencies.
+        // An integer `agencies = N` selects the first N agencies of the job.
         let names = job.get("agencies").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
         let first = usize::try_from(*count).ok().and_then(|count| names.get(..count));
         let problem = || format!("vary: {count} agencies, but the job names {}", names.len());
@@ -135,7 +136,8 @@ pub fn apply_to_job(base: &Table, mut overrides: Table) -> Result<JobSpec, Strin
     merge(&mut job, overrides);
     let text = toml::to_string(&job).map_err(|e| e.to_string())?;
     JobSpec::from_toml(&text).map_err(|e| {
-        // If the job already has the intended key, the parser lists all keys instead of suggesting one.
+        // For a misspelt key, the job parser suggests the correct one only if the job lacks it, and otherwise lists
+        // all keys. Add the suggestion in that case.
         let problem = e.to_string();
         match nearest_alternative(&problem) {
             Some(suggestion) => format!("{problem}; did you mean `{suggestion}`?"),

@@ -250,7 +250,8 @@ impl TokenizerFile {
         let Ok(encoding) = self.tokenizer.encode("a", true) else { return Default::default() };
         let tokens = || encoding.get_ids().iter().zip(encoding.get_special_tokens_mask());
         if tokens().all(|(_, special)| *special == 1) {
-            // Leading and trailing tokens cannot be distinguished.
+            // The probe text produced only special tokens, so the leading ones cannot be distinguished from the
+            // trailing ones.
             return Default::default();
         }
         let is_special = |(_, special): &(&u32, &u32)| **special == 1;

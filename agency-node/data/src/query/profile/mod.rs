@@ -146,7 +146,8 @@ impl Profile {
         self.cells += 1;
         match number {
             Some(number) => {
-                // Probe only while all numbers so far are valid dates: among other numbers, `20130210` is a number.
+                // Try to parse the number as a date only while all earlier numbers were valid dates: among other
+                // numbers, `20130210` is a number.
                 if text.len() == 8 && self.numeric_dates.count == self.numbers.count {
                     self.numeric_dates.add(zone.parse_moment(text));
                 }
@@ -252,7 +253,8 @@ impl Profile {
             return Kind::Dates(span);
         }
         let range = (2 * numbers.count > *cells).then_some((numbers.min, numbers.max));
-        // One agency's unrecognised format must not hide another agency's dates.
+        // Keep the date range if any one table holds only dates, even if most cells overall are not dates: other
+        // agencies may write theirs in an unrecognised format.
         let days = span.filter(|_| self.holds_only_dates() || 2 * days.count >= *cells);
         let values = self.values();
         let equals_word = |text: &String, word: &str| text.eq_ignore_ascii_case(word);

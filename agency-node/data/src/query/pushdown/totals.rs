@@ -214,7 +214,7 @@ impl Term {
 
 /// Rounds a fixed-point sum stochastically to grid steps.
 fn round_to_grid(fixed_point: i128, grid: Grid, random: u64) -> i64 {
-    // The step is a power of two, so the remainder is uniform.
+    // `step` is a power of two, so `random % step` is uniform.
     let step = i128::from((FIXED_POINT_SCALE / grid.steps().max(1)).max(1));
     let steps = fixed_point.saturating_add(i128::from(random) % step).div_euclid(step);
     steps.clamp(i64::MIN.into(), i64::MAX.into()) as i64

@@ -11,8 +11,8 @@ use super::measures::Measures;
 use super::{GroupingKey, RowMatch, RowMatcher, Sums, Table};
 use crate::query::condition::UNLISTED;
 
-/// Number of measures added in one pass. Consecutive rows of the same result cell depend on each other, and the
-/// processor then stalls once per pass instead of once per measure.
+/// Number of measures that are added in one pass over the rows. If consecutive rows fall into the same result cell,
+/// each addition must wait for the previous one. Adding several measures together lets those waits overlap.
 const MEASURES_PER_PASS: usize = 4;
 
 /// The caches (by dictionary code) and buffers for adding batches to the [`Sums`] of one query.
@@ -75,7 +75,8 @@ impl BatchAccumulator {
         for (table, BatchMatches { cells: first, holds, .. }) in matcher.tables.iter().zip(matches)
         {
             let is_grouped = !matcher.groups.is_empty() || table.bands.is_some();
-            // No row adds more to any sum than it adds to a count.
+            // A row adds at most `grid.steps() * table.weight` to any sum, which is the amount that it adds to a
+            // count.
             let may_overflow = rows_seen.checked_mul(grid.steps() * table.weight).is_none();
             for (at, terms) in (table.layout.offset..)
                 .step_by(MEASURES_PER_PASS)

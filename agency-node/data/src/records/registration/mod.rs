@@ -106,7 +106,8 @@ impl Records {
         } else {
             findings.structure_toml()
         };
-        // The section is stored even if it is empty, because expressions depend on whether it exists.
+        // `[found.types]` is stored even if it is empty, because its presence makes the string functions of
+        // expressions receive dates in canonical form.
         let types = match (self.mapping.has_column_types(), findings.types.is_empty()) {
             (true, _) => String::new(),
             (false, true) => "[found.types]\n".to_owned(),
@@ -241,8 +242,8 @@ fn resolve_columns(
     let is_inferred =
         |name: &String| mapping.infers_formats() && !declared.contains_key(&column_key(name));
     let Findings { column_formats, types, typed, optional, ambiguous, outliers, .. } = findings;
-    // An optional format is redundant only if the column's type is stored as well, so it is kept for a column without
-    // a stored type.
+    // A format in `optional` is dropped because the column's stored type suffices to read the cells. It is therefore
+    // kept for a column without a stored type.
     let has_type =
         |name: &String| !mapping.has_column_types() || mapping.column_type(name).is_some();
     column_formats

@@ -139,7 +139,7 @@ fn json_lines_are_surveyed_by_key_and_each_row_counts_once() {
     let ph = "{\"ph\": \"7.412\"}\n".repeat(100);
     let repeated = format!("{ph}{{{}\"n\": 1}}\n", "\"ph\": \"7,4\", ".repeat(500));
     assert!(from_json(&repeated).unwrap().column_formats.is_empty());
-    // Both spellings of a key would share one format.
+    // The keys `ph` and `PH` would share one stored format, but their decimal marks differ, so both are ambiguous.
     let shared = from_json(&(ph + &"{\"PH\": \"7,4\"}\n".repeat(2))).unwrap();
     assert_eq!((shared.column_formats.len(), shared.ambiguous.len()), (0, 2));
     let too_many_keys: String =

@@ -145,7 +145,7 @@ fn noise_free_job_marks_account_unprotected_and_uploads_once_per_round() {
     entries.extend(ledger.accept_unprotected("d", "a", AT, &identity).unwrap());
     assert!(ledger.accept_unprotected("d", "a", AT, &identity).unwrap().is_none());
     assert_eq!(entries.last().unwrap().kind, "budget-unprotected");
-    // Such a job must not make a noisy release, which would go uncharged.
+    // A job without differential privacy must not make a noisy release, which would go uncharged.
     let noisy_charge = ledger.charge("d", charge("a", 0), Some(&gaussian(9.0)), AT, &identity);
     assert_eq!(noisy_charge.unwrap_err(), BudgetError::BadCost);
     entries.push(ledger.charge("d", charge("a", 0), None, AT, &identity).unwrap());

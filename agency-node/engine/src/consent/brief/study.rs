@@ -121,7 +121,8 @@ impl StudyBrief {
 fn fit_by_code(terms: &Terms, study: &Study) -> Vec<TermFit> {
     let single_code_terms = |index: usize, code: &str| match index {
         0 => Terms { permission: code.to_owned(), modifiers: Vec::new() },
-        // `NRES` (no restriction) permits everything, so only the modifier is evaluated.
+        // `NRES` (no restriction) permits every purpose, so pairing it with a modifier code evaluates that modifier
+        // alone.
         _ => Terms { permission: "NRES".to_owned(), modifiers: vec![code.to_owned()] },
     };
     let evaluate_code = |(index, UseTerm { code, words, .. }): (usize, UseTerm)| {

@@ -254,7 +254,8 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
             let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
             return withheld_verdict.unwrap_or_else(|| {
                 if is_query {
-                    // The dataset card does not show this column, so an honest researcher would not query it.
+                    // Refuse the query instead of waiting for a steward: the dataset card does not show this column,
+                    // so an honest researcher would not query it.
                     Verdict::HiddenColumn(unshown)
                 } else {
                     Verdict::Pending(format!("{awaited_stewards}; {unshown}"))

@@ -476,7 +476,7 @@ fn unpublished_columns_need_a_stewards_approval_of_the_job() {
     }
 }
 
-/// Otherwise a column that the dataset's mapping derives would expose the hidden column.
+/// A column that the dataset's mapping derives from a hidden column would expose that column, so it is hidden too.
 #[test]
 fn column_derived_from_a_hidden_column_is_hidden() {
     let mut fixture = new_fixture();

@@ -153,7 +153,8 @@ pub fn study_status(
     if let Some(restricted_status) = projects::study_restriction(policy, consent, case) {
         return restricted_status;
     }
-    // Requiring projects would be pointless if the node joined each one automatically.
+    // If the policy requires projects, a charter always needs approval: the requirement would be pointless if the node
+    // joined each project automatically.
     let needs_no_approval = !(policy.required || study.charter && policy.project_required);
     let was_refused = consent.refusal(case.hash).is_some();
     let until = |expires: &str| parse_time(expires).map_or(end, |expires| expires.min(end));
@@ -232,7 +233,8 @@ pub(super) fn check_access(
             StudyCase { agency, hash, study, terms, now, dataset_version, with_networks };
         study_status(&policy.approval, consent, &status_case)
     };
-    // One steward may have approved the study with custom networks, and another for longer without them.
+    // For a job with a custom network, first count only the approvals that cover custom networks. Otherwise another
+    // steward's longer-lasting approval, which does not cover them, could be selected instead.
     let status_with_networks = case.spec.model.family().custom_network().map(|_| status_case(true));
     let status =
         status_with_networks.filter(|status| matches!(status, StudyStatus::Approved { .. }));

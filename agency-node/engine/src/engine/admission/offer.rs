@@ -146,7 +146,7 @@ impl Engine {
                 stays
             });
         } else if self.postponed_queries.len() + queries > MAX_WAITING_QUERIES + 1 {
-            // An aggregator that respects the limit never receives this refusal.
+            // An aggregator that respects `MAX_WAITING_QUERIES` never receives this refusal.
             let text = "too many queries wait for agencies";
             return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
         }
@@ -184,7 +184,8 @@ impl Engine {
             if !is_due
                 || self.without_jobs(&preemptible, |engine| engine.is_still_blocked(now, &waiting))
             {
-                // The audit event may have been rate-limited, and the aggregator might not repeat the offer.
+                // Retry the audit event that notifies the stewards. The rate limit may have suppressed it, and the
+                // aggregator might never repeat the offer.
                 if let Some(deferral) =
                     waiting.deferral.as_ref().filter(|deferral| deferral.needs_steward)
                     && self.offer_limiter.has_room(now)

@@ -97,7 +97,8 @@ impl Engine {
                         continue;
                     }
                 };
-            // An aggregator that keeps changing the order must not fill the disk.
+            // Count the preempted job against the hourly limit on disk use, so that an aggregator cannot fill the disk
+            // by repeatedly changing the jobs' ranks.
             self.offer_limiter.record_uncharged_job(now, bytes);
             self.jobs.remove(hash);
             let why = format!("it gives way to the older job {}", older.spec().name);

@@ -138,8 +138,8 @@ impl ActiveJob {
             let stored_bytes = stored.client_state.as_deref();
             match stored_bytes.map(|bytes| ClientState::decode(bytes, client_state.value().len())) {
                 Some(Some(decoded)) => *client_state = decoded,
-                // The state and client state are written together. Continuing with a fresh client state would bias
-                // every later round.
+                // The model state and client state are stored together, so the client state may be absent only if no
+                // model state is stored. Otherwise it was lost, and a fresh one would bias every later round.
                 None if stored.state.is_none() => {}
                 _ => return Err(RestoreError::ClientState),
             }

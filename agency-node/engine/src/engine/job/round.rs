@@ -95,7 +95,8 @@ impl ActiveJob {
         let round_and_attempt = (start.view.round, start.view.attempt);
         self.running = None;
         if let Err(AttemptFailure(code, text)) = self.open_round(setup, ledger, start, out) {
-            // Use the aggregator's numbering, so that it can identify the abandoned attempt.
+            // Report the round and attempt numbers from the aggregator's start message, not this node's own, so that
+            // the aggregator can identify the abandoned attempt.
             self.report_attempt_failure(round_and_attempt, code, &text, out);
         }
     }
@@ -136,8 +137,9 @@ impl ActiveJob {
         let undecided =
             self.client_state.as_ref().and_then(|client_state| client_state.undecided_round(round));
         if let Some(undecided_round) = undecided.filter(|_| operation.local_steps.is_some()) {
-            // A wrong guess about the control variate would bias the shared model for the rest of the job.
-            // Personalised tensors affect no other agency, so they continue from the last confirmed value.
+            // This node does not know whether its last SCAFFOLD update counted, and a wrong guess about its control
+            // variate would bias the shared model for the rest of the job. Jobs with personalised tensors skip this
+            // check and continue from the last confirmed value, because those tensors affect no other agency.
             let text = format!(
                 "this node cannot tell whether its vector of round {undecided_round} is in the model, so its control \
                  variate is unknown; it does not participate until the job ends"
@@ -527,7 +529,7 @@ impl ActiveJob {
             &setup.identity,
         ) {
             Ok(entry) => out.extend(entry.map(|entry| Output::Persist(StateChange::Ledger(entry)))),
-            // This is harmless, because the attempt is already charged.
+            // Failing to mark the attempt as sent is harmless, because it is already charged.
             Err(error) => out.push(Output::Note(error.to_string())),
         }
     }

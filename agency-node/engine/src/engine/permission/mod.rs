@@ -226,7 +226,8 @@ impl Engine {
             // The deferral is repeated in every session but audited only once.
             Err(deferral) if job.obstacles.is_paused_for(&deferral) => {
                 if deferral.needs_steward {
-                    // An approval may have been given and have expired in the meantime.
+                    // Store the approval request again, because an approval may have been given and have expired since
+                    // the job was paused.
                     out.push(persist_request(&job.job, now));
                 }
                 out.push(reply(job.hash(), deferral.to_job_decision()));

@@ -152,7 +152,7 @@ fn file_replaced_during_reading_is_not_a_schema_mismatch() {
     }
 }
 
-/// The evidence of such a job could be forged, because its signatures are not checked.
+/// The evidence of a job that is marked as a simulation could be forged, because it needs no agency's signature.
 #[test]
 fn a_job_that_calls_itself_a_simulation_is_refused() {
     let mut federation = Federation::new(JOB);

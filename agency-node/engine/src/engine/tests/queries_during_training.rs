@@ -196,7 +196,7 @@ fn training_job_and_query_each_pause_and_resume() {
 
 #[test]
 fn jobs_that_end_uncharged_are_rate_limited() {
-    // The same limit applies to training jobs.
+    // The hourly limit on jobs that end without a charge applies to queries and training jobs alike.
     for is_training_job in [false, true] {
         let mut federation = Federation::new(JOB);
         let now = federation.time.clone();

@@ -143,7 +143,8 @@ impl HookWorker {
         let study = |(job, text): (String, String)| {
             let study = Study::from_canonical(&text).ok()?;
             let (kind, Study { dataset, title, .. }) = (study.noun(), study);
-            // Use only the characters of a job name, because scripts that predate studies may rely on that.
+            // Build the study's name only from characters that are valid in a job name, because hook scripts that
+            // predate studies may rely on that.
             let name = format!("study-{}", job.get(..12).unwrap_or(&job));
             Some(PendingJob { job, name, dataset, kind, title })
         };

@@ -118,7 +118,8 @@ impl AddArgs {
             .with_context(failure_context)?;
         let mut records = source.records(&path).map_err(anyhow::Error::msg)?;
         if !dir.storage().await?.datasets().await?.is_empty() {
-            // The table is read again to compare it with the existing datasets.
+            // Take a snapshot, so that a database runs its query only once although the table is read again to compare
+            // it with the existing datasets.
             records = records.snapshot().with_context(failure_context)?;
         }
         let rows = records.check_with_row_count(detected_rows, self.declared_records.unwrap_or(0));
@@ -206,7 +207,8 @@ pub(super) async fn register_dataset(
         println!("{name} was registered before, with the same terms");
         return Ok(false);
     }
-    // The same records under two names must not have two budgets.
+    // The same records under two names must not have two budgets. Repeat the search for duplicates if the registered
+    // datasets changed before the lock was taken.
     if registered != datasets_before_lock {
         copies = duplicates::duplicates_of(path, &content, &registered);
     }
@@ -222,7 +224,8 @@ pub(super) async fn register_dataset(
         }
     }
     let (at, identity) = (timestamp(), dir.identity()?);
-    // A ledger recovered from an export may have datasets that the database lacks.
+    // Write no ledger entry if the ledger already has the dataset on these terms. That happens when it was recovered
+    // from an export that is newer than the database's list of datasets.
     let entry = match terms {
         _ if has_terms(&ledger, name, terms) => None,
         BudgetSource::Own(limit) => Some(ledger.register(name, *limit, &at, &identity)?),

@@ -24,8 +24,8 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
     );
     let storage = dir.storage().await?;
     let row_before_lock = find_dataset(&storage.datasets().await?, name)?.clone();
-    // Lowering the count to this limit makes the dataset eligible for training jobs, so check that the table itself is
-    // within the limit.
+    // Lowering the count to `MAX_RECORDS_PER_NODE` or less makes the dataset eligible for training jobs, so check that
+    // the table itself is within the limit.
     if records <= MAX_RECORDS_PER_NODE && row_before_lock.declared_records > MAX_RECORDS_PER_NODE {
         let table = row_before_lock.records().map_err(anyhow::Error::msg)?;
         table.check().with_context(|| format!("{name} keeps its declared records"))?;

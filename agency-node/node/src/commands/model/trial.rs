@@ -69,7 +69,8 @@ fn report(
     (trainers, policy): (&Trainers, &Policy),
     options: &Options,
 ) -> anyhow::Result<()> {
-    // A model that the policy refuses might take the memory of a running daemon, or run code that it does not allow.
+    // Apply the policy even to a trial: a model that it refuses might use up the memory that a running daemon needs,
+    // or run code that the policy does not allow.
     policy
         .check_model(job)
         .and_then(|()| policy.check_size(job))

@@ -42,7 +42,8 @@ pub(super) async fn requests(
     running_jobs: &[String],
 ) -> anyhow::Result<Vec<PendingRequest>> {
     let all = context.storage.requests().await?;
-    // Validating an approval may read the whole dataset, so use the daemon's result.
+    // Use the daemon's stored list of requests that need a steward, because validating the approvals here could read
+    // whole datasets.
     let awaiting_steward = context.storage.waiting_for_steward().await?;
     let is_running = |job: &String| running_jobs.contains(job) && !awaiting_steward.contains(job);
     let pending = all.into_iter().filter(|r| r.outcome.is_none() && !is_running(&r.job));

@@ -17,7 +17,7 @@ use crate::desk::PageContent;
 use crate::desk::gate::failure_page;
 use crate::state::storage::Storage;
 
-/// Maximum number of an account's latest jobs that are listed.
+/// Maximum number of a privacy budget account's latest jobs that are listed.
 const MAX_LISTED_JOBS: usize = 50;
 
 /// Renders the page.

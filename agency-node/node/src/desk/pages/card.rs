@@ -195,8 +195,8 @@ async fn passkey_confirmation_form(
     }
 }
 
-/// Returns a notice if the signed-in steward may not preview a card, which reads the records. The local desk has no
-/// such check and needs no policy.
+/// Returns a notice if the signed-in steward may not preview a card. A preview is restricted because it reads the
+/// records. The local desk has no such check and needs no policy.
 async fn locked_notice(
     desk_request: &DeskRequest,
     name: &str,

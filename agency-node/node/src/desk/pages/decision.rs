@@ -228,7 +228,7 @@ fn version_field(version: Option<&str>) -> Markup {
     Field { name: "version", label: "Version of the dataset", hint: &hint, value }.select(&choices)
 }
 
-/// Renders the checkbox that extends a study's approval to unseen custom networks.
+/// Renders the checkbox that extends a study's approval to custom networks that the steward has not reviewed.
 fn networks_field() -> Markup {
     let hint = "Custom networks consist of operations that this node supports, and contain no code. Without this option, each \
      such job needs your approval.";
@@ -423,7 +423,7 @@ async fn sign(
     approve_request(context, hash, &key, decision_form.terms()?).await.map_err(failure_page)
 }
 
-/// Drafts the statement, and shows it with the form that signs it by passkey.
+/// Drafts the approval statement, and shows it with the form that signs it by passkey.
 async fn ask_for_passkey(
     desk_request: &DeskRequest,
     context: &CommandContext,

@@ -119,7 +119,7 @@ fn exhausted_warning(dataset: &DatasetState) -> Option<String> {
 fn renewal_warning(dir: &DataDir, config: &Config) -> Option<String> {
     let credentials = dir.credentials(config).ok()?;
     let now = SystemTime::now();
-    // An external authority renews on its own schedule.
+    // The agency's own certificate authority renews on its own schedule, so warn only once the expiry is near.
     if config.tls.is_some() && now < credentials.not_after().ok()? {
         crate::monitoring::notifications::upcoming_expiry(dir, config, now)?;
     }

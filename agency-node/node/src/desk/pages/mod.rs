@@ -36,7 +36,8 @@ fn without_command_hint(why: &str) -> String {
     format!("{before}{after}")
 }
 
-/// Runs a command's work, which may read a whole dataset, without blocking other pages.
+/// Runs work that is shared with an `agency-node` command, which may read a whole dataset, without blocking other
+/// pages.
 fn run_blocking<T>(work: impl Future<Output = T>) -> T {
     block_in_place(|| Handle::current().block_on(work))
 }

@@ -88,7 +88,7 @@ async fn job_page(desk_request: &DeskRequest, context: &CommandContext, hash: &s
     Ok(PageContent::new(state.name, main))
 }
 
-/// Renders the status section. `warnings` are the table's problems for a job.
+/// Renders the status section. `warnings` are the problems found by checking a job against the dataset's table.
 fn status_section(state: &RequestStatus, warnings: &[String]) -> Section {
     briefs::status_section(
         state.state,

@@ -67,7 +67,8 @@ pub async fn page(
         !storage.pending_passkeys(&steward.name).await.map_err(failure_page)?.is_empty();
     let main = html! {
         p.lead { "You approve with a passkey: a key on your device or security key, which only you can unlock." }
-        // A waiting passkey may have been created by another person under this sign-in, so its fingerprint is not shown.
+        // A passkey that awaits registration may have been created by another person under this steward's sign-in. Its
+        // fingerprint is not shown, so that the steward cannot pass it to the operator as their own.
         @if is_waiting {
             p { "A passkey under your name waits for the node's operator. If you do not have its fingerprint, create another." }
         }

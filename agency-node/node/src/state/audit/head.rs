@@ -143,7 +143,8 @@ impl HeadFile {
         hash_at: Option<&str>,
     ) -> Result<(), HeadError> {
         let Some(head) = stored else {
-            // The file may also be missing after a crash between the first entry and its write.
+            // The head file may also be missing after a crash between the commit of the first entry and the file's
+            // first write.
             return if length <= 1 {
                 Ok(())
             } else {

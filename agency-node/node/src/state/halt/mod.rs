@@ -176,7 +176,7 @@ pub async fn check(
         return Ok(None);
     };
     let halt = match stored_halt.filter(|stored_halt| stored_halt.covers(&aggregator_mark)) {
-        // From now on the resolution covers only this ledger.
+        // From now on the operator's resolution covers only the ledger that the aggregator has just reported.
         Some(_) => Halt {
             why: None,
             entries: Some(aggregator_mark.entries),

@@ -105,7 +105,8 @@ impl Storage {
                 Err(other) => return Err(other),
             }
         };
-        // An empty head matches every log, so the next entry continues from the existing ones.
+        // Reset the head file to the empty head, which matches every log, so that the gap event can be appended to the
+        // remaining entries.
         self.audit_head.set(&Head::default())?;
         let (reason, by) = (reason.to_owned(), by.to_owned());
         let gap = Event::RecordGap { lost: lost.clone(), reason, by };

@@ -128,7 +128,7 @@ impl Storage {
         // Keep one permanent connection, because `data_version` is only comparable within a connection.
         let pool =
             SqlitePoolOptions::new().max_connections(1).max_lifetime(None).idle_timeout(None);
-        // An idle file connection does not break, and each liveness test costs two thread switches.
+        // Skip the liveness test: an idle SQLite connection does not break, and each test costs two thread switches.
         let pool = pool.test_before_acquire(false).connect_with(options).await?;
         database::migrator(schema::STEPS).run(&pool).await?;
         let (ledger_head_file, audit_head) =

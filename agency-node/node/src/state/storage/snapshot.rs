@@ -15,7 +15,7 @@ impl Storage {
     /// If there is such a file already, or it cannot be written.
     pub async fn snapshot(&self, path: &Path) -> Result<(), StorageError> {
         database::copy(&self.pool, path).await?;
-        // Overwrite deleted content.
+        // Make SQLite overwrite deleted content, so that the removed secrets do not remain in the file's free space.
         let options = SqliteConnectOptions::new().filename(path).pragma("secure_delete", "on");
         let pool = SqlitePoolOptions::new().max_connections(1).connect_with(options).await?;
         sqlx::query("UPDATE job SET epoch = NULL").execute(&pool).await?;

@@ -85,8 +85,8 @@ pub(super) async fn apply(
             // aggregator.
             let close = sqlx::query("UPDATE request SET outcome = ? WHERE job = ?");
             close.bind(outcome).bind(job).execute(&mut *connection).await?;
-            // Erase the keys, which have no further legitimate use. Also erase the client state, unless it is this
-            // agency's part of the model.
+            // Erase the key-epoch secret, which has no further legitimate use. Also erase the client state, unless it
+            // is this agency's part of the model.
             let end_job = "UPDATE job SET outcome = ?, epoch = NULL, start = NULL, \
                         own = CASE WHEN ? THEN own END WHERE hash = ?";
             sqlx::query(end_job).bind(outcome).bind(keeps_tensors).bind(job)

@@ -30,7 +30,8 @@ impl Write<'_> {
         match self {
             Self::Record(StateChange::Ledger(entry)) => entry.kind == SENT,
             Self::Record(StateChange::Checkpoint { conflict, .. }) => conflict.is_none(),
-            // The aggregator cannot resend a client state.
+            // A state that includes a client state cannot be deferred, because the aggregator cannot resend the client
+            // state.
             Self::Record(StateChange::State { client_state, .. }) => client_state.is_none(),
             Self::Audit(_, Event::RoundCertified { .. }) => true,
             _ => false,

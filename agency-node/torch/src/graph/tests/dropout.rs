@@ -37,7 +37,8 @@ fn dropout_mask_is_determined_by_record_and_parameters() {
         rows.chunks(WIDTH).map(|row| gradient_of(&parameters, row)).collect();
     let sum: Vec<f64> = (0..260).map(|at| row_gradients.iter().map(|row| row[at]).sum()).collect();
     assert!(distance(&found, &sum) < 1e-12 * norm(&sum));
-    // The first layer has 20 * 12 = 240 of the 260 parameters. A dropped unit has a zero gradient in the second layer.
+    // The first layer has 20 * 12 = 240 of the 260 parameters. A dropped neuron has a zero gradient in the second
+    // layer.
     let dropout_mask = |gradient: &[f64]| -> Vec<bool> {
         gradient[240..].iter().map(|last_layer_gradient| *last_layer_gradient == 0.0).collect()
     };

@@ -1,5 +1,5 @@
-//! Per-privacy-unit gradients that are sums of outer products over positions, as for convolutions and for linear layers
-//! over sequences.
+//! Per-privacy-unit gradients that are sums of outer products over sequence or image positions, as for convolutions and
+//! for linear layers over sequences.
 
 use std::ops::Range;
 

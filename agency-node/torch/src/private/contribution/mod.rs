@@ -1,9 +1,9 @@
-//! Each privacy unit's gradient of one parameter, computed for a few units at a time and held until their weights are
-//! known.
+//! Each privacy unit's gradient of one parameter, computed for a few units at a time and held until their clip factors
+//! (weights) are known.
 //!
-//! All uses of a parameter are summed before the norm. If a parameter is used at several positions, its gradient is
-//! materialised in f32, and the norm is taken of exactly the values that are later added. Rounding therefore cannot
-//! bypass clipping. The caller computes the clip factors.
+//! All uses of a parameter are summed before the norm. If a parameter is used at several sequence or image positions,
+//! its gradient is materialised in f32, and the norm is taken of exactly the values that are later added. Rounding
+//! therefore cannot bypass clipping. The caller computes the clip factors.
 
 mod matrix;
 mod product;

@@ -1,4 +1,4 @@
-//! Per-privacy-unit gradients of biases and scales, which are sums of vectors over positions.
+//! Per-privacy-unit gradients of biases and scales, which are sums of vectors over sequence or image positions.
 
 use std::ops::Range;
 

@@ -55,7 +55,8 @@ pub fn label_loss(logits: &Tensor, labels: &Tensor) -> Result<Tensor, PerSampleE
     if logits.size().last().is_some_and(|outputs| *outputs > 1) {
         return cross_entropy(logits, labels);
     }
-    // A tensor's tail may be rounded differently. Pad to whole SIMD blocks, so that no row is in the tail.
+    // libtorch may round the elements after a tensor's last whole SIMD block differently. Pad to whole blocks, so that
+    // no real row is among them.
     let rows = labels.numel() as i64;
     let padding = (SIMD_BLOCK - rows % SIMD_BLOCK) % SIMD_BLOCK;
     let pad = |values: &Tensor| values.f_constant_pad_nd([0, padding]);

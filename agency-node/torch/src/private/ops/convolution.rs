@@ -62,8 +62,8 @@ pub(crate) fn gradient_forms(
     if !weight {
         return Ok((None, bias));
     }
-    // The weight's first dimension pairs with one operand, and its other dimensions with windows over the other
-    // operand.
+    // The weight's first dimension indexes the channels of `pointwise`, and its other dimensions index a window of
+    // `windowed`. These are the output gradient and the input; a transposed convolution swaps them.
     let (pointwise, windowed) = match convolution.transposed {
         None => (gradient, input),
         Some(_) => (input, gradient),

@@ -40,8 +40,8 @@ const MIN_ONEDNN_WEIGHTS: usize = 64 * 64;
 /// The batch size at which libtorch dispatches a single-threaded convolution to oneDNN.
 const ONEDNN_BATCH: i64 = 16;
 
-/// Reshapes rows into images, so that a 1x1 convolution computes the matrix product. On AMD processors, oneDNN's
-/// convolution uses 512-bit instructions and MKL's product does not. On Intel processors, MKL is faster.
+/// Reshapes rows into images, so that a 1x1 convolution computes the matrix product. This is faster on AMD processors,
+/// where oneDNN's convolution uses 512-bit instructions and MKL's product does not. On Intel processors, MKL is faster.
 fn as_images(input: &Tensor, weight: &Tensor) -> Result<Option<Tensor>, PerSampleError> {
     let (size, kind) = (input.size(), input.kind());
     let width = size.last().copied().unwrap_or(0).max(1);
@@ -98,7 +98,7 @@ pub(crate) fn gradient_forms(
 mod tests {
     use super::*;
 
-    /// On any machine, both paths give the same outputs and gradients.
+    /// On any machine, the matrix product and the 1x1 convolution give the same outputs and gradients.
     #[test]
     fn pointwise_convolution_equals_the_linear_layer() {
         let values = |size: &[i64], salt: f64| {

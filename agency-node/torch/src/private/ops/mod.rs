@@ -1,6 +1,6 @@
 //! The operations with parameters: their forward passes and factored gradients.
 //!
-//! One file per kind. Whatever the kind, the gradient of a row is a sum over positions of outer
+//! One file per kind. Whatever the kind, the gradient of a row is a sum over sequence or image positions of outer
 //! products, of table rows, or of vectors ([`GradientForm`]); clipping handles only these forms.
 
 pub(crate) mod affine;

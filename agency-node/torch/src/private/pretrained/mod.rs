@@ -269,7 +269,8 @@ fn frequencies(width: u32, base: f64, scaling: Option<RotaryScaling>) -> Vec<f64
             original_positions,
         }) => {
             let scaled = |angle: f64| {
-                // Interpolate by the number of wavelengths that fit the original training context.
+                // Interpolate between the scaled and the original frequency, by the number of wavelengths that fit the
+                // original training context.
                 let wavelengths = f64::from(original_positions) * angle / std::f64::consts::TAU;
                 let blend = ((wavelengths - low) / (high - low)).clamp(0.0, 1.0);
                 (1.0 - blend) * angle / factor + blend * angle

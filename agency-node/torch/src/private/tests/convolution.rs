@@ -5,7 +5,7 @@ use tch::{Kind, Tensor};
 use super::{KINDS, Net, assert_matches_naive, assert_matches_naive_by_person, sine_loss, values};
 use crate::private::{Convolution, Init, Parameters, Tape};
 
-/// Stacks two convolutions, so that gradients also propagate through one.
+/// Stacks two convolutions, so that the first one's gradient is backpropagated through the second.
 #[test]
 fn all_convolution_kinds_match_the_naive_loop() {
     for kind in KINDS {

@@ -1,5 +1,5 @@
 //! Compares the clipped gradient sums of the `cnn` family's network with a naive autograd loop. The cases cover both
-//! the first convolution, which is unfolded, and a later one.
+//! the first convolution, which is computed from its unfolded input (im2col), and a later one.
 
 use tch::Kind;
 use tributary_job::spec::{CnnShape, ImageShape};

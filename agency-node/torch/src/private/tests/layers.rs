@@ -92,7 +92,7 @@ fn lora_adapters_match_the_naive_loop() {
         let mut second = Linear::new(&mut p, "second", 8, 7, true).unwrap();
         first.adapt(&mut p, "first", 2, 4.0).unwrap();
         second.adapt(&mut p, "second", 3, 3.0).unwrap();
-        // B starts at zero. Give it values, because A would otherwise have no gradient.
+        // The LoRA matrix B starts at zero. Give it values, because the matrix A would otherwise have no gradient.
         for b in [first.lora.as_ref().unwrap().b, second.lora.as_ref().unwrap().b] {
             let size = p.value(b).unwrap().size();
             p.set(b, &values(&size, 9, kind)).unwrap();

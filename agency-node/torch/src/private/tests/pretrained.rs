@@ -49,7 +49,7 @@ fn bfloat16_weight_storage_gives_identical_logits() {
     assert!(max_error > 0.0 && max_error < 0.05 * largest, "{max_error} of {largest}");
 }
 
-/// Covers several batches, several vocabulary chunks, and tied logits.
+/// Covers several batches, several vocabulary chunks, and ties between logits.
 #[test]
 fn batched_losses_equal_per_text_losses() {
     const CONTEXT: usize = 12;

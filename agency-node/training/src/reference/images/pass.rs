@@ -14,7 +14,8 @@ use crate::reference::panels::{LANES, Lanes, Panels};
 use crate::reference::product::{Epilogue, product};
 use crate::reference::records::Gradient;
 
-/// Sentinel position for a pooling window whose maximum ReLU set to zero.
+/// Sentinel position for a pooling window whose maximum is not positive, so that ReLU outputs zero and passes no
+/// gradient.
 const NO_POSITION: u32 = u32::MAX;
 
 /// Activations and gradients of one image.

@@ -25,7 +25,7 @@ impl WithSimd for Product<'_> {
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) {
-        // The constants are the panels held in registers and the registers per panel row.
+        // The const generic arguments are the panels held in registers and the registers per panel row.
         match S::F32_LANES {
             16 => self.run::<S, 10, 1>(simd),
             8 => self.run::<S, 5, 2>(simd),

@@ -122,7 +122,8 @@ impl BlockPass {
             [&self.attended, &self.middle_gradient],
             Some(&mut self.attended_gradient),
         );
-        // The heads hold their own copies, so these buffers can receive the gradients.
+        // The attention heads hold their own copies of the queries, keys and values, so these buffers can be
+        // overwritten with the gradients.
         let [queries, keys, values] = &mut self.projections;
         let heads = self.heads.len().max(1);
         for (index, head) in self.heads.iter_mut().enumerate() {

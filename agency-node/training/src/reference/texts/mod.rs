@@ -73,7 +73,7 @@ struct TextClassifier {
     /// Number of leading blocks without adapters.
     frozen_blocks: usize,
     sizes: Sizes,
-    /// Whether texts that miss the base's cache are added to it.
+    /// Whether texts that miss the base model's cache of frozen-block outputs are added to it.
     writes_cache: bool,
 }
 

@@ -105,7 +105,7 @@ fn invalid_text_does_not_affect_the_next_text() {
     }
 }
 
-/// This also tests the serving loop of a trainer program, whose networks serve several jobs.
+/// This also tests the serving loop of a trainer program, in which several jobs may share one loaded network.
 #[test]
 fn the_cache_of_frozen_blocks_grows_only_while_writes_are_allowed() {
     for is_remote in [false, true] {

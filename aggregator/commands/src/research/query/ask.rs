@@ -115,8 +115,8 @@ impl QueryBackend for Backend<'_> {
         self.client.jobs().await
     }
 
-    /// Always returns true. Instead of trusting the aggregator's claim, [`run_query`] compares the specification in the
-    /// verified evidence.
+    /// Always reports that the stored job has the wanted specification. Instead of trusting the aggregator on this,
+    /// [`run_query`] later compares the specification in the verified evidence.
     async fn has_spec(&mut self, _: &str, _: &JobSpec) -> anyhow::Result<bool> {
         Ok(true)
     }

@@ -28,7 +28,7 @@ const NEXT_KEY: &str = "ca-next-key.pem";
 pub struct CreatedBackup {
     /// The files in the backup.
     pub contents: Contents,
-    /// The index of the state that the backup restores.
+    /// A summary of the aggregator's state that results from restoring this backup.
     pub index: BackupIndex,
     /// The path of the base backup, if this one is incremental.
     pub base: Option<PathBuf>,
@@ -50,7 +50,8 @@ fn parts(dir: &DataDir, is_rotating: bool) -> Vec<BackupPart> {
         // An existing configuration takes precedence over the one in the backup.
         part(crate::config::FILE, RestoreRule::KeepExisting, false),
         part("ca.pem", RestoreRule::MustMatch, false),
-        // The release key is created for the first release, so an existing one has signed releases and must be kept.
+        // The release key is created for the first signed model release, so an existing one has signed releases and
+        // must be kept.
         part("release-key.pem", RestoreRule::KeepExisting, true),
         part("signing-key.hex", RestoreRule::MustMatch, true),
     ];

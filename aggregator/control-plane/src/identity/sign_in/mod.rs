@@ -1,7 +1,7 @@
 //! Sign-in at the aggregator through the organisation's OpenID Connect provider.
 //!
-//! [`RelyingParty`] authenticates the user, `people.rs` maps the claims to a member, and `codes.rs` lets that member
-//! approve a certificate for the command line. This module must stay independent of pages and cookies.
+//! [`RelyingParty`] authenticates the user, `people.rs` maps the provider's claims to a member, and `codes.rs` lets
+//! that member approve a certificate for the command line. This module must stay independent of pages and cookies.
 
 pub mod codes;
 mod no_access;

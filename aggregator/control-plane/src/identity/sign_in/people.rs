@@ -49,7 +49,8 @@ pub async fn sign_in_user(
     service: &Actor,
 ) -> Result<SignedInUser, Refusal> {
     let groups = claims.groups.as_deref().unwrap_or_default();
-    // An overlong group list leaves membership unknown: the sign-in is refused, but the user's work continues.
+    // If the user has too many groups for the provider to list, membership is unknown: the sign-in is refused, but the
+    // user's work continues.
     let groups_are_unknown = has_unlisted_groups(settings, claims);
     let roles = if groups_are_unknown {
         Vec::new()

@@ -30,8 +30,8 @@ pub async fn evidence(store: &Store, job: &Job) -> anyhow::Result<FileSender> {
     let mut job_log = store.job_log(&job.id).await?.join("\n");
     job_log.push('\n');
     files.add("rounds.jsonl", job_log);
-    // Read these after the job log, so that they cover every agency in it: an agency sends its statement before it
-    // takes part.
+    // Read the source statements after the job log, so that they cover every agency in the log: an agency sends its
+    // statement before it takes part.
     let sources = json_lines(&lineage::sources::load_statements(store, &job.id).await?)?;
     let withdrawals =
         json_lines(&lineage::sources::load_withdrawals(store, manifest_text(job)?).await?)?;
@@ -123,7 +123,8 @@ pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedMo
         bail!("job {} has no certified round yet", job.id);
     };
     let mut state = plan.read_state(&bytes)?;
-    // Free these early: each is as large as the model, and none is exported.
+    // Free the encoded state, the optimiser's moments and the control variate early: each is as large as the model,
+    // and none is exported.
     drop(bytes);
     (state.momentum, state.second_moment, state.control) = (Vec::new(), None, None);
     let description = ModelDescription {
@@ -201,8 +202,8 @@ async fn build_card(
 ) -> anyhow::Result<ModelCard> {
     let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
     let card = ModelCard::from_state(planned_job, state, sums)?;
-    // Cards include the lineage only after a dataset's withdrawal, so that all other cards stay readable by older
-    // software.
+    // Model cards include the lineage only after a dataset's withdrawal, so that all other cards stay readable by
+    // older software.
     Ok(match lineage::load_if_withdrawn(store, job).await? {
         Some(lineage) => card.with_lineage(&lineage),
         None => card,

@@ -83,7 +83,8 @@ pub async fn results_visible_to(
         // The semaphore is never closed, so this cannot fail.
         let _permit = COMPUTATION_PERMITS.acquire().await;
         match load_results(store, &job.id, &lineage::planned_job(job)?).await {
-            // The job's status reports the lost object.
+            // Omit the fairness results if a stored sum or state is missing or corrupted. The job's status reports
+            // that loss separately.
             Err(StoreError::BadObject { .. }) => None,
             results => results?,
         }

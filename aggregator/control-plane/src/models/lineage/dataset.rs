@@ -87,7 +87,8 @@ pub async fn find_uses(
             continue;
         };
         let through = (source_job.id != job.id).then(|| source_job.id.clone());
-        // A continuing job has its own model only from its first round on.
+        // A job that continues another job's model counts only once it has a certified round, because until then it
+        // has no model of its own.
         if through.is_some()
             && ArchiveSummary::from_job(job)?.is_none_or(|summary| summary.rounds == 0)
             && store.summed_rounds(&job.id).await?.is_empty()

@@ -1,7 +1,8 @@
 //! The release signing key, and the aggregator's certification of it.
 //!
-//! The key is separate because other software cannot verify signatures of the protocol key. A party that has pinned the
-//! aggregator's key trusts this one through the signature in `release-key.json`.
+//! The key is separate because other software cannot verify signatures of the key with which the aggregator signs
+//! protocol messages. A party that has pinned the aggregator's key trusts this one through the signature in
+//! `release-key.json`.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -53,7 +53,7 @@ pub async fn files(
         files.push((MODEL.to_owned(), model));
         anyhow::Ok((hash, release_files(&lineage, &card, files, &signer, &timestamp)?))
     };
-    // Hashing a model of gigabytes takes seconds.
+    // Use a blocking thread, because hashing a model of gigabytes takes seconds.
     let (hash, files) = tokio::task::spawn_blocking(build_release).await??;
     export::record_export(store, job, &hash, member).await?;
     let mut sender = FileSender::new(store.clone());

@@ -46,7 +46,8 @@ impl FileReceiver {
     /// Returns the next chunk, or `None` when the transfer is complete.
     async fn next_chunk(&mut self) -> anyhow::Result<Option<FileChunk>> {
         let Some(chunk) = self.chunks.next().await.transpose()? else {
-            // A connection that a proxy cuts can look like the end of the stream.
+            // Compare the received and the announced size, because a connection that a proxy cuts can look like the
+            // end of the stream.
             let (received, total) = (self.received, self.total.unwrap_or(self.received));
             ensure!(
                 received == total,

@@ -354,7 +354,8 @@ fn parse(text: &str) -> Result<JobSpec, String> {
     JobSpec::from_toml(text).map_err(|error| error.to_string())
 }
 
-/// Returns the epsilon limits of the study and the project. An implied study limits only the default epsilon.
+/// Returns the epsilon limits of the study and the project. A study that was selected by default, not by the
+/// researcher, limits only the default epsilon.
 fn allowances(request: &DraftRequest, scope: &Scope<'_>) -> Vec<Allowance> {
     let study = scope.study.filter(|_| !scope.is_study_implied || request.epsilon.is_none());
     let study = study.map(|status| Allowance {

@@ -117,7 +117,8 @@ type Axis<'a> = (&'a Grouping<'a>, BTreeMap<String, AxisPosition>);
 /// Selects the ordered grouping with the most groups as the axis.
 fn axis<'a>(query: &QuerySpec, answer: &Answer, groupings: &'a [Grouping<'a>]) -> Option<Axis<'a>> {
     let first = query.answer.order.first();
-    // A query that sorts by an aggregate is a ranking. If a key is not shown, one position would have several values.
+    // Two kinds of query get no axis: a ranking, which sorts by an aggregate, and a query that omits a grouping key
+    // from its output, because one axis position would then have several values.
     let is_ranking = first.is_some_and(|order| !matches!(order.formula, Formula::Group(_)));
     if is_ranking || groupings.len() < query.groups.len() {
         return None;

@@ -14,7 +14,8 @@ async fn replayed_callback_is_redeemed_once_and_logging_is_throttled() {
     let fixture = SignInFixture::start(WITH_SECRET).await;
     let path = fixture.folder.path().join("log");
     let file = Arc::new(std::fs::File::create(&path).unwrap());
-    // With a single dispatcher, a callsite that another test's thread reaches first would be disabled for all.
+    // Register a second `tracing` dispatcher. With only one, a log statement that another test's thread reaches first
+    // would be disabled for all threads.
     let _second_dispatcher = Dispatch::new(tracing_subscriber::registry());
     let _log =
         tracing::subscriber::set_default(tracing_subscriber::fmt().with_writer(file).finish());

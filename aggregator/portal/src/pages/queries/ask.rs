@@ -274,7 +274,7 @@ fn highlight_error(sql: &str, (line, character): (u64, u64)) -> Option<Markup> {
     let (before, rest) = line.split_at(start);
     let is_word = |letter: char| letter.is_alphanumeric() || letter == '_';
     let end = rest.find(|letter: char| !is_word(letter)).unwrap_or(rest.len());
-    // A symbol is highlighted by itself.
+    // If the error is at an operator or punctuation mark instead of a word, highlight that one character.
     let end = if end == 0 { rest.chars().next().map_or(0, char::len_utf8) } else { end };
     let (word, after) = rest.split_at(end);
     Some(html! {

@@ -121,7 +121,8 @@ impl KnownStudies {
             hex::decode_to_slice(study, &mut hash).ok()?;
             self.all.get(*self.index_by_hash.get(&hash)?)
         });
-        // Use the last known answer, because a running job is offered as soon as a session opens.
+        // Take project membership from the agency's last known answer to the charter. A running job is offered as soon
+        // as a session opens, before the node has repeated that answer.
         let recorded = charter.and_then(|charter| charter.answers.get(agency));
         let is_member =
             recorded.is_some_and(|recorded| recorded.answer == StudyAnswer::Approved.as_str());
@@ -435,7 +436,7 @@ impl Hub {
         Ok(())
     }
 
-    /// Appends approvals and refusals to the audit log. Automatic answers are not logged.
+    /// Appends approvals and refusals of a study to the audit log. Other kinds of answer are not logged.
     async fn audit_decision(
         &self,
         study: &[u8; 32],

@@ -521,7 +521,7 @@ async fn queries_awaiting_approval_survive_a_restart() {
     assert_eq!(fixture.state("next").await.0, JobState::Training);
 }
 
-/// The limit matters because agencies refuse further queries as busy.
+/// `MAX_WAITING_QUERIES` must hold after a restart too, because agencies refuse any further query as busy.
 #[tokio::test]
 async fn waiting_query_limit_holds_across_a_restart() {
     let (mut fixture, _, mut newest) = HubFixture::with_query_awaiting_approval().await;

@@ -139,8 +139,8 @@ pub(super) fn estimate_curve(intervals: &[Interval], ends: &[f64], noise: f64) -
             * noise
             * (past_noise + later_derivative * later_derivative * interval.later_cells as f64);
         let (low, high, variance) = if noise > 0.0 {
-            // The sampling variance is proportional to the hazard. If the hazard is indistinguishable from noise,
-            // estimate the slope from the numbers at risk instead.
+            // The sampling variance is `slope * hazard`. If the hazard is indistinguishable from noise, dividing by it
+            // is unreliable, so estimate `slope` from the numbers at risk.
             let exceeds_noise = hazard > 2.0 * noise_variance.sqrt();
             let slope = if exceeds_noise {
                 sampling_variance / hazard
@@ -194,7 +194,8 @@ pub(super) fn estimate_curve(intervals: &[Interval], ends: &[f64], noise: f64) -
 /// Otherwise it is interpolated, and its confidence interval is widened to whole time intervals, because event times
 /// within an interval are unknown.
 pub(super) fn estimate_median(points: &[Point], is_step: bool) -> Median {
-    // Returns the start and the end of the interval in which a line reaches one half, and the interpolated time.
+    // Finds the time interval in which `line` (the estimate or one limit of its band) falls to one half. Returns the
+    // interval's start, the interpolated time and the interval's end.
     let crossing = |line: fn(&Point) -> f64| {
         let index = points.iter().position(|point| line(point) <= 0.5 + 1e-12)?;
         let previous = index.checked_sub(1).and_then(|index| points.get(index));

@@ -85,7 +85,8 @@ pub(super) fn log_rank(groups: &[&[Interval]], noise: f64, is_weighted: bool) ->
             );
         }
     }
-    // The scores add up to 0, so one informative group is redundant.
+    // To make the covariance invertible, drop the groups whose score has no variance, and one more group, because the
+    // scores add up to 0.
     let largest_variance =
         (0..group_count).map(|group| covariance[(group, group)]).fold(0.0, f64::max);
     let informative_groups: Vec<usize> = (0..group_count)

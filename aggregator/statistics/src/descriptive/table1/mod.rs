@@ -78,7 +78,7 @@ impl Table1Args {
         let clip = self.clip.iter().rfind(|clip| clip.column == *name);
         match schema.column(name)?.kind {
             ColumnKind::Number { min, max, .. } if !self.categorical.contains(name) => {
-                // A constant column has equal bounds.
+                // A constant column has equal bounds, so widen its range to a non-zero width.
                 let max = if max > min { max } else { min + min.abs().max(1.0) };
                 let (low, high) =
                     clip.map_or((min, max), |clip| (clip.low.max(min), clip.high.min(max)));

@@ -59,7 +59,8 @@ impl ConnectionGuard {
     }
 
     pub(in crate::sql) async fn commit(mut self) -> Result<(), StoreError> {
-        // After an error, `COMMIT` alone would roll back and report success.
+        // After an earlier error in the transaction, `COMMIT` alone would roll back and report success. `SELECT 1`
+        // fails in that case, which exposes the error.
         match self.round_trip(Request::Script("SELECT 1; COMMIT".to_owned())).await {
             Ok(_) => {
                 self.in_transaction = false;

@@ -69,8 +69,8 @@ pub(crate) struct Connections {
     host_search: Mutex<()>,
     /// The database's display name.
     pub(crate) name: Arc<str>,
-    /// Lets one connection at a time request the write lock. Otherwise a frozen process would acquire it once per
-    /// connection.
+    /// Lets one connection at a time request the write lock. Otherwise each waiting connection of a frozen process
+    /// would get the lock in turn, and block other processes until its own timeout.
     write_gate: Arc<Mutex<()>>,
 }
 
@@ -93,7 +93,8 @@ impl Connections {
             .acquire_timeout(CONNECT_TIMEOUT)
             .idle_timeout(Duration::from_secs(60));
         if server.has_several_hosts() {
-            // The primary may have become a standby.
+            // Check that each new connection accepts writes, because the chosen primary may since have become a
+            // standby.
             pool = pool.after_connect(|connection, _| Box::pin(expect_writable(connection)));
         }
         Ok(Self {
@@ -113,7 +114,8 @@ impl Connections {
             format!("{BEGIN_WRITE}; SET LOCAL client_min_messages = 'warning'; {WRITE_LOCK}");
         let mut tx =
             migration_connection.begin_with(AssertSqlSafe(begin)).await.map_err(convert_error)?;
-        // The migrator's own lock would outlast a frozen process's transaction.
+        // Disable sqlx's own migration lock. It lasts for the whole connection, so a frozen process would keep it even
+        // after its transaction timed out.
         migrator.set_locking(false);
         migrator.run_direct(None, &mut *tx, false).await.map_err(|error| match error {
             MigrateError::Execute(error) | MigrateError::ExecuteMigration(error, _) => {

@@ -68,7 +68,8 @@ async fn an_empty_omitted_or_outdated_store_is_refused_and_a_moved_one_is_not() 
         assert_refused(&moved, "without 1 of 2 objects").await;
         fs::write(object_path(&moved, 1), [1]).unwrap();
         moved.commit("j", &sum_commit(2)).await.unwrap();
-        // At the known location a missing object concerns only its job.
+        // At the object store's recorded location, a missing object affects only its job and does not cause the store
+        // to be refused.
         fs::remove_file(object_path(&moved, 1)).unwrap();
         let store_with_equivalent_path =
             with_object_folder(&base_store, &dir.path().join("moved/./")).await;

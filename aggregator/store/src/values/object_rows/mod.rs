@@ -145,7 +145,8 @@ impl Store {
         let deletion_start =
             query_scalar::<i64>(claim_deletion).bind(name).bind(cutoff).fetch_optional(&self.pool);
         let Some(deletion_start) = deletion_start.await? else { return Ok(false) };
-        // This process was suspended, and writers may soon stop waiting for the deletion.
+        // Do not send the request if much time has passed, as after a suspension of this process. Writers wait for a
+        // deletion only for `MAX_DELETION_DELAY`, so a late request could delete an object that was uploaded again.
         if started_at.elapsed().is_ok_and(|age| age > MAX_DELETION_DELAY / 2) {
             return Err(too_slow_error(objects, "deleting an object"));
         }

@@ -85,7 +85,8 @@ fn time_steps(
     masks: &[(MaskKey, Sign)],
     rng: &mut SecretRng,
 ) -> StepDurations {
-    // There is one node per mask, and the sum over all nodes must fit the ring.
+    // Assume as many nodes as masks, and clamp each value so that the sum over all nodes fits a signed integer of the
+    // lane's width.
     let clamp = ((1i64 << (bits.bits() - 1)) - 1) / masks.len().max(1) as i64;
     let scale = clamp as f64;
     let (mut lanes, quantise) = timed(|| {

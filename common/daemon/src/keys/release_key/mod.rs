@@ -118,7 +118,7 @@ fn encode_pem(label: &str, der: &[u8]) -> Zeroizing<String> {
     out.push_str(&format!("-----BEGIN {label}-----\n"));
     let mut rest = text.as_str();
     while !rest.is_empty() {
-        // Base64 is ASCII.
+        // Base64 is ASCII, so splitting at any byte offset is safe.
         let (line, more) = rest.split_at(PEM_LINE_LENGTH.min(rest.len()));
         out.push_str(line);
         out.push('\n');

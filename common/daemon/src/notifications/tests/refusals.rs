@@ -165,7 +165,7 @@ async fn a_recipient_that_is_deferred_and_then_refused_by_policy_blocks_nothing(
 
 #[tokio::test]
 async fn a_long_run_of_refused_entries_does_not_block_a_web_hook() {
-    // The longer run needs more than one read of the audit log.
+    // The case with 300 refused entries needs more than one batch of the audit log.
     for count in [9, 300] {
         let server = mocks::http(|_, body| {
             (if body["entry"]["body"] == "bad" { 403 } else { 200 }, "", String::new())

@@ -12,7 +12,8 @@ use super::window::Window;
 use super::{GaussianLimit, Price, SampledNoise};
 use crate::accountant::functions::{exp, exp_m1};
 
-/// Candidate numbers of payment steps for a job with enough releases. The one that pads the releases least is chosen.
+/// Candidate numbers of payment steps for a job with enough releases. All steps are priced with the same number of
+/// releases, so the candidate that rounds the total up least is chosen.
 const STEPS: Range<u32> = 12..25;
 /// Maximum share of a price that is charged per step, and is therefore refunded for unused steps.
 const MAX_REFUNDABLE_SHARE: f64 = 0.96;
@@ -25,7 +26,8 @@ const RELATIVE_SPACING: f64 = 0.04;
 const MAX_GRID_POINTS: f64 = 640.0;
 /// Relative width at which the search for a price stops. The upper end is returned.
 const PRECISION: f64 = 2e-3;
-/// Multiples of the account's limit below which all prices are equal, and above which no price is computed.
+/// Bounds on a price, as multiples of the account's limit. All prices below the first are equal, and none is computed
+/// above the second.
 const MIN_PRICE_SHARE: f64 = 1e-6;
 const MAX_PRICE_SHARE: f64 = 4.0;
 /// Relative error of sums over a loss distribution, per release.
@@ -63,8 +65,8 @@ pub(super) fn compute_price(
         )
     });
 
-    // The per-step charge is the slope of the price from half of the job to all of it, so that the curve of all prices
-    // lies below the line.
+    // Set the per-step charge `each` to the slope of the price between half of the job's steps and all of them, so
+    // that the price of m steps lies below the line `first + m * each`.
     let full_price = estimate_price(limit, &blocks, steps)?;
     let half_price = if steps > 1 { estimate_price(limit, &blocks, steps / 2)? } else { 0.0 };
     let maximum = MAX_REFUNDABLE_SHARE * full_price / f64::from(steps);

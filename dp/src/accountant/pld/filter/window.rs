@@ -138,7 +138,7 @@ mod tests {
                 "{step}: the curve exceeds the limit's floor beyond the grid"
             );
         }
-        // A line is its own chord.
+        // A curve that is linear in `exp(epsilon)` equals its chords, so even a tiny margin below the limit suffices.
         let (window, _) = Window::new(0.1, 0.0, 1.0).positive_part();
         let line = |epsilon: f64| 0.9 - 0.1 * epsilon.exp();
         let limit_curve = window.curve(|epsilon| exactly(line(epsilon)));

@@ -196,7 +196,8 @@ impl Iteration {
 
     fn program(&self, design: &Design) -> Box<dyn RoundProgram> {
         let kind = if self.has_converged { MatrixKind::Meat } else { MatrixKind::Information };
-        // The traces of all units add up to about the number of rows times the number of parameters.
+        // The traces of all privacy units' information matrices add up to about the number of rows times the number of
+        // parameters. One unit may reach 1,000 times that before it counts as an overflow.
         let max_trace = 1000.0 * self.records() * self.point.parameters.len() as f64;
         if let Some(times) = &self.scaling.times {
             return Box::new(RiskRound::new(
@@ -231,7 +232,8 @@ impl Iteration {
         let evaluation = Evaluation {
             score: score.iter().map(|value| value * self.dispersion.sqrt()).collect(),
             information: triangle::unpack(information, size, 1.0),
-            // A start with an offset is outside the model, so the first step need not improve on it.
+            // A model without an intercept starts with a constant offset that its parameters cannot express. Ignore
+            // the loss at that point, so that the first step need not improve on it.
             loss: if self.point.offset == 0.0 { values[scores::LOSS] } else { f64::MAX },
         };
         (evaluation, Vec::new())
@@ -253,8 +255,8 @@ impl Iteration {
         self.steps += 1;
         let information = &evaluation.information;
         if self.steps == 2 {
-            // The second whitening has magnified the weakest direction, so rounding error cannot hide a rank
-            // deficiency.
+            // Check the rank at the second step. By then whitening has magnified the direction with the least
+            // information, so rounding error cannot hide a rank deficiency.
             check_rank(design, &self.point.whitening.invert_lower().sandwich(information), None)?;
         }
         // If the information matrix is nearly singular, add a small ridge before factorising it.

@@ -145,7 +145,7 @@ pub(super) fn evaluate(
 #[derive(Debug, Clone)]
 struct Exposure {
     hazard: f64,
-    /// The integral of the risk sets' mean terms over that hazard.
+    /// The integral of the risk sets' mean whitened terms over the cumulative hazard `hazard`.
     mean_terms: Vec<f64>,
 }
 
@@ -177,7 +177,8 @@ impl RiskRound {
         let mut cumulative = Exposure { hazard: 0.0, mean_terms: vec![0.0; size] };
         let (mut exposures, mut event_means) = (Vec::new(), Vec::new());
         for set in sets {
-            // The coefficients of the hazard, of the risk set's terms and of the events' terms.
+            // Each array holds an increment of the cumulative hazard, the factor on `set.terms`, and the factor on
+            // `set.event_terms`.
             let (mut censored_coefficients, mut event_coefficients, mut mean) =
                 ([0.0; 3], [0.0; 3], [0.0; 3]);
             for (removed_fraction, weight, risk) in set.steps() {

@@ -192,7 +192,7 @@ pub(super) fn forecast(design: &Design, units: f64, noise: f64) -> Vec<Precision
     let bread = unwhiten.times(&information.map_eigenvalues(|value| 1.0 / value.max(1e-9)));
     let sampling_covariance =
         bread.sandwich(&information.scaled(newton.dispersion / moments.units));
-    // The histogram of norms typically raises the first clip norm by half.
+    // The round that measures the score norms typically raises the initial clip norm by a factor of 1.5.
     let score_noise = if noise > 0.0 {
         1.5 * newton.clip_norm * newton.pooled_score_noise() / moments.units
     } else {

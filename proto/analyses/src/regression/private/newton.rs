@@ -115,7 +115,8 @@ impl Newton {
         if design.has_baseline {
             parameters[term_count..].fill(constant);
         } else {
-            // The combination of terms that is closest to the constant.
+            // Without an intercept, start from the linear combination of terms that best approximates the constant
+            // predictor by least squares.
             let inverse = terms.second.map_eigenvalues(|value| 1.0 / value.max(1e-6));
             add_scaled(&mut parameters, constant, &inverse.apply(&terms.means));
         }
@@ -178,7 +179,8 @@ impl Newton {
         let single_event =
             if self.family == Family::Linear { 0.0 } else { 1.0 / self.variance.sqrt() };
         let typical_norm = size.sqrt() * (spread + single_event).max(self.dispersion.sqrt());
-        // A clip norm up to this one is almost free: it widens the intervals by 4 % and adds 3 % of noise to the meat.
+        // A clip norm up to the value computed here costs little: it widens the confidence intervals by 4 % and adds 3
+        // % of noise to the meat.
         let meat_noise = self.noise / (MEAT_ROUNDS as f64 * POOLED_MATRIX_SHARE).sqrt();
         let low_cost_norm = (0.3 / self.pooled_score_noise()).min((0.03 / meat_noise).sqrt())
             * (self.units * self.dispersion).sqrt();
@@ -220,8 +222,9 @@ impl Newton {
         self.clip_norm =
             self.clip_norm.max(1.2 * end).max((1.1 * break_even).min(wide_margin * end));
         if self.family == Family::Linear {
-            // Where the bounds admit scores of over three times the clip norm, ten such records can bias a term by a
-            // standard error. The histogram cannot rule them out, so coverage takes precedence over width.
+            // If the outcome's bounds admit scores of over three times the clip norm, clipping ten such records can
+            // bias a coefficient by a standard error. The noisy histogram cannot rule them out, so raise the clip
+            // norm: the confidence intervals become wider but keep their coverage.
             let norm_at_bound = self.size().sqrt() * self.outcome_reach;
             let conservative_norm = (1.8 * break_even).min(2.3 * end).min(norm_at_bound / 3.0);
             self.clip_norm = self.clip_norm.max(conservative_norm);
@@ -229,7 +232,8 @@ impl Newton {
         if let Some(tail) = tail.filter(|_| self.is_dispersed) {
             self.cover_tail(&tail, break_even);
         }
-        // With a clip norm this large, the score's noise is 1.5 times its sampling error and decides the widths.
+        // With a clip norm this large, the score's noise exceeds 1.5 times its sampling error and dominates the
+        // confidence intervals. Reduce the information matrix's share of the sensitivity in favour of the score.
         if self.is_dispersed && self.clip_norm > 1.5 * break_even {
             let ratio = self.noise * self.trace_clip / (self.units * MAX_INFORMATION_NOISE);
             let sufficient_share =
@@ -241,7 +245,7 @@ impl Newton {
     /// Raises the clip norm until the bias that the tail predicts is no larger than [`MAX_CLIPPING_BIAS`].
     fn cover_tail(&mut self, tail: &Tail, break_even: f64) {
         let initial = self.clip_norm;
-        // The iteration limit allows a factor of 17,000, which only corrupt sums reach.
+        // 200 increases of 5 % can raise the clip norm by a factor of 17,000, which only corrupt sums require.
         for _ in 0..200 {
             self.clipped_excess = tail.excess(self.clip_norm);
             let error = self.pooled_score_noise() * libm::hypot(self.clip_norm, break_even);

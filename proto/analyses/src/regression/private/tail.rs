@@ -79,7 +79,8 @@ impl Tail {
         };
         let mean = integral(1.0).max(0.0);
         let variance = 2.0 * (integral(2.0) - clip_norm * mean);
-        // A larger deviation comes from units that most likely do not exist, so wide bounds alone must not raise it.
+        // Cap the standard deviation at the mean. A larger one comes from extreme units that most likely do not exist,
+        // and would let wide public bounds alone inflate the estimate.
         let deviation = variance.max(0.0).sqrt().min(mean);
         libm::hypot(mean, EXCESS_DEVIATIONS * deviation)
     }

@@ -62,7 +62,7 @@ fn check_permission(full_code: &str, study: &Study) -> CodeOutcome {
         // One disease may be a subtype of the other, and the MONDO hierarchy is not available here.
         (("DS", _), Research::Disease(_)) => Ask,
         (("POA", _), Research::Ancestry) => Yes,
-        // The methods may serve the permitted purpose.
+        // Research on methods may or may not serve the purpose that the terms permit, so it needs human review.
         (("HMB" | "DS" | "POA", _), Research::Methods) => Ask,
         _ => No,
     }
@@ -98,7 +98,7 @@ fn check_modifier(full_code: &str, study: &Study) -> CodeOutcome {
                 None => Ask,
             }
         }
-        // This modifier only widens the permission.
+        // `CC` additionally permits use in clinical care, so it never excludes a study.
         ("CC", _) => Yes,
         _ => Ask,
     }
@@ -170,7 +170,7 @@ impl InheritedTerms {
             let terms = Terms { permission: permission.clone(), modifiers: Vec::new() };
             all.extend(terms.uses());
         }
-        // The placeholder permission is skipped below.
+        // `Terms` requires a permission, so `GRU` serves as a placeholder, and `skip(1)` removes it from the result.
         let terms = Terms { permission: "GRU".to_owned(), modifiers: self.modifiers.clone() };
         all.extend(terms.uses().into_iter().skip(1));
         all

@@ -92,7 +92,8 @@ impl Direction {
             if let Some((target, diagonal_input)) = values.next() {
                 *target += weight * x_i * diagonal_input;
             }
-            // Each off-diagonal value represents two matrix entries.
+            // Each off-diagonal value represents two matrix entries. The factor `sqrt(2)` makes the vector's L2 norm
+            // equal the matrix's Frobenius norm.
             let off_diagonal_weight = SQRT_2 * weight * x_i;
             values.for_each(|(target, x_j)| *target += off_diagonal_weight * x_j);
             rest = later_rows;
@@ -166,7 +167,8 @@ impl Direction {
     }
 }
 
-/// Solves the ridge system with one step of iterative refinement, which removes most of the shrinkage.
+/// Solves `(matrix + ridge I) x = b` with one step of iterative refinement, which removes most of the ridge's shrinkage
+/// of the solution towards zero.
 fn solve_refined(matrix: &[Vec<f64>], ridge: f64, rhs: &[f64]) -> Option<Vec<f64>> {
     let factor = Cholesky::factorise(matrix, ridge)?;
     let first = factor.solve(rhs)?;

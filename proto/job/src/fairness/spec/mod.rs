@@ -240,7 +240,7 @@ impl RepairSpec {
                 );
             }
         }
-        // An average cannot be below the smallest rate.
+        // `share` is a weighted average of the fractions in `keep`, so it cannot be below the smallest of them.
         let is_valid = is_share(self.share) && self.share >= rates().fold(1.0, f64::min);
         mistakes.require(
             is_valid,

@@ -86,7 +86,7 @@ impl Family for Decoder {
             ("model.hidden", self.hidden, 65_536),
             ("model.microbatch", self.microbatch, 256),
         ]);
-        // Evaluated lazily, to avoid dividing by zero heads.
+        // This check is a closure so that it runs only after `heads` is known to be nonzero.
         let has_even_head_width =
             || width.is_multiple_of(heads) && (width / heads).is_multiple_of(2);
         if errors.is_empty() && !has_even_head_width() {

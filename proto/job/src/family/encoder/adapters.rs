@@ -127,7 +127,7 @@ pub(super) fn layout(base: &Encoder, lora: &LoraSpec, logits: usize) -> Paramete
     }
     let head = format!("{PREFIX}.classifier");
     let (head_inputs, [weight, bias]) = if base.pairs {
-        // Initially, texts count as similar from a cosine of 0.4.
+        // The initial logit is `10 * cosine - 4`, so two texts count as similar from a cosine similarity of 0.4.
         (1, [Initial::Constant(10.0), Initial::Constant(-4.0)])
     } else {
         (width, [Initial::Constant(0.0); 2])
@@ -170,8 +170,8 @@ pub(super) fn memory(base: &Encoder, lora: &LoraSpec, microbatch: u64, data: &Da
     let block = width.saturating_mul(4 * width + 2 * hidden);
     let embeddings = width.saturating_mul(vocabulary + positions);
     let context = data.text.as_ref().map_or(0, |text| text.context);
-    // Each block's weights are stored both plain and transposed, and loading holds two copies of everything. The
-    // allowance for adapted layers is a margin: no trainer copies them.
+    // Each block's weights are stored both plain and transposed, and loading holds two copies of everything. The term
+    // `2 * adapted_weights` is only a safety margin, because no trainer copies the adapted layers.
     let elements = block.saturating_mul(2 * layers).saturating_add(embeddings);
     let elements = elements.saturating_add(embeddings.max(2 * adapted_weights));
     Memory {

@@ -93,7 +93,7 @@ pub(super) fn config(encoder: &Encoder) -> Value {
         "attention_probs_dropout_prob": 0.0,
         "tie_word_embeddings": true,
         "torch_dtype": "float32",
-        // The attention mask marks the end of a text.
+        // No padding token is needed, because the attention mask marks the end of a text.
         "pad_token_id": null,
     })
 }

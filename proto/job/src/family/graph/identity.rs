@@ -84,8 +84,8 @@ impl Graph {
             Some(Target::Inputs) => {
                 "; it learns to reconstruct its inputs, and can repeat records that it was trained on"
             }
-            // If the target column identifies records, or is also an input under another spelling, the network
-            // memorises records.
+            // Warn the data steward here too: a regression network memorises records if its target column identifies
+            // them, or is also an input under another spelling.
             Some(Target::Features) => {
                 "; it learns to predict numbers, and can repeat those of records that it was trained on"
             }

@@ -115,14 +115,14 @@ impl CostEstimator<'_> {
             }
             Step::Conv(Conv { x, weight, transposed, groups, .. }) => {
                 // Each output element sums over one filter. In a transposed convolution, each input element is spread
-                // over one.
+                // over one filter.
                 let weight = self.tensors.get(weight.as_str())?;
                 let filter = element_count(weight.get(1..)?)?;
                 let filter_applications =
                     if *transposed { element_count(self.value(*x)?)? } else { size };
                 let multiply_adds = filter_applications.checked_mul(filter)?;
-                // The gradient needs all unfolded windows and, with groups, a per-record weight gradient. Both take
-                // half the memory of an activation.
+                // The gradient needs all unfolded windows and, with groups, a per-record weight gradient. Each of
+                // their elements counts as half an activation element.
                 let windows = multiply_adds.checked_div(*weight.first()?)?;
                 let windows = windows.checked_mul(u64::from(*groups))?;
                 let weight_gradient = if *groups > 1 { element_count(weight)? } else { 0 };

@@ -181,7 +181,8 @@ impl DecoderNetwork {
                 DecoderKind::Llama => 3,
             },
         );
-        // Biases and normalisation weights are about a thousandth of the total.
+        // `8 * width + 2 * hidden` approximates the biases and normalisation weights, which are only about a
+        // thousandth of all parameters.
         let block = attention + feed_forward_layers * width * hidden + 8 * width + 2 * hidden;
         let learned_positions = if self.rotary_base.is_none() { positions } else { 0 };
         let embedding_tables = if self.tied { 1 } else { 2 };

@@ -61,7 +61,7 @@ mod tests {
         let skewed = [1e-4, 3e-4, 1e-3, 3e-3, 1e-2]
             .map(|distance_from_bound| bin(0, distance_from_bound - 1.0));
         assert!(skewed.windows(2).all(|pair| pair[0] < pair[1]), "{skewed:?}");
-        // An edge belongs to the bin above it.
+        // A value that equals a bin edge belongs to the bin above that edge.
         assert_eq!(bin(0, 0.0), edges().partition_point(|edge| *edge < 0.0) + 1);
         assert_eq!([bin(3, 2.0), bin(3, f32::NAN), bins(3)], [2, 3, 4]);
     }

@@ -24,7 +24,7 @@ impl LeafContrast {
     /// Returns the summed contrasts for a tree of the given depth.
     #[must_use]
     pub fn for_depth(depth: usize) -> Vec<Self> {
-        // The job may not have been validated yet.
+        // Cap the depth, because the job may not have been validated yet.
         let depth = depth.min(MAX_DEPTH as usize);
         let contrast = |levels: usize| match levels.count_ones() {
             1 => Some(Self { levels, weight: 1.0 }),

@@ -368,7 +368,8 @@ impl<'a> Forest<'a> {
             _ if cut < 0.0 => random_subset(-cut, categories),
             _ => self.ranks(column).iter().map(|rank| *rank >= cut).collect(),
         };
-        // For a category with one value, missing values take the other side.
+        // If a categorical column has only one listed value, missing values take the opposite branch to it. Otherwise
+        // the split would separate nothing.
         let missing = if categories == 1 { !right[0] } else { stored[2] > 0.0 };
         right.push(missing);
         Split { column, right }

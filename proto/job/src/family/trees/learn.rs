@@ -136,7 +136,7 @@ pub(super) fn store_estimates(
             let record_count: f64 = totals.iter().sum();
             // A small floor keeps every category's weight positive.
             let floor = 0.001 * record_count.max(0.0) / order.len() as f64;
-            // Values from the next rank onwards go right.
+            // A categorical cut is the first rank that takes the right branch.
             quantile_cuts(
                 order.iter().map(count).map(|count: f64| (count - noise).max(0.0) + floor),
             )

@@ -32,7 +32,8 @@ pub(crate) fn fill_defaults(spec: &mut JobSpec, records: u64) {
         Method::Centred => {
             let inputs = u32::try_from(trees.inputs()).unwrap_or(u32::MAX);
             let limit = (1 << 14) / spec.data.output_width().max(1) as u32;
-            // A job file that sets `trees` may have assumed the 20 trees per round of method `random`.
+            // If the job file sets the capacity `trees`, limit the default trees per round to what fits, but not
+            // below 20. The file's author may have assumed the 20 trees per round of method `random`.
             let capacity_per_round =
                 trees.trees.checked_div(spec.training.rounds).filter(|_| trees.trees > 0);
             let limit = limit.min(

@@ -50,8 +50,9 @@ fn number_shares(cuts: &[f32], bins: usize) -> Vec<f64> {
     let is_used = |boundary: Option<usize>| {
         boundary.and_then(|boundary| counts.get(boundary)).is_none_or(|n| *n > 0)
     };
-    // Each quantile was moved to the nearest boundary. Empty bins make several boundaries equivalent; then the first of
-    // them has the quantiles from below and the last those from above.
+    // Each quantile was moved to the nearest bin boundary. Across a run of empty bins, the first boundary received the
+    // quantiles from the bin on its left, and the last boundary those from the bin on its right. Elsewhere a
+    // boundary's quantiles are divided evenly between its two bins.
     shares_between(&counts, |boundary| {
         match (is_used(boundary.checked_sub(1)), is_used(Some(boundary + 1))) {
             (true, false) => 1.0,

@@ -193,7 +193,8 @@ fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError>
 fn comparable_model(model: &ModelSpec) -> Option<Value> {
     let mut section = serde_json::to_value(model).ok()?;
     let fields = section.as_object_mut()?;
-    // The microbatch size, the tree capacity, and the bins of the statistics round, which is not repeated.
+    // The jobs may differ in the microbatch size, the tree capacity, and the histogram bins of the statistics round,
+    // which the new job does not repeat.
     for field in ["microbatch", "trees", "histogram_bins"] {
         fields.remove(field);
     }

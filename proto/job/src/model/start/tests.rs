@@ -179,7 +179,8 @@ fn holdout_must_exclude_the_predecessors_training_records() {
     assert!(error.contains("evaluation.holdout to 0.2 at most"), "{error}");
     let next = with_holdout.continuation_manifest(&job_with_holdout("0.2")).spec;
     assert_eq!(check_continuation(with_holdout.job.manifest(), &next), Ok(()));
-    // The held-out set differs when identical records, or a person's records, are kept together.
+    // A predecessor of manifest version 1 holds out different records, because later versions keep identical records
+    // together. Adding a person column also changes the held-out set.
     let first = Manifest { version: 1, ..with_holdout.job.manifest().clone() };
     assert!(check_continuation(&first, &next).is_err());
     let mut persons = next.clone();
@@ -191,7 +192,8 @@ fn holdout_must_exclude_the_predecessors_training_records() {
         Ok(()),
         "every manifest version holds out the same persons"
     );
-    // A record's group is part of its content, but not of its person identifier.
+    // Adding groups changes the record content that determines the held-out set. It has no effect if records are held
+    // out by person identifier.
     let values = vec!["f".into(), "m".into()];
     let groups = vec![GroupSpec { column: "sex".into(), values, edges: Vec::new() }];
     let mut with_groups = next.clone();

@@ -67,7 +67,8 @@ impl ModelState {
         out
     }
 
-    /// The three vectors and the best parameters; empty where there is none.
+    /// Returns the parameters, the momentum, the second moment or control variate, and the best evaluation's
+    /// parameters. An absent vector is empty.
     fn long_values(&self) -> [&[f32]; 4] {
         let third = self.second_moment.as_deref().or(self.control.as_deref());
         let best = self.evaluations.as_ref().and_then(|evaluations| evaluations.best.as_ref());

@@ -2,7 +2,8 @@
 //!
 //! The sums are part of the state, so the quorum's signature covers them.
 
-/// The section tag. Read as a float it is far below any clip factor, which may occupy the same position.
+/// The tag that starts these sums in an encoded state. An adaptive clip factor may occupy the same position, but the
+/// two cannot be confused: read as a float, the tag is far below any valid factor.
 pub(crate) const TAG: &[u8; 8] = b"TRBFAIR1";
 
 /// Appends the canonical little-endian encoding: the tag, the number of sums, and the sums. The plan determines their

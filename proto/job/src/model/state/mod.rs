@@ -53,7 +53,7 @@ pub struct StateError(pub String);
 const MAGIC: &[u8; 8] = b"TRBSTAT1";
 /// Magic bytes of a state with a second moment.
 const MAGIC_ADAM: &[u8; 8] = b"TRBSTAT2";
-/// Magic bytes of a state with a control variate. No job has both.
+/// Magic bytes of a state with a control variate. No job has both a control variate and a second moment.
 const MAGIC_SCAFFOLD: &[u8; 8] = b"TRBSTAT3";
 
 /// Adam's beta2 and epsilon. They follow Reddi et al. 2021, section 5, except for a smaller epsilon that does not damp

@@ -34,7 +34,8 @@ pub enum AttemptKind {
 pub struct Summands {
     /// The kind of the attempt that unmasked the sum.
     pub kind: AttemptKind,
-    /// Agencies whose vectors are in it. In a [`AttemptKind::WholeCohort`] attempt that is the cohort.
+    /// The number of agencies whose vectors are in the sum. In a [`AttemptKind::WholeCohort`] attempt that is the
+    /// cohort.
     pub survivors: usize,
 }
 

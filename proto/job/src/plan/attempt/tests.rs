@@ -58,7 +58,8 @@ fn each_kind_and_cohort_has_a_hash_of_its_own_and_nodes_recognise_it() {
         assert!(!hashes.contains(&attempt.params_hash), "{kind:?}");
         hashes.push(attempt.params_hash);
     }
-    // A hash with the noise for ten agencies is not accepted for a cohort of nine.
+    // The parameter hash of an attempt whose noise is calibrated for ten agencies is not accepted for a cohort of
+    // nine.
     let announced = plan.announced_attempt(plan.main(), hashes[0], 9).unwrap();
     assert_eq!(announced.params_hash, hashes[2]);
 }
@@ -106,14 +107,14 @@ fn a_recalibration_survives_empty_rounds() {
         state = apply_constant_sum(&job, &state, -100_000, 5.into());
     }
     let trained = state.parameters.clone();
-    // The round for the totals is empty, so the next round computes them.
+    // The calibration round that should count the label totals is empty, so the next round counts them.
     state = apply_constant_sum(&job, &state, 0, EMPTY);
     assert_eq!(calibration.statistic(2, &state), Some(Statistic::Totals));
     state = apply_constant_sum(&job, &state, 200_000, 5.into());
     assert_eq!(calibration.statistic(3, &state), Some(Statistic::Slope));
     state = apply_constant_sum(&job, &state, 50_000, 5.into());
     assert_eq!(state.parameters, trained);
-    // The last round is empty, but the correction fitted so far is still applied to the model.
+    // The last round is empty, but the recalibration fitted so far is still applied to the model.
     state = apply_constant_sum(&job, &state, 0, EMPTY);
     assert!(job.plan().next(&state).is_none() && state.parameters != trained);
 }

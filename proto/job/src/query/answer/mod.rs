@@ -439,8 +439,9 @@ impl<'a> AnswerRows<'a> {
         Ok(AnswerValue::Figure(Figure { value: value.map(f64::round), within }))
     }
 
-    /// Returns simulated replicates of the group's sums. Each is followed by a random band end per table, because a
-    /// quantile's position within its band is unknown: values are often round numbers or 0.
+    /// Returns simulated replicates of the group's sums. Each replicate ends with a random -1 or 1 per table, which
+    /// moves a quantile to the lower or upper end of its histogram band. The true quantile may well lie at an end,
+    /// because values are often round numbers or 0.
     fn replicates(&self, group: &Group, draws: &mut Draws) -> Vec<Vec<f64>> {
         let Accuracy { steps, deviation } = self.accuracy;
         let noise = deviation * deviation * group.merged as f64;

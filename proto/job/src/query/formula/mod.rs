@@ -230,7 +230,8 @@ impl CompiledFormula<'_> {
                 if !is_mean {
                     return Some(x.middle * weights + x.half * scaled);
                 }
-                // Weights that are all 0 leave a rounding error as their sum.
+                // If all weights are 0, their computed sum is a rounding error rather than exactly 0, so compare it
+                // with a tolerance.
                 let has_weight = weights > 1e-12 * weight.half * n;
                 has_weight.then(|| x.middle + x.half * (scaled / weights).clamp(-1.0, 1.0))
             }

@@ -22,7 +22,7 @@ pub const PLACEHOLDER_RECORDS: u64 = 10_000;
 /// quantisation.
 pub(super) const CLIP_NORM: f64 = 10.0;
 
-/// Without noise, sampling only makes gradients less accurate.
+/// The default sampling rate in mode `none`. Without noise, sampling only makes gradients less accurate.
 pub(super) const SAMPLING_RATE: f64 = 1.0;
 
 /// The default hyperparameters of a job.
@@ -185,7 +185,8 @@ impl JobSpec {
         }
         self.open.trees.leave_out(self, &mut file);
         self.open.noise.leave_out(&mut file);
-        // A 0 is not serialised, so it would be read back as unset.
+        // Serialisation omits `calibration_rounds = 0`. Write an explicit 0 back, or it would be read as unset and get
+        // a default.
         let was_explicit = self.open.clip_norm && !self.open.calibration_rounds;
         if let Some(training) = section(&mut file, "training").filter(|_| was_explicit) {
             training.entry("calibration_rounds").or_insert(0.into());

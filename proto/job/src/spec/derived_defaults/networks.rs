@@ -41,7 +41,7 @@ const TARGET_BATCH_SIZE: f64 = 2000.0;
 /// Default hyperparameters for adapters. The base model needs little further training, and one text costs as much
 /// compute as thousands of table rows.
 struct AdapterDefaults {
-    /// Texts per round. Noise needs large batches.
+    /// Texts per round. Private jobs need large batches, so that the summed gradient exceeds the noise.
     batch: f64,
     /// Expected passes over the data.
     passes: f64,
@@ -144,7 +144,7 @@ pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
     }
     let mut defaults = match &job.model {
         ModelSpec::Mlp(_) => table_defaults(job, records),
-        // A head alone is a regression on frozen features.
+        // Training only the classification head amounts to a regression on frozen features.
         ModelSpec::Encoder(model) if model.trains_head_alone() => table_defaults(job, records),
         ModelSpec::Graph(model) if model.trains_head_alone() => table_defaults(job, records),
         ModelSpec::Transformers(model) if model.trains_head_alone() => table_defaults(job, records),
@@ -179,7 +179,7 @@ pub(super) fn widen_clip_norm(job: &mut JobSpec) {
     }
     let factor = if job.training.calibration_rounds > 0 { 2.0 } else { 4.0 };
     job.privacy.clip_norm *= f64::from(factor);
-    // Adaptive steps scale the gradient themselves.
+    // An adaptive optimiser normalises the gradient, so its learning rate need not offset the larger clip norm.
     if !job.training.has_second_moment() {
         let final_rate = job.training.final_learning_rate.as_mut().filter(|_| job.open.optimiser);
         final_rate.into_iter().for_each(|rate| *rate /= factor);
@@ -281,7 +281,7 @@ pub(super) fn mu(job: &JobSpec) -> f64 {
     let mu = epsilon.map(mu_from_epsilon).or(noise_multiplier.map(mu_from_noise)).unwrap_or(1.0);
     let mu = if mu.is_finite() { mu.clamp(1e-3, 1.0) } else { 1.0 };
     match job.privacy.mode {
-        // Every agency adds the full noise.
+        // Each of the n agencies adds the full noise, so the sum has `sqrt(n)` times as much.
         PrivacyMode::RecordLocal => mu / (job.agencies.len().max(1) as f64).sqrt(),
         _ => mu,
     }

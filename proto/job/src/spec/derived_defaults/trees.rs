@@ -29,8 +29,8 @@ impl OpenTreeSettings {
     /// file omits a (section, key).
     pub(super) fn new(model: &Trees, lacks: impl Fn(&str, &str) -> bool) -> Self {
         let (trees_per_round, candidates) = (model.trees_per_round == 0, model.candidates == 0);
-        // These settings have a different meaning in the newer methods, so a file that sets any of them keeps method
-        // `random`.
+        // `trees_per_round`, `candidates` and `privacy.clip_norm` have a different meaning with the methods `centred`
+        // and `greedy`, so a file that sets any of them keeps method `random`.
         let is_untuned = trees_per_round && candidates && lacks("privacy", "clip_norm");
         let method = lacks("model", "method") && is_untuned;
         Self {

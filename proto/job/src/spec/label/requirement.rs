@@ -1,4 +1,5 @@
-//! Checks whether a model needs a label. This is separate from `data`, on which the families depend.
+//! Checks whether a model needs a label. The check uses the model families, which depend on `data`, so it lives here to
+//! avoid a module cycle.
 
 use crate::spec::data::{DataSpec, NO_LABEL};
 use crate::spec::{ModelSpec, SpecError};

@@ -41,7 +41,7 @@ impl JobSpec {
         let thresholds = SecureAggregationSpec::for_agencies(agencies.len());
         let agency_count = u16::try_from(agencies.len()).unwrap_or(u16::MAX);
         let min_survivors = thresholds.min_survivors.max(DEFAULT_QUERY_SURVIVORS.min(agency_count));
-        // The description of an invalid analysis is undefined.
+        // Validate an analysis first, because only a valid one can be described.
         if query.analysis.is_some() {
             query.validate()?;
             query.analysis_shape(agencies)?;

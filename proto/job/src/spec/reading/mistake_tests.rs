@@ -63,7 +63,8 @@ fn british_and_american_spellings_are_aliases() {
     let british = JOB.replace("rounds = 10", "rounds = 10\noptimiser = \"adam\"");
     let american = british.replace("optimiser", "optimizer");
     assert_eq!(parse::<JobSpec>(&american).unwrap(), parse::<JobSpec>(&british).unwrap());
-    // This also holds when the rest of the file is invalid.
+    // The American spelling is also accepted when another section is invalid, so only that section's mistake is
+    // reported.
     assert_eq!(mistakes(&american.replace("[model]", "[modl]")).len(), 1);
     let both = british.replace("optimiser", "optimizer = \"adam\"\noptimiser");
     assert!(mistakes(&both)[0].starts_with("training.optimizer: is an alias of `optimiser`"));

@@ -84,7 +84,8 @@ fn modes_silo_and_none_always_have_headroom() {
     }
 }
 
-/// Counts that determine a model must be exact. A continued job inherits its means.
+/// Counts that determine a model must not be clamped. A job that continues another inherits its feature means, so it
+/// has no statistics round to clamp.
 #[test]
 fn headroom_is_required_if_clamping_would_corrupt_model_or_verdict() {
     let needs = |text: &str, records, is_continuation| {

@@ -166,7 +166,8 @@ fn each_file_that_is_changed_missing_added_or_swapped_is_named() {
             let names = names(&files);
             let signature = [name, other].iter().any(|item| ***item == SIGNATURE);
             let both = names.contains(name) && names.contains(other);
-            // Without the signed file list, the other file cannot be named.
+            // If one of the swapped files is the signature, its list of file hashes is unreadable, so only the
+            // signature file can be reported.
             let named = names.iter().any(|name| name == SIGNATURE);
             assert!(both || (signature && named), "{name}, {other}: {names:?}");
         }

@@ -81,7 +81,7 @@ fn model_inherits_only_the_datasets_and_terms_of_survivors() {
         (0, survivors(&["north", "east", "west", "isle"])),
         (1, survivors(&["north", "west", "isle"])),
         (2, survivors(&["north", "west", "isle"])),
-        // This round comes after the released parameters.
+        // This round ran after the released parameters were computed, so the lineage does not count it.
         (3, survivors(&["north", "south", "west", "isle"])),
     ];
     let general =
@@ -170,7 +170,7 @@ fn continued_model_inherits_its_predecessors_lineage() {
     assert!(Lineage::from_rounds(&first, 1, &rounds, &[], &no_withdrawals, Some(earlier)).is_err());
 }
 
-/// A model that is trained further every night.
+/// Simulates a model that a new job continues every night, so that its lineage has hundreds of predecessors.
 #[test]
 fn a_release_after_hundreds_of_jobs_is_written_and_read() {
     let (golden, key) = (golden(), FreshSigner::new());

@@ -150,7 +150,7 @@ fn valid_crl_revokes_listed_serials_and_reports_its_expiry() {
         Ok("nih"),
         "a certificate whose serial number is not listed is accepted"
     );
-    // The revoked certificate is rejected even if it also names cdc, whose entry has no revocation list.
+    // The revoked certificate is rejected even if it also names the agency `cdc`, whose entry has no revocation list.
     for names in [&["nih.example"][..], &["nih.example", "cdc.example"]] {
         let revoked = identify(&entries, &external_ca.issue_node_certificate(names, 7));
         assert_eq!(revoked, Err(CertificateError::Revoked.into()));

@@ -38,8 +38,8 @@ pub enum AttackKind {
     },
     /// Teaches the model to associate an input pattern, the trigger, with one label (Gu, Dolan-Gavitt and Garg 2017,
     /// "BadNets: identifying vulnerabilities in the machine learning model supply chain"; in a federation Bagdasaryan
-    /// et al. 2020, "How to backdoor federated learning"). Together with [`AttackKind::Scale`] it is their model
-    /// replacement.
+    /// et al. 2020, "How to backdoor federated learning"). Together with [`AttackKind::Scale`] it is the model
+    /// replacement attack of Bagdasaryan et al.
     Backdoor {
         /// The trigger's columns and values.
         trigger: Vec<(String, String)>,

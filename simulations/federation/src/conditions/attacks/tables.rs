@@ -29,7 +29,7 @@ pub fn poison_tables(
 ) -> Result<(), SimulationError> {
     let (label, triggered_path) = (&job.data.label, data.triggered());
     if triggered_path.is_file() {
-        // Remove the table of an earlier run.
+        // Remove the backdoor test table of an earlier run.
         std::fs::remove_file(&triggered_path).map_err(SimulationError::io(&triggered_path))?;
     }
     for (number, attack) in (0..).zip(attacks).filter(|(_, attack)| attack.changes_records()) {

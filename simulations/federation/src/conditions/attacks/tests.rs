@@ -69,7 +69,8 @@ fn backdoor_poisons_records_and_writes_a_triggered_test_table() {
     let rows = ["4,2,3,4,blue,1", "4,6,7,8,blue,1", "4,1,1,1,blue,1", "4,2,2,2,blue,1"];
     assert_eq!(tables[1].lines().skip(1).collect::<Vec<_>>(), rows);
     assert_eq!(tables[0], TABLE);
-    // Records of the target's own class would count as a success without any attack.
+    // The backdoor's test table omits records of the target class, because they would count as successes without any
+    // attack.
     assert_eq!(
         triggered_test_table.unwrap(),
         "x1,x2,x3,x4,kind,y\n4,6,7,8,blue,1\n4,2,2,2,blue,1\n"

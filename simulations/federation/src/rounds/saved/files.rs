@@ -103,7 +103,7 @@ pub fn try_lock_folder(folder: &Path) -> Result<Option<File>, SimulationError> {
     let path = folder.join(KEY_FILE);
     let file = File::options().create(true).append(true).open(&path);
     let file = file.map_err(SimulationError::io(&path))?;
-    // Not every file system has locks.
+    // Some file systems do not support locks, so ignore every error except that another process holds the lock.
     Ok(if let Err(TryLockError::WouldBlock) = file.try_lock() { None } else { Some(file) })
 }
 

@@ -19,7 +19,7 @@ use crate::trainers;
 use client_state::ClientStates;
 use files::{KEY_FILE, Lengths, RestoredRun};
 
-/// Minimum time between saves. Less work is not worth saving.
+/// Minimum time between saves. Rounds that take less time are cheap to recompute.
 const MIN_SAVE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Minimum ratio of the time spent computing to the time spent saving.

@@ -11,8 +11,8 @@ use crate::rounds::fixtures::Toy;
 use crate::rounds::run_resumable;
 use crate::trainers::TrainerKind;
 
-/// Returns seven rounds of the toy scenario. One agency crashes in the third and returns for the fifth; the second has
-/// too few survivors.
+/// Returns the toy scenario with seven rounds. Two agencies crash in the second round, which leaves it too few
+/// survivors. Another crashes in the third round and returns for the fifth.
 fn toy() -> (Toy, tempfile::TempDir) {
     let (mut scenario, folder) = (Toy::load(), tempfile::tempdir().unwrap());
     scenario.job.training.rounds = 6;

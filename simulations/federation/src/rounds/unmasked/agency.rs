@@ -20,7 +20,8 @@ pub struct Agency {
     next_draw: u64,
     /// The operation and survivor count for which the presampled noise is calibrated, and the index of its draw.
     noise_pool: Option<((Operation, u16), u64)>,
-    /// The survivor count for which noise was calibrated in the last attempt that had a fallback survivor count.
+    /// The survivor count for which to presample noise: that of the last attempt whose plan set `fallback_survivors`,
+    /// or `u16::MAX` (the whole cohort) before any such attempt.
     last_survivors: u16,
     up: bool,
 }

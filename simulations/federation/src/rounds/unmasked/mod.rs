@@ -145,7 +145,7 @@ impl<'a> Federation<'a> {
         saved: &mut SavedRounds,
         is_last_round: bool,
     ) -> Result<(), SimulationError> {
-        // Aborted attempts cost nothing to replay.
+        // Do not save after an aborted attempt: it has no sum, so a resumed run can repeat it at no cost.
         if self.attempts > 0 || !saved.is_due(is_last_round) {
             return Ok(());
         }
@@ -197,8 +197,8 @@ impl<'a> Federation<'a> {
         dropouts.sort_unstable();
         let survivors = without(&cohort, &dropouts);
         if survivors.len() < needed {
-            // The survivors have already computed their vectors, so they consume that randomness and then sample new
-            // noise.
+            // In the full protocol the survivors would already have computed their vectors. Consume the same random
+            // seeds, and presample new noise, so that later rounds match.
             for i in survivors.iter().filter(|_| kind != AttemptKind::Empty) {
                 self.agencies[*i].take_draws(operation);
                 self.agencies[*i].prepare_noise(Some(planned));

@@ -77,8 +77,8 @@ impl Workers {
         let compute =
             |worker: &mut Worker, task: &Task| (task.agency, worker.compute(inputs, task));
         let mut results = if workers.iter().all(|worker| worker.trainer.supports_table_sums()) {
-            // A trainer that supports table sums caches the model's outputs for each table. Keep each agency on one
-            // worker, so that only one cache needs updating.
+            // A trainer with `supports_table_sums` caches the model's outputs for each agency's table. Keep each
+            // agency on the same worker in every round, so that only that worker's cache needs updating.
             let shares = balanced_shares(tasks, active_workers, |task| {
                 inputs.agencies[task.agency].data.len()
             });

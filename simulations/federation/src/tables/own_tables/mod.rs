@@ -80,7 +80,8 @@ impl TableFormat {
             return Err("tables.decimal: must be \".\" or \",\"".into());
         }
         let describe_error = |MappingError { rule, problem }| match rule.as_str() {
-            // The error is about an unknown key. Omit its location, which refers to generated text.
+            // The error is about an unknown key. Omit its location, which refers to the mapping text generated from
+            // these settings and not to the user's file.
             MappingError::WHOLE_FILE => {
                 format!("tables.columns: {}", problem.lines().last().unwrap_or_default())
             }
@@ -109,7 +110,8 @@ impl TableFormat {
             _ => false,
         };
         section.retain(|_, value| !is_empty(value));
-        // Nested, so that the rules of columns get headers below `tables`.
+        // Nest the settings under `tables`, so that each column's rule is serialised with a `[tables.columns.NAME]`
+        // header.
         let nested =
             |section| toml::Table::from_iter([("tables".to_owned(), Value::Table(section))]);
         (!section.is_empty()).then(|| toml::to_string(&nested(section)).unwrap_or_default())

@@ -32,7 +32,8 @@ pub(super) fn assign_rows(
     if unit_count == 0 {
         return Err("the table has no records".to_owned());
     }
-    // If the partition column identifies persons, some of its values must be held out entirely.
+    // If the partition column identifies persons, holding out a person removes that partition key from training. Allow
+    // this while one key per agency remains.
     let spare_keys = match by {
         PartitionRule::Column { .. } if rows.has_persons() => {
             rows.key_count().saturating_sub(agencies)
@@ -204,7 +205,7 @@ fn assign_by_label(
                     assign(unit, agency);
                     assigned += 1;
                 }
-                // This label is used up.
+                // No unit with the drawn label remains, so recompute the weights without that label.
                 None => sums = cumulative_weights(&shares, &units_by_label),
             }
         }

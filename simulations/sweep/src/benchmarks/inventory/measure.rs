@@ -83,7 +83,8 @@ impl<'a> Agencies<'a> {
                     let model = passes.train(trainer, job, &[silo], |_, _, _| Ok(()))?;
                     predict_rows(trainer, &model, test)?
                 }
-                // Without a model, predict the agency's positive rate in training.
+                // Without a model, predict for every test row the fraction of positive labels in the agency's training
+                // rows.
                 _ => (
                     vec![positives as f32 / all.max(1) as f32; test.len()],
                     test.labels(&all_rows(test)),

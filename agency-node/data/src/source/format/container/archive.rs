@@ -90,7 +90,8 @@ pub(in crate::source) fn unpack(
         let mut chunk = Vec::with_capacity(remaining.min(CHUNK_BYTES) as usize);
         let read = (&mut member).take(CHUNK_BYTES).read_to_end(&mut chunk);
         let count = read.map_err(|error| decompression_error(what, error))? as u64;
-        // The limits were checked against the declared size.
+        // The size limits were checked only against the member's declared size, so the member must not unpack to more
+        // than that.
         remaining = remaining.checked_sub(count).ok_or_else(wrong_size)?;
         if count == 0 {
             return if remaining == 0 { Ok(()) } else { Err(wrong_size()) };

@@ -5,7 +5,7 @@
 
 use super::multiline::{LineShape, TextRule};
 
-/// A rule with stronger guarantees may lose up to one row in this many.
+/// A rule under which no row affects how others are read is preferred even if it loses up to one row in this many.
 const ROWS_PER_TOLERATED_LOSS: u64 = 1000;
 
 /// The number of lost rows, and the line of the first.
@@ -35,7 +35,8 @@ impl Evidence {
     pub(super) fn add(&mut self, row: &[LineShape], line_number: u64) {
         let [first, later_lines @ ..] = row else { return };
         let [middle_lines @ .., _] = later_lines else {
-            // A line that is not a row is reported elsewhere.
+            // A single line without all cells of a row is no evidence for any rule. The table reader handles it as a
+            // blank or defective row.
             if first.is_row {
                 self.add_line(first, line_number);
             }

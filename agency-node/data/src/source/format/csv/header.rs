@@ -155,7 +155,8 @@ fn find_header_candidate(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
                 if non_empty_names > 1 && (padded || seen_empty_line) && are_names(&names) =>
             {
                 let below = lines.iter().skip(above + 1).find(|line| !line.trim_ascii().is_empty());
-                // Consecutive lines may also be a column of texts, in which case no row matches these names.
+                // A supposed title of several lines could instead be the start of a one-column table of texts. This
+                // line is then accepted as the header only if the next non-empty line has as many cells.
                 if !has_multiline_title
                     || below.is_some_and(|row| split_cells(row, delimiter).len() == names.len())
                 {

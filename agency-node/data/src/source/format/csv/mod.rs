@@ -238,7 +238,7 @@ impl<R: Read> Table for CsvTable<R> {
         }
         let (dialect, mut row, mut spans) =
             (self.records.fast_path_format(), Row::default(), Vec::new());
-        // Long texts end a batch early.
+        // Long texts can fill a column's dictionary, which ends the batch before it has `MAX_BATCH_ROWS` rows.
         while batch.rows < MAX_BATCH_ROWS && !self.dictionaries.iter().any(Dictionary::is_full) {
             if let Some(dialect) = dialect {
                 let (bytes, max_rows) = (self.records.buffered(), MAX_BATCH_ROWS - batch.rows);

@@ -124,7 +124,8 @@ impl TextRule {
         (line.is_proper || self.loose_marks)
             && match line.open {
                 None => self.whole_rows && is_row && (!self.quoted || line.has_quoted_cell),
-                // This is indistinguishable from a closing quotation mark followed by a delimiter.
+                // An opening quotation mark that is directly followed by a delimiter cannot be distinguished from a
+                // closing mark.
                 Some(AfterQuote::Separator) => false,
                 Some(AfterQuote::Text) => is_narrower,
                 Some(AfterQuote::LineEnd) => match self.open_ends {

@@ -62,7 +62,8 @@ fn split_line(
         if byte != QUOTE {
             *cell = (start, end(at));
         } else {
-            // The general parser skips spaces before a quotation mark, even if space is the delimiter.
+            // The general parser skips spaces before a quotation mark, even if space is the delimiter. Such lines are
+            // left to that parser, so that both give the same cells.
             if at != start || row_format.delimiter == b' ' {
                 return None;
             }

@@ -20,7 +20,8 @@ pub(super) fn header_below(
     // A quoted cell that spans lines is not a title.
     let title = lines.get(first).filter(|line| !has_open_quote(line))?;
     let (width, mut rows) = (split_cells(title, delimiter).len(), 0);
-    // Trailing white space was trimmed from the lines, and may have delimited cells.
+    // With a white-space delimiter, the lines' cell counts are unreliable because trailing white space was trimmed
+    // from them. A first line with several cells then stays the header.
     if width > 1 && (delimiter.is_ascii_whitespace() || !looks_like_prose(title, delimiter)) {
         return None;
     }
@@ -37,8 +38,8 @@ pub(super) fn header_below(
                 return Some((at, separator));
             }
         } else if width > 1 && split_cells(line, delimiter).into_iter().any(is_number) {
-            // One such line may be a note (`as of, 2024`). Several are a table, and any later header belongs to
-            // another table.
+            // One line of the title's width that contains a number may be a note (`as of, 2024`). Several such lines
+            // are data rows, so any later header belongs to another table.
             rows += 1;
             if rows > 1 {
                 return None;

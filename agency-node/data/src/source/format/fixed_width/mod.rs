@@ -167,6 +167,7 @@ fn with_implied_decimals(text: &[u8], decimals: usize) -> Option<f64> {
     if decimals == 0 || digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
         return None;
     }
-    // Parsing rounds once, where a division could round twice.
+    // Parsing the number with an exponent rounds once, whereas parsing the digits and dividing by a power of ten could
+    // round twice.
     format!("{}e-{decimals}", std::str::from_utf8(text).ok()?).parse().ok()
 }

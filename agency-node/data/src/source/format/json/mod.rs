@@ -366,8 +366,8 @@ impl<'de> Visitor<'de> for Value<'_> {
 
     fn visit_f64<E>(self, value: f64) -> Result<(), E> {
         // One missing value makes exporters write a whole column as floats. `7.0` is therefore read as the integer 7,
-        // so that it identifies the same person. Larger values are rounded like all others in the column, and remain
-        // valid identifiers.
+        // so that it identifies the same person. An identifier that is too large for a float to hold exactly stays
+        // valid, because the exporter has rounded all identifiers of the column in the same way.
         let is_whole = value.fract() == 0.0 && value.abs() < I64_LIMIT;
         self.positions.iter().for_each(|at| {
             if is_whole {

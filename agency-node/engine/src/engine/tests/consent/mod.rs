@@ -319,7 +319,7 @@ fn run_attempt_with_upload_hook(
             hook(fixture);
         }
         let answers = match node.0 {
-            // This agency also returns frames other than protocol messages.
+            // Agency 0 may also send frames other than secure aggregation messages, which are filtered out here.
             0 => {
                 let frame = tributary_wire::session::Secagg {
                     job: fixture.federation.job.hash().0,

@@ -42,7 +42,8 @@ pub(crate) async fn show(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the status by dataset. The ledger's own data is under a key that is not a valid dataset name.
+/// Returns the status by dataset. Information about the ledger as a whole is under a key that is not a valid dataset
+/// name.
 fn as_json(ledger: &BudgetLedger, head: &str) -> anyhow::Result<serde_json::Value> {
     let shared = ledger.shared().keys();
     let statuses: BTreeMap<&String, BudgetStatus> = ledger
@@ -149,7 +150,7 @@ async fn resolve_halt(
     other_entries: &[Entry],
 ) -> anyhow::Result<()> {
     let halt = storage.halt().await?.filter(|halt| halt.why.is_some());
-    // This also applies if the other ledger has not caused a halt yet.
+    // Mark the other ledger as resolved even if it has not caused a halt yet.
     let is_resolved = halt::resolve(storage, Some(other_entries)).await?;
     let Some(halt) = halt else { return Ok(()) };
     if is_resolved {
@@ -236,14 +237,15 @@ pub(crate) async fn recover_from(dir: &DataDir, path: &Path) -> anyhow::Result<(
             newest.length
         );
     }
-    // If the head file exists, the export is known to be complete.
+    // If the head file exists, the check against it above has shown that the export is complete.
     let has_head = storage.ledger_head().read()?.is_some();
     let mut ledger = BudgetLedger::replay(&entries)?;
     let missing = entries.get(lines.len()..).unwrap_or_default();
     storage.append_all(missing).await?;
     end_jobs(dir, &storage, Some(&mut ledger), ROLLBACK_END_REASONS).await?;
     if has_head {
-        // Close the jobs that began after this state was written, since it lacks the data to resume them.
+        // Close the jobs that are open only in the restored ledger entries. They began after this older database was
+        // written, so it lacks the data to resume them.
         let open = ledger.accounts().values().flat_map(|account| account.open.keys());
         for job in open.cloned().collect::<Vec<String>>() {
             if let Some(entry) = ledger.close(&job, &timestamp(), &dir.identity()?)? {

@@ -24,8 +24,8 @@ static BASE_OPTIONS: OnceLock<PgConnectOptions> = OnceLock::new();
 /// Environment variables that sqlx turns into settings that cannot be unset.
 const STICKY_VARIABLES: [&str; 4] = ["PGOPTIONS", "PGSSLROOTCERT", "PGSSLCERT", "PGSSLKEY"];
 
-/// Prevents environment variables from affecting what is read, because approvals are bound only to the registered file.
-/// The variables are restored for child processes.
+/// Prevents environment variables from affecting which database and rows are read, because approvals are bound only to
+/// the registered configuration file. The variables are restored for child processes.
 ///
 /// Call this first, while the program has only one thread.
 #[expect(unsafe_code, reason = "sqlx reads the environment, and has no other way to make settings")]
@@ -87,7 +87,7 @@ pub(super) async fn open(config: &Config) -> Result<(PgConnection, Vec<(String, 
     Ok((connection, columns.collect()))
 }
 
-/// Builds the connection options from the file alone.
+/// Builds the connection options from the configuration file alone, ignoring environment variables.
 fn options(config: &Config) -> Result<PgConnectOptions, String> {
     let options = BASE_OPTIONS.get_or_init(PgConnectOptions::new_without_pgpass).clone();
     let mut options = options

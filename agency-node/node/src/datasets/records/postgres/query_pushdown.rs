@@ -111,8 +111,8 @@ impl Database for PushdownSession {
                 "(SELECT c{column} FROM {table} WHERE c{column} {predicate} ORDER BY 1 LIMIT 1)"
             )
         };
-        // Use a join, because EXPLAIN would not show a subquery there. The `=` prefix distinguishes an empty text from
-        // the final NULL.
+        // The recursive step uses a lateral join, because EXPLAIN would not show the plan of a scalar subquery in its
+        // place. The `=` prefix on each value distinguishes an empty text from the NULL that ends the recursion.
         let statement = format!(
             "WITH RECURSIVE values_so_far (latest) AS (SELECT {} UNION ALL SELECT larger.* \
              FROM values_so_far AS so_far LEFT JOIN LATERAL {} AS larger ON true WHERE so_far.latest IS NOT NULL) \

@@ -19,8 +19,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of cells at which a batch is sent, if a researcher's query determines the row width.
 const MAX_BATCH_CELLS: usize = 1 << 18;
 
-/// Planner settings. The planner estimates one group per distinct number instead of per bucket, and would sort all
-/// rows. JIT-compiling a thousand sums takes longer than computing them, and no timeout interrupts it.
+/// Sets a savepoint, and disables sorting and JIT compilation. The planner estimates one group per distinct number
+/// instead of per bucket, and would therefore sort all rows. JIT-compiling a thousand sums takes longer than computing
+/// them, and no timeout interrupts it.
 const PLANNER_SETTINGS: &str = "SAVEPOINT asked; SET LOCAL enable_sort = off; SET LOCAL jit = off";
 
 type Columns = SyncSender<Result<Vec<(String, Type)>, String>>;
@@ -28,9 +29,9 @@ type Batches = SyncSender<Result<Vec<Row>, Failure>>;
 
 /// A request for rows.
 pub(super) enum RowRequest {
-    /// These columns of the query. This is the last request.
+    /// All rows of the agency's query, with the columns at these indices. No further request may follow.
     Columns(Vec<usize>),
-    /// A statement's rows through a cursor, with the timeout applied to each fetch. This is the last request.
+    /// A statement's rows through a cursor, with the timeout applied to each fetch. No further request may follow.
     Cursor(String),
     /// A statement's rows without a cursor, which allows parallel workers.
     Statement(String),
@@ -83,7 +84,8 @@ pub(super) fn run(
             Err(_) => break None,
         }
     };
-    // Disconnect before the final batch, because the next reader may need a pool's only connection.
+    // Disconnect before the final batch, because the consumer may then open another reader, which may need PgBouncer's
+    // only server connection.
     runtime.block_on(disconnect(reader.connection));
     if let Some(result) = final_result {
         _ = rows.send(result.map(|()| Vec::new()));
@@ -140,7 +142,8 @@ impl Reader<'_> {
         // Use PostgreSQL's simple query protocol, which returns every value as text.
         let mut fetched = sqlx::raw_sql(AssertSqlSafe(commands)).fetch(&mut self.connection);
         while let Some(row) = fetched.next().await {
-            // Flush only once a further row has arrived, so that a fetch's timeout does not run while its batch waits.
+            // Send a full batch only once a further row has arrived. A fetch's last batch is thus sent after the fetch
+            // has ended, so waiting for the consumer does not count towards the statement timeout.
             let buffered_cells = batch.len() * batch.first().map_or(0, Row::len);
             let is_full = batch.len() >= self.config.fetch_rows as usize
                 || (column_indices.is_none() && buffered_cells >= MAX_BATCH_CELLS);

@@ -33,7 +33,8 @@ impl Source<'_> {
                 );
             }
         };
-        // Name each number once, since products repeat them. The planner inlines them.
+        // Give each column's numeric value an alias (`x0`, `x1`), because the summed products use it repeatedly. The
+        // planner inlines the aliases.
         let mut numbers = vec!["*".to_owned()];
         let (mut keys, mut outputs) = (Vec::new(), Vec::new());
         for (at, classes) in columns {
@@ -85,8 +86,8 @@ impl Source<'_> {
         self.types.get(column).copied().unwrap_or(Type::Other(0))
     }
 
-    /// Returns the expression for a group's representative cell. `key` registers each grouping expression and returns
-    /// its alias.
+    /// Returns the expression for one value of column `at` that stands for all rows of a `GROUP BY` group, such as
+    /// their bucket's lower edge. `key` registers each grouping expression and returns its alias.
     fn group_representative(
         &self,
         at: usize,
@@ -225,8 +226,8 @@ fn scaled(Factor { column, middle, half_range, .. }: &Factor) -> String {
     let bounded = clamped(format!("x{column}"), 4.0 * Factor::MAX_BOUND);
     let distance = format!("({bounded} - {})", float_literal(*middle));
     let scaled = clamped(format!("{distance} / {}", float_literal(*half_range)), 1.0);
-    // A smaller distance adds 0 to every sum, and its square may underflow. It can occur only if the midpoint is
-    // near 0.
+    // Treat a distance from the midpoint below `min_distance` as 0: it adds 0 to every fixed-point sum, and its square
+    // may underflow. Such a distance can occur only if the midpoint is near 0.
     let min_distance = half_range * 1e-30;
     if middle.abs() < min_distance {
         format!(
@@ -243,7 +244,7 @@ fn unit_name(unit: TimeUnit) -> &'static str {
         TimeUnit::Second => "second",
         TimeUnit::Minute => "minute",
         TimeUnit::Hour => "hour",
-        // Every longer unit is made of days.
+        // Weeks and longer units consist of whole days, so a resolution of one day is enough for them.
         _ => "day",
     }
 }

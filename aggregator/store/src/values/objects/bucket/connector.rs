@@ -57,7 +57,8 @@ impl Connector {
         form: &[(&str, &str)],
     ) -> Result<(StatusCode, Zeroizing<String>), ureq::Error> {
         let request = self.agent.post(self.endpoint.as_str());
-        // Use the short timeout, because requests to the bucket wait for this one.
+        // Limit the whole request to the short connection timeout, because requests to the bucket wait for the
+        // credentials that it fetches.
         let request = request.config().timeout_global(Some(TIMEOUTS[0])).build();
         let (head, body) = request.send_form(form.iter().copied())?.into_parts();
         Ok((

@@ -53,7 +53,8 @@ pub struct Encryption {
 
 pub(super) struct Bucket {
     client: AmazonS3,
-    /// The client for deletions. A retry's response would not show whether the first request is still in flight.
+    /// The client for deletions, which never retries: a retry's response would not show whether the first request is
+    /// still in flight and may delete the object later.
     without_retries: AmazonS3,
     prefix: Path,
     credentials: Arc<Provider>,

@@ -46,7 +46,7 @@ pub fn run(args: &AggregatorProcessArgs) -> Result<()> {
     let (stop, stopped) = oneshot::channel();
     let server = runtime.block_on(listen(&args.dir, &federation, events, stopped))?;
     let hub = Hub::new(inbox, runtime.handle().clone());
-    // The hub is dropped with the runner, which ends the sessions and therefore the nodes.
+    // `measure` drops the `Hub` when it returns. That closes all sessions, which makes the node processes exit.
     let measurements = measure(&plan, federation, hub, &args.dir)?;
     // Sending fails only if the server has already stopped.
     let _ = stop.send(());
@@ -73,7 +73,7 @@ async fn listen(
         handshake_timeout: TIMEOUT,
         keep_alive_interval: TIMEOUT,
         keep_alive_timeout: TIMEOUT,
-        // All nodes are on this machine.
+        // All nodes connect from the same loopback address, so disable the per-address limit.
         max_handshakes_per_address: usize::MAX,
         ..ServerOptions::default()
     };

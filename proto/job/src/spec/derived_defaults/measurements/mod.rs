@@ -143,7 +143,7 @@ impl OpenNoise {
                 spent += attempts / (ATTRIBUTION_NOISE_FACTOR * fairness.noise_multiplier).powi(2);
             }
         }
-        // If explicit settings leave little or nothing of that share, use half of the unspent budget instead.
+        // If explicit settings leave little or nothing of `HELD_OUT_SHARE`, use half of the unspent budget instead.
         let remaining = (HELD_OUT_SHARE * budget - spent).max((budget - spent) / 2.0);
         if self.evaluation && self.fairness { remaining / 2.0 } else { remaining }
     }

@@ -78,7 +78,8 @@ fn png(bytes: &[u8]) -> Result<Pixels, &'static str> {
 }
 
 fn jpeg(bytes: &[u8]) -> Result<Pixels, &'static str> {
-    // Use the format's own limit here, so that the size check below reports an oversized image.
+    // Give the decoder the JPEG format's own maximum side length, so that an oversized image is reported by the size
+    // check below and not as a decoding error.
     let max_side = usize::from(u16::MAX);
     let options = DecoderOptions::default().set_strict_mode(false);
     let options = options.set_max_width(max_side).set_max_height(max_side);
