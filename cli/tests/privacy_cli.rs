@@ -101,7 +101,8 @@ fn verify_accepts_valid_and_rejects_tampered_statements() {
     let file = path.to_str().unwrap();
     let (code, text, error) = simulate(&["verify", file]);
     assert_eq!(code, 0, "{error}");
-    for part in ["every claim was recomputed", "AGAINST WHOM", "NOT COVERED", "estimate"] {
+    for part in ["every claim was recomputed", "GUARANTEE BY ADVERSARY", "NOT COVERED", "estimate"]
+    {
         assert!(text.contains(part), "no {part} in {text}");
     }
     let forgeries: [fn(&mut PrivacyStatement); 4] = [

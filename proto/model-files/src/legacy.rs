@@ -5,9 +5,6 @@
 
 use tributary_render::escape_markdown;
 
-use crate::card::{JSON, Privacy, Quality, Silos};
-use crate::provenance::MergedDatasets;
-
 /// The format of cards with this wording.
 pub(crate) const CARD_FORMAT: &str = "tributary-model-card/1";
 
@@ -100,20 +97,18 @@ pub(crate) fn personalised_tensors(names: &[String]) -> String {
     )
 }
 
-pub(crate) fn quality_intro(quality: &Quality, record_unit: &str) -> String {
+pub(crate) fn quality_intro(records: f64, rounds: u32, noise: f64, record_unit: &str) -> String {
     format!(
-        "On about {:.0} {record_unit} of the agencies that no round of this job trained on, after \
-         {} training rounds. Every count carries noise of {:.1} {record_unit} (one standard \
-         deviation). Intervals hold in 95 of 100 cases.",
-        quality.records, quality.measured_after, quality.noise
+        "On about {records:.0} {record_unit} of the agencies that no round of this job trained on, after \
+         {rounds} training rounds. Every count carries noise of {noise:.1} {record_unit} (one standard \
+         deviation). Intervals hold in 95 of 100 cases."
     )
 }
 
-pub(crate) fn simultaneous_intervals(quality: &Quality) -> String {
+pub(crate) fn simultaneous_intervals(evaluations: u32) -> String {
     format!(
-        "The job planned {} evaluations. The wide intervals hold for all of them at once \
-         (Bonferroni; Dunn 1961), and so for whichever was chosen.",
-        quality.readings
+        "The job planned {evaluations} evaluations. The wide intervals hold for all of them at once \
+         (Bonferroni; Dunn 1961), and so for whichever was chosen."
     )
 }
 
@@ -128,15 +123,20 @@ pub(crate) fn fairness_attempts(count: u32) -> String {
     format!(", {count} that compare groups")
 }
 
-pub(crate) fn privacy_cost(privacy: &Privacy, epsilon: f64, fairness: &str) -> String {
-    let [statistics, training, evaluation] = privacy.releases;
+pub(crate) fn privacy_cost(
+    epsilon: f64,
+    delta: f64,
+    unit: &str,
+    releases: [u32; 3],
+    fairness: &str,
+) -> String {
+    let [statistics, training, evaluation] = releases;
     format!(
-        "Epsilon {epsilon:.4} at delta {:e} for {} in this job, against the aggregator with the \
+        "Epsilon {epsilon:.4} at delta {delta:e} for {unit} in this job, against the aggregator with the \
          tolerated colluders. It counts every attempt that was reserved, used or not: \
          {statistics} of statistics, {training} of training, {evaluation} of \
          evaluation{fairness}. The privacy statement (`privacy-statement.json`) has the other \
-         adversaries and can be recomputed.",
-        privacy.delta, privacy.unit
+         adversaries and can be recomputed."
     )
 }
 
@@ -151,11 +151,8 @@ pub(crate) fn minimum_survivors(minimum: u16) -> String {
     format!("; no sum of fewer than {minimum} of them was opened")
 }
 
-pub(crate) fn data_intro(silos: &Silos, minimum_note: &str, unnamed: &str) -> String {
-    format!(
-        "{} agencies with {} declared records together{minimum_note}.{unnamed}",
-        silos.agencies, silos.declared_records
-    )
+pub(crate) fn data_intro(agencies: u32, records: u64, minimum_note: &str, unnamed: &str) -> String {
+    format!("{agencies} agencies with {records} declared records together{minimum_note}.{unnamed}")
 }
 
 pub(crate) fn inherited_terms(terms: &str) -> String {
@@ -174,12 +171,11 @@ pub(crate) fn withdrawal_note(dates: &[String]) -> String {
     )
 }
 
-pub(crate) fn verification_intro() -> String {
+pub(crate) fn verification_intro(card_file: &str) -> String {
     format!(
         "Every figure here follows from the job's evidence (`aggregator job export`): \
-        manifest, signed record and published sums. With `model.safetensors` and `{}` in the \
-        folder of the evidence",
-        JSON
+        manifest, signed record and published sums. With `model.safetensors` and `{card_file}` in the \
+        folder of the evidence"
     )
 }
 
@@ -238,6 +234,6 @@ pub(crate) const METRICS_OF_EARLIER_ROUND: &str =
 pub(crate) const PRIVACY_RISK: &str =
     "What the model gives away about the records that it has seen";
 
-pub(crate) fn unnamed_custodians(merged: &MergedDatasets) -> String {
-    format!("{} agencies that the job lets nobody name", merged.agencies)
+pub(crate) fn unnamed_custodians(agencies: u32) -> String {
+    format!("{agencies} agencies that the job lets nobody name")
 }

@@ -140,7 +140,9 @@ fn documented_recovery_procedures_preserve_all_budget_charges() {
         isle.serve();
         assert_eq!(isle.node.charges(), newest_charges);
         // Move the node to another machine.
-        let [from, to] = &fences("backup-and-move.md", "Another machine")[..] else { panic!() };
+        let [from, to] = &fences("backup-and-move.md", "Move to another machine")[..] else {
+            panic!()
+        };
         isle.run_fence(from);
         fs::rename(&dir, &moved_dir).unwrap();
         isle.run_fence(to);

@@ -10,6 +10,7 @@ mod states;
 
 use std::sync::Arc;
 
+use tributary_dp::Wording;
 use tributary_secagg::{Digest, MAX_ROSTER, Roster, Thresholds, VerifyingKey};
 
 use crate::manifest::{JobHash, Manifest};
@@ -18,6 +19,7 @@ use crate::plan::attempt::{AttemptKind, Summands};
 use crate::plan::{OperationPlan, Plan, PlanError};
 use crate::release::{Round, training};
 use crate::spec::JobSpec;
+use crate::version::Version;
 
 pub use spooled::{SpooledState, StepError};
 
@@ -65,6 +67,16 @@ impl Job {
     #[must_use]
     pub fn manifest(&self) -> &Manifest {
         &self.manifest
+    }
+
+    /// Returns the wording of the job's model card, privacy statement and fairness explanations.
+    #[must_use]
+    pub fn wording(&self) -> Wording {
+        if self.manifest().version >= Version::THIRTEEN.number() {
+            Wording::Standard
+        } else {
+            Wording::Legacy
+        }
     }
 
     /// The specification.

@@ -26,10 +26,9 @@ pub(crate) mod selection;
 mod thirteen;
 mod twelve;
 
-use tributary_dp::{Accountant, Unit, Wording};
+use tributary_dp::{Accountant, Unit};
 
 use self::feature::Feature;
-use crate::Job;
 use crate::spec::{JobSpec, LabelValues};
 pub(crate) use twelve::has_holdout_split;
 
@@ -278,18 +277,6 @@ impl Version {
     #[must_use]
     pub fn repeats_exact_rounds(self) -> bool {
         self.0 >= 2
-    }
-}
-
-impl Job {
-    /// Returns the wording of the job's model card, privacy statement and fairness explanations.
-    #[must_use]
-    pub fn wording(&self) -> Wording {
-        if self.manifest().version >= Version::THIRTEEN.number() {
-            Wording::Standard
-        } else {
-            Wording::Legacy
-        }
     }
 }
 

@@ -143,7 +143,12 @@ impl ModelCard {
                  deviation of {:.1} {record_unit}. Intervals are 95 % confidence intervals.",
                 quality.records, quality.measured_after, quality.noise
             ),
-            legacy::quality_intro(quality, record_unit),
+            legacy::quality_intro(
+                quality.records,
+                quality.measured_after,
+                quality.noise,
+                record_unit,
+            ),
         );
         let personal = if self.model.personal.is_empty() {
             ""
@@ -187,7 +192,7 @@ impl ModelCard {
                      selection.",
                     quality.readings
                 ),
-                legacy::simultaneous_intervals(quality),
+                legacy::simultaneous_intervals(quality.readings),
             )
         } else {
             String::new()
@@ -296,7 +301,13 @@ impl ModelCard {
                  recomputed.",
                 privacy.delta, privacy.unit
             ),
-            legacy::privacy_cost(privacy, epsilon, &fairness),
+            legacy::privacy_cost(
+                epsilon,
+                privacy.delta,
+                &privacy.unit,
+                privacy.releases,
+                &fairness,
+            ),
         );
         let composition_note = self.training.from_job.as_ref().map(|job| {
             wording.pick(
@@ -333,7 +344,7 @@ impl ModelCard {
                  total{minimum_note}.{unnamed}",
                 silos.agencies, silos.declared_records
             ),
-            legacy::data_intro(silos, &minimum_note, unnamed),
+            legacy::data_intro(silos.agencies, silos.declared_records, &minimum_note, unnamed),
         );
         let table = Table::new_numeric("Agencies", ["agency", "declared records"]);
         let rows = silos.named.iter().map(|(name, records)| [name.clone(), records.to_string()]);
@@ -378,7 +389,7 @@ fn verification_section(wording: Wording) -> Section {
                 `model.safetensors` and `{}` in the evidence folder and run:",
                 JSON
             ),
-            legacy::verification_intro(),
+            legacy::verification_intro(super::JSON),
         )))
         .command(
             wording.pick("tributary model verify --run EVIDENCE", legacy::VERIFICATION_COMMAND),

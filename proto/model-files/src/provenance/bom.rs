@@ -222,7 +222,7 @@ fn governance(used: &DatasetUse, wording: Wording) -> Value {
     let custodian = match &used.together {
         Some(merged) => wording.pick(
             format!("{} agencies, which the job does not permit naming", merged.agencies),
-            legacy::unnamed_custodians(merged),
+            legacy::unnamed_custodians(merged.agencies),
         ),
         None => used.agency.clone(),
     };

@@ -144,7 +144,7 @@ class Federation(ABC):
             family: ``"linear"``, ``"logistic"``, ``"poisson"`` or ``"cox"``.
             epsilon: The privacy cost to each agency; ``None`` for an exact result.
             where: A condition in SQL that selects the rows.
-            plan: Whether to return the privacy cost and the expected confidence interval widths instead.
+            plan: Whether to return the privacy cost and the intervals' expected half-widths instead.
             options: Those of ``tributary regress``, such as ``exposure``, ``weight``, ``person`` and ``agency_effects``.
         """
         return self._analyse(

@@ -164,7 +164,7 @@ class Plan:
 
     @property
     def widths(self) -> pandas.DataFrame:
-        """The expected widths of the intervals. The plan of a training job has none."""
+        """The expected half-widths of the intervals. The plan of a training job has none."""
         if "count_noise" in self.data:
             half_width = NormalDist().inv_cdf(0.975) * self.data["count_noise"]
             return records_frame([{"figure": "count", "noise_half_width": half_width}])
