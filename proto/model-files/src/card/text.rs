@@ -389,7 +389,7 @@ fn verification_section(wording: Wording) -> Section {
                 `model.safetensors` and `{}` in the evidence folder and run:",
                 JSON
             ),
-            legacy::verification_intro(super::JSON),
+            legacy::verification_intro(JSON),
         )))
         .command(
             wording.pick("tributary model verify --run EVIDENCE", legacy::VERIFICATION_COMMAND),
