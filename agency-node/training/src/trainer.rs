@@ -119,7 +119,7 @@ pub trait Trainer: Send {
         Ok(None)
     }
 
-    /// Returns the unclipped sum of the records' gradients, with one value per parameter. Non-private baselines and the
+    /// Returns the unclipped sum of the records' gradients, with `sum_len()` values. Non-private baselines and the
     /// privacy mode `none` use it.
     ///
     /// # Errors

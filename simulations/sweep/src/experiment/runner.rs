@@ -190,7 +190,7 @@ impl<'a> Runner<'a> {
         for (at, evaluation) in evaluation.iter().enumerate() {
             let agency = at.checked_sub(1).and_then(|at| job.agencies.get(at));
             if job.data.has_numeric_predictions() {
-                // Per-agency results (`sites`) hold an accuracy, so they are recorded only for classification.
+                // Per-agency results (`sites`) hold an accuracy, so they are not recorded for numeric predictions.
                 if agency.is_none() {
                     run.squared_error = Some(require_defined(evaluation.log_loss)?);
                     run.explained = evaluation.errors.and_then(|errors| errors.explained);

@@ -28,8 +28,8 @@ use crate::models::lineage;
 use crate::unix_now;
 use crate::view::{LOCAL, View};
 
-/// Adds the stored waiver, and the number of models that were trained earlier for the same label and dataset, to the
-/// fairness results computed from the published sums.
+/// Adds the stored waiver, and the number of earlier jobs with a fairness evaluation for the same label and dataset, to
+/// the fairness results computed from the published sums.
 pub(super) async fn with_stored_facts(
     store: &Store,
     id: &str,

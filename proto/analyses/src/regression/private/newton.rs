@@ -179,8 +179,8 @@ impl Newton {
         let single_event =
             if self.family == Family::Linear { 0.0 } else { 1.0 / self.variance.sqrt() };
         let typical_norm = size.sqrt() * (spread + single_event).max(self.dispersion.sqrt());
-        // A clip norm up to the value computed here costs little: it widens the confidence intervals by 4 % and adds 3
-        // % of noise to the meat.
+        // A clip norm up to the value computed here costs little: it widens the confidence intervals by 4 % and adds
+        // 3 % of noise to the meat.
         let meat_noise = self.noise / (MEAT_ROUNDS as f64 * POOLED_MATRIX_SHARE).sqrt();
         let low_cost_norm = (0.3 / self.pooled_score_noise()).min((0.03 / meat_noise).sqrt())
             * (self.units * self.dispersion).sqrt();

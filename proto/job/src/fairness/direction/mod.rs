@@ -167,8 +167,8 @@ impl Direction {
     }
 }
 
-/// Solves `(matrix + ridge I) x = b` with one step of iterative refinement, which removes most of the ridge's shrinkage
-/// of the solution towards zero.
+/// Solves `(matrix + ridge I) x = rhs`, then takes one step of iterative refinement towards `matrix x = rhs`, which
+/// removes most of the ridge's shrinkage of the solution towards zero.
 fn solve_refined(matrix: &[Vec<f64>], ridge: f64, rhs: &[f64]) -> Option<Vec<f64>> {
     let factor = Cholesky::factorise(matrix, ridge)?;
     let first = factor.solve(rhs)?;

@@ -144,8 +144,8 @@ impl Gate {
         let criterion = lines.iter().find(is_not_passing)?;
         let (column, pair, label) =
             (criterion.column, criterion.worst?, criterion.spec.metric.label());
-        // Order the two groups by mean predicted probability. For a metric over all records, such as accuracy or the
-        // selection rate, this order may differ from that of the metric.
+        // For a metric over all records, such as accuracy or the selection rate, order the two groups by mean predicted
+        // probability. This order may differ from that of the metric.
         let cells = self.cells();
         let mean = |group: usize| {
             let counts = cells.counts(&records, column, group);

@@ -13,8 +13,8 @@ use crate::model::state::ModelState;
 use crate::plan::Plan;
 use crate::spec::JobSpec;
 
-/// Coordinates per agency: the sum of scores, the negative and positive counts of the group with the higher mean
-/// probability, those of the group with the lower one, and the count of all other records.
+/// Coordinates per agency: the sum of scores, the negative and positive counts of the gap's first (higher) group, those
+/// of its second group, and the count of all other records.
 const COORDINATES_PER_AGENCY: usize = 6;
 
 /// Computes a record's influence score and its contribution to the attribution round.

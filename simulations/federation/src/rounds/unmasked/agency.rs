@@ -21,7 +21,7 @@ pub struct Agency {
     /// The operation and survivor count for which the presampled noise is calibrated, and the index of its draw.
     noise_pool: Option<((Operation, u16), u64)>,
     /// The survivor count for which to presample noise: that of the last attempt whose plan set `fallback_survivors`,
-    /// or `u16::MAX` (the whole cohort) before any such attempt.
+    /// or `u16::MAX` (the whole cohort) if there was no such attempt since the start or the last crash.
     last_survivors: u16,
     up: bool,
 }
