@@ -17,7 +17,7 @@ impl Output {
     /// Creates the folder, or empties one of an earlier demo. Any other folder with something in
     /// it is left alone and refused.
     pub fn prepare(root: &Path) -> Result<Self> {
-        let has_entries = || fs::read_dir(root).map(|mut has_entries| has_entries.next().is_some());
+        let has_entries = || fs::read_dir(root).map(|mut entries| entries.next().is_some());
         if root.exists()
             && has_entries().with_context(|| format!("{} is not a folder", root.display()))?
         {

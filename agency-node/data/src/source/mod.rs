@@ -84,7 +84,7 @@ impl Format {
         }
     }
 
-    /// Returns the format's name in configuration files.
+    /// Returns the format's name as `--format` accepts it. A mapping file writes `images` instead of `pictures`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Csv => "csv",

@@ -212,7 +212,7 @@ mod tests {
         for (from, to, expected) in [
             ("[portal]\nlisten = \"127.0.0.1:8443\"\n", "", "add a section [portal]"),
             ("https://login", "http://login", "sign_in.issuer: must use https"),
-            ("login.example", "login.example/.well-known/openid-configuration", "address alone"),
+            ("login.example", "login.example/.well-known/openid-configuration", "base URL"),
             ("\"t\"", "\"\"", "sign_in.client: is empty"),
             ("\"operator\"", "\"admin\"", "group ops: a role is one of"),
             ("ops = \"operator\"", "", "at least one group"),
@@ -220,7 +220,7 @@ mod tests {
             ("client", "scopes = [\"a b\"]\nclient", "one word each"),
             ("client", "acr_values = [\"a b\"]\nclient", "without spaces"),
             ("client", "prompt = \"none\"\nclient", "one of login"),
-            ("client", "required_claims = { hd = [] }\nclient", "hd: at least one"),
+            ("client", "required_claims = { hd = [] }\nclient", "hd: needs at least one"),
             ("client", "client_key_id = \"1\"\nclient", "needs client_key_file"),
             ("client", "client_key_file = \"k\"\nclient_secret_file = \"s\"\nclient", "either"),
             ("client", "people = { ada = \"admin\" }\nclient", "people: ada: a role is one of"),

@@ -58,7 +58,7 @@ async fn project_creation_is_idempotent_and_reports_invalid_fields() {
     );
     for (from, to, expected) in [
         ("epsilon = 9", "epsilon = 8", "another project cardio"),
-        ("epsilon = 9", "epsilon = nan", "epsilon: above 0"),
+        ("epsilon = 9", "epsilon = nan", "epsilon: must be above 0"),
         ("epsilon", "epsilom", "epsilon"),
         ("2999", "2001", "until: is in the past"),
         ("\"cardio\"", "\"Cardio\"", "name: \"Cardio\" must be"),

@@ -47,11 +47,11 @@ impl VerifiedAnswer {
         );
         ensure!(
             is_manifest_of(replay.job.manifest(), job),
-            "{job}: this is the evidence of another job: tell the agencies"
+            "{job}: this is the evidence of another job. The aggregator may be faulty or dishonest, so tell the agencies"
         );
         ensure!(
             !replay.job.manifest().is_simulated(),
-            "{job}: its evidence is marked as a simulation: tell the agencies"
+            "{job}: its evidence is marked as a simulation. The aggregator may be faulty or dishonest, so tell the agencies"
         );
         let content = match Outcome::from_job(&replay.job, &replay.state) {
             Some(outcome) => Some(AnswerContent::Analysis(Box::new(outcome))),

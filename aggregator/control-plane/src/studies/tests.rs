@@ -94,7 +94,7 @@ async fn invalid_study_is_refused_with_a_remedy() {
     let wrong = FILE.replace("epsilon = 2", "epsilon = 0").replace("2999", "2001");
     let message = fixture.request_error(&wrong, ada).await;
     assert!(
-        message.contains("epsilon: above 0") && message.contains("until: is in the past"),
+        message.contains("epsilon: must be above 0") && message.contains("until: is in the past"),
         "{message}"
     );
     let agencies: Vec<String> = (0..1000).map(|i| format!("\"{i:063}\"")).collect();

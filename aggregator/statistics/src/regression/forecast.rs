@@ -30,7 +30,7 @@ pub(super) fn report(model: &Regression, forecast: &Forecast) -> Result<Report> 
     let assumptions = format!(
         "These widths are for coefficients, which are the logarithms of any ratios. They assume {} usable rows of \
          different persons, independent columns, a standard deviation of a sixth of each numeric column's range, \
-         equally frequent levels, and events in a fifth of the rows or counts with a mean of 1. Rare levels and rare \
+         equally frequent levels, and events in a fifth of the rows or counts with a mean of 1. Skewed columns, rare levels and rare \
          events give wider intervals.",
         format_count(forecast.rows as f64)
     );

@@ -192,12 +192,8 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
     };
     let rows =
         terms.iter().filter(|term| term.name != INTERCEPT || terms.len() == 1).map(row).collect();
-    let figure = forest(&Forest {
-        title: model.title(),
-        axis_label: format!("{heading} with 95 % interval"),
-        is_ratio,
-        rows,
-    });
+    let figure =
+        forest(&Forest { title: model.title(), axis_label: heading.to_string(), is_ratio, rows });
 
     let objects: Vec<Value> = terms.iter().map(|term| term.to_json(is_ratio)).collect();
     let entry = |a: usize, b: usize| {
@@ -241,7 +237,7 @@ fn warnings(terms: &[Term<'_>], fit: &Fit, outcome: &Outcome) -> Vec<String> {
         warnings.push(
             "A few records may have an extreme influence, so the intervals were widened by an estimate of that \
              influence. For narrower and more reliable intervals, use a larger epsilon, or the logarithm of a \
-             long-tailed column, as in log(cost + 1)."
+             long-tailed column, as in a linear model of log(cost + 1)."
                 .to_owned(),
         );
     }

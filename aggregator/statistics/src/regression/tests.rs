@@ -134,7 +134,8 @@ fn a_two_by_two_table_gives_the_odds_ratio_with_woolfs_error() {
     assert!(report.warnings[0].contains("1 of the rows"), "{:?}", report.warnings);
     assert!(report.sections[0].to_string().contains("1.95 to 6.29"), "{}", report.sections[0]);
     assert_eq!(report.csv[2][0], "arm=b");
-    assert!(report.figure.unwrap().svg.contains("arm=b"));
+    let svg = report.figure.unwrap().svg;
+    assert!(svg.contains("arm=b") && svg.contains("odds ratio (95 % CI)"), "{svg}");
 }
 
 #[test]

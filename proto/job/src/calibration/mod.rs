@@ -6,10 +6,9 @@
 //! and with several classes temperature scaling with a bias per class.
 //!
 //! A calibration round is a training round to the accountant, the budget ledger and the protocol: it has the same
-//! sampling rate, clip norm, vector length and noise. Only the function of a record that is summed differs
-//! ([`Statistic`]). The parameters stay fixed until the last round folds the correction into the output layer, so a
-//! released model needs no extra step. An empty round is one whose attempt failed, so that it has no sum. This module
-//! does not access records.
+//! sampling rate, clip norm, vector length and noise. Only each record's contribution differs ([`Statistic`]). The
+//! parameters stay fixed until the last round folds the correction into the output layer, so a released model needs no
+//! extra step. An empty round is one whose attempt failed, so that it has no sum. This module does not access records.
 
 mod fit;
 mod output_layer;
@@ -34,7 +33,8 @@ pub const SLOPE_WEIGHT: f64 = 0.9;
 /// Weight of that residual's derivative. The squares of both weights add up to less than 1.
 pub const DERIVATIVE_WEIGHT: f64 = 0.43;
 
-/// The derivative is multiplied by this and then limited to 1. It is below 0.3 for nearly all records.
+/// Factor applied to the derivative before it is clamped to between 0 and 1. The unscaled derivative is below 0.3 for
+/// nearly all records.
 pub const DERIVATIVE_GAIN: f64 = 3.0;
 
 /// Residuals of a continuous target are divided by this many standard deviations and then clipped to a magnitude of 1.

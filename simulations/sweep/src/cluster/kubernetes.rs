@@ -68,7 +68,7 @@ fn manifest(sweep: &Submission<'_>) -> Result<String, SimulationError> {
     let resource_requests = resource_requests.join(", ");
     Ok(format!(
         r#"{MANIFEST_MARKER} It is started with: kubectl create -f FILE
-# Every task trains its part of the cells; the one that is last writes the tables.
+# Every task trains its part of the cells; the last to finish writes the result tables.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -83,7 +83,7 @@ spec:
       # An evicted task restarts without counting as a failure.
       - action: Ignore
         onPodConditions: [{{ type: DisruptionTarget, status: "True" }}]
-      # A cell that fails by itself would fail again.
+      # A task that reports an error is not retried, because it would fail again.
       - action: FailIndex
         onExitCodes: {{ containerName: simulate, operator: In, values: {failed} }}
   template:

@@ -56,6 +56,7 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
             "question": overview.queries.first().map(|job| &job.spec.name),
             "requests_waiting": overview.for_steward(),
             "waiting": overview.requests,
+            // The device, sandbox and model families last recorded for the libtorch or transformers trainer.
             "larger_models": crate::trainers::recorded_device(dir.path()),
             "last_refusal": overview.last_refusal_text, "record_conflicts": overview.checkpoint_conflicts,
             "roster": overview.roster, "policy_problem": overview.policy_problem,

@@ -1,7 +1,8 @@
 //! The Apache Parquet reader. It reads one row group at a time, and holds a few thousand rows of the selected columns
 //! in memory.
 //!
-//! Only flat columns are cells (a member of a group is `group.member`). Unselected columns are not read from disk.
+//! Only scalar columns can be read. A field of a struct is named `struct.field`. Unselected columns are not read from
+//! disk.
 
 mod chunk;
 mod parts;
