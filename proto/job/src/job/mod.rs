@@ -90,7 +90,7 @@ impl Job {
     pub fn data_spec(&self) -> crate::spec::DataSpec {
         let mut data = self.spec().data.clone();
         if let Some(text) = &mut data.text {
-            text.prefers_answer = self.manifest.version < crate::Version::THIRTEEN.number();
+            text.prefers_answer = self.manifest.version < Version::THIRTEEN.number();
         }
         data
     }
