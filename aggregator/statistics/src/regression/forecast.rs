@@ -30,8 +30,8 @@ pub(super) fn report(model: &Regression, forecast: &Forecast) -> Result<Report> 
     let assumptions = format!(
         "These widths are for coefficients, which are the logarithms of any ratios. They assume {} usable rows of \
          different persons, independent columns, a standard deviation of a sixth of each numeric column's range, \
-         equally frequent levels, and events in a fifth of the rows or counts with a mean of 1. Skewed columns, rare levels and rare \
-         events give wider intervals.",
+         equally frequent levels, and events in a fifth of the rows or counts with a mean of 1. Skewed columns, rare \
+         levels and rare events can make the intervals several times wider.",
         format_count(forecast.rows as f64)
     );
     let objects: Vec<_> = terms

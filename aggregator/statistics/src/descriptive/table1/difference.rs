@@ -14,7 +14,7 @@ const MIN_VARIANCE_DEVIATIONS: f64 = 4.0;
 const MAX_NOISE: f64 = 0.25;
 
 pub(super) const TOO_FEW_RECORDS: &str = "too few records";
-const TOO_MUCH_NOISE: &str = "noise dominates it";
+pub(super) const TOO_MUCH_NOISE: &str = "too much noise";
 const NO_VARIATION: &str = "the column does not vary within the groups";
 
 /// The estimate with the ends of its 95 % interval, or the reason why it is withheld.

@@ -266,12 +266,18 @@ fn notes(summary: &Summary, context: &Context, statistics: &Table1Statistics) ->
 fn warnings(statistics: &Table1Statistics, totals: &Totals) -> Vec<String> {
     let mut columns_by_reason: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
     for block in &statistics.blocks {
-        let entries =
-            block.lines.iter().flatten().filter_map(|entry| Some(("Statistics", entry.withheld?)));
+        let entries = block.lines.iter().flatten().filter_map(|entry| {
+            let statistic_kind = match (&entry.level, entry.mean) {
+                (Some(_), _) => "percentages",
+                (None, Some(_)) => "standard deviations",
+                (None, None) => "means and standard deviations",
+            };
+            Some((statistic_kind, entry.withheld?))
+        });
         let differences = block
             .differences
             .iter()
-            .filter_map(|(_, _, difference)| Some(("Standardised differences", difference.err()?)));
+            .filter_map(|(_, _, difference)| Some(("standardised differences", difference.err()?)));
         for reason in entries.chain(differences) {
             let columns = columns_by_reason.entry(reason).or_default();
             if columns.last() != Some(&block.column.as_str()) {
@@ -280,7 +286,7 @@ fn warnings(statistics: &Table1Statistics, totals: &Totals) -> Vec<String> {
         }
     }
     let sentences = columns_by_reason.iter().map(|((statistic_kind, reason), columns)| {
-        format!("{statistic_kind} of {} are withheld: {reason}.", columns.join(", "))
+        format!("One or more {statistic_kind} of {} are withheld: {reason}.", columns.join(", "))
     });
     let mut warnings: Vec<String> = sentences.collect();
     if !warnings.is_empty() && totals.noise > 0.0 {

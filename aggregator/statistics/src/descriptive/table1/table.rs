@@ -8,7 +8,7 @@ use tributary_analyses::Context;
 use tributary_analyses::descriptive::{CELLS_PER_NUMBER, Characteristic, Summary};
 use tributary_analyses::distributions::Z_95;
 
-use super::difference::{self, Difference, TOO_FEW_RECORDS};
+use super::difference::{self, Difference, TOO_FEW_RECORDS, TOO_MUCH_NOISE};
 use super::estimate::{Moments, Shares, sum_squares};
 use crate::descriptive::display::round_float_error;
 use crate::descriptive::groups::{GroupName, group_names, level_names};
@@ -44,7 +44,7 @@ pub(super) struct Entry {
     /// The half-width that noise alone would give that interval.
     pub(super) noise: Option<f64>,
     pub(super) missing: Option<f64>,
-    /// The reason why a statistic is withheld.
+    /// The reason why statistics are withheld. If `mean` is present, only `sd` is withheld.
     pub(super) withheld: Option<&'static str>,
 }
 
@@ -189,11 +189,7 @@ fn numeric_block(
             return Entry { withheld: Some(TOO_FEW_RECORDS), ..entry };
         };
         let (sd, (low, high)) = (moments.standard_deviation(), moments.interval());
-        let reason = if group.noise > 0.0 {
-            "noise dominates the standard deviation"
-        } else {
-            TOO_FEW_RECORDS
-        };
+        let reason = if group.noise > 0.0 { TOO_MUCH_NOISE } else { TOO_FEW_RECORDS };
         Entry {
             count: Some(moments.count),
             mean: Some(moments.mean),

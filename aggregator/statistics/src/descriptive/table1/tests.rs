@@ -165,10 +165,25 @@ fn statistics_dominated_by_noise_are_withheld() {
         && row["percent"].is_null()
         && row["withheld"].is_string()));
     assert_eq!(report.csv[1][3], "<199");
-    assert!(
-        report.warnings[0].contains("time, stage are withheld: too few records"),
-        "{:?}",
-        report.warnings
+    assert_eq!(
+        report.warnings[..2],
+        [
+            "One or more means and standard deviations of time are withheld: too few records.",
+            "One or more percentages of stage are withheld: too few records."
+        ]
+    );
+}
+
+#[test]
+fn the_warning_names_only_the_withheld_statistic() {
+    // The times vary little within their bounds of 0 to 40, so noise hides their variance but not their mean.
+    let rows: Vec<Row> =
+        (0..2000).map(|index| [20.0 + f64::from(index % 2), 0.0, 0.0, 0.0, 1.0]).collect();
+    let report = analyse("--columns time", &rows, 20.0, &mut Random(5)).unwrap();
+    assert!(report.json["rows"][0]["mean"].is_number() && report.json["rows"][0]["sd"].is_null());
+    assert_eq!(
+        report.warnings[0],
+        "One or more standard deviations of time are withheld: too much noise."
     );
 }
 
