@@ -365,7 +365,10 @@ fn put_bytes(bytes: &[u8], kind: Kind, cell: usize, row: &mut Row) {
             }
             row.set_text(cell, text.as_bytes());
         }
-        Kind::Half => row.set_real(cell, decode_f16(bytes).unwrap_or(f64::NAN)),
+        Kind::Half => match decode_f16(bytes) {
+            Some(value) => put_real(value, cell, row),
+            None => row.set_real(cell, f64::NAN),
+        },
         _ => row.set_text(cell, bytes),
     }
 }
@@ -444,6 +447,15 @@ mod tests {
             assert_eq!(decode_f16(&bits.to_le_bytes()), Some(expected));
         }
         assert!(decode_f16(&[0, 0x7e]).unwrap().is_nan() && decode_f16(&[0]).is_none());
+    }
+
+    #[test]
+    fn f16_nan_is_missing_as_in_wider_floats() {
+        let mut row = Row::default();
+        row.start(1, 2);
+        put_bytes(&0x7e00_u16.to_le_bytes(), Kind::Half, 0, &mut row);
+        put_bytes(&0x3e00_u16.to_le_bytes(), Kind::Half, 1, &mut row);
+        assert_eq!([row.cell(0), row.cell(1)], [Cell::Missing, Cell::Real(1.5)]);
     }
 
     #[test]
