@@ -49,16 +49,27 @@ impl Adversary {
     pub const ALL: [Self; 4] =
         [Self::Observer, Self::Aggregator, Self::Colluders, Self::EverybodyElse];
 
-    /// Returns the description that is displayed with an epsilon. The wording is frozen; "budget book" means the
-    /// privacy budget ledger.
+    /// Returns the description that is displayed with an epsilon.
     #[must_use]
     pub fn description(self) -> &'static str {
         match self {
             Self::Observer => "the public, however many agencies survive",
             Self::Public => "the public, if every agency survives",
             Self::Aggregator => "the aggregator alone, however many agencies survive",
-            Self::Colluders => "the aggregator with the tolerated colluders (in the budget book)",
+            Self::Colluders => {
+                "the aggregator with the tolerated colluders (charged to the budget)"
+            }
             Self::EverybodyElse => "the aggregator and every other agency",
+        }
+    }
+
+    /// Returns the description in the wording of releases up to 0.3.0, which `agency-node requests show --json` keeps
+    /// for their jobs. "Budget book" means the privacy budget ledger.
+    #[must_use]
+    pub fn legacy_description(self) -> &'static str {
+        match self {
+            Self::Colluders => "the aggregator with the tolerated colluders (in the budget book)",
+            _ => self.description(),
         }
     }
 

@@ -312,7 +312,7 @@ mod tests {
         assert_eq!(json["training"]["sampling_rate"], 0.1);
         let text = report.to_string();
         assert!(
-            text.contains("at least  4 of 5") && text.contains("(in the budget book)"),
+            text.contains("at least  4 of 5") && text.contains("(charged to the budget)"),
             "{text}"
         );
     }

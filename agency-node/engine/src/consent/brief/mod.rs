@@ -7,7 +7,7 @@ mod description;
 mod study;
 
 use serde::Serialize;
-use tributary_dp::Adversary;
+use tributary_dp::{Adversary, Wording};
 use tributary_job::catalogue::UnpublishedColumns;
 use tributary_job::spec::printable;
 use tributary_job::{Job, OperationPlan};
@@ -297,7 +297,11 @@ fn summarise_privacy(job: &Job) -> PrivacySummary {
     let (spec, plan) = (job.spec(), job.plan());
     let epsilon_against = |adversary: Adversary| {
         let guarantee = plan.privacy.as_ref()?.guarantee(adversary).ok()?;
-        Some((adversary.description().to_owned(), guarantee.epsilon.epsilon))
+        let description = match job.wording() {
+            Wording::Legacy => adversary.legacy_description(),
+            Wording::Standard => adversary.description(),
+        };
+        Some((description.to_owned(), guarantee.epsilon.epsilon))
     };
     PrivacySummary {
         mode: spec.privacy.mode.name().to_owned(),
