@@ -156,6 +156,7 @@ async fn restore(
     // This marker file prevents the restored budget ledger from being used before `reconcile` has brought it up to
     // date, even if this process is killed.
     let pending = path.join(RESTORE_PENDING_FILE);
+    let was_interrupted = pending.exists();
     tributary_files::create_folder(path)?;
     tributary_files::save(
         &pending,
@@ -163,7 +164,10 @@ async fn restore(
         false,
     )?;
     let contents = archive::restore(file, path, &backup_files(path), keys).inspect_err(|_| {
-        let _ = std::fs::remove_file(&pending);
+        // The marker of an interrupted restore must stay, because that restore's outdated database may still be here.
+        if !was_interrupted {
+            let _ = std::fs::remove_file(&pending);
+        }
         if is_new_dir {
             let _ = std::fs::remove_dir(path);
         }
@@ -433,6 +437,19 @@ mod tests {
         let write_off = LaterCharges { book: None, write_off: true };
         restore(&file, &written_off_dir, None, &write_off).await.unwrap();
         assert!(status(&DataDir::open(&written_off_dir).unwrap()).await.written_off);
+    }
+
+    #[tokio::test]
+    async fn a_refused_retry_keeps_an_interrupted_restore_unusable() {
+        let (root, _dir, file, newest) = backup_and_later_export().await;
+        // Simulate a restore that was killed after it unpacked the backup.
+        let target = root.path().join("new");
+        archive::restore(&file, &target, &backup_files(&target), None).unwrap();
+        std::fs::write(target.join(RESTORE_PENDING_FILE), "").unwrap();
+
+        restore(&file, &target, None, &newest).await.unwrap_err();
+        let error = DataDir::open(&target).unwrap().storage().await.map(drop).unwrap_err();
+        assert!(error.to_string().contains("did not finish"), "{error}");
     }
 
     #[tokio::test]

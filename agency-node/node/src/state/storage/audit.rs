@@ -95,22 +95,22 @@ impl Storage {
     /// # Errors
     /// Fails if the log is complete, or the entry cannot be written.
     pub async fn record_gap(&self, at: &str, reason: &str, by: &str) -> Result<Head, StorageError> {
-        let lost = {
-            let _lock = acquire_lock(&self.audit_head).await?;
-            let mut connection = self.pool.acquire().await?;
-            match checked_head(&mut connection, &self.audit_head).await {
-                Ok(_) => return Err(StorageError::AuditLogComplete),
-                Err(StorageError::AuditHead(HeadError::Behind { head, .. })) => head,
-                Err(StorageError::AuditHead(HeadError::Missing { .. })) => Head::default(),
-                Err(other) => return Err(other),
-            }
+        let mut appender = Appender::lock(self).await?;
+        let mut transaction = self.pool.begin_with("BEGIN IMMEDIATE").await?;
+        let lost = match checked_head(&mut transaction, &self.audit_head).await {
+            Ok(_) => return Err(StorageError::AuditLogComplete),
+            Err(StorageError::AuditHead(HeadError::Behind { head, .. })) => head,
+            Err(StorageError::AuditHead(HeadError::Missing { .. })) => Head::default(),
+            Err(other) => return Err(other),
         };
-        // Reset the head file to the empty head, which matches every log, so that the gap event can be appended to the
-        // remaining entries.
-        self.audit_head.set(&Head::default())?;
+        appender.chain = Some(Chain::resume(log_head(&mut transaction).await?));
         let (reason, by) = (reason.to_owned(), by.to_owned());
         let gap = Event::RecordGap { lost: lost.clone(), reason, by };
-        self.record(at, &gap, Change::None).await?;
+        appender.append(&mut transaction, at, &gap).await?;
+        // Write the head file before the commit. After a crash between the two, the log is still shorter than the head
+        // file states, so the loss stays visible and the recovery can be repeated.
+        self.audit_head.set(&log_head(&mut transaction).await?)?;
+        transaction.commit().await?;
         Ok(lost)
     }
 }
@@ -167,14 +167,19 @@ async fn acquire_lock(head: &HeadFile) -> Result<std::fs::File, StorageError> {
     }
 }
 
+/// Returns the head of the log in the database, without consulting the head file.
+async fn log_head(connection: &mut SqliteConnection) -> Result<Head, StorageError> {
+    let select = "SELECT line FROM audit ORDER BY sequence DESC LIMIT 1";
+    let last_line = sqlx::query_scalar(select).fetch_optional(connection).await?;
+    Ok(head_after_line(last_line)?.unwrap_or_default())
+}
+
 /// Returns the log's head after checking it against the head file.
 async fn checked_head(
     connection: &mut SqliteConnection,
     file: &HeadFile,
 ) -> Result<Head, StorageError> {
-    let last = "SELECT line FROM audit ORDER BY sequence DESC LIMIT 1";
-    let last = sqlx::query_scalar(last).fetch_optional(&mut *connection).await?;
-    let head = head_after_line(last)?.unwrap_or_default();
+    let head = log_head(connection).await?;
     let stored = file.read()?;
     let hash_at_stored_length = match &stored {
         Some(stored) if *stored == head => Some(stored.hash.clone()),
@@ -268,6 +273,22 @@ mod tests {
         assert!(error.contains("audit recover"), "{error}");
         storage.record_gap(AT, "audit.head was deleted", "root").await.unwrap();
         storage.check_audit().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_failure_to_record_the_gap_does_not_hide_the_truncation() {
+        let (_root, dir) = enrolled_data_dir();
+        let storage = dir.storage().await.unwrap();
+        for n in 0..4 {
+            storage.record(AT, &event(n), Change::None).await.unwrap();
+        }
+        delete(&storage, 3).await;
+        let fail_inserts = "CREATE TRIGGER disk_full BEFORE INSERT ON audit BEGIN SELECT RAISE(ABORT, 'full'); END";
+        sqlx::query(fail_inserts).execute(&storage.pool).await.unwrap();
+        storage.record_gap(AT, "a restore", "root").await.unwrap_err();
+        storage.check_audit().await.unwrap_err();
+        sqlx::query("DROP TRIGGER disk_full").execute(&storage.pool).await.unwrap();
+        assert_eq!(storage.record_gap(AT, "a restore", "root").await.unwrap().length, 4);
     }
 
     #[tokio::test]
