@@ -39,7 +39,7 @@ fn tokens(text: &str) -> Result<Vec<(Token, usize)>, String> {
     let mut rest = text;
     loop {
         rest = rest.trim_start();
-        let at = text.len() - rest.len() + 1;
+        let at = text.chars().count() - rest.chars().count() + 1;
         let Some(first) = rest.chars().next() else { return Ok(tokens) };
         let (token, length) = if first == '\'' || first == '`' {
             let inside = rest.get(1..).unwrap_or_default();

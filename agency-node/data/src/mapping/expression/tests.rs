@@ -118,6 +118,7 @@ fn syntax_errors_give_the_cause() {
         ("", "ends too early"),
         ("a +", "ends too early"),
         ("a b", "unexpected b at character 3"),
+        ("größe b", "unexpected b at character 7"),
         ("(a", "\")\" is missing at the end"),
         ("f(a)", "unknown function f; the available functions are if, coalesce"),
         ("if(a)", "if takes 3 arguments, not 1"),
