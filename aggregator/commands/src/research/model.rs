@@ -65,7 +65,7 @@ async fn export(target: &TargetArgs, job: &str, out: &Path) -> anyhow::Result<()
     // Check the output path first, so that the audit log records no export that cannot be saved.
     check_output_path(out)?;
     target.open().await?.fetch_model(job).await?.save_model(out).await?;
-    println!("{}: the newest certified model of {job}", out.display());
+    println!("{}: the certified model of {job}", out.display());
     Ok(())
 }
 
