@@ -8,6 +8,7 @@ import json
 import os
 import random
 import subprocess
+import sys
 import tempfile
 import unittest
 from pathlib import Path
@@ -173,6 +174,12 @@ class Simulations(unittest.TestCase):
         self.assertLess(after, before - 1)
         written = model.generate(**tokenizer("Which bird?", return_tensors="pt"), max_new_tokens=5, do_sample=False)[0]
         self.assertEqual(tuned.generate("Which bird?", max_new_tokens=5), tokenizer.decode(written, skip_special_tokens=True))
+
+    def test_the_first_example_of_the_guide_prints_the_summary_that_it_shows(self):
+        guide = (Path(__file__).resolve().parents[2] / "docs/researchers/transformers.md").read_text(encoding="utf-8")
+        code, shown = (guide.split(f"```{kind}\n")[1].split("```")[0] for kind in ("python", "text"))
+        printed = subprocess.check_output([sys.executable, "-c", code], cwd=self.folder, text=True)
+        self.assertEqual(printed.splitlines()[-1], shown.splitlines()[-1])
 
     def test_esm_reads_proteins_as_its_own_tokenizer_does(self):
         base, names = self.folder / "esm", ["<cls>", "<pad>", "<eos>", "<unk>", *AMINO_ACIDS, "<mask>"]
