@@ -245,7 +245,7 @@ fn notes(summary: &Summary, context: &Context, statistics: &Table1Statistics) ->
     }
     if let Some(count) = statistics.ungrouped {
         notes.push(format!(
-            "Overall includes {} whose group is missing or not listed.",
+            "The Overall column includes records whose group is missing or not listed (n = {}).",
             format_count(count)
         ));
     }
