@@ -113,13 +113,8 @@ impl Target {
     /// Builds a binary target. The positive class is the value that means yes, or otherwise the `rarer` one.
     #[must_use]
     pub fn from_two_values(common: &str, rarer: &str) -> Self {
-        let is_common_positive = if is_sas_zero(rarer) {
-            means_yes(common, rarer)
-        } else {
-            YES_NO_PAIRS.contains(&(common.to_lowercase().as_str(), rarer.to_lowercase().as_str()))
-        };
         let (positive, negative) =
-            if is_common_positive { (common, rarer) } else { (rarer, common) };
+            if means_yes(common, rarer) { (common, rarer) } else { (rarer, common) };
         Self::Pair { positive: positive.to_owned(), negative: negative.to_owned() }
     }
 
@@ -227,6 +222,7 @@ mod tests {
             ("Yes", "No", "Yes"),
             ("No", "Yes", "Yes"),
             ("0", "1", "1"),
+            ("1.0", "0.0", "1.0"),
             ("Ja", "Nein", "Ja"),
             ("zero", "one", "one"),
             ("on time", "late", "late"),
