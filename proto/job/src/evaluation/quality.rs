@@ -43,7 +43,8 @@ impl Quality {
         let accuracy = source.bins.has_accuracy().then(|| counts.accuracy());
         let margin = |accuracy: f64| {
             let noise = counts.accuracy_noise(source.sigma);
-            let variance = accuracy * (1.0 - accuracy) / counts.records + noise * noise;
+            let variance =
+                source.weight * accuracy * (1.0 - accuracy) / counts.records + noise * noise;
             1.96 * variance.sqrt()
         };
         let metrics = EvaluationMetrics::from_sum(sum, source, z_score(1));
@@ -82,6 +83,9 @@ mod tests {
         assert!((q.calibration_error.unwrap() - expected).abs() < 1e-12);
         let binomial = 1.96 * (0.76 * 0.24 / 25.0_f64).sqrt();
         assert!((q.accuracy_within.unwrap() - binomial).abs() < 1e-12);
+        let four_per_person = SumProperties { weight: 4.0, ..source(Bins::Probability, 0.0) };
+        let clustered = Quality::from_sum(&sum, &four_per_person).unwrap();
+        assert!((clustered.accuracy_within.unwrap() - 2.0 * binomial).abs() < 1e-12);
         let noisy = Quality::from_sum(&sum, &source(Bins::Probability, 1.0)).unwrap();
         assert!(noisy.accuracy_within.unwrap() > binomial);
         let classes = Quality::from_sum(&sum, &source(Bins::Confidence, 0.0)).unwrap();

@@ -42,10 +42,15 @@ impl Job {
     pub fn quality(&self, sum: &[u8], survivors: usize) -> Option<Quality> {
         let operation = self.plan.evaluation()?;
         let sigma = operation.noise_in_units(survivors);
-        Quality::from_sum(
-            &decode_sum(operation, sum)?,
-            &SumProperties { sigma, ..self.evaluation_source()? },
-        )
+        let values = decode_sum(operation, sum)?;
+        let source = SumProperties { sigma, ..self.evaluation_source()? };
+        let mut quality = Quality::from_sum(&values, &source)?;
+        if !operation.version.has_clustered_accuracy_interval() {
+            let independent_records = SumProperties { weight: 1.0, ..source };
+            quality.accuracy_within =
+                Quality::from_sum(&values, &independent_records)?.accuracy_within;
+        }
+        Some(quality)
     }
 
     /// Computes the model's calibration from an evaluation round's packed sum, assuming that all agencies added noise.

@@ -163,6 +163,13 @@ impl Version {
         self >= Self::THIRTEEN
     }
 
+    /// Whether the accuracy's interval in a model file allows for correlated records of one person. Up to version 12 it
+    /// treats all records as independent, and verification must reproduce the stored value.
+    #[must_use]
+    pub fn has_clustered_accuracy_interval(self) -> bool {
+        self >= Self::THIRTEEN
+    }
+
     /// Whether a query may cover more records than a training job. Its sums are integers, so the floating-point error
     /// that limits training does not apply; they only have to fit into the vector's elements.
     #[must_use]
