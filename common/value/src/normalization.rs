@@ -84,6 +84,6 @@ mod tests {
         {
             assert_eq!(unaccented(text), expected);
         }
-        assert_eq!(unaccented("日本 Й"), unaccented("日本 Й"));
+        assert_eq!(unaccented("日本"), "日本");
     }
 }
