@@ -26,7 +26,7 @@ impl AuditVerifier {
     /// Like [`audit::verify_log`], for all current lines of the log.
     ///
     /// # Errors
-    /// As [`audit::verify_log`], and from the database.
+    /// As [`audit::verify_log`]. Also fails if the database cannot be read.
     pub async fn update(
         &mut self,
         storage: &Storage,

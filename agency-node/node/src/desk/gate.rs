@@ -1,5 +1,5 @@
 //! Authentication middleware for all pages of the desk, the data stewards' web interface. It requires the desk's own
-//! host name, a session for viewing, and the session's form token for changes. It also wraps page content in the site
+//! host name, a session for viewing, and the session's CSRF token for changes. It also wraps page content in the site
 //! layout.
 
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 //!
 //! It runs either locally, opened by a one-time link and approving with a key file, or as a service (`service/`) with
 //! the agency's sign-in and passkeys. `gate.rs` authenticates HTTP requests. `pages/` has one file per page, which
-//! calls the same functions as the commands. The desk must not itself decide whether an approval or a dataset card is
-//! valid.
+//! calls the same functions as the `agency-node` commands. Only those shared functions decide whether an approval or a
+//! dataset card is valid.
 
 pub(crate) mod audit_verifier;
 mod gate;

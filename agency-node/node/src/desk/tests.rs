@@ -306,7 +306,7 @@ async fn form_and_command_produce_the_same_study_approval() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_is_approved_for_the_version_that_was_shown() {
+async fn job_is_approved_only_for_the_dataset_version_that_was_shown() {
     let (root, dir, job) = node_with_pending_job().await;
     let jane = register(&load_context(&dir).await, "jane").await;
     let key = root.path().join("steward.key");
@@ -337,7 +337,7 @@ async fn a_job_is_approved_for_the_version_that_was_shown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_desk_says_who_has_approved_and_how_many_are_missing() {
+async fn request_page_shows_given_and_missing_approvals() {
     let (root, dir, job) = node_with_pending_job().await;
     let policy =
         POLICY.replace("joe = []", "joe = [\"d\"]").replace("max_days", "people = 2\nmax_days");
@@ -371,7 +371,7 @@ async fn the_desk_says_who_has_approved_and_how_many_are_missing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_that_is_older_than_a_refusal_approves_nothing() {
+async fn approval_from_a_page_loaded_before_a_refusal_is_rejected() {
     let (root, dir, job) = node_with_pending_job().await;
     let jane = register(&load_context(&dir).await, "jane").await;
     let key = root.path().join("steward.key");
@@ -447,8 +447,8 @@ async fn study_text_is_html_escaped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn query_summary_is_listed_and_html_escaped() {
-    let question = queries::QUESTION.replace("\"1\"", &format!("\"{SCRIPT}\""));
-    let (_root, dir, _) = node_with_pending_job_from(&question).await;
+    let query_job = queries::QUESTION.replace("\"1\"", &format!("\"{SCRIPT}\""));
+    let (_root, dir, _) = node_with_pending_job_from(&query_job).await;
     let page = DeskClient::enter(&dir, None).await.get("/requests").await;
     assert!(
         page.contains("Of all rows, for each y (0, ") && page.contains(ESCAPED_SCRIPT),
@@ -501,7 +501,7 @@ async fn card_is_previewed_published_and_withdrawn() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_project_is_joined_for_every_version_and_left() {
+async fn project_approval_covers_every_dataset_version_until_revoked() {
     let (root, dir, _) = node_with_pending_job().await;
     let jane = register(&load_context(&dir).await, "jane").await;
     let key = root.path().join("steward.key");

@@ -1,7 +1,7 @@
 //! A node's metrics in OpenMetrics format, for the agency itself. The listener is local, and is off unless configured.
 //!
-//! Metrics are counts, times and the public numbers of the budget ledger. None may depend on records, vectors or batch
-//! sizes.
+//! Metrics are counts, times and the public numbers of the budget ledger. None may depend on private data: dataset
+//! records, contributions or the sizes of sampled batches.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -73,7 +73,7 @@ pub struct Metrics {
     pub follow: FollowMetrics,
 }
 
-/// The state observed at the last session and frame.
+/// The most recently observed state of the node, from which changes and readiness are determined.
 #[derive(Debug, Default)]
 struct LastObserved {
     jobs: Vec<String>,
@@ -154,7 +154,7 @@ impl Metrics {
         }
     }
 
-    /// Uses this certificate file, for a node with a certificate from the agency's own authority.
+    /// Uses this certificate file, for a node with a certificate from the agency's own certificate authority.
     #[must_use]
     pub fn with_certificate(self, chain: PathBuf) -> Self {
         Self { chain, ..self }

@@ -66,7 +66,8 @@ async fn watch_certificate(dir: DataDir, config: Config, storage: Storage) {
     }
 }
 
-/// Returns the certificate's expiry time if it is near. The connection code reports an unreadable certificate.
+/// Returns the certificate's expiry time if it is near. An unreadable certificate gives `None`, because that error is
+/// reported when the node connects.
 pub(crate) fn upcoming_expiry(dir: &DataDir, config: &Config, now: SystemTime) -> Option<String> {
     let chain =
         config.tls.as_ref().map_or(Path::new(CHAIN_FILE), |own_tls| own_tls.certificate.as_path());

@@ -1,7 +1,8 @@
-//! The daemon's status file for `status` and `health`: its connection state, and the reason why it is idle.
+//! The daemon's status file for the `status` and `health` commands: the daemon's connection state, and the reason why
+//! it is idle.
 //!
-//! The file is only for operators and monitoring. No decision depends on it, and the lock alone shows whether a daemon
-//! is running. It must not depend on records, vectors or keys.
+//! The file is only for operators and monitoring. No decision depends on it, and only the data directory's lock shows
+//! whether a daemon is running. The file's contents must not depend on dataset records, contributions or keys.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -145,7 +146,7 @@ impl StatusFile {
             let known_reason = state.paused.last().map(|(_, why)| why).or(state.idle.as_ref());
             let most_advanced_job =
                 engine.training_jobs().iter().max_by_key(|job| job.state().completed);
-            let (words, should_log) = match (known_reason, most_advanced_job) {
+            let (idle_reason, should_log) = match (known_reason, most_advanced_job) {
                 _ if !state.status.connected => (None, false),
                 // The reason for a paused job or an idle node was logged when it was received.
                 (Some(why), _) => (Some(why.clone()), false),
@@ -157,13 +158,14 @@ impl StatusFile {
                 }
                 (None, Some(_)) => (None, false),
             };
-            if should_log && words != state.status.waits {
-                tracing::info!("waits: {}", words.as_deref().unwrap_or_default());
+            if should_log && idle_reason != state.status.waits {
+                tracing::info!("waits: {}", idle_reason.as_deref().unwrap_or_default());
             }
-            state.status.waits = words;
+            state.status.waits = idle_reason;
         });
     }
 
+    /// Applies a change to the state, and rewrites the file if the status has changed.
     fn change(&self, change: impl FnOnce(&mut State)) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let before = state.status.clone();
@@ -182,6 +184,7 @@ impl StatusFile {
 }
 
 impl State {
+    /// Lists a job as paused if the node's reply defers it. `why` is the reason from the preceding audit event, if any.
     fn record_reply(&mut self, reply: &JobReply, why: Option<String>) {
         let previous_reason = take_reason(&mut self.paused, reply.job);
         let previous_reason =

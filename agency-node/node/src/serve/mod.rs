@@ -35,7 +35,7 @@ use crate::stop::{self, Stopping, stop_requested};
 /// Runs until SIGTERM or Ctrl-C.
 ///
 /// # Errors
-/// When the node cannot start, or its state cannot be made durable and waiting does not help.
+/// Fails if the node cannot start, or if its state cannot be made durable and waiting does not help.
 pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Result<()> {
     tributary_transport::install_provider();
     let mut lock = dir.lock("serve").map_err(|e| disk::explain(dir.path(), e.into()))?;
@@ -53,7 +53,7 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
     };
     let node_settings = NodeSettings { dir, config: &config, trainer };
     let mut node = Node::open(&node_settings).await?;
-    metrics.observe_engine(&node.restore_engine);
+    metrics.observe_engine(&node.engine);
     if let Some(listener) = metrics_listener {
         tracing::info!(
             listen = config.metrics.map(tracing::field::display),
@@ -68,7 +68,7 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
     tracing::info!(agency = %config.agency, aggregator = %config.aggregator, "node starts");
     let mut outage = disk::Outage::new(dir.path());
     loop {
-        let Node { restore_engine: engine, storage, operator } = &mut node;
+        let Node { engine, storage, operator } = &mut node;
         let node_state = (&*storage, operator);
         let ended =
             maintain_session((dir, &mut lock), &config, engine, node_state, (&metrics, &mut stop))
@@ -98,7 +98,7 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
         match reopened {
             Some(reopened) => {
                 node = reopened;
-                metrics.observe_engine(&node.restore_engine);
+                metrics.observe_engine(&node.engine);
             }
             None => {
                 tracing::info!(
@@ -131,8 +131,8 @@ async fn maintain_session(
 ) -> anyhow::Result<LoopExit> {
     let _notifications = NotificationTasks::start(dir, config, storage, &metrics.follow).await?;
     let heartbeat = Duration::from_secs(config.heartbeat_seconds);
-    let longest = Duration::from_secs(config.max_backoff_seconds);
-    let mut backoff = Backoff::new(Duration::from_millis(200), longest);
+    let max_backoff = Duration::from_secs(config.max_backoff_seconds);
+    let mut backoff = Backoff::new(Duration::from_millis(200), max_backoff);
     let proxy =
         Proxy::choose(config.proxy.as_deref(), &config.aggregator, |v| std::env::var(v).ok())?;
     if let Some(proxy) = &proxy {
@@ -151,13 +151,13 @@ async fn maintain_session(
             Ok(credentials) => credentials,
             // An external renewal may be writing the files right now.
             Err(error) if config.tls.is_some() => {
-                tracing::error!(retry_in = ?longest, "cannot load the agency's own certificate: {error:#}");
+                tracing::error!(retry_in = ?max_backoff, "cannot load the agency's own certificate: {error:#}");
                 metrics
                     .set_offline(&format!("cannot load the agency's own certificate: {error:#}"));
                 tokio::select! {
                     () = stop_requested(stop) => return Ok(LoopExit::Shutdown),
                     () = ledger_handover::requested(dir.path()) => return Ok(LoopExit::Handover),
-                    () = tokio::time::sleep(longest) => continue,
+                    () = tokio::time::sleep(max_backoff) => continue,
                 }
             }
             Err(error) => return Err(error),
@@ -205,7 +205,7 @@ async fn maintain_session(
             Err(error) => SessionEnd::Refused(error.to_string()),
         };
         // A long-lived session shows that the connection works.
-        if started.elapsed() > longest {
+        if started.elapsed() > max_backoff {
             backoff.reset();
         }
         let wait = match ended {
@@ -227,8 +227,8 @@ async fn maintain_session(
             }
             SessionEnd::Refused(reason) => {
                 metrics.set_offline(&reason);
-                tracing::error!(%reason, retry_in = ?longest, "no session until an operator acts");
-                longest
+                tracing::error!(%reason, retry_in = ?max_backoff, "no session until an operator acts");
+                max_backoff
             }
             SessionEnd::Halted(why) => {
                 return Ok(wait_while_halted(&why, dir, metrics, stop).await);

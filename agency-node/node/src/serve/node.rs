@@ -31,9 +31,9 @@ pub(super) struct NodeSettings<'a> {
     pub(super) trainer: Option<TrainerKind>,
 }
 
-/// A node without its connection.
+/// The parts of a running node that outlive a connection to the aggregator.
 pub(super) struct Node {
-    pub(super) restore_engine: Engine,
+    pub(super) engine: Engine,
     pub(super) storage: Storage,
     pub(super) operator: OperatorState,
 }
@@ -55,13 +55,13 @@ impl Node {
         audit_startup(dir, config, &storage, (&mut operator, &mut engine)).await?;
         // Start the `on_request` hook last, so that a failed start notifies no steward.
         let operator = operator.with_hook(&config.on_request, &storage);
-        Ok(Self { restore_engine: engine, storage, operator })
+        Ok(Self { engine, storage, operator })
     }
 
     /// Closes the node, leaving its durable state unchanged.
     pub(super) async fn close(self) {
         // Drop the engine first, which also stops any trainer program.
-        let Self { restore_engine: engine, storage, operator } = self;
+        let Self { engine, storage, operator } = self;
         drop((engine, operator));
         storage.close().await;
     }
@@ -80,7 +80,7 @@ impl Node {
         metrics_and_stop: (&Metrics, &mut Stopping),
     ) -> anyhow::Result<Option<Self>> {
         // Keep the database open so that commands can still read it, and free the datasets' memory for the reload.
-        let Self { restore_engine: engine, storage, operator } = self;
+        let Self { engine, storage, operator } = self;
         drop((engine, operator));
         Self::wait_and_reopen(settings, (Some(storage), error), outage, metrics_and_stop).await
     }
@@ -183,7 +183,8 @@ async fn restore_engine(
     setup.policy.warnings().into_iter().for_each(|remark| tracing::warn!("{remark}"));
     let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
     let mut engine = Engine::new(setup, ledger);
-    // The process ID is the start time in Unix milliseconds (big-endian), followed by eight random bytes.
+    // The process ID identifies this run of the daemon and is not the operating system's PID. It is the start time in
+    // Unix milliseconds (big-endian), followed by eight random bytes.
     let mut process_id = [0; 16];
     SecretRng::from_os()?.fill_bytes(&mut process_id);
     let start_millis = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
@@ -342,7 +343,7 @@ mod tests {
         let node =
             Node::open(&NodeSettings { dir: &dir, config: &config, trainer: None }).await.unwrap();
         assert!(node.storage.open_jobs().await.unwrap().is_empty());
-        assert_eq!(node.restore_engine.datasets().count(), 0);
+        assert_eq!(node.engine.datasets().count(), 0);
         node.storage.close().await;
     }
 

@@ -53,14 +53,14 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub enum SessionEnd {
     /// The connection is gone; try again.
     Lost(String),
-    /// The aggregator or an intermediate machine refuses the session until its operator acts. An immediate retry is
-    /// useless but harmless.
+    /// The aggregator or a proxy in between refuses the session until its operator acts. An immediate retry is useless
+    /// but harmless.
     Refused(String),
     /// This node must not reconnect until its operator acts. The halt is durable: see [`crate::state::halt`].
     Halted(String),
     /// This node was told to stop.
     Stopped,
-    /// A command waits for the data directory.
+    /// A command is waiting to lock the data directory.
     HandoverRequested,
     /// There is a fresh certificate to connect with.
     Renewed,
@@ -85,10 +85,10 @@ pub struct SessionResources<'a> {
     pub directory: (&'a DataDir, &'a mut DirLock),
 }
 
-/// Runs one session over a channel, which was made with these options.
+/// Runs one session over `channel`. `options` are the options with which the channel was connected.
 ///
 /// # Errors
-/// When state cannot be made durable: the node must stop then.
+/// Fails if state cannot be made durable. The caller must then discard the node's in-memory state.
 pub async fn run(
     (channel, options): (Channel, &ClientOptions),
     resources: SessionResources<'_>,
@@ -148,7 +148,8 @@ pub async fn run(
     }
 }
 
-/// Reads the aggregator's reason for closing a session, if a send failed before that frame was read.
+/// Reads the aggregator's reason for closing a session, if a send failed before that frame was read. `own_entries` is
+/// the length of this node's budget ledger.
 async fn read_close_reason(
     incoming: &mut ServerFrames,
     own_entries: u64,
@@ -399,7 +400,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stop_ends_a_send_that_blocks_and_what_follows_is_still_durable() {
+    async fn stop_interrupts_a_blocked_send_and_later_outputs_are_still_persisted() {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::open(dir.path()).await.unwrap();
         // The channel holds one frame and is never read.

@@ -31,6 +31,7 @@ pub struct OperatorState {
     policy_problem: Option<String>,
     /// The datasets as the engine has them.
     pub(super) datasets: Vec<DatasetRow>,
+    /// The retired and withdrawn datasets. It also tracks every other change that requires a new hello frame.
     pub(super) retired_datasets: RetiredDatasets,
     /// The number of jobs and studies that await a data steward's decision.
     pub(super) waiting: u64,
@@ -152,8 +153,9 @@ impl OperatorState {
         Ok(())
     }
 
-    /// Records which requests (hex hashes) need a data steward, and runs the hook once for each that does. Without a
-    /// policy, that need is unknown.
+    /// Records which requests need a data steward, and runs the hook once for each that does. `needs` pairs each
+    /// request's hash, in hex, with whether it needs a steward. Without a usable policy that is unknown, so only the
+    /// requesters are stored.
     pub(super) async fn update_pending(
         &mut self,
         storage: &Storage,

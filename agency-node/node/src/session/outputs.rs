@@ -17,7 +17,7 @@ use crate::state::storage::Write;
 use crate::stop::{Stopping, immediate_stop_requested};
 
 /// Processes outputs in order, and reports whether the session ended meanwhile. Everything is persisted regardless, so
-/// a failure may waste a charge but never omits one.
+/// a lost connection may leave a charge without an upload, but never an upload without a charge.
 pub(crate) async fn process_outputs(
     engine: &mut Engine,
     (outputs, now): (Vec<Output>, &Now),

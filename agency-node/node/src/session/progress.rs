@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 use tributary_wire::session::{FromNode, ToNode};
 use tributary_wire::v1::NodeFrame;
 
-/// Time between two frames. Steps that take less send none.
+/// Interval between `Computing` frames. No frame is sent for a step that finishes sooner.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Background task that sends the frames until it is dropped.

@@ -1,6 +1,6 @@
 //! Diagnoses whether the disk prevents this node from writing, and waits until it is writable again.
 //!
-//! The check runs only after a failure, and is independent of the folder's contents.
+//! The check runs only after a failure. It tries to write a probe file, so it does not depend on the node's own files.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -40,7 +40,7 @@ pub struct Outage {
     poll_interval: Duration,
     /// The end of the last outage.
     last_end: Option<Instant>,
-    /// The initial delay of the last outage.
+    /// The delay before the first check in the last outage. It doubles when an outage recurs soon.
     pause: Duration,
 }
 

@@ -126,7 +126,7 @@ impl Gate {
     /// Checks that an upload was charged. The same bytes may be sent again.
     ///
     /// # Errors
-    /// If no charge of that attempt was made durable.
+    /// Fails if no charge for the upload's attempt is durable.
     pub fn check(&self, upload: &Upload) -> Result<(), NotCharged> {
         let context = upload.context().to_string();
         if self.charged.contains(&context) { Ok(()) } else { Err(NotCharged(context)) }

@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The polling interval during a pause, when other parties are waiting for this node.
 const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How long a command waits for a pause: the daemon may be training.
+/// How long a command waits for a pause. It is long because the daemon cannot pause during a training step.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// How long a command waits for the daemon to release the directory. A round or query may have to finish first.
@@ -99,8 +99,9 @@ pub async fn lock_ledger(dir: &Path, command: &str) -> Result<DirLock, LockError
     result
 }
 
-/// Returns whether the daemon supports lending the ledger. Right after another command, the lock is free until the
-/// daemon polls again. A daemon of an older release never holds it.
+/// Returns whether the daemon supports lending the ledger, which it does if it holds the ledger lock. A daemon of an
+/// older release never holds that lock. The check waits briefly, because right after another command the lock is free
+/// until the daemon polls again.
 async fn can_lend(dir: &Path) -> Result<bool, LockError> {
     let started = Instant::now();
     while !is_ledger_held(dir)? {
@@ -268,7 +269,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_command_right_after_another_one_asks_for_a_pause_and_no_more() {
+    async fn command_right_after_another_requests_a_pause_and_not_the_directory() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
         let mut daemon = DirLock::take(dir, "serve").unwrap();

@@ -2,9 +2,9 @@
 //!
 //! A hash chain reveals modified, missing and reordered entries, but a truncated chain is still consistent. The head is
 //! therefore also written to `book.head`, after every entry and before anything that depends on it is sent. It only
-//! moves forward. Neither check detects a restore of the whole directory. For that case the aggregator reports the last
-//! head that it saw ([`halt`](crate::state::halt)), and the operator stores heads off the machine
-//! (`agency-node budget show`).
+//! moves forward. Neither the hash chain nor this file reveals a restore of the whole directory. For that case the
+//! aggregator reports the last head that it saw ([`halt`](crate::state::halt)), and the operator stores heads off the
+//! machine (`agency-node budget show`).
 //!
 //! This module is independent of the database and of budget accounting.
 
@@ -75,7 +75,7 @@ pub enum LedgerHeadError {
         /// The file.
         path: PathBuf,
     },
-    /// The file is not a head.
+    /// The file's content cannot be parsed as a head.
     #[error(
         "{path} is not readable as the head of a budget ledger; treat it as lost: move it away and start again",
         path = path.display()
@@ -106,7 +106,7 @@ impl LedgerHeadFile {
     /// Reads the head. Returns `None` if the file does not exist.
     ///
     /// # Errors
-    /// If it cannot be read or is not a head.
+    /// Fails if the file cannot be read or parsed.
     pub fn read(&self) -> Result<Option<Head>, LedgerHeadError> {
         if !self.path.exists() {
             return Ok(None);
@@ -142,13 +142,14 @@ impl LedgerHeadFile {
     }
 
     /// Checks that a ledger is up to date. `head` is the file's content, read before the ledger because a daemon may be
-    /// appending. `since` is the first entry whose head was written to the file, or `None` if there is none.
+    /// appending. `since` is the sequence number of the first entry whose head was written to the file, or `None` if
+    /// there is none.
     ///
     /// The ledger may be longer than the file says, after a crash between the two writes. Nothing that depends on such
     /// an entry has been sent.
     ///
     /// # Errors
-    /// Describes the mismatch and its remedy.
+    /// Fails if the head file is missing, or the ledger does not contain its head.
     pub fn check(
         &self,
         head: Option<Head>,

@@ -1,4 +1,4 @@
-//! The advisory lock that allows one writer per data directory and ends with its process.
+//! The advisory lock that allows one writer per data directory and is released when its process exits.
 //!
 //! Two daemons on one directory would each keep a budget ledger in memory and see only half of the charges. A second
 //! lock controls writing the ledger, and a daemon lends it to commands. This module is independent of the directory's
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use tributary_daemon::data_dir::lock::{self, Lock};
 
-/// File inside the data directory that is locked; it holds a line about the holder.
+/// File inside the data directory that is locked; it contains the command name and process ID of the lock's holder.
 pub const FILE: &str = "node.lock";
 
 /// Empty file that is locked by the process that may write the budget ledger and the list of datasets.
@@ -131,8 +131,8 @@ pub fn held_by(dir: &Path) -> Result<Option<String>, LockError> {
     }))
 }
 
-/// Returns whether a holder is the daemon. An unknown holder is assumed to be, because the daemon holds the lock
-/// longest.
+/// Returns whether a holder is the daemon. An unknown holder is assumed to be the daemon, because the daemon holds the
+/// lock longest.
 pub fn is_daemon(holder: &str) -> bool {
     holder.starts_with(&holder_name("serve")) || holder == UNKNOWN_HOLDER
 }

@@ -17,7 +17,7 @@ use crate::desk::PageContent;
 use crate::desk::gate::failure_page;
 use crate::state::storage::Storage;
 
-/// Maximum number of a privacy budget account's latest jobs that are listed.
+/// Maximum number of jobs that are listed per privacy budget, latest first.
 const MAX_LISTED_JOBS: usize = 50;
 
 /// Renders the page.
@@ -61,6 +61,7 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
     })
 }
 
+/// Renders the totals of a budget. `year` is the epsilon spent or reserved in the last 365 days, if it is known.
 fn budget_summary(status: &BudgetStatus, year: Option<f64>) -> Markup {
     let epsilon = |epsilon: f64| format!("{epsilon:.3}");
     html! {

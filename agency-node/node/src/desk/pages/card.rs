@@ -68,7 +68,7 @@ pub async fn page(Extension(desk_request): RequestContext, Path(name): Path<Stri
                 section {
                     h2 { "Withdraw it" }
                     p { "Researchers will no longer find the dataset. They may have read the card already." }
-                    (forms::post(&card_url(&name), &desk_request.token, &what("withdraw"), "Withdraw the card"))
+                    (forms::post(&card_url(&name), &desk_request.token, &action_field("withdraw"), "Withdraw the card"))
                 }
             }
         };
@@ -146,7 +146,7 @@ async fn apply(
         let is_retired = storage.retired().await.map_err(failure_page)?.contains_key(name);
         return Ok(confirmation_page(&outcome, &unhidden, is_retired));
     }
-    let fields = html! { (what("publish")) input type="hidden" name="text" value=(text); };
+    let fields = html! { (action_field("publish")) input type="hidden" name="text" value=(text); };
     let publish = if needs_passkey {
         passkey_confirmation_form(
             desk_request,
@@ -171,8 +171,8 @@ async fn apply(
     Ok(PageContent::new(format!("Card of {name}, not yet published"), main))
 }
 
-/// Renders the form that confirms a change with a passkey, or the reason why this steward cannot confirm it. `before`
-/// is the published card.
+/// Renders the form that confirms a change with a passkey, or the reason why this steward cannot confirm it. `text` is
+/// the new card, or `None` for a withdrawal, and `before` is the published card.
 async fn passkey_confirmation_form(
     desk_request: &DeskRequest,
     name: &str,
@@ -223,7 +223,7 @@ fn editor_form(desk_request: &DeskRequest, name: &str, text: &str) -> Markup {
     let hint = "All of it is published, including column names: remove anything that is confidential. Bounds and values must be \
      public knowledge, never taken from the records.";
     let field = Field { name: "text", label: "The card, in TOML", hint, value: text };
-    let fields = html! { (what("look")) (field.text_area(EDITOR_LINES)) };
+    let fields = html! { (action_field("look")) (field.text_area(EDITOR_LINES)) };
     forms::post(&card_url(name), &desk_request.token, &fields, "Preview")
 }
 
@@ -275,8 +275,8 @@ fn unhidden_warning(columns: &[String]) -> Markup {
 }
 
 /// Renders the hidden form field that names the action.
-fn what(what: &str) -> Markup {
-    html! { input type="hidden" name="what" value=(what); }
+fn action_field(action: &str) -> Markup {
+    html! { input type="hidden" name="what" value=(action); }
 }
 
 fn card_url(name: &str) -> String {

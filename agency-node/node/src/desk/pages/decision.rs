@@ -1,5 +1,5 @@
 //! The forms with which a data steward approves or refuses a job or study in the desk (the stewards' web interface),
-//! and their handlers. The command layer decides whether an approval is valid.
+//! and their handlers. Approvals are validated by the functions that the `agency-node study` commands also use.
 
 use aws_lc_rs::digest;
 use axum::Extension;
@@ -39,7 +39,8 @@ pub struct Subject<'a> {
     pub request: &'a RequestStatus,
     /// The last day of a study; `None` for a job.
     pub last_day: Option<&'a str>,
-    /// Whether the request is a study whose jobs may use custom networks.
+    /// Whether the request is a study whose jobs may use custom networks, which are neural networks whose architecture
+    /// the researcher defines.
     pub allows_custom_networks: bool,
     /// The reason, if the request is refused regardless of any approval.
     pub refused: Option<String>,
@@ -57,7 +58,7 @@ pub struct DecisionForm {
     /// The message for the requester.
     #[serde(default)]
     message: String,
-    /// How long an approval is valid: `30d`.
+    /// How long an approval is valid, such as `30d`.
     #[serde(default)]
     valid: String,
     /// The dataset version that the approval covers.
@@ -148,7 +149,7 @@ fn approval_form(
     let fields = html! {
         input type="hidden" name="what" value="approve";
         input type="hidden" name="before" value=(last_refusal(context, hash));
-        (valid(context.policy.approval.max_days, subject.last_day))
+        (validity_field(context.policy.approval.max_days, subject.last_day))
         (version)
         @if subject.allows_custom_networks { (networks_field()) }
         @if needs_passphrase { (passphrase.password_input()) }
@@ -194,7 +195,7 @@ fn last_refusal(context: &CommandContext, hash: &str) -> String {
 }
 
 /// Renders the choice of validity, up to the policy's maximum.
-fn valid(max_days: u32, last_day: Option<&str>) -> Markup {
+fn validity_field(max_days: u32, last_day: Option<&str>) -> Markup {
     let mut days: Vec<u32> = VALIDITY_DAYS.into_iter().filter(|days| *days < max_days).collect();
     days.push(max_days);
     let preselected =
@@ -236,6 +237,7 @@ fn networks_field() -> Markup {
     checkboxes("own_networks", "Networks", hint, &[choice])
 }
 
+/// Renders the form for the action `what`, which is `deny`, `revoke` or `take-back`.
 fn refusal_form(
     desk_request: &DeskRequest,
     subject: &Subject<'_>,

@@ -17,7 +17,7 @@ use crate::desk::gate::failure_page;
 use crate::monitoring::status_file::NOTHING_TO_DO;
 use crate::state::disk;
 
-/// How long the daemon may take to renew a certificate.
+/// How long a certificate's renewal may be overdue before the page shows a warning.
 const RENEWAL_GRACE_PERIOD: Duration = Duration::from_secs(3600);
 
 /// Renders the page.

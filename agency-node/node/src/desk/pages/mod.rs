@@ -27,7 +27,8 @@ type RequestContext = Extension<DeskRequest>;
 /// A page, or an error page.
 type PageResult = Result<PageContent, PageContent>;
 
-/// Removes the command hint from a reason for waiting, because the desk has a page instead.
+/// Removes the hint to run `agency-node study show` from the reason why a request is waiting, because the desk shows
+/// the request on a page.
 fn without_command_hint(why: &str) -> String {
     let Some((before, rest)) = why.split_once(SHOW_HINT) else {
         return why.to_owned();

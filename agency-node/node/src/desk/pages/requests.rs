@@ -14,7 +14,7 @@ use crate::desk::gate::failure_page;
 
 /// The filter of the request list.
 #[derive(Debug, Default, Deserialize)]
-pub struct Choice {
+pub struct RequestFilter {
     /// `yes` to include requests that have ended.
     #[serde(default)]
     all: String,
@@ -23,7 +23,7 @@ pub struct Choice {
 /// Renders the page.
 pub async fn page(
     Extension(desk_request): RequestContext,
-    Query(filter): Query<Choice>,
+    Query(filter): Query<RequestFilter>,
 ) -> PageResult {
     run_blocking(async {
         let main = match CommandContext::load_quietly(&desk_request.desk.dir).await {

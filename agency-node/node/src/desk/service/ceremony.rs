@@ -10,7 +10,8 @@ use anyhow::anyhow;
 
 use crate::consent::Approval;
 
-/// Time limit for a steward's response. An approval is dated at the start of the ceremony.
+/// Time limit for a steward's response. An approval's issue time is the start of the ceremony, not the time of the
+/// response.
 const LIFETIME: Duration = Duration::from_secs(600);
 
 /// Maximum number of pending ceremonies per session, one for each open tab. Starting another drops the oldest.
@@ -20,7 +21,7 @@ const MAX_WAITING: usize = 8;
 pub enum Purpose {
     /// A new passkey.
     Creation,
-    /// Unlocks the checks of jobs and dataset cards against the records, for the rest of the session.
+    /// Unlocks the checks of jobs and dataset cards against the agency's data, for the rest of the session.
     Unlock {
         /// The page to return to.
         next: String,

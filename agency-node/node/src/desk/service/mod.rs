@@ -27,7 +27,7 @@ use crate::config::{Config, DeskConfig};
 use crate::consent::Passkey;
 use crate::data_dir::DataDir;
 
-/// The only script of the desk.
+/// The route of the passkey script, which is the desk's only JavaScript.
 pub(super) const SCRIPT_PATH: &str = "/passkey.js";
 
 /// The additional state of a desk that runs as a service.
@@ -46,16 +46,17 @@ pub(super) struct Service {
 
 /// A steward who is signed in.
 pub(super) struct Steward {
-    /// The name in the policy.
+    /// The steward's name in the agency's policy.
     pub(super) name: String,
+    /// The person's identifier at the provider (the OpenID Connect `sub` claim).
     subject: String,
     /// The verified email address; empty without one.
     email: String,
     /// When the session began, Unix seconds.
     since: i64,
     pub(super) ceremonies: Ceremonies,
-    /// The passkey that has unlocked this session's checks against the records (see `unlock.rs`). Removing that passkey
-    /// locks the session again.
+    /// The passkey that has unlocked this session's checks of jobs and dataset cards against the agency's data (see
+    /// `unlock.rs`). Removing that passkey locks the session again.
     unlocked_by: Mutex<Option<Passkey>>,
 }
 

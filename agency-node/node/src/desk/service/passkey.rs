@@ -37,7 +37,7 @@ pub struct Reply {
 }
 
 impl Reply {
-    /// What the authenticator has signed.
+    /// Returns the data that the authenticator has signed.
     pub fn signed_data(&self) -> Result<SignedData, PageContent> {
         let client_data =
             hex::decode(&self.client_data).ok().and_then(|bytes| String::from_utf8(bytes).ok());

@@ -1,7 +1,7 @@
 //! The OpenID Connect endpoints `/sign-in`, `/sign-in/back` and `/sign-in/logout`.
 //!
 //! A pending sign-in is stored only in the browser's cookie, as `SECRET:NEXT`, so unauthenticated requests create no
-//! server state.
+//! server state. `SECRET` is a random value, and `NEXT` is the path to return to.
 
 use std::sync::{Arc, Mutex};
 
@@ -106,6 +106,7 @@ pub(super) async fn logout_by_provider(
     Ok(StatusCode::OK)
 }
 
+/// Returns the steward whom `desk.stewards` assigns to the provider's claims, or the reason for refusing the sign-in.
 fn admit(desk: &Desk, service: &Service, claims: Claims) -> Result<Steward, Refusal> {
     let Claims { subject, email, user_info_failure, .. } = claims;
     let name = service.steward_of(&desk.dir, &subject, &email);

@@ -69,6 +69,7 @@ async fn create_passkey(site: &DeskClient) -> Authenticator {
         ("authenticator_data", &data.authenticator_data),
         ("credential_id", &authenticator.passkey.credential_id),
         ("public_key", &authenticator.passkey.public_key),
+        // -7 is the COSE identifier of ES256.
         ("algorithm", "-7"),
     ];
     let page = site.form("/confirm", &fields).await;
@@ -185,6 +186,7 @@ async fn records_are_checked_only_for_their_steward_in_a_session_that_the_passke
     let mut cards = crate::fixtures::queries::card("x = { number = { min = 0, max = 9 } }");
     let card = tributary_job::catalogue::DatasetCard::from_canonical(&cards.remove("d").unwrap());
     let text = card.unwrap().to_toml().unwrap();
+    // Returns whether the pages show each of three facts that can only come from reading the dataset.
     let revealed = async |site: &DeskClient| {
         let preview = site.form("/cards/d", &[("what", "look"), ("text", &text)]).await;
         let request = site.get(&format!("/requests/{job}")).await;

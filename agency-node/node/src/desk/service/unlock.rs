@@ -1,9 +1,9 @@
 //! The `/unlock` page. A steward must use the passkey once per session before the desk (the stewards' web interface)
-//! checks jobs and dataset cards against the records.
+//! checks jobs and dataset cards against the records of a dataset.
 //!
 //! These checks add no noise and cost no privacy budget. They reveal whether a value occurs in a column, and whether a
-//! number is its minimum or maximum. The identity provider's staff can obtain a sign-in, so a sign-in alone must not
-//! run them.
+//! number is its minimum or maximum. The identity provider's staff can sign in as any steward, so a sign-in alone must
+//! not allow these checks.
 
 use std::sync::PoisonError;
 

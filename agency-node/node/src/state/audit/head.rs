@@ -1,7 +1,7 @@
 //! Stores the audit log's head (its length and last hash) in a separate file, to detect truncation.
 //!
-//! The file is written after every entry under the same lock, because the daemon and commands append to one log. This
-//! module is independent of the database and of the entries' contents.
+//! Appending an entry and updating this file happen under one lock, because the daemon and commands append to the same
+//! log. This module is independent of the database and of the entries' contents.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -100,7 +100,7 @@ impl HeadFile {
     /// Reads the head. Returns `None` if the file does not exist.
     ///
     /// # Errors
-    /// If it cannot be read or is not a head.
+    /// Fails if the file cannot be read or parsed.
     pub fn read(&self) -> Result<Option<Head>, HeadError> {
         let path = self.path();
         if !path.exists() {
@@ -135,7 +135,7 @@ impl HeadFile {
     /// two writes.
     ///
     /// # Errors
-    /// Describes the mismatch and its remedy.
+    /// Fails if the head file is missing, or the log does not contain its head.
     pub fn check(
         &self,
         stored: Option<Head>,

@@ -6,7 +6,8 @@ use tributary_ledger::Entry;
 use tributary_wire::reasons::released;
 use tributary_wire::session::JobOutcome;
 
-/// The kinds of notification that a node sends.
+/// The kinds of notification that a node sends. Settings use these names, so they are fixed. `waits` is a pending
+/// request or a paused job, `ended` a completed job, and `record-gap` a gap in the audit log.
 pub const KINDS: [&str; 11] = [
     "waits",
     "refused",

@@ -1,11 +1,12 @@
-//! Decides whether this node must *halt*, that is, refuse to connect. It halts if a copy of its state has replaced its
-//! session, or if the aggregator has seen a budget ledger of this agency that is not a prefix of this one. Privacy
-//! spending may then be missing here, so the halt lasts until an operator resolves it, even across restarts. One
-//! resolution is to *absorb* the other ledger, which adds its spending to this one.
+//! Decides whether this node must *halt*, that is, refuse to connect. It halts if another node, running on a copy of
+//! its state, has taken over its session with the aggregator, or if the aggregator has seen a budget ledger of this
+//! agency that is not a prefix of this one. Privacy spending may then be missing here, so the halt lasts until an
+//! operator resolves it, even across restarts. One resolution is to *absorb* the other ledger, which adds its spending
+//! to this one.
 //!
-//! The aggregator stores the ledger's head as a *mark*: its length and a salted hash that only this agency can check. A
-//! false mark can only stop the node. This module uses the ledger's head and one database row, but no job or
-//! connection.
+//! The aggregator stores the ledger's head as a *mark*: its length and a salted hash that only this agency can check.
+//! An aggregator that reports a false mark can stop the node, but can do no other harm with it. This module uses the
+//! ledger's head and one database row, but no job or connection.
 
 use std::fmt;
 
@@ -140,8 +141,8 @@ impl ReportedHead {
         self.is_checked = true;
     }
 
-    /// Returns the ledger's mark if it has changed. A ledger without any release is not reported, so that setting up a
-    /// node again before its first job causes no halt.
+    /// Returns the ledger's mark if it has changed. Nothing is reported until the ledger records some privacy spending,
+    /// so that setting up a node again before its first job causes no halt.
     pub fn next_update(&mut self, ledger: &BudgetLedger) -> Option<LedgerMark> {
         let may_report = self.is_checked && ledger.has_released();
         let current_mark = self.marks.as_ref().filter(|_| may_report)?.mark(ledger.head());

@@ -5,7 +5,8 @@ use super::*;
 use crate::fixtures::enrolled_data_dir;
 use tributary_ledger::Chain;
 
-/// Returns a ledger of `entries` entries, of which those from `fork` on belong to one copy.
+/// Returns a ledger of `entries` entries, in which the entries from index `fork` on are specific to the node copy named
+/// `copy`.
 fn forked_ledger(entries: u64, fork: u64, copy: &str) -> Vec<Entry> {
     let mut chain = Chain::new();
     let body = |i| serde_json::json!({ "i": i, "copy": if i < fork { "" } else { copy } });

@@ -1,7 +1,7 @@
 //! Appends to the audit log, atomically with the change that each event describes.
 //!
-//! The daemon and commands write to one log. An entry is therefore chained to the database's last line under a
-//! directory lock, and the head file is written before that lock is released. The head file holds the log's length and
+//! The daemon and commands write to one log. An entry is therefore chained to the database's last line under the audit
+//! log's file lock, and the head file is written before that lock is released. The head file holds the log's length and
 //! last hash outside the database, which reveals truncation.
 
 use sqlx::QueryBuilder;
@@ -20,7 +20,7 @@ impl Storage {
     /// Appends an audit event and applies a change in the same transaction.
     ///
     /// # Errors
-    /// Fails if the write fails, the log is outdated or there is no signing key.
+    /// Fails if the write fails, the log does not match its head file, or there is no signing key.
     pub async fn record(
         &self,
         at: &str,
@@ -154,8 +154,8 @@ impl<'a> Appender<'a> {
     }
 }
 
-/// Takes the directory lock. Waiting happens on another thread, because the task that holds the lock may need the
-/// current thread to make progress.
+/// Takes the audit log's file lock. Waiting happens on another thread, because the task that holds the lock may need
+/// the current thread to make progress.
 async fn acquire_lock(head: &HeadFile) -> Result<std::fs::File, StorageError> {
     if let Some(lock) = head.try_lock() {
         return Ok(lock);
@@ -247,7 +247,7 @@ mod tests {
         for n in 0..4 {
             storage.record(AT, &event(n), Change::None).await.unwrap();
         }
-        assert!(storage.record_gap(AT, "nothing", "root").await.is_err(), "nothing is lost");
+        assert!(storage.record_gap(AT, "nothing", "root").await.is_err(), "a complete log has no gap to record");
         delete(&storage, 3).await;
         let error = storage.check_audit().await.unwrap_err().to_string();
         assert!(error.contains("entries at its end are missing"), "{error}");
@@ -322,7 +322,7 @@ mod tests {
             added: AT.into(),
         };
         storage.record(AT, &event(2), Change::Pin(&row)).await.unwrap();
-        assert!(storage.record(AT, &event(3), Change::Pin(&row)).await.is_err(), "pinned twice");
+        assert!(storage.record(AT, &event(3), Change::Pin(&row)).await.is_err(), "pinning a key twice must fail");
         assert_eq!(storage.audit_lines().await.unwrap().len(), 3);
         storage.check_audit().await.unwrap();
     }

@@ -95,6 +95,7 @@ pub(super) async fn apply(
                 .bind(&row.added)
         }
         Change::DeleteClientState(job) => {
+            // In the schema, `own` is the client state, and `piece` holds the chunks of large values.
             let delete_chunks = "DELETE FROM piece WHERE what = 'own' AND job IN \
                         (SELECT hash FROM job WHERE hash = ? AND outcome IS NOT NULL)";
             sqlx::query(delete_chunks).bind(job).execute(&mut *connection).await?;
@@ -186,7 +187,7 @@ impl Storage {
         Ok(())
     }
 
-    /// Loads the consent state.
+    /// Loads everything that is needed to decide whether a job is approved, such as the stewards' keys and decisions.
     ///
     /// # Errors
     /// Fails on database errors, or if a row was not written by this software.
@@ -224,7 +225,7 @@ impl Storage {
         Ok(sqlx::query_scalar("PRAGMA data_version").fetch_one(&self.pool).await?)
     }
 
-    /// Registered data stewards by name.
+    /// Returns the registered data stewards, sorted by name.
     ///
     /// # Errors
     /// Fails on database errors, or if a key is not valid.
@@ -239,7 +240,7 @@ impl Storage {
         rows.into_iter().map(steward).collect()
     }
 
-    /// Pinned keys by agency.
+    /// Returns the pinned keys, sorted by agency.
     ///
     /// # Errors
     /// Fails on database errors.
@@ -301,7 +302,8 @@ impl Storage {
         Ok(())
     }
 
-    /// Returns the secret salt of dataset versions, which never leaves the node.
+    /// Returns the secret salt with which dataset versions and the reported budget ledger heads are hashed. It never
+    /// leaves the node.
     ///
     /// # Errors
     /// Fails on database errors.

@@ -25,7 +25,7 @@ pub struct DatasetRow {
 /// The kind of a dataset's source and its mapping.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Source {
-    /// The name of the source kind. Empty if the file name determines the format.
+    /// The name of the source kind, such as `postgres`. Empty if the file name determines the format.
     pub kind: String,
     /// Text of the mapping.
     pub mapping: Option<String>,
@@ -62,7 +62,7 @@ impl Storage {
         self.advance_head(entry, Flush::Now)
     }
 
-    /// Registered datasets by name.
+    /// Returns the registered datasets, sorted by name.
     ///
     /// # Errors
     /// Fails on database errors.

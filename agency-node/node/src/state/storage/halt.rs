@@ -2,7 +2,7 @@
 //! survives retries and restarts.
 //!
 //! Also stores the heads of absorbed budget ledgers: other copies whose charges have been merged into this node's
-//! ledger. Those heads cause no halt.
+//! ledger. Those heads are in the table `counted`, and cause no halt if the aggregator reports them.
 
 use sqlx::Row;
 use tributary_ledger::{Entry, Head};

@@ -41,7 +41,7 @@ async fn charge_until_killed(dir: &Path) {
         let charge = ChargeEntry { payload: format!("{round:x}"), ..charge("j", round) };
         let entry = ledger.charge("d", charge, Some(&curve), AT, &identity).unwrap();
         storage.persist(&StateChange::Ledger(entry)).await.unwrap();
-        writeln!(out, "left {round}").unwrap();
+        writeln!(out, "sent {round}").unwrap();
         out.flush().unwrap();
         let sent_entry = ledger.mark_sent("j", (round, 0), AT, &identity).unwrap().unwrap();
         storage.persist(&StateChange::Ledger(sent_entry)).await.unwrap();
@@ -83,7 +83,7 @@ async fn a_killed_process_has_charged_whatever_it_sent() {
         let mut count = 0;
         for line in lines.map_while(Result::ok) {
             // The test harness may prefix the first line.
-            let Some((_, round)) = line.split_once("left ") else { continue };
+            let Some((_, round)) = line.split_once("sent ") else { continue };
             sent_rounds.push(round.trim().parse::<u32>().unwrap());
             count += 1;
             if count == kill_after_rounds {

@@ -109,11 +109,11 @@ impl From<sqlx::migrate::MigrateError> for StorageError {
 }
 
 impl Storage {
-    /// Opens the file in the data directory, makes it if absent, and brings its schema up to date.
+    /// Opens the database in the data directory, creates it if absent, and brings its schema up to date.
     /// [`Storage::check_ledger_head`] checks whether its budget ledger is up to date.
     ///
     /// # Errors
-    /// If it cannot be opened or written, or its schema is newer than this software.
+    /// Fails if the database cannot be opened or written, or its schema is newer than this software.
     pub async fn open(data_dir: &Path) -> Result<Self, StorageError> {
         let path = data_dir.join(FILE);
         // Create the file before SQLite does, so that only its owner can read it.

@@ -19,9 +19,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of cells at which a batch is sent, if a researcher's query determines the row width.
 const MAX_BATCH_CELLS: usize = 1 << 18;
 
-/// Sets a savepoint, and disables sorting and JIT compilation. The planner estimates one group per distinct number
-/// instead of per bucket, and would therefore sort all rows. JIT-compiling a thousand sums takes longer than computing
-/// them, and no timeout interrupts it.
+/// Sets a savepoint, and disables sorting and JIT compilation. For a `GROUP BY` on buckets of a numeric column, the
+/// planner estimates one group per distinct value instead of per bucket, and would therefore sort all rows.
+/// JIT-compiling a thousand sums takes longer than computing them, and no timeout interrupts it.
 const PLANNER_SETTINGS: &str = "SAVEPOINT asked; SET LOCAL enable_sort = off; SET LOCAL jit = off";
 
 type Columns = SyncSender<Result<Vec<(String, Type)>, String>>;
@@ -78,6 +78,7 @@ pub(super) fn run(
             Ok(RowRequest::Cursor(statement)) => {
                 break Some(runtime.block_on(reader.cursor(&statement)));
             }
+            // `records` is the cursor that `open` declared for the agency's query.
             Ok(RowRequest::Columns(column_indices)) => {
                 break Some(runtime.block_on(reader.fetch("records", Some(&column_indices))));
             }
@@ -129,7 +130,7 @@ impl Reader<'_> {
     }
 
     /// Runs commands and forwards their rows, with the given columns or all. Returns whether there were rows and the
-    /// receiver still exists.
+    /// receiver still exists. `count` is the running total of rows, by which they are numbered.
     async fn send(
         &mut self,
         commands: String,

@@ -145,9 +145,9 @@ struct Rows {
     /// File offset of the next chunk.
     next_chunk_offset: u64,
     chunk: Vec<u8>,
-    /// Bytes of the chunk that are read.
+    /// Number of bytes of the current chunk that have been read.
     bytes_read: usize,
-    /// Rows of the chunk that are left.
+    /// Number of unread rows in the current chunk.
     rows_left: u64,
     line: u64,
     column_indices: Vec<usize>,

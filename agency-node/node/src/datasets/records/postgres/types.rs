@@ -26,7 +26,7 @@ pub(super) enum Type {
 }
 
 impl Type {
-    /// Converts an OID of `pg_type.dat`. These never change.
+    /// Converts a type's OID. The OIDs of built-in types are listed in PostgreSQL's `pg_type.dat` and never change.
     pub(super) fn from_oid(oid: u32) -> Self {
         match oid {
             20 | 21 | 23 => Self::Integer,
@@ -87,7 +87,8 @@ impl Type {
         }
     }
 
-    /// Returns a lower bound for all cells whose text is read as `low` or more, or `None` if the type has none.
+    /// Returns a lower bound for all cells whose text is read as `low` or more, or `None` if `low` is too far below
+    /// zero for such a bound to be represented.
     pub(super) fn lower_bound(self, low: f64) -> Option<f64> {
         match self {
             Self::Integer => {

@@ -54,7 +54,8 @@ fn database_sums_equal_node_sums_for_random_queries() {
             for _ in 0..query_count {
                 let mut spec = generator.random_query(mapped);
                 if generator.random_below(6) == 0 {
-                    // Row sampling depends on each row's position among the transferred rows.
+                    // Which of a person's rows are kept depends on their positions among the transferred rows. An index
+                    // changes those positions, so the `indexed` mode gets a limit per person that keeps every row.
                     let records = if pushdown_mode == "sums" { 2 } else { 256 };
                     spec.person = Some(Person { column: "who".into(), records });
                     spec.tables.push(Tally { rows: true, persons: true, ..Tally::default() });
@@ -68,7 +69,7 @@ fn database_sums_equal_node_sums_for_random_queries() {
                 let pairs = actual.sums.sums.iter().zip(&expected.sums).enumerate();
                 let differing: Vec<_> = pairs.filter(|(_, (a, b))| a != b).take(5).collect();
                 assert!(actual.covers_all_rows || pushdown_mode == "indexed", "{case}");
-                // If the whole table was read, the counts for the log match too.
+                // If the whole table was read, the row counts that the node logs must match too.
                 if !differing.is_empty() || (actual.covers_all_rows && actual.sums != expected) {
                     mismatches.push(format!("{differing:?} {case}"));
                 }
@@ -79,7 +80,7 @@ fn database_sums_equal_node_sums_for_random_queries() {
     }
     // Count the logged statements in which the database itself computed a fixed-point sum.
     let summed_in_sql =
-        server.log().split("statement: ").filter(|said| said.contains("sum(ceil(")).count();
+        server.log().split("statement: ").filter(|statement| statement.contains("sum(ceil(")).count();
     println!(
         "of {} queries: {nonempty_results} non-empty, {filtered_by_index} filtered by an index, {summed_in_sql} with \
          values summed in SQL",

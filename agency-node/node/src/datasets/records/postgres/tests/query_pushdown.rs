@@ -9,7 +9,7 @@ use tributary_job::query::{
     Tally, TimePart, TimeUnit,
 };
 
-use super::randomised::{MidpointRng, question};
+use super::randomised::{MidpointRng, row_count_query};
 use super::server::Server;
 use crate::datasets::records::Records;
 
@@ -34,7 +34,7 @@ fn cost_query(filter: Option<Filter>) -> QuerySpec {
         ("ward".to_owned(), Column::Text { values: vec!["heart".into(), SQL_INJECTION.into()] }),
     ]);
     let moments = vec![Moments { columns: vec!["cost".into()], products: vec![[1, 0]] }];
-    question(columns, filter, Vec::new(), vec![Tally { rows: true, moments, ..Tally::default() }])
+    row_count_query(columns, filter, Vec::new(), vec![Tally { rows: true, moments, ..Tally::default() }])
 }
 
 fn heart_ward_filter() -> Filter {
@@ -57,6 +57,7 @@ fn indexed_mode_uses_indexes_and_query_strings_never_reach_sql() {
     let Some(server) = Server::start() else { return };
     server.sql(None, STAYS);
     let local_snapshot = server.records_with(None, QUERY, "", "").snapshot().unwrap();
+    // The database returns one row of sums for each of the 52 distinct values of `ward`.
     let full_scan = checked_sums(
         &server.records_with(None, QUERY, "", SUMS),
         &local_snapshot,
@@ -119,6 +120,7 @@ fn coarse_grid_keeps_counts_exact_and_rounds_sums_to_a_neighbour() {
         |_| records.compute_sums_at_source(&spec, &[], grid, &mut rng).unwrap().sums.sums;
     let found: std::collections::BTreeSet<_> = (0..30).map(&mut sums).collect();
     assert_eq!(found, [vec![20_000, 0, -5713], vec![20_000, 0, -5712]].into());
+    // A query must not read a column that the agency hides, whatever the letter case of its name.
     let hidden = records.compute_sums_at_source(&spec, &["Cost".into()], grid, &mut MidpointRng);
     assert!(hidden.unwrap_err().to_string().contains("cost"));
 }
@@ -134,7 +136,7 @@ fn pushed_down_weighted_mean_matches_plain_sql() {
     spec.answer.columns[0].formula = Formula::WeightedMean { table: 0, column, weight };
     let local_snapshot = server.records_with(None, QUERY, "", "").snapshot().unwrap();
     let outcome = checked_sums(&server.records_with(None, QUERY, "", SUMS), &local_snapshot, &spec);
-    assert_eq!(outcome.received, Some(52), "sums by ward arrive, not 10,000 rows");
+    assert_eq!(outcome.received, Some(52), "expected one row of sums per ward");
     let answer = spec.answer(&outcome.sums.sums, Accuracy::exact(Grid::finest(10_000))).unwrap();
     let AnswerValue::Figure(figure) = answer.rows[0][0] else { panic!("{answer:?}") };
     let error =
@@ -149,13 +151,14 @@ fn query_with_too_many_products_is_summed_at_the_node() {
     let cells: Vec<String> = names.iter().map(|name| format!("i / 3.0 AS {name}")).collect();
     let query = format!("SELECT {} FROM generate_series(1, 20) AS i", cells.join(", "));
     let records = server.records_with(None, &query, "", SUMS);
+    // Each summed column needs two products, and the database sums at most 32 (`MAX_PRODUCTS`).
     for (summed, received) in [(16, 1), (17, 20)] {
         let number = |name: &String| (name.clone(), Column::Number { min: 0.0, max: 9.0 });
         let moments_of =
             |name: &String| Moments { columns: vec![name.clone()], products: vec![[1, 0], [2, 0]] };
         let moments = names[..summed].iter().map(moments_of).collect();
         let tables = vec![Tally { rows: true, moments, ..Tally::default() }];
-        let spec = question(names.iter().map(number).collect(), None, Vec::new(), tables);
+        let spec = row_count_query(names.iter().map(number).collect(), None, Vec::new(), tables);
         assert_eq!(checked_sums(&records, &records, &spec).received, Some(received));
     }
 }

@@ -33,7 +33,8 @@ const TIMESTAMPS: &str = "2020-03-08 06:59:59.999999|2020-03-08 07:00|2020-11-01
 const INVALID_TIMESTAMPS: &str =
     "infinity|-infinity|0044-03-15 BC|4713-01-01 BC|10000-01-01|294276-12-31 23:59:59";
 
-/// Columns with their types.
+/// The columns of the table `t`, with their SQL types. `who` identifies the person. `CaseGenerator::table` defines the
+/// types `years` and `organ` and the collation `loose`.
 const COLUMNS: [(&str, &str); 16] = [
     ("who", "text"),
     ("i", "years"),
@@ -134,7 +135,7 @@ impl CaseGenerator {
             let filter = (self.random_below(4) > 0).then(|| self.filter(&all_columns, 2));
             let groups = (0..self.random_below(3)).map(|_| self.key(&all_columns)).collect();
             let tables = (0..=self.random_below(2)).map(|_| self.tally(&all_columns)).collect();
-            let spec = question(columns, filter, groups, tables);
+            let spec = row_count_query(columns, filter, groups, tables);
             if spec.validate().is_ok() {
                 return spec;
             }
@@ -142,6 +143,7 @@ impl CaseGenerator {
     }
 
     fn column(&mut self, mapped: &[&str]) -> (String, Column) {
+        // `kind` selects the type that the query declares: 0..5 is a number, 5..7 a text, and the rest a time.
         let (kind, column_names) = (self.random_below(10), COLUMNS.map(|(name, _)| name));
         let name = match (self.random_below(6), kind) {
             (0, _) => self.pick(&column_names),
@@ -263,8 +265,8 @@ impl CaseGenerator {
     }
 }
 
-/// A query whose answer is the number of rows in its first table.
-pub fn question(
+/// Builds a query whose answer is the row count of the first tally in `tables`.
+pub fn row_count_query(
     columns: BTreeMap<String, Column>,
     filter: Option<Filter>,
     groups: Vec<Key>,

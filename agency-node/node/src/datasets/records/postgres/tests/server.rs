@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tributary_launcher::Postgres;
 
-/// The port that names a pool's socket; nothing listens on a network.
+/// The port number in the file name of PgBouncer's Unix socket. No TCP port is opened.
 pub const POOL_PORT: u16 = 6432;
 
 /// A running server.
