@@ -501,7 +501,7 @@ async fn card_is_previewed_published_and_withdrawn() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn project_approval_covers_every_dataset_version_until_revoked() {
+async fn a_project_is_joined_for_every_version_and_left() {
     let (root, dir, _) = node_with_pending_job().await;
     let jane = register(&load_context(&dir).await, "jane").await;
     let key = root.path().join("steward.key");
@@ -519,6 +519,7 @@ async fn project_approval_covers_every_dataset_version_until_revoked() {
     };
     let response = site.form(&address, &[("what", "approve"), ("valid", "30d")]).await;
     assert!(response.contains("jane approved the project cardio"), "{response}");
+    // A project's approval covers every version of the dataset, until it is revoked.
     std::fs::write(root.path().join("t.csv"), "x,y\n5,1\n").unwrap();
     assert_eq!(state().await, "approved");
     site.form(&address, &[("what", "revoke"), ("reason", "other plans")]).await;
