@@ -1,10 +1,10 @@
-//! Fills a trainer's cache of records in table order, so that what it holds does not depend on any sample.
+//! Fills a trainer's cache of records in table order, so that the cache's contents do not depend on any sample.
 //!
 //! If sampled records were cached when they are first drawn, a round's duration would show how many of them earlier
 //! rounds have drawn. Filling the whole cache before the first round could take longer than the aggregator waits for a
-//! job to be accepted. So each sampled round first caches as many further rows as it computes anyway, until the table
-//! ends or the cache is full, and [`padding`](crate::contribution::padding) pads the numbers of cached and uncached
-//! rows separately.
+//! job to be accepted. So each sampled round first caches as many further rows as it computes gradients for, until the
+//! table ends or the cache is full. The function [`padding`](crate::contribution::padding) pads the numbers of cached
+//! and uncached rows separately.
 
 use tributary_data::Dataset;
 use tributary_job::{ModelState, OperationPlan};

@@ -9,14 +9,14 @@ use tributary_wire::session::{JobEnd, JobOutcome};
 use super::job::ActiveJob;
 
 impl ActiveJob {
-    /// Returns whether the job is reported as completed while this node lacks the final state, so that it has to trust
-    /// the aggregator.
+    /// Returns whether the job is reported as completed while this node lacks the final state, in which case the node
+    /// cannot verify the report.
     pub(super) fn missed_final_rounds(&self, end: &JobEnd) -> bool {
         end.outcome == JobOutcome::Completed && self.plan().next(self.state()).is_some()
     }
 
-    /// Returns the evidence against a claimed completion, or `None` if there is none or this node missed the last
-    /// rounds.
+    /// Returns the reason to dispute a claimed completion, or `None` if there is no such reason or this node missed the
+    /// last rounds.
     pub(super) fn completion_conflict(&self, end: &JobEnd) -> Option<String> {
         if end.outcome != JobOutcome::Completed {
             return None;

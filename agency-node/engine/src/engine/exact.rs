@@ -3,7 +3,7 @@
 //! A round is repeated if the aggregator or an agency fails. Two different vectors from one agency would give two sums
 //! whose difference no noise hides. All randomness of such a round is therefore derived from this node's signing key,
 //! the job and the round's initial state. The vector's digest is stored in the budget ledger, which rejects a different
-//! one in the same round.
+//! digest in the same round.
 
 use tributary_dp::SecretRng;
 use tributary_job::JobHash;
@@ -21,7 +21,8 @@ pub(super) fn randomness(seed: [u8; 32]) -> SecretRng {
     SecretRng::danger_deterministic(seed)
 }
 
-/// Returns a keyed digest of a vector, which reveals nothing without the key.
+/// Returns a digest of a vector, keyed with the round's secret seed. Without the seed, it reveals nothing about the
+/// vector.
 pub(super) fn vector_digest(seed: &[u8; 32], lanes: &[u8]) -> String {
     hash("tributary/exact-vector/v1", &[seed, lanes]).to_string()
 }

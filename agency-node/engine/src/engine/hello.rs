@@ -9,8 +9,8 @@ use tributary_wire::{PROTOCOL_VERSION, Text};
 use super::{ActiveJob, Engine};
 
 impl Engine {
-    /// Returns whether the node can reconnect without losing or missing an attempt. That holds while a masked vector
-    /// awaits upload, because the aggregator waits for it. Between rounds it holds only if no job message has arrived
+    /// Returns whether the node can reconnect without losing or missing an attempt. It can while a masked vector awaits
+    /// upload, because the aggregator waits for that vector. Between rounds it can only if no job message has arrived
     /// recently (`is_idle`), because each attempt opens as soon as the previous one ends.
     pub fn may_reconnect(&self, is_idle: bool) -> bool {
         let mut busy_jobs = self.jobs.iter().filter(|job| job.is_under_way());
@@ -24,11 +24,10 @@ impl Engine {
     /// Builds the first frame of a session. An attempt from the previous session is dropped, because the aggregator
     /// counted this node as a dropout. If its vector is already masked, the upload can resume instead.
     pub fn hello(&mut self, software_version: &str) -> FromNode {
-        let attempt_lost =
-            |job: &&ActiveJob| job.resumable_upload().is_none() || !self.jobs.can_resume(job);
-        let attempt_lost: Vec<_> =
-            self.jobs.iter().filter(attempt_lost).map(ActiveJob::hash).collect();
-        for job in self.jobs.iter_mut().filter(|job| attempt_lost.contains(&job.hash())) {
+        let loses_attempt = |job: &&ActiveJob| job.resumable_upload().is_none() || !self.jobs.can_resume(job);
+        let interrupted_jobs: Vec<_> =
+            self.jobs.iter().filter(loses_attempt).map(ActiveJob::hash).collect();
+        for job in self.jobs.iter_mut().filter(|job| interrupted_jobs.contains(&job.hash())) {
             job.abandon_round();
         }
         // Pending offers can be dropped, because the aggregator offers their jobs again in the new session.
@@ -73,7 +72,7 @@ impl Engine {
     }
 }
 
-/// Returns this node's position in a job.
+/// Returns this node's progress in a job, as the hello frame reports it.
 fn resume_point(job: &ActiveJob) -> Resume {
     Resume {
         job: job.hash(),

@@ -1,7 +1,7 @@
 //! The input from which a job's vectors are computed: records with a trainer, a query's sums, or an analysis's rows.
 //!
-//! The input is read when the job is accepted, and again only after an approved change of the dataset. No cell value
-//! affects whether reading succeeds.
+//! The input is read when the job is accepted, and again only after an approved change of the dataset. No value in any
+//! record affects whether reading succeeds.
 
 use tributary_data::{DataError, Dataset};
 use tributary_dp::Release;
@@ -28,7 +28,7 @@ pub enum DatasetProblem {
     /// The dataset is currently unreadable for any job.
     #[error("{0}")]
     Unreadable(String),
-    /// The dataset lacks something that the job reads.
+    /// The dataset does not match the job's specification, for example because it lacks a column.
     #[error("{0}")]
     SchemaMismatch(String),
 }

@@ -28,7 +28,7 @@ impl AgencyModel {
     /// personalised tensors.
     ///
     /// # Errors
-    /// Fails if they do not match the job's personalised tensors.
+    /// Fails if `personal_parameters` does not match the job's personalised tensors.
     pub fn from_simulation(
         job: &Job,
         state: &ModelState,
@@ -46,7 +46,7 @@ impl AgencyModel {
     /// Builds the model from a job's stored state.
     ///
     /// # Errors
-    /// If there is no certified round yet, or the agency's personalised tensors are no longer stored.
+    /// Fails if there is no certified round yet, or the agency's personalised tensors are no longer stored.
     pub fn from_stored(stored: &StoredJob) -> Result<Self, AgencyModelError> {
         let job = Job::from_canonical(&stored.manifest)?;
         let (state, certificate) =

@@ -63,7 +63,7 @@ impl JobSlots {
     }
 
     /// Returns whether this job's upload can resume after a reconnection, which requires a field for its progress in
-    /// the hello frame.
+    /// the hello frame. A query has such a field only if there is no training job.
     pub(super) fn can_resume(&self, job: &ActiveJob) -> bool {
         !job.job.spec().is_query() || self.training.is_empty()
     }

@@ -31,21 +31,21 @@ const MAX_ENDED_STUDIES: usize = MAX_WAITING;
 /// The study replies that were sent to the aggregator in this session.
 #[derive(Debug, Default)]
 pub(super) struct StudyReplies {
-    /// The latest reply for each study. `None` marks a reply sent without a policy, which is repeated once a policy is
-    /// loaded.
+    /// The latest reply for each study. `None` marks a reply that was sent while the node had no policy. Such a reply
+    /// is sent again once a policy is loaded.
     answers: BTreeMap<[u8; 32], Option<StudyReply>>,
-    /// The hour in which all replies were last rechecked. Empty if something has changed since.
+    /// The hour in which all replies were last rechecked, such as `2026-01-01T00`. It is empty after `invalidate`.
     last_full_check: String,
     /// The time at which approved studies were last rechecked, in steps of ten seconds.
     last_approved_check: String,
-    /// Whether the aggregator has offered a study. Earlier versions offer none, and end the session if they receive a
+    /// Whether the aggregator has offered a study. Older aggregators offer none, and end the session if they receive a
     /// reply.
     aggregator_supports_studies: bool,
 }
 
 impl StudyReplies {
-    /// Schedules a recheck of all replies. Without this call, a changed file is noticed within seconds if it voids an
-    /// approval, and within an hour if it restores one, because checking may require reading the file.
+    /// Schedules a recheck of all replies. Without this call, a changed dataset file is noticed within seconds if it
+    /// voids an approval, and within an hour if it restores one, because checking may require reading the file.
     pub(super) fn invalidate(&mut self) {
         self.last_full_check.clear();
     }
@@ -175,8 +175,8 @@ impl Engine {
         }
     }
 
-    /// Deletes the oldest surplus studies that ended without a decision by this agency, because a researcher can open
-    /// and close any number. Returns their hashes.
+    /// Deletes the studies that ended without a decision by this agency, except the newest `MAX_ENDED_STUDIES`, because
+    /// a researcher can open and close any number. Returns the hashes of the deleted studies.
     fn forget_ended_studies(&mut self) -> Vec<String> {
         let Consent { decisions, studies, .. } = &self.consent;
         let ended = |(hash, decision): (&String, &Decision)| match decision {
@@ -209,8 +209,8 @@ impl Engine {
         answers.into_iter().for_each(|answer| self.send_study_reply(Some(answer), out));
     }
 
-    /// Rechecks all studies of this session if anything has changed, and otherwise the approved ones. Sends the replies
-    /// that differ.
+    /// Rechecks all studies of this session every hour and after `invalidate`, and the approved ones every ten seconds.
+    /// Sends the replies that have changed.
     pub(super) fn refresh_study_replies(&mut self, now: &Now, out: &mut Vec<Output>) {
         // `2026-01-01T00`: the hour of an RFC 3339 time.
         let hour = now.0.get(..13).unwrap_or_default();
@@ -224,10 +224,10 @@ impl Engine {
         let changed_reply = |(hash, sent): (&[u8; 32], &Option<StudyReply>)| {
             let study = self.consent.studies.get(&hex::encode(hash))?;
             // `until` is the approval's expiry in Unix seconds, or 0 if the reply is not an approval.
-            let has_ended = sent.as_ref().is_some_and(|sent| (1..=unix_now).contains(&sent.until));
+            let approval_expired = sent.as_ref().is_some_and(|sent| (1..=unix_now).contains(&sent.until));
             let is_approved = |sent: &StudyReply| sent.answer == StudyAnswer::Approved;
             let is_due = rechecks_approved && sent.as_ref().is_some_and(is_approved);
-            if !rechecks_all && ((!has_ended && !is_due) || is_expired(study, now)) {
+            if !rechecks_all && ((!approval_expired && !is_due) || is_expired(study, now)) {
                 return None;
             }
             self.study_answer(now, *hash, study).filter(|answer| Some(answer) != sent.as_ref())
@@ -265,7 +265,7 @@ impl Engine {
             {
                 reply(StudyAnswer::Waits, 0)
             }
-            // The approval stands while the dataset is unreadable. That problem is reported for each job.
+            // The approval remains valid while the dataset is unreadable. That problem is reported for each job.
             StudyStatus::Approved { until, .. } | StudyStatus::Unreadable { until, .. } => {
                 reply(StudyAnswer::Approved, until.unix_timestamp().max(1).unsigned_abs())
             }
@@ -298,8 +298,8 @@ impl Engine {
             && self.setup.policy.datasets.iter().any(|allowed| allowed == dataset)
     }
 
-    /// Returns whether there is room for another undecided study. One requester may use at most half, so that others
-    /// can still submit.
+    /// Returns whether there is room for another undecided study. One requester may use at most half of the limit, so
+    /// that others can still submit.
     fn can_store_study(&self, now: &Now, new_study: &Study) -> bool {
         let max_open = if self.setup.policy.approval.required {
             MAX_WAITING
@@ -327,7 +327,8 @@ impl Engine {
         if !study.agencies.is_empty() && !study.agencies.contains(&self.setup.agency) {
             return Err(StudyOfferError::OtherAgencies);
         }
-        // Time-limited terms count from the request date, so reject a future date. One day allows for clock skew.
+        // A time limit in a dataset's terms of use counts from the request date, so reject a future date. One day
+        // allows for clock skew.
         let tomorrow = now.time().and_then(|now| now.checked_add(Duration::DAY));
         if tomorrow.is_none_or(|tomorrow| study.asked.on > tomorrow.date().to_string()) {
             return Err(StudyOfferError::FromFuture(study.asked.on));

@@ -1,7 +1,7 @@
 //! An agency's contribution in a simulation without secure aggregation: exactly the numbers that its engine would mask.
 //!
-//! Masks cancel in the sum, so adding these vectors gives a bit-identical result. This module is only for simulations:
-//! it charges no budget and checks no approval, and no daemon calls it.
+//! Masks cancel in the sum, so adding these vectors gives the same sum as secure aggregation, bit for bit. This module
+//! is only for simulations: it charges no budget and checks no approval, and no daemon calls it.
 
 use tributary_data::Dataset;
 use tributary_dp::{DiscreteGaussian, Release, SecretRng};
@@ -71,7 +71,8 @@ impl UnmaskedJob {
     }
 
     /// Computes an agency's contribution to the round that follows `state`, whose hash the caller supplies.
-    /// `randomness` holds the generators for the round and, if the release has noise, for the noise.
+    /// `randomness` is a pair of generators: the first for sampling and rounding, and the second for the noise, if the
+    /// release has any.
     ///
     /// # Errors
     /// Returns errors of the sampler or the trainer.

@@ -42,7 +42,7 @@ impl Engine {
         self.end_stored(now, stored, WITHDRAWN_OUTCOME)
     }
 
-    /// Ends jobs that cannot be resumed if their dataset is withdrawn, since they no longer need repair.
+    /// Ends the unresumable jobs whose dataset is withdrawn, since they could not continue even after a repair.
     pub(super) fn end_unresumable_jobs(&mut self, now: &Now, out: &mut Vec<Output>) {
         let is_withdrawn = |dataset: &String| self.check_withdrawn(dataset).is_err();
         let unresumable = self

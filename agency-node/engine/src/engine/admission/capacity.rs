@@ -1,6 +1,7 @@
 //! Checks the capacity for another training job: slots, memory, disk and budget.
 //!
-//! The blocking jobs will end, so the reply is *busy* and the aggregator retries. Only public numbers are used.
+//! The jobs that occupy these resources will end eventually, so the refusal code is `Busy` and the aggregator repeats
+//! the offer. The checks use only public numbers.
 
 use tributary_job::Job;
 use tributary_wire::session::RefusalCode;
@@ -60,11 +61,11 @@ impl Engine {
         Ok(())
     }
 
-    /// Turns a refusal that may be due to the budget of a dataset, study or project into *busy* while another training
-    /// job may hold a reservation on that budget, since its unused part will be freed.
+    /// Replaces a refusal by `Busy` if it may be due to the budget of a dataset, study or project on which another
+    /// training job may have a reservation. The unused part of that reservation is freed when the other job ends.
     ///
-    /// The decision depends only on the refusal code and the manifests, so it reveals neither which datasets share an
-    /// account nor the cause behind the code.
+    /// The decision depends only on the refusal code and the manifests, so it reveals neither which datasets share a
+    /// privacy budget nor the cause behind the code.
     pub(crate) fn defer_if_reserved(&self, job: &Job, refusal: Deferral) -> Deferral {
         let may_hold_reservation = |active: &Job| match refusal.code {
             RefusalCode::BudgetSpent => true,

@@ -1,5 +1,5 @@
-//! The reason why a job cannot run now, with a public part for the aggregator and a private part for the operator. This
-//! module is independent of the engine.
+//! The reason why a job cannot run now, with a public part for the aggregator and a private part for the node's
+//! operator. This module is independent of the engine.
 
 use std::fmt;
 
@@ -86,7 +86,7 @@ impl Deferral {
         self.detail == Some(RefusalDetail::DatasetUnreadable)
     }
 
-    /// Whether the reason may resolve itself, as a pending approval or a wait for permitted hours does.
+    /// Whether the reason is temporary, such as a pending approval or a wait for permitted hours.
     pub(crate) fn is_temporary(&self) -> bool {
         self.code.is_temporary()
     }

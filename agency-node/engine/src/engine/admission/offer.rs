@@ -27,7 +27,7 @@ use crate::policy::{Refusal, hours};
 #[derive(Clone)]
 struct ParsedOffer {
     job: Job,
-    /// The job whose model is the starting point.
+    /// The earlier job from whose final model this job continues, if any.
     origin: Option<Predecessor>,
     /// The job's position in the order in which all nodes reserve privacy budget. `None` for a query, or if the
     /// aggregator sends no rank.
@@ -38,6 +38,7 @@ struct ParsedOffer {
 pub(crate) struct PendingOffer {
     pub(crate) hash: [u8; 32],
     offered: ParsedOffer,
+    /// The job's planned epsilon. It is cached, like `cost`, for rechecking the approval.
     epsilon: Option<f64>,
     cost: Option<JobCost>,
     /// The deferral that was sent to the aggregator. `None` if only the trainer is missing.
@@ -127,17 +128,19 @@ impl Engine {
             return self.refuse(now, hash, &refusal.into(), out);
         }
         if !self.offer_limiter.may_accept_job(now) {
-            let text = "too many jobs of this hour have ended before they released anything";
+            let text = "too many jobs have ended in this hour without sending any result";
             return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
         }
         self.waiting.retain(|other| other.hash != hash);
-        let queries = self.waiting.iter().filter(|other| other.is_query()).count();
+        let pending_queries = self.waiting.iter().filter(|other| other.is_query()).count();
+        // Limit the number of pending offers. The three cases are a training job with a rank, a training job without
+        // one, and a query.
         if offered.precedence.is_some() {
             self.consider_offer(now, offered, None, out);
             return self.refuse_surplus(now, out);
         } else if slot == Slot::Training {
             // Keep the newest offers, up to the number of slots.
-            let training_offers = self.waiting.len() - queries;
+            let training_offers = self.waiting.len() - pending_queries;
             let mut surplus =
                 (training_offers + 1).saturating_sub(self.max_training_jobs() as usize);
             self.waiting.retain(|other| {
@@ -145,7 +148,7 @@ impl Engine {
                 surplus -= usize::from(!stays);
                 stays
             });
-        } else if self.postponed_queries.len() + queries > MAX_WAITING_QUERIES + 1 {
+        } else if self.postponed_queries.len() + pending_queries > MAX_WAITING_QUERIES + 1 {
             // An aggregator that respects `MAX_WAITING_QUERIES` never receives this refusal.
             let text = "too many queries wait for agencies";
             return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
@@ -153,7 +156,7 @@ impl Engine {
         self.consider_offer(now, offered, None, out);
     }
 
-    /// Keeps the oldest pending training offers, up to the number of slots, and refuses the rest as busy so that they
+    /// Keeps the oldest pending training offers, up to the number of slots, and refuses the rest as `Busy` so that they
     /// are offered again later.
     ///
     /// One further offer stays if it waits only for its trainer. Otherwise it would load its model at every offer and
@@ -282,7 +285,7 @@ impl Engine {
         out: &mut Vec<Output>,
     ) {
         let hash = offered.job.hash().0;
-        // A query is not retried, because it proceeds immediately without this agency.
+        // The read is not retried for a query, because the aggregator immediately runs the query without this agency.
         let is_retried = deferral.is_unreadable() && !offered.job.spec().is_query();
         let lacks_model = deferral.detail == Some(RefusalDetail::ModelMissing);
         let next_retry = ReadRetry::after_failure(retry)
@@ -308,7 +311,7 @@ impl Engine {
         });
     }
 
-    /// Persists the request so that a data steward is notified, and then sends the deferral.
+    /// Persists the approval request so that a data steward is notified, and then sends the deferral.
     fn defer_offer(&mut self, now: &Now, job: &Job, deferral: &Deferral, out: &mut Vec<Output>) {
         let (hash, name) = (job.hash(), &job.spec().name);
         // Without a policy it is unknown whether the job may run at all, so no steward is asked.
@@ -344,7 +347,8 @@ impl Engine {
         // Reject the secure aggregation thresholds that unmasked simulations use, because they give no protection.
         let threshold_check = job.roster().thresholds.check();
         threshold_check.map_err(|e| Refusal::new(RefusalCode::Unsupported, e.to_string()))?;
-        // The manifest version is checked only for new offers, so jobs that earlier versions accepted can continue.
+        // The manifest version is checked only for new offers, so jobs that an older version of the node accepted can
+        // continue.
         let (manifest_version, required_version) =
             (job.manifest().version, Version::minimum_for(job.spec()).number());
         if manifest_version < required_version {
@@ -590,8 +594,8 @@ impl Engine {
         out.push(reply(hash, deferral.to_job_decision()));
     }
 
-    /// Closes a request that no longer needs a decision. An accepted job closes its own request when it ends, and that
-    /// outcome is kept.
+    /// Closes an approval request that no longer needs a decision. An accepted job closes its own request when it ends,
+    /// and that outcome is kept.
     pub(crate) fn close_request(&self, hash: [u8; 32], outcome: String, out: &mut Vec<Output>) {
         let job = hex::encode(hash);
         let in_progress = self.jobs.get(&hash).is_some()
@@ -603,7 +607,7 @@ impl Engine {
     }
 }
 
-/// Converts a budget error to a refusal, keeping the spending out of the public text.
+/// Converts a budget error to a refusal, keeping the amount of spent budget out of the public text.
 fn budget_refusal(error: BudgetError) -> Deferral {
     let local = error.to_string();
     match error {

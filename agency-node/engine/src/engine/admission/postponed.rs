@@ -11,7 +11,7 @@ impl Engine {
         self.jobs.query.as_ref().is_some_and(|job| job.running.is_some())
     }
 
-    /// Runs `act` with a job in its slot. A postponed query is swapped in for the duration.
+    /// Runs `act`. If `job` is a postponed query, it is swapped into the query slot for the duration of the call.
     pub(crate) fn with_job_in_slot(&mut self, job: &[u8; 32], act: impl FnOnce(&mut Self)) {
         let Some(index) = self.postponed_queries.iter().position(|other| other.hash() == *job)
         else {

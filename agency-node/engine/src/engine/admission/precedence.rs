@@ -1,9 +1,9 @@
 //! Makes jobs reserve privacy budget in the same order at all nodes. An older job preempts a younger one that has not
 //! started, if it needs the younger job's budget or slot.
 //!
-//! The aggregator sets the order with the rank in each offer. Without it, two jobs that agencies accept in opposite
-//! orders would deadlock. This is the wound-wait rule (Rosenkrantz, Stearns and Lewis 1978). A false rank gains the
-//! aggregator nothing, since it can end any job anyway.
+//! The aggregator sets the order with the rank in each offer. Without a common order, two jobs that agencies accept in
+//! opposite orders would deadlock. Preemption by the older job is the wound-wait rule (Rosenkrantz, Stearns and Lewis
+//! 1978). A false rank gains the aggregator nothing, since it can end any job anyway.
 
 use tributary_wire::session::RefusalCode;
 
@@ -58,8 +58,8 @@ impl Engine {
         outcome
     }
 
-    /// Checks an offer as if all younger jobs were preempted. If it passes, returns the fewest and youngest jobs that
-    /// must be preempted.
+    /// Checks an offer as if all younger jobs were preempted. If it passes, returns the check's result and the jobs
+    /// that must be preempted. Jobs are spared where possible, the oldest first.
     pub(super) fn check_with_precedence<T>(
         &mut self,
         precedence: Option<Precedence>,

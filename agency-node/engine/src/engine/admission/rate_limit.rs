@@ -1,5 +1,5 @@
 //! Deduplicates and rate-limits audit events about job offers, so that an aggregator cannot fill the disk by repeating
-//! them.
+//! offers.
 
 use std::collections::BTreeMap;
 
@@ -21,8 +21,11 @@ const MAX_TRACKED_OFFERS: usize = 1000;
 pub(crate) struct OfferLimiter {
     /// The last logged refusal or deferral of each offer. `None` if the offer was seen but has no logged outcome.
     outcomes: BTreeMap<[u8; 32], Option<String>>,
+    /// The hour to which `logged` and `uncharged_bytes` refer, such as `2026-01-01T00`.
     hour: String,
+    /// Number of audit events written in this hour.
     logged: u32,
+    /// Number of audit events suppressed since the last logged outcome.
     suppressed: u32,
     /// Bytes stored in this hour for jobs that ended without any privacy budget charge.
     uncharged_bytes: usize,
@@ -44,8 +47,8 @@ impl OfferLimiter {
         self.outcomes.get(job).and_then(Option::as_ref) != Some(&outcome(deferral))
     }
 
-    /// Returns the text of an audit event if the outcome is new and the rate limit allows it. A suppressed outcome
-    /// still counts as new.
+    /// Returns the text of an audit event if the outcome is new and the rate limit allows it. A suppressed outcome is
+    /// not remembered, so a later call can still log it.
     pub(crate) fn record_outcome(
         &mut self,
         now: &Now,
@@ -76,7 +79,7 @@ impl OfferLimiter {
         is_admitted
     }
 
-    /// Records the bytes left by a job that ended without any release.
+    /// Records the bytes that a job left on disk when it ended without any privacy budget charge.
     pub(crate) fn record_uncharged_job(&mut self, now: &Now, bytes: usize) {
         self.begin_hour(now);
         self.uncharged_bytes = self.uncharged_bytes.saturating_add(bytes);

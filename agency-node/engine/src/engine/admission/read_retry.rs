@@ -6,7 +6,8 @@ use time::{Duration, OffsetDateTime};
 /// The delay after the first failure. Each further failure doubles the delay.
 const FIRST_RETRY_DELAY: Duration = Duration::seconds(5);
 
-/// Maximum retry delay. After that the job is refused, because the other agencies are waiting.
+/// Maximum retry delay. If the retry after this delay fails too, the job is refused, because the other agencies are
+/// waiting.
 const MAX_RETRY_DELAY: Duration = Duration::seconds(20);
 
 /// The schedule for retrying to read an offer's dataset.

@@ -1,8 +1,8 @@
 //! Caches the vector of a round without noise until the round is certified, so that a repeated round resends it without
 //! recomputation.
 //!
-//! Like all round secrets, the vector is only in memory. After a restart it is recomputed from the round's seed and is
-//! bit-identical; otherwise the budget ledger rejects it. This module is independent of masking.
+//! Like all round secrets, the vector is only in memory. After a restart it is recomputed from the round's seed and
+//! should be bit-identical. The budget ledger rejects a vector that differs. This module is independent of masking.
 
 use zeroize::Zeroizing;
 

@@ -1,9 +1,9 @@
 //! Checkpoints: the aggregator's signatures on the head of a job log, which every agency stores.
 //!
 //! With a stored checkpoint, the agency can later check that a job log extends the history that the aggregator signed.
-//! A checkpoint that is shorter, or has a different entry at the same position, contradicts an earlier one: the log was
-//! rewritten or restored from a backup. This node then stops participating and reports why. It stops permanently if an
-//! entry was replaced, and otherwise until the log regains its length. Every conflict is stored.
+//! A checkpoint contradicts an earlier one if it signs a shorter log, or a different entry at the same position: the
+//! log was rewritten or restored from a backup. This node then stops participating and reports why. It stops
+//! permanently if an entry was replaced, and otherwise until the log regains its length. Every conflict is stored.
 
 use std::collections::BTreeMap;
 
@@ -30,10 +30,12 @@ pub struct StoredCheckpoint {
 /// The checkpoints of one job log.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct CheckpointHistory {
+    /// The log length and the hash of the last entry in the newest consistent checkpoint.
     newest: Option<(u64, [u8; 32])>,
     /// The heads of all consistent checkpoints, by log length.
     heads_by_length: BTreeMap<u64, [u8; 32]>,
-    /// The reason why the log is permanently distrusted.
+    /// The reason why this node has stopped participating permanently: an entry of the job log was replaced, or the
+    /// budget ledger lacks a charge for a certified round.
     permanent_conflict: Option<String>,
     /// The reason why the log is distrusted until it regains its length.
     length_conflict: Option<String>,
@@ -78,7 +80,7 @@ impl CheckpointHistory {
             return None;
         }
         let conflict_kind =
-            if self.replaces_entry(checkpoint) { "another entry at" } else { "only" };
+            if self.replaces_entry(checkpoint) { "a log with another entry at position" } else { "a log whose length is only" };
         Some(format!(
             "the aggregator signed a job log of {length} entries ending in {}, and now {conflict_kind} {}, ending in \
              {}: the log was rewritten or restored from a backup. Keep both checkpoints (`agency-node job \
@@ -206,16 +208,16 @@ mod tests {
             (history.replaces_entry(&checkpoint), history.conflict(&checkpoint).unwrap_or_default())
         };
         for (length, head, is_replaced, expected_message) in [
-            (3, 9, true, "another entry at 3"),
-            (5, 9, true, "another entry at 5"),
+            (3, 9, true, "another entry at position 3"),
+            (5, 9, true, "another entry at position 5"),
             (3, 1, false, "only 3"),
             (4, 9, false, "only 4"),
             (5, 2, false, ""),
             (6, 9, false, ""),
         ] {
-            let (found, text) = classify(length, head);
+            let (replaces_entry, text) = classify(length, head);
             assert!(
-                found == is_replaced && text.contains(expected_message),
+                replaces_entry == is_replaced && text.contains(expected_message),
                 "{length} {head}: {text}"
             );
         }

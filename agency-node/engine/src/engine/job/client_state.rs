@@ -4,8 +4,8 @@
 //!
 //! Like the shared state, it changes only with certified rounds. The pending update is persisted before the vector is
 //! sent, because a process that crashes afterwards cannot recompute it, while a later certificate still shows whether
-//! the vector counted. The client state is derived from records and never leaves the node. This module must not depend
-//! on records or trainers; `contribution` computes the values.
+//! the vector is in the sum. The client state is derived from records and never leaves the node. This module must not
+//! depend on records or trainers; `contribution` computes the values.
 
 use tributary_secagg::{Digest, NodeIndex, ResultQc};
 use zeroize::Zeroizing;
@@ -25,6 +25,7 @@ struct PendingUpdate {
     value: Vec<f32>,
 }
 
+/// The prefix that identifies the format of an encoded client state.
 const MAGIC: &[u8; 8] = b"TRBCTRL1";
 
 impl ClientState {
@@ -172,6 +173,7 @@ mod tests {
             assert!(ClientState::decode(&bytes, parameters).is_none(), "{parameters}");
         }
         for length in 0..bytes.len() {
+            // The prefix followed by two `f32` values is a valid encoding without a pending update.
             let is_valid_without_pending = length == MAGIC.len() + 8;
             assert_eq!(
                 ClientState::decode(&bytes[..length], 2).is_some(),

@@ -20,7 +20,8 @@ pub(in crate::engine) struct JobKeys {
     pub(in crate::engine) ready: Option<Box<NodeEpoch>>,
     pending: Option<PendingAgreement>,
     /// The latest epoch number and restart count that this node has answered, regardless of the outcome. This ensures
-    /// that the node contributes only once to each epoch's joint coin flip. It is persisted before the answer is sent.
+    /// that the node contributes only once to each epoch's joint coin flip, which seeds the communication graph of
+    /// secure aggregation. This field is persisted before the answer is sent.
     pub(in crate::engine) answered: Option<(u32, u8)>,
 }
 
@@ -85,14 +86,14 @@ impl ActiveJob {
         start: &EpochStart,
         out: &mut Vec<Output>,
     ) -> Result<(), Fault> {
-        // Verify first, so that a forged start cannot even cancel a pending agreement. Verification also limits epochs
-        // and restarts. Otherwise this node could be made to generate keys indefinitely, and the last party to reveal
-        // its share of the joint coin flip could bias the result by retrying.
+        // Verify first, so that a forged `EpochStart` cannot even cancel a pending agreement. Verification also limits
+        // the number of epochs and restarts. Otherwise this node could be made to generate keys indefinitely, and the
+        // last party to reveal its share of the joint coin flip could bias the result by retrying.
         start.verify(self.job.roster())?;
         // Epoch and restart numbers must increase, since replaying an old one would restore old keys.
         let number = (start.epoch, start.restart);
-        let held_epoch = self.epoch_number().is_some_and(|held_epoch| held_epoch >= start.epoch);
-        if held_epoch || self.keys.answered.is_some_and(|newest| newest >= number) {
+        let already_has_keys = self.epoch_number().is_some_and(|held_epoch| held_epoch >= start.epoch);
+        if already_has_keys || self.keys.answered.is_some_and(|newest| newest >= number) {
             out.push(Output::Note(
                 "ignored a key epoch that is not newer than the current one".into(),
             ));
@@ -120,7 +121,7 @@ impl ActiveJob {
             out.push(out_of_order_note());
             return Ok(());
         };
-        // From here a fault ends this agreement; the next epoch's start begins another.
+        // From here a fault ends this agreement; the next `EpochStart` begins another.
         let stage = match (message, pending.stage) {
             (ServerMessage::EpochHellos(hellos), Stage::Hello(hello)) => {
                 let (peers, reveal) = hello.on_hellos(&hellos)?;

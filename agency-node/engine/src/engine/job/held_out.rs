@@ -1,10 +1,10 @@
-//! Pins the table that defines a job's holdout split, from the first release that uses only the training set or only
-//! the held-out set.
+//! Pins the table that defines a job's holdout split. The table must not change after the first release that uses only
+//! the training set or only the held-out set.
 //!
 //! By parallel composition, such a job costs the larger of its privacy losses on the two sets, not their sum
-//! (`dp/src/budget/part.rs`). That is valid only while no privacy unit moves between the sets. A unit's set depends on
-//! its contents, so a reloaded table must be identical: the same bytes or database rows, read in the same way.
-//! Otherwise the job ends at this node. This module is independent of the budget.
+//! (`dp/src/budget/part.rs`). That is valid only while no privacy unit moves between the sets. A privacy unit is
+//! assigned to a set according to its data, so a reloaded table must be identical: the same bytes or database rows,
+//! read in the same way. Otherwise the job ends at this node. This module is independent of the budget.
 
 use tributary_wire::session::RefusalCode;
 
@@ -66,8 +66,8 @@ impl ActiveJob {
         Err(Deferral { local, ..Refusal::new(RefusalCode::DatasetChanged, "").into() })
     }
 
-    /// Appends a warning to a deferral that approving the changed table would end the job. `current_version` is the
-    /// dataset's current version.
+    /// Extends a deferral's local message with the warning that approving the changed table would end the job.
+    /// `current_version` is the dataset's current version.
     pub(in crate::engine) fn warn_of_changed_table(
         &self,
         deferral: Deferral,
@@ -84,7 +84,8 @@ impl ActiveJob {
         Deferral { local, ..deferral }
     }
 
-    /// Returns the fingerprint of the loaded table. The version is salted, so other parties cannot test guesses.
+    /// Returns the fingerprint of the loaded table. The dataset version in it is salted, so other parties cannot use
+    /// the fingerprint to test guesses about the table's contents.
     fn table_fingerprint(&self) -> Option<String> {
         let JobInput::Records { data, .. } = &self.input else { return None };
         let parts = [self.dataset_version.as_bytes(), &data.split_keys_hash()];

@@ -54,7 +54,7 @@ pub struct ActiveJob {
     pub(super) held_out: HoldoutPin,
     /// The agency's signed statement of its dataset and approval, as last sent to the aggregator.
     pub(super) source: Option<SignedStatement>,
-    /// The planned epsilon. `None` in mode `none`.
+    /// The planned epsilon. `None` in privacy mode `none`, which adds no noise.
     pub(super) epsilon: Option<f64>,
     pub(super) checkpoints: CheckpointHistory,
     pub(super) obstacles: Obstacles,
@@ -62,8 +62,8 @@ pub struct ActiveJob {
     pub(super) rank: Option<u64>,
 }
 
-/// Returns a job's planned epsilon: `None` in mode `none`, and infinite if it cannot be computed. Callers should cache
-/// the result.
+/// Returns a job's planned epsilon: `None` in privacy mode `none`, and infinite if it cannot be computed. Callers
+/// should cache the result.
 pub(super) fn planned_epsilon(plan: &Plan) -> Option<f64> {
     plan.epsilon().map_or(Some(f64::INFINITY), |guarantee| guarantee.map(|e| e.epsilon))
 }
@@ -139,7 +139,8 @@ impl ActiveJob {
             match stored_bytes.map(|bytes| ClientState::decode(bytes, client_state.value().len())) {
                 Some(Some(decoded)) => *client_state = decoded,
                 // The model state and client state are stored together, so the client state may be absent only if no
-                // model state is stored. Otherwise it was lost, and a fresh one would bias every later round.
+                // model state is stored. In any other case the client state was lost, and a fresh one would bias every
+                // later round.
                 None if stored.state.is_none() => {}
                 _ => return Err(RestoreError::ClientState),
             }

@@ -2,9 +2,10 @@
 //!
 //! Sampling time depends slightly on the sampled values. To avoid a timing side channel, noise is never sampled between
 //! a node's commit message and its `Ready` message in secure aggregation. The pool assumes the same number of survivors
-//! as in the last attempt. An attempt that needs different noise, or finds none after a resume, samples before its
-//! commit. Either way, the next message reveals only the total sampling time of the whole vector. Even for a single
-//! count, that is a few nanoseconds, negligible beside the commit's cryptography.
+//! as in the last attempt. An attempt that needs different noise, or finds the pool empty after the job has resumed,
+//! samples before its commit. Either way, the timing of the next message reveals only the total sampling time of the
+//! whole vector. Even for a vector that consists of a single count, that is a few nanoseconds, which is negligible
+//! beside the commit's cryptography.
 //!
 //! In a round without noise, the pool instead caches the vector until the round is over. This module is independent of
 //! records and masks.
@@ -15,12 +16,13 @@ use tributary_job::{AttemptKind, Operation, OperationPlan};
 use super::ActiveJob;
 use super::cached_vector::CachedVector;
 
-/// The noise or cached vector for the next attempt. Up to four bytes a parameter stay in memory between rounds.
+/// The noise or cached vector for the next attempt. Up to four bytes per parameter stay in memory between rounds.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct NoisePool {
     /// At most one noise vector. It is moved out when used, so it can never be used twice.
     noise: Option<(NoiseKey, PreparedNoise)>,
-    /// The number of survivors for which the latest attempt with adjustable noise was calibrated.
+    /// The number of survivors for which the latest attempt was calibrated, among the attempts whose noise depends on
+    /// that number.
     last_survivors: Option<u16>,
     /// Held only so that the precomputed tables of the job's usual noise samplers stay cached.
     _usual_samplers: Vec<DiscreteGaussian>,
@@ -30,7 +32,8 @@ pub(in crate::engine) struct NoisePool {
     cached: Option<CachedVector>,
 }
 
-/// The parameters of a noise vector: the kind of round, its length, and the bits of sigma.
+/// The parameters of a noise vector: the kind of round, the vector's length, and the noise's standard deviation as
+/// `f64::to_bits` encodes it.
 type NoiseKey = (Operation, u32, Option<u64>);
 
 fn noise_key(operation: &OperationPlan) -> NoiseKey {

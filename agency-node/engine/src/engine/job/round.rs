@@ -120,7 +120,8 @@ impl ActiveJob {
         if let Some(why) = self.checkpoints.blocking_conflict() {
             return Err(AttemptFailure(ReportCode::ProtocolFault, why.clone()));
         }
-        // This node's own state decides: a job that has stopped early has no further round.
+        // The next round is derived from this node's own state, so the aggregator cannot add a round to a job that has
+        // stopped early.
         let Some(operation) = self.plan().next(&self.state).cloned() else {
             let why = if self.plan().stops_early(&self.state) {
                 "the evaluations in the certified sums have ended this job"
@@ -137,9 +138,9 @@ impl ActiveJob {
         let undecided =
             self.client_state.as_ref().and_then(|client_state| client_state.undecided_round(round));
         if let Some(undecided_round) = undecided.filter(|_| operation.local_steps.is_some()) {
-            // This node does not know whether its last SCAFFOLD update counted, and a wrong guess about its control
-            // variate would bias the shared model for the rest of the job. Jobs with personalised tensors skip this
-            // check and continue from the last confirmed value, because those tensors affect no other agency.
+            // This node does not know whether its last SCAFFOLD update is in a certified sum, and a wrong guess about
+            // its control variate would bias the shared model for the rest of the job. Jobs with personalised tensors
+            // skip this check and continue from the last confirmed value, because those tensors affect no other agency.
             let text = format!(
                 "this node cannot tell whether its vector of round {undecided_round} is in the model, so its control \
                  variate is unknown; it does not participate until the job ends"
@@ -172,7 +173,7 @@ impl ActiveJob {
         };
         let (protocol, commit) =
             NodeRound::open(&config, keys, max_attempts, start, &view, &mut rng)?;
-        // Persist the attempt as used before its first message is sent.
+        // The stored keys also record the used attempts. Persist this attempt as used before its first message is sent.
         let secret = Secret(keys.to_secret_bytes());
         out.push(Output::Persist(StateChange::Epoch { job: self.hash_hex(), secret }));
         if attempt_kind != AttemptKind::Empty {
@@ -225,9 +226,10 @@ impl ActiveJob {
         certified_hash.unwrap_or_else(|| self.state.hash(&self.job.hash()))
     }
 
-    /// Checks the rules for rounds without noise, where only the other vectors hide a vector. Exact sums over different
-    /// cohorts would differ by an agency's vector, so the cohort must be the whole roster and each round has one
-    /// vector. That vector may be resent, and the budget ledger rejects a different one independently of this check.
+    /// Checks the rules for rounds without noise, where an agency's vector is hidden only by the other vectors in the
+    /// sum. Exact sums over different cohorts would differ by an agency's vector, so the cohort must be the whole
+    /// roster and each agency may send only one distinct vector per round. That vector may be resent, and the budget
+    /// ledger rejects a different one independently of this check.
     fn check_exact_sum(
         &self,
         ledger: &BudgetLedger,
@@ -332,18 +334,17 @@ impl ActiveJob {
             )));
             return Ok(running.operation.zero_lanes());
         }
-        let noise_free = running.operation.release().is_none()
+        let is_repeatable = running.operation.release().is_none()
             && running.operation.version.repeats_exact_rounds();
-        let noise_free = noise_free
-            .then(|| exact::round_seed(&setup.identity, &self.job.hash(), &self.state_hash()));
-        // In a repeatable round without noise, `noise_free` holds the seed that makes the vector deterministic.
-        let mut rng = match noise_free {
+        let round_seed = is_repeatable.then(|| exact::round_seed(&setup.identity, &self.job.hash(), &self.state_hash()));
+        // In a repeatable round without noise, `round_seed` makes the vector deterministic.
+        let mut rng = match round_seed {
             Some(seed) => exact::randomness(seed),
             None => (setup.randomness)().map_err(training_failed)?,
         };
         let Some(running) = &mut self.running else { return Ok(Lanes::from(Vec::<u32>::new())) };
         if let Some(cached) =
-            noise_free.and_then(|seed| self.noise_pool.cached(&seed, &self.dataset_version))
+            round_seed.and_then(|seed| self.noise_pool.cached(&seed, &self.dataset_version))
             && let Some(lanes) = running.operation.unpack(&cached.lanes)
         {
             out.push(Output::Note("the round is repeated; the same vector is sent again".into()));
@@ -413,16 +414,16 @@ impl ActiveJob {
             }
         };
         running.client_state = vector.client_state;
-        if let Some(seed) = noise_free {
+        if let Some(seed) = round_seed {
             let lanes = Zeroizing::new(operation.pack(&vector.lanes));
-            let (round, dataset) = (running.round, self.dataset_version.clone());
+            let (round, version) = (running.round, self.dataset_version.clone());
             let (digest, client_state) =
                 (exact::vector_digest(&seed, &lanes), running.client_state.clone());
             running.vector_digest.clone_from(&digest);
             self.noise_pool.cache(CachedVector {
                 seed,
                 round,
-                dataset_version: dataset,
+                dataset_version: version,
                 lanes,
                 client_state,
                 digest,

@@ -1,8 +1,8 @@
 //! The source statement: this agency's signed declaration of the data with which it participates in a job. It
-//! accompanies every acceptance, and is first written to the audit log.
+//! accompanies every acceptance, and is written to the audit log before it is sent.
 //!
-//! The statement names the loaded dataset version and the basis of approval. This module reads no dataset, and no
-//! decision depends on it.
+//! The statement names the loaded dataset version and the basis of approval. This module reads no dataset, and none of
+//! the node's decisions depends on the statement.
 
 use tributary_job::source::{ApprovalKind, SignedSource, SourceStatement};
 use tributary_wire::limits::MAX_SOURCE_BYTES;

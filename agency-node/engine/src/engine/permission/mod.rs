@@ -1,6 +1,6 @@
-//! Decides whether a job in progress may continue, by its approval, roster and the permitted hours. All are checked
-//! before every round. All but the hours are also checked before every privacy budget charge, so a round that began in
-//! time may finish.
+//! Decides whether a job in progress may continue, according to its approval, its roster and the permitted hours. All
+//! are checked before every round. All but the hours are also checked before every privacy budget charge, so a round
+//! that began within the permitted hours may finish.
 
 mod reload;
 
@@ -32,7 +32,7 @@ pub(super) const JOB_ENTRY_BYTES: usize = 4096;
 #[derive(Clone, Copy)]
 pub(super) struct ApprovalCheck<'a> {
     pub(super) job: &'a Job,
-    /// The planned epsilon. `None` in mode `none`.
+    /// The planned epsilon. `None` in privacy mode `none`, which adds no noise.
     pub(super) epsilon: Option<f64>,
     /// The job's cached maximum cost. `None` without noise.
     pub(super) cost: Option<&'a JobCost>,
@@ -42,15 +42,15 @@ pub(super) struct ApprovalCheck<'a> {
 
 impl Engine {
     /// Suspends all work because the policy file is missing or unreadable. No round starts and nothing is charged until
-    /// [`Engine::set_policy`] is called. This matches a node that starts without a policy, and the previous policy
-    /// might allow something that was just forbidden.
+    /// [`Engine::set_policy`] is called. A node that starts without a policy behaves in the same way. The previous
+    /// policy is not used, because it might allow something that was just forbidden.
     pub fn suspend(&mut self, problem: &str) {
         self.setup.policy.approval.suspended = Some(problem.to_owned());
         self.study_replies.invalidate();
     }
 
-    /// Returns whether the engine's caller must reload the stewards' decisions before passing this frame. The final
-    /// messages of a charged attempt do not need them, because they start and charge nothing.
+    /// Returns whether the engine's caller must reload the stewards' decisions before passing this frame to the engine.
+    /// The final messages of a charged attempt need no reload, because they start and charge nothing.
     pub fn needs_decisions(&self, frame: &ToNode) -> bool {
         match frame {
             ToNode::Checkpoint(_) => false,
@@ -177,7 +177,7 @@ impl Engine {
             }
             _ if deferral.needs_steward => match self.dataset_version(&job.manifest().spec.dataset)
             {
-                Some(Ok(now)) => job.warn_of_changed_table(deferral, &now),
+                Some(Ok(version)) => job.warn_of_changed_table(deferral, &version),
                 _ => deferral,
             },
             _ => deferral,
@@ -185,7 +185,7 @@ impl Engine {
     }
 
     /// Moves the sources of retired datasets into `retired_datasets`, out of reach of new jobs, and restores those that
-    /// are no longer retired. Sources that running jobs use stay. Returns whether anything moved.
+    /// are no longer retired. A source is not moved while a job in progress uses it. Returns whether anything moved.
     pub fn sync_retired_datasets(
         &mut self,
         retired: &BTreeSet<String>,
@@ -223,7 +223,7 @@ impl Engine {
             .and_then(|basis| self.outside_hours(now).map_or(Ok(basis), Err))
         {
             Ok(grounds) => self.continue_job(hash, &grounds, out),
-            // The deferral is repeated in every session but audited only once.
+            // The deferral is repeated in every session but written to the audit log only once.
             Err(deferral) if job.obstacles.is_paused_for(&deferral) => {
                 if deferral.needs_steward {
                     // Store the approval request again, because an approval may have been given and have expired since
@@ -408,7 +408,7 @@ pub(super) fn job_event(job: &Job) -> audit::event::Job {
     }
 }
 
-/// Persists a job as a request on which stewards may decide.
+/// Persists a job as an approval request on which stewards may decide.
 pub(super) fn persist_request(job: &Job, now: &Now) -> Output {
     let (manifest, at) = (job.text().to_owned(), now.0.clone());
     Output::Persist(StateChange::Requested { job: job.hash().to_string(), manifest, at })

@@ -22,7 +22,8 @@ fn new_federation() -> (Federation, EpochFacts) {
 }
 
 /// Runs an attempt of the first round with an aggregator that proceeds with `u_min` survivors, regardless of the
-/// attempt kind that it announced. The agency `dropout` is never invited to upload. Returns the sum if it was unmasked.
+/// attempt kind that it announced. The agency `dropout` is never invited to upload. Returns the aggregator's side of
+/// the round, and the sum if it was unmasked.
 fn run_attempt(
     federation: &mut Federation,
     epoch_facts: &EpochFacts,
@@ -58,6 +59,7 @@ fn run_attempt(
     (server, unmasked_sum)
 }
 
+/// Returns each agency's number of charges, excluding the zero-cost charges of empty rounds.
 fn charge_counts(federation: &Federation) -> Vec<usize> {
     (0..5)
         .map(|i| {

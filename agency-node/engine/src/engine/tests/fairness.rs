@@ -11,7 +11,7 @@ use crate::fixtures::groups::{Table, federation, job};
 
 const ATTRIBUTION: &str = "attribution = true\n";
 
-/// Runs a job until no round remains, and then sends its end to agency 0.
+/// Runs a job until no round remains, and then sends the `JobEnd` frame to agency 0.
 fn run(tables: [Table; 5]) -> (Federation, CertifiedProgress) {
     let mut f = federation(&job(ATTRIBUTION), tables).accepted();
     let facts = f.agree_keys(1);
@@ -20,6 +20,7 @@ fn run(tables: [Table; 5]) -> (Federation, CertifiedProgress) {
     assert_eq!(f.reports, []);
     let end = certified.job_end_frame(&f);
     f.deliver_frame(0, end);
+    // The text after `completed:` is the fixed text of `job_end_frame`, and is unrelated to fairness.
     assert_eq!(job_outcomes(&f), ["completed: it no longer improved"]);
     (f, certified)
 }
@@ -63,6 +64,8 @@ fn failing_verdict_leads_to_attribution_by_agency() {
     let expected_charges = ["attribution", "direction", "fairness"].map(|kind| (kind, 1));
     assert_eq!(group_round_charges(&f), BTreeMap::from(expected_charges));
     let attribution = f.job.attribution(&state).unwrap();
+    // `change` estimates how the gap between groups would change without an agency's records, and the agencies are
+    // sorted by it. Agency `c` has the inverted table, so the gap would grow without it.
     let changes: Vec<_> = attribution.agencies.iter().map(|a| (&*a.agency, a.change)).collect();
     let (last_agency, change) = changes[4];
     assert!(last_agency == "c" && change.is_some_and(|change| change.low > 0.0), "{changes:?}");

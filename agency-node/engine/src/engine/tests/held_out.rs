@@ -79,13 +79,15 @@ fn table_may_change_before_any_release_uses_the_holdout_split() {
 
 #[test]
 fn table_may_change_if_the_cost_does_not_rely_on_the_split() {
-    for (job, version) in [(JOB.to_owned(), 12), (job_with_evaluation(), 11)] {
+    // The first job holds out no records. The second does, but training and held-out records are charged separately
+    // only from manifest version 12.
+    for (job, manifest_version) in [(JOB.to_owned(), 12), (job_with_evaluation(), 11)] {
         let mut federation =
-            Federation::with_manifest_version(&job, vec![TABLE.to_owned(); 5], version).accepted();
+            Federation::with_manifest_version(&job, vec![TABLE.to_owned(); 5], manifest_version).accepted();
         run_rounds(&mut federation, 2);
         replace_table(&mut federation, "v2", &format!("{TABLE}4,1\n"));
         federation.restart(0);
-        assert_eq!(refusal_of_new_offer(&mut federation), None, "{version}");
+        assert_eq!(refusal_of_new_offer(&mut federation), None, "{manifest_version}");
     }
 }
 
@@ -93,12 +95,12 @@ fn table_may_change_if_the_cost_does_not_rely_on_the_split() {
 /// the job.
 #[test]
 fn an_approval_of_another_table_ends_the_job() {
-    let until = "2026-01-31T00:00:00Z";
+    let approval_expiry = "2026-01-31T00:00:00Z";
     let fixture = || {
         let mut fixture = ConsentFixture::new();
         let spec = JobSpec::from_toml(&job_with_evaluation()).unwrap();
         fixture.federation.change(|manifest| manifest.spec = spec);
-        fixture.approve(until);
+        fixture.approve(approval_expiry);
         fixture.assert_all_accept();
         run_rounds(&mut fixture.federation, 2);
         *fixture.federation.versions[0].lock().unwrap() = Ok("v2".into());
@@ -110,13 +112,13 @@ fn an_approval_of_another_table_ends_the_job() {
     };
     let answer = |fixture: &mut ConsentFixture| match &fixture.federation.reconsider(0)[..] {
         [FromNode::JobReply(JobReply { answer, .. })] => answer.clone(),
-        reapproved => panic!("{reapproved:?}"),
+        other => panic!("{other:?}"),
     };
     let mut restored = fixture();
     *restored.federation.versions[0].lock().unwrap() = Ok("v1".into());
     assert_eq!(answer(&mut restored), JobDecision::Accepted);
     let mut reapproved = fixture();
-    reapproved.approve_version("v2", until);
+    reapproved.approve_version("v2", approval_expiry);
     assert_eq!(refusal_code_of(&answer(&mut reapproved)), RefusalCode::DatasetChanged);
     assert!(reapproved.federation.engines[0].job().is_none());
 }

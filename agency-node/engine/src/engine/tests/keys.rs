@@ -19,7 +19,7 @@ fn invalid_messages_do_not_discard_the_current_keys() {
     assert!(federation.deliver_message(0, &forged.into()).is_empty());
     assert_eq!(federation.reports, [(0, ReportCode::ProtocolFault)]);
     assert_eq!(current_epoch(&federation), Some(1));
-    // A valid start followed by invalid hellos aborts the new key agreement, but keeps the current keys.
+    // A valid `EpochStart` followed by invalid `EpochHellos` aborts the new key agreement, but keeps the current keys.
     let start = federation.epoch_start(2);
     let answers = federation.deliver_message(0, &start);
     let [NodeMessage::EpochHello(own_hello)] = answers.as_slice() else { panic!("{answers:?}") };
@@ -52,8 +52,8 @@ fn a_forged_start_and_late_messages_do_not_end_a_pending_agreement() {
     federation.deliver_message(0, &ServerMessage::EpochHellos(late));
     let older = federation.epoch_start(1);
     assert!(federation.deliver_message(0, &older).is_empty(), "epoch numbers must increase");
-    // A node contributes to each epoch's joint coin flip only once: it ignores a repeated start, but answers a newer
-    // one.
+    // A node contributes to each epoch's joint coin flip only once: it ignores a repeated `EpochStart`, but answers a
+    // newer one.
     assert!(federation.deliver_message(0, &start).is_empty());
     federation.agree_keys(3);
     assert_eq!(current_epoch(&federation), Some(3));

@@ -14,8 +14,8 @@ use crate::engine::{Engine, MakeTrainerError, Now, TrainerHandle, TrainerResult}
 use crate::fixtures::queries::replace_with_query;
 use crate::fixtures::{Federation, JOB, policy};
 
-/// Returns a federation whose first agency finishes loading a model on a signal, the signal's sender, and a count of
-/// started loads.
+/// Returns a federation, a sender and a counter. Agency 0 finishes loading one model for each message from the sender.
+/// The counter is the number of loads that it has started.
 pub(super) fn with_slow_loading() -> (Federation, mpsc::Sender<()>, Arc<AtomicU32>) {
     let mut federation = Federation::new(JOB);
     let (finish_sender, finish_receiver) = mpsc::channel();
@@ -85,6 +85,8 @@ fn job_that_ends_during_model_loading_does_not_block_the_next() {
     federation.change(|manifest| manifest.nonce = "01".into());
     assert_eq!(offer(&mut federation), []);
     assert_eq!(started_loads.load(Ordering::Relaxed), 1);
+    // The first iteration finishes the ended job's load, which starts the next job's. The second iteration finishes
+    // that load, and no third one starts.
     for count in [2, 2] {
         finish_sender.send(()).unwrap();
         wait_for_trainer(&federation);

@@ -62,7 +62,8 @@ fn missing_column_refusal_reveals_no_column_names() {
     assert!(!text.to_string().contains("age"), "{text}");
 }
 
-/// An empty file, or a workbook in place of the table, is reported as unreadable rather than as a schema mismatch.
+/// An empty file, or an Excel workbook (a ZIP file, which starts with `PK`) in place of the table, is reported as
+/// unreadable rather than as a schema mismatch.
 #[test]
 fn empty_or_wrong_format_file_is_reported_as_unreadable() {
     // A training job waits, since the file may soon be complete. A query continues without this agency.
@@ -88,7 +89,8 @@ fn read_error_stays_local_and_retries_end_in_a_refusal() {
     let (_, event) = federation.audits.last().unwrap();
     let is_read_error = |why: &str| why == "/srv/d.csv: no such file";
     assert!(matches!(event, Event::RequestOpened { why, .. } if is_read_error(why)), "{event:?}");
-    // The node retries with backoff and then refuses, so that the other agencies can continue without it.
+    // The node retries with backoff and then refuses, so that the other agencies can continue without it. The delays of
+    // 5, 10 and 20 seconds start at the first check after each failure, so the retries are at seconds 6, 17 and 38.
     let mut reconsider_after = |seconds: i64| {
         let time = now().time().unwrap() + time::Duration::seconds(seconds);
         federation.time = Now(time.format(&time::format_description::well_known::Rfc3339).unwrap());
@@ -123,7 +125,8 @@ fn briefly_unreadable_dataset_does_not_cause_a_refusal() {
     assert!(matches!(&sent[..], [FromNode::JobReply(reply)] if is_accepted(reply)), "{sent:?}");
 }
 
-/// The partially written file has none of the job's columns.
+/// The file is replaced during each of the first `changes` reads, which see a partially written file without the job's
+/// columns. The node reads at most twice, and then defers the job.
 #[test]
 fn file_replaced_during_reading_is_not_a_schema_mismatch() {
     for (changes, expected) in [(1, None), (2, Some(RefusalCode::NotApproved))] {
@@ -195,12 +198,12 @@ fn trainer_error_text_is_not_sent_to_the_aggregator() {
 }
 
 #[test]
-fn the_policy_bounds_the_model_before_the_file_is_opened() {
+fn oversized_model_is_refused_before_the_dataset_is_opened() {
     let mut federation = Federation::new(JOB);
     let mut setup = federation.setup(0);
     setup.policy.max_parameters = 1;
     for source in setup.datasets.values_mut() {
-        source.load = Box::new(|_| panic!("opened"));
+        source.load = Box::new(|_| panic!("the dataset was opened"));
     }
     federation.engines[0] =
         Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
@@ -293,12 +296,13 @@ fn a_job_that_ended_is_refused_also_after_a_restart() {
     }
 }
 
-/// An honest aggregator creates no such manifest: the thresholds of version 1 assume no colluders.
+/// An honest aggregator never uses a manifest version that is too old for the job. For example, with
+/// `corrupt_fraction = 0.0` the thresholds of version 1 assume no colluders.
 #[test]
 fn outdated_manifest_is_refused_unless_its_job_was_already_accepted() {
-    let text = format!("{JOB}corrupt_fraction = 0.0\n");
+    let job_with_zero_corrupt_fraction = format!("{JOB}corrupt_fraction = 0.0\n");
     let job_without_negative_label = JOB.replace(", negative = \"0\"", "");
-    for (job, version) in [(&text, 1), (&job_without_negative_label, 2)] {
+    for (job, version) in [(&job_with_zero_corrupt_fraction, 1), (&job_without_negative_label, 2)] {
         let federation = |version| {
             let tables = vec![TABLE.to_owned(); 5];
             Federation::with_manifest_version(job, tables, version)
@@ -319,7 +323,7 @@ fn outdated_manifest_is_refused_unless_its_job_was_already_accepted() {
 }
 
 #[test]
-fn a_job_that_cannot_be_resumed_is_refused_and_the_node_runs() {
+fn unresumable_job_is_refused_and_blocks_training_until_it_ends() {
     let mut federation = Federation::new(JOB);
     let stored = StoredJob {
         manifest: federation.job.text().to_owned(),

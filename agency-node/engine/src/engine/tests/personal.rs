@@ -11,7 +11,7 @@ use crate::engine::{AgencyModel, StateChange, StoredJob};
 use crate::fixtures::certified::{certify, federation_with_keys, job, open};
 use crate::fixtures::{Federation, outgoing_messages, stored_jobs};
 
-/// A logistic regression with a personalised intercept.
+/// Returns a federation that has agreed on keys for a logistic regression with a personalised intercept.
 fn federation() -> (Federation, EpochFacts) {
     let job = job()
         .replace("scaffold = true\n", "")
@@ -20,8 +20,8 @@ fn federation() -> (Federation, EpochFacts) {
 }
 
 fn initial_personal_tensors(federation: &Federation) -> Vec<f32> {
-    let client_state = federation.job.plan().personal.as_ref().unwrap().personalised();
-    client_state.initial_parameters(federation.job.spec().training.seed)
+    let layout = federation.job.plan().personal.as_ref().unwrap().personalised();
+    layout.initial_parameters(federation.job.spec().training.seed)
 }
 
 fn send_job_end(federation: &mut Federation, i: usize) {
@@ -130,7 +130,7 @@ fn unresumable_job_keeps_its_personal_tensors() {
     let mut attempt = open(&mut federation, &epoch_facts, None);
     certify(&mut federation, &mut attempt);
     let manifest = federation.job.text().to_owned();
-    let state = federation.persisted[1].iter().rev().find_map(|record| match record {
+    let state = federation.persisted[1].iter().rev().find_map(|change| match change {
         StateChange::State { state, certificate, .. } => Some((state.clone(), certificate.clone())),
         _ => None,
     });

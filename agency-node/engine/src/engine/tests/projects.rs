@@ -1,5 +1,6 @@
-//! Tests that no job of a project runs before the agency joins it, after the agency leaves it, or outside its bounds.
-//! An agency joins by approving the project's charter, which is offered like a study.
+//! Tests that no job of a project runs before the agency joins it, after the agency leaves it, or outside the project's
+//! agencies, epsilon limit and end date. An agency joins by approving the project's charter, which is offered like a
+//! study.
 
 use tributary_job::catalogue::Study;
 use tributary_wire::session::{JobDecision, RefusalCode, StudyAnswer};
@@ -24,7 +25,8 @@ fn charter() -> Study {
     Study { charter: true, ..cardio_study("Hearts") }
 }
 
-/// Offers a charter to all agencies and assigns the fixture's job to that project. Returns the charter's hash.
+/// Offers a charter to all agencies and assigns the fixture's job to the project `cardio`, which needs manifest
+/// version 12. Returns the charter's hash.
 fn assign_to_project(fixture: &mut ConsentFixture, charter: &Study) -> String {
     let hash = attach_study_to_job(fixture, charter);
     let project = Some("cardio".to_owned());
@@ -88,10 +90,10 @@ fn job_outside_its_projects_bounds_is_refused_despite_approval() {
         );
     }
     let expiring_charter = Study { until: "2026-01-02".into(), ..charter() };
-    for (day, is_over) in [("2026-01-02T23:59:59Z", false), ("2026-01-03T00:00:00Z", true)] {
+    for (timestamp, is_over) in [("2026-01-02T23:59:59Z", false), ("2026-01-03T00:00:00Z", true)] {
         let mut fixture = ConsentFixture::new();
         join_and_approve(&mut fixture, &expiring_charter);
-        fixture.federation.time.0 = day.into();
+        fixture.federation.time.0 = timestamp.into();
         if is_over {
             assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::OutsideProject)
         } else {
@@ -174,6 +176,7 @@ fn project_epsilon_limit_covers_the_jobs_of_all_its_studies() {
         let mut entries = fixture.federation.ledger_entries(0);
         let mut ledger = BudgetLedger::replay(&entries).unwrap();
         for job in (0..jobs).map(|job| job.to_string()) {
+            // The tuple is (job, study, project), so each job has a study of its own in the same project.
             let job_and_scopes = (job.as_str(), Some(job.as_str()), Some("cardio"));
             entries.extend(
                 ledger.reserve_for("d", job_and_scopes, &cost, &now().0, &identity).unwrap(),
@@ -215,6 +218,8 @@ fn busy_reply_hides_why_a_concurrent_project_job_is_blocked() {
         ledger.reserve_for("d", (job, None, Some("cardio")), &cost, &now().0, &identity).unwrap();
         ledger.committed_by_study("d", &project_key("cardio")).unwrap()
     });
+    // The second job is blocked either by the first job's reservation or because the agency has left the project. While
+    // the first job is in progress, the reply must be the same in both cases.
     let answers = [false, true].map(|leaves_project| {
         let mut fixture = ConsentFixture::with_policy_change(|policy| policy.max_training_jobs = 2);
         let hash = join_and_approve(

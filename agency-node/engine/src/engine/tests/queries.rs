@@ -15,7 +15,7 @@ use crate::fixtures::wire::charges;
 use crate::fixtures::{Federation, outgoing_messages, policy};
 use crate::policy::{Approval, Automatic, Policy};
 
-/// 100 rows with an even `x`, whose mean is 4, and 100 with an odd one.
+/// Returns a table with 100 rows for each value of `y`. The mean of `x` is 4 where `y` is 0, and 5 where `y` is 1.
 fn table() -> String {
     let rows = (0..200).map(|row| format!("{},{}\n", row % 10, row % 2));
     format!("x,y\n{}", rows.collect::<String>())
@@ -80,7 +80,8 @@ fn query_answer_matches_the_tables_within_the_noise() {
         };
         assert_eq!(*group, Label::Text(label.to_owned()));
         assert!((n.value.unwrap() - 500.0).abs() < 6.0 * deviation, "{n:?}");
-        // Each unit of noise shifts the mean by half the width of the bounds, divided by the row count.
+        // Each unit of noise shifts the mean by half the width of the bounds (5), divided by the row count (500, taken
+        // as 450 because it is noisy). The tolerance is six standard deviations times a margin of 1.5.
         assert!((x.value.unwrap() - mean).abs() < 6.0 * deviation * 5.0 * 1.5 / 450.0, "{x:?}");
     }
     for engine in &federation.engines {
@@ -98,8 +99,8 @@ fn audit_log_describes_the_accepted_query() {
         federation.audits.iter().map(|(_, event)| event.describe()).collect();
     let expected_prefix =
         "the query query-toy on d (Of all rows, for each y (0, 1): the number of rows";
-    let is_acceptance = |descriptions: &String| {
-        descriptions.starts_with(expected_prefix) && descriptions.contains(") was accepted: ")
+    let is_acceptance = |description: &String| {
+        description.starts_with(expected_prefix) && description.contains(") was accepted: ")
     };
     assert!(descriptions.iter().any(is_acceptance), "{descriptions:?}");
 }
@@ -118,7 +119,7 @@ fn each_attempt_has_noise_of_its_own_and_is_charged() {
     assert!(reservation.remaining_releases().unwrap().values().all(|remaining| *remaining == 0));
 }
 
-/// Neither a cell value nor a row affects whether the query is accepted.
+/// The query is accepted even if a table has invalid values, malformed rows or no rows.
 #[test]
 fn query_runs_on_any_table_that_has_its_columns() {
     let tables =
@@ -141,7 +142,7 @@ fn a_hidden_column_is_refused_as_if_it_were_missing() {
     let missing_column_answer = answer_with(vec!["z,y\n1,0\n".to_owned(); 5], BTreeMap::new());
     let JobDecision::Refused { code, .. } = &missing_column_answer else { panic!("accepted") };
     assert_eq!(*code, RefusalCode::SchemaMismatch);
-    // Every spelling that would match the table's column is covered.
+    // Column names are case-insensitive, so hiding `X` also hides `x`.
     for column in ["x", "X"] {
         assert_eq!(answer_with(vec![table(); 5], card_hiding(column)), missing_column_answer);
     }

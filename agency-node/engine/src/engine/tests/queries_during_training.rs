@@ -101,17 +101,18 @@ fn node_is_busy_only_if_the_slot_for_that_kind_of_job_is_taken() {
         Some(RefusalCode::Busy),
         "a second query must wait"
     );
-    let second = std::mem::replace(&mut federation.job, training_job);
+    let second_query = std::mem::replace(&mut federation.job, training_job);
     federation.change(|manifest| manifest.nonce = "01".into());
     assert_eq!(
         refusal_code_of(federation.answer(0)),
         Some(RefusalCode::Busy),
         "a second training job must wait"
     );
+    // Ending the first training job (nonce `00`) does not free the query slot.
     federation.change(|manifest| manifest.nonce = "00".into());
     send_job_end(&mut federation, 0);
     assert!(federation.engines[0].job().is_none() && federation.engines[0].jobs.query.is_some());
-    federation.job = second;
+    federation.job = second_query;
     assert_eq!(refusal_code_of(federation.answer(0)), Some(RefusalCode::Busy));
 }
 
@@ -168,7 +169,7 @@ fn hello_lists_the_training_job_and_the_query() {
     let resume = hello.resume.unwrap();
     assert_eq!((resume.job, resume.epoch), (training_job.hash().0, Some(1)));
     assert_eq!(hello.waiting_jobs, [query_job.hash().0]);
-    // Once the training job ends, the hello resumes the query.
+    // Once the training job ends, the hello frame names the query as the job to resume.
     send_job_end(&mut federation, 0);
     let hello = self::hello(&mut federation);
     assert_eq!(hello.resume.unwrap().job, query_job.hash().0);

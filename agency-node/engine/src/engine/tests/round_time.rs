@@ -125,7 +125,8 @@ fn the_work_of_each_round_is_the_same_for_all_samples() {
                 "{capacity} {training_settings}"
             );
         }
-        // No round takes much more than twice the work that it would take without a cache.
+        // No round takes much more than twice the work that it would take without a cache, which is a padded sample of
+        // 256 rows.
         assert!(
             first_run.iter().all(|(rows, _)| (256..=2 * 256 + 32).contains(rows)),
             "{first_run:?}"
@@ -166,6 +167,7 @@ fn persons_with_rows_inside_and_outside_the_cache_are_padded_in_both() {
         compute_padding((stratum, 200), job.plan().main(), &data, &mut trainer, &state, &mut rng)
             .unwrap();
         let (cache, lookups) = &*shared.lock().unwrap();
+        // All 200 padding rows were computed, from only five distinct rows, which is the size of the stratum.
         assert_eq!((*lookups, cache.status().misses), (200, 5));
     }
 }

@@ -67,8 +67,8 @@ fn control_variate_is_persisted_with_the_certified_state() {
     for i in 0..5 {
         let before = client_state(&federation, i);
         assert!(!is_zero(&before));
-        let last = federation.persisted[i].iter().rfind(|record| {
-            matches!(record, StateChange::State { .. } | StateChange::ClientState { .. })
+        let last = federation.persisted[i].iter().rfind(|change| {
+            matches!(change, StateChange::State { .. } | StateChange::ClientState { .. })
         });
         assert!(matches!(last, Some(StateChange::State { client_state: Some(_), .. })), "{last:?}");
         federation.restart(i);
@@ -164,7 +164,7 @@ pub(super) fn quorum_certificate(federation: &Federation, state: &ModelState) ->
 }
 
 /// The job continued for two rounds after the node's upload, so the latest certificate does not show whether the vector
-/// counted.
+/// was in its round's sum.
 #[test]
 fn node_stops_participating_if_it_cannot_tell_whether_its_vector_was_summed() {
     let (mut federation, epoch_facts) = federation();
@@ -185,7 +185,8 @@ fn node_stops_participating_if_it_cannot_tell_whether_its_vector_was_summed() {
     assert!(is_logged, "{:?}", federation.notes);
 }
 
-/// Adam's moment estimates also make the state longer.
+/// Like a control variate, Adam's moment estimates enlarge the state, and the size limit of a transfer must allow for
+/// them.
 #[test]
 fn state_with_adam_moments_can_be_transferred() {
     let adam = job()
@@ -214,7 +215,7 @@ fn control_variate_is_required_in_states_and_dropped_when_the_job_ends() {
     assert_eq!(federation.engines[0].job().unwrap().state().completed, 0);
     certify(&mut federation, &mut attempt);
     // A node does not resume without its stored control variate, because zeros would bias every later round.
-    let manifest = federation.persisted[1].iter().find_map(|record| match record {
+    let manifest = federation.persisted[1].iter().find_map(|change| match change {
         StateChange::Accepted { manifest, .. } => Some(manifest.clone()),
         _ => None,
     });
@@ -222,7 +223,7 @@ fn control_variate_is_required_in_states_and_dropped_when_the_job_ends() {
         manifest: manifest.unwrap(),
         epoch: None,
         start: None,
-        state: federation.persisted[1].iter().rev().find_map(|record| match record {
+        state: federation.persisted[1].iter().rev().find_map(|change| match change {
             StateChange::State { state, certificate, .. } => {
                 Some((state.clone(), certificate.clone()))
             }

@@ -50,7 +50,7 @@ fn hello(federation: &mut Federation) -> Hello {
     hello
 }
 
-/// Returns the jobs for which the first agency replies on reconsidering, and whether it accepts each.
+/// Calls `reconsider` at the first agency. Returns, for each reply, the job's hash and whether the job is accepted.
 fn reconsidered_replies(federation: &mut Federation) -> Vec<([u8; 32], bool)> {
     let answer = |frame| match frame {
         FromNode::JobReply(reply) => (reply.job, reply.answer == JobDecision::Accepted),
@@ -157,9 +157,11 @@ fn job_waits_for_budget_that_another_has_reserved() {
     assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "in job toy".into()));
     assert_eq!(federation.engines[0].ledger().account("d").unwrap().open.len(), 1);
     send_job_end(&mut federation, &first);
-    assert_eq!(federation.answer(0), JobDecision::Accepted, "nothing was charged");
+    assert_eq!(federation.answer(0), JobDecision::Accepted, "the first job ended without a charge, so its whole reservation must be free again");
 }
 
+/// The job in progress uses another dataset's budget. The reply is still `Busy` until that job ends, so that it does
+/// not reveal which datasets share a budget.
 #[test]
 fn budget_refusal_is_deferred_even_for_another_account() {
     let mut federation = Federation::new(JOB);
@@ -206,6 +208,7 @@ fn unresumable_job_does_not_block_a_resumed_one() {
     let (mut federation, _) = with_two_jobs();
     let mut stored = stored_jobs(&federation.persisted[0]);
     stored.sort_by_key(|job| job.hash() == federation.job.hash().0);
+    // Corrupt the stored keys of the first job, so that it cannot be resumed.
     stored[0].epoch = Some(vec![1, 2, 3]);
     let mut engine = Engine::new(
         federation.setup(0),
@@ -287,7 +290,7 @@ fn external_ledger_is_applied_only_if_it_extends_the_current_one() {
     let mut diverged_entries = entries[..2].to_vec();
     assert!(
         engine.apply_external_changes(&diverged_entries, Default::default()).is_err(),
-        "shorter"
+        "a shorter ledger must be rejected"
     );
     diverged_entries.push(register(&diverged_entries));
     assert!(

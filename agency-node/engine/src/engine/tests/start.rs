@@ -83,7 +83,7 @@ fn round_start(
 }
 
 fn stored_initial_states(federation: &Federation) -> usize {
-    let is_start = |record: &&StateChange| matches!(record, StateChange::Start { .. });
+    let is_start = |change: &&StateChange| matches!(change, StateChange::Start { .. });
     federation.persisted[0].iter().filter(is_start).count()
 }
 
@@ -101,7 +101,7 @@ fn no_round_starts_before_the_initial_model_arrives() {
     }
     assert_eq!(successor.engines[0].job().unwrap().state(), &initial_state);
     assert_eq!(stored_initial_states(&successor), 1);
-    // The state is sent again to a node that was offline.
+    // The state is sent again to a node that reconnects, which must not store it twice.
     for chunk in predecessor.state_chunks() {
         successor.deliver_frame(0, chunk);
     }

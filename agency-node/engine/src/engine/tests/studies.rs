@@ -73,7 +73,7 @@ pub(super) fn send_study_end(fixture: &mut ConsentFixture, study: &Study) -> Vec
 }
 
 fn stored_study_count(fixture: &ConsentFixture) -> usize {
-    let is_study = |record: &&StateChange| matches!(record, StateChange::StudyOffered { .. });
+    let is_study = |change: &&StateChange| matches!(change, StateChange::StudyOffered { .. });
     fixture.federation.persisted[0].iter().filter(is_study).count()
 }
 
@@ -123,7 +123,8 @@ fn study_is_stored_once_and_answered_on_each_status_change() {
         single_study_answer(&fixture.federation.reconsider(0)),
         (StudyAnswer::UnknownDataset, 0)
     );
-    // The next session offers no studies of an unavailable dataset. Older aggregators do not support study answers.
+    // In the next session, the aggregator offers no studies of an unavailable dataset, so the node replies to them
+    // unprompted. It waits for the first offer of any study, because older aggregators do not support study replies.
     fixture.federation.engines[0].hello("again");
     let welcome = Welcome {
         protocol_version: PROTOCOL_VERSION,
@@ -185,6 +186,7 @@ fn pending_study_is_answered_again_once_a_policy_is_loaded() {
 fn study_excluded_by_terms_gets_the_terms_answer() {
     let mut fixture = ConsentFixture::new();
     let text = card("x = { about = \"a number\" }").remove("d").unwrap();
+    // Narrow the terms of use from general research (`GRU`) to health, medical and biomedical research (`HMB`).
     let restricted = text.replace("\"permission\":\"GRU\"", "\"permission\":\"HMB\"");
     assert_ne!(restricted, text);
     fixture.federation.engines[0].set_cards([("d".to_owned(), restricted)].into());
@@ -271,7 +273,7 @@ fn ended_undecided_studies_are_pruned() {
         assert_eq!(single_study_answer(&offer(&mut fixture, &study)), (StudyAnswer::Waits, 0));
         send_study_end(&mut fixture, &study);
     }
-    let forgotten = fixture.federation.persisted[0].iter().filter_map(|record| match record {
+    let forgotten = fixture.federation.persisted[0].iter().filter_map(|change| match change {
         StateChange::StudyEnded { forgotten, .. } => Some(forgotten.clone()),
         _ => None,
     });
@@ -443,11 +445,12 @@ fn study_ends_permanently_when_its_requester_loses_access() {
     offer(&mut fixture, &pending);
     fixture.consent.studies.insert(canonical(&pending).0, pending.clone());
     approve(&mut fixture, &hash, "v1");
-    // The end of a study is repeated in each session. An unknown study is not stored.
+    // The aggregator reports a study's end again in each session, but it is stored only once. The end of an unknown
+    // study is not stored.
     for study in [&approved, &pending, &approved, &study("Runways")] {
         assert_eq!(send_study_end(&mut fixture, study), []);
     }
-    let study_endings = fixture.federation.persisted[0].iter().filter_map(|record| match record {
+    let study_endings = fixture.federation.persisted[0].iter().filter_map(|change| match change {
         StateChange::StudyEnded { study, decision, .. } => {
             Some((study.clone(), decision.refusal()?))
         }
@@ -464,8 +467,8 @@ fn study_ends_permanently_when_its_requester_loses_access() {
     // A job that still names the ended study is refused.
     assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::ApprovalRefused);
     // An approval that is given after the study has ended does not reopen it.
-    for record in &fixture.federation.persisted[0] {
-        if let StateChange::StudyEnded { study, decision, .. } = record {
+    for change in &fixture.federation.persisted[0] {
+        if let StateChange::StudyEnded { study, decision, .. } = change {
             fixture.consent.decide(study, decision.clone());
         }
     }

@@ -45,7 +45,8 @@ fn noise_free_round_may_be_repeated_only_with_the_same_vector() {
         let [first, second] = &vectors(&federation, i)[..] else { panic!("expected two uploads") };
         assert!(first == second && first.len() == 64);
     }
-    // Different records give a different vector, and the difference of the two sums would reveal them.
+    // Different records give a different vector, and the difference of the two sums would reveal the change. The node
+    // must therefore refuse to upload it.
     federation.change_table(2, &TABLE.replace('1', "4"));
     federation.restart(2);
     let epoch_facts = federation.agree_keys(3);

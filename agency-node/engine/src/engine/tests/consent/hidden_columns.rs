@@ -13,7 +13,7 @@ fn a_job_reads_a_hidden_column_only_if_a_steward_has_approved_it() {
         federation.engines[0].set_cards(card(columns));
         federation.answer(0)
     };
-    // Every spelling that would match the table's column is covered.
+    // Column names are case-insensitive, so hiding `X` also hides `x`.
     let hidden_x = "X = { hidden = true }";
     assert_eq!(refusal_code_of(&answer(hidden_x)), RefusalCode::SchemaMismatch);
     assert_eq!(refusal_code_of(&answer("y = { hidden = true }")), RefusalCode::SchemaMismatch);
@@ -26,7 +26,7 @@ fn a_job_reads_a_hidden_column_only_if_a_steward_has_approved_it() {
     assert_eq!(fixture.answer(), JobDecision::Accepted);
 }
 
-/// The approval predates the decision to hide the column.
+/// The approval predates the decision to hide the column, so the job pauses until a new approval names that column.
 #[test]
 fn a_job_that_a_steward_has_approved_stops_when_the_card_hides_what_it_reads() {
     let mut fixture = ConsentFixture::new();

@@ -139,7 +139,7 @@ fn pending_job_is_accepted_in_the_same_session_once_approved() {
     let [.., StateChange::Requested { job, manifest, .. }] =
         fixture.federation.persisted[0].as_slice()
     else {
-        panic!("the request is not durable")
+        panic!("the approval request was not persisted")
     };
     assert_eq!(*job, fixture.job_hash());
     assert_eq!(manifest, fixture.federation.job.text());
@@ -188,7 +188,7 @@ fn query_awaiting_approval_does_not_block_other_queries() {
     for i in 0..5 {
         fixture.federation.deliver_frame(i, end.clone());
     }
-    // The other agencies still hold the query, so they need no new offer.
+    // The other agencies accepted the first query earlier and only postponed it, so they need no new offer.
     assert_eq!(only_answer(&fixture.federation.reconsider(0)), JobDecision::Accepted);
     let epoch_facts = fixture.federation.agree_keys(1);
     let server = fixture.federation.attempt(0, &epoch_facts, full_cohort.clone());
@@ -215,6 +215,7 @@ fn number_of_pending_queries_is_limited() {
     for i in 0..=MAX_WAITING_QUERIES {
         assert_eq!(offer(i), RefusalCode::NotApproved);
     }
+    // The node tolerates a small excess, but must refuse one of the next few queries.
     assert!((1..9).any(|i| offer(i + MAX_WAITING_QUERIES) == RefusalCode::Busy));
 }
 
@@ -224,8 +225,8 @@ fn dataset_is_not_read_before_approval() {
     let mut setup = fixture.federation.setup(0);
     setup.policy.approval = Rules::default();
     for source in setup.datasets.values_mut() {
-        source.load = Box::new(|_| panic!("opened"));
-        source.version = Box::new(|| panic!("opened"));
+        source.load = Box::new(|_| panic!("the dataset was opened before the approval"));
+        source.version = Box::new(|| panic!("the dataset was opened before the approval"));
     }
     let ledger = BudgetLedger::replay(&fixture.federation.ledger_entries(0)).unwrap();
     fixture.federation.engines[0] = Engine::new(setup, ledger);
@@ -434,7 +435,7 @@ fn expired_approval_pauses_the_job_and_a_new_one_resumes_it() {
     assert_eq!(charge_count(&fixture), 0);
     let committed = fixture.federation.engines[0].ledger().status("d").unwrap().committed;
     assert!(committed > 0.0, "a paused job keeps its reservation");
-    let is_request = |record: &StateChange| matches!(record, StateChange::Requested { .. });
+    let is_request = |change: &StateChange| matches!(change, StateChange::Requested { .. });
     assert!(
         fixture.federation.persisted[0].iter().any(is_request),
         "a new approval request must be stored"
@@ -528,7 +529,7 @@ fn unreadable_dataset_defers_an_approved_job_when_offered_and_when_running() {
         text(&only_answer(&fixture.federation.reconsider(0))),
         "the dataset cannot be read now"
     );
-    // A different file appears, so a steward must decide again.
+    // A different file appears, so a steward must decide again. A deferral for a missing approval has no public text.
     set_version(&fixture, Ok("v2"));
     assert_eq!(text(&only_answer(&fixture.federation.reconsider(0))), "");
     set_version(&fixture, Ok("v1"));
@@ -546,8 +547,7 @@ fn rounds_run_within_the_hours_and_the_job_waits_outside_of_them() {
     let hours = toml::from_str::<File>(text).unwrap().hours;
     let mut fixture = ConsentFixture::with_policy_change(|policy| policy.hours = hours);
     fixture.approve("2026-01-31T00:00:00Z");
-    let JobDecision::Refused { code: why, text, .. } = fixture.answer() else { panic!("accepted") };
-    assert_eq!(why, RefusalCode::OutsideHours);
+    let JobDecision::Refused { code, text, .. } = fixture.answer() else { panic!("accepted") }; assert_eq!(code, RefusalCode::OutsideHours);
     assert_eq!(text.as_str(), "until 2026-01-01T20:00:00Z");
     fixture.federation.time = time_at("2026-01-01T20:00:00Z");
     assert_eq!(only_answer(&fixture.federation.reconsider(0)), JobDecision::Accepted);
@@ -582,8 +582,7 @@ fn roster_with_an_unpinned_agency_is_refused_and_details_stay_local() {
     // Pins all other agencies except the last, which stands for a fake agency added by the aggregator.
     fixture.consent.peers = fingerprints[1..4].iter().cloned().collect();
     fixture.sync_consent();
-    let JobDecision::Refused { code: why, text, .. } = fixture.answer() else { panic!("accepted") };
-    assert_eq!((why, text.as_str()), (RefusalCode::PolicyRoster, ""));
+    let JobDecision::Refused { code, text, .. } = fixture.answer() else { panic!("accepted") }; assert_eq!((code, text.as_str()), (RefusalCode::PolicyRoster, ""));
     let (agency, fingerprint) = &fingerprints[4];
     let note = fixture.federation.notes.iter().find(|n| n.contains(fingerprint)).unwrap();
     assert!(note.contains(&format!("{agency} with {fingerprint}")), "{note}");
@@ -608,16 +607,16 @@ fn first_use_pins_durably_before_the_job_is_accepted_and_refuses_another_key_lat
         ConsentFixture::with_policy_change(|policy| policy.roster = RosterTrust::FirstUse);
     fixture.approve("2026-01-31T00:00:00Z");
     assert_eq!(fixture.answer(), JobDecision::Accepted);
-    let records = &fixture.federation.persisted[0];
-    let pinned: Vec<_> = records
+    let changes = &fixture.federation.persisted[0];
+    let pinned: Vec<_> = changes
         .iter()
-        .filter_map(|record| match record {
+        .filter_map(|change| match change {
             StateChange::Pinned(row) => Some((row.agency.clone(), row.fingerprint.clone())),
             _ => None,
         })
         .collect();
     assert_eq!(pinned.len(), 4, "all agencies except this one are pinned");
-    assert!(matches!(records.last(), Some(StateChange::Accepted { .. })));
+    assert!(matches!(changes.last(), Some(StateChange::Accepted { .. })));
     fixture.consent.peers = pinned.into_iter().collect();
     let mut next =
         ConsentFixture::with_policy_change(|policy| policy.roster = RosterTrust::FirstUse);
@@ -662,7 +661,7 @@ fn job_that_ended_while_the_node_was_offline_is_listed_in_hello_and_closed() {
             fixture.federation.persisted[0].pop(),
             Some(StateChange::RequestClosed { .. })
         ));
-        assert_eq!(fixture.audit_event_kinds(), ["job-ended"], "recorded once");
+        assert_eq!(fixture.audit_event_kinds(), ["job-ended"], "the job's end must be written to the audit log only once");
     }
     // The end of a job that is offered again and accepted is also audited only once.
     assert_eq!(waiting_jobs_in_hello(&mut fixture), [job]);
@@ -688,7 +687,7 @@ fn the_end_of_a_job_that_waits_closes_the_request() {
     assert!(outcome.contains("in time"), "{outcome}");
     fixture.approve("2026-01-31T00:00:00Z");
     assert_eq!(fixture.federation.reconsider(0), [], "approving an ended job has no effect");
-    // The job's end was not persisted before the crash, and the aggregator sends it again.
+    // The `pop` above simulates a crash before the job's end was persisted. The aggregator then sends the end again.
     fixture.federation.restart(0);
     fixture.federation.deliver_frame(0, end);
     assert!(matches!(
@@ -701,7 +700,7 @@ fn the_end_of_a_job_that_waits_closes_the_request() {
 fn no_steward_is_asked_without_a_policy_and_a_refusal_closes_the_request() {
     let mut fixture = ConsentFixture::new();
     let requests = |fixture: &ConsentFixture| {
-        let is_request = |record: &&StateChange| matches!(record, StateChange::Requested { .. });
+        let is_request = |change: &&StateChange| matches!(change, StateChange::Requested { .. });
         fixture.federation.persisted[0].iter().filter(is_request).count()
     };
     fixture.federation.engines[0].suspend("no policy at x");
@@ -752,6 +751,8 @@ fn audit_events_for_offers_are_rate_limited() {
 fn rate_limited_request_is_audited_in_the_next_hour() {
     for is_offered_again in [true, false] {
         let mut fixture = ConsentFixture::new();
+        // Each offer causes two audit events, so 50 offers reach the hourly limit of 100, and the last offer's events
+        // are suppressed.
         for i in 0..51 {
             fixture.federation.change(|manifest| manifest.nonce = format!("{i:04x}"));
             fixture.answer();

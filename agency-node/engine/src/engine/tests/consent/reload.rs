@@ -55,8 +55,8 @@ fn failed_reload_is_retried_with_backoff_until_the_job_resumes() {
         let sent = fixture.federation.reconsider(0);
         (sent, load_attempts.load(Ordering::Relaxed))
     };
-    // The backoff starts at the first check after the failure, because the read may have taken longer than the
-    // backoff.
+    // The backoff starts at the first check after the failure, because the read may have taken longer than the backoff.
+    // The delays are 1, 2 and 4 minutes. Each case gives the time of a check and the total number of loads after it.
     for (time, expected) in [
         ("00:10:00", 2),
         ("00:10:59", 2),
@@ -91,7 +91,7 @@ fn dataset_replaced_during_loading_needs_a_new_approval() {
     fixture.federation.engines[0] = Engine::new(setup, ledger);
     fixture.approve("2026-01-31T00:00:00Z");
     assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
-    let is_closed = |record: &StateChange| matches!(record, StateChange::RequestClosed { .. });
+    let is_closed = |change: &StateChange| matches!(change, StateChange::RequestClosed { .. });
     assert!(
         !fixture.federation.persisted[0].iter().any(is_closed),
         "the request must stay open for a new approval"

@@ -16,7 +16,8 @@ fn key(federation: &Federation, i: usize) -> &VerifyingKey {
     &federation.job.roster().members[i]
 }
 
-/// Returns the statement in the only frame, an acceptance, after verifying it with the agency's roster key.
+/// Asserts that `sent` is a single acceptance, and returns its source statement after verifying it with the roster key
+/// of agency `i`.
 fn sent_statement(federation: &Federation, i: usize, sent: &[FromNode]) -> SourceStatement {
     let [FromNode::JobReply(reply)] = sent else { panic!("one answer expected: {sent:?}") };
     assert_eq!(reply.answer, JobDecision::Accepted);
@@ -119,6 +120,7 @@ fn statement_is_sent_every_session_but_audited_only_on_change() {
 #[test]
 fn job_is_accepted_even_if_its_statement_cannot_be_created() {
     let mut federation = Federation::new(JOB);
+    // A dataset version of this length makes the statement too large.
     *federation.versions[0].lock().unwrap() = Ok("v".repeat(5000));
     let offer = federation.offer();
     let sent = federation.deliver_frame(0, offer);

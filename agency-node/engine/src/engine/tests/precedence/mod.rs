@@ -19,7 +19,7 @@ type Answers = Vec<(usize, Option<RefusalCode>)>;
 
 const BUSY: Option<RefusalCode> = Some(RefusalCode::Busy);
 
-/// Returns the smallest of several budgets that fits `count` jobs like this one.
+/// Returns the smallest budget, in epsilon steps of 0.3, that fits `count` jobs like this one.
 fn limit_for(job: &Job, count: usize) -> BudgetLimit {
     let cost = job_cost(job).unwrap().unwrap();
     let fits_all_jobs = |limit: &BudgetLimit| {
