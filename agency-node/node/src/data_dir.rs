@@ -149,8 +149,8 @@ impl DataDir {
     pub async fn storage(&self) -> anyhow::Result<Storage> {
         anyhow::ensure!(
             !self.0.join(RESTORE_PENDING_FILE).exists(),
-            "`backup restore` did not finish in {}: move node.db away and do it again. If the newest node.db and \
-             book.head are in their place instead, remove {RESTORE_PENDING_FILE} there",
+            "`backup restore` did not finish in {}: move node.db away and restore again. If the newest node.db and \
+             book.head are already in that directory, remove {RESTORE_PENDING_FILE} from it instead",
             self.0.display()
         );
         let storage = self.storage_unchecked().await?;
@@ -256,7 +256,7 @@ fn dataset_source(
     let (path, records) = (PathBuf::from(&row.path), row.records());
     let format_watch = Arc::new(FormatWatch::new(&row.name));
     let row_count_watch = Arc::new(row_count_watch);
-    let count = query_sum_computer(records.clone(), row_count_watch.clone(), format_watch.clone());
+    let compute_sums = query_sum_computer(records.clone(), row_count_watch.clone(), format_watch.clone());
     let read_analysis = analysis_reader(records.clone(), row_count_watch, format_watch.clone());
     let load = Box::new(move |spec: &_| {
         let records = records.as_ref().map_err(Clone::clone)?;
@@ -277,7 +277,7 @@ fn dataset_source(
     let declared_records = row.declared_records;
     (
         row.name.clone(),
-        DatasetSource { declared_records, load, compute_sums: count, read_analysis, version },
+        DatasetSource { declared_records, load, compute_sums, read_analysis, version },
     )
 }
 
@@ -391,12 +391,13 @@ mod tests {
             let grid = job.plan().main().release().unwrap().grid().unwrap();
             let sums =
                 (source.compute_sums)(job.spec().query.as_ref().unwrap(), hidden, grid, &mut rng);
+            // Each group has three sums. The first is its row count, in units of grid steps.
             sums.map(|sums| {
                 sums.iter().step_by(3).map(|sum| sum / grid.steps()).collect::<Vec<_>>()
             })
         };
-        // One row for each listed value of y, and one for an unlisted value. The last row has too few cells and is
-        // skipped.
+        // The row counts are for y = 0, y = 1, an unlisted value of y, and a missing y. The table's last row has too
+        // few cells and is skipped.
         assert_eq!(run_query(&[]).unwrap(), [1, 1, 1, 0]);
         assert_eq!(crate::datasets::declared::recorded_counts(dir.path())["d"], 4);
         assert!(run_query(&["X".to_owned()]).unwrap_err().to_string().contains("no column \"x\""));

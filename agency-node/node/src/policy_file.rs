@@ -89,6 +89,7 @@ mod tests {
         std::fs::write(&path, EXAMPLE).unwrap();
         let mut watcher = PolicyWatcher::new(path.clone());
         assert!(watcher.poll().is_none());
+        // Put the digit 1 in front of the example's value, which makes it at least 10.
         std::fs::write(&path, EXAMPLE.replace("min_survivors = ", "min_survivors = 1")).unwrap();
         assert!(watcher.poll().unwrap().unwrap().min_survivors >= 10);
         assert!(watcher.poll().is_none());

@@ -21,7 +21,7 @@ pub fn command() -> clap::Command {
     Cli::command()
 }
 
-/// Runs the subcommand of `matches`, which a subcommand of [`command`] has parsed.
+/// Runs the subcommand that `matches` selects. It must be one of the subcommands that [`command`] defines.
 pub fn run_matches(matches: &ArgMatches) -> ExitCode {
     let cli = Cli::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
     postgres::ignore_environment();

@@ -19,7 +19,7 @@ use tributary_transport::{Backoff, ClientOptions, NodeCredentials, TrustDomain};
 use crate::config::{Config, OwnTls};
 use crate::data_dir::DataDir;
 
-/// Maximum delay after a failed attempt.
+/// Maximum delay before a failed renewal check is retried.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
 
 /// File with the CA certificates that may issue the aggregator's certificate.
@@ -41,12 +41,12 @@ impl CertificateRenewal {
         config: &Config,
         in_use: &NodeCredentials,
     ) -> Option<Self> {
-        let in_use = in_use.certificate().map(|c| c.serial).unwrap_or_default();
+        let connection_serial = in_use.certificate().map(|c| c.serial).unwrap_or_default();
         let check = RenewalCheck {
             channel,
             dir: dir.clone(),
             config: config.clone(),
-            connection_serial: in_use,
+            connection_serial,
         };
         // Check before the session opens, so that a node whose sessions are refused still renews its certificate.
         let mut backoff = check.backoff();
@@ -227,7 +227,7 @@ mod tests {
         NodeCredentials { ca_pem, chain_pem, key_pem: request.key_pem }
     }
 
-    /// A kill at any step of storing a fresh certificate leaves a pair that TLS can use.
+    /// If the process is killed at any step of storing a new certificate, the stored key and certificate still match.
     #[test]
     fn interrupted_save_leaves_a_matching_key_and_certificate() {
         let root = tempfile::tempdir().unwrap();

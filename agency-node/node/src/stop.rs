@@ -1,8 +1,9 @@
 //! Graceful shutdown. A running round attempt may finish first, then the session closes, and if that takes too long the
 //! process exits.
 //!
-//! No state is lost in either case, because it is persisted before anything that depends on it is sent. Stopping during
-//! training is no worse than a power cut. This module handles only signals and time, not the session or the engine.
+//! No state is lost even if the process exits early, because state is persisted before anything that depends on it is
+//! sent. Stopping during training is no worse than a power cut. This module handles only signals and time, not the
+//! session or the engine.
 
 use std::time::Duration;
 

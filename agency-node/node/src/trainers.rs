@@ -43,7 +43,7 @@ pub struct Trainers {
 }
 
 impl Trainers {
-    /// Returns the factory that creates each job's trainer, on a separate thread if loading is slow.
+    /// Returns the factory that creates each job's trainer. The factory uses a separate thread if loading is slow.
     pub fn factory(self) -> TrainerFactory {
         Box::new(move |model, data, policy| {
             let allowed = policy.allowed_model_types().to_vec();
@@ -227,7 +227,8 @@ pub(crate) fn describe_runtime(TrainerStatus { device, sandbox, .. }: &TrainerSt
     format!("on {device}, with {sandbox}")
 }
 
-/// Records the device of these model families, for display only. Other families on the same device are kept.
+/// Records the device of these model families, for display only. Families that were recorded earlier are kept if they
+/// have the same device.
 fn record_device(data_dir: &Path, families: &str, status: &TrainerStatus) {
     let runtime_text = format!("{}: ", describe_runtime(status));
     let recorded_families = recorded_device(data_dir).and_then(|recorded_families| {

@@ -21,7 +21,7 @@ pub enum PolicyError {
     CorruptFraction,
     /// `modes` lists `central`, which only simulations support.
     #[error(
-        "modes: \"central\" trusts the aggregator with everything and exists in simulations only"
+        "modes: \"central\" trusts the aggregator with every contribution and exists in simulations only"
     )]
     CentralMode,
     /// `min_manifest_version` is newer than this software.
@@ -45,7 +45,7 @@ pub enum PolicyError {
     BudgetWithoutLimits,
     /// This entry of `graphs` is not a hash.
     #[error(
-        "graphs: {0:?} is not the hash of a network: 64 digits, as `agency-node study show` prints them"
+        "graphs: {0:?} is not the hash of a network: expected 64 lowercase hex digits, as `agency-node study show` prints them"
     )]
     GraphHash(String),
     /// The transformers trainer is allowed, but `transformers_model_types` is empty.

@@ -17,6 +17,7 @@ const MINUTES_PER_DAY: u16 = 24 * 60;
 #[schemars(into = "Fields")]
 pub struct Hours {
     days: Vec<Weekday>,
+    // `from` and `to` are minutes since midnight.
     from: u16,
     to: u16,
 }

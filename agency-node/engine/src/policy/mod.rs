@@ -104,10 +104,10 @@ pub struct Policy {
     #[serde(default = "default_training_jobs")]
     pub max_training_jobs: u32,
     /// Maximum estimated memory in MiB for all training jobs together, and separately for one query.
-    #[serde(default = "default_memory")]
+    #[serde(default = "default_memory_mib")]
     pub max_memory_mib: u64,
     /// Maximum estimated disk space in MiB for the states of all training jobs together.
-    #[serde(default = "default_disk")]
+    #[serde(default = "default_disk_mib")]
     pub max_disk_mib: u64,
     /// Maximum number of threads for training, masking and hashing, overriding a higher number in `node.toml`; no
     /// additional limit if left out.
@@ -186,11 +186,11 @@ fn default_training_jobs() -> u32 {
     2
 }
 
-fn default_memory() -> u64 {
+fn default_memory_mib() -> u64 {
     8192
 }
 
-fn default_disk() -> u64 {
+fn default_disk_mib() -> u64 {
     4096
 }
 
@@ -283,29 +283,29 @@ impl Policy {
 
     /// Returns warnings for the operator about settings that block all jobs or rely on trust.
     pub fn warnings(&self) -> Vec<&'static str> {
-        let mut remarks = Vec::new();
+        let mut warnings = Vec::new();
         if self.roster == RosterTrust::Aggregator {
-            remarks.push(
+            warnings.push(
                 "roster = \"aggregator\": the aggregator is trusted to list the other agencies' keys",
             );
         }
         let approval = &self.approval;
         if approval.required && approval.stewards.is_empty() && approval.auto.is_none() {
-            remarks.push(
+            warnings.push(
                 "approval is required and no data steward is named: every job will wait. Name one \
                  under approval.stewards",
             );
         }
         if approval.required && approval.has_too_few_stewards() {
-            remarks.push(
+            warnings.push(
                 "approval.people exceeds the number of data stewards of a dataset: its jobs will wait indefinitely. \
                  Name more under approval.stewards",
             );
         }
         if !approval.required {
-            remarks.push("approval.required = false: jobs run without approval");
+            warnings.push("approval.required = false: jobs run without approval");
         }
-        remarks
+        warnings
     }
 
     /// Checks a job against the policy.
@@ -365,6 +365,7 @@ impl Policy {
             );
             return refuse(RefusalCode::PolicyCollusion, text);
         }
+        // The tolerance of 1e-9 keeps a rounding error from refusing a job that meets the fraction exactly.
         if f64::from(thresholds.corrupt)
             < self.min_corrupt_fraction * f64::from(thresholds.n) - 1e-9
         {
@@ -478,7 +479,7 @@ impl Policy {
     }
 }
 
-/// An example to start from, as `agency-node policy example` prints it.
+/// The example policy file that `agency-node policy example` prints.
 pub const EXAMPLE: &str = include_str!("../../../../deploy/config/policy.toml");
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Estimates a job's memory, disk and time from public numbers, so that it can be refused before anything is loaded.
 //! The service manager's limits (`MemoryMax=`, `CPUQuota=`) apply regardless.
 //!
-//! The estimates use the trainer settings but no table, because the reply to an offer must not depend on any record.
+//! The estimates use the trainer settings but never read a dataset, because the reply to an offer must not depend on
+//! any record.
 
 use std::collections::BTreeSet;
 
@@ -27,8 +28,8 @@ const BYTES_PER_CELL: u64 = 8;
 /// Approximate multiply-adds per second of one thread.
 const MULTIPLY_ADDS_PER_SECOND: f64 = 4e9;
 
-/// Cost of computing one value of a simple function, in multiply-adds.
-const MULTIPLY_ADDS_PER_VALUE: f64 = 4.0;
+/// Cost of computing one activation (an output or intermediate value of a network operation), in multiply-adds.
+const MULTIPLY_ADDS_PER_ACTIVATION: f64 = 4.0;
 
 /// Approximate fixed overhead of one libtorch operation, in seconds.
 const SECONDS_PER_OPERATION: f64 = 1e-5;
@@ -47,8 +48,8 @@ const MEMORY_PER_EXTRA_VECTOR: u64 = 16;
 /// Bytes on disk per parameter for each additional state vector, which is also stored three times.
 const DISK_PER_EXTRA_VECTOR: u64 = 3 * 4;
 
-/// Additional bytes on disk per parameter with SCAFFOLD: the shared control variate, this agency's, and its pending
-/// update.
+/// Additional bytes on disk per parameter with SCAFFOLD: the shared control variate, this agency's variate and its
+/// pending update take 4 bytes each, and are stored three times.
 const DISK_PER_SCAFFOLD_PARAMETER: u64 = 3 * 12;
 
 /// Additional bytes in memory per parameter with SCAFFOLD: the three variates, a copy of each for writing, and the step
@@ -73,11 +74,12 @@ const SLOTS_PER_ROW: u64 = 4;
 pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
     let (spec, plan) = (job.spec(), job.plan());
     if let Some(query) = &spec.query {
-        // An analysis keeps the sum of every round, as integers and as real numbers, in two states at a time.
+        // An analysis keeps the sum of every round, as integers and as real numbers (8 bytes each), in two states at a
+        // time.
         let retained_bytes = if plan.is_analysis { 32 * u64::from(plan.rounds) } else { 0 };
-        let sums =
+        let sum_bytes =
             u64::from(plan.main().vector_len).saturating_mul(BYTES_PER_COORDINATE + retained_bytes);
-        return mib(sums
+        return mib(sum_bytes
             .saturating_add(query_bytes(query, declared_records))
             .saturating_add(BASE_BYTES));
     }
@@ -96,9 +98,9 @@ pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
     let personalised_parameters =
         plan.personal.as_ref().map_or(0, |personal| personal.personalised().total() as u64);
     let vector_bytes = (coordinates + personalised_parameters).saturating_mul(bytes_per_coordinate);
-    let cells = cells.saturating_mul(BYTES_PER_CELL);
+    let table_bytes = cells.saturating_mul(BYTES_PER_CELL);
     mib(vector_bytes
-        .saturating_add(cells)
+        .saturating_add(table_bytes)
         .saturating_add(training_bytes(spec, declared_records, policy))
         .saturating_add(BASE_BYTES))
 }
@@ -110,8 +112,9 @@ pub fn peak_memory_mib(job: &Job, policy: &Policy) -> u64 {
 }
 
 /// Estimates the single-core seconds of one training round at a node with `declared_records` records. Returns `None`
-/// for models whose operations are not counted. The backward pass costs twice as much as the forward pass. Frozen
-/// layers are computed once per record, so the estimate is for the first rounds, which are the slowest.
+/// unless the model is a custom network, because operations are counted only for those. The backward pass costs twice
+/// as much as the forward pass. Frozen layers are computed once per record, so the estimate is for the first rounds,
+/// which are the slowest.
 pub fn seconds_per_round(job: &Job, declared_records: u64) -> Option<f64> {
     let spec = job.spec();
     let network = spec.model.family().custom_network()?;
@@ -123,32 +126,30 @@ pub fn seconds_per_round(job: &Job, declared_records: u64) -> Option<f64> {
         (None, _) => spec.privacy.sampling_rate * declared,
     };
     let multiply_adds = trained_cost.multiply_adds as f64
-        + MULTIPLY_ADDS_PER_VALUE * trained_cost.activations as f64;
+        + MULTIPLY_ADDS_PER_ACTIVATION * trained_cost.activations as f64;
     let overhead =
         SECONDS_PER_OPERATION * trained_cost.operations as f64 / f64::from(network.microbatch);
-    let frozen =
-        frozen_cost.multiply_adds as f64 + MULTIPLY_ADDS_PER_VALUE * frozen_cost.activations as f64;
-    let frozen =
-        frozen / MULTIPLY_ADDS_PER_SECOND + SECONDS_PER_OPERATION * frozen_cost.operations as f64;
+    let frozen_multiply_adds = frozen_cost.multiply_adds as f64 + MULTIPLY_ADDS_PER_ACTIVATION * frozen_cost.activations as f64;
+    let frozen_seconds = frozen_multiply_adds / MULTIPLY_ADDS_PER_SECOND + SECONDS_PER_OPERATION * frozen_cost.operations as f64;
     Some(
         3.0 * records * (multiply_adds / MULTIPLY_ADDS_PER_SECOND + overhead)
-            + records.min(declared) * frozen,
+            + records.min(declared) * frozen_seconds,
     )
 }
 
 /// Returns the memory for computing a query, apart from its sums. An SQL query streams rows without keeping them.
 fn query_bytes(query: &QuerySpec, declared_records: u64) -> u64 {
-    let texts = query.columns.values().filter(|column| matches!(column, Column::Text { .. }));
-    let texts = texts.count() as u64 * TEXT_CACHE_BYTES;
+    let text_columns = query.columns.values().filter(|column| matches!(column, Column::Text { .. }));
+    let text_cache_bytes = text_columns.count() as u64 * TEXT_CACHE_BYTES;
     if query.analysis.is_some() {
         // An analysis keeps every row, and the index at which each privacy unit ends. With a person column, the rows
-        // are copied once more and ranked.
+        // are copied once more and sorted by person.
         let row_bytes = (query.columns.len() as u64 + 2) * BYTES_PER_RETAINED_VALUE;
         let row_bytes =
             if query.person.is_some() { 2 * row_bytes + BYTES_PER_PERSON } else { row_bytes };
-        return texts.saturating_add(declared_records.saturating_mul(row_bytes));
+        return text_cache_bytes.saturating_add(declared_records.saturating_mul(row_bytes));
     }
-    let Some(person) = &query.person else { return texts };
+    let Some(person) = &query.person else { return text_cache_bytes };
     let retained_bytes = |tally: &Tally| {
         let columns: BTreeSet<_> = tally.moments.iter().flat_map(|sums| &sums.columns).collect();
         (1 + columns.len() as u64) * BYTES_PER_RETAINED_VALUE
@@ -161,7 +162,7 @@ fn query_bytes(query: &QuerySpec, declared_records: u64) -> u64 {
     } else {
         single_row_bytes.max(BYTES_PER_PERSON / 2 + SLOTS_PER_ROW * retained_bytes)
     };
-    texts.saturating_add(declared_records.saturating_mul(bytes_per_record))
+    text_cache_bytes.saturating_add(declared_records.saturating_mul(bytes_per_record))
 }
 
 /// Returns the additional memory for training, as the model family reports it.

@@ -67,16 +67,17 @@ fn omitted_settings_default_to_the_strict_choice() {
     assert!(policy.approval.required && policy.approval.auto.is_none());
     assert!(policy.approval.stewards.is_empty(), "by default no steward may approve jobs");
     assert_eq!((policy.max_memory_mib, policy.max_disk_mib), (8192, 4096));
-    for line in ["operations", "max_epsilon_per_year", "datasets", "modes", "max_rounds"] {
+    for required_setting in ["operations", "max_epsilon_per_year", "datasets", "modes", "max_rounds"] {
         let without_setting: String =
-            EXAMPLE.lines().filter(|l| !l.starts_with(line)).map(|l| format!("{l}\n")).collect();
+            EXAMPLE.lines().filter(|l| !l.starts_with(required_setting)).map(|l| format!("{l}\n")).collect();
         let error = Policy::parse(&without_setting).unwrap_err().to_string();
-        assert!(error.contains(line), "{error}");
+        assert!(error.contains(required_setting), "{error}");
     }
 }
 
 #[test]
 fn invalid_setting_errors_name_the_cause() {
+    // Each case replaces `from` with `to` in the example policy, and expects an error with `expected_text`.
     for (from, to, expected_text) in [
         ("max_epsilon_per_year = 4.0", "max_epsilon_per_year = nan", "max_epsilon_per_year"),
         ("roster = \"pinned\"", "roster = \"everybody\"", "everybody"),
@@ -110,13 +111,13 @@ fn operation_and_resource_limits_are_enforced() {
     let federation = crate::fixtures::Federation::new(crate::fixtures::JOB);
     assert_eq!(crate::fixtures::policy().check(&federation.job), Ok(()));
     type Change = fn(&mut Policy);
-    let restriction: [(Change, &str); 4] = [
+    let restrictions: [(Change, &str); 4] = [
         (|p| p.operations = vec![Operation::Training], "operation statistics"),
         (|p| p.operations = vec![Operation::Statistics], "operation training"),
         (|p| p.max_memory_mib = 256, "MiB of memory; the policy allows at most 256"),
         (|p| p.max_disk_mib = 0, "MiB of disk; the policy allows at most 0"),
     ];
-    for (restriction, expected_text) in restriction {
+    for (restriction, expected_text) in restrictions {
         let mut policy = crate::fixtures::policy();
         restriction(&mut policy);
         let refusal = policy.check(&federation.job).unwrap_err();
@@ -151,13 +152,13 @@ fn queries_must_be_allowed_and_within_policy_limits() {
     assert_eq!(policy.check(&job), Ok(()));
     assert!(!Policy::parse(EXAMPLE).unwrap().operations.iter().any(|kind| kind.is_query()));
     type Change = fn(&mut Policy);
-    let restriction: [(Change, &str); 4] = [
+    let restrictions: [(Change, &str); 4] = [
         (|p| p.operations.retain(|kind| !kind.is_query()), "operation query"),
         (|p| p.max_cells = 11, "12 sums; the policy allows at most 11"),
         (|p| p.max_memory_mib = 256, "MiB of memory; the policy allows at most 256"),
         (|p| p.modes = vec![PrivacyMode::None], "mode record"),
     ];
-    for (restriction, expected_text) in restriction {
+    for (restriction, expected_text) in restrictions {
         let mut policy = policy.clone();
         restriction(&mut policy);
         let refusal = policy.check(&job).unwrap_err();
@@ -284,7 +285,8 @@ fn custom_networks_are_checked_against_the_allow_list() {
     }
     let listed = policy(Some(vec![hash.clone()]));
     assert_eq!((refusal_text(&listed, &private), refusal_text(&listed, &noiseless)), (None, None));
-    // Hidden units that differ only in their biases: the difference between two of them can isolate a record.
+    // With equal initial weights, hidden units differ only in their biases, and the difference between the gradients of
+    // two such units can isolate a record. The network's hash must therefore cover the initialisation.
     let mut equal_weights = noiseless.spec().clone();
     let tributary_job::family::ModelSpec::Graph(network) = &mut equal_weights.model else {
         panic!("expected the graph family")
@@ -306,8 +308,9 @@ fn custom_networks_are_checked_against_the_allow_list() {
 fn round_time_is_estimated_from_network_operations() {
     let text = include_str!("../../../../proto/job/src/family/graph/samples/digits-cnn.toml");
     let digits = job(tributary_job::JobSpec::from_toml(text).unwrap());
-    // Convolutions of 32 and 64 filters and a linear layer, for a tenth of the records. Backward costs twice as much
-    // as forward.
+    // The network has 3x3 convolutions with 32 filters on 784 pixels and 64 filters on 196 pixels, and a linear layer.
+    // A round samples 1,000 records, the backward pass costs twice as much as the forward pass, and a thread is assumed
+    // to compute 4e9 multiply-adds per second.
     let multiply_adds = 32 * 784 * 9 + 64 * 196 * 32 * 9 + 640;
     let expected = 3.0 * f64::from(multiply_adds) * 1000.0 / 4e9;
     let estimate = resources::seconds_per_round(&digits, 10_000).unwrap();
@@ -315,10 +318,11 @@ fn round_time_is_estimated_from_network_operations() {
     assert!((1.0..1.3).contains(&(estimate / expected)), "{estimate} {expected}");
     // The LSTM's time steps run sequentially, so the fixed overhead of each operation dominates the estimate.
     let text = include_str!("../../../../proto/job/src/family/graph/samples/text-lstm.toml");
-    let text = job(tributary_job::JobSpec::from_toml(text).unwrap());
-    let rate = text.spec().privacy.sampling_rate;
+    let lstm = job(tributary_job::JobSpec::from_toml(text).unwrap());
+    let rate = lstm.spec().privacy.sampling_rate;
+    // A microbatch of 32 records takes 20 time steps, each with 16 operations of 1e-5 seconds.
     let overhead_seconds = 3.0 * rate * 10_000.0 * 20.0 * 16.0 * 1e-5 / 32.0;
-    let estimate = resources::seconds_per_round(&text, 10_000).unwrap();
+    let estimate = resources::seconds_per_round(&lstm, 10_000).unwrap();
     assert!((1.0..1.5).contains(&(estimate / overhead_seconds)), "{estimate} {overhead_seconds}");
     let federation = crate::fixtures::Federation::new(crate::fixtures::JOB);
     assert_eq!(resources::seconds_per_round(&federation.job, 10_000), None);

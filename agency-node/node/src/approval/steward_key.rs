@@ -19,7 +19,8 @@ const VERSION: u32 = 1;
 /// PBKDF2 iteration count for new files (OWASP's 2023 recommendation).
 const ITERATIONS: u32 = 600_000;
 
-/// Accepted iteration counts in a file: high enough to be useful, and low enough to terminate.
+/// Accepted iteration counts in a file: high enough to slow down passphrase guessing, and low enough that key
+/// derivation finishes in reasonable time.
 const ITERATION_RANGE: std::ops::RangeInclusive<u32> = 1000..=20_000_000;
 
 /// Minimum passphrase length, in bytes.

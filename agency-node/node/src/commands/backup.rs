@@ -28,7 +28,8 @@ use crate::state::lock::DirLock;
 use crate::state::storage::{self, Storage, StorageError};
 use crate::state::{audit, halt};
 
-/// Why jobs end when a backup is restored: the cause that is stored with each job, and the explanation that is printed.
+/// Why jobs end when a backup is restored: the cause that is stored with each job, and the explanation that is printed
+/// for each job. Here and in the audit log, "put back" means restored.
 const RESTORE_END_REASONS: (&str, &str) =
     ("a backup was put back", "backups do not contain its keys");
 
@@ -186,7 +187,7 @@ async fn restore(
     println!("{} is as it was when the backup was made", path.display());
     println!("  made by version {} at {}", contents.software, contents.date());
     println!(
-        "  repeat any later registrations, withdrawals, pins and decisions (`dataset`, `peers`, `steward`, `requests`)"
+        "  repeat any later registrations, withdrawals, pins and decisions (`dataset`, `peers`, `steward`, `study`)"
     );
     if let Some(missing_entries_error) = missing_entries_error {
         println!("the node does not start yet: {missing_entries_error}");
@@ -199,9 +200,9 @@ async fn restore(
     Ok(())
 }
 
-/// Brings the budget ledger up to date and ends the jobs in progress. Returns the error for missing entries if the
-/// operator has yet to decide about them. `has_head` states whether the head file exists, which shows whether the
-/// ledger is complete.
+/// Brings the budget ledger up to date and ends the jobs in progress. Returns `Some(error)` if the ledger lacks entries
+/// and the operator gave neither `--book` nor `--write-off`. `has_head` states whether the head file exists; without
+/// that file, missing entries cannot be detected.
 async fn reconcile(
     dir: &DataDir,
     has_head: bool,
@@ -379,7 +380,8 @@ mod tests {
         BudgetLedger::replay(&ledger).unwrap().status("d").unwrap()
     }
 
-    /// Returns a data directory with a backup after two charges and an export after five.
+    /// Returns a temporary folder, a data directory in it, a backup made after two charges, and restore options that
+    /// name a ledger export made after five charges.
     async fn backup_and_later_export() -> (tempfile::TempDir, DataDir, PathBuf, LaterCharges) {
         let (root, dir) = enrolled_data_dir();
         charge_up_to(&dir, 2).await;
@@ -412,24 +414,24 @@ mod tests {
         let error =
             restore(&file, &new_dir, None, &LaterCharges::default()).await.unwrap_err().to_string();
         assert!(error.contains("--book") && !new_dir.exists(), "{error}");
-        // Restoring with another agency's ledger export leaves no usable node directory.
+        // Restoring with a file that is not an export of this ledger leaves no usable node directory.
         let foreign = root.path().join("foreign.jsonl");
         std::fs::write(&foreign, "{}").unwrap();
         let foreign = LaterCharges { book: Some(foreign), write_off: false };
-        let refused = root.path().join("refused");
-        restore(&file, &refused, None, &foreign).await.unwrap_err();
-        assert!(refused.exists() && !refused.join(storage::FILE).exists());
+        let refused_dir = root.path().join("refused");
+        restore(&file, &refused_dir, None, &foreign).await.unwrap_err();
+        assert!(refused_dir.exists() && !refused_dir.join(storage::FILE).exists());
 
         restore(&file, &new_dir, None, &newest).await.unwrap();
         let dir = DataDir::open(&new_dir).unwrap();
-        let now = status(&dir).await;
-        assert_eq!((now.spent, now.committed), (before.spent, before.committed));
+        let after = status(&dir).await;
+        assert_eq!((after.spent, after.committed), (before.spent, before.committed));
         let storage = dir.storage().await.unwrap();
         storage.check_audit().await.unwrap();
         let consent = storage.consent().await.unwrap();
         assert!(matches!(consent.decisions.get("j"), Some(Decision::Denied { .. })));
 
-        let written_off_dir = root.path().join("given-up");
+        let written_off_dir = root.path().join("written-off");
         let write_off = LaterCharges { book: None, write_off: true };
         restore(&file, &written_off_dir, None, &write_off).await.unwrap();
         assert!(status(&DataDir::open(&written_off_dir).unwrap()).await.written_off);
@@ -455,7 +457,7 @@ mod tests {
             restore(&file, dir.path(), None, &newest).await.unwrap_err().to_string();
         assert!(overwrite_error.contains("nothing was changed"), "{overwrite_error}");
         let (without_export, with_export) =
-            (root.path().join("silent"), root.path().join("mended"));
+            (root.path().join("without-export"), root.path().join("with-export"));
         without_database(&dir, &without_export);
         restore(&file, &without_export, None, &LaterCharges::default()).await.unwrap();
         let refused = DataDir::open(&without_export).unwrap().storage().await.unwrap_err();
@@ -481,11 +483,11 @@ mod tests {
         let storage = dir.storage().await.unwrap();
         std::fs::write(&old_export, storage.ledger_lines().await.unwrap()[..2].join("\n")).unwrap();
         storage.close().await;
-        for ledger in [None, Some(old_export)] {
+        for export in [None, Some(old_export)] {
             move_state(dir.path(), &holding_dir);
-            let is_refused = ledger.is_some();
-            let later = LaterCharges { book: ledger, write_off: false };
-            let restored = restore(&file, dir.path(), None, &later).await;
+            let is_refused = export.is_some();
+            let later_charges = LaterCharges { book: export, write_off: false };
+            let restored = restore(&file, dir.path(), None, &later_charges).await;
             assert_eq!(restored.is_err(), is_refused);
             let file_exists =
                 |suffix: &str| dir.path().join(format!("{}{suffix}", storage::FILE)).exists();

@@ -83,13 +83,14 @@ async fn renew_with_token(dir: &DataDir, config: &Config, token: &str) -> anyhow
     ensure!(
         key == VerifyingKey::from_hex(&config.aggregator_key)?,
         "the aggregator presents a signing key ({}) that differs from the one that is pinned here; nothing was \
-         changed. Ask the central team by telephone",
+         changed. Ask the central team by telephone whether the aggregator's key has changed",
         key.fingerprint()
     );
     dir.save_credentials(config, &enrolment.credentials)
 }
 
-/// `agency-node fingerprint`: the same strings that `aggregator node list` and `status` show.
+/// Prints the signing key fingerprints of this node and the aggregator, in the form that `aggregator node list` and
+/// `status` use.
 pub(super) fn print_fingerprints(dir: &DataDir) -> anyhow::Result<()> {
     let config = dir.config()?;
     let node_fingerprint = dir.identity()?.verifying_key().fingerprint();

@@ -94,7 +94,7 @@ impl Steward {
                 match (public, key) {
                     (Some(public), _) => {
                         let public = VerifyingKey::from_hex(&public)
-                            .context("--public: the public half of a key, 64 hex digits")?;
+                            .context("--public: expected a public key of 64 hex digits")?;
                         register_steward(&context, name, public).await
                     }
                     (None, Some(path)) => {
@@ -232,7 +232,7 @@ enum KeyKind {
 }
 
 /// Permanently withdraws a steward's approvals of open requests that were signed with one kind of key. Otherwise they
-/// would count again if the same key were registered again. Returns their number.
+/// would count again if the same key were registered again. Returns the number of withdrawn approvals.
 async fn void_approvals(
     context: &CommandContext,
     name: &str,
@@ -262,7 +262,8 @@ async fn void_approvals(
     Ok(withdrawn)
 }
 
-/// Describes which datasets the policy lets a steward approve, or how to add them. Policy changes need no restart.
+/// Describes which datasets the policy lets a steward approve, or how to add the steward to the policy. Policy changes
+/// need no restart.
 fn describe_entitlement(name: &str, datasets: Option<&Vec<String>>) -> String {
     match datasets {
         Some(datasets) => format!("the policy lets {name} approve jobs on {}", datasets.join(", ")),
@@ -273,7 +274,7 @@ fn describe_entitlement(name: &str, datasets: Option<&Vec<String>>) -> String {
     }
 }
 
-/// Prints one line or JSON object for each key. A steward with a key file and a passkey has two.
+/// Prints one line or JSON object for each key. A steward with a key file and a passkey is listed twice.
 async fn list(context: &CommandContext, json: bool) -> anyhow::Result<()> {
     let (files, passkeys) = (context.storage.stewards().await?, context.storage.passkeys().await?);
     let approvable_datasets =

@@ -15,10 +15,10 @@ pub fn job_sections(brief: &JobBrief) -> Vec<Section> {
         "Only sums of at least {} agencies are unmasked; {} colluding agencies are tolerated.",
         brief.least_survivors, brief.colluders
     ));
-    let refused = brief.policy.as_ref().map(|why| {
+    let policy_refusal = brief.policy.as_ref().map(|why| {
         Text::from_markdown(format!("**the policy refuses it:** {}", escape_markdown(why)))
     });
-    let refusal = brief.decision.as_ref().and_then(Decision::refusal);
+    let steward_refusal = brief.decision.as_ref().and_then(Decision::refusal);
     vec![
         requester_section(brief),
         match &brief.question[..] {
@@ -38,7 +38,7 @@ pub fn job_sections(brief: &JobBrief) -> Vec<Section> {
         ),
         Section::new("What leaves this node").list(&brief.leaves),
         Section::new("Who takes part").table(roster_table(&brief.roster)),
-        approvals_section(&brief.approvals, brief.people, refusal).warn(refused),
+        approvals_section(&brief.approvals, brief.people, steward_refusal).warn(policy_refusal),
     ]
 }
 
@@ -91,6 +91,7 @@ fn describe_work(work: &WorkSummary) -> Vec<String> {
         (0, None) => format!("{rounds}, one step of training in each"),
         (n, None) => format!("{rounds}, with {n} passes over the records in each"),
     });
+    // Add the fairness gate, and the intended use and limitations for the model card (`papers`).
     lines.extend(work.gate.iter().chain(&work.papers).cloned());
     lines.push(format!("about {} MiB of memory", work.memory_mib));
     lines.extend(work.seconds_a_round.map(|seconds| {

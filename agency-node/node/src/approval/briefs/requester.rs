@@ -4,7 +4,8 @@ use tributary_render::Section;
 
 use crate::consent::Requester;
 
-/// Adds the full name, organisation and address of the requester to a section, once for each party that asserts them.
+/// Adds the full name, organisation and email address of the requester to a section, once for each party that asserts
+/// them.
 pub(super) fn describe(section: Section, requester: Option<&Requester>) -> Section {
     let Some(requester) = requester else {
         return section.paragraph("The aggregator's software has sent no full name or address: ask the central team who this is.");

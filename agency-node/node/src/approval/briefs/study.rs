@@ -127,6 +127,7 @@ pub fn terms_section(brief: &StudyBrief) -> Section {
     let row = |TermFit { code, words, fit }: &TermFit| {
         let fits = match *fit {
             "fits" => Text::from("fits"),
+            // `person` means that compliance cannot be checked automatically.
             "person" => Text::strong("you have to judge this"),
             _ => Text::strong("does not fit"),
         };

@@ -49,7 +49,7 @@ pub fn approval_needs(outputs: &[Output]) -> Vec<(String, bool)> {
             _ => false,
         })
     };
-    let pending = |output: &Output| match output {
+    let approval_need = |output: &Output| match output {
         Output::Persist(StateChange::Requested { job, .. }) if awaits_approval(job) => {
             Some((job.clone(), true))
         }
@@ -61,10 +61,11 @@ pub fn approval_needs(outputs: &[Output]) -> Vec<(String, bool)> {
         }
         _ => None,
     };
-    outputs.iter().filter_map(pending).collect()
+    outputs.iter().filter_map(approval_need).collect()
 }
 
-/// Handle of the task that runs the program for each unnotified request. Dropping it stops the task.
+/// Handle of the task that runs the program for each request that is not yet marked as notified. Dropping it stops the
+/// task.
 #[derive(Debug, Default)]
 pub struct Hook {
     worker: Option<(Arc<Notify>, JoinHandle<()>)>,
@@ -133,7 +134,7 @@ impl HookWorker {
         }
     }
 
-    /// Returns the jobs and studies that have not been notified.
+    /// Returns the jobs and studies for which the program has not yet succeeded.
     async fn pending_requests(&self) -> Result<Vec<PendingJob>, StorageError> {
         let job = |(job, manifest): (String, String)| {
             let spec = Manifest::from_canonical(&manifest).ok()?.spec;
@@ -181,8 +182,8 @@ impl HookWorker {
         }
     }
 
-    /// Runs the program once any earlier call has ended. After a disk outage, that call may belong to a previous
-    /// [`Hook`].
+    /// Runs the program once any earlier call has ended. That call may belong to a previous [`Hook`], because the hook
+    /// is created again after a disk outage.
     async fn run(&self, pending: PendingJob) -> Result<(), String> {
         let (program, arguments) = (self.program.clone(), self.arguments.clone());
         detached::run_on_thread("on_request", move || run(&program, &arguments, &pending, TIMEOUT))

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::run::PendingJob;
 
-/// The delay after each failure. One further failure ends the retries.
+/// The delay before each retry. If the last retry fails too, the hook gives up.
 const RETRY_DELAYS: [Duration; 4] = [
     Duration::from_secs(10),
     Duration::from_secs(60),

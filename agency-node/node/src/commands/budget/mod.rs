@@ -125,13 +125,15 @@ impl Budget {
             Self::Audit { file, key } => ledger::audit(&file, &key),
             Self::Recover { dir, how } => {
                 let (dir, _lock) = dir.lock_exclusive("budget recover").await?;
-                let what = match how {
+                let outcome_text = match how {
                     Recover { export: Some(file), .. } => {
                         ledger::recover_from(&dir, &file).await?;
                         "entries were restored from an export"
                     }
                     Recover { accept_head: Some(head), .. } => {
                         ledger::accept_head(&dir, &head).await?;
+                        // This fixed audit log wording means that the operator confirmed that the budget ledger is up
+                        // to date.
                         "the book was said to be the newest"
                     }
                     Recover { .. } => {
@@ -141,7 +143,7 @@ impl Budget {
                 };
                 let storage = dir.storage_unchecked().await?;
                 context::continue_audit_log(&storage).await?;
-                audit_command(&storage, "budget recover", what).await
+                audit_command(&storage, "budget recover", outcome_text).await
             }
         }
     }

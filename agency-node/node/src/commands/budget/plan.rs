@@ -118,7 +118,7 @@ impl PlanArgs {
         if let Some(path) = &self.job {
             return Request::from_job_file(path).with_context(|| format!("job {}", path.display()));
         }
-        let (Some(z), Some(q), Some(attempts)) =
+        let (Some(noise_multiplier), Some(sampling_rate), Some(attempts)) =
             (self.noise_multiplier, self.sampling_rate, self.rounds)
         else {
             bail!("give --job, or --noise-multiplier, --sampling-rate and --rounds");
@@ -126,7 +126,7 @@ impl PlanArgs {
         if attempts == 0 {
             bail!("--rounds = 0 releases nothing: give at least 1");
         }
-        Request::from_noise(q, z, attempts)
+        Request::from_noise(sampling_rate, noise_multiplier, attempts)
     }
 }
 
@@ -226,10 +226,10 @@ impl fmt::Display for Forecast {
                 self.delta_share * 100.0
             )?;
         }
-        if let Some(job) = self.job_unit.filter(|job| !job.covers(self.unit)) {
+        if let Some(job_unit) = self.job_unit.filter(|job_unit| !job_unit.covers(self.unit)) {
             write!(
                 f,
-                "\n  The budget's privacy unit is the {}, but the job's is the {job}: no amount of noise makes the job fit.",
+                "\n  The budget's privacy unit is the {}, but the job's is the {job_unit}: no amount of noise makes the job fit.",
                 self.unit
             )?;
         } else if !self.fits {
@@ -314,8 +314,8 @@ mod tests {
     #[test]
     fn query_is_forecast_like_any_job() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("question.toml");
-        std::fs::write(&path, crate::fixtures::queries::QUESTION).unwrap();
+        let path = dir.path().join("query.toml");
+        std::fs::write(&path, crate::fixtures::queries::QUERY_JOB).unwrap();
         let request = Request::from_job_file(&path).unwrap();
         let ledger = new_ledger(&Identity::generate().unwrap());
         let account = &ledger.accounts()["flights"];

@@ -157,21 +157,22 @@ pub(super) enum BudgetSource {
     SharedWith(String),
 }
 
-/// Registers a table with a new or shared account. Returns `false` if it is already registered on the same terms.
+/// Registers a table with a new or shared account. Returns `false` if it is already registered on the same terms, which
+/// are its file, declared record count and budget.
 pub(super) async fn register_dataset(
     dir: &DataDir,
     name: &str,
     path: &Path,
     source: &Source,
     declared_records: u64,
-    terms: &BudgetSource,
+    budget: &BudgetSource,
 ) -> anyhow::Result<bool> {
     let storage = dir.storage().await?;
     // Hash the files before taking the ledger lock, which pauses the daemon.
-    let content = duplicates::content_hash(path);
-    let content = content.with_context(|| format!("reading {}", path.display()))?;
+    let content_hash = duplicates::content_hash(path);
+    let content_hash = content_hash.with_context(|| format!("reading {}", path.display()))?;
     let datasets_before_lock = storage.datasets().await?;
-    let mut copies = duplicates::duplicates_of(path, &content, &datasets_before_lock);
+    let mut copies = duplicates::duplicates_of(path, &content_hash, &datasets_before_lock);
     let _ledger_lock = ledger_handover::lock_ledger(dir.path(), "dataset add").await?;
     if let Some(row) = storage.withdrawn().await?.get(name) {
         bail!(
@@ -184,13 +185,13 @@ pub(super) async fn register_dataset(
         name: name.to_owned(),
         path: path.to_str().context("the path is not UTF-8")?.to_owned(),
         declared_records,
-        content: Some(content.clone()),
+        content: Some(content_hash.clone()),
         source: source.clone(),
     };
     let registered = storage.datasets().await?;
     if let Some(old) = registered.iter().find(|d| d.name == name) {
         let same = (&old.path, old.declared_records) == (&row.path, row.declared_records);
-        if !same || !has_terms(&ledger, name, terms) {
+        if !same || !has_same_budget(&ledger, name, budget) {
             bail!(
                 "a dataset {name} is already registered, with another file, count or budget; its terms cannot be \
                  changed. If the count was a mistake, `dataset declare` corrects it"
@@ -210,10 +211,10 @@ pub(super) async fn register_dataset(
     // The same records under two names must not have two budgets. Repeat the search for duplicates if the registered
     // datasets changed before the lock was taken.
     if registered != datasets_before_lock {
-        copies = duplicates::duplicates_of(path, &content, &registered);
+        copies = duplicates::duplicates_of(path, &content_hash, &registered);
     }
     for (other, relation) in copies {
-        if !would_share(&ledger, terms, &other.name) {
+        if !would_share(&ledger, budget, &other.name) {
             bail!(
                 "{} {relation}, as {}: one table has one budget. A second name for it is possible with \
                  --shares-budget-with {}",
@@ -224,10 +225,10 @@ pub(super) async fn register_dataset(
         }
     }
     let (at, identity) = (timestamp(), dir.identity()?);
-    // Write no ledger entry if the ledger already has the dataset on these terms. That happens when it was recovered
-    // from an export that is newer than the database's list of datasets.
-    let entry = match terms {
-        _ if has_terms(&ledger, name, terms) => None,
+    // Write no ledger entry if the ledger already has the dataset with this budget. That happens when the ledger was
+    // recovered from an export that is newer than the database's list of datasets.
+    let entry = match budget {
+        _ if has_same_budget(&ledger, name, budget) => None,
         BudgetSource::Own(limit) => Some(ledger.register(name, *limit, &at, &identity)?),
         BudgetSource::SharedWith(other) => Some(ledger.share(name, other, &at, &identity)?),
     };
@@ -236,7 +237,7 @@ pub(super) async fn register_dataset(
         dataset: name.to_owned(),
         declared_records,
         dataset_version: version::from_content_hash(
-            &content,
+            &content_hash,
             &version::source_salt(source, &storage.salt().await?),
         ),
         by: audit::describe_account(),
@@ -257,8 +258,8 @@ pub(super) async fn register_dataset(
 }
 
 /// Returns whether the ledger already has the dataset with this budget limit or shared account.
-fn has_terms(ledger: &BudgetLedger, name: &str, terms: &BudgetSource) -> bool {
-    match terms {
+fn has_same_budget(ledger: &BudgetLedger, name: &str, budget: &BudgetSource) -> bool {
+    match budget {
         // Ignore the Renyi order, which stays the same when a limit is lowered.
         BudgetSource::Own(limit) => {
             let guarantee = |l: &BudgetLimit| (l.epsilon, l.delta, l.unit);
@@ -271,9 +272,9 @@ fn has_terms(ledger: &BudgetLedger, name: &str, terms: &BudgetSource) -> bool {
     }
 }
 
-/// Returns whether a dataset on these terms would share the account of `other`.
-fn would_share(ledger: &BudgetLedger, terms: &BudgetSource, other: &str) -> bool {
-    match terms {
+/// Returns whether a dataset that is registered with `budget` would share the account of `other`.
+fn would_share(ledger: &BudgetLedger, budget: &BudgetSource, other: &str) -> bool {
+    match budget {
         BudgetSource::Own(_) => false,
         BudgetSource::SharedWith(with) => {
             let account = ledger.account_name(with);
@@ -310,8 +311,8 @@ async fn warn_of_overlaps(dir: &DataDir, name: &str, records: &Records) -> anyho
     Ok(())
 }
 
-/// Returns a warning if the declared count is far from the table's. A difference is allowed, and declaring more is
-/// normal because tables grow.
+/// Returns a warning if the declared count is far from the table's row count. A difference is allowed, and declaring
+/// more is normal because tables grow.
 pub(super) fn declared_count_warning(dataset: &str, declared: u64, rows: u64) -> Option<String> {
     if declared <= rows.saturating_mul(10) {
         return declared::excess_warning(dataset, declared, rows);
@@ -384,13 +385,13 @@ mod tests {
         let limit = |epsilon| BudgetSource::Own(budget_limit(epsilon, 1e-6).unwrap());
         register_dataset(&dir, "a", &table, &Source::default(), 10, &limit(2.0)).await.unwrap();
         register_dataset(&dir, "a", &table, &Source::default(), 10, &limit(2.0)).await.unwrap();
-        let other = register_dataset(&dir, "b", &table, &Source::default(), 10, &limit(2.0))
+        let second_name_error = register_dataset(&dir, "b", &table, &Source::default(), 10, &limit(2.0))
             .await
             .unwrap_err()
             .to_string();
-        assert!(other.contains("as a: one table has one budget"), "{other}");
-        let person = budget_limit(2.0, 1e-6).unwrap().for_unit(ProtectedUnit::Person);
-        for (count, terms) in [(11, limit(2.0)), (10, limit(3.0)), (10, BudgetSource::Own(person))]
+        assert!(second_name_error.contains("as a: one table has one budget"), "{second_name_error}");
+        let person_level_limit = budget_limit(2.0, 1e-6).unwrap().for_unit(ProtectedUnit::Person);
+        for (count, terms) in [(11, limit(2.0)), (10, limit(3.0)), (10, BudgetSource::Own(person_level_limit))]
         {
             assert!(
                 register_dataset(&dir, "a", &table, &Source::default(), count, &terms)

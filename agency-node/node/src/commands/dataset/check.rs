@@ -71,9 +71,10 @@ pub(super) fn check_dataset(
     if spec.data.text.is_some() {
         let data = records.load_strict(&spec.data, &check.assets).with_context(error_context)?;
         println!("{name} fits job {}: {} windows of text", spec.name, data.len());
-        for (at, groups) in spec.data.groups.iter().enumerate() {
+        for (attribute_index, groups) in spec.data.groups.iter().enumerate() {
+            // A group index equal to the number of groups means that the row is in none of them.
             let is_ungrouped =
-                |row: &u32| data.groups(*row).get(at) == Some(&(groups.count() as u8));
+                |row: &u32| data.groups(*row).get(attribute_index) == Some(&(groups.count() as u8));
             let ungrouped = (0..data.len() as u32).filter(is_ungrouped).count();
             println!("{}: {ungrouped} windows are in none of the job's groups", groups.column);
         }
@@ -96,7 +97,8 @@ pub(super) fn check_dataset(
     Ok(())
 }
 
-/// Stores a new mapping for a registered dataset if it fits the file, together with its audit event.
+/// Stores the mapping in `file` for a registered dataset, together with an audit event, if the mapping fits the
+/// dataset's table. `None` removes the mapping that the owner wrote.
 pub(super) async fn replace_mapping(
     dir: &DataDir,
     name: &str,
@@ -322,9 +324,9 @@ mod tests {
         let mapped = lines.iter().filter(|line| line.contains("\"event\":\"dataset-mapped\""));
         assert_eq!(mapped.count(), 2, "{lines:?}");
         // The audited dataset version is the current one, so the daemon reports no change when it starts.
-        let now =
+        let current_version =
             VersionTracker::for_dataset(&row, &storage.salt().await.unwrap()).current().unwrap();
-        assert_eq!(audit::dataset_versions(&lines).unwrap()["d"], now);
+        assert_eq!(audit::dataset_versions(&lines).unwrap()["d"], current_version);
         assert!(replace_mapping(&dir, "e", None).await.is_err());
     }
 
@@ -337,18 +339,18 @@ mod tests {
         dir.storage().await.unwrap().add_dataset(&row, None).await.unwrap();
         std::fs::write(&file, "[columns.x]\nfrom = \"wert\"").unwrap();
         replace_mapping(&dir, "d", Some(&file)).await.unwrap();
-        let state = || async {
+        let range_and_warning = || async {
             let row = dir.storage().await.unwrap().datasets().await.unwrap().remove(0);
             let records = row.records().unwrap();
             let range = records.column_contents(&["x".to_owned()]).unwrap()[0].range;
             (range, format_changes::warnings("d", &records, Extent::Quick).concat())
         };
         std::fs::write(&table, "wert;y\n1,5;0\n2,5;0\n1.234;0\n").unwrap();
-        let (range, warning) = state().await;
+        let (range, warning) = range_and_warning().await;
         assert_eq!(range, Some((1.234, 2.5)));
         assert!(warning.contains("`agency-node dataset map d --redetect`"), "{warning}");
         redetect(&dir, "d").await.unwrap();
-        assert_eq!(state().await, (Some((1.5, 1234.0)), String::new()));
+        assert_eq!(range_and_warning().await, (Some((1.5, 1234.0)), String::new()));
         std::fs::write(&table, "wert;y\n1,234;0\n").unwrap();
         let error = format!("{:#}", redetect(&dir, "d").await.unwrap_err());
         assert!(

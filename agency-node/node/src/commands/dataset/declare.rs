@@ -2,7 +2,8 @@
 //!
 //! A job's manifest contains each agency's declared number, from which all parties derive how sums are scaled and
 //! clamped. A node participates only while its own number is unchanged, so the number cannot change until the jobs that
-//! use it have ended. Their results and costs always follow their manifests.
+//! use it have ended. A job's results and costs are always computed with the number in its manifest, even after a
+//! change.
 
 use anyhow::{Context as _, bail, ensure};
 use tributary_job::Manifest;
@@ -130,7 +131,7 @@ mod tests {
         let lines = storage.audit_lines().await.unwrap();
         let matching_events =
             lines.iter().filter(|line| line.contains("4 declared records instead of 10"));
-        assert_eq!(matching_events.count(), 1, "once");
+        assert_eq!(matching_events.count(), 1, "a repeated declaration must not be audited again");
 
         declare(&dir, "d", 10).await.unwrap();
         let manifest = storage.requests().await.unwrap().remove(0).manifest;
@@ -151,8 +152,8 @@ mod tests {
         let (root, dir) = crate::fixtures::enrolled_data_dir();
         let table = root.path().join("t.csv");
         std::fs::write(&table, "x,y\n1,0\n").unwrap();
-        let terms = add::BudgetSource::Own(add::budget_limit(2.0, 1e-6).unwrap());
-        add::register_dataset(&dir, "d", &table, &Default::default(), 100, &terms).await.unwrap();
+        let budget = add::BudgetSource::Own(add::budget_limit(2.0, 1e-6).unwrap());
+        add::register_dataset(&dir, "d", &table, &Default::default(), 100, &budget).await.unwrap();
         let storage = dir.storage().await.unwrap();
         let row = storage.datasets().await.unwrap().remove(0);
         let now = context::now(&storage).await.unwrap();

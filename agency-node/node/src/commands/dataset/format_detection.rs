@@ -17,7 +17,7 @@ use crate::state::storage::Source;
 /// The marker that precedes the detected settings in a mapping. It is stored and read back: never reword it.
 const DETECTED_MARKER: &str = "\n# Found in the file when it was registered.\n";
 
-/// Returns the format and the part of the mapping that the owner wrote.
+/// Returns the settings that the dataset's owner gave: the file format, and the mapping without its detected part.
 pub(super) fn owner_settings(source: &Source) -> (&str, &str) {
     let mapping = source.mapping.as_deref().unwrap_or_default();
     (
@@ -26,7 +26,8 @@ pub(super) fn owner_settings(source: &Source) -> (&str, &str) {
     )
 }
 
-/// Returns the privacy unit of a dataset's budget. A dataset without a budget is refused elsewhere.
+/// Returns the privacy unit of a dataset's budget. A dataset without a budget gives `Record`, because such a dataset is
+/// refused by a separate check.
 pub(super) async fn protected_unit(dir: &DataDir, dataset: &str) -> anyhow::Result<ProtectedUnit> {
     let ledger = BudgetLedger::replay(&dir.storage().await?.ledger_entries().await?)?;
     Ok(ledger.account(dataset).map_or(ProtectedUnit::Record, |account| account.limit.unit))
@@ -268,15 +269,15 @@ mod tests {
         let path = dir.path().join("t.csv");
         std::fs::write(&path, format!("x;y\n1.234,5;1\n2,5;1\n{}", "entfällt;2\n".repeat(6)))
             .unwrap();
-        let written = |mapping: &str| {
+        let decimal_mark = |mapping: &str| {
             let mut source = Source { mapping: Some(mapping.to_owned()), ..Source::default() };
             detect_format(ProtectedUnit::Record, &path, &mut source).unwrap();
             let mapping = Mapping::parse(&source.mapping.unwrap()).unwrap();
             mapping.column_formats().get("x").and_then(|written| written.decimal)
         };
-        assert_eq!(written(""), None, "a column of mostly text has no number format");
-        assert_eq!(written("missing = [\"entfällt\"]"), Some(','));
-        assert_eq!(written("[columns.x]\nmissing = [\"entfällt\"]"), Some(','));
+        assert_eq!(decimal_mark(""), None, "a column of mostly text has no number format");
+        assert_eq!(decimal_mark("missing = [\"entfällt\"]"), Some(','));
+        assert_eq!(decimal_mark("[columns.x]\nmissing = [\"entfällt\"]"), Some(','));
     }
 
     #[test]

@@ -196,7 +196,7 @@ impl Dataset {
                         }
                         None => retired
                             .get(&row.name)
-                            .map(|status_note| format!("; retired since {status_note}")),
+                            .map(|since| format!("; retired since {since}")),
                     };
                     println!(
                         "{:<24} {:>12} declared  {} ({format_description}){}",

@@ -28,8 +28,9 @@ impl TableLocationArgs {
     }
 }
 
-/// Returns the `new` mapping with the worksheet, archive member and fixed-width layout of the `stored` one, unless it
-/// sets them itself or names a format. Without these settings, a different table would be read from the file.
+/// Returns the `new` mapping with the worksheet, archive member and fixed-width layout of the `stored` one, unless
+/// `new` sets them itself or names a file format. Without these settings, a different table would be read from the
+/// file.
 pub(super) fn inherit_table_location(
     new: Option<String>,
     stored: Option<&str>,

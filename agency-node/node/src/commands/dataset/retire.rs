@@ -1,4 +1,4 @@
-//! `agency-node dataset retire`: no new job may use a dataset. Nothing of it is deleted.
+//! The `agency-node dataset retire` command, which bars new jobs from a dataset. Nothing is deleted.
 
 use anyhow::bail;
 

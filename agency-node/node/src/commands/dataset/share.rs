@@ -15,16 +15,16 @@ pub(super) async fn share_budget(
     allow_exhausted: bool,
 ) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
-    let mut accounts = BudgetLedger::replay(&storage.ledger_entries().await?)?;
-    let account = accounts.account_name(name);
-    if account.is_some() && account == accounts.account_name(other_dataset) {
+    let mut budget_ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    let account = budget_ledger.account_name(name);
+    if account.is_some() && account == budget_ledger.account_name(other_dataset) {
         println!("{name} and {other_dataset} already share one budget");
         return Ok(());
     }
-    let entry = accounts.merge_accounts(name, other_dataset, &timestamp(), &dir.identity()?)?;
+    let entry = budget_ledger.merge_accounts(name, other_dataset, &timestamp(), &dir.identity()?)?;
     let has_budget_left = |status: BudgetStatus| status.share < 1.0 && status.delta_share < 1.0;
     ensure!(
-        allow_exhausted || accounts.status(name).is_some_and(has_budget_left),
+        allow_exhausted || budget_ledger.status(name).is_some_and(has_budget_left),
         "the combined spending of {name} and {other_dataset} would exhaust the merged budget, which has the lower \
          epsilon limit and the smaller delta of the two: no job could use either dataset. Nothing was changed; \
          --leave-nothing merges them anyway"
@@ -32,10 +32,10 @@ pub(super) async fn share_budget(
     storage.append_all(&[entry]).await?;
     let outcome = format!(
         "{name} shares the budget of {}",
-        accounts.account_name(name).unwrap_or(other_dataset)
+        budget_ledger.account_name(name).unwrap_or(other_dataset)
     );
     context::audit_command(&storage, "dataset share-budget", &outcome).await?;
-    ledger::print_accounts(&accounts);
+    ledger::print_accounts(&budget_ledger);
     Ok(())
 }
 
@@ -53,8 +53,8 @@ mod tests {
     async fn register(dir: &DataDir, root: &Path, name: &str, epsilon: f64) {
         let table = root.join(name);
         std::fs::write(&table, format!("x,y\n1,{name}\n")).unwrap();
-        let terms = BudgetSource::Own(budget_limit(epsilon, 1e-6).unwrap());
-        register_dataset(dir, name, &table, &Source::default(), 10, &terms).await.unwrap();
+        let budget = BudgetSource::Own(budget_limit(epsilon, 1e-6).unwrap());
+        register_dataset(dir, name, &table, &Source::default(), 10, &budget).await.unwrap();
     }
 
     async fn load_ledger(dir: &DataDir) -> BudgetLedger {
@@ -75,7 +75,7 @@ mod tests {
         assert_eq!(load_ledger(&dir).await.account_name("b"), Some("a"));
         let lines = dir.storage().await.unwrap().audit_lines().await.unwrap();
         let matching_events = lines.iter().filter(|line| line.contains("b shares the budget of a"));
-        assert_eq!(matching_events.count(), 1, "once");
+        assert_eq!(matching_events.count(), 1, "a repeated merge must not be audited again");
     }
 
     #[tokio::test]

@@ -61,7 +61,7 @@ fn confirm(name: &str, input: &mut impl BufRead) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Prints the consequences of a withdrawal and their limits.
+/// Prints what a withdrawal changes, and what it does not: trained models and the datasets that share the budget.
 async fn print_consequences(storage: &Storage, name: &str) -> anyhow::Result<()> {
     println!(
         "{name} is withdrawn: no job uses it again; its budget, history and audit events are kept"
@@ -105,18 +105,18 @@ mod tests {
         let (root, dir) = enrolled_data_dir();
         let table = root.path().join("t.csv");
         std::fs::write(&table, "x,y\n1,0\n").unwrap();
-        let register = async |name: &str, terms: BudgetSource| {
-            register_dataset(&dir, name, &table, &Source::default(), 10, &terms).await
+        let register = async |name: &str, budget: BudgetSource| {
+            register_dataset(&dir, name, &table, &Source::default(), 10, &budget).await
         };
         let own_budget = || BudgetSource::Own(budget_limit(2.0, 1e-6).unwrap());
         register("d", own_budget()).await.unwrap();
         let storage = dir.storage().await.unwrap();
         let before = storage.ledger_entries().await.unwrap();
-        for (name, reason, words) in
+        for (name, reason, expected_text) in
             [("e", "consent ended", "no dataset e"), ("d", " ", "--reason")]
         {
             let refused = withdraw(&dir, name, reason, true).await.unwrap_err().to_string();
-            assert!(refused.contains(words), "{refused}");
+            assert!(refused.contains(expected_text), "{refused}");
         }
         assert!(storage.withdrawn().await.unwrap().is_empty());
         for reason in ["consent\nended", "again"] {
@@ -130,7 +130,7 @@ mod tests {
         key.verify(&digest.0, &row.withdrawal.signature).unwrap();
         let lines = storage.audit_lines().await.unwrap();
         let matching_events = lines.iter().filter(|line| line.contains("dataset-withdrawn"));
-        assert_eq!(matching_events.count(), 1, "once");
+        assert_eq!(matching_events.count(), 1, "a repeated withdrawal must not be audited again");
         assert_eq!(
             storage.ledger_entries().await.unwrap(),
             before,

@@ -26,7 +26,7 @@ const JOBS: usize = 3;
 /// Number of random events in a run. All remaining approvals and frames are delivered afterwards.
 const RANDOM_EVENTS: usize = 150;
 
-/// All timeouts are effectively infinite, except for the short pause between attempts.
+/// All timeouts are effectively infinite, except for `step`, which also sets the pause between attempts.
 const TIMEOUTS: Timeouts =
     Timeouts { gather: 1 << 40, step: 1000, train: 1 << 40, rejoin: 1 << 40 };
 
@@ -85,7 +85,7 @@ impl SharedFixtures {
 }
 
 impl Simulation {
-    /// On average, `old_nodes` of the five nodes ignore ranks.
+    /// Creates a simulation in which, on average, `old_nodes` of the five nodes ignore ranks.
     fn new(shared: &SharedFixtures, seed: u64, old_nodes: usize) -> Self {
         let approvals = (0..AGENCIES).flat_map(|agency| (0..JOBS).map(move |job| (agency, job)));
         let mut simulation = Self {
@@ -99,11 +99,12 @@ impl Simulation {
         for agency in 0..AGENCIES {
             let ignores_ranks = simulation.random_below(AGENCIES) < old_nodes;
             // The aggregator offers a node no more jobs than it has slots, unless the node's policy has changed since
-            // its hello.
+            // its hello. That case is simulated only for nodes that respect ranks.
             let slots = if ignores_ranks { JOBS } else { 1 + simulation.random_below(JOBS) };
             let stewards = [("jane".to_owned(), vec!["d".to_owned()])].into();
             let approval = Rules { stewards, ..Rules::default() };
             let policy = Policy { max_training_jobs: slots as u32, approval, ..policy() };
+            // The smaller of two random indices makes tight budgets more likely.
             let limit =
                 shared.limits[simulation.random_below(JOBS).min(simulation.random_below(JOBS))];
             reset_agency(&mut simulation.federation, agency, limit, policy.clone());
@@ -331,7 +332,8 @@ fn seeds() -> std::ops::Range<u64> {
     0..std::env::var("TRIBUTARY_TEST_SEEDS").map_or(8, |count| count.parse().unwrap())
 }
 
-/// Panics unless some job has advanced and all others were refused for the budget or, if that is allowed, ended in a deadlock.
+/// Asserts that at least one job advanced, and that each job that did not was refused because the budget was spent or,
+/// if `allows_deadlock_breaking` is set, was ended to break a deadlock.
 fn expect_progress(seed: u64, outcomes: &[Option<Outcome>], allows_deadlock_breaking: bool) {
     let is_expected = |outcome: &Option<Outcome>| match outcome {
         Some(Outcome::Advanced) => true,

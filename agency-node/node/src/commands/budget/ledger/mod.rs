@@ -1,8 +1,9 @@
 //! The `agency-node budget` operations that show, verify and repair the privacy budget ledger.
 //!
 //! The ledger's *head* is its length and last hash. The *head file* stores the head outside the database, so that a
-//! rollback is detected. Most operations skip that check, so that an outdated ledger can be inspected. A node is
-//! *halted*, and refuses to connect, when the aggregator has seen a different or longer ledger from the same agency.
+//! rollback is detected. Most operations open the database without comparing it with the head file, so that an outdated
+//! ledger can be inspected. A node is *halted*, and refuses to connect, when the aggregator has seen a different or
+//! longer ledger from the same agency.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -42,8 +43,8 @@ pub(crate) async fn show(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the status by dataset. Information about the ledger as a whole is under a key that is not a valid dataset
-/// name.
+/// Returns the status by dataset. Information about the ledger as a whole is under the key `_book`, which is not a
+/// valid dataset name.
 fn as_json(ledger: &BudgetLedger, head: &str) -> anyhow::Result<serde_json::Value> {
     let shared = ledger.shared().keys();
     let statuses: BTreeMap<&String, BudgetStatus> = ledger
@@ -91,6 +92,7 @@ pub(crate) fn account_notes(ledger: &BudgetLedger, name: &str) -> Vec<String> {
             (status.share * 100.0).max(1.0)
         ));
     }
+    // Mention the reserved delta only once more than a tenth of it is used.
     if status.delta_share > 0.1 {
         lines.push(format!(
             "{name}: {:.0} % of the delta that is reserved for masking, sampling and cryptography is used up; a \
@@ -128,7 +130,7 @@ pub(crate) async fn absorb(dir: &DataDir, file: &Path, key: Option<&str>) -> any
     let key = key.map(VerifyingKey::from_hex).transpose()?;
     check_lines(&lines, &key.unwrap_or_else(|| identity.verifying_key())).with_context(|| {
         format!(
-            "{} is not a budget ledger signed by this key; --key names another one",
+            "{} is not a budget ledger signed by this key; give the ledger's signing key with --key",
             file.display()
         )
     })?;
@@ -335,16 +337,16 @@ pub(crate) async fn end_jobs(
     (cause, why): (&str, &str),
 ) -> anyhow::Result<()> {
     for job in storage.open_jobs().await? {
-        let hex = hex::encode(job.hash());
+        let job_hash = hex::encode(job.hash());
         let entry = match &mut ledger {
-            Some(ledger) => ledger.close(&hex, &timestamp(), &dir.identity()?)?,
+            Some(ledger) => ledger.close(&job_hash, &timestamp(), &dir.identity()?)?,
             None => None,
         };
         let outcome = format!("ended because {cause}");
         storage
             .persist(&StateChange::Ended {
                 entry,
-                job: hex,
+                job: job_hash,
                 outcome,
                 keeps_tensors: job.keeps_tensors(),
             })

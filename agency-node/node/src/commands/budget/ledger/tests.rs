@@ -71,6 +71,7 @@ async fn rolled_back_database_is_refused_and_recovered_from_an_export() {
     assert_eq!(spent(&storage.ledger_entries().await.unwrap()), before);
     let head = head_after(storage.ledger_entries().await.unwrap().last().unwrap());
     verify(&dir, Some(&file), Some(&head_text(&head))).await.unwrap();
+    // Verification fails for an export that is not a prefix of the ledger, and for an unknown head.
     write_export(&[lines.clone(), lines[..1].to_vec()].concat());
     verify(&dir, Some(&file), None).await.unwrap_err();
     verify(&dir, None, Some(&format!("5:{}", "0".repeat(64)))).await.unwrap_err();
