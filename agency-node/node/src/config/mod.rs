@@ -58,7 +58,7 @@ pub struct Config {
     pub gradient_checkpointing: Option<bool>,
     /// Maximum seconds that a trainer program may stay silent before it is terminated and the attempt fails. The
     /// transformers trainer reports progress after each record, the libtorch trainer after a few thousand rows.
-    #[serde(default = "default_patience")]
+    #[serde(default = "default_trainer_seconds")]
     pub trainer_seconds: u64,
     /// Policy file, relative to this file.
     #[serde(default = "default_policy")]
@@ -76,7 +76,7 @@ pub struct Config {
     #[serde(default = "default_heartbeat")]
     pub heartbeat_seconds: u64,
     /// Seconds between checks whether the certificate is due for renewal or the certificate authorities have changed.
-    #[serde(default = "default_check")]
+    #[serde(default = "default_renewal_check_seconds")]
     pub renewal_check_seconds: u64,
     /// Address of the listener for metrics and health; there is none if it is left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -149,7 +149,7 @@ fn addresses<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
 }
 
 /// The default of `trainer_seconds`: one hour.
-fn default_patience() -> u64 {
+fn default_trainer_seconds() -> u64 {
     3600
 }
 fn default_policy() -> PathBuf {
@@ -159,7 +159,7 @@ fn default_backoff() -> u64 {
     30
 }
 /// The default of `renewal_check_seconds`: one hour.
-fn default_check() -> u64 {
+fn default_renewal_check_seconds() -> u64 {
     3600
 }
 fn default_drain() -> u64 {
@@ -266,7 +266,7 @@ mod tests {
         let typos = Config::parse(&typos).unwrap_err();
         assert!(typos.contains("did you mean `aggregator_key`?"), "{typos}");
         assert!(typos.contains("did you mean `agency`?"), "{typos}");
-        // The commented-out settings are valid too.
+        // The settings that the sample comments out with `#= ` are valid too.
         let uncommented: String =
             sample.lines().map(|l| format!("{}\n", l.trim_start_matches("#= "))).collect();
         assert!(

@@ -1,8 +1,8 @@
 //! Compares a table's size with its declared number of records, for the agency's own staff only.
 //!
-//! All parties size their sums for the declared number, and larger totals are clamped. Other parties must not learn of
-//! that, because it reveals something about the row count. Counting requires reading the table, so the daemon saves the
-//! count from each query in a small file for `status`.
+//! All parties size their sums for the declared number, and larger totals are clamped. Other parties must not learn
+//! whether a total was clamped, because that reveals something about the row count. Counting requires reading the
+//! table, so the daemon saves the count from each query in a small file for `status`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,14 +13,15 @@ use crate::state::storage::DatasetRow;
 const MIN_DEFAULT_RECORDS: u64 = 100;
 
 /// The two leading digits of the default declared counts: 100, 150, 200, 300 and so on. Each count is at most 1.5 times
-/// the previous one, because a count far above the table's reduces the precision of all sums and slows training.
+/// the previous one, because a count far above the table's row count reduces the precision of all sums and slows
+/// training.
 const LEADING_DIGITS: [u64; 7] = [10, 15, 20, 30, 40, 60, 80];
 
 /// Returns the default declared count for a table: the next round number that leaves 10 % of room.
 ///
 /// The count is public and is not charged to any budget. All tables of up to 90 rows get the same one. Above that, a
-/// single row matters only at the boundaries 136, 181, 272, 363, 545, 727, 909 and so on. No boundary is a round
-/// number, as the sizes of extracts often are.
+/// single row changes the count only at the boundaries 136, 181, 272, 363, 545, 727, 909 and so on. These boundaries
+/// avoid round numbers, because a data extract often has a round number of rows.
 pub fn default_for(rows: u64) -> u64 {
     let with_headroom = rows.saturating_add(rows.div_ceil(10));
     let powers = std::iter::successors(Some(MIN_DEFAULT_RECORDS / 10), |power_of_ten| {

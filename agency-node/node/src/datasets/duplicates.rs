@@ -92,8 +92,9 @@ pub fn file_hash(path: &Path) -> io::Result<String> {
     }
 }
 
-/// Every registered dataset that is the same file or a copy of it. A registered file that cannot be
-/// read any more is compared with what it held at registration.
+/// Returns every registered dataset whose file is the one at `path` or a copy of it. `content` is that file's
+/// `content_hash`. A registered file that cannot be read any more is compared by the hash that was stored at
+/// registration.
 pub fn duplicates_of<'a>(
     path: &Path,
     content: &str,
@@ -139,7 +140,7 @@ pub fn conflicts(
     conflicts_by(registered, allowed, |path| content_hash(path).ok())
 }
 
-/// Like `conflicts`, calling `read` at most once per path.
+/// Like `conflicts`, with a callback `read` that returns a path's content hash. It is called at most once per path.
 fn conflicts_by(
     registered: &[DatasetRow],
     allowed: impl Fn(&str, &str) -> bool,

@@ -11,7 +11,8 @@ use tributary_data::records::{Extent, FormatChanges};
 
 use crate::datasets::records::Records;
 
-/// The warning about these differences, with the command that accepts them; `None` if there are none.
+/// Returns a warning that lists the differences from the stored format (`changed`) and the command that accepts them,
+/// or `None` if there are none.
 pub fn warning(dataset: &str, changed: &[String]) -> Option<String> {
     (!changed.is_empty()).then(|| {
         format!(

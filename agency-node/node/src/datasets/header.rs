@@ -1,5 +1,6 @@
 //! Checks that a replaced table still has the columns that its mapping and card name. It reads only the header, or the
-//! first rows if there is none, so it is cheap enough for every page and command. It is independent of jobs.
+//! first rows if there is none, so it is cheap enough for every command and every page of the stewards' web interface.
+//! It is independent of jobs.
 
 use std::fs::File;
 use std::path::Path;
@@ -20,8 +21,8 @@ pub fn unreadable(row: &DatasetRow) -> Option<String> {
     File::open(&row.path).err().map(|error| format!("{} cannot be read: {error}", row.path))
 }
 
-/// Describes a mismatch and its remedy. `card` is the published card's canonical text. Missing files, folders of texts
-/// or images, and databases are not checked.
+/// Describes a mismatch between the table's columns and its mapping or dataset card, with the remedy. `card` is the
+/// published card's canonical text. Missing files, folders of texts or images, and databases are not checked.
 pub fn column_problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
     let kind = Kind::parse(&row.source.kind).ok()?;
     let is_file = !Path::new(&row.path).is_dir();

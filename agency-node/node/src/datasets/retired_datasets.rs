@@ -1,4 +1,5 @@
-//! Holds the sources of retired datasets, out of reach of new jobs, until they are reinstated.
+//! Keeps the sources (the closures that read the records) of retired datasets outside the engine, so that no new job
+//! can use them until they are reinstated.
 //!
 //! A running job's dataset stays with the engine until the job ends. This module reads no records.
 
@@ -38,12 +39,12 @@ impl RetiredDatasets {
         self.changed = true;
     }
 
-    /// Notes that a dataset has another card than before, or is withdrawn.
+    /// Records that a dataset's card has changed or the dataset was withdrawn, which the aggregator must be told.
     pub fn mark_changed(&mut self) {
         self.changed = true;
     }
 
-    /// Returns whether the datasets, cards or withdrawals have changed since they were
+    /// Returns whether the datasets, cards or withdrawals have changed since the last call of
     /// [`mark_announced`](Self::mark_announced).
     pub fn has_changed(&self) -> bool {
         self.changed
@@ -71,7 +72,7 @@ mod tests {
         retired_datasets.set_retired(["d".to_owned()].into());
         retired_datasets.update(&mut federation.engines[0]);
         assert!(retired_datasets.has_changed() && federation.engines[0].datasets().count() == 0);
-        let JobDecision::Refused { code, .. } = federation.answer(0) else { panic!("accepted") };
+        let JobDecision::Refused { code, .. } = federation.answer(0) else { panic!("expected a refusal") };
         assert_eq!(code, RefusalCode::UnknownDataset);
         // The dataset is reinstated.
         retired_datasets.mark_announced();
@@ -87,7 +88,7 @@ mod tests {
         assert_eq!(federation.answer(0), JobDecision::Accepted);
         // A concurrent query counts as a new job, and is refused.
         federation.change(replace_with_query);
-        let JobDecision::Refused { code, .. } = federation.answer(0) else { panic!("accepted") };
+        let JobDecision::Refused { code, .. } = federation.answer(0) else { panic!("expected a refusal") };
         assert_eq!(code, RefusalCode::UnknownDataset);
     }
 }

@@ -70,9 +70,10 @@ impl VersionTracker {
     fn current_with_clock(&self, clock: impl Fn() -> SystemTime) -> Result<String, String> {
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         let mut old_cache = std::mem::take(&mut *cache);
-        // A folder's metadata does not reflect changes to its files, so check each file. That suffices because only
-        // the system sets the ctime. A file that was just written could change again with the same timestamp, so it is
-        // not cached. The folder is listed every time, which detects added, removed and renamed files.
+        // A folder's metadata does not reflect changes to its files, so check each file. Comparing a file's metadata
+        // suffices, because only the operating system sets the ctime. A file that was just written could change again
+        // with the same timestamp, so it is not cached. The folder is listed every time, which detects added, removed
+        // and renamed files.
         let content = duplicates::content_hash_by(&self.path, &mut |file, meta| {
             // Any later write changes the stamp, so the next check rereads the file.
             let stamp = FileStamp::from_metadata(meta);
@@ -122,8 +123,8 @@ impl FileStamp {
         Self { length: meta.len(), modified: meta.modified().ok(), inode_and_ctime }
     }
 
-    /// Returns whether any further change would get a different timestamp. The last change may be dated in the future
-    /// by a wrong clock.
+    /// Returns whether any further change would get a different timestamp. The distance from `now` counts in both
+    /// directions, because a wrong clock may have dated the last change in the future.
     fn is_settled(&self, now: SystemTime) -> bool {
         let (_, _, seconds, nanoseconds) = self.inode_and_ctime;
         let since_epoch = Duration::new(seconds.unsigned_abs(), nanoseconds.unsigned_abs() as u32);
@@ -202,11 +203,11 @@ mod tests {
         std::fs::write(&file, "one").unwrap();
         let written = std::fs::metadata(&file).unwrap().modified().unwrap();
         let tracker = VersionTracker::new(dir.path(), b"salt");
-        for (after, remembered) in
+        for (file_age, cached_files) in
             [(Duration::ZERO, 0), (TIMESTAMP_RESOLUTION / 2, 0), (TIMESTAMP_RESOLUTION * 2, 1)]
         {
-            tracker.current_with_clock(|| written + after).unwrap();
-            assert_eq!(tracker.cache.lock().unwrap().len(), remembered, "{after:?}");
+            tracker.current_with_clock(|| written + file_age).unwrap();
+            assert_eq!(tracker.cache.lock().unwrap().len(), cached_files, "{file_age:?}");
         }
     }
 

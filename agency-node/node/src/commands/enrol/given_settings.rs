@@ -1,7 +1,7 @@
 //! `enrol --settings`: an externally managed `node.toml`, for example from Kubernetes, without the settings that
 //! enrolment determines.
 //!
-//! The agency's name and the pinned key never come from that file.
+//! The agency's name and the aggregator's pinned signing key never come from that file.
 
 use std::path::{Path, PathBuf};
 
@@ -34,7 +34,7 @@ impl ExternalSettings {
         Ok(self.merge([aggregator, "", &placeholder_key])?.1)
     }
 
-    /// Writes `node.toml`, unless the settings are refused.
+    /// Writes `node.toml`, unless the settings are invalid. `key` is the aggregator's public signing key.
     pub(crate) fn save(
         &self,
         dir: &DataDir,

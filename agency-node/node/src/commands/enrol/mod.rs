@@ -57,7 +57,7 @@ pub struct Enrol {
 }
 
 impl Enrol {
-    /// An enrolment for [`Self::enrol`], with a certificate from the aggregator's authority.
+    /// Returns the options for a direct call of [`Self::enrol`], in which the aggregator issues the certificate.
     pub(super) fn new(data_dir: &Path, aggregator: String, proxy: Option<String>) -> Self {
         Self {
             data_dir: data_dir.to_owned(),
@@ -117,7 +117,7 @@ impl Enrol {
         tributary_transport::install_provider();
         let dir = DataDir::create(&self.data_dir)?;
         check_owner(&dir, &token.member().to_string(), self.formerly.as_deref()).await?;
-        // Reuse the signing key of a failed attempt, which no party has accepted yet.
+        // Reuse an existing signing key, such as the one that an interrupted enrolment left behind.
         let identity = if dir.signing_key_file().exists() {
             dir.identity()?
         } else {

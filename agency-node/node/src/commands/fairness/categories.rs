@@ -23,6 +23,7 @@ const MAX_CELL_CHARS: usize = 60;
 /// A column while it is read.
 pub(super) struct Column {
     name: String,
+    /// The code of each distinct text, numbered in order of first appearance.
     texts: HashMap<String, u32>,
     /// Each record's text code, or `MAX_DISTINCT_TEXTS` for texts beyond the limit.
     codes: Vec<u32>,
@@ -99,7 +100,7 @@ impl ColumnCategories {
     }
 }
 
-/// Truncates a text and removes unprintable characters, for a terminal.
+/// Truncates a text and replaces unprintable characters, for display in a terminal.
 pub(super) fn display_text(text: &str) -> String {
     printable(&text.chars().take(MAX_CELL_CHARS).collect::<String>())
 }

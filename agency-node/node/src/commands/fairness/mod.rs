@@ -149,10 +149,10 @@ fn record_effects(
     scores: &[RecordInfluence],
     is_included: bool,
 ) -> anyhow::Result<Vec<(u32, f64)>> {
-    let mean = job
+    let mean_and_weight = job
         .mean_score(state)
         .context("no agency's effect on the gap can be distinguished from noise")?;
-    let (mean, mut total_weight) = mean;
+    let (mean, mut total_weight) = mean_and_weight;
     let planned = job.plan().releases().find(|planned| planned.operation.is_by_agency());
     let sampling_rate = planned.map_or(1.0, |planned| planned.sampling_rate());
     let own_weight = sampling_rate * scores.iter().map(|influence| influence.weight).sum::<f64>();

@@ -23,7 +23,7 @@ pub(super) struct Report {
     pub(super) gap: Gap,
     /// This agency's published effect. Absent if it is indistinguishable from noise.
     pub(super) change: Option<Interval>,
-    /// Records that the model was trained on.
+    /// The number of this agency's records that the model was trained on.
     pub(super) records: u64,
     /// Whether the table has changed since the job read it.
     pub(super) has_changed: bool,
@@ -81,7 +81,7 @@ impl From<Attribution> for Gap {
 }
 
 impl CategoryEffect {
-    /// Sums the records' effects by category.
+    /// Sums the records' effects by category. `effects` has each record's index and its effect on the gap.
     pub(super) fn aggregate(columns: &[ColumnCategories], effects: &[(u32, f64)]) -> Vec<Self> {
         let mut by_category: BTreeMap<Vec<u32>, (u64, f64)> = BTreeMap::new();
         for (record, effect) in effects {

@@ -16,13 +16,13 @@ async fn store_job(storage: &Storage, job: &Job, state: &ModelState) -> String {
         StateChange::State { job: hash.clone(), state, certificate, client_state: None };
     let (job, outcome) = (hash.clone(), "completed".to_owned());
     let ended = StateChange::Ended { entry: None, job, outcome, keeps_tensors: false };
-    for record in [accepted, certified, ended] {
-        storage.persist(&record).await.unwrap();
+    for state_change in [accepted, certified, ended] {
+        storage.persist(&state_change).await.unwrap();
     }
     hash
 }
 
-/// A node of the first agency, with its table.
+/// Creates the node of the federation's first agency, with `table` registered as dataset `d`.
 async fn node(table: Table) -> (tempfile::TempDir, DataDir, Storage) {
     let (root, dir) = enrolled_data_dir();
     let path = root.path().join("t.csv");
@@ -77,7 +77,7 @@ async fn category_effects_sum_to_the_published_effect() {
         assert!(text.contains(expected_text), "{expected_text:?} is not in\n{text}");
     }
     let persons = records_by(&dir, &hash, "who").await.unwrap();
-    // Some persons' records are all held out.
+    // A person whose records are all held out from training has no category, so there may be fewer than 100.
     assert!((80..=100).contains(&persons.kinds.len()), "expected one category per person");
     let error = format!("{:#}", records_by(&dir, &hash, "town").await.unwrap_err());
     assert!(error.contains("no column \"town\""), "{error}");

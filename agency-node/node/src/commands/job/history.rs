@@ -90,6 +90,7 @@ mod tests {
     use tributary_ledger::{Chain, Entry};
     use tributary_secagg::Identity;
 
+    /// Writes a signed log of `rounds` entries. Each contains `word`, so that another word gives other hashes.
     fn write_job_log(dir: &Path, identity: &Identity, rounds: u32, word: &str) -> Vec<Entry> {
         let mut chain = Chain::new();
         let body = |i| serde_json::json!({ "round": i, "word": word });

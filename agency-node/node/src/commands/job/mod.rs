@@ -23,8 +23,8 @@ pub enum Job {
     Show(DataDirArg),
     /// Permanently end a job in progress at this agency. The daemon must be stopped.
     ///
-    /// The job's charges stand, its reservation is released and its keys are erased. This node never accepts the job
-    /// again. The other agencies may continue without it.
+    /// The privacy budget that the job has spent stays spent. Its reservation is released and its keys are erased. This
+    /// node never accepts the job again. The other agencies may continue without it.
     Abandon {
         #[command(flatten)]
         dir: DataDirArg,
@@ -93,7 +93,7 @@ fn show_job(job: &StoredJob, ledger: &BudgetLedger) {
     }
 }
 
-/// Selects the named job. Without a name it selects all jobs, unless there are several training jobs.
+/// Selects the named job. Without a name it selects all jobs, or fails if there are several training jobs.
 fn select_jobs(
     mut jobs: Vec<StoredJob>,
     name_or_prefix: Option<&str>,
@@ -203,8 +203,8 @@ mod tests {
             hashes.push(job.clone());
             storage.persist(&StateChange::Accepted { entry: None, job, manifest }).await.unwrap();
         }
-        for ambiguous_name in [None, Some("toy"), Some("none"), Some("")] {
-            let error = abandon(&dir, ambiguous_name).await.unwrap_err().to_string();
+        for name_without_unique_match in [None, Some("toy"), Some("none"), Some("")] {
+            let error = abandon(&dir, name_without_unique_match).await.unwrap_err().to_string();
             assert!(hashes.iter().all(|hash| error.contains(hash)), "{error}");
         }
         abandon(&dir, Some("other")).await.unwrap();

@@ -75,7 +75,7 @@ pub(super) async fn last_dataset_version(
     Ok(job.and_then(|mut job| job.parts.pop()).map(|period| period.dataset_version))
 }
 
-/// Finds a job by hash prefix in the audit log lines that name it or a dataset version.
+/// Finds a job by hash prefix in the audit log. Only lines that contain the prefix or record a dataset event are read.
 async fn find_recorded_job(storage: &Storage, prefix: &str) -> anyhow::Result<Option<RecordedJob>> {
     record::find(
         &storage.audit_lines_with(&[prefix, crate::state::audit::DATASET_EVENT_MARKER]).await?,

@@ -11,7 +11,7 @@ use tributary_ledger::Entry;
 
 use crate::state::audit::{Event, event};
 
-/// A job, as this agency took part in it.
+/// This agency's participation in a job, as recorded in its audit log.
 #[derive(Debug, Serialize)]
 pub(super) struct RecordedJob {
     /// The job's hash, in hex.
@@ -56,7 +56,7 @@ pub(super) struct JobEnding {
     pub(super) outcome: String,
 }
 
-/// Finds the unique accepted job with this hash prefix.
+/// Finds the unique accepted job with this hash prefix in lines of the audit log.
 pub(super) fn find(lines: &[String], prefix: &str) -> anyhow::Result<Option<RecordedJob>> {
     let mut found: Option<RecordedJob> = None;
     for line in lines {

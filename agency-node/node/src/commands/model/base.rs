@@ -48,6 +48,7 @@ impl<'a> BaseModel<'a> {
             job.spec().data.text.as_ref().map(|text| &text.tokenizer)
         {
             let (name, sha256) = (TOKENIZER.to_owned(), sha256.clone());
+            // The job gives no length for the tokenizer, so `bytes` is only an upper limit.
             files.push(PublicFile { name, bytes: MAX_TOKENIZER_BYTES, sha256 });
         }
         Some(Self { name, revision: revision.as_deref(), licence: licence.as_deref(), files })

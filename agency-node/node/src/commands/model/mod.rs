@@ -43,8 +43,8 @@ pub enum Model {
     /// Fetch the pretrained model that a job needs: from a folder, the cache that Hugging Face's software keeps, or the
     /// model hub (a mirror: HF_ENDPOINT).
     ///
-    /// Every file is checked against the job's length and SHA-256. The node itself fetches nothing and opens no such
-    /// connection.
+    /// Every file is checked against the length and SHA-256 that the job gives for it. The daemon itself downloads
+    /// nothing and never connects to the model hub.
     Fetch {
         #[command(flatten)]
         dir: DataDirArg,
@@ -232,7 +232,7 @@ mod tests {
         assert_eq!(fairness_warning(&plain, &plain.initial_state()), None);
     }
 
-    /// The exported file contains all tensors and is readable only by the operator.
+    /// The exported file contains all tensors and is readable only by its owner.
     #[tokio::test]
     async fn export_includes_personalised_tensors_until_they_are_deleted() {
         let job = certified::job()
@@ -253,18 +253,18 @@ mod tests {
         });
         let (_root, dir) = enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
-        for record in &federation.persisted[0] {
-            storage.persist(record).await.unwrap();
+        for state_change in &federation.persisted[0] {
+            storage.persist(state_change).await.unwrap();
         }
         let path = dir.path().join("own.safetensors");
         let run = |command: &str| {
             let (dir, out) = (dir.path().to_str().unwrap(), path.to_str().unwrap());
-            let mut words =
+            let mut arguments =
                 vec!["agency-node", "model", command, "--data-dir", dir, "--job", "toy"];
             if command == "export" {
-                words.extend(["--out", out]);
+                arguments.extend(["--out", out]);
             }
-            Cli::try_parse_from(words).unwrap().run()
+            Cli::try_parse_from(arguments).unwrap().run()
         };
         run("export").await.unwrap();
         let (description, parameters) = read_with_description(&path).unwrap();
@@ -280,7 +280,7 @@ mod tests {
         run("forget").await.unwrap();
         let problem = run("export").await.unwrap_err().to_string();
         assert!(problem.contains("no longer stored"), "{problem}");
-        let record = storage.audit_lines().await.unwrap().join("\n");
-        assert!(record.contains("model export") && record.contains("model forget"), "{record}");
+        let audit_log = storage.audit_lines().await.unwrap().join("\n");
+        assert!(audit_log.contains("model export") && audit_log.contains("model forget"), "{audit_log}");
     }
 }

@@ -40,6 +40,7 @@ struct Measurement {
     runtime: String,
     loading_seconds: f64,
     seconds_per_record: f64,
+    /// The peak memory of each trainer process.
     usage: Vec<Usage>,
     /// The clipped gradient of the first record.
     gradient: Vec<f64>,
@@ -57,9 +58,8 @@ pub(super) async fn run(dir: &DataDirArg, job: &str, options: &Options) -> anyho
     );
     let policy = &context.policy;
     let trainers = directory.trainers(&context.config, context.config.trainer, policy);
-    let declared_records =
-        job.manifest().roster.iter().find(|entry| entry.agency == context.config.agency);
-    let declared_records = declared_records.map_or(0, |entry| entry.declared_records);
+    let own_entry = job.manifest().roster.iter().find(|entry| entry.agency == context.config.agency);
+    let declared_records = own_entry.map_or(0, |entry| entry.declared_records);
     tokio::task::block_in_place(|| report(&job, declared_records, (&trainers, policy), options))
 }
 
@@ -79,15 +79,15 @@ fn report(
     let rows = computed_rows_per_round(job, declared_records);
     let seconds = measurement.seconds_per_record * rows as f64;
     let gib = |bytes: u64| format!("{:.2} GiB", bytes as f64 / f64::from(1 << 30));
-    let host: u64 = measurement.usage.iter().map(|usage| usage.host_bytes).sum();
-    let gpu = measurement.usage.iter().filter_map(|usage| usage.gpu_bytes).max();
-    let estimate = resources::memory_mib(job, declared_records, policy) << 20;
+    let host_bytes: u64 = measurement.usage.iter().map(|usage| usage.host_bytes).sum();
+    let gpu_bytes = measurement.usage.iter().filter_map(|usage| usage.gpu_bytes).max();
+    let estimated_bytes = resources::memory_mib(job, declared_records, policy) << 20;
     let facts = [
         ("trainer", measurement.runtime.clone()),
         ("loading the model", format!("{:.1} s", measurement.loading_seconds)),
-        ("peak memory of the trainer", if host > 0 { gib(host) } else { String::new() }),
-        ("peak memory of a GPU", gpu.map(gib).unwrap_or_default()),
-        ("memory estimate for the policy", gib(estimate)),
+        ("peak memory of the trainer", if host_bytes > 0 { gib(host_bytes) } else { String::new() }),
+        ("peak memory of a GPU", gpu_bytes.map(gib).unwrap_or_default()),
+        ("memory estimate for the policy", gib(estimated_bytes)),
         ("seconds per record", format!("{:.3}", measurement.seconds_per_record)),
         ("seconds per round", format!("{seconds:.1}, for {rows} records of full length")),
     ];

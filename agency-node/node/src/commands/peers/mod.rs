@@ -50,8 +50,8 @@ pub enum Peers {
         /// The fingerprint, or the key in hex.
         fingerprint: String,
     },
-    /// Pin the agencies of a file: a name and a fingerprint in each line, as `peers fingerprint` prints
-    /// them. Lines that begin with # are left out, and so is this agency's own.
+    /// Pin the agencies of a file: a name and a fingerprint in each line, as `peers fingerprint` prints them. Lines
+    /// that begin with # are ignored, and so is this agency's own line.
     Import {
         #[command(flatten)]
         dir: DataDirArg,
@@ -126,7 +126,8 @@ fn parse(text: &str, own_agency: &str) -> anyhow::Result<Vec<(String, String)>> 
     Ok(pairs)
 }
 
-/// Pins keys, after validating all of them.
+/// Pins keys, given as pairs of agency and fingerprint, after validating all of them. `origin` records how the keys
+/// were confirmed.
 async fn pin(
     context: &CommandContext,
     pairs: &[(String, String)],

@@ -90,7 +90,7 @@ impl CheckedRoster {
         self.roster.invited.iter().map(|agency| agency.as_str()).collect()
     }
 
-    /// The members, compared with the pinned fingerprints by agency.
+    /// Returns each member with its pin state. `pinned` maps agency names to pinned fingerprints.
     pub(crate) fn lines(&self, pinned: &BTreeMap<String, String>) -> Vec<RosterLine> {
         let lines = self.roster.members.iter().map(|(agency, key)| {
             let (agency, fingerprint) = (agency.to_string(), VerifyingKey(*key).fingerprint());
@@ -202,7 +202,8 @@ pub(super) async fn show(dir: &DataDir, json: bool) -> anyhow::Result<()> {
 mod tests {
     use super::*;
 
-    /// Returns a roster with this node (agency `a`) and the other members.
+    /// Returns a roster with this node (agency `a`) and the other members, each given by its name and the byte that
+    /// fills its key.
     fn roster_with(others: &[(&str, u8)], dir: &DataDir) -> Roster {
         let own_member = ("a".parse().unwrap(), dir.identity().unwrap().verifying_key().0);
         let others = others.iter().map(|(name, key)| (name.parse().unwrap(), [*key; 32]));

@@ -1,4 +1,4 @@
-//! `agency-node policy allow`: small additions to the policy file, which `doctor` names as fixes.
+//! `agency-node policy allow`: small additions to the policy file, which `agency-node doctor` suggests as fixes.
 //!
 //! The text is edited in place, so comments and layout stay. An edit is accepted only if the result parses to exactly the
 //! intended policy.
@@ -84,7 +84,7 @@ impl Allow {
 
 fn operation(name: &str) -> Result<Operation, String> {
     Operation::from_name(name)
-        .ok_or_else(|| format!("one of {}", Operation::ALL.map(Operation::name).join(", ")))
+        .ok_or_else(|| format!("must be one of {}", Operation::ALL.map(Operation::name).join(", ")))
 }
 
 impl Document {

@@ -3,8 +3,8 @@
 use clap::ValueEnum;
 use tributary_job::Operation;
 
-/// A named policy. All of them require pinned keys, differential privacy for each record, and a steward for anything
-/// but small queries.
+/// A named policy. All of them require pinned keys, differential privacy for each record, and a steward's approval for
+/// anything but small queries.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, ValueEnum, serde::Deserialize, schemars::JsonSchema,
 )]
@@ -27,6 +27,7 @@ pub(crate) struct PresetValues<'a> {
     pub(crate) stewards: &'a [String],
     /// The largest total budget among the datasets.
     pub(crate) epsilon_limit: f64,
+    /// Whether researchers can see the policy's limits.
     pub(crate) publish_limits: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Drafts, signs and stores a steward's approval of a job or study. The caller judges its validity.
+//! Drafts, signs and stores a steward's approval of a job or study. The caller supplies the check of its validity.
 
 use anyhow::{Context, bail};
 use time::format_description::well_known::Rfc3339;
@@ -32,19 +32,19 @@ pub(crate) struct ApprovalReceipt {
     pub(crate) note: Option<String>,
 }
 
-/// A signed approval that has yet to be judged, with the details for its audit event.
+/// A signed approval that has yet to be validated, with the details for its audit event.
 pub(crate) struct Submission {
     pub(super) approval: Approval,
     signed: SignedApproval,
     key_fingerprint: String,
-    /// The passkey, if one has signed.
+    /// The passkey that signed the approval, or `None` if a key file did.
     passkey: Option<Passkey>,
     /// The user who submits the approval.
     by: String,
 }
 
 impl Submission {
-    /// Signs a statement with a key file.
+    /// Signs an approval with a steward's key file.
     pub(super) fn with_key(approval: Approval, key: &StewardKey) -> anyhow::Result<Self> {
         let (signed, key_fingerprint) =
             (approval.sign(&key.identity)?, key.identity.verifying_key().fingerprint());
@@ -77,7 +77,7 @@ pub(super) enum Effect {
     Void(String),
 }
 
-/// Drafts the statement that a steward signs for a request. It expires no later than `end`.
+/// Drafts the approval that a steward signs for a request. It expires no later than `end`.
 pub(super) async fn draft(
     context: &CommandContext,
     steward: &str,
@@ -138,7 +138,7 @@ pub(super) async fn store(
     judge: impl FnOnce(&SignedApproval, &Consent) -> anyhow::Result<Effect>,
 ) -> anyhow::Result<Option<String>> {
     let hash = &approval.job.clone();
-    // Check the dataset again, because a passkey signature arrives some time after the statement was drafted.
+    // Check the dataset again, because a passkey signature arrives some time after the approval was drafted.
     ensure_dataset_available(context, hash, &approval.dataset).await?;
     let decision = Decision::Approved { approval: signed.clone() };
     let (note, needs_more_approvals) = match judge(&signed, &context.consent_with(hash, &decision))?

@@ -43,7 +43,7 @@ pub(crate) async fn approve_request(
     approve(context, prefix, key, terms.expires, terms.expected_version).await
 }
 
-/// Drafts the statement that a steward signs to approve a job or study. Pass the signed result to [`submit_approval`].
+/// Drafts the approval that a steward signs for a job or study. Pass the signed result to [`submit_approval`].
 pub(crate) async fn draft_approval(
     context: &CommandContext,
     prefix: &str,
@@ -117,9 +117,9 @@ async fn approvable_job(context: &CommandContext, prefix: &str) -> anyhow::Resul
             "this job has ended at this node ({outcome}); the same work has to be submitted as a new job"
         );
     }
-    if let Some(no) = context.consent.refusal(&request.job) {
+    if let Some(prior_refusal) = context.consent.refusal(&request.job) {
         bail!(
-            "{no}. That ended this job here permanently; the same work has to be submitted as a new job"
+            "{prior_refusal}. That ended this job here permanently; the same work has to be submitted as a new job"
         );
     }
     if let Err(refusal) = context.policy.check(&requested_job) {
@@ -202,7 +202,7 @@ pub(crate) async fn refuse_as(
     Explanation { reason, message }: Explanation<'_>,
     revoke: bool,
 ) -> anyhow::Result<&'static str> {
-    ensure!(message.chars().count() <= MAX_MESSAGE, "--message: at most {MAX_MESSAGE} characters");
+    ensure!(message.chars().count() <= MAX_MESSAGE, "--message: must have at most {MAX_MESSAGE} characters");
     let message = Some(printable(message).trim().to_owned()).filter(|message| !message.is_empty());
     let reason = message.as_deref().filter(|_| reason.trim().is_empty()).unwrap_or(reason);
     let (reason, has_message) = (checked_reason(reason, MAX_REASON)?, message.is_some());

@@ -249,11 +249,13 @@ pub(crate) struct RequestStatus {
     pub(crate) dataset: String,
     /// The time of the first offer, in RFC 3339 format.
     pub(crate) first_seen: String,
-    /// The status, such as `waits`, `approved`, `denied` or `over`. These values appear in JSON output.
+    /// The status, such as `waits` (pending), `approved`, `denied` or `over` (ended). These values appear in JSON
+    /// output.
     pub(crate) state: &'static str,
     /// Explanation for the operator.
     pub(crate) why: String,
-    /// A one-line description of a query, whose name is uninformative.
+    /// A one-line description of a query, because a query's name does not tell what it computes. `None` for other
+    /// requests.
     pub(crate) asks: Option<String>,
 }
 
@@ -278,6 +280,7 @@ fn job_status(context: &CommandContext, request: &RequestRow, job: &Job) -> (&'s
         (Some(outcome), _) => ("over", outcome.clone()),
         (None, Verdict::Granted(grounds)) => ("approved", grounds.to_string()),
         (None, Verdict::Pending(why)) => ("waits", why),
+        // The job is approved, but its dataset cannot be read at the moment.
         (None, Verdict::Unreadable(why)) => ("approved", why),
         (None, Verdict::Refused(why)) => ("denied", why),
         (
@@ -314,7 +317,7 @@ pub(crate) struct TableInspection {
     pub(crate) warnings: Vec<String>,
 }
 
-/// Inspects the table for the steward only. Nothing that other parties are told depends on a cell.
+/// Inspects the table for the steward only. The result depends on the records, so it is never sent to another party.
 pub(crate) fn inspect_table(context: &CommandContext, job: &Job) -> TableInspection {
     let spec = job.spec();
     let with_row_count = |warnings| TableInspection { rows: context.rows(&spec.dataset), warnings };

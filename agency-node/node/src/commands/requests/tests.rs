@@ -181,7 +181,7 @@ async fn brief_shows_computation_data_cost_and_unpinned_keys() {
     assert_eq!(json["roster"][1]["pin"], "unknown");
 }
 
-/// The job file decides whether agencies are named, so the steward who approves the job must see that.
+/// The job file decides whether the model card names the agencies, so the steward who approves the job must see that.
 #[tokio::test]
 async fn brief_shows_whether_the_model_card_names_the_agency() {
     for names_agencies in [false, true] {
@@ -285,11 +285,13 @@ async fn steward_is_warned_of_columns_that_a_query_cannot_parse() {
 }
 
 #[tokio::test]
-async fn a_steward_is_warned_of_a_table_that_does_not_fit_its_declared_number() {
+async fn steward_is_warned_if_row_count_does_not_fit_the_declared_records() {
     for job in [queries::QUESTION, crate::fixtures::JOB] {
         let (root, dir, hash) = node_with_pending_job_from(job).await;
         let context = context(&dir).await;
         let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
+        // The dataset declares 10 records. Each case has the number of pairs of rows, and a part of the expected
+        // warning.
         for (pairs, snippet) in [(2, "copied completely?"), (6, "12 rows, and 10 are declared")] {
             let table = "x,y\n".to_owned() + &"1,0\n2,1\n".repeat(pairs);
             std::fs::write(root.path().join("t.csv"), table).unwrap();
@@ -307,8 +309,8 @@ async fn requests_are_bounded_and_those_with_a_decision_stay() {
     for i in 0..crate::consent::MAX_WAITING + 20 {
         let (job, at) =
             (format!("{i:064x}"), format!("2026-02-01T00:{:02}:{:02}Z", i / 60, i % 60));
-        let record = StateChange::Requested { job, manifest: "{}".into(), at };
-        storage.persist(&record).await.unwrap();
+        let requested = StateChange::Requested { job, manifest: "{}".into(), at };
+        storage.persist(&requested).await.unwrap();
     }
     let remaining = storage.requests().await.unwrap();
     assert_eq!(remaining.len(), crate::consent::MAX_WAITING + 1);

@@ -1,5 +1,5 @@
-//! The `agency-node check-config` command, which reads everything that `serve` needs and checks the port, files and
-//! file modes.
+//! The `agency-node check-config` command, which reads everything that `serve` needs and checks the metrics port, files
+//! and file modes.
 //!
 //! A problem that would prevent the daemon from starting is an error, and any other is a warning. Nothing is changed.
 

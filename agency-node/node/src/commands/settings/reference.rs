@@ -8,7 +8,7 @@ use crate::config::Config;
 use crate::datasets::records::postgres;
 use crate::policy::Policy;
 
-/// Depth of the headings of sections.
+/// The Markdown heading level of each section of settings.
 const HEADING_LEVEL: usize = 3;
 
 /// A file with settings.

@@ -80,15 +80,15 @@ fn prompt_for_card(
     if !terminal.confirm("Describe the dataset now", true)? {
         return Ok(None);
     }
-    let mut text = |question: &str| {
+    let mut ask_required = |question: &str| {
         interview.ask(terminal, question, |answer| {
             ensure!(!answer.is_empty(), "this field is required");
             Ok(Value::from(answer))
         })
     };
-    let mut card = table([("title", text("Title")?), ("description", text("Description")?)]);
-    let contact = table([("name", text("Contact's name")?), ("email", text("Contact's email")?)]);
-    let permission = text("Permitted use (GRU any research, HMB health research, NRES anything)")?;
+    let mut card = table([("title", ask_required("Title")?), ("description", ask_required("Description")?)]);
+    let contact = table([("name", ask_required("Contact's name")?), ("email", ask_required("Contact's email")?)]);
+    let permission = ask_required("Permitted use (GRU any research, HMB health research, NRES anything)")?;
     eprintln!(
         "For each column give bounds (0..120) or values (female, male) from public knowledge, never from the records.\n\
          `hidden` forbids its use, and an empty answer leaves it off the card."

@@ -174,6 +174,7 @@ impl Steps {
         DataDir::open(path)
     }
 
+    /// Runs the steps that follow enrolment: dataset, policy, steward, dataset card and roster.
     async fn configure(
         &mut self,
         dir: &DataDir,
@@ -186,18 +187,18 @@ impl Steps {
         // When resuming an interrupted run, take the steward's name from the policy that it wrote.
         let policy_stewards = context.policy.approval.stewards.keys();
         let has_steward = policy_stewards.clone().any(|name| context.consent.is_registered(name));
-        let name = self
+        let steward_name = self
             .answers
             .steward
             .as_ref()
             .or(policy_stewards.clone().next().filter(|_| !has_steward));
-        match name {
-            Some(name) if context.consent.is_registered(name) => {
-                println!("the steward {name} is kept")
+        match steward_name {
+            Some(steward_name) if context.consent.is_registered(steward_name) => {
+                println!("the steward {steward_name} is kept")
             }
-            Some(name) => {
-                crate::consent::check_steward_name(name).map_err(anyhow::Error::msg)?;
-                steward::register(dir, name, &self.answers, self.terminal).await?;
+            Some(steward_name) => {
+                crate::consent::check_steward_name(steward_name).map_err(anyhow::Error::msg)?;
+                steward::register(dir, steward_name, &self.answers, self.terminal).await?;
             }
             None => {}
         }
@@ -337,6 +338,8 @@ impl Steps {
         context::audit_command(&storage, "setup", &outcome).await
     }
 
+    /// Pins the roster if it has the `given` fingerprint. Without one, if the policy requires pins that are missing,
+    /// prints the roster and prompts for the fingerprint that the other agencies have confirmed.
     async fn pin_roster(
         &self,
         dir: &DataDir,

@@ -31,13 +31,13 @@ pub(super) struct Answers {
     /// Maximum total epsilon that all jobs may ever spend on the dataset; 4 if left out. It can never be raised.
     #[arg(long, value_name = "EPSILON")]
     pub(super) epsilon_limit: Option<f64>,
-    /// The number of records to publish; a round number above the table's rows if left out.
+    /// The record count to declare publicly; a round number above the table's row count if left out.
     #[arg(long, value_name = "N")]
     pub(super) declared_records: Option<u64>,
     /// The policy to start from.
     #[arg(long, value_enum)]
     pub(super) preset: Option<Preset>,
-    /// Whether researchers see the policy's limits, so that their jobs fit; true if left out.
+    /// Whether researchers see the policy's limits, so that they can keep their jobs within them; true if left out.
     #[arg(long, value_name = "BOOL")]
     pub(super) publish_limits: Option<bool>,
     /// The data steward, who approves studies and jobs.
@@ -46,7 +46,8 @@ pub(super) struct Answers {
     /// The public key that the steward has made with `steward key`.
     #[arg(long, value_name = "HEX")]
     pub(super) steward_public: Option<String>,
-    /// Create the steward's key in this file instead, outside the node's directory.
+    /// Create the steward's key in this file instead of giving --steward-public. The file must be outside the node's
+    /// directory.
     #[arg(long, value_name = "FILE")]
     pub(super) steward_key: Option<PathBuf>,
     /// File whose first line is the passphrase for --steward-key.

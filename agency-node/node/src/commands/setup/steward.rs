@@ -42,7 +42,7 @@ pub(super) async fn register(
 ) -> anyhow::Result<()> {
     let key = match (&answers.steward_public, &answers.steward_key, terminal) {
         (Some(public), ..) => {
-            VerifyingKey::from_hex(public).context("--steward-public: 64 hex digits")?
+            VerifyingKey::from_hex(public).context("--steward-public: must be 64 hex digits")?
         }
         (None, Some(path), _) => create_or_load_key(dir, name, path, answers, terminal)?,
         (None, None, Some(terminal)) => {

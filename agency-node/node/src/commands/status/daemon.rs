@@ -1,4 +1,4 @@
-//! Determines from outside whether the daemon is running and connected, and implements `agency-node health`.
+//! Determines from another process whether the daemon is running and connected, and implements `agency-node health`.
 //!
 //! This module opens no database or connection. The lock shows whether the daemon runs, and its status file gives the
 //! rest.
@@ -64,6 +64,7 @@ impl Daemon {
                 "{}: start it with `systemctl start agency-node` or `agency-node serve`",
                 self.summary()
             ),
+            // The field `policy` is the problem with the policy file, so `None` means that there is no problem.
             Self::Running(DaemonStatus { connected: true, policy: None, .. }) => Ok(()),
             Self::Running(DaemonStatus { connected: true, policy: Some(problem), .. }) => {
                 bail!("{problem}")

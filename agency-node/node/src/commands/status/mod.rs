@@ -22,7 +22,7 @@ pub(crate) use self::sections::node_section;
 ///
 /// # Errors
 /// Fails if the state cannot be read. It also fails, after printing everything, if the daemon is not running or has no
-/// session.
+/// session with the aggregator or no valid policy.
 pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let daemon = Daemon::probe(dir)?;
     let config = dir.config()?;
@@ -47,6 +47,8 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
                     "retired": d.retired, "withdrawn": d.withdrawn})
             })
             .collect();
+        // The keys are fixed. `question` is the running query, and `record_conflicts` lists contradictions between the
+        // signed checkpoints of a job log.
         let status = serde_json::json!({
             "agency": config.agency, "aggregator": config.aggregator, "daemon": daemon.json(),
             "signing_key": key.to_string(), "certificate": certificate_json(dir, &config),

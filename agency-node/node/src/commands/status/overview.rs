@@ -19,7 +19,7 @@ const REFUSAL_SEARCH_DEPTH: u32 = 500;
 
 /// The status of a node.
 pub(crate) struct Overview {
-    /// Registered datasets by name.
+    /// The registered datasets, sorted by name.
     pub(crate) datasets: Vec<DatasetState>,
     /// A warning for each available dataset that the policy does not list.
     pub(crate) unlisted: Vec<String>,

@@ -50,7 +50,7 @@ impl Overview {
         [self.pending_section(), self.running_section(), self.budget_section()]
     }
 
-    /// Jobs and studies that wait for a data steward, by name.
+    /// Returns the name and hash prefix of each job and study that awaits a data steward's decision.
     pub(super) fn for_steward(&self) -> Vec<String> {
         self.requests.iter().filter(|r| r.for_steward).map(ToString::to_string).collect()
     }

@@ -11,7 +11,7 @@ use crate::commands::support::context::CommandContext;
 use crate::consent::{RequestRow, StudyStatus, Verdict};
 use crate::policy::hours;
 
-/// A job or a study that waits.
+/// A job or study that is waiting for a decision or for its start.
 #[derive(Debug, Serialize)]
 pub(crate) struct PendingRequest {
     /// `job`, `study` or `project`.

@@ -69,10 +69,11 @@ pub struct CommandContext {
     pub now: Now,
     /// The problem with the system clock and its remedy, if any.
     pub clock_problem: Option<String>,
-    /// Published cards, canonical text by dataset.
+    /// The canonical text of each published dataset card, by dataset name.
     pub cards: BTreeMap<String, String>,
     /// The requesters, by job or study hash.
     pub requesters: BTreeMap<String, Requester>,
+    /// The salt of the digests that serve as dataset versions.
     salt: Vec<u8>,
     /// Cache of dataset versions, each of which requires reading the whole dataset.
     versions: Mutex<BTreeMap<String, Result<String, String>>>,
@@ -145,7 +146,7 @@ impl CommandContext {
         }
     }
 
-    /// The job of a request.
+    /// Parses a request's stored manifest, and checks that it has the request's hash.
     pub fn parse_job(&self, request: &RequestRow) -> anyhow::Result<Job> {
         let unreadable = || format!("the manifest of job {} cannot be read", request.job);
         let job = Job::from_canonical(&request.manifest).with_context(unreadable)?;
@@ -299,7 +300,7 @@ pub fn warn(problem: Option<&str>) {
     }
 }
 
-/// Records a gap in an audit log that was truncated by restoring an older state, so that it can continue.
+/// Records a gap in an audit log that was truncated by restoring an older state, so that events can be appended again.
 pub async fn continue_audit_log(storage: &Storage) -> anyhow::Result<()> {
     if storage.check_audit().await.is_err() {
         let at = now(storage).await?.0;
@@ -327,7 +328,7 @@ pub async fn audit_command(storage: &Storage, command: &str, outcome: &str) -> a
     record_event(storage, &command_event(command, outcome)).await
 }
 
-/// Stores a denial, revocation or withdrawal together with its audit event.
+/// Stores a denial, a revocation or the withdrawal of one steward's approval, together with its audit event.
 pub async fn store_refusal(
     storage: &Storage,
     hash: &str,
@@ -355,7 +356,7 @@ pub async fn store_refusal(
 /// Validates a reason's length and replaces its control characters, for the audit log.
 pub fn checked_reason(reason: &str, max_chars: usize) -> anyhow::Result<String> {
     let fits = !reason.trim().is_empty() && reason.chars().count() <= max_chars;
-    ensure!(fits, "--reason: 1 to {max_chars} characters");
+    ensure!(fits, "--reason: must have 1 to {max_chars} characters");
     Ok(reason.chars().map(|c| if c.is_control() { ' ' } else { c }).collect())
 }
 

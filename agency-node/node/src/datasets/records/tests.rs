@@ -1,5 +1,5 @@
-//! Tests that a registered table is read through its mapping. Jobs skip malformed rows, while the owner's checks report
-//! them.
+//! Tests that a registered table is read through its mapping. Jobs skip malformed rows, while the checks that the
+//! agency's operator runs report them.
 
 use tributary_job::spec::{FeatureSpec, LabelSpec};
 

@@ -1,7 +1,7 @@
 //! The `agency-node dataset card` command, which manages a dataset's public description.
 //!
 //! A person writes the card. The table is opened to check that the columns exist, and is read to warn about bounds that
-//! were taken from it.
+//! equal its smallest or largest value, which the card would disclose.
 
 mod skeleton;
 
@@ -207,8 +207,8 @@ pub(crate) fn unhidden_columns(before: &str, new_card: Option<&DatasetCard>) -> 
     names.filter(|name| new_card.is_none_or(|new_card| !hides(new_card, name))).cloned().collect()
 }
 
-/// Returns a warning about newly shown columns if there are approved studies without a column list, whose jobs may read
-/// everything on the card.
+/// Returns a warning about the columns that `card` shows and the previous card (`before`, canonical text) did not, if
+/// there are approved studies without a column list, whose jobs may read everything on the card.
 pub(crate) async fn study_exposure_warning(
     storage: &Storage,
     before: &str,
@@ -246,19 +246,19 @@ fn check_against_table(card: &DatasetCard, records: &Records) -> anyhow::Result<
         return Ok(Vec::new());
     }
     let needs_cell_scan = |column: &ColumnCard| column.number.is_some() || column.date.is_some();
-    let read = card.columns.values().any(needs_cell_scan);
-    let records = if read { &records.snapshot()? } else { records };
+    let scans_cells = card.columns.values().any(needs_cell_scan);
+    let records = if scans_cells { &records.snapshot()? } else { records };
     let header_columns = records.columns()?;
     // Without a header, a column can be detected only by reading its cells.
-    let read = card
+    let columns_to_read = card
         .columns
         .iter()
         .filter(|(_, column)| header_columns.is_none() || needs_cell_scan(column));
-    let read: Vec<String> = read.map(|(name, _)| name.clone()).collect();
+    let columns_to_read: Vec<String> = columns_to_read.map(|(name, _)| name.clone()).collect();
     let has_column = |name: &String| {
         header_columns.as_ref().is_none_or(|header_columns| header_columns.contains(name))
     };
-    let present: Vec<String> = read.into_iter().filter(has_column).collect();
+    let present: Vec<String> = columns_to_read.into_iter().filter(has_column).collect();
     let content =
         if present.is_empty() { Vec::new() } else { records.column_contents(&present)? };
     let content: Vec<(&String, ColumnContent)> = present.iter().zip(content).collect();
@@ -318,8 +318,8 @@ fn unparsed_cells_warning(
     })
 }
 
-/// Returns warnings about hidden columns that jobs can read under another name, which the mapping exposes or the card
-/// shows.
+/// Returns warnings about hidden columns whose values jobs can still read under another name: the mapping derives a
+/// hidden column from a readable one, or a shown column from a hidden one.
 pub(super) fn exposure_warnings(
     card: &DatasetCard,
     records: &Records,

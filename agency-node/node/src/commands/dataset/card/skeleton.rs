@@ -38,7 +38,7 @@ pub(super) fn introduction(name: &str) -> String {
     )
 }
 
-/// Returns the template for a table with these columns, or without a header.
+/// Returns the template for a table with these columns. `columns` is `None` if the file has no header.
 pub(super) fn template_toml(columns: Option<&[String]>) -> String {
     let mut out = TEMPLATE.to_owned();
     let Some(columns) = columns else {

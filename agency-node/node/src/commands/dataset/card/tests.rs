@@ -116,7 +116,7 @@ fn hidden_column_with_a_readable_source_gives_a_warning() {
         (rule.to_owned(), both.as_str(), false),
         (format!("unmapped = \"hide\"\n{rule}"), hides, false),
     ] {
-        // JSON rows determine the columns, and column names match case-insensitively.
+        // A JSON Lines file has no header, so its rows determine the columns. Column names match case-insensitively.
         for (file, table) in [
             ("t.csv", "age,salary\n31,50000\n"),
             ("u.csv", "age,SALARY\n31,50000\n"),
@@ -180,6 +180,7 @@ async fn exposing_new_columns_to_approved_studies_gives_a_warning() {
         let approval = Approval::new(("a", hash), ("d", "any"), "jane", times);
         let approval = approval.sign(&jane.identity).unwrap();
         let decision = Decision::Approved { approval };
+        // Storing the approval requires an audit event. Its type does not matter here.
         let event = crate::state::audit::Event::StudyRevoked {
             study: hash.clone(),
             by: "test".into(),

@@ -1,6 +1,7 @@
 //! Study requests, with which a researcher asks for access to a dataset and a data steward decides once for many jobs.
 //!
-//! A project's *charter* is represented as a study too. Approving it joins the project but authorises no job.
+//! A project's *charter* is represented as a study too. Approving it makes this agency join the project, but authorises
+//! no job.
 
 use anyhow::{Context, bail, ensure};
 use tributary_job::catalogue::Study;
@@ -57,7 +58,7 @@ impl OfferedStudy {
         evaluate(&case)
     }
 
-    /// Builds the study's brief for the data steward.
+    /// Builds the study's brief, the summary that the data steward reviews.
     pub fn brief(&self, context: &CommandContext) -> StudyBrief {
         let dataset = &self.study.dataset;
         let card = with_derived_columns(
@@ -94,7 +95,7 @@ impl OfferedStudy {
         self.hash.get(..12).unwrap_or(&self.hash)
     }
 
-    /// Returns the study's status as a request.
+    /// Returns the study's status in the form that `study list` shows for every request.
     pub(crate) fn state(&self, context: &CommandContext) -> RequestStatus {
         let (state, why) = match self.status(context, &context.consent) {
             StudyStatus::Approved {
@@ -120,7 +121,7 @@ impl OfferedStudy {
     }
 }
 
-/// All studies that can be read, the oldest first.
+/// Loads all stored studies that can be parsed, oldest first.
 pub async fn load_all(context: &CommandContext) -> anyhow::Result<Vec<OfferedStudy>> {
     let rows = context.storage.studies().await?.into_iter();
     let parsed = rows.filter_map(|row| {
@@ -150,7 +151,7 @@ pub(crate) async fn find(
     Ok(Some(study))
 }
 
-/// Studies for the list: those that wait or are approved, or all.
+/// Returns the status of each study. Denied and ended studies are omitted unless `include_ended` is set.
 pub(super) async fn list(
     context: &CommandContext,
     include_ended: bool,
@@ -159,7 +160,7 @@ pub(super) async fn list(
     Ok(listed.filter(|row| include_ended || !["denied", "over"].contains(&row.state)).collect())
 }
 
-/// Explains a study.
+/// Prints a study's brief and status, for `study show`.
 pub(super) fn show(
     context: &CommandContext,
     offered: &OfferedStudy,
@@ -188,7 +189,7 @@ pub(crate) async fn approve(
     submit_for_study(context, offered, Submission::with_key(approval, key)?).await
 }
 
-/// The statement that a steward has to sign for a study.
+/// Drafts the approval that a steward has to sign for a study.
 pub(super) async fn draft_for_study(
     context: &CommandContext,
     offered: &OfferedStudy,

@@ -102,8 +102,8 @@ async fn invalid_study_approval_is_not_stored() {
     )
     .await;
     let published = card("x = { about = \"a number\" }").remove("d").unwrap();
-    let terms = ("\"permission\":\"GRU\"", "\"modifiers\":[\"NCU\"],\"permission\":\"GRU\"");
-    let restricted = published.replace(terms.0, terms.1);
+    let (general_use, non_commercial_use) = ("\"permission\":\"GRU\"", "\"modifiers\":[\"NCU\"],\"permission\":\"GRU\"");
+    let restricted = published.replace(general_use, non_commercial_use);
     let storage = dir.storage().await.unwrap();
     storage.publish_card("d", 1, &restricted).await.unwrap();
     assert_refused(&jane, thirty_days(true), "NCU: no commercial use").await;
@@ -184,7 +184,8 @@ async fn closed_study_cannot_be_approved() {
     assert_eq!(study.state(&after).state, "over");
 }
 
-/// The daemon may be stopped while one steward refuses the study and another approves it again.
+/// The daemon may be stopped while one steward refuses the study and another approves it again. The daemon then never
+/// sees the study's revocation, so the command itself must end the jobs.
 #[tokio::test]
 async fn revoking_a_study_ends_its_jobs_permanently() {
     let (hash, _) = canonical(&study("Delays by hour of day"));

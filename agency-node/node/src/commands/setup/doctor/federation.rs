@@ -154,6 +154,7 @@ impl Examination<'_> {
             let message = format!(
                 "the policy requires sums over at least {needed} agencies, but only {enrolled} are enrolled"
             );
+            // `policy allow --min-survivors` accepts no value below 3.
             let (advice, fix) = if expected >= needed {
                 ("wait for the invited agencies", self.command("peers roster"))
             } else if expected >= 3 {
@@ -171,7 +172,7 @@ impl Examination<'_> {
         }
     }
 
-    /// Without a roster, only the number of pinned keys can be checked.
+    /// Checks that enough keys are pinned for a job. This is all that can be checked if the roster is unavailable.
     fn count_pins(&self, report: &mut Report, consent: &Consent) {
         let Some(policy) = self.policy.filter(|_| self.needs_pins()) else { return };
         let (pinned, needed) =

@@ -1,6 +1,6 @@
 //! `agency-node doctor`: everything that still prevents work at this node, each with the command that fixes it.
 //!
-//! It changes nothing. A failed check hides only the checks that depend on it.
+//! It changes nothing. After a failed check, only the checks that depend on it are skipped.
 
 mod federation;
 mod rules;
@@ -41,7 +41,7 @@ pub(super) enum Scope {
 struct Examination<'a> {
     dir: &'a DataDir,
     config: &'a Config,
-    /// `None` if the file is missing or invalid.
+    /// `None` if the policy file is missing or invalid.
     policy: Option<&'a Policy>,
 }
 
@@ -117,6 +117,7 @@ impl Examination<'_> {
         // A running daemon checked the budget ledger and the audit log when it started, and may be writing them now.
         if matches!(Daemon::probe(self.dir)?, Daemon::Down(_)) {
             if let Err(error) = self.dir.storage().await {
+                // `budget-book` is the fixed name of the budget ledger's check. `BOOK` is an export of the ledger.
                 report.problem("budget-book", error, self.command("budget absorb BOOK"));
             }
             if let Err(error) = storage.check_audit().await {

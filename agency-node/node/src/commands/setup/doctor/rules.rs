@@ -59,6 +59,7 @@ impl Examination<'_> {
     }
 
     fn check_budget(&self, report: &mut Report, name: &str, budget: &BudgetStatus) {
+        // `committed` includes reservations. While there are any, a job may still release some of the budget.
         if budget.left <= 0.0 && budget.committed <= budget.spent {
             let message = format!("the privacy budget of {name} is spent, and cannot be raised");
             report

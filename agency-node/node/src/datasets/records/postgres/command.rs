@@ -18,6 +18,7 @@ pub(super) fn without_terminator(query: &str) -> &str {
 /// Strips a query's trailing `ORDER BY`, unless `LIMIT`, `OFFSET`, `FETCH` or `DISTINCT` may make the result set depend
 /// on it.
 pub(super) fn without_order(query: &str) -> &str {
+    // `depth` counts open parentheses. `previous_token` is the last token that is not white space, with its offset.
     let (mut at, mut depth, mut end, mut previous_token) = (0, 0_i64, query.len(), ("", 0));
     while let Some(rest) = query.get(at..).filter(|rest| !rest.is_empty()) {
         let word = rest.get(..token_len(rest)).unwrap_or(rest);
@@ -51,11 +52,12 @@ fn token_len(text: &str) -> usize {
         [b'\'', ..] => end_of_next(1, "'"),
         [b'"', ..] => end_of_next(1, "\""),
         [b'e' | b'E', b'\'', ..] => escape_string_len(text),
+        // A dollar-quoted string, `$tag$ ... $tag$`, whose tag may be empty. A parameter such as `$1` is not one.
         [b'$', ..] => {
-            let tag = end_of_next(1, "$");
+            let tag_end = end_of_next(1, "$");
             let is_tag = |tag: &str| tag.chars().all(is_word) && !tag.starts_with(char::is_numeric);
-            match text.get(1..tag.saturating_sub(1)).filter(|name| is_tag(name)) {
-                Some(_) => end_of_next(tag, text.get(..tag).unwrap_or("$")),
+            match text.get(1..tag_end.saturating_sub(1)).filter(|name| is_tag(name)) {
+                Some(_) => end_of_next(tag_end, text.get(..tag_end).unwrap_or("$")),
                 None => 1,
             }
         }

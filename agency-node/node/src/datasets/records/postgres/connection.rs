@@ -1,7 +1,7 @@
 //! Opens the configured PostgreSQL connection and a read-only transaction.
 //!
-//! No session state outlasts the transaction, so that PgBouncer can lend the server's connection to others: no prepared
-//! statement has a name, and settings are local.
+//! No session state outlasts the transaction, so that PgBouncer can lend the server's connection to other clients: no
+//! prepared statement has a name, and settings are made with `SET LOCAL`.
 
 use std::sync::OnceLock;
 use std::time::Duration;

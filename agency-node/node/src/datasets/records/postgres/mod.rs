@@ -1,7 +1,7 @@
 //! A PostgreSQL query as a read-only table, streamed through a cursor with a few thousand rows in memory. For a
 //! researcher's query, the database may group and sum the rows (`query_pushdown.rs`).
 //!
-//! The SQL text is the agency's own and is stored in a file beside the password file. No job can change it, so its
+//! The SQL text is the agency's own and is stored in the dataset's configuration file. No job can change it, so its
 //! failures cannot be used to probe the data. A dedicated thread drives the connection, because tables are read from
 //! code that cannot await network I/O.
 
@@ -37,7 +37,8 @@ const NAME: &str = "postgres";
 /// Maximum number of buffered row batches.
 const MAX_BUFFERED_BATCHES: usize = 2;
 
-/// The rows of a query. It starts when columns are selected, and holds one connection until the last row.
+/// The rows of the agency's SQL query. The query starts when columns are selected, and holds one connection until the
+/// last row.
 pub struct Query {
     names: Vec<String>,
     types: Vec<Type>,

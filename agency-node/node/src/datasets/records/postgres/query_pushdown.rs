@@ -35,8 +35,9 @@ const STREAMING_PLAN_NODES: [&str; 11] = [
 /// An open connection that runs pushdown statements over the agency's query.
 pub(super) struct PushdownSession {
     query: Query,
-    /// The agency's query as one command.
+    /// The agency's query without its terminating semicolon, so that it can be a subquery.
     agency_sql: String,
+    /// Whether the database may skip rows by using its indexes (`questions = "indexed"`).
     uses_indexes: bool,
 }
 
@@ -83,6 +84,7 @@ impl PushdownSession {
                  FROM (SELECT 1) AS one LEFT JOIN {} ON false",
                 self.source().table()
             )),
+            // Of the other types, only enums (`typtype = 'e'`) are accepted.
             Some(Type::Other(oid)) => self
                 .is_true(format!("SELECT typtype = 'e' FROM pg_catalog.pg_type WHERE oid = {oid}")),
             _ => Ok(false),
@@ -126,6 +128,7 @@ impl Database for PushdownSession {
             return Ok(None);
         }
         let Some(mut texts) = self.first_column(statement)? else { return Ok(None) };
+        // The list is complete only if it ends with the NULL that stops the recursion, which is read as an empty text.
         if texts.pop().is_none_or(|end| !end.is_empty()) {
             return Ok(None);
         }
