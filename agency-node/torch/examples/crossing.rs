@@ -1,5 +1,5 @@
 //! Times the same batches in-process and through the `tributary-trainer` child process, and prints a JSON object with
-//! the round-trip overhead.
+//! the seconds per step in-process (`inside_s`) and in the child process (`program_s`), and their ratio.
 //!
 //! ```sh
 //! cargo run --release -p tributary-torch --example crossing

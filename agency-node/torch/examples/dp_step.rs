@@ -1,7 +1,7 @@
 //! Times one training step with and without per-record clipping, and prints one line of JSON per network.
 //!
 //! ```sh
-//! cargo run --release -p tributary-torch --example dp_step [-- REPEATS [MODEL]]
+//! cargo run --release -p tributary-torch --example dp_step [-- REPEATS [MODEL [MICROBATCH]]]
 //! ```
 //!
 //! A private step runs the forward and backward passes and sums the clipped gradients of 256 rows, each of which is one
@@ -43,10 +43,10 @@ fn measure_all() -> Result<(), Failure> {
             (Kind::Int64, Device::Cpu),
         ))
     };
-    let rows = || Inputs::new(vec![false; BATCH]);
+    let valid_rows = || Inputs::new(vec![false; BATCH]);
     let pixels = Tensor::randn([BATCH as i64 * 784], (Kind::Float, Device::Cpu));
     let images =
-        rows().with_floats(pixels.try_into()?, 784).with_labels(random_integers(10, BATCH)?);
+        valid_rows().with_floats(pixels.try_into()?, 784).with_labels(random_integers(10, BATCH)?);
     if is_selected("cnn") {
         let mut parameters = Parameters::new(Kind::Float, 1);
         let network = models::cnn(&mut parameters)?;
@@ -60,7 +60,7 @@ fn measure_all() -> Result<(), Failure> {
     if is_selected("embedding") {
         let mut parameters = Parameters::new(Kind::Float, 1);
         let network = models::embedding_classifier(&mut parameters, 10_000, 128, 512, 10)?;
-        let inputs = rows()
+        let inputs = valid_rows()
             .with_integers(random_integers(10_000, BATCH * 32)?, 32, 0)
             .with_labels(random_integers(10, BATCH)?);
         measure("embedding", &network, &parameters, &inputs, microbatch.unwrap_or(64), repeats)?;
@@ -86,6 +86,8 @@ fn measure(
     tch::set_num_threads(THREADS.get() as i32);
     let non_private_ms =
         step_times_ms(repeats, || Ok(plain_gradient(network, parameters, &tensors)?.len()))?;
+    // The JSON keys are fixed. `independent_of_company` and `independent_of_place` report whether a row's gradient is
+    // independent of the other rows and of its position in the microbatch.
     println!(
         "{{\"bench\":\"dp_step\",\"model\":\"{name}\",\"parameters\":{},\"batch\":{BATCH},\
          \"threads\":{THREADS},\"microbatch\":{microbatch},\"private_ms\":{},\"plain_ms\":{},\

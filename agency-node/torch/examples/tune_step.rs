@@ -72,10 +72,12 @@ fn measure() -> Result<(), Failure> {
         trainer.gradient_sum(&parameters, &batch)?;
         times[1].push(start.elapsed().as_secs_f64());
     }
+    // Median tokens per second, with and without clipping.
     let [private, plain] = times.map(|mut durations| {
         durations.sort_by(f64::total_cmp);
         (records * tokens) as f64 / durations[durations.len() / 2]
     });
+    // `VmHWM` is the process's peak resident memory, in KiB.
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let peak = peak.and_then(|text| text.trim().trim_end_matches(" kB").parse::<f64>().ok());

@@ -116,7 +116,8 @@ pub(crate) fn settings() -> ComputeSettings {
 }
 
 impl ComputeSettings {
-    /// Returns the number of threads that fit the memory limit if each needs `bytes`.
+    /// Returns the number of threads that fit the memory limit if each needs `bytes`. The first thread does not count
+    /// against the limit.
     pub(crate) fn threads_within_memory(&self, bytes: usize) -> usize {
         let extra_threads = self.max_sum_bytes / (bytes as u64).max(1);
         self.threads.min(usize::try_from(extra_threads).unwrap_or(usize::MAX).saturating_add(1))
@@ -133,10 +134,10 @@ pub(crate) fn empty_parameters() -> Parameters {
 /// Whether the device supports bfloat16 natively. Emulated products are far slower than f32.
 fn has_bfloat16(device: Device) -> bool {
     #[cfg(target_arch = "x86_64")]
-    let processor = std::arch::is_x86_feature_detected!("avx512bf16");
+    let cpu_has_bfloat16 = std::arch::is_x86_feature_detected!("avx512bf16");
     #[cfg(not(target_arch = "x86_64"))]
-    let processor = false;
-    device.is_cuda() || processor
+    let cpu_has_bfloat16 = false;
+    device.is_cuda() || cpu_has_bfloat16
 }
 
 #[cfg(test)]

@@ -48,7 +48,7 @@ impl FrozenCache {
     /// Returns a record's cached tensors, or computes them with `make`.
     ///
     /// # Errors
-    /// As `make`.
+    /// Fails if `make` or libtorch fails.
     pub(crate) fn fetch_or_compute(
         &self,
         record: &[f32],

@@ -33,7 +33,8 @@ enum Values {
 }
 
 impl Inputs {
-    /// Creates inputs with one flag per row. Privacy units that contain a `bad` row contribute exact zeros.
+    /// Creates inputs without columns. `bad` has one flag per row, which is set if the row is invalid. Privacy units
+    /// that contain an invalid row contribute exact zeros.
     pub fn new(bad: Vec<bool>) -> Self {
         Self { bad, ..Self::default() }
     }
@@ -83,7 +84,7 @@ impl Inputs {
         self.bad.get(row).copied().unwrap_or(true)
     }
 
-    /// Whether any row is bad.
+    /// Whether any row is invalid.
     pub(crate) fn any_bad(&self) -> bool {
         self.bad.contains(&true)
     }

@@ -1,7 +1,7 @@
 //! Trainers that use libtorch, and clip per-record gradients without materialising them.
 //!
 //! This is the only crate that links libtorch. It implements the interface that `tributary-training` defines and passes
-//! the same conformance suite. It must not depend on noise, privacy budgets, files or peers, and it draws no random
+//! that crate's conformance suite. It must not depend on noise, privacy budgets, files or peers, and it draws no random
 //! numbers.
 
 mod compute;
@@ -69,13 +69,13 @@ pub fn trainer(
 /// Runs a small training step, so that libtorch reads its system information before the sandbox blocks file access.
 ///
 /// # Errors
-/// From libtorch.
+/// A failure of libtorch.
 pub fn warm_up() -> Result<(), TrainerError> {
     let image = ImageShape { height: 6, width: 6, channels: 1 };
-    let images = Cnn { image, channels: vec![2], kernel: 3, pool: 2, microbatch: 2 };
+    let model = Cnn { image, channels: vec![2], kernel: 3, pool: 2, microbatch: 2 };
     let (values, labels) = ([0.5; 2 * 36], [0.0, 1.0]);
     let batch = Batch::new(Rows::new(&values, 36)?, &labels)?;
-    let mut trainer = ImageTrainer::new(&images, 36, 1)?;
+    let mut trainer = ImageTrainer::new(&model, 36, 1)?;
     let parameters = vec![0.1; trainer.dimension()];
     trainer.clipped_gradient_sum(&parameters, &batch, 1.0).map(drop)
 }

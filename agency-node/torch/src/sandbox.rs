@@ -27,7 +27,8 @@ pub struct FileLock {
 /// files and load libraries, because CUDA loads GPU kernels on first use.
 ///
 /// # Errors
-/// A kernel that has Landlock and refuses these rules, or base models that lie among the libraries.
+/// Fails if Linux supports Landlock but refuses these rules, or if the node's data directory is inside a library folder
+/// that must stay readable for the GPU.
 pub fn lock_files(assets: Option<&Path>, gpu: Option<&Confinement>) -> Result<FileLock, String> {
     let (mut files, mut devices) = (readable_asset_paths(assets), Vec::new());
     if let Some(gpu) = gpu {
@@ -41,7 +42,7 @@ pub fn lock_files(assets: Option<&Path>, gpu: Option<&Confinement>) -> Result<Fi
         // The parent of the base model directory is the data directory, which holds the node's keys. It must not lie
         // within a library folder that the sandbox leaves readable.
         let data_dir = assets.and_then(Path::parent).and_then(|folder| folder.canonicalize().ok());
-        if let Some(folder) = libraries.iter().find(|f| data_dir.iter().any(|b| b.starts_with(f))) {
+        if let Some(folder) = libraries.iter().find(|library| data_dir.iter().any(|dir| dir.starts_with(library))) {
             return Err(format!(
                 "the data directory is in {}, which a trainer on a GPU must read: move it elsewhere",
                 folder.display()
@@ -71,7 +72,7 @@ pub fn lock_files(assets: Option<&Path>, gpu: Option<&Confinement>) -> Result<Fi
 /// of the restrictions in effect.
 ///
 /// # Errors
-/// If neither this filter nor the file restriction can be enforced.
+/// Fails if neither this filter nor the file restriction can be enforced.
 pub fn filter_calls(files: &FileLock) -> Result<String, String> {
     filter_calls_with(files, seccompiler::apply_filter_all_threads)
 }
@@ -168,6 +169,7 @@ mod tests {
             assert_eq!(denied, [Err(PermissionDenied); 6]);
         } else {
             println!("skipped: this kernel has no Landlock");
+            // The system call filter alone denies changing permissions, opening a socket and starting a program.
             assert_eq!(denied[2..5], [Err(PermissionDenied); 3]);
         }
     }

@@ -10,7 +10,7 @@ use crate::private::{Parameters, PerSampleError};
 /// Returns the tensors cached under `name`, and calls `read` on first use.
 ///
 /// # Errors
-/// As `read`.
+/// Fails if `read` fails.
 pub(crate) fn tensors(
     name: String,
     read: impl FnOnce() -> Result<Vec<Tensor>, PerSampleError>,
@@ -29,15 +29,15 @@ pub(crate) fn tensors(
 /// Sets all parameters from the base model with this hash, and calls `load` on first use.
 ///
 /// # Errors
-/// As `load`.
+/// Fails if `load` fails, or if a cached tensor cannot be assigned to its parameter.
 pub(crate) fn load(
     hash: &str,
     parameters: &mut Parameters,
     load: impl FnOnce(&mut Parameters) -> Result<(), PerSampleError>,
 ) -> Result<(), PerSampleError> {
-    let shape: Vec<_> = parameters.all().map(|(_, name, value)| (name, value.size())).collect();
+    let names_and_shapes: Vec<_> = parameters.all().map(|(_, name, value)| (name, value.size())).collect();
     let device_and_precision = (parameters.device(), parameters.matmul_kind());
-    let name = format!("{hash} {shape:?} {device_and_precision:?}");
+    let name = format!("{hash} {names_and_shapes:?} {device_and_precision:?}");
     let tensors = tensors(name, || {
         load(parameters)?;
         Ok(parameters.all().map(|(_, _, value)| value.shallow_clone()).collect())

@@ -28,7 +28,7 @@ use crate::workers::{fold, sum_vectors};
 pub struct TrainerCore<N> {
     network: N,
     pub(crate) parameters: Parameters,
-    /// Rows computed at a time.
+    /// Number of rows that are computed at a time.
     microbatch: usize,
     batching: BatchingSpec,
 }
@@ -55,8 +55,8 @@ impl<N: Network> TrainerCore<N> {
     ) -> Result<Self, TrainerError> {
         let actual = parameters.trainable().map(|(_, name, value)| (name, value.size()));
         let expected = layout.tensors().iter().map(|tensor| {
-            let batching_spec = tensor.shape.iter().map(|size| *size as i64).collect();
-            (tensor.name.as_str(), batching_spec)
+            let shape = tensor.shape.iter().map(|size| *size as i64).collect();
+            (tensor.name.as_str(), shape)
         });
         if !actual.eq(expected) {
             return Err(crate::backend_error(
@@ -125,11 +125,12 @@ impl<N: Network> TrainerCore<N> {
         probe: impl FnOnce() -> Result<Inputs, TrainerError>,
     ) -> Result<ClippedSum, TrainerError> {
         let clip_norm = ClipNorm::new(clip_norm)?;
-        let rows = match inputs.units() {
+        // With explicit privacy units, no microbatch mixes two units, so the probe is not needed.
+        let microbatch = match inputs.units() {
             Some(_) => self.microbatch,
             None => self.private_microbatch(probe)?,
         };
-        clipped_sum(&self.network, &self.parameters, inputs, clip_norm, rows)
+        clipped_sum(&self.network, &self.parameters, inputs, clip_norm, microbatch)
             .map_err(crate::backend_error)
     }
 
@@ -160,7 +161,7 @@ impl<N: Network> TrainerCore<N> {
         }
     }
 
-    /// Updates the parameters in place by one step along the mean gradient of `inputs`.
+    /// Updates the parameters in place by one gradient descent step with the mean gradient of `inputs`.
     pub(crate) fn step(&mut self, inputs: &Inputs, learning_rate: f32) -> Result<(), TrainerError> {
         if inputs.any_bad() {
             return Err(TrainerError::NonFinite);
@@ -197,8 +198,8 @@ impl<N: Network> TrainerCore<N> {
     ) -> Result<usize, TrainerError> {
         static PROBED_SIZES: Mutex<BTreeMap<String, usize>> = Mutex::new(BTreeMap::new());
         let mut probed_sizes = PROBED_SIZES.lock().unwrap_or_else(PoisonError::into_inner);
-        let ComputeSettings { device, matmul_kind: products, .. } = crate::compute::settings();
-        let name = format!("{} {} {device:?} {products:?}", self.batching.name, self.microbatch);
+        let ComputeSettings { device, matmul_kind, .. } = crate::compute::settings();
+        let name = format!("{} {} {device:?} {matmul_kind:?}", self.batching.name, self.microbatch);
         if let Some(microbatch) = probed_sizes.get(&name) {
             return Ok(*microbatch);
         }
@@ -211,14 +212,14 @@ impl<N: Network> TrainerCore<N> {
             None => 1,
             Some(size) => {
                 let rows = probe()?;
-                let probe_result = || {
+                let run_probe = || {
                     // Probe with perturbed parameters, because LoRA adapters start at zero, which would hide most
                     // dependence between rows.
                     let parameters = self.parameters.perturbed()?;
                     let rows = rows.tensors(0, rows.len(), rows.len(), parameters.device())?;
                     probe_independence(&self.network, &parameters, &rows, size)
                 };
-                let probe_result = probe_result().map_err(crate::backend_error)?;
+                let probe_result = run_probe().map_err(crate::backend_error)?;
                 if probe_result.of_other_rows && probe_result.of_position { size } else { 1 }
             }
         };

@@ -10,8 +10,9 @@ use crate::private::gradient::MIN_UNITS;
 const BYTES_PER_COORDINATE: usize = size_of::<f64>() + MIN_UNITS * size_of::<f32>();
 
 /// Calls `work` for each index below `count`, with the state of the assigned thread, and returns the states in order.
-/// `start` creates one state per thread, and `dimension` sizes it for the memory limit. The assignment depends only on
-/// `count` and the thread count.
+/// `start` creates one state per thread, and `dimension` is the number of model parameters that a state accumulates,
+/// which determines how many threads fit the memory limit. The assignment of indices to threads depends only on `count`
+/// and the thread count.
 pub(crate) fn fold<S: Send, E: Send>(
     dimension: usize,
     count: usize,
@@ -50,8 +51,8 @@ fn fold_with_threads<S: Send, E: Send>(
         });
         let handles: Vec<_> = handles.collect();
         let mut states = vec![run(0, start())?];
-        for other in handles {
-            states.push(other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
+        for handle in handles {
+            states.push(handle.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
         }
         Ok(states)
     })

@@ -14,6 +14,7 @@ use crate::fixtures::queries::replace_with_query;
 use crate::fixtures::wire::{charges, sent_attempts};
 
 impl Machine {
+    /// Offers the current job to all five nodes.
     fn offer(&mut self) {
         for i in 0..5 {
             let offer = self.federation.offer();
@@ -21,6 +22,7 @@ impl Machine {
         }
     }
 
+    /// Runs an attempt with all five nodes, unless key agreement failed (`epoch_facts` is `None`).
     fn attempt(&mut self, attempt: u16, epoch_facts: Option<&EpochFacts>) {
         if let Some(epoch_facts) = epoch_facts {
             self.federation.attempt(attempt, epoch_facts, NodeSet::full(5));
@@ -42,22 +44,22 @@ impl Machine {
     fn run_scenario(&mut self) -> bool {
         let mut crashed = false;
         self.offer();
-        if self.revive() {
+        if self.restart_if_crashed() {
             crashed = true;
             self.offer();
         }
         let epoch_facts = self.federation.try_agree_keys(1);
-        crashed |= self.revive();
+        crashed |= self.restart_if_crashed();
         for attempt in 0..2 {
             self.attempt(attempt, epoch_facts.as_ref());
-            crashed |= self.revive();
+            crashed |= self.restart_if_crashed();
         }
         let epoch_facts = self.federation.try_agree_keys(2);
-        crashed |= self.revive();
+        crashed |= self.restart_if_crashed();
         self.attempt(2, epoch_facts.as_ref());
-        crashed |= self.revive();
+        crashed |= self.restart_if_crashed();
         self.end();
-        crashed | self.revive()
+        crashed | self.restart_if_crashed()
     }
 }
 
@@ -75,12 +77,12 @@ fn assert_ledger_invariants(disk: &Disk) {
     assert!(sent.is_subset(&charged), "{sent:?} {charged:?}");
     assert!(sent.len() <= charges.len());
     let complete_uploads: BTreeSet<_> =
-        disk.sent_vectors.iter().filter_map(|(_, root)| root.as_ref()).collect();
-    for number in sent_attempts(&ledger) {
-        let charge = charges.iter().find(|c| (c.round, c.attempt) == number).unwrap();
+        disk.sent_vectors.iter().filter_map(|(_, vector_hash)| vector_hash.as_ref()).collect();
+    for round_and_attempt in sent_attempts(&ledger) {
+        let charge = charges.iter().find(|c| (c.round, c.attempt) == round_and_attempt).unwrap();
         assert!(
             complete_uploads.contains(&charge.payload),
-            "{number:?} is marked as sent but was not sent"
+            "{round_and_attempt:?} is marked as sent but was not sent"
         );
     }
 }
@@ -135,7 +137,7 @@ fn query_with_crash(crash_step: Option<usize>) -> usize {
     let training = machine.federation.job.clone();
     let (before, training_commitment) = {
         let mut disk = machine.disk.0.lock().unwrap();
-        disk.dies_at = crash_step.map(|step| disk.steps + step);
+        disk.crash_step = crash_step.map(|step| disk.steps + step);
         (
             disk.steps,
             BudgetLedger::replay(&disk.ledger_entries()).unwrap().status("d").unwrap().committed,
@@ -147,7 +149,7 @@ fn query_with_crash(crash_step: Option<usize>) -> usize {
     machine.attempt(0, query_facts.as_ref());
     machine.end();
     let steps = machine.disk.0.lock().unwrap().steps - before;
-    assert_eq!(machine.revive(), crash_step.is_some());
+    assert_eq!(machine.restart_if_crashed(), crash_step.is_some());
     {
         let disk = machine.disk.0.lock().unwrap();
         assert_ledger_invariants(&disk);
@@ -191,12 +193,12 @@ fn two_jobs_with_crash(crash_step: Option<usize>) -> usize {
     };
     let before = {
         let mut disk = machine.disk.0.lock().unwrap();
-        disk.dies_at = crash_step.map(|step| disk.steps + step);
+        disk.crash_step = crash_step.map(|step| disk.steps + step);
         disk.steps
     };
     attempt_both_jobs(&mut machine, 0);
     let steps = machine.disk.0.lock().unwrap().steps - before;
-    assert_eq!(machine.revive(), crash_step.is_some());
+    assert_eq!(machine.restart_if_crashed(), crash_step.is_some());
     attempt_both_jobs(&mut machine, 1);
     let disk = machine.disk.0.lock().unwrap();
     assert_eq!(disk.uncharged_frames, Vec::<String>::new());
@@ -259,6 +261,7 @@ proptest! {
     /// databases and job ends.
     #[test]
     fn everything_sent_is_charged_after_any_event_sequence(
+        // Each event has a kind and a number: the write steps until a crash, or the ledger length of a backup.
         events in proptest::collection::vec((0u8..12, 0usize..40), 4..14),
     ) {
         let mut machine = Machine::new(None);
@@ -279,23 +282,24 @@ proptest! {
                 }
                 // Repeat the previous attempt number.
                 6 => machine.attempt(attempt.saturating_sub(1), facts.as_ref()),
+                // Start a new session, as after a lost connection.
                 7 => drop(machine.federation.engines[0].hello("cut")),
                 8 => machine.disk.0.lock().unwrap().drops_next_upload = true,
                 9 => {
                     let mut disk = machine.disk.0.lock().unwrap();
-                    disk.dies_at = Some(disk.steps + number);
+                    disk.crash_step = Some(disk.steps + number);
                 }
                 10 => {
                     // A restored backup must be up to date, or the node refuses to start.
                     let disk = machine.disk.0.lock().unwrap();
                     let ledger = disk.ledger_entries();
                     let older = &ledger[..number.min(ledger.len())];
-                    let newest = disk.head.clone().unwrap().length as usize;
-                    prop_assert_eq!(disk.check(older).is_ok(), older.len() >= newest);
+                    let head_length = disk.head.clone().unwrap().length as usize;
+                    prop_assert_eq!(disk.check(older).is_ok(), older.len() >= head_length);
                 }
                 _ => machine.end(),
             }
-            machine.revive();
+            machine.restart_if_crashed();
             let disk = machine.disk.0.lock().unwrap();
             assert_ledger_invariants(&disk);
             // No charge is ever refunded, after any number of crashes.

@@ -30,14 +30,14 @@ pub(super) struct Disk {
     /// Number of write steps so far. Each step is a possible crash point.
     pub(super) steps: usize,
     /// The write step at which the machine crashes.
-    pub(super) dies_at: Option<usize>,
+    pub(super) crash_step: Option<usize>,
     /// Whether the machine is down.
-    pub(super) dead: bool,
+    pub(super) is_down: bool,
     /// Whether the process has just restarted, so that the driver must discard its in-memory state.
-    is_revived: bool,
+    just_restarted: bool,
     /// Frames that were sent without a durable charge.
     pub(super) uncharged_frames: Vec<String>,
-    /// Contexts of the vectors that were at least partly sent, with the hash if the upload completed.
+    /// Contexts of the vectors that were at least partly sent, each with the vector's hash if the upload completed.
     pub(super) sent_vectors: Vec<(String, Option<String>)>,
     /// Whether the connection is closed before the next upload.
     pub(super) drops_next_upload: bool,
@@ -60,8 +60,8 @@ impl Disk {
 
     /// Performs one write step, or crashes if this is the scheduled step.
     fn step(&mut self) -> Result<(), StorageError> {
-        if self.dies_at == Some(self.steps) {
-            self.dead = true;
+        if self.crash_step == Some(self.steps) {
+            self.is_down = true;
             return Err(StorageError::Corrupt("power cut".into()));
         }
         self.steps += 1;
@@ -73,16 +73,16 @@ impl Disk {
     fn write(&mut self, writes: &[Write<'_>]) -> Result<(), StorageError> {
         self.step()?;
         let cached = writes.iter().filter_map(|write| match write {
-            Write::Record(record) => Some(clone_change(record)),
+            Write::Record(change) => Some(clone_change(change)),
             Write::Audit(..) => None,
         });
         let cached: Vec<_> = cached.collect();
         self.step()?;
-        let waits_for_head = |record: &StateChange| {
-            !Write::Record(record).is_deferrable()
-                && !persisted_ledger_entries(std::slice::from_ref(record)).is_empty()
+        let needs_head_flush = |change: &StateChange| {
+            !Write::Record(change).is_deferrable()
+                && !persisted_ledger_entries(std::slice::from_ref(change)).is_empty()
         };
-        let is_flushed = cached.iter().any(waits_for_head);
+        let is_flushed = cached.iter().any(needs_head_flush);
         self.durable.extend(cached);
         self.transactions += 1;
         self.step()?;
@@ -117,13 +117,13 @@ pub(super) struct Machine {
 
 impl Machine {
     /// Creates a machine with the daemon's driver.
-    pub(super) fn new(dies_at: Option<usize>) -> Self {
-        Self::with_driver(dies_at, daemon_driver)
+    pub(super) fn new(crash_step: Option<usize>) -> Self {
+        Self::with_driver(crash_step, daemon_driver)
     }
 
     /// Creates a machine with a custom driver.
     pub(super) fn with_driver(
-        dies_at: Option<usize>,
+        crash_step: Option<usize>,
         driver: fn(SharedDisk, Limits) -> BoxedDriver,
     ) -> Self {
         let mut federation = Federation::new(JOB);
@@ -132,25 +132,25 @@ impl Machine {
             let mut state = disk.0.lock().unwrap();
             state.durable = federation.persisted[0].iter().map(clone_change).collect();
             state.head = state.ledger_entries().last().map(head_after);
-            state.dies_at = dies_at;
+            state.crash_step = crash_step;
         }
         federation.driver = Some(driver(disk.clone(), federation.limits));
         Self { federation, disk }
     }
 
     /// Restarts the process if it is down, and returns whether it was.
-    pub(super) fn revive(&mut self) -> bool {
+    pub(super) fn restart_if_crashed(&mut self) -> bool {
         let mut disk = self.disk.0.lock().unwrap();
-        if !disk.dead {
+        if !disk.is_down {
             return false;
         }
-        (disk.dead, disk.dies_at, disk.is_revived) = (false, None, true);
+        (disk.is_down, disk.crash_step, disk.just_restarted) = (false, None, true);
         disk.check(&disk.ledger_entries()).unwrap();
         let mut engine = self.federation.rebuild_engine(0, &disk.durable);
         for query in stored_jobs(&disk.durable).iter().filter(|job| job.is_query()) {
             for output in engine.end_interrupted(&now(), query) {
-                if let Output::Persist(record) = output {
-                    disk.write(&[Write::Record(&record)]).unwrap();
+                if let Output::Persist(change) = output {
+                    disk.write(&[Write::Record(&change)]).unwrap();
                 }
             }
         }
@@ -169,11 +169,12 @@ pub(super) fn daemon_driver(disk: SharedDisk, limits: Limits) -> BoxedDriver {
     let (stop_sender, stop) = watch::channel(crate::stop::Stop::No);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     Box::new(move |engine: &mut Engine, frame: ToNode| {
+        // Capture the sender, so that the stop channel stays open.
         let _stop_sender = &stop_sender;
-        if disk.0.lock().unwrap().dead {
+        if disk.0.lock().unwrap().is_down {
             return Vec::new();
         }
-        if std::mem::take(&mut disk.0.lock().unwrap().is_revived) {
+        if std::mem::take(&mut disk.0.lock().unwrap().just_restarted) {
             gate = Gate::default();
         }
         let outputs = engine.handle(&now(), frame);
@@ -207,13 +208,13 @@ pub(super) fn daemon_driver(disk: SharedDisk, limits: Limits) -> BoxedDriver {
 /// Returns a faulty driver that sends before it writes, to show that these tests detect that fault.
 pub(super) fn send_first_driver(disk: SharedDisk, limits: Limits) -> BoxedDriver {
     Box::new(move |engine: &mut Engine, frame: ToNode| {
-        if disk.0.lock().unwrap().dead {
+        if disk.0.lock().unwrap().is_down {
             return Vec::new();
         }
         let (mut sent, mut pending_writes) = (Vec::new(), Vec::new());
         for output in engine.handle(&now(), frame) {
             match output {
-                Output::Persist(record) => pending_writes.push(record),
+                Output::Persist(change) => pending_writes.push(change),
                 Output::Send(frame) => sent.push(frame),
                 Output::Upload { job, upload } => sent.extend(upload.map(|message| {
                     let frame = message.encode().into();
@@ -224,13 +225,13 @@ pub(super) fn send_first_driver(disk: SharedDisk, limits: Limits) -> BoxedDriver
         }
         let mut disk = disk.0.lock().unwrap();
         sent.iter().for_each(|frame| disk.record_sent(frame, &limits));
-        let _ = pending_writes.iter().try_for_each(|record| disk.write(&[Write::Record(record)]));
+        let _ = pending_writes.iter().try_for_each(|change| disk.write(&[Write::Record(change)]));
         sent
     })
 }
 
-fn clone_change(record: &StateChange) -> StateChange {
-    match record {
+fn clone_change(change: &StateChange) -> StateChange {
+    match change {
         StateChange::Ledger(entry) => StateChange::Ledger(entry.clone()),
         StateChange::Accepted { entry, job, manifest } => StateChange::Accepted {
             entry: entry.clone(),
@@ -280,7 +281,7 @@ fn clone_change(record: &StateChange) -> StateChange {
         StateChange::RequestClosed { job, outcome } => {
             StateChange::RequestClosed { job: job.clone(), outcome: outcome.clone() }
         }
-        // The request of a query that needs no approval.
+        // A request is stored for a query even if the query needs no approval.
         StateChange::Requested { job, manifest, at } => {
             StateChange::Requested { job: job.clone(), manifest: manifest.clone(), at: at.clone() }
         }

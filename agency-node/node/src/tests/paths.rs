@@ -74,7 +74,7 @@ fn records_reach_the_wire_in_one_place_and_only_after_a_charge() {
     let charge = round.find("ledger.charge(").unwrap();
     let persist = charge + round[charge..].find("Persist(StateChange::Ledger(entry))").unwrap();
     let release = round.find(".release_upload(").unwrap();
-    assert!(charge < persist && persist < release, "charge, persist, release: in this order");
+    assert!(charge < persist && persist < release, "the charge must be made and then persisted before the upload is released");
     // Only the daemon's output processing sends uploads, and only after the gate's check.
     let upload_sites: Vec<_> = occurrences("Output::Upload { job, upload } =>");
     assert_eq!(upload_sites, once_in("outputs.rs"));
@@ -90,18 +90,18 @@ fn every_upload_comes_after_a_durable_charge_of_its_attempt() {
         let observations = std::sync::Arc::new(std::sync::Mutex::new((Gate::default(), 0)));
         let shared_observations = observations.clone();
         federation.driver = Some(Box::new(move |engine, frame| {
-            let (gate, uploads) = &mut *shared_observations.lock().unwrap();
+            let (gate, upload_count) = &mut *shared_observations.lock().unwrap();
             let mut sent = Vec::new();
             for output in engine.handle(&now(), frame) {
                 match output {
-                    Output::Persist(record) => gate.mark_durable(&record),
+                    Output::Persist(change) => gate.mark_durable(&change),
                     Output::Upload { job, upload } => {
                         gate.check(&upload).unwrap();
                         assert!(
                             Gate::default().check(&upload).is_err(),
                             "a gate that has seen no charge must block the upload"
                         );
-                        *uploads += 1;
+                        *upload_count += 1;
                         sent.extend(upload.map(|message| {
                             FromNode::Secagg(Secagg { job, frame: message.encode().into() })
                         }));
@@ -124,12 +124,12 @@ fn repeated_upload_is_identical_and_charged_once() {
     let observations = std::sync::Arc::new(std::sync::Mutex::new((Vec::new(), Vec::new())));
     let shared_observations = observations.clone();
     federation.driver = Some(Box::new(move |engine, frame| {
-        let (records, uploads) = &mut *shared_observations.lock().unwrap();
+        let (changes, uploads) = &mut *shared_observations.lock().unwrap();
         let mut sent = Vec::new();
         let mut outputs: VecDeque<_> = engine.handle(&now(), frame).into();
         while let Some(output) = outputs.pop_front() {
             match output {
-                Output::Persist(record) => records.push(record),
+                Output::Persist(change) => changes.push(change),
                 Output::Upload { job, upload } => {
                     let messages: Vec<_> = upload.clone().map(|m| m.encode()).collect();
                     uploads.push(messages.clone());
@@ -157,13 +157,13 @@ fn repeated_upload_is_identical_and_charged_once() {
         sent
     }));
     federation.attempt(0, &facts, NodeSet::full(5));
-    let (records, uploads) = &*observations.lock().unwrap();
+    let (changes, uploads) = &*observations.lock().unwrap();
     assert_eq!(uploads.len(), 3);
     assert!(
         uploads[0] == uploads[1] && uploads[0] == uploads[2],
         "uploads for the same context differ"
     );
-    let ledger = persisted_ledger_entries(records);
+    let ledger = persisted_ledger_entries(changes);
     let kinds: Vec<_> = ledger.iter().map(|entry| entry.kind.as_str()).collect();
     assert_eq!(kinds, ["budget-charged", "budget-sent"]);
     let charge = &charges(&ledger)[0];
@@ -176,13 +176,13 @@ fn repeated_upload_is_identical_and_charged_once() {
 fn an_upload_whose_charge_got_lost_on_its_way_is_stopped_at_the_gate() {
     let mut federation = Federation::new(JOB).accepted();
     let facts = federation.agree_keys(1);
-    let (disk, stopped) = (SharedDisk::default(), std::sync::Arc::new(std::sync::Mutex::new(0)));
-    let (observations, limits) = (stopped.clone(), federation.limits);
+    let (disk, blocked_count) = (SharedDisk::default(), std::sync::Arc::new(std::sync::Mutex::new(0)));
+    let (shared_blocked_count, limits) = (blocked_count.clone(), federation.limits);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     federation.driver = Some(Box::new(move |engine, frame| {
         let mut outputs = engine.handle(&now(), frame);
-        let charge = |o: &Output| matches!(o, Output::Persist(StateChange::Ledger(entry)) if entry.kind == "budget-charged");
-        outputs.retain(|output| !charge(output));
+        let is_charge = |o: &Output| matches!(o, Output::Persist(StateChange::Ledger(entry)) if entry.kind == "budget-charged");
+        outputs.retain(|output| !is_charge(output));
         let (to_server, mut outgoing) = tokio::sync::mpsc::channel(4096);
         let (_stop_sender, mut stop) = tokio::sync::watch::channel(crate::stop::Stop::No);
         let mut gate = Gate::default();
@@ -191,7 +191,7 @@ fn an_upload_whose_charge_got_lost_on_its_way_is_stopped_at_the_gate() {
         let processing = process_outputs(engine, (outputs, &time), &disk, output_sinks);
         if let Err(error) = runtime.block_on(processing) {
             assert!(error.to_string().contains("not in the budget ledger"), "{error}");
-            *observations.lock().unwrap() += 1;
+            *shared_blocked_count.lock().unwrap() += 1;
         }
         let mut sent = Vec::new();
         while let Ok(frame) = outgoing.try_recv() {
@@ -202,5 +202,5 @@ fn an_upload_whose_charge_got_lost_on_its_way_is_stopped_at_the_gate() {
         sent
     }));
     federation.attempt(0, &facts, NodeSet::full(5));
-    assert_eq!(*stopped.lock().unwrap(), 1);
+    assert_eq!(*blocked_count.lock().unwrap(), 1);
 }

@@ -94,7 +94,7 @@ fn unix_stream_from_fd(descriptor: impl AsFd) -> io::Result<UnixStream> {
 fn exit_with_parent() -> io::Result<()> {
     let mut parent = unix_stream_from_fd(io::stdout())?;
     std::thread::spawn(move || {
-        // The read blocks until the parent's end of the socket closes.
+        // Standard output is also a socket to the parent. The read blocks until the parent's end closes.
         let _ = parent.read(&mut [0]);
         std::process::exit(0);
     });

@@ -26,6 +26,7 @@ pub(super) fn load(
     let trainable = graph.tensors.iter().filter(|spec| is_pretrained(spec));
     let trainable =
         trainable.map(|spec| (&spec.name, spec.base.as_deref().unwrap_or_default(), &spec.shape));
+    // Each item is a tensor's name in the network, its name in the file, and its shape.
     let required_tensors: Vec<_> = frozen.chain(trainable).collect();
     let sha256 = &base.file.sha256;
     let read = || -> Result<Vec<Tensor>, PerSampleError> {

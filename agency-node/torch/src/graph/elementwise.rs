@@ -62,12 +62,12 @@ fn apply_function(x: &Tensor, f: Function, arguments: &[f64]) -> Result<Tensor, 
     }
 }
 
-/// Applies an elementwise function to `[B, ..]` so that no record affects another's result.
+/// Applies an elementwise function to a tensor `[records, ..]` so that no record affects another's result.
 ///
 /// libtorch processes one SIMD register at a time. One large value can send the whole register down a code path with
-/// different rounding (SLEEF's sine and cosine do, as does GELU on ARM), and the elements after a tensor's last whole
-/// register take another path too. Each record is therefore padded to whole registers, so that no register spans two
-/// records.
+/// different rounding (this happens in the sine and cosine of SLEEF, libtorch's vector maths library, and in GELU on
+/// ARM), and the elements after a tensor's last whole register take another path too. Each record is therefore padded
+/// to whole registers, so that no register spans two records.
 pub(super) fn apply_padded(
     x: &Tensor,
     f: impl FnOnce(&Tensor) -> Result<Tensor, TchError>,

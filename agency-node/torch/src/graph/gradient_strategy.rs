@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use tributary_job::family::graph::{Graph, Step};
 
 /// Each record gets its own backward pass if the parameter count divided by the microbatch size reaches this threshold.
-/// A large network gains less from batching than it loses by separating the gradients. With 32 rows, the shared pass
-/// took a third of the time at 158,000 parameters, and nearly twice as long at 11 million.
+/// A large network gains less from batching than it loses by separating the gradients. With 32 rows, one shared pass
+/// took a third as long as separate passes at 158,000 parameters, and nearly twice as long at 11 million.
 const PARAMETERS_PER_ROW: u64 = 1 << 16;
 
 /// Returns whether each record needs its own backward pass.

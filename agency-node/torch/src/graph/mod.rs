@@ -1,7 +1,7 @@
 //! [`Trainer`](tributary_training::Trainer) for researchers' custom networks, which a job defines as a list of
 //! operations (steps) over a table's rows.
 //!
-//! A network is defined for one record, and no step can access another, so per-record gradients are independent.
+//! A network is defined for one record, and no step can access another record, so per-record gradients are independent.
 
 mod base;
 mod elementwise;
@@ -108,7 +108,7 @@ impl GraphTrainer {
 }
 
 impl GraphFamily {
-    /// Converts rows and labels to inputs with targets.
+    /// Converts rows and labels to inputs with targets. `salt` seeds the dropout masks.
     fn inputs_with_targets(&self, rows: Rows<'_>, labels: &[f32], salt: &Salt) -> Inputs {
         let salt = self.has_dropout.then_some(salt);
         if let Some(intervals) = &self.intervals {
@@ -179,7 +179,7 @@ impl Family for GraphFamily {
         const ROWS: usize = 7;
         let label = |i: usize| match &self.intervals {
             None => (i % self.outputs.max(2)) as f32,
-            // Alternate between events and censored records.
+            // Alternate between events (positive labels) and censored records (negative labels).
             Some(intervals) => {
                 let time = (quasi_random(i) * intervals.last_end()) as f32;
                 if i.is_multiple_of(2) { time } else { -time }
@@ -203,8 +203,8 @@ impl Family for GraphFamily {
             (None, _) => vec![f32::NAN; self.outputs],
             (Some(output), None) => output,
             (Some(output), Some(intervals)) => {
-                let hazards: Vec<f64> = output.into_iter().map(f64::from).collect();
-                vec![intervals.probability(&hazards) as f32]
+                let log_hazards: Vec<f64> = output.into_iter().map(f64::from).collect();
+                vec![intervals.probability(&log_hazards) as f32]
             }
         });
         Ok(probabilities.collect())
@@ -223,7 +223,7 @@ impl Family for GraphFamily {
         let squared_errors = core.infer_rows(&inputs, |network, tape, inputs| {
             let residuals = network.residuals(tape, network.split(inputs), Vec::new())?;
             let residuals = crate::tensors::to_f32(&residuals)?;
-            Ok(residuals.into_iter().map(|residuals| f64::from(residuals).powi(2)).sum::<f64>())
+            Ok(residuals.into_iter().map(|residual| f64::from(residual).powi(2)).sum::<f64>())
         })?;
         let squared_errors = squared_errors.into_iter().enumerate();
         let losses = squared_errors.map(|(row, squared_errors)| TokenLosses {
@@ -253,8 +253,8 @@ impl Family for GraphFamily {
         for (output, label) in self.row_outputs(core, batch.rows())?.into_iter().zip(batch.labels())
         {
             let nan_hazards = || vec![f32::NAN; intervals.count()];
-            let hazards = output.unwrap_or_else(nan_hazards).into_iter().map(f64::from);
-            intervals.add_loss(&hazards.collect::<Vec<_>>(), *label, &mut total);
+            let log_hazards = output.unwrap_or_else(nan_hazards).into_iter().map(f64::from);
+            intervals.add_loss(&log_hazards.collect::<Vec<_>>(), *label, &mut total);
         }
         Ok(total)
     }

@@ -21,7 +21,8 @@ use crate::private::{Init, Network, ParameterId, Parameters, PerSampleError, Tap
 pub struct Interpreter {
     input_count: usize,
     steps: Vec<Step>,
-    /// The declared shape of every value for a single record, including the leading dimension of size 1.
+    /// The declared shape of every value for a single record, including its own leading dimension of size 1, but not
+    /// the batch dimension `B`.
     shapes: Vec<Vec<i64>>,
     tensors: BTreeMap<String, ParameterId>,
     /// The source of the targets, if this is a regression network or autoencoder.
@@ -34,7 +35,7 @@ pub struct Interpreter {
 struct FrozenValues {
     /// For each value, whether it depends only on the record and on frozen tensors.
     is_frozen: Vec<bool>,
-    /// Indices of the frozen values that the remaining steps read. Only these are cached.
+    /// Indices of the frozen values that the non-frozen steps read. Only these are cached.
     cached: Vec<usize>,
     cache: FrozenCache,
 }
@@ -130,7 +131,7 @@ impl Interpreter {
         let mut cached = self.frozen_values(pass.tape.parameters(), &pass.values)?.into_iter();
         for (value_index, step) in (self.input_count..).zip(&self.steps) {
             let value = match self.frozen.is_frozen.get(value_index) {
-                // The remaining steps read only cached values, so a placeholder suffices.
+                // No non-frozen step reads this value, so a placeholder suffices.
                 Some(true) if !self.frozen.cached.contains(&value_index) => Tensor::new(),
                 Some(true) => cached
                     .next()
@@ -173,7 +174,7 @@ impl Interpreter {
             collected_rows
                 .iter_mut()
                 .zip(row_values)
-                .for_each(|(collected_rows, value)| collected_rows.push(value));
+                .for_each(|(value_rows, value)| value_rows.push(value));
         }
         collected_rows.iter().map(|rows| Ok(Tensor::f_cat(rows, 0)?)).collect()
     }
@@ -210,8 +211,8 @@ impl Interpreter {
         inputs.split_at(self.input_count.min(inputs.len()))
     }
 
-    /// Returns a regression network's residuals `[B, numbers]`. The targets are either the inputs `features` or the
-    /// extra values `targets`.
+    /// Returns a regression network's residuals `[B, targets per row]`. The output is compared with the inputs
+    /// `features` for an autoencoder, and with `targets` otherwise.
     ///
     /// # Errors
     /// As [`Self::forward`].
@@ -236,9 +237,9 @@ impl Network for Interpreter {
         (!self.frozen.cached.is_empty()).then_some(&self.frozen.cache)
     }
 
-    /// `inputs` holds one tensor `[B, ..]` per network input, then dropout seeds `[B, 4]` if needed, then the targets.
-    /// These are labels `[B]` (i64, -100 for ignored rows), exposures and event indicators (`[B, intervals]` each), or
-    /// regression targets `[B, numbers]`.
+    /// `inputs` holds one tensor `[B, ..]` per network input, then dropout seeds `[B, 4]` if the network has dropout,
+    /// then the targets. The targets are labels `[B]` (i64, -100 for ignored rows), exposures and event indicators
+    /// (`[B, intervals]` each), or regression targets `[B, targets per row]`.
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError> {
         let (features, rest) = self.split(inputs);
         let (seeds, targets) = rest.split_at(usize::from(self.has_dropout()).min(rest.len()));
@@ -356,8 +357,8 @@ impl Pass<'_, '_, '_> {
             Step::Permute(step) => shape_ops::permute(&self.value(step.x)?, step),
             Step::Slice(step) => shape_ops::slice(&self.value(step.x)?, step),
             Step::Embedding(step) => {
-                let (table, rows) = (self.tensor(&step.weight)?, self.value(step.x)?);
-                self.tape.embedding(&rows.f_to_kind(tch::Kind::Int64)?, table)
+                let (table, indices) = (self.tensor(&step.weight)?, self.value(step.x)?);
+                self.tape.embedding(&indices.f_to_kind(tch::Kind::Int64)?, table)
             }
             Step::Attention(step) => {
                 let [q, k, v] = [self.value(step.q)?, self.value(step.k)?, self.value(step.v)?];

@@ -37,23 +37,23 @@ impl RowReader {
     /// Creates a reader for rows of `width` values.
     pub(super) fn new(graph: &Graph, width: usize) -> Self {
         let vocabulary_size = smallest_embedding_size(graph);
-        let numbers = |input: &GraphInput| input.shape.iter().map(|size| *size as usize).product();
-        let widths: Vec<usize> = graph.inputs.iter().map(numbers).collect();
-        let values = graph.inputs.iter().zip(&widths).flat_map(|(input, width)| {
-            let numbers = match input.kind {
+        let value_count = |input: &GraphInput| input.shape.iter().map(|size| *size as usize).product();
+        let widths: Vec<usize> = graph.inputs.iter().map(value_count).collect();
+        let kinds = graph.inputs.iter().zip(&widths).flat_map(|(input, width)| {
+            let kind = match input.kind {
                 InputKind::Number => ValueKind::Real,
                 InputKind::Token => ValueKind::Token(vocabulary_size),
                 InputKind::Index => ValueKind::Index(input.count.unwrap_or(0)),
             };
-            std::iter::repeat_n(numbers, *width)
+            std::iter::repeat_n(kind, *width)
         });
-        let mut values: Vec<ValueKind> = values.collect();
+        let mut kinds: Vec<ValueKind> = kinds.collect();
         let target_width = match graph.target {
-            Some(Target::Features) => width.saturating_sub(values.len()),
+            Some(Target::Features) => width.saturating_sub(kinds.len()),
             Some(Target::Inputs) | None => 0,
         };
-        values.extend(std::iter::repeat_n(ValueKind::Real, target_width));
-        Self { value_kinds: values, widths, target_width }
+        kinds.extend(std::iter::repeat_n(ValueKind::Real, target_width));
+        Self { value_kinds: kinds, widths, target_width }
     }
 
     /// Number of target values per row.
@@ -92,6 +92,7 @@ impl RowReader {
         let inputs =
             inputs.fold(Inputs::new(bad), |all, (column, width)| all.with_floats(column, *width));
         let inputs = match salt {
+            // Each row's dropout seed consists of four 64-bit words.
             Some(_) => inputs.with_integers(seeds, 4, 0),
             None => inputs,
         };
@@ -112,19 +113,19 @@ impl RowReader {
 impl ValueKind {
     /// Converts a stored value to a network input, or returns `None` if it is invalid.
     fn read(self, value: f32) -> Option<f32> {
-        let (index, rows) = match self {
+        let (index, table_size) = match self {
             Self::Real => return value.is_finite().then_some(value),
             // Pad with 0, as PyTorch's `pad_sequence` does.
-            Self::Token(rows) => (if value == PADDING { 0.0 } else { value }, rows),
-            Self::Index(rows) => {
-                let unrounded = f64::from(value) * f64::from(rows.saturating_sub(1));
+            Self::Token(table_size) => (if value == PADDING { 0.0 } else { value }, table_size),
+            Self::Index(table_size) => {
+                let unrounded = f64::from(value) * f64::from(table_size.saturating_sub(1));
                 let index = unrounded.round();
                 // Tolerate the rounding error from scaling the feature to `[0, 1]`.
-                (if (unrounded - index).abs() < 0.25 { index as f32 } else { f32::NAN }, rows)
+                (if (unrounded - index).abs() < 0.25 { index as f32 } else { f32::NAN }, table_size)
             }
         };
         let is_valid_index =
-            index >= 0.0 && index.fract() == 0.0 && f64::from(index) < f64::from(rows);
+            index >= 0.0 && index.fract() == 0.0 && f64::from(index) < f64::from(table_size);
         is_valid_index.then_some(index)
     }
 
@@ -147,7 +148,7 @@ fn smallest_embedding_size(graph: &Graph) -> u32 {
         Step::Embedding(step) => Some(&step.weight),
         _ => None,
     });
-    let rows =
+    let table_size =
         |name: &String| graph.tensor_shapes().find(|(other, _)| other == name)?.1.first().copied();
-    tables.filter_map(rows).min().unwrap_or(0)
+    tables.filter_map(table_size).min().unwrap_or(0)
 }

@@ -27,17 +27,17 @@ pub(super) fn exposures_and_events(labels: &[f32], intervals: &Intervals) -> [Ve
     [exposures, events]
 }
 
-/// Returns each row's loss `[B]`, from log hazards, exposures and event indicators, each `[B, intervals]`.
+/// Returns the losses `[B]` of `B` rows, from log hazards, exposures and event indicators, each `[B, intervals]`.
 pub(super) fn losses(
-    hazards: &Tensor,
+    log_hazards: &Tensor,
     exposures: &Tensor,
     events: &Tensor,
 ) -> Result<Tensor, PerSampleError> {
     // Mask unobserved intervals, so that even an infinite hazard there has no effect.
-    let masked_hazards = |mask: &Tensor| hazards.f_where_scalarother(&mask.f_gt(0.0)?, 0.0);
+    let masked_log_hazards = |mask: &Tensor| log_hazards.f_where_scalarother(&mask.f_gt(0.0)?, 0.0);
     let expected_events =
-        apply_padded(&masked_hazards(exposures)?, Tensor::f_exp)?.f_mul(exposures)?;
-    let loss = expected_events.f_sub(&masked_hazards(events)?.f_mul(events)?)?;
+        apply_padded(&masked_log_hazards(exposures)?, Tensor::f_exp)?.f_mul(exposures)?;
+    let loss = expected_events.f_sub(&masked_log_hazards(events)?.f_mul(events)?)?;
     Ok(loss.f_sum_dim_intlist(1, false, None::<Kind>)?)
 }
 
@@ -48,16 +48,17 @@ mod tests {
     #[test]
     fn losses_match_the_reference_survival_likelihood() {
         let intervals = Intervals::new(&[1.0, 3.0, 4.0]).unwrap();
+        // A label is the event time, or the negated censoring time.
         let labels = [0.5f32, -0.5, 2.5, -3.0, 9.0, -0.0, f32::NAN];
-        let hazards = [0.3f32, -0.7, 1.1];
+        let log_hazards = [0.3f32, -0.7, 1.1];
         let targets = exposures_and_events(&labels, &intervals)
             .map(|values| Tensor::from_slice(&values).view([labels.len() as i64, 3]));
-        let all = Tensor::from_slice(&hazards).expand([labels.len() as i64, 3], false);
-        let found = Vec::<f32>::try_from(losses(&all, &targets[0], &targets[1]).unwrap()).unwrap();
+        let log_hazards_per_row = Tensor::from_slice(&log_hazards).expand([labels.len() as i64, 3], false);
+        let found = Vec::<f32>::try_from(losses(&log_hazards_per_row, &targets[0], &targets[1]).unwrap()).unwrap();
         for (label, found) in labels.iter().zip(found) {
             let mut reference = tributary_training::EventLosses::default();
             if label.is_finite() {
-                intervals.add_loss(&hazards.map(f64::from), *label, &mut reference);
+                intervals.add_loss(&log_hazards.map(f64::from), *label, &mut reference);
             }
             assert!(
                 (f64::from(found) - reference.nats).abs() < 1e-6,

@@ -46,6 +46,7 @@ mod tests {
         let labels = [2.0, 0.0, 1.0, 3.0, 0.5];
         let rows = Rows::new(&values, 2).unwrap();
         let pixels = make_inputs(rows, &labels, 3);
+        // There are only five rows. An index beyond them also counts as bad.
         let bad: Vec<_> = (0..6).map(|row| pixels.is_bad(row)).collect();
         assert_eq!(bad, [false, true, true, true, true, true]);
         let tensors = pixels.tensors(0, 2, 3, Device::Cpu).unwrap();

@@ -58,7 +58,7 @@ impl ClassifierTrainer {
         }
         let mut parameters = compute::empty_parameters();
         let (options, base) = (options(model), &model.base);
-        let (encoder, head, frozen_blocks) = match (base, &model.lora) {
+        let (encoder, head_name, frozen_blocks) = match (base, &model.lora) {
             (Some(base), Some(lora)) => {
                 let path = assets.find("base model", base).map_err(backend_error)?;
                 let encoder = load_adapted_encoder((base, &path), lora, &mut parameters, options);
@@ -72,11 +72,12 @@ impl ClassifierTrainer {
             ),
         };
         let encoder = encoder.map_err(backend_error)?;
+        // For a pair of texts, the head's only input is their cosine similarity.
         let head_inputs = if model.pairs { 1 } else { options.width };
-        let head = Linear::new(&mut parameters, &head, head_inputs, outputs as i64, true);
+        let head = Linear::new(&mut parameters, &head_name, head_inputs, outputs as i64, true);
         let head = head.map_err(backend_error)?;
-        let ComputeSettings { device, matmul_kind: products, .. } = compute::settings();
-        let cache_name = format!("{base:?} {options:?} {device:?} {products:?}");
+        let ComputeSettings { device, matmul_kind, .. } = compute::settings();
+        let cache_name = format!("{base:?} {options:?} {device:?} {matmul_kind:?}");
         let network = EncoderClassifier::new(encoder, head, &cache_name, frozen_blocks);
         let batching = BatchingSpec {
             name: format!("{model:?} {inputs} {outputs}"),
@@ -193,6 +194,7 @@ fn load_adapted_encoder(
     let frozen_blocks = lora.blocks(options.layers as u32).start as usize;
     for (i, block) in encoder.blocks.iter_mut().enumerate().skip(frozen_blocks) {
         for target in &lora.targets {
+            // Only the layer's name is needed, so the sizes passed here do not matter.
             let (layer_name, ..) = target.linear_layer(0, 0);
             let name =
                 format!("{PREFIX}.{}", kind.name(&format!("encoder.layer.{i}.{layer_name}")));

@@ -177,6 +177,8 @@ fn last_block_adapter_gradients_match_the_fully_adapted_model() {
     // The first block's adapters are zero, as at initialisation; all others are non-zero.
     let layout = all_blocks_model.layout(CONTEXT, 1);
     let first_block_parameters = layout.total() - last_block_trainer.dimension();
+    // An adapter has `rank * (inputs + outputs)` parameters. The query layer maps 8 values to 8, and the down
+    // projection 12 to 8.
     assert_eq!(first_block_parameters, 2 * (8 + 8) + 2 * (12 + 8));
     let mut parameters = layout.initial_parameters(2);
     for (i, value) in parameters.iter_mut().enumerate().skip(first_block_parameters) {
@@ -192,7 +194,8 @@ fn last_block_adapter_gradients_match_the_fully_adapted_model() {
     for (expected, found) in expected[first_block_parameters..].iter().zip(&found) {
         assert!((expected - found).abs() < 1e-5 * max_magnitude, "{expected} {found}");
     }
-    // Cached values equal computed ones, also for another trainer.
+    // The result is the same whether the frozen block's outputs come from a cache that another trainer filled
+    // (`other`), or are recomputed after the cache was freed (`fresh`).
     let clipped = last_block_trainer
         .clipped_gradient_sum(&parameters[first_block_parameters..], &batch(), 0.1)
         .unwrap();
@@ -252,13 +255,13 @@ fn evaluation_sum_gives_the_metrics_of_a_direct_evaluation() {
     let data = Dataset::read_csv(format!("t,y\n{rows}").as_bytes(), &spec).unwrap();
     let held_out: Vec<u32> = (0..90).filter(|row| data.is_held_out(*row, 0.5)).collect();
     assert!((20..70).contains(&held_out.len()), "{}", held_out.len());
-    let (norm, units) = (Normalisation::identity(0), held_out.chunks(1).collect::<Vec<_>>());
+    let (normalisation, units) = (Normalisation::identity(0), held_out.chunks(1).collect::<Vec<_>>());
     let sum = quality::contribution(
         &mut trainer,
         &parameters,
         &data,
         &units,
-        &norm,
+        &normalisation,
         (Bins::Probability, 50),
         false,
     )
@@ -268,7 +271,7 @@ fn evaluation_sum_gives_the_metrics_of_a_direct_evaluation() {
         &SumProperties { bins: Bins::Probability, sigma: 0.0, weight: 1.0 },
     )
     .unwrap();
-    let direct = evaluate(&mut trainer, &parameters, &data, &held_out, &norm).unwrap();
+    let direct = evaluate(&mut trainer, &parameters, &data, &held_out, &normalisation).unwrap();
     assert!((found.records - held_out.len() as f64).abs() < 1e-6);
     assert!((found.accuracy.unwrap() - direct.accuracy.unwrap()).abs() < 1e-6);
     assert!((found.log_loss - direct.log_loss.unwrap()).abs() < 1e-5);
@@ -288,7 +291,7 @@ fn multiclass_head_skips_invalid_rows_and_predicts_probabilities() {
     let found = trainer
         .clipped_gradient_sum(&parameters, &Batch::new(view, &labels).unwrap(), 1.0)
         .unwrap();
-    assert_eq!(found.non_finite, 2, "an invalid token, an invalid class");
+    assert_eq!(found.non_finite, 2, "one row has an invalid token, and another an invalid class");
     let probabilities = trainer.predict(&parameters, view).unwrap();
     assert_eq!(probabilities.len(), 12);
     assert!(probabilities.iter().all(|p| (p - 1.0 / 3.0).abs() < 1e-6));
@@ -316,17 +319,17 @@ fn a_base_that_does_not_fit_is_refused_and_named() {
         shape.contains(dense) && shape.contains("the job needs floats of shape [8, 12]"),
         "{shape}"
     );
-    let broken = error_message(&|name, _, values| {
+    let non_finite = error_message(&|name, _, values| {
         if name == dense {
             values[3] = f32::INFINITY;
         }
         true
     });
-    assert!(broken.contains("not finite"), "{broken}");
+    assert!(non_finite.contains("not finite"), "{non_finite}");
     let folder = tempfile::tempdir().unwrap();
     let model = write_base(folder.path(), |_, _, _| true);
-    let none = ClassifierTrainer::new(&model, CONTEXT, 1, &Assets::none()).unwrap_err();
-    assert!(none.to_string().contains("no folder of public files"), "{none}");
+    let no_assets = ClassifierTrainer::new(&model, CONTEXT, 1, &Assets::none()).unwrap_err();
+    assert!(no_assets.to_string().contains("no folder of public files"), "{no_assets}");
     std::fs::write(folder.path().join("base.safetensors"), b"changed").unwrap();
     let hash_mismatch = ClassifierTrainer::new(&model, CONTEXT, 1, &Assets::new(folder.path()));
     assert!(hash_mismatch.unwrap_err().to_string().contains("put it there"));
@@ -374,7 +377,9 @@ fn an_encoder_without_a_base_is_trained_as_a_whole() {
 #[test]
 fn rust_and_libtorch_adapter_trainers_agree() {
     use LoraTarget::{Down, Key, Output, Query, Up, Value};
-    let three = NonZeroUsize::new(3).unwrap();
+    let threads = NonZeroUsize::new(3).unwrap();
+    // Each case has the sizes for `write_base_with_sizes`, the number of logits, the number of final blocks with
+    // adapters (`None` for all), and the layers that get adapters.
     for (sizes, outputs, layers, targets) in [
         ([8, 2, 12], 1, None, vec![Query, Down]),
         ([32, 2, 48], 3, None, vec![Value, Query, Key, Output, Up, Down]),
@@ -394,7 +399,7 @@ fn rust_and_libtorch_adapter_trainers_agree() {
         let lora = model.lora.as_mut().unwrap();
         (lora.layers, lora.targets) = (layers, targets);
         let assets = Assets::new(folder.path());
-        let mut plain_rust = text_trainer(&model, CONTEXT, outputs, &assets, three).unwrap();
+        let mut plain_rust = text_trainer(&model, CONTEXT, outputs, &assets, threads).unwrap();
         let mut libtorch = ClassifierTrainer::new(&model, CONTEXT, outputs, &assets).unwrap();
         assert_eq!(plain_rust.dimension(), libtorch.dimension());
         let mut parameters = model.layout(CONTEXT, outputs).initial_parameters(2);
@@ -427,7 +432,7 @@ fn rust_and_libtorch_adapter_trainers_agree() {
             libtorch.gradient_sum(&parameters, &batch).unwrap(),
         ];
         assert_close(&sums[0], &sums[1]);
-        // Include an invalid text, an invalid class, and grouping by person.
+        // Make one text invalid, and compare the clipped sums with and without grouping by person.
         values[7 * CONTEXT] = 0.5;
         let view = Rows::new(&values, CONTEXT).unwrap();
         let mut units = vec![3u32; count / 3];
@@ -443,9 +448,9 @@ fn rust_and_libtorch_adapter_trainers_agree() {
                 (expected.non_finite, expected.unclipped)
             );
             assert_close(&found.sum, &expected.sum);
-            let mut alone =
+            let mut single_threaded =
                 text_trainer(&model, CONTEXT, outputs, &assets, NonZeroUsize::MIN).unwrap();
-            let again = alone.clipped_gradient_sum(&parameters, &batch, 0.05).unwrap();
+            let again = single_threaded.clipped_gradient_sum(&parameters, &batch, 0.05).unwrap();
             assert_eq!(again, found, "results must be bit-identical for any thread count");
         }
         // A text's result is bit-identical regardless of its position and of the other rows in the batch.
@@ -499,6 +504,7 @@ fn two_texts_of_a_row_are_compared() {
     for (i, value) in together.sum.iter().enumerate() {
         assert!((value - alone.iter().map(|sum| sum[i]).sum::<f64>()).abs() < 1e-12);
     }
+    // These rows have no second text, no first text, and a token outside the vocabulary.
     let invalid_rows = [row(&one, &[]), row(&[], &other), row(&[12], &[13])];
     let invalid_sum = sum(&parameters, &invalid_rows, &[1.0; 3]);
     assert!(invalid_sum.non_finite == 3 && invalid_sum.sum.iter().all(|value| *value == 0.0));

@@ -49,7 +49,8 @@ pub trait CausalNetwork: std::fmt::Debug + Send + Sync {
         Ok((self.logits(tape, tokens)?, targets.shallow_clone()))
     }
 
-    /// Returns the losses of each of the windows `[B, T]`, which may be batched.
+    /// Returns the losses of each of the windows `[B, T]`. An implementation may compute them in one batch; the default
+    /// computes each window separately.
     ///
     /// # Errors
     /// As [`logits`](Self::logits).
@@ -92,8 +93,8 @@ pub struct Decoders<N> {
 }
 
 impl<N> Decoders<N> {
-    pub(super) fn new(context: usize, tokens: usize) -> Self {
-        Self { context, vocabulary_size: tokens, network: PhantomData }
+    pub(super) fn new(context: usize, vocabulary_size: usize) -> Self {
+        Self { context, vocabulary_size, network: PhantomData }
     }
 }
 
@@ -147,13 +148,13 @@ impl LanguageTrainer {
         let network = network.map_err(backend_error)?;
         let context = inputs.saturating_sub(1).max(1);
         let network = LengthNormalised { network, context: context as f64 };
-        let shape = BatchingSpec {
+        let batching = BatchingSpec {
             name: format!("{model:?} {inputs} {outputs}"),
             microbatch: model.microbatch,
             row_size_divisor: context,
         };
         let layout = model.layout(inputs, outputs);
-        let core = TrainerCore::new(network, parameters, shape, &layout)?;
+        let core = TrainerCore::new(network, parameters, batching, &layout)?;
         Ok(Self { core, family: Decoders::new(context, outputs) })
     }
 }

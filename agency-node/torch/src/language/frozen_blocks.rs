@@ -1,7 +1,8 @@
 //! A text classifier that caches the output of the blocks below the first adapter.
 //!
 //! Those blocks are frozen, so their output depends only on the text, and training runs only the remaining blocks. Each
-//! text is computed separately and without padding, so it cannot depend on another.
+//! text is computed separately and without padding, so it cannot depend on another. In shapes, `B` is the batch size
+//! and `T` the number of token positions.
 
 use tch::{Tensor, no_grad};
 
@@ -21,8 +22,8 @@ pub struct EncoderClassifier {
 }
 
 impl EncoderClassifier {
-    /// Creates the classifier. `base` is the cache key, and must identify everything besides the text that the frozen
-    /// blocks' output depends on.
+    /// Creates the classifier. `base` names the shared cache, and must identify everything besides the text that the
+    /// frozen blocks' output depends on.
     pub(super) fn new(encoder: Encoder, head: Linear, base: &str, frozen_blocks: usize) -> Self {
         let cache = FrozenCache::shared(format!("{base} {frozen_blocks}"));
         Self { encoder, head, frozen_blocks, cache }

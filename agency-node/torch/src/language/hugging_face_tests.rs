@@ -32,7 +32,7 @@ fn python() -> Option<PathBuf> {
     if found.is_ok_and(|output| output.status.success()) {
         return Some(python);
     }
-    let required = std::env::var_os("TRIBUTARY_REQUIRE_HF").is_some_and(|is| is == "1");
+    let required = std::env::var_os("TRIBUTARY_REQUIRE_HF").is_some_and(|value| value == "1");
     assert!(!required, "TRIBUTARY_REQUIRE_HF is set, but {} has no peft", python.display());
     println!("skipped: no Python with peft; `cargo xtask check-hf` sets one up");
     None
@@ -94,7 +94,7 @@ fn export_model(folder: &Path, model: &Encoder) -> Vec<f32> {
 fn texts() -> Vec<f32> {
     let token = |row: usize, i: usize| {
         if i < CONTEXT - 7 * row {
-            // RoBERTa's padding token is number 1, which no text has.
+            // The tokens start at 2, because 1 is RoBERTa's padding token.
             (2 + (i * i * 31 + 7 * i + row) % 254) as f32
         } else {
             PADDING
@@ -103,7 +103,8 @@ fn texts() -> Vec<f32> {
     (0..3).flat_map(|row| (0..CONTEXT).map(move |i| token(row, i))).collect()
 }
 
-/// Loads the adapters in `folder` with PEFT, and returns its comparison with `logits`.
+/// Loads the adapters in `folder` with PEFT, asserts that PEFT's logits match `logits`, and returns the script's JSON
+/// report.
 fn compare_with_peft(python: &Path, folder: &Path, logits: &[f32]) -> Value {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/python/load_adapters.py");
     let tokens: Vec<Vec<i64>> =
@@ -172,6 +173,7 @@ fn released_adapter_logits_match_peft() {
             ClassifierTrainer::new(&model, CONTEXT, CLASSES, &Assets::new(&base)).unwrap();
         let logits = trainer.logits(&parameters, Rows::new(&texts, CONTEXT).unwrap()).unwrap();
         let comparison = compare_with_peft(&python, folder.path(), &logits);
+        // The head has 24 weights and a bias per class. All other parameters belong to the adapters.
         let head = CLASSES * (24 + 1);
         assert_eq!(comparison["adapters"].as_u64().unwrap(), (parameters.len() - head) as u64);
     }

@@ -77,7 +77,7 @@ fn clipped_sums_match_a_per_unit_loop_and_respect_sensitivity() {
     let mut trainer = MaskedTrainer::new(&model, INPUTS).unwrap();
     let values = rows(12);
     for units in [&[1u32; 12][..], &[3, 1, 5, 2, 1]] {
-        let persons = units.iter().any(|n| *n > 1);
+        let groups_by_person = units.iter().any(|n| *n > 1);
         let part = |start: usize, end: usize| &values[start * INPUTS..end * INPUTS];
         let (mut gradients, mut bounds) = (Vec::new(), vec![0]);
         for length in units {
@@ -96,13 +96,13 @@ fn clipped_sums_match_a_per_unit_loop_and_respect_sensitivity() {
             expected.iter_mut().zip(gradient).for_each(|(w, g)| *w += factor * g);
         }
         let mut sum = |values: &[f32], units: &[u32]| {
-            let batch = batch(values, persons.then_some(units));
+            let batch = batch(values, groups_by_person.then_some(units));
             trainer.clipped_gradient_sum(&parameters, &batch, clip).unwrap().sum
         };
         let full_sum = sum(&values, units);
         let error = norm(&minus(&full_sum, &expected)) / norm(&expected);
         // Per-window clipping leaves a margin for rounding errors, of a few parts in a thousand.
-        assert!(error < if persons { 1e-6 } else { 0.02 }, "{units:?}: {error}");
+        assert!(error < if groups_by_person { 1e-6 } else { 0.02 }, "{units:?}: {error}");
         for (removed_unit, ends) in bounds.windows(2).enumerate() {
             let rest = [part(0, ends[0]), part(ends[1], 12)].concat();
             let lengths = [&units[..removed_unit], &units[removed_unit + 1..]].concat();
@@ -153,7 +153,8 @@ fn a_windows_gradient_depends_on_no_other_and_changes_with_the_parameters() {
             assert!(norm(&minus(&next.sum, &alone.sum)) > 0.01 * norm(&alone.sum));
         }
     }
-    assert!(changed > 1, "the masked positions do not depend on the parameters");
+    assert!(changed > 1, "the masked positions must depend on the parameters");
+    // Two persons with identical windows contribute exactly twice as much as one.
     let persons = [&values[..], &values[..]].concat();
     let both = sum(&parameters, &persons, Some(&[3, 3])).sum;
     let one = sum(&parameters, &values, Some(&[3])).sum;
@@ -165,6 +166,7 @@ fn invalid_or_unmaskable_windows_contribute_exact_zeros() {
     let model = model(Some(0.15), 3);
     let parameters = initial_parameters(&model);
     let mut trainer = MaskedTrainer::new(&model, INPUTS).unwrap();
+    // This window has only separator tokens, which are never masked. A separator `t` is stored as `-2 - t`.
     let mut separators = vec![PADDING; INPUTS];
     (separators[0], separators[1], separators[INPUTS - 1]) = (-2.0, -5.0, MASK);
     let unmaskable_sum =
@@ -266,7 +268,7 @@ fn masked_tokens_are_learned_and_the_release_works_as_a_base() {
     let mut classifier = ClassifierTrainer::new(&adapted, context, 1, &assets).unwrap();
     let start = adapted.layout(context, 1).initial_parameters(1);
     let found = classifier.mean_embeddings(&start, texts()).unwrap();
-    // Compare with the same encoder and head without adapters, which start at zero.
+    // The adapters start at zero, so the same encoder without adapters must give the same embeddings.
     let model_without_adapters = self::model(None, 4);
     let mut reference_trainer =
         ClassifierTrainer::new(&model_without_adapters, context, 1, &Assets::none()).unwrap();

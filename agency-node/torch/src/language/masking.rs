@@ -59,6 +59,7 @@ impl Masking {
         let last_token = self.vocabulary.saturating_sub(1) as f32;
         let value = |i: usize| {
             let (row, position) = (i / (context + 1), i % (context + 1));
+            // A row ends with its mask token.
             if position == context {
                 return last_token;
             }
@@ -80,17 +81,19 @@ mod tests {
     #[test]
     fn masked_positions_are_padded_and_invalid_windows_are_bad() {
         let masking = Masking { vocabulary: 12, mask_rate: 0.25, context: 8 };
+        // Each of three rows has 8 positions and then the mask token, 11. Row 0 is full, row 1 has three tokens, and
+        // row 2 has a token outside the vocabulary. Row 3 does not exist, and so counts as bad.
         let mut values: Vec<f32> = (0..27).map(|i| (i % 9) as f32).collect();
         (values[8], values[17], values[26]) = (11.0, 11.0, 11.0);
         values[12..17].fill(PADDING);
         values[20] = 12.0;
         let masked = masking.mask_windows(Rows::new(&values, 9).unwrap(), &Salt::fixed());
         assert_eq!([0, 1, 2, 3].map(|row| masked.is_bad(row)), [false, false, true, true]);
-        let targets = |row| {
+        let target_count = |row| {
             let tensors = masked.tensors(row, row + 1, 1, Device::Cpu).unwrap();
             tensors[2].ge(0).sum(tch::Kind::Int64).int64_value(&[])
         };
-        assert_eq!((targets(0), targets(1), targets(2)), (2, 1, 0));
+        assert_eq!((target_count(0), target_count(1), target_count(2)), (2, 1, 0));
         let tensors = masked.tensors(1, 3, 4, Device::Cpu).unwrap();
         assert_eq!(tensors[0].size(), [4, 8]);
         assert_eq!((tensors[1].size(), tensors[2].size()), (vec![4, 2], vec![4, 2]));

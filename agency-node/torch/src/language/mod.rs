@@ -2,8 +2,8 @@
 //!
 //! [`LanguageTrainer`] trains a decoder to predict the next token, and [`PretrainedTrainer`] trains adapters on a
 //! pretrained decoder. [`MaskedTrainer`] trains an encoder to predict masked tokens. [`ClassifierTrainer`] trains a
-//! text classifier, either a whole encoder or adapters on a frozen one. `unit_trainer.rs` and `unit_sums.rs` have the
-//! code shared with the image trainer.
+//! classification head, together with either a whole encoder or adapters on a frozen one. `unit_trainer.rs` and
+//! `unit_sums.rs` have the code shared with the image trainer.
 //!
 //! No trained state persists between calls. Each cached activation (`frozen_cache.rs`) depends only on one text and the
 //! public base model. Memory use depends on the job's `microbatch` and not on the batch size.

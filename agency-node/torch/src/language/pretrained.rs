@@ -1,7 +1,7 @@
 //! Adapters on a pretrained decoder, whose base model is read from the files that the job names.
 //!
-//! A record is computed at its own length, not the context length, and logits are computed only at target positions.
-//! Both depend on that record alone, so no other record affects its gradient.
+//! A record that is alone in its microbatch is computed at its own length, not the context length, and logits are
+//! computed only at target positions. Both depend on that record alone, so no other record affects its gradient.
 
 use std::path::PathBuf;
 
@@ -62,14 +62,14 @@ impl PretrainedTrainer {
         decoder.enable_cache(&model.lora, &cache_name);
         let context = inputs.saturating_sub(1).max(1);
         let on_cpu = parameters.device() == Device::Cpu;
-        let shape = BatchingSpec {
+        let batching = BatchingSpec {
             name: format!("{model:?} {inputs} {outputs}"),
             microbatch: if on_cpu { 1 } else { model.microbatch_size() },
             row_size_divisor: context,
         };
         let layout = model.layout(inputs, outputs);
         let network = LengthNormalised { network: decoder, context: context as f64 };
-        let core = TrainerCore::new(network, parameters, shape, &layout)?;
+        let core = TrainerCore::new(network, parameters, batching, &layout)?;
         Ok(Self { core, family: Decoders::new(context, outputs) })
     }
 }

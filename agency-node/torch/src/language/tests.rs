@@ -175,12 +175,13 @@ fn losses_are_those_of_a_uniform_guess_before_training_and_fall() {
     let measure = |trainer: &mut LanguageTrainer, parameters: &[f32]| {
         trainer.token_losses(parameters, Rows::new(&values, INPUTS).unwrap()).unwrap()
     };
+    // The first token of each of the 10 windows is not predicted.
     let tokens = values.iter().filter(|v| **v != PADDING).count() as u64 - 10;
     let before = measure(&mut trainer, &parameters);
     assert_eq!(before.tokens, tokens);
     let mean = before.nats / before.tokens as f64;
     assert!((mean - (VOCABULARY_SIZE as f64).ln()).abs() < 0.3, "{mean}");
-    // The loss is a window's sum divided by the context length.
+    // Train by plain gradient descent.
     for _ in 0..150 {
         let gradient = trainer.gradient_sum(&parameters, &batch(&values, &labels, None)).unwrap();
         parameters.iter_mut().zip(&gradient).for_each(|(p, g)| *p -= 0.1 * *g as f32);
@@ -197,6 +198,7 @@ fn gradient_matches_finite_differences() {
     let mut trainer = LanguageTrainer::new(&model, INPUTS, VOCABULARY_SIZE).unwrap();
     let (values, labels) = (rows(3), [0.0; 3]);
     let gradient = trainer.gradient_sum(&parameters, &batch(&values, &labels, None)).unwrap();
+    // The training loss is the sum of the tokens' losses divided by the context length.
     let mut loss = |index: usize, delta: f32| {
         let mut perturbed = parameters.clone();
         perturbed[index] += delta;

@@ -9,18 +9,17 @@ use tributary_training::numerics::softmax;
 
 use crate::inputs::{IGNORED, Inputs, quasi_random};
 
-/// Returns token indices `[rows, context]` (-1 for padding) and, if given, the class labels. `tokens` is the vocabulary
-/// size.
+/// Returns token indices `[rows, context]` (-1 for padding) and, if given, the class labels.
 pub(super) fn make_inputs(
     rows: Rows<'_>,
     labels: Option<&[f32]>,
-    tokens: usize,
+    vocabulary_size: usize,
     outputs: usize,
 ) -> Inputs {
     let context = rows.width();
     let mut token_ids = Vec::with_capacity(rows.values().len());
     let mut bad = Vec::with_capacity(rows.len());
-    let is_token = |v: &&f32| **v >= 0.0 && v.fract() == 0.0 && (**v as usize) < tokens;
+    let is_token = |v: &&f32| **v >= 0.0 && v.fract() == 0.0 && (**v as usize) < vocabulary_size;
     for (rows_done, row) in (1..).zip(rows.values().chunks_exact(context)) {
         let length = row.iter().take_while(is_token).count();
         let is_text = length > 0 && row[length..].iter().all(|v| *v == PADDING);
@@ -46,12 +45,12 @@ fn classes(labels: &[f32], outputs: usize, bad: &mut [bool]) -> Vec<i64> {
 }
 
 /// Splits each row into two texts, `[rows, context / 2]` each. Each token `t` of the second text is stored as `-2 - t`.
-pub(super) fn make_pair_inputs(rows: Rows<'_>, labels: Option<&[f32]>, tokens: usize) -> Inputs {
+pub(super) fn make_pair_inputs(rows: Rows<'_>, labels: Option<&[f32]>, vocabulary_size: usize) -> Inputs {
     let max_length = rows.width() / 2;
     let (mut first, mut second) = (Vec::new(), Vec::new());
     let mut bad = Vec::with_capacity(rows.len());
     for (rows_done, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
-        let row_tokens: Vec<_> = row.iter().map_while(|value| read_token(*value, tokens)).collect();
+        let row_tokens: Vec<_> = row.iter().map_while(|value| read_token(*value, vocabulary_size)).collect();
         let first_length = row_tokens.iter().take_while(|(_, is_first)| *is_first).count();
         let (first_text, second_text) = row_tokens.split_at(first_length);
         let is_valid_pair = [first_text.len(), second_text.len()]
@@ -77,7 +76,7 @@ pub(super) fn make_pair_inputs(rows: Rows<'_>, labels: Option<&[f32]>, tokens: u
 
 /// Returns a few distinct texts of different lengths for the independence probe, which checks that a row's gradient
 /// does not depend on other rows.
-pub(super) fn probe_inputs(context: usize, tokens: usize, outputs: usize, pairs: bool) -> Inputs {
+pub(super) fn probe_inputs(context: usize, vocabulary_size: usize, outputs: usize, pairs: bool) -> Inputs {
     const ROWS: usize = 7;
     let context = if pairs { context / 2 } else { context };
     let token = |i: usize| {
@@ -85,20 +84,19 @@ pub(super) fn probe_inputs(context: usize, tokens: usize, outputs: usize, pairs:
         let (row, position) = (i / context, i % context);
         let is_token = position < context - row * context / (2 * ROWS);
         if is_token {
-            ((quasi_random(i) * tokens as f64) as i64).min(tokens as i64 - 1)
+            ((quasi_random(i) * vocabulary_size as f64) as i64).min(vocabulary_size as i64 - 1)
         } else {
             -1
         }
     };
     let labels = (0..ROWS).map(|i| (i % outputs.max(2)) as i64).collect();
-    let tokens: Vec<i64> = (0..ROWS * context).map(token).collect();
+    let token_ids: Vec<i64> = (0..ROWS * context).map(token).collect();
     let mut inputs = Inputs::new(vec![false; ROWS]);
     if pairs {
-        let second_text =
-            tokens.iter().map(|token| if *token < 0 { -1 } else { token / 2 }).collect();
-        inputs = inputs.with_integers(second_text, context, -1);
+        let paired_text = token_ids.iter().map(|token| if *token < 0 { -1 } else { token / 2 }).collect();
+        inputs = inputs.with_integers(paired_text, context, -1);
     }
-    inputs.with_integers(tokens, context, -1).with_labels(labels)
+    inputs.with_integers(token_ids, context, -1).with_labels(labels)
 }
 
 #[cfg(test)]
@@ -111,6 +109,8 @@ mod tests {
         let values = [[3.0, 1.0], [2.0, PADDING], [PADDING; 2], [9.0, 1.0], [1.0, 1.0]].concat();
         let labels = [1.0, 0.0, 1.0, 1.0, 2.0];
         let texts = make_inputs(Rows::new(&values, 2).unwrap(), Some(&labels), 5, 1);
+        // Row 2 is empty, row 3 has a token outside the vocabulary, row 4 has an invalid class, and row 5 does not
+        // exist.
         let bad: Vec<_> = (0..6).map(|row| texts.is_bad(row)).collect();
         assert_eq!(bad, [false, false, true, true, true, true]);
         let tensors = texts.tensors(1, 3, 3, Device::Cpu).unwrap();

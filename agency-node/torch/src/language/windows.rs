@@ -8,16 +8,15 @@ use tributary_training::Rows;
 
 use crate::inputs::{IGNORED, Inputs, quasi_random};
 
-/// Returns token indices (0 for padding) and next-token targets, `[rows, context]` each. `tokens` is the vocabulary
-/// size.
-pub(super) fn make_inputs(rows: Rows<'_>, tokens: usize) -> Inputs {
+/// Returns token indices (0 for padding) and next-token targets, `[rows, context]` each.
+pub(super) fn make_inputs(rows: Rows<'_>, vocabulary_size: usize) -> Inputs {
     let context = rows.width() - 1;
     let size = rows.len() * context;
     let (mut token_ids, mut targets) = (Vec::with_capacity(size), Vec::with_capacity(size));
     let mut bad = Vec::with_capacity(rows.len());
     for (rows_done, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
         // Token indices are exactly representable in f32, so a non-integer value is invalid.
-        let row_tokens: Vec<_> = row.iter().map_while(|value| read_token(*value, tokens)).collect();
+        let row_tokens: Vec<_> = row.iter().map_while(|value| read_token(*value, vocabulary_size)).collect();
         let is_valid = row[row_tokens.len()..].iter().all(|value| *value == PADDING);
         bad.push(!is_valid);
         let row_tokens = if is_valid { row_tokens } else { Vec::new() };
@@ -34,12 +33,12 @@ pub(super) fn make_inputs(rows: Rows<'_>, tokens: usize) -> Inputs {
 
 /// Returns a few distinct windows for the independence probe, which checks that a row's gradient does not depend on
 /// other rows.
-pub(super) fn probe_inputs(context: usize, tokens: usize) -> Inputs {
+pub(super) fn probe_inputs(context: usize, vocabulary_size: usize) -> Inputs {
     const ROWS: usize = 7;
     let values = |offset: usize| {
         // Tokens span the whole vocabulary.
-        let value = |i: usize| (quasi_random(i + offset) * tokens as f64) as i64;
-        (0..ROWS * context).map(|i| value(i).min(tokens as i64 - 1)).collect()
+        let value = |i: usize| (quasi_random(i + offset) * vocabulary_size as f64) as i64;
+        (0..ROWS * context).map(|i| value(i).min(vocabulary_size as i64 - 1)).collect()
     };
     let inputs = Inputs::new(vec![false; ROWS]);
     inputs.with_integers(values(0), context, 0).with_integers(values(1), context, IGNORED)
@@ -63,6 +62,8 @@ mod tests {
         ]
         .concat();
         let windows = make_inputs(Rows::new(&values, 4).unwrap(), 5);
+        // Rows 2 to 5 have a token outside the vocabulary, a fraction, a token after padding, and a NaN. Row 6 is empty
+        // but valid, and row 7 does not exist.
         let bad: Vec<_> = (0..8).map(|row| windows.is_bad(row)).collect();
         assert_eq!(bad, [false, false, true, true, true, true, false, true]);
         let tensors = windows.tensors(1, 3, 2, Device::Cpu).unwrap();

@@ -27,17 +27,18 @@ pub struct ConvolutionalOptions {
     pub outputs: i64,
 }
 
-/// The network.
+/// A convolutional image classifier.
 #[derive(Debug)]
 pub struct Convolutional {
+    /// The weight and bias of each block's convolution.
     convolutions: Vec<(ParameterId, ParameterId)>,
     head: Linear,
     options: ConvolutionalOptions,
 }
 
 impl Convolutional {
-    /// Adds `convN.weight`, `convN.bias` of every block, counted from 1, then `fc.weight` and
-    /// `fc.bias`.
+    /// Builds the network, and adds its tensors to `parameters`: `convN.weight` and `convN.bias` for each block `N`,
+    /// counted from 1, then `fc.weight` and `fc.bias`.
     ///
     /// # Errors
     /// Duplicate parameter names, or a failure of libtorch.
@@ -65,7 +66,7 @@ impl Convolutional {
     /// `[B, outputs]`.
     ///
     /// # Errors
-    /// Rows of another width, or a failure of libtorch.
+    /// Rows whose width differs from the image size, or a failure of libtorch.
     pub fn logits(&self, tape: &mut Tape<'_>, rows: &Tensor) -> Result<Tensor, PerSampleError> {
         let ConvolutionalOptions { image: [height, width, channels], pool, .. } = self.options;
         let value = rows.f_view([-1, height, width, channels])?;

@@ -1,8 +1,8 @@
 //! An encoder of post-norm blocks (Devlin et al. 2019, "BERT", and its variants), with mean pooling over a text's
 //! tokens.
 //!
-//! Tensors are named and laid out as in Hugging Face's `BertModel` without its pooler. The pooling is
-//! that of sentence-transformers. No dropout.
+//! Tensors are named and laid out as in Hugging Face's `BertModel` without its pooler. The pooling is that of
+//! sentence-transformers. There is no dropout.
 
 use tch::{Kind, Tensor};
 use tributary_job::family::EncoderKind;
@@ -55,11 +55,10 @@ pub struct EncoderBlock {
 }
 
 impl Encoder {
-    /// Adds the encoder's parameters.
+    /// Builds the encoder, and adds its tensors to `parameters`.
     ///
     /// # Errors
-    /// A width that is not a multiple of the heads, duplicate parameter names, or a failure of
-    /// libtorch.
+    /// A width that is not a multiple of the number of heads, duplicate parameter names, or a failure of libtorch.
     pub fn new(
         parameters: &mut Parameters,
         options: EncoderOptions,
@@ -95,7 +94,7 @@ impl Encoder {
         Ok(Self { tables, types, norm, blocks, options })
     }
 
-    /// The word embeddings `[tokens, width]`.
+    /// The word embeddings `[vocabulary, width]`.
     pub fn word_embeddings(&self) -> ParameterId {
         let [word, ..] = self.tables;
         word
@@ -128,9 +127,9 @@ impl Encoder {
         let tokens = tokens.f_clamp_min(0)?;
         let [word, position] = self.tables;
         let position_offset = i64::from(self.options.kind.skipped_positions());
-        let position_ids = (Kind::Int64, tokens.device());
+        let kind_and_device = (Kind::Int64, tokens.device());
         let position_ids =
-            Tensor::f_arange_start(position_offset, position_offset + positions, position_ids)?;
+            Tensor::f_arange_start(position_offset, position_offset + positions, kind_and_device)?;
         let position_ids = position_ids.f_unsqueeze(0)?.f_expand_as(&tokens)?.f_contiguous()?;
         let mut value =
             tape.embedding(&tokens, word)?.f_add(&tape.embedding(&position_ids, position)?)?;
@@ -144,8 +143,8 @@ impl Encoder {
         Ok(value)
     }
 
-    /// Runs the blocks from index `block` on `value`, and returns the mean over each text's tokens, `[B, width]`. An
-    /// empty text gives zeros.
+    /// Passes `value` through the blocks from index `block` onwards, and returns the mean over each text's tokens,
+    /// `[B, width]`. An empty text gives zeros.
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.

@@ -1,7 +1,7 @@
 //! Processes one microbatch: a forward pass, one backward pass, and the sum of the privacy units' gradients, weighted
 //! by their clip factors.
 //!
-//! The caller divides the examples into microbatches.
+//! The caller divides the batch into microbatches.
 
 use std::collections::BTreeMap;
 
@@ -27,6 +27,7 @@ pub(crate) struct Gradients {
     dimension: usize,
 }
 
+/// The per-unit gradients of each parameter, in the representation that suits the device and data type.
 enum Parts {
     /// In main memory and in f32, for the loops of `kernels.rs`.
     Kernels(Vec<(ParameterId, Box<dyn UnitGradients>)>),

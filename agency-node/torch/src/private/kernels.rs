@@ -50,6 +50,7 @@ pub(crate) fn pack<T: Copy + Default, const N: usize>(
 }
 
 /// Appends the tiles of `sum_t left_t right_t^T` to `out`. The `terms` outer products are added in order, in f32.
+/// `left` and `right` are panels from `pack`, with one row per term `t`.
 pub(crate) fn outer_sums(
     left: &[[f32; ROWS]],
     right: &[[f32; COLUMNS]],
@@ -101,25 +102,26 @@ pub(crate) fn add_outer_sums(
     );
 }
 
-/// Adds `sum_u weight_u matrix_u` to a matrix of `columns` columns, row major, in f64. The matrices
-/// are stored consecutively.
+/// Adds `sum_u weight_u matrix_u` to a matrix of `columns` columns, row major, in f64. `matrices` holds the tiles of
+/// one matrix `u` after another.
 pub(crate) fn add_weighted(matrices: &[Tile], weights: &[f64], sum: &mut [f64], columns: usize) {
+    // A part is `F64_TILE_ROWS` rows of one tile.
     let (parts, _) =
         matrices.as_flattened().as_flattened().as_chunks::<{ F64_TILE_ROWS * COLUMNS }>();
-    let count = (parts.len() / weights.len().max(1)).max(1);
+    let parts_per_matrix = (parts.len() / weights.len().max(1)).max(1);
     let parts_per_column =
         sum.len().div_ceil(columns.max(1)).div_ceil(ROWS).max(1) * (ROWS / F64_TILE_ROWS);
     dispatch_simd(
         #[inline(always)]
         |multiply_add| {
-            for part_index in 0..count {
+            for part_index in 0..parts_per_matrix {
                 let (row, column) = (
                     part_index % parts_per_column * F64_TILE_ROWS,
                     part_index / parts_per_column * COLUMNS,
                 );
                 let Some(sum) = sum.get_mut(row * columns..) else { continue };
                 let mut total = [0.0; F64_TILE_ROWS * COLUMNS];
-                for (values, weight) in parts.iter().skip(part_index).step_by(count).zip(weights) {
+                for (values, weight) in parts.iter().skip(part_index).step_by(parts_per_matrix).zip(weights) {
                     for (total, value) in total.iter_mut().zip(values) {
                         *total = multiply_add.apply(*weight, f64::from(*value), *total);
                     }
@@ -325,8 +327,8 @@ mod tests {
         }
     }
 
-    /// The sensitivity bound relies on this: a privacy unit's gradient matrix is bit-identical at any position, and
-    /// enters the sum independently.
+    /// The sensitivity bound relies on this: a privacy unit's gradient matrix is bit-identical wherever its inputs lie
+    /// in memory, and its computed norm is the norm of the values that are added to the sum.
     #[test]
     fn unit_matrix_is_bit_identical_at_any_alignment() {
         let (terms, rows, columns) = (33, 20, 37);

@@ -1,7 +1,8 @@
 //! A masked language model (Devlin et al. 2019, "BERT", section 3.1).
 //!
 //! Tensors are named and laid out as in Hugging Face's `BertForMaskedLM`: the head has a linear layer, a normalisation
-//! and a bias, and its output layer is tied to the word embeddings. The caller chooses the masked tokens.
+//! and a bias, and its output layer is tied to the word embeddings. The caller chooses the masked tokens. In shapes,
+//! `B` is the batch size, `T` the number of tokens per text and `K` the number of masked positions.
 
 use tch::Tensor;
 use tributary_job::spec::ENCODER_EPSILON;
@@ -10,7 +11,7 @@ use super::encoder::{Encoder, EncoderOptions};
 use super::nn::{Linear, Norm, cross_entropy};
 use super::{Init, Network, ParameterId, Parameters, PerSampleError, Tape, expect_inputs};
 
-/// The network.
+/// An encoder with a head that predicts masked tokens.
 #[derive(Debug)]
 pub struct MaskedEncoder {
     encoder: Encoder,
@@ -21,7 +22,7 @@ pub struct MaskedEncoder {
 }
 
 impl MaskedEncoder {
-    /// Adds the network's parameters.
+    /// Builds the network, and adds its tensors to `parameters`.
     ///
     /// # Errors
     /// As [`Encoder::new`].

@@ -13,7 +13,7 @@
 //! * A unit with a non-finite value contributes exact zeros.
 //! * Sums within a unit use f32 and depend on that unit alone.
 //! * Sums over units use f64, and [`float_error`] bounds the sensitivity that rounding adds.
-//! * Memory depends on the microbatch and not on the batch; a few units' gradients are held at a time.
+//! * Memory depends on the microbatch size and not on the batch size; a few units' gradients are held at a time.
 //!
 //! There is no batch normalisation, because it mixes records. Dropout seeds arrive with the rows, so this module draws
 //! no random numbers. It must not depend on noise, privacy budgets, files or peers.

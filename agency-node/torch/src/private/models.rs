@@ -1,7 +1,7 @@
-//! Predefined networks: those that the benchmark compares, and a small decoder.
+//! Predefined networks: those that the benchmark `examples/dp_step.rs` times, and a small decoder.
 //!
-//! Each is a function that adds parameters and returns the network. Inputs are the rows and, last,
-//! the labels.
+//! Each is a function that adds parameters and returns the network. Each network takes two input tensors: the rows and
+//! their labels.
 
 use tch::{Kind, Tensor};
 
@@ -13,6 +13,7 @@ use super::{Init, Network, ParameterId, Parameters, PerSampleError, Tape, expect
 /// (Tramèr and Boneh 2021, table 7).
 #[derive(Debug)]
 pub struct Cnn {
+    /// The weight, bias and geometry of each convolution.
     convolutions: [(ParameterId, ParameterId, Geometry); 2],
     linear: [Linear; 2],
 }
@@ -30,7 +31,8 @@ pub struct EmbeddingClassifier {
     linear: [Linear; 3],
 }
 
-/// A decoder of pre-norm blocks with tied embeddings: token and target indices `[B, T]`.
+/// A decoder of pre-norm blocks with tied embeddings. Its inputs are token indices and target indices, each `[B, T]`
+/// for `B` texts of `T` tokens.
 #[derive(Debug)]
 pub struct Decoder {
     /// The token embedding, which is tied to the output layer.
@@ -99,7 +101,7 @@ pub fn embedding_classifier(
     Ok(EmbeddingClassifier { table, norms: [first, second], linear: [up, down, head] })
 }
 
-/// Builds a decoder with a vocabulary of `tokens` and `blocks` blocks.
+/// Builds a decoder with `blocks` transformer blocks. `tokens` is the vocabulary size.
 ///
 /// # Errors
 /// As [`Block::new`].
@@ -169,7 +171,7 @@ impl Decoder {
     /// Maps tokens `[B, T]` to logits `[B, T, vocabulary]`.
     ///
     /// # Errors
-    /// A token that the table does not have, or a failure of libtorch.
+    /// A token outside the vocabulary, or a failure of libtorch.
     pub fn logits(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PerSampleError> {
         let value = self.blocks(tape, tokens)?;
         let value = self.norm.forward(tape, &value)?;

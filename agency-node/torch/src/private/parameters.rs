@@ -1,7 +1,7 @@
 //! Named parameters of a network, frozen or trainable, and their flat order.
 //!
 //! They never carry `requires_grad`: gradients come from the [`Tape`](super::Tape). Initial values are a public
-//! function of a seed and come from no random generator of libtorch.
+//! function of a seed and do not use libtorch's random number generators.
 
 use tch::{Device, Kind, Tensor};
 
@@ -45,8 +45,8 @@ pub struct Parameters {
 }
 
 impl Parameters {
-    /// Creates an empty store. `kind` is the network's data type ([`Kind::Float`], or [`Kind::Double`] for oracles),
-    /// and `seed` seeds [`Init::Uniform`].
+    /// Creates an empty store. `kind` is the network's data type ([`Kind::Float`], or [`Kind::Double`] for test
+    /// oracles), and `seed` seeds [`Init::Uniform`].
     pub fn new(kind: Kind, seed: u64) -> Self {
         Self {
             entries: Vec::new(),
@@ -119,7 +119,7 @@ impl Parameters {
     /// Replaces a parameter's values with a tensor of the same shape.
     ///
     /// # Errors
-    /// Another shape, or a failure of libtorch.
+    /// A tensor whose shape differs from the parameter's, or a failure of libtorch.
     pub fn set(&mut self, id: ParameterId, value: &Tensor) -> Result<(), PerSampleError> {
         let (kind, device) = (self.kind, self.device);
         let entry = self.entries.get_mut(id.0).ok_or_else(unknown_parameter)?;
@@ -133,10 +133,11 @@ impl Parameters {
         Ok(())
     }
 
-    /// As [`Parameters::set`], without a copy: for read-only values.
+    /// As [`Parameters::set`], but shares the tensor's memory instead of copying it. The values must not be modified
+    /// afterwards.
     ///
     /// # Errors
-    /// Another shape or kind, or a failure of libtorch.
+    /// A tensor of the wrong shape or data type, or a failure of libtorch.
     pub(crate) fn share(&mut self, id: ParameterId, value: &Tensor) -> Result<(), PerSampleError> {
         let kinds = [self.kind, self.matmul_kind];
         let entry = self.entries.get_mut(id.0).ok_or_else(unknown_parameter)?;
@@ -153,7 +154,7 @@ impl Parameters {
     /// Initialises a parameter from `origin`. The flat vector then stores its difference from `origin`.
     ///
     /// # Errors
-    /// Another shape or kind, or a failure of libtorch.
+    /// A tensor of the wrong shape or data type, or a failure of libtorch.
     pub(crate) fn set_origin(
         &mut self,
         id: ParameterId,
@@ -179,10 +180,11 @@ impl Parameters {
         Ok(())
     }
 
-    /// Adds `factor` times `changes` to the trainable parameters, in their order.
+    /// Adds `factor` times `changes` to the trainable parameters. `changes` has one tensor per trainable parameter, in
+    /// the same order, and is scaled in place.
     ///
     /// # Errors
-    /// Other shapes, or a failure of libtorch.
+    /// A change whose shape does not match its parameter, or a failure of libtorch.
     pub(crate) fn add_scaled(
         &mut self,
         changes: &mut [Tensor],
@@ -207,8 +209,8 @@ impl Parameters {
         Self { entries: self.entries.iter().map(share).collect(), ..*self }
     }
 
-    /// Returns a copy whose trainable values are slightly perturbed, so that none is zero by construction. Zero weights
-    /// would hide dependence between rows from `probe_independence`.
+    /// Returns a copy whose trainable values are slightly perturbed, so that values that are initialised to zero become
+    /// nonzero. Zero weights would hide dependence between rows from `probe_independence`.
     pub(crate) fn perturbed(&self) -> Result<Self, PerSampleError> {
         let mut perturbed_copy = self.shared();
         let mut flat = perturbed_copy.flat()?;
@@ -244,7 +246,7 @@ impl Parameters {
         entries.map(|(i, entry)| (ParameterId(i), entry.name.as_str(), &entry.value))
     }
 
-    /// Length d of the flat vector.
+    /// Length of the flat vector.
     pub fn dimension(&self) -> usize {
         self.trainable().map(|(_, _, value)| value.numel()).sum()
     }

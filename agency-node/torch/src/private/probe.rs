@@ -20,17 +20,17 @@ const PROBED_SLOTS: usize = 5;
 pub struct Independence {
     /// Whether a row's result is bit-identical regardless of the other rows. Private training requires this.
     pub of_other_rows: bool,
-    /// Whether a row's result is also independent of its position (slot) in the microbatch. If not, slots must be
-    /// assigned by unit identity, so that adding a unit moves no other.
+    /// Whether a row's result is also independent of its position (slot) in the microbatch. Batching requires this too,
+    /// because adding a privacy unit shifts the positions of the later ones.
     pub of_position: bool,
 }
 
 /// Compares the factored form (`GradientForm`) and the norm of a row's gradient bit for bit: among other rows, among
-/// copies of itself, and at different positions. `inputs` must hold at least two distinct rows of the training shape,
-/// which are repeated to fill `microbatch` rows.
+/// copies of itself, and at different positions. `inputs` must hold at least two distinct rows of the same shape as in
+/// training, which are repeated to fill `microbatch` rows.
 ///
 /// # Errors
-/// Fewer rows, inputs that do not fit, or a failure of libtorch.
+/// Fewer than two rows in `inputs` or in the microbatch, inputs that do not fit the network, or a failure of libtorch.
 pub fn probe_independence(
     network: &dyn Network,
     parameters: &Parameters,

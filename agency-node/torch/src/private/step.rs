@@ -1,6 +1,7 @@
 //! One training step: the sum of the privacy units' gradients over any number of rows, clipped or not.
 //!
-//! Memory depends on the microbatch and not on the number of rows. The privacy unit selects one of two methods.
+//! Memory use depends on the microbatch size and not on the number of rows. The privacy unit selects one of two
+//! methods.
 //!
 //! If **each row is a unit**, one backward pass serves a whole microbatch of fixed shape. A row's gradient must be
 //! bit-identical whatever its position and the other rows. That is a property of the machine's kernels, which
@@ -27,7 +28,7 @@ use crate::workers::{fold, sum_vectors};
 /// network.
 ///
 /// # Errors
-/// An empty microbatch, an invalid network, or a failure of libtorch.
+/// A microbatch size of zero, an invalid network, or a failure of libtorch.
 pub fn clipped_sum(
     network: &dyn Network,
     parameters: &Parameters,
@@ -55,10 +56,10 @@ fn sum_by_row(
     weighting: Weighting,
     rows: usize,
 ) -> Result<Vec<ClippedSum>, PerSampleError> {
-    let start = || (parameters.shared(), Sums::zeros(parameters), 0, 0);
+    let new_thread_state = || (parameters.shared(), Sums::zeros(parameters), 0, 0);
     let (dimension, count) = (parameters.dimension(), inputs.len().div_ceil(rows));
     let parts =
-        fold(dimension, count, start, |(parameters, sums, non_finite, unclipped), index| {
+        fold(dimension, count, new_thread_state, |(parameters, sums, non_finite, unclipped), index| {
             let start = index * rows;
             let unpadded_rows = rows.min(inputs.len() - start);
             let tensors =
@@ -85,8 +86,8 @@ fn sum_by_row(
 
 /// Returns each thread's sum with per-person clipping. Each person's gradient is computed separately and summed in f64.
 ///
-/// The sum over units has one term per unit, each rounded once from a gradient that depends on that
-/// unit alone, so `tributary_training::numerics::float_error` bounds it.
+/// The sum over units has one term per unit, each rounded once from a gradient that depends on that unit alone, so
+/// `tributary_training::numerics::float_error` bounds the sum's rounding error.
 fn sum_by_person(
     network: &dyn Network,
     parameters: &Parameters,
@@ -98,14 +99,14 @@ fn sum_by_person(
     // Allow for the rounding error of summing `dimension` squares in f64, with slack for 64 further roundings.
     let rounding_margin = 1.0 + (dimension + 64) as f64 * f64::EPSILON;
     let mut end = 0;
-    let person = |length: &usize| {
+    let next_person_rows = |length: &usize| {
         end += length;
         end - length..end
     };
-    let persons: Vec<_> = inputs.units().unwrap_or_default().iter().map(person).collect();
-    let start = || (parameters.shared(), ClippedSum::zeros(dimension), vec![0.0f32; dimension]);
+    let persons: Vec<_> = inputs.units().unwrap_or_default().iter().map(next_person_rows).collect();
+    let new_thread_state = || (parameters.shared(), ClippedSum::zeros(dimension), vec![0.0f32; dimension]);
     let parts =
-        fold(dimension, persons.len(), start, |(parameters, out, person_gradient), index| {
+        fold(dimension, persons.len(), new_thread_state, |(parameters, out, person_gradient), index| {
             let rows = persons[index].clone();
             let factor = if rows.clone().any(|row| inputs.is_bad(row)) {
                 None
@@ -141,13 +142,13 @@ pub(crate) fn read_gradient(
     mut visit: impl FnMut(usize, &[f32]),
 ) -> Result<(), PerSampleError> {
     let tensors = inputs.tensors(rows.start, rows.end, rows.len(), parameters.device())?;
-    let (mut first, mut values) = (0, Vec::new());
+    let (mut offset, mut values) = (0, Vec::new());
     for gradient in plain_gradient(network, parameters, &tensors)? {
         let length = gradient.numel();
         values.resize(length, 0.0);
         gradient.f_copy_data(&mut values, length)?;
-        visit(first, &values);
-        first += length;
+        visit(offset, &values);
+        offset += length;
     }
     Ok(())
 }
@@ -156,7 +157,7 @@ pub(crate) fn read_gradient(
 /// parameter in the network's data type. Baselines and non-private training use it.
 ///
 /// # Errors
-/// Examples that do not fit, or a failure of libtorch.
+/// Inputs that do not fit the network, or a failure of libtorch.
 pub fn plain_gradient(
     network: &dyn Network,
     parameters: &Parameters,
@@ -186,9 +187,9 @@ pub fn float_error(max_units: usize) -> f64 {
     const UNIT_ROUNDOFF: f64 = f64::EPSILON / 2.0;
     let units = max_units.max(1) as f64;
     // With `k = units + 8` roundings of unit roundoff `u`, a term's relative error is at most `k u / (1 - k u)`. Each
-    // of the two sums has up to `units` terms.
-    let depth = (units + 8.0) * UNIT_ROUNDOFF;
-    2.0 * units * depth / (1.0 - depth) * (1.0 + 1e-9)
+    // of the two sums has up to `units` terms. The last factor covers the rounding of this formula itself.
+    let total_roundoff = (units + 8.0) * UNIT_ROUNDOFF;
+    2.0 * units * total_roundoff / (1.0 - total_roundoff) * (1.0 + 1e-9)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The tape, which records operations that have parameters, with their inputs.
 //!
-//! Layers and networks are written against the methods here and in [`super::nn`]; operations
-//! without parameters are plain tensor operations. This module is independent of norms and privacy units.
+//! Layers and networks are written against the methods here and in [`super::nn`]; operations without parameters are
+//! plain tensor operations. This module is independent of gradient norms and privacy units.
 
 use tch::Tensor;
 
@@ -43,7 +43,7 @@ pub(crate) struct RecordedOp {
     pub(crate) output: Tensor,
 }
 
-/// One forward pass over B rows.
+/// One forward pass over a batch. In shapes, `B` is the batch's number of rows.
 pub struct Tape<'a> {
     parameters: &'a Parameters,
     rows: i64,
@@ -184,8 +184,8 @@ impl<'a> Tape<'a> {
         Ok(output)
     }
 
-    /// Computes `x w + b` elementwise over the last dimension. Scale and shift may have any shape with that many
-    /// values.
+    /// Computes `x w + b` elementwise over the last dimension. The scale `w` and the shift `b` may have any shape, if
+    /// their element count equals the size of that dimension.
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.

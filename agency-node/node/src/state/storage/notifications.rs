@@ -28,7 +28,8 @@ impl Storage {
         self.update_job_or_study([job, study], hash).await
     }
 
-    /// Updates the job or study with this hash, and returns whether a row changed.
+    /// Runs both `updates` (one for jobs, one for studies) with this hash as their parameter, and returns whether a row
+    /// changed.
     async fn update_job_or_study(
         &self,
         updates: [&'static str; 2],
@@ -118,7 +119,7 @@ mod tests {
         assert_eq!(
             storage.count_pending_jobs().await.unwrap(),
             0,
-            "the job may only be waiting for the allowed hours"
+            "an open request alone needs no steward: the job might just be waiting for the policy's allowed hours"
         );
         assert_eq!(storage.jobs_not_notified().await.unwrap(), []);
         assert!(storage.mark_steward_asked("j").await.unwrap());
@@ -166,12 +167,13 @@ mod tests {
         assert!(storage.mark_steward_asked("j").await.unwrap());
         assert_eq!(storage.jobs_not_notified().await.unwrap().len(), 1);
         assert_eq!(storage.waiting_for_steward().await.unwrap(), ["j"]);
-        // A different policy requires no approval.
+        // The policy changes, and the job no longer needs approval.
         assert!(storage.mark_steward_not_asked("j").await.unwrap());
         assert_eq!(storage.count_pending_jobs().await.unwrap(), 0);
     }
 
-    /// A node may be killed between the commit and the head file's write, or that write may fail.
+    /// After the commit, the node writes the budget ledger's head file. It may be killed before that write, or the
+    /// write may fail, and the request must be closed nevertheless.
     #[tokio::test]
     async fn ending_a_job_closes_its_request_in_the_same_transaction() {
         let dir = tempfile::tempdir().unwrap();
@@ -179,13 +181,14 @@ mod tests {
         let (job, manifest, at) = ("j".to_owned(), "{}".to_owned(), "now".to_owned());
         let requested = StateChange::Requested { job: job.clone(), manifest: manifest.clone(), at };
         let accepted = StateChange::Accepted { entry: None, job: job.clone(), manifest };
-        for record in [accepted, requested] {
-            storage.persist(&record).await.unwrap();
+        for change in [accepted, requested] {
+            storage.persist(&change).await.unwrap();
         }
         // The job's approval expires, and then the job ends.
         storage.mark_steward_asked(&job).await.unwrap();
         assert_eq!(storage.waiting_for_steward().await.unwrap(), [job.as_str()]);
         let entry = Chain::new().append("now", "test", serde_json::Value::Null, |_| [0; 64]);
+        // A directory in place of the head file makes the write fail.
         std::fs::create_dir(storage.ledger_head().path()).unwrap();
         let (entry, outcome) = (Some(entry.unwrap()), "revoked".to_owned());
         let ended = StateChange::Ended { entry, job, outcome, keeps_tensors: false };

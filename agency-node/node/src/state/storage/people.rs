@@ -24,7 +24,7 @@ pub struct PasskeyRow {
 }
 
 impl Storage {
-    /// The registered passkeys, by steward.
+    /// Returns the registered passkeys, sorted by steward.
     ///
     /// # Errors
     /// Fails on database errors, or if a row was not written by this software.
@@ -69,7 +69,7 @@ impl Storage {
         rows.iter().map(|text| from_json(text)).collect()
     }
 
-    /// Stores the requester of a known job or study, unless it is already stored.
+    /// Stores the requester of a known job or study, replacing a different stored one.
     ///
     /// # Errors
     /// Fails on database errors.

@@ -12,7 +12,7 @@ impl Storage {
     /// removed, because a node restored with them could send a second masked vector for the same attempt.
     ///
     /// # Errors
-    /// If there is such a file already, or it cannot be written.
+    /// Fails if `path` already exists or cannot be written, or if the copy fails the integrity check.
     pub async fn snapshot(&self, path: &Path) -> Result<(), StorageError> {
         database::copy(&self.pool, path).await?;
         // Make SQLite overwrite deleted content, so that the removed secrets do not remain in the file's free space.

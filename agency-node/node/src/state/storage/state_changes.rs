@@ -24,6 +24,7 @@ pub(super) async fn apply(
             // Inserting a known job fails on purpose, so that an ended job cannot be accepted again.
             sqlx::query("INSERT INTO job (hash, manifest) VALUES (?, ?)").bind(job).bind(manifest)
         }
+        // An older job preempted this one. Its row is deleted, so that it can be accepted again.
         StateChange::Released { entry, job } => {
             insert_entry(connection, entry).await?;
             pieces::delete(connection, (job, START)).await?;
@@ -81,12 +82,12 @@ pub(super) async fn apply(
             if !keeps_tensors {
                 pieces::delete(connection, (job, CLIENT_STATE)).await?;
             }
-            // Close the approval request now, because the node will not list this job when it next connects to the
-            // aggregator.
+            // Close the approval request now, because the node will not list this job as waiting when it next connects
+            // to the aggregator.
             let close = sqlx::query("UPDATE request SET outcome = ? WHERE job = ?");
             close.bind(outcome).bind(job).execute(&mut *connection).await?;
             // Erase the key-epoch secret, which has no further legitimate use. Also erase the client state, unless it
-            // is this agency's part of the model.
+            // is this agency's part of the model (`keeps_tensors`).
             let end_job = "UPDATE job SET outcome = ?, epoch = NULL, start = NULL, \
                         own = CASE WHEN ? THEN own END WHERE hash = ?";
             sqlx::query(end_job).bind(outcome).bind(keeps_tensors).bind(job)

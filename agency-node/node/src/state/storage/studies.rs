@@ -46,7 +46,8 @@ pub(super) async fn delete_ended(
     Ok(())
 }
 
-/// Stores a study unless it exists, and deletes expired studies without a decision.
+/// Stores a study unless it exists, and deletes expired studies that have no decision. `until` is the study's end date
+/// (`YYYY-MM-DD`), and `at` is the current time in RFC 3339 format.
 pub(super) async fn insert(
     connection: &mut SqliteConnection,
     (hash, text): (&str, &str),
@@ -132,12 +133,12 @@ mod tests {
         let (hash, text) = canonical(&original);
         let (_, tampered) =
             canonical(&Study { epsilon: 2.0 * original.epsilon, ..original.clone() });
-        for (text, known) in [(tampered, None), (text, Some(&original))] {
+        for (text, expected) in [(tampered, None), (text, Some(&original))] {
             sqlx::query("DELETE FROM study").execute(&storage.pool).await.unwrap();
             let (until, at) = (original.until.clone(), "2026-01-01T00:00:00Z".to_owned());
-            let record = StateChange::StudyOffered { study: hash.clone(), text, until, at };
-            storage.persist(&record).await.unwrap();
-            assert_eq!(storage.consent().await.unwrap().studies.get(&hash), known);
+            let change = StateChange::StudyOffered { study: hash.clone(), text, until, at };
+            storage.persist(&change).await.unwrap();
+            assert_eq!(storage.consent().await.unwrap().studies.get(&hash), expected);
         }
     }
 
@@ -185,13 +186,14 @@ mod tests {
     async fn ended_study_is_deleted_unless_it_has_another_decision() {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::open(dir.path()).await.unwrap();
+        // Ends `study`, and asks for the previously ended studies in `forgotten` to be deleted.
         let end = async |study: &str, forgotten: &[&str]| {
             let (by, at, reason) =
                 ("the aggregator".to_owned(), String::new(), "closed".to_owned());
             let decision = Decision::Denied { by, at, reason, message: None };
             let forgotten = forgotten.iter().map(|hash| (*hash).to_owned()).collect();
-            let record = StateChange::StudyEnded { study: study.to_owned(), decision, forgotten };
-            storage.persist(&record).await.unwrap();
+            let change = StateChange::StudyEnded { study: study.to_owned(), decision, forgotten };
+            storage.persist(&change).await.unwrap();
         };
         for study in ["a", "b", "c"] {
             offer(&storage, study, "2026-01-02", "2026-01-01T00:00:00Z").await;

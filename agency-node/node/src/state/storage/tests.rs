@@ -88,15 +88,17 @@ async fn large_values_are_chunked_and_stale_chunks_are_deleted() {
         let count = sqlx::query("SELECT count(*) FROM piece WHERE what = ?").bind(kind);
         count.fetch_one(&storage.pool).await.unwrap().get(0)
     };
+    // The first chunk is stored in the job's row, and the extra chunks in the `piece` table, where `own` denotes the
+    // client state.
     for (length, extra_chunks) in [(3, 0), (4, 0), (5, 1), (30, 7), (9, 2)] {
         let (job, state, certificate) = ("j".to_owned(), value(length), vec![2]);
-        let record = StateChange::State {
+        let change = StateChange::State {
             job,
             state,
             certificate,
             client_state: Some(client_state(length)),
         };
-        storage.persist(&record).await.unwrap();
+        storage.persist(&change).await.unwrap();
         let open = storage.open_jobs().await.unwrap().remove(0);
         assert_eq!(open.state.unwrap().0, value(length));
         assert_eq!(open.client_state, Some(value(length)));
@@ -166,6 +168,7 @@ async fn migration_from_an_old_schema_preserves_all_data() {
     old_migrator.migrations = old_migrations.into();
     old_migrator.run(&pool).await.unwrap();
     let line = entry(0).to_line().unwrap();
+    // The `book` table is the budget ledger. The job's three blobs are its key-epoch secret, state and certificate.
     for statement in [
         &format!("INSERT INTO book VALUES (0, '{line}')"),
         "INSERT INTO dataset VALUES ('d', '/x.csv', 9, NULL)",
@@ -195,17 +198,17 @@ async fn conflicting_checkpoints_are_stored_too() {
         signature: [7; 64],
         conflict: conflict.map(str::to_owned),
     };
-    for record in [
+    for change in [
         checkpoint(3, 1, None),
         checkpoint(3, 1, None),
         checkpoint(5, 2, None),
         checkpoint(3, 9, Some("rewritten")),
     ] {
-        storage.persist(&record).await.unwrap();
+        storage.persist(&change).await.unwrap();
     }
     let stored = storage.checkpoints("j").await.unwrap();
     let summaries: Vec<_> =
-        stored.iter().map(|k| (k.length, k.head[0], k.conflict.is_some())).collect();
+        stored.iter().map(|row| (row.length, row.head[0], row.conflict.is_some())).collect();
     assert_eq!(summaries, [(3, 1, false), (3, 9, true), (5, 2, false)]);
     assert_eq!(storage.checkpointed_jobs().await.unwrap(), ["j"]);
 }
@@ -237,7 +240,7 @@ async fn the_file_is_readable_by_its_owner_alone() {
 async fn request_of_an_ended_job_is_closed() {
     let dir = tempfile::tempdir().unwrap();
     let storage = Storage::open(dir.path()).await.unwrap();
-    let persist = async |record: StateChange| storage.persist(&record).await.unwrap();
+    let persist = async |change: StateChange| storage.persist(&change).await.unwrap();
     let requested = |job: &str| {
         let (job, manifest, at) = (job.to_owned(), "{}".to_owned(), "now".to_owned());
         StateChange::Requested { job, manifest, at }

@@ -23,9 +23,10 @@ impl Write<'_> {
     /// Returns whether the write can be deferred to the next required transaction, because nothing that is sent depends
     /// on it.
     ///
-    /// Losing it is equivalent to a slightly earlier crash. An attempt stays charged whether or not it is marked as
-    /// sent, and the aggregator resends the state and checkpoint. The audit log then has the round's release but not
-    /// its certificate. A round on the new state starts with a key update, which cannot be deferred.
+    /// Losing a deferred write is equivalent to a slightly earlier crash. An attempt stays charged whether or not it is
+    /// marked as sent, and the aggregator resends the state and checkpoint. The audit log then has the round's release
+    /// but not its certificate. The next round starts by storing the updated key-epoch secret, which cannot be
+    /// deferred, so the new state is durable before that round uses it.
     pub fn is_deferrable(&self) -> bool {
         match self {
             Self::Record(StateChange::Ledger(entry)) => entry.kind == SENT,
@@ -69,9 +70,9 @@ pub trait Durable: Sync {
     /// As [`Durable::write`].
     fn persist(
         &self,
-        record: &StateChange,
+        change: &StateChange,
     ) -> impl Future<Output = Result<(), StorageError>> + Send {
-        async move { self.write(&[Write::Record(record)]).await }
+        async move { self.write(&[Write::Record(change)]).await }
     }
 
     /// Persists one audit event.
@@ -148,6 +149,7 @@ mod tests {
         let event =
             Event::RoundCertified { job: "ab".into(), round: 0, attempt: 0, survivors: Vec::new() };
         let audit_write = Write::Audit(AT, &event);
+        // Returns the ledger's length in the database and in its head file, then the same two for the audit log.
         let lengths = async || {
             let (ledger, audit) =
                 (storage.ledger_entries().await.unwrap(), storage.audit_lines().await.unwrap());

@@ -13,7 +13,8 @@ use super::{GraphTrainer, clipped_sum_of_rows, distance, graph, norm};
 /// An odd width misaligns row views in memory, which may change how kernels round.
 const WIDTH: usize = 7;
 
-/// A linear layer from `WIDTH` values to three, `leaky_relu`, and a head of two logits.
+/// Returns a network with a body (a linear layer from `WIDTH` values to three), a `leaky_relu` and a head with two
+/// logits.
 fn fully_trainable() -> Graph {
     let steps = json!([
         { "op": "linear", "x": 0, "weight": "body" },
@@ -75,6 +76,7 @@ fn gradients_match_the_fully_trainable_network() {
     }
     let (network, assets) = network_with_base(&folder, false);
     let mut fine_tuned = GraphTrainer::new(&network, WIDTH, 2, &assets).unwrap();
+    // A fine-tuned tensor's parameters are offsets from its pretrained weights, so they start at zero.
     let initial_parameters = [&vec![0.0; 3 * WIDTH][..], &head].concat();
     let (found, _) =
         clipped_sum_of_rows(&mut fine_tuned, &initial_parameters, &inputs, &labels, 1e3);

@@ -97,7 +97,8 @@ fn regression_targets_come_from_the_row_not_the_label() {
     assert!(losses[1].nats.is_nan() && trainer.predict(&parameters, rows).is_err());
 }
 
-/// An out-of-range token would abort the whole microbatch, and so reveal its presence.
+/// If an out-of-range token reached libtorch, the whole microbatch would fail, which would reveal the record's
+/// presence.
 #[test]
 fn invalid_embedding_index_contributes_exact_zeros() {
     let steps = json!([
@@ -105,6 +106,7 @@ fn invalid_embedding_index_contributes_exact_zeros() {
         { "op": "reduce", "x": 1, "f": "mean", "dims": [1] },
         { "op": "reshape", "x": 2, "to": [1, 2] },
     ]);
+    // Each case has an input declaration, one valid row, and values that are each invalid.
     for (input, good, bad) in [
         (json!({ "shape": [1, 3], "kind": "token" }), [0.0, 4.0, -1.0], [5.0, 0.5, -2.0, f32::NAN]),
         (

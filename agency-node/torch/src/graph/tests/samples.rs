@@ -12,6 +12,7 @@ use crate::graph::network::Interpreter;
 use crate::private::{Parameters, probe_independence};
 use crate::unit_trainer::Family as _;
 
+/// A test network with its input rows, and the outputs and gradients that PyTorch computed for each row.
 struct Sample {
     name: String,
     model: Graph,

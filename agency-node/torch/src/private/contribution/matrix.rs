@@ -23,6 +23,7 @@ pub(super) struct Matrix {
     rows: usize,
     columns: usize,
     unit_tiles: Vec<Tile>,
+    /// Copies of the left and right factors of the units that are being computed.
     buffers: [Vec<f32>; 2],
     left_panels: Vec<[f32; ROWS]>,
     right_panels: Vec<[f32; COLUMNS]>,
@@ -98,6 +99,7 @@ impl UnitGradients for Matrix {
         for (weight, unit_tiles) in
             weights.iter().zip(self.unit_tiles.chunks_exact_mut(tiles_per_unit))
         {
+            // Zero the gradient of a skipped unit, because zero times infinity is NaN.
             if weight.is_none() {
                 unit_tiles.fill(Tile::default());
             }

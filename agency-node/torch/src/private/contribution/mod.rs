@@ -1,9 +1,9 @@
 //! Each privacy unit's gradient of one parameter, computed for a few units at a time and held until their clip factors
 //! (weights) are known.
 //!
-//! All uses of a parameter are summed before the norm. If a parameter is used at several sequence or image positions,
-//! its gradient is materialised in f32, and the norm is taken of exactly the values that are later added. Rounding
-//! therefore cannot bypass clipping. The caller computes the clip factors.
+//! The gradients of all uses of a parameter are summed before the norm is taken. If a parameter is used at several
+//! sequence or image positions, its gradient is materialised in f32, and the norm is taken of exactly the values that
+//! are later added. Rounding therefore cannot bypass clipping. The caller computes the clip factors.
 
 mod matrix;
 mod product;
@@ -23,7 +23,7 @@ use vector::Vector;
 
 /// Gradients of the units of a microbatch with respect to one parameter.
 pub(crate) trait UnitGradients {
-    /// Number of values held per unit.
+    /// Number of gradient values that `compute` materialises per unit.
     fn values_per_unit(&self) -> usize;
 
     /// Computes the gradients of `units`, replacing the previous ones, and adds an upper bound on each unit's squared

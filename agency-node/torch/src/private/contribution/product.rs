@@ -31,7 +31,7 @@ impl Product {
         Ok(new)
     }
 
-    /// Returns the left and right factors of the current units, one row per unit.
+    /// Returns the left and right factors of the units from the last `compute`, one row per unit.
     fn factors(&self) -> (&[f32], &[f32]) {
         let Range { start, end } = self.units;
         (

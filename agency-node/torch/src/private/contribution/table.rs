@@ -17,14 +17,15 @@ pub(super) struct Table {
     /// Number of positions per unit, `T`.
     terms: usize,
     width: usize,
-    /// For each row of `gradient_rows`, its unit (relative to the current range) and its table index.
+    /// For each row of `gradient_rows`, its unit (relative to the range of the last `compute`) and its table index.
     row_keys: Vec<(usize, usize)>,
     gradient_rows: Vec<f32>,
     buffer: Vec<f32>,
 }
 
 impl Table {
-    /// Indices `[U, T]` and values `[U, T, width]`, f32.
+    /// Creates the gradients from the looked-up `indices`, `[U, T]`, and the f32 output gradients `values`,
+    /// `[U, T, width]`.
     pub(super) fn new(indices: &Tensor, values: Tensor) -> Result<Self, PerSampleError> {
         let (terms, width) = (values.size()[1] as usize, values.size()[2] as usize);
         let indices = indices.f_to_kind(Kind::Int64)?;
@@ -67,14 +68,14 @@ impl UnitGradients for Table {
         for (unit, ((indices, values), squared)) in indices.zip(values).zip(squared).enumerate() {
             // Positions with the same index are added in their order.
             order.sort_unstable_by_key(|position| (indices[*position], *position));
-            let begin = self.gradient_rows.len();
+            let unit_start = self.gradient_rows.len();
             for positions_with_index in order.chunk_by(|a, b| indices[*a] == indices[*b]) {
-                let start = self.gradient_rows.len();
+                let row_start = self.gradient_rows.len();
                 for (occurrence, position) in positions_with_index.iter().enumerate() {
                     let value = &values[position * self.width..][..self.width];
                     match occurrence {
                         0 => self.gradient_rows.extend_from_slice(value),
-                        _ => self.gradient_rows[start..]
+                        _ => self.gradient_rows[row_start..]
                             .iter_mut()
                             .zip(value)
                             .for_each(|(sum, v)| *sum += v),
@@ -86,7 +87,7 @@ impl UnitGradients for Table {
                         .map(|position| (unit, indices[*position] as usize)),
                 );
             }
-            *squared += squared_norm(&self.gradient_rows[begin..]);
+            *squared += squared_norm(&self.gradient_rows[unit_start..]);
         }
         Ok(())
     }

@@ -17,8 +17,8 @@ use tch::{Kind, Tensor};
 
 use super::PerSampleError;
 
-/// A multiple of the SIMD block size of libtorch's elementwise functions on every processor. A tensor's remaining
-/// values take a different code path, which may round differently.
+/// A multiple of the SIMD block size of libtorch's elementwise functions on every processor. The values after a
+/// tensor's last whole block take a different code path, which may round differently.
 pub(crate) const SIMD_BLOCK: i64 = 64;
 
 /// Cross-entropy of each row `[B]`, summed over its positions: logits `[B, ..., classes]`, targets
@@ -46,8 +46,8 @@ pub fn cross_entropy(logits: &Tensor, targets: &Tensor) -> Result<Tensor, PerSam
     }
 }
 
-/// Loss of each row `[B]` by its label `[B]` (i64, -100 for ignored rows): binary
-/// cross-entropy of one logit, or cross-entropy over several; logits `[B, outputs]`.
+/// Returns the losses `[B]` of `B` rows, from logits `[B, outputs]` and labels `[B]` (i64, -100 for ignored rows). The
+/// loss is binary cross-entropy for one output, and softmax cross-entropy for several.
 ///
 /// # Errors
 /// Shapes that do not fit, or a failure of libtorch.
