@@ -34,13 +34,14 @@ pub(crate) fn python() -> Option<PathBuf> {
     if found.is_ok_and(|output| output.status.success()) {
         return Some(python);
     }
-    let required = std::env::var_os("TRIBUTARY_REQUIRE_HF").is_some_and(|is| is == "1");
+    let required = std::env::var_os("TRIBUTARY_REQUIRE_HF").is_some_and(|value| value == "1");
     assert!(!required, "TRIBUTARY_REQUIRE_HF is set, but {} has no transformers", python.display());
     println!("skipped: no Python with transformers; `cargo xtask check-hf` sets one up");
     None
 }
 
-/// Runs the Python script on a case and returns its JSON result.
+/// Runs the Python script on a case, asserts that its outputs are within 1e-4 of those in `case`, and returns its JSON
+/// result.
 fn run_comparison(python: &Path, kind: &str, folder: &Path, case: &Value) -> Value {
     std::fs::write(folder.join("case.json"), case.to_string()).unwrap();
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(SCRIPT);
@@ -125,7 +126,7 @@ fn released_decoder_logits_match_transformers() {
     }
 }
 
-/// Returns padded texts of 33, 22 and 11 bytes. If `masked` is set, each row ends with the mask token.
+/// Returns padded texts of 33, 22 and 11 tokens. If `masked` is set, each row ends with the mask token, 256.
 fn texts(masked: bool) -> Vec<f32> {
     let token = |row: usize, i: usize| {
         if i < 33 - 11 * row {
@@ -193,7 +194,7 @@ const SENTENCES: [&str; 4] = [
 fn a_sentence_encoder_from_its_package_gives_the_same_embeddings() {
     let Some(python) = python() else { return };
     let Some(folder) = std::env::var_os("TRIBUTARY_MINILM").map(PathBuf::from) else {
-        let required = std::env::var_os("TRIBUTARY_REQUIRE_HF").is_some_and(|is| is == "1");
+        let required = std::env::var_os("TRIBUTARY_REQUIRE_HF").is_some_and(|value| value == "1");
         assert!(!required, "TRIBUTARY_REQUIRE_HF is set, but TRIBUTARY_MINILM is not");
         println!("skipped: TRIBUTARY_MINILM names no folder with all-MiniLM-L6-v2");
         return;

@@ -1,5 +1,5 @@
-//! Pretrained decoders give the same outputs as in transformers, also with adapters, which PEFT loads from their folder
-//! alone.
+//! Tests that pretrained decoders give the same outputs as in transformers, with and without adapters. PEFT must be
+//! able to load the adapted model given only the path of the adapters' folder.
 //!
 //! Needs a Python with torch, transformers and peft: see `hugging_face.rs`.
 
@@ -84,6 +84,7 @@ fn pretrained_decoders_and_adapters_match_transformers_and_peft() {
                 row.chain([PADDING]).collect::<Vec<_>>()
             })
             .collect();
+        // Each case has three texts.
         let width = rows.len() / 3;
         let mut trainer =
             PretrainedTrainer::from_pretrained(&model, width, TOKENS, &Assets::new(&base)).unwrap();
@@ -194,9 +195,10 @@ fn gradients_are_per_record_and_cover_only_answer_tokens() {
         row_gradients.iter().all(|sum| (0.0099..=0.01).contains(&norm(sum))),
         "every record's gradient must be clipped"
     );
-    // A row without targets and a row of only padding give zero loss and no error.
+    // A row without targets and a row of only padding give a zero gradient and no error.
     assert_eq!(norm(&sum(&[row(7, 0, 1), row(0, 0, 1)]).sum), 0.0);
     let mut broken = row(3, 5, 1);
+    // This token is outside the vocabulary.
     broken[4] = TOKENS as f32;
     let with_broken = sum(&[broken, rows[0].clone()]);
     assert_eq!((with_broken.non_finite, with_broken.sum), (1, row_gradients[0].clone()));

@@ -25,6 +25,7 @@ fn process(path: &Path) -> Arc<Process> {
     }))
 }
 
+/// Returns a small CNN for square greyscale images, and its number of inputs.
 fn model(side: u32) -> (ModelSpec, usize) {
     let image = ImageShape { height: side, width: side, channels: 1 };
     let model = Cnn { image, channels: vec![4], kernel: 3, pool: 2, microbatch: 32 };
@@ -113,6 +114,7 @@ fn out_of_memory_fails_the_call_and_twice_in_a_row_stops_the_job() {
 #[test]
 fn start_failures_report_their_cause() {
     let folder = tempfile::tempdir().unwrap();
+    // The dynamic loader exits with status 127 if a shared library is missing.
     let missing = process(&wrapper_script(folder.path(), "exit 127")).ensure_running().unwrap_err();
     assert!(missing.contains("libtorch") && missing.contains("pip install"), "{missing}");
     let other = process(&wrapper_script(folder.path(), "exit 3")).ensure_running().unwrap_err();

@@ -33,6 +33,7 @@ use crate::pretrained::{TOKENS, files_in, pretrained_model, run_pretrained_scrip
 
 const CONTEXT: usize = 20;
 
+/// An edit that makes the request for opening a model invalid.
 type Change<'a> = &'a dyn Fn(&mut AdapterRequest);
 
 /// The small test models that `pretrained.py` and `second_trainer.py` create, with their architectures. `folder` also
@@ -354,7 +355,8 @@ impl Trainer for ShiftedTrainer {
 fn the_conformance_suite_holds() {
     let Some(fixture) = fixture() else { return };
     let process = fixture.process(Compute::default());
-    // The suite computes some hundred thousand gradients. With adapters that takes a quarter of an hour or more.
+    // The suite computes on the order of 100,000 gradients, which takes a quarter of an hour or more with adapters. By
+    // default, only the head is trained (0 adapted layers); `TRIBUTARY_ALL` adds a run with 1 adapted layer.
     let with_adapters = std::env::var_os("TRIBUTARY_ALL").map(|_| 1);
     for layers in std::iter::once(0).chain(with_adapters) {
         let job = fixture.job("beit", Some(layers));
@@ -423,6 +425,7 @@ fn lower_precisions_and_two_processes_stay_close_and_keep_the_clip_norm() {
         let error = relative_error(&found, &expected);
         println!("{precision:?} in {processes} processes: {error:.1e}");
         assert!(expected_error_range.contains(&error), "{precision:?}: {error}");
+        // The sum covers three privacy units, each clipped to 0.01.
         assert!(found.iter().map(|value| value * value).sum::<f64>().sqrt() <= 0.03);
     }
 }

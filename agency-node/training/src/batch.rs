@@ -18,7 +18,7 @@ pub struct Rows<'a> {
 }
 
 /// Feature rows with one label each. A label is 1.0 or 0.0 for a binary model, and otherwise a class index or the
-/// encoding that [`Target`](crate::Target) describes. A count label has two values.
+/// encoding that [`Target`](crate::Target) describes. A label of a count model consists of two numbers.
 ///
 /// A *unit* is a privacy unit, whose gradient is clipped as a whole: one record or, if the batch has unit lengths,
 /// consecutive records of one person.
@@ -247,8 +247,8 @@ mod tests {
                 prop_assert_eq!(part.unit_ranges().last().unwrap().end, part.len());
                 prop_assert_eq!(part.rows().values(), part.labels());
             }
-            // Any two neighbouring microbatches together hold more than `MICROBATCH` records. The rounding error bound
-            // relies on this.
+            // Any two neighbouring microbatches together hold more than `MICROBATCH` records. The bound on the sum's
+            // floating-point error (`unit_float_error`) relies on this.
             prop_assert!(parts.windows(2).all(|w| w[0].len() + w[1].len() > MICROBATCH));
         }
     }

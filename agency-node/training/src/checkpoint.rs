@@ -180,8 +180,8 @@ fn missing_tensor_message(wanted: &str, names: &[&str]) -> String {
 
 /// Strips the prefix that a tensor name has when the encoder is part of a larger model.
 fn strip_model_prefix(name: &str) -> &str {
-    let roots = [EncoderKind::Bert, EncoderKind::Roberta, EncoderKind::Distilbert].iter();
-    roots.filter_map(|kind| name.strip_prefix(kind.name_prefix())).next().unwrap_or(name)
+    let kinds = [EncoderKind::Bert, EncoderKind::Roberta, EncoderKind::Distilbert].iter();
+    kinds.filter_map(|kind| name.strip_prefix(kind.name_prefix())).next().unwrap_or(name)
 }
 
 /// Returns the length of the longer name, not counting the common prefix and suffix. This suits tensor names, which are

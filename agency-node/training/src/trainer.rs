@@ -28,8 +28,9 @@ pub const WINDOW_BATCH_SIZE: usize = 16;
 ///   with softmax cross-entropy, a number, or a log rate. [`Target`](crate::Target) defines each loss.
 /// * A decoder's row is a window of tokens plus the next token. Its loss is the summed cross-entropy divided by the
 ///   context length. Labels are ignored.
-/// * An encoder's row is a text or, without a label, a window in which [`tributary_data::language::masking`] masks some
-///   tokens. The loss is then their summed cross-entropy divided by the maximum number of masked tokens per window.
+/// * An encoder's row is a text to classify or, if the job has no label, a window in which
+///   [`tributary_data::language::masking`] masks some tokens. The loss is then their summed cross-entropy divided by
+///   the maximum number of masked tokens per window.
 /// * A convolutional network reads a row as an image. A survival model has the loss of [`crate::survival::cox`]. A
 ///   model that predicts values of the row itself has their mean squared error as its loss, and ignores labels.
 /// * Clipping applies to a privacy unit (see [`Batch`]): the sum of its records' gradients.
@@ -47,7 +48,7 @@ pub trait Trainer: Send {
     /// Name of the implementation, such as `"torch"`, `"reference"` or `"cox"`.
     fn name(&self) -> &'static str;
 
-    /// Number of parameters d.
+    /// Number of parameters.
     fn dimension(&self) -> usize;
 
     /// Length of a sum over records. It equals the number of parameters unless rounds sum something other than
@@ -147,11 +148,12 @@ pub trait Trainer: Send {
     }
 
     /// Returns predictions `[rows, outputs]`, row major: the probability of the positive class, of every class, or of
-    /// an event by the end of a survival model's last time interval. A non-finite model gives NaN. For numeric and
-    /// count targets the result is the raw output, whose unit [`LabelScale`](tributary_job::LabelScale) defines.
+    /// an event occurring by the end of a survival model's last time interval. A non-finite model gives NaN. For
+    /// numeric and count targets the result is the raw output, whose unit [`LabelScale`](tributary_job::LabelScale)
+    /// defines.
     ///
     /// # Errors
-    /// Parameters or features of another length, or a failure of the tensor library.
+    /// Parameters or features of the wrong length, or a failure of the tensor library.
     fn predict(&mut self, parameters: &[f32], features: Rows<'_>)
     -> Result<Vec<f32>, TrainerError>;
 
@@ -170,8 +172,8 @@ pub trait Trainer: Send {
     }
 
     /// Returns the raw scores `[rows, outputs]` of rows of a table: logits, or log hazard ratios relative to the
-    /// baseline. Returns `None` if the trainer supports only [`Trainer::predict`]; the caller then derives the scores
-    /// from the predictions.
+    /// baseline hazard. Returns `None` if the trainer supports only [`Trainer::predict`]; the caller then derives the
+    /// scores from the predictions.
     ///
     /// # Errors
     /// As [`Trainer::predict`].
@@ -326,12 +328,13 @@ pub struct TokenLosses {
 /// A sum of clipped gradients.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ClippedSum {
-    /// The sum, length d.
+    /// The sum, with `Trainer::sum_len()` values.
     pub sum: Vec<f64>,
     /// Number of units that contributed exact zeros because their gradient was not finite. This local diagnostic
     /// depends on the records and must never leave the agency.
     pub non_finite: usize,
-    /// Number of units whose gradient was finite and within the clip norm. It is as sensitive as the sum.
+    /// Number of units whose gradient was finite and within the clip norm. Like the sum, it depends on the records and
+    /// needs the same privacy protection.
     pub unclipped: usize,
 }
 
@@ -391,7 +394,7 @@ pub enum TrainerError {
     /// The clip norm is not usable.
     #[error("trainer: {0}")]
     ClipNorm(ClipNormError),
-    /// More records than the bound on rounding errors covers.
+    /// The call has more records than the bound on the sum's floating-point error (`float_error`) covers.
     #[error(
         "trainer: {found} records in one call, but the rounding error bound covers at most {MAX_RECORDS}"
     )]

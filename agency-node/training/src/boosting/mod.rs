@@ -27,8 +27,8 @@ const MAX_TREES: usize = 1000;
 /// Hyperparameters for models with one output.
 const SINGLE_OUTPUT: Hyperparameters =
     Hyperparameters { learning_rate: 0.1, patience: 20, records_per_tree: 32_768 };
-/// Hyperparameters for models with several outputs. Each output has its own trees, so these trade a little quality for
-/// speed.
+/// Hyperparameters for models with several outputs. Each output has its own trees, so these values trade a little
+/// quality for speed.
 const MULTI_OUTPUT: Hyperparameters =
     Hyperparameters { learning_rate: 0.3, patience: 10, records_per_tree: 16_384 };
 /// Maximum number of features. Wider tables, such as images, train slowly and gain little from trees.
@@ -38,7 +38,7 @@ const MAX_COLUMNS: usize = 256;
 struct Hyperparameters {
     /// Learning rate, which scales the leaf values.
     learning_rate: f64,
-    /// Number of rounds without a lower validation loss after which training stops.
+    /// Number of boosting rounds without a lower validation loss after which training stops.
     patience: usize,
     /// Expected number of records sampled per tree.
     records_per_tree: usize,
@@ -107,9 +107,9 @@ impl BoostedTrees {
             trees: Vec::new(),
             loss: f64::INFINITY,
         };
-        let Hyperparameters { learning_rate, patience, records_per_tree: records } =
+        let Hyperparameters { learning_rate, patience, records_per_tree } =
             if outputs > 1 { MULTI_OUTPUT } else { SINGLE_OUTPUT };
-        let sampling_rate = records as f64 / labels.len() as f64;
+        let sampling_rate = records_per_tree as f64 / labels.len() as f64;
         let (mut rng, mut best_round) = (ChaCha20Rng::seed_from_u64(seed), 0);
         let (mut means, mut gradients) = (Vec::new(), Vec::new());
         for round in 0..=MAX_TREES {
@@ -210,6 +210,7 @@ impl Labels {
         match self {
             Self::Column => labels(sources),
             Self::Times(times, baseline) => {
+                // `training_labels` gives two values per record: the event indicator, then the score offset.
                 times.training_labels(baseline, &labels(sources)).into_iter().step_by(2).collect()
             }
         }

@@ -7,7 +7,7 @@ use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues, Transfo
 use super::*;
 
 /// Returns a table with a nullable numeric feature and a categorical one. The label depends on both, and is not
-/// linearly separable in the number.
+/// linearly separable by the numeric feature.
 fn table(is_multiclass: bool) -> (DataSpec, Dataset) {
     let x = FeatureSpec::numeric("x", 0.0, 10.0, Transform::Identity);
     let values = ["a", "b", "c", "d"].map(str::to_owned).to_vec();
@@ -59,16 +59,16 @@ fn survival_times_are_learned_and_report_the_standard_loss() {
     let x = vec![FeatureSpec::numeric("x", 0.0, 100.0, Transform::Identity)];
     let spec = DataSpec::new(LabelSpec::time_to_event("y", "1", "0", "days"), x);
     // The event rate is four times higher for mid-range x. Follow-up lasts ten days.
-    let part = |row: u32, irrational_step: f64| (f64::from(row) * irrational_step).fract();
+    let quasi_random = |row: u32, irrational_step: f64| (f64::from(row) * irrational_step).fract();
     let row = |row: u32| {
-        let x = 100.0 * part(row, 0.618_034);
+        let x = 100.0 * quasi_random(row, 0.618_034);
         let rate = if (30.0..60.0).contains(&x) { 0.4 } else { 0.1 };
-        let days = -(1.0 - part(row, 0.414_214)).ln() / rate;
+        let days = -(1.0 - quasi_random(row, 0.414_214)).ln() / rate;
         format!("{x},{},{}\n", days.min(10.0), u8::from(days < 10.0))
     };
     let text = (0..4000).map(row).collect::<String>();
     let dataset = Dataset::read_csv(format!("x,days,y\n{text}").as_bytes(), &spec).unwrap();
-    let parts = [0..3000, 3000..3500, 3500..4000].map(|part| part.collect::<Vec<u32>>());
+    let parts = [0..3000, 3000..3500, 3500..4000].map(|quasi_random| quasi_random.collect::<Vec<u32>>());
     let [training, validation] =
         [&parts[0], &parts[1]].map(|rows| [Source { dataset: &dataset, rows }]);
     let model = BoostedTrees::fit((&spec, &[2.0, 5.0, 10.0]), &training, &validation, 7).unwrap();
@@ -88,11 +88,11 @@ fn random_labels_are_not_overfitted() {
         vec![FeatureSpec::numeric("x", 0.0, 1.0, Transform::Identity)],
     );
     // Multiples of the golden ratio and of the square root of 2 give uncorrelated sequences.
-    let part = |row: u32, step: f64| (f64::from(row) * step).fract();
-    let row = |row| format!("{},{}\n", part(row, 0.618_034), u8::from(part(row, 0.414_214) < 0.3));
+    let quasi_random = |row: u32, step: f64| (f64::from(row) * step).fract();
+    let row = |row| format!("{},{}\n", quasi_random(row, 0.618_034), u8::from(quasi_random(row, 0.414_214) < 0.3));
     let text = (0..2000).map(row).collect::<String>();
     let dataset = Dataset::read_csv(format!("x,y\n{text}").as_bytes(), &spec).unwrap();
-    let parts = [0..1800, 1800..2000].map(|part| part.collect::<Vec<u32>>());
+    let parts = [0..1800, 1800..2000].map(|quasi_random| quasi_random.collect::<Vec<u32>>());
     let [training, validation] =
         [&parts[0], &parts[1]].map(|rows| [Source { dataset: &dataset, rows }]);
     let model = BoostedTrees::fit((&spec, &[]), &training, &validation, 7).unwrap();
@@ -102,7 +102,7 @@ fn random_labels_are_not_overfitted() {
 }
 
 #[test]
-fn numbers_and_counts_are_learned_in_the_unit_of_the_table() {
+fn numbers_and_counts_are_predicted_on_the_original_label_scale() {
     let x = || vec![FeatureSpec::numeric("x", 0.0, 100.0, Transform::Identity)];
     let mut visits = LabelSpec::count("y", 1000.0);
     visits.exposure = Some("days".into());

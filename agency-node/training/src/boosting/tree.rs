@@ -84,11 +84,11 @@ impl TreeBuilder<'_> {
         // The larger child's histogram is the parent's minus the smaller child's.
         let first_is_smaller = first_rows.len() < second_rows.len();
         let smaller = self.histogram(if first_is_smaller { first_rows } else { second_rows });
-        let subtracted = |(sum, subtracted): (&Sums, &Sums)| match sum[1] - subtracted[1] {
+        let subtract = |(sum, subtracted): (&Sums, &Sums)| match sum[1] - subtracted[1] {
             curvature @ CURVATURE_TOLERANCE.. => [sum[0] - subtracted[0], curvature],
             _ => [0.0; 2],
         };
-        let larger: Vec<Sums> = sums.iter().zip(&smaller).map(subtracted).collect();
+        let larger: Vec<Sums> = sums.iter().zip(&smaller).map(subtract).collect();
         let (first_histogram, second_histogram) =
             if first_is_smaller { (smaller, larger) } else { (larger, smaller) };
         let children = [
@@ -121,7 +121,8 @@ impl TreeBuilder<'_> {
             let (sums, ordered) = (&sums[column.bins.clone()], column.is_ordered());
             let (total_sums, mean) =
                 (total(sums), |bin: &usize| sums[*bin][0] / (sums[*bin][1] + CATEGORY_SMOOTHING));
-            // With two categories there is no subset to choose.
+            // Two categories (three bins, with the missing-value bin) leave no subset to choose, so they need no extra
+            // regularisation.
             let smooth = if ordered || sums.len() <= 3 { 0.0 } else { CATEGORY_SMOOTHING };
             let gain = |[g, h]: Sums, smoothing: f64| g * g / (h + LAMBDA + smoothing);
             let mut order: Vec<usize> = (0..sums.len()).filter(|bin| sums[*bin][1] > 0.0).collect();

@@ -33,6 +33,7 @@ pub(super) struct Records {
 /// Returns the fully connected test models. They cover logistic regression, one and two hidden layers, odd and even
 /// widths (many libraries have special kernels for small ones), the size of a real job, and multiclass outputs.
 pub(super) fn perceptrons() -> Vec<Model> {
+    // Each entry is (hidden layer widths, inputs, outputs).
     let models: [(&[u32], usize, usize); 9] = [
         (&[], 7, 1),
         (&[5], 3, 1),
@@ -99,6 +100,7 @@ impl Case {
             (LabelKind::Classes | LabelKind::Weighted(_), None) => {
                 random.below(self.outputs.max(2)) as f32
             }
+            // A survival label is the observed time, negated if the record is censored.
             (_, Some(horizon)) => random.uniform_symmetric(horizon * 1.3),
             // A count label has two values: the scaled count, then the offset.
             (LabelKind::Count, None) if at.is_multiple_of(2) => random.below(5) as f32 / 4.0,
@@ -173,7 +175,7 @@ impl Case {
             return censored;
         }
         if self.label_kind.width() > 1 {
-            // A count of zero with an expected count of zero.
+            // The count is zero, and the offset of -1e9 on the log scale makes the expected count zero too.
             let mut unexposed = self.random_records(count, 1.0, 9);
             unexposed.labels.chunks_mut(2).for_each(|label| label.copy_from_slice(&[0.0, -1e9]));
             assert_eq!(

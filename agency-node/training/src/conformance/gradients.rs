@@ -27,7 +27,8 @@ pub(super) fn match_finite_differences(config: &SuiteConfig<'_>) {
     }
 }
 
-/// Compares two microbatches with a naive per-record loop. About half of the records are clipped.
+/// Compares the clipped sum of a batch that spans two microbatches with that of a naive per-record loop. About half of
+/// the records are clipped.
 pub(super) fn clipped_sum_is_the_sum_of_clipped_gradients(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let records = case.random_records(300, 2.0, 2);
@@ -46,17 +47,17 @@ pub(super) fn clipped_sum_is_the_sum_of_clipped_gradients(config: &SuiteConfig<'
             }
         }
         let found = case.clipped_sum(&records, clip);
-        assert!(distance(&found, &expected) <= 1e-6 * norm(&expected), "clipped sum");
+        assert!(distance(&found, &expected) <= 1e-6 * norm(&expected), "the clipped sum must match the naive loop");
         assert!(
             distance(&found, &expected_unclipped) > 1e-3 * norm(&expected_unclipped),
-            "clipping has an effect"
+            "clipping must change the sum"
         );
         let found = case.unclipped_sum(&records);
         // A separate code path for unclipped sums may use an ordinary f32 backward pass.
         let tolerance = if config.single_path { 1e-9 } else { 1e-6 };
         assert!(
             distance(&found, &expected_unclipped) <= tolerance * norm(&expected_unclipped),
-            "unclipped sum"
+            "the unclipped sum must match the naive loop"
         );
     }
 }

@@ -44,7 +44,7 @@ pub fn suite(make: MakeTrainer<'_>) {
     suite_for_models(make, &fixtures::perceptrons());
 }
 
-/// Runs every check over these models.
+/// Runs every check on `models`.
 ///
 /// # Panics
 /// As [`suite`].

@@ -18,11 +18,11 @@ pub(super) fn no_contribution_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
     let mut random = Random::new(4);
     for mut case in cases(config) {
         let initial = case.parameters.clone();
-        for (round, scale) in SCALES.iter().cycle().take(24).enumerate() {
+        for (trial, scale) in SCALES.iter().cycle().take(24).enumerate() {
             case.parameters = initial.iter().map(|v| v * scale).collect();
-            let cells: &[f32] = if round % 2 == 0 { &EXTREME_VALUES } else { &MODERATE_VALUES };
-            let mut records = case.random_records(12, 1.0, round as u64);
-            records.values.iter_mut().for_each(|v| *v = random.pick(cells));
+            let feature_values: &[f32] = if trial % 2 == 0 { &EXTREME_VALUES } else { &MODERATE_VALUES };
+            let mut records = case.random_records(12, 1.0, trial as u64);
+            records.values.iter_mut().for_each(|v| *v = random.pick(feature_values));
             let clip = random.pick(&[1e-6, 0.3, 1.0, 1e5]);
             for i in 0..records.len() {
                 let gradient_norm = norm(&case.clipped_sum(&records.select([i]), clip));
@@ -63,29 +63,29 @@ pub(super) fn bits_do_not_depend_on_other_records(config: &SuiteConfig<'_>) {
         let records = case.random_records(3, 2.0, 6);
         let nan_records = case.constant_records(MICROBATCH + 40, f32::NAN);
         let saturated = case.saturated_records(MICROBATCH + 40);
-        // `cargo xtask test --all` also checks the remaining records.
+        // Only the first record is checked unless `TRIBUTARY_ALL` is set, as it is by `cargo xtask test --all`.
         let record_count =
             if std::env::var_os("TRIBUTARY_ALL").is_some() { records.len() } else { 1 };
         for i in 0..record_count {
             let single_record = records.select([i]);
             for clip in [1e-2, 1e3] {
                 let expected = case.clipped_sum(&single_record, clip);
-                assert!(norm(&expected) > 0.0, "the record has a gradient");
+                assert!(norm(&expected) > 0.0, "the test record must have a nonzero gradient");
                 for neighbours in [&nan_records, &saturated] {
-                    for slot in batch_positions() {
+                    for position in batch_positions() {
                         let mut mixed_batch = neighbours.clone();
-                        mixed_batch.replace_record(slot, &records, i);
+                        mixed_batch.replace_record(position, &records, i);
                         assert!(
                             case.clipped_sum(&mixed_batch, clip) == expected,
-                            "position {slot}: other records changed the bits of a record's gradient"
+                            "position {position}: other records changed the bits of a record's gradient"
                         );
                     }
                 }
             }
             let expected = case.predicted_bits(&single_record, 0);
             let mut mixed_batch = case.random_records(MICROBATCH, 2.0, 7);
-            for slot in 0..MICROBATCH {
-                mixed_batch.replace_record(slot, &records, i);
+            for position in 0..MICROBATCH {
+                mixed_batch.replace_record(position, &records, i);
             }
             let predicted = case.predict(&mixed_batch);
             let bits: Vec<u32> = predicted.iter().map(|p| p.to_bits()).collect();

@@ -38,7 +38,8 @@ fn unit_gradients(case: &mut Case, records: &Records, lengths: &[u32]) -> Vec<Ve
         .collect()
 }
 
-/// Compares several microbatches with a naive loop, with some units clipped and some not.
+/// Compares the clipped sum of a batch that spans several microbatches with that of a naive loop. About half of the
+/// units are clipped.
 pub(super) fn a_unit_is_clipped_by_the_norm_of_its_sum(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let records = case.random_records(600, 2.0, 50);
@@ -71,15 +72,15 @@ pub(super) fn no_unit_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
         let classes = case.outputs.max(2);
         let initial = case.parameters.clone();
         let mut random = Random::new(52);
-        for round in 0..24 {
+        for trial in 0..24 {
             let scale = random.pick(&[0.0, 1e-30, 1.0, 1.0, 1e3, 1e20]);
             case.parameters = initial.iter().map(|v| v * scale).collect();
             let length = random.pick(&[2, 3, 16, 100, MICROBATCH]);
             let clip = random.pick(&[1e-6, 0.3, 1.0, 1e5]);
-            let mut records = case.random_records(length, random.pick(&[1.0, 1e4]), round);
-            if round % 3 == 0 {
-                let cells = if round % 2 == 0 { &EXTREME_VALUES[..] } else { &EXTREME_VALUES[..6] };
-                records.values.iter_mut().for_each(|v| *v = random.pick(cells));
+            let mut records = case.random_records(length, random.pick(&[1.0, 1e4]), trial);
+            if trial % 3 == 0 {
+                let feature_values = if trial % 2 == 0 { &EXTREME_VALUES[..] } else { &EXTREME_VALUES[..6] };
+                records.values.iter_mut().for_each(|v| *v = random.pick(feature_values));
             } else {
                 // Repeat one row with every label, so that the gradients nearly cancel.
                 for i in 1..length {
@@ -99,7 +100,8 @@ pub(super) fn no_unit_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
 }
 
 /// Adding or removing a unit at any position changes the sum by at most `clip_norm * (1 + eta)`, where eta is the
-/// rounding error bound. This holds although all later units shift to other positions and microbatches.
+/// rounding error bound `unit_float_error`. This holds although all later units shift to other positions and
+/// microbatches.
 pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         for (clip, scale) in [(1e-3, 2.0), (0.5, 1e3)] {
@@ -122,12 +124,12 @@ pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConf
 
 /// A unit contributes the same alone, at every position, and among any other units. The result is bit-identical if only
 /// one of its records has a gradient. Otherwise it may differ by summation order, which the rounding error bound
-/// covers.
+/// `unit_float_error` covers.
 pub(super) fn bits_do_not_depend_on_other_units(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let nan_records = case.constant_records(MICROBATCH + 40, f32::NAN);
         let saturated = case.saturated_records(MICROBATCH + 40);
-        for (length, slots) in
+        for (length, positions) in
             [(1, &[0, 5, 255][..]), (3, &[0, 1, 2, 7, 129, 253, 256]), (16, &[3, 240])]
         {
             let random_unit = case.random_records(length, 2.0, 55);
@@ -136,25 +138,25 @@ pub(super) fn bits_do_not_depend_on_other_units(config: &SuiteConfig<'_>) {
             for (unit, exact) in [(&single_gradient_unit, true), (&random_unit, length == 1)] {
                 for clip in [1e-2, 1e3] {
                     let expected = case.clipped_units(unit, &[length as u32], clip).sum;
-                    assert!(norm(&expected) > 0.0, "the unit has a gradient");
+                    assert!(norm(&expected) > 0.0, "the test unit must have a nonzero gradient");
                     let tolerance = if exact { 0.0 } else { 1e-12 * norm(&expected) };
-                    for (others, slot) in [&nan_records, &saturated]
+                    for (others, position) in [&nan_records, &saturated]
                         .into_iter()
-                        .flat_map(|o| slots.iter().map(move |s| (o, s)))
+                        .flat_map(|o| positions.iter().map(move |s| (o, s)))
                     {
                         let mut mixed_batch = others.clone();
                         for i in 0..length {
-                            mixed_batch.replace_record(slot + i, unit, i);
+                            mixed_batch.replace_record(position + i, unit, i);
                         }
-                        let rows_after = mixed_batch.len() - slot - length;
-                        let mut units = random_unit_lengths(*slot, 56);
+                        let rows_after = mixed_batch.len() - position - length;
+                        let mut units = random_unit_lengths(*position, 56);
                         units.push(length as u32);
                         units.extend(random_unit_lengths(rows_after, 57));
                         let found = case.clipped_units(&mixed_batch, &units, clip).sum;
                         let change = distance(&found, &expected);
                         assert!(
                             change <= tolerance,
-                            "position {slot}: other units changed the gradient of a {length}-record unit by {change}"
+                            "position {position}: other units changed the gradient of a {length}-record unit by {change}"
                         );
                     }
                 }
@@ -177,7 +179,7 @@ pub(super) fn a_non_finite_record_zeroes_its_unit(config: &SuiteConfig<'_>) {
                 records.values[(20 + bad_row) * records.width] = f32::INFINITY;
             }
             let found = case.clipped_units(&records, &[3, 1, 16, 4], 0.5);
-            assert_eq!(found.non_finite, 1, "the unit is counted once");
+            assert_eq!(found.non_finite, 1, "the non-finite unit must be counted once");
             assert!(
                 found.sum == expected,
                 "a unit with a non-finite record must contribute exact zeros"

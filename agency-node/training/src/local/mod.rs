@@ -1,7 +1,7 @@
 //! Non-private training on local records, as used by the pooled and single-agency baselines.
 //!
-//! Nothing here clips or adds noise, so its result must not leave an agency. Deterministic for a
-//! seed and a trainer.
+//! Nothing here clips or adds noise, so its result must not leave an agency. Training is deterministic for a given seed
+//! and trainer.
 
 mod steps;
 
@@ -22,13 +22,13 @@ const MAX_ROWS_IN_MEMORY: usize = MICROBATCH;
 pub struct LocalTraining {
     /// Passes over the records.
     pub epochs: u32,
-    /// Records per step; at least 1. Multiples of [`crate::MICROBATCH`] waste no padding.
+    /// Records per step; at least 1. Multiples of [`crate::MICROBATCH`] need no padding rows.
     pub batch_size: usize,
     /// Update rule on the mean gradient.
     pub optimiser: Optimiser,
     /// Seed of the shuffles.
     pub seed: u64,
-    /// Mu of FedProx's term `mu / 2 |w - initial|^2`; 0 disables it.
+    /// The coefficient mu of FedProx's proximal term `mu / 2 |w - initial|^2`; 0 disables it.
     pub proximal: f32,
 }
 
@@ -218,7 +218,7 @@ mod tests {
     use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, ModelSpec, Transform};
 
     /// Returns a dataset whose label is positive inside a circle, which is not linearly separable.
-    fn ring(count: u32) -> Dataset {
+    fn circle_dataset(count: u32) -> Dataset {
         let numeric = |column| FeatureSpec::numeric(column, -1.0, 1.0, Transform::Identity);
         let spec =
             DataSpec::new(LabelSpec::binary("y", "in", "out"), vec![numeric("a"), numeric("b")]);
@@ -234,8 +234,8 @@ mod tests {
     }
 
     #[test]
-    fn both_optimisers_learn_a_ring_deterministically_and_beat_the_start() {
-        let data = ring(2000);
+    fn both_optimisers_learn_a_circular_boundary_deterministically() {
+        let data = circle_dataset(2000);
         let rows: Vec<u32> = (0..2000).collect();
         let model = ModelSpec::Mlp(family::Mlp { hidden: vec![16] });
         let norm =
@@ -270,8 +270,8 @@ mod tests {
 
     /// A larger mu keeps the model closer to its start. At the fixed point, the proximal term balances the gradient.
     #[test]
-    fn a_proximal_term_keeps_the_model_near_the_shared_one() {
-        let data = ring(512);
+    fn proximal_term_keeps_the_model_near_its_initial_parameters() {
+        let data = circle_dataset(512);
         let rows: Vec<u32> = (0..512).collect();
         let model = ModelSpec::Mlp(family::Mlp { hidden: vec![8] });
         let norm = Normalisation::identity(2);
@@ -298,7 +298,7 @@ mod tests {
     /// proportion to the learning rate.
     #[test]
     fn a_correction_shifts_every_step_and_fixes_their_number() {
-        let data = ring(100);
+        let data = circle_dataset(100);
         let rows: Vec<u32> = (0..100).collect();
         let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
         let norm = Normalisation::identity(2);
@@ -335,8 +335,8 @@ mod tests {
     }
 
     #[test]
-    fn no_records_change_nothing_and_divergence_is_an_error() {
-        let data = ring(64);
+    fn empty_data_leaves_parameters_unchanged_and_divergence_is_an_error() {
+        let data = circle_dataset(64);
         let rows: Vec<u32> = (0..64).collect();
         let model = ModelSpec::Mlp(family::Mlp { hidden: vec![4] });
         let norm = Normalisation::identity(2);

@@ -46,10 +46,10 @@ impl ClipNorm {
     /// Let A be the sum of the records' norms, and `gamma_k` the relative error bound of k roundings. The squared norm
     /// of the sum is computed either directly, or over layers and pairs of records as `(g_i . g_j)(a_i . a_j + 1)`,
     /// with output gradients g and layer inputs a. Its error is at most `gamma_k A^2`: each pair's term is off by at
-    /// most `gamma_k` times the product of the two records' norms in that layer (Higham, section 3.1, and
-    /// Cauchy-Schwarz), and those products add up to at most `A^2`. When gradients cancel, this error can exceed the
-    /// true value, so [`SUM_SLACK`] times `A^2` is added. That covers up to four million roundings and the rounding of
-    /// A, and gives an upper bound on the norm.
+    /// most `gamma_k` times the product of the two records' norms in that layer (Higham, *Accuracy and Stability of
+    /// Numerical Algorithms*, section 3.1, and Cauchy-Schwarz), and those products add up to at most `A^2`. When
+    /// gradients cancel, this error can exceed the true value, so [`SUM_SLACK`] times `A^2` is added. That covers up to
+    /// four million roundings and the rounding of A, and gives an upper bound on the norm.
     pub fn factor_of_sum(self, squared_sum: f64, squared_norms: &[f64]) -> Option<f64> {
         if let [one] = squared_norms {
             return self.factor(*one);

@@ -34,17 +34,17 @@ pub fn float_error(max_records: usize) -> f64 {
 ///
 /// # Derivation
 /// A unit's records are not summed separately: each enters the sum with the unit's factor f, so a term is `f g_i a_i`,
-/// with output gradient `g_i` and layer input `a_i`, and the terms of one unit may cancel. Their sum is within C,
-/// because the factor comes from an upper bound of the norm that exceeds rounding (see
+/// with output gradient `g_i` and layer input `a_i`, and the terms of one unit may cancel. Their sum has a norm of at
+/// most C, because the factor comes from an upper bound on the norm that allows for rounding error (see
 /// [`ClipNorm::factor_of_sum`](crate::numerics::clipping::ClipNorm::factor_of_sum)); but the summation error grows with
-/// the sum of their norms A, and that is bounded because the factor also keeps `f A <= C / MIN_NORM_FRACTION`. Hence,
-/// with m units, `gamma_k * m * C / MIN_NORM_FRACTION` bounds the error of one sum, and
-/// `eta = 2 m gamma_k / MIN_NORM_FRACTION`. Units are packed into microbatches in order, as many as fit, so any two
-/// neighbouring microbatches hold more than [`MICROBATCH`] records, and the same goes for groups of microbatches that a
-/// caller makes: `k = MICROBATCH + 2 ceil(records / MICROBATCH) + 64` roundings suffice.
+/// A, the sum of the records' gradient norms. It remains bounded because the factor also keeps
+/// `f A <= C / MIN_NORM_FRACTION`. Hence, with m units, `gamma_k * m * C / MIN_NORM_FRACTION` bounds the error of one
+/// sum, and `eta = 2 m gamma_k / MIN_NORM_FRACTION`. Units are packed into microbatches in order, as many as fit, so
+/// any two neighbouring microbatches hold more than [`MICROBATCH`] records, and the same goes for groups of
+/// microbatches that a caller makes: `k = MICROBATCH + 2 ceil(records / MICROBATCH) + 64` roundings suffice.
 ///
-/// It is 1.3e-4 for a million units of one record each, and 2.7e-6 for ten thousand persons with a
-/// hundred thousand records.
+/// The result is 1.3e-4 for a million units of one record each, and 2.7e-6 for ten thousand persons with a hundred
+/// thousand records.
 pub fn unit_float_error(max_units: usize, max_records: usize) -> f64 {
     let units = max_units.max(1) as f64;
     let depth = (MICROBATCH + 2 * max_records.div_ceil(MICROBATCH) + 64) as f64;
@@ -188,11 +188,13 @@ mod tests {
             .zip(&contribution)
             .map(|((a, b), contribution)| (a - b - contribution).powi(2));
         let rounding_error = rounding_error.sum::<f64>().sqrt();
+        // A record contributes three statistics, each at most 1 in magnitude, so its norm is at most `sqrt(3)`.
         assert!(rounding_error <= 3f64.sqrt() * table_float_error(rows), "{rounding_error}");
         assert_eq!(sum_with[0], rows as f64);
     }
 
-    /// Returns a multiple of 2^-52 in `[-1, 1]`, which `exact` can sum without rounding.
+    /// Returns a multiple of 2^-52 in `[-1, 1]`, which `exact` can sum without rounding. `state` is that of a linear
+    /// congruential generator. The result can be negative only if `cancels` is set.
     fn term(state: &mut u64, cancels: bool) -> f64 {
         *state =
             state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -221,11 +223,11 @@ mod tests {
         /// For any terms and signs, one more record changes the computed sum by at most its own value plus the bound.
         #[test]
         fn no_record_moves_a_sum_by_more_than_itself_and_the_bound(seed in any::<u64>(),
-            records in 2usize..60_000, cancels in any::<bool>(), small in 0u32..50) {
+            records in 2usize..60_000, cancels in any::<bool>(), shrink_bits in 0u32..50) {
             let mut state = seed;
             let mut terms: Vec<f64> = (0..records).map(|_| term(&mut state, cancels)).collect();
             // A tiny first term changes the rounding of all others.
-            terms[0] = (terms[0] * (1_u64 << (52 - small)) as f64).round() / (1_u64 << 52) as f64;
+            terms[0] = (terms[0] * (1_u64 << (52 - shrink_bits)) as f64).round() / (1_u64 << 52) as f64;
             let (with, without) = (in_groups(&terms, 1), in_groups(&terms[1..], 1));
             let bound = table_float_error(records);
             prop_assert!((with - without - terms[0]).abs() <= bound, "{} {bound}", with - without);
@@ -245,8 +247,8 @@ mod tests {
             }
             let (with, without) = (in_groups(&terms, 2), in_groups(&terms[2..], 2));
             let bound = table_float_error(terms.len());
-            let own = terms[0] + terms[1];
-            prop_assert!((with - without - own).abs() <= bound, "{} {bound}", with - without - own);
+            let first_unit_sum = terms[0] + terms[1];
+            prop_assert!((with - without - first_unit_sum).abs() <= bound, "{} {bound}", with - without - first_unit_sum);
         }
     }
 }

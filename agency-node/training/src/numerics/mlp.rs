@@ -57,7 +57,7 @@ impl MlpShape {
         self.outputs
     }
 
-    /// Number of parameters d.
+    /// Number of parameters.
     pub fn dimension(&self) -> usize {
         self.dimension
     }

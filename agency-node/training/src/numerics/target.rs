@@ -21,7 +21,8 @@ const RESIDUAL_SCALE: f32 = 4.0;
 /// larger relative to the noise.
 const BOUNDED_RESIDUAL_SCALE: f32 = 1.0;
 
-/// Upper limit on the log of an expected count, which is measured in units of at least 4 times the mean.
+/// Upper limit on the log of an expected count. The count is in label units, and one label unit is at least 4 times the
+/// mean count.
 const MAX_LOG_RATE: f32 = 4.0;
 
 /// The training objective of a model.
@@ -81,8 +82,8 @@ impl Target {
 
     /// Bounds each gradient's L2 norm by 1 (`sqrt 2` for multiclass) for any label, for use in unclipped sums.
     /// Classification is unaffected. Other gradients saturate as in the Huber loss (Huber 1964, "Robust estimation of a
-    /// location parameter"): at a residual of one standard deviation for a continuous target, at 4 times the mean for a
-    /// count, and at 2 expected events for survival.
+    /// location parameter"): at a residual of one standard deviation for a continuous target, of one label unit (at
+    /// least 4 times the mean) for a count, and of one event for survival.
     #[must_use]
     pub fn bounded(self) -> Self {
         Self { bounded: true, ..self }
@@ -182,8 +183,8 @@ impl Target {
 
     /// Writes a record's [`Target::gradient`] and then its [`Target::curvature`] into `derivatives`, which is twice as
     /// long as `outputs`. Probabilities are computed only once.
-    pub fn derivatives(&self, outputs: &[f32], label: &[f32], both: &mut [f32]) {
-        let (gradient, curvature) = both.split_at_mut(outputs.len());
+    pub fn derivatives(&self, outputs: &[f32], label: &[f32], derivatives: &mut [f32]) {
+        let (gradient, curvature) = derivatives.split_at_mut(outputs.len());
         match (self.kind, outputs, label) {
             (Kind::Binary, [output], [observed]) => {
                 let (p, weight) = (sigmoid(*output), self.weight(*observed));
@@ -198,7 +199,7 @@ impl Target {
                     let p = gradient + f32::from(class as f32 == *observed);
                     *curvature = p * (1.0 - p);
                 }
-                self.apply_class_weight(both, *observed);
+                self.apply_class_weight(derivatives, *observed);
             }
             _ => {
                 gradient.copy_from_slice(outputs);
@@ -288,6 +289,7 @@ mod tests {
         Target::from_spec(&DataSpec::new(label, Vec::new())).unwrap()
     }
 
+    /// Returns each kind of objective with some valid labels for it.
     fn all_targets() -> Vec<(Target, Vec<Vec<f32>>)> {
         let mut weighted = LabelSpec::classes("y", ["a", "b", "c"]);
         weighted.class_weights = [("b".to_owned(), 4.0)].into();

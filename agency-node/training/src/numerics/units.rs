@@ -56,6 +56,7 @@ mod tests {
         let rows = Rows::new(&values, 1).unwrap();
         let batch = Batch::with_units(rows, &labels, &[1, 2, 2, 1]).unwrap();
         let weighting = Weighting::Clip(ClipNorm::new(1.0).unwrap());
+        // These are the squared gradient norms of six records and two padding rows.
         let norms = [0.25, 1.0, 1.0, f64::NAN, 1.0, 16.0, 7.0, f64::NAN];
         let mut requested_units = Vec::new();
         let found = weights(&batch, weighting, &norms, |unit| {
@@ -74,7 +75,7 @@ mod tests {
         assert!((found.rows[1].unwrap() - 0.5).abs() < 1e-8);
         assert_eq!(found.rows[3..5], [None, None]);
         assert!((found.rows[5].unwrap() - 0.25).abs() < 1e-8);
-        assert_eq!(found.rows[6..], [None, None], "padding");
+        assert_eq!(found.rows[6..], [None, None], "padding rows must have no weight");
         assert_eq!(weights(&batch, weighting, &norms, |_| Err(9)), Err(9));
     }
 }

@@ -1,8 +1,9 @@
 //! Plain gradient descent that keeps the weights in the memory layout of the matrix multiplication kernels between
 //! steps.
 //!
-//! All arithmetic is f32, as in tensor libraries. No sum over records leaves this module, so no rounding error bound
-//! depends on it. It uses the gradient kernels, and updates the weights in place.
+//! All arithmetic is f32, as in tensor libraries. No gradient sum leaves this module, so the bounds in
+//! `numerics::float_error` need not cover its arithmetic. The descent uses the same kernels as the trainer's gradient
+//! computation, and updates the weights in place.
 
 use pulp::{Arch, Simd, WithSimd};
 
@@ -222,7 +223,7 @@ mod tests {
         (0..count).map(|i| if i % 3 > 0 || i % 7 > 4 { 0.0 } else { value(i) }).collect()
     }
 
-    /// In one variant, the third of five batches is dense.
+    /// Each model is trained twice: on five sparse batches, and with the third batch replaced by a dense one.
     #[test]
     fn sparse_and_dense_paths_give_identical_weights() {
         for (inputs, hidden, outputs, rows) in [

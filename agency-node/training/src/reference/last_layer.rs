@@ -2,7 +2,8 @@
 //! training records affect it.
 //!
 //! This is a pure function of layout, parameters and features. It is not part of [`Trainer`](crate::Trainer), because
-//! only fully connected networks support it. Its probabilities are bit-identical to predictions.
+//! only fully connected networks support it. Its probabilities are bit-identical to those of the reference trainer's
+//! `predict`.
 
 use super::NAME;
 use super::network::Network;
@@ -33,7 +34,7 @@ impl LastLayer {
 /// Runs a binary network on `features`, and returns its last layer's inputs and its predictions.
 ///
 /// # Errors
-/// Parameters or features of another length, too many records, or a network of several logits.
+/// Parameters or features of the wrong length, too many records, or a network of several logits.
 pub fn last_layer(
     shape: &MlpShape,
     parameters: &[f32],

@@ -1,9 +1,9 @@
 //! The reference trainer: fully connected networks in plain Rust.
 //!
 //! It defines what other trainers must compute, and trains every fully connected network at nodes and in simulations.
-//! Forward and backward run in f32, the sums over records in f64. A row's result is bitwise independent of its position
-//! and of other rows. Results do not depend on the thread count either: threads split the microbatches to compute
-//! gradients, and split the coordinates to sum them.
+//! The forward and backward passes run in f32, and the sums over records in f64. A row's result is bitwise independent
+//! of its position and of other rows. Results do not depend on the thread count either: threads split the microbatches
+//! to compute gradients, and split the coordinates to sum them.
 
 mod descent;
 mod images;
@@ -65,7 +65,7 @@ impl Clone for DescentBuffers {
 
 impl fmt::Debug for DescentBuffers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("KeptDescent").finish_non_exhaustive()
+        f.debug_struct("DescentBuffers").finish_non_exhaustive()
     }
 }
 

@@ -23,8 +23,8 @@ pub(super) fn add_squared_norms(inputs: &Panels<f32>, gradients: &Panels<f32>, o
     Arch::new().dispatch(RecordNorms { inputs, gradients, out });
 }
 
-/// Squared norm of a unit's summed gradient for one linear layer with bias: `sum_ij (g_i . g_j)(a_i . a_j +
-/// 1)`. Rounding may leave it below zero or off by what
+/// Squared norm of a unit's summed gradient for one linear layer with bias: `sum_ij (g_i . g_j)(a_i . a_j + 1)`. The
+/// result may be negative because of rounding. Its error is within the margin that
 /// [`ClipNorm::factor_of_sum`](crate::numerics::clipping::ClipNorm::factor_of_sum) allows for.
 pub(super) fn squared_sum(
     inputs: &Panels<f32>,
@@ -135,6 +135,7 @@ mod tests {
             values in proptest::collection::vec(-4.0f32..4.0, 12 * (19 + 3)),
             start in 0usize..12,
         ) {
+            // There are 12 records, each with 19 layer inputs (20 with the bias's constant 1) and 3 output gradients.
             let (a, g) = values.split_at(12 * 19);
             let (mut inputs, mut gradients) =
                 (Panels::new(12 + ROW_BLOCK, 19), Panels::new(12 + ROW_BLOCK, 3));
@@ -143,14 +144,14 @@ mod tests {
                 matrix.fill(&vec![f32::NAN; (12 + ROW_BLOCK) * values.len() / 12]);
                 matrix.fill(values);
             }
-            let (mut sum, mut single) = ([0.0f64; 3 * 20], 0.0);
+            let (mut sum, mut last_squared_norm) = ([0.0f64; 3 * 20], 0.0);
             for i in start..12 {
-                single = 0.0;
+                last_squared_norm = 0.0;
                 for (o, g) in g[i * 3..][..3].iter().enumerate() {
                     let row = a[i * 19..][..19].iter().chain([&1.0]);
                     for (s, a) in sum[o * 20..].iter_mut().zip(row) {
                         *s += f64::from(*g) * f64::from(*a);
-                        single += (f64::from(*g) * f64::from(*a)).powi(2);
+                        last_squared_norm += (f64::from(*g) * f64::from(*a)).powi(2);
                     }
                 }
             }
@@ -159,7 +160,7 @@ mod tests {
             prop_assert!((found - expected).abs() <= 1e-12 * (1.0 + expected), "{found} {expected}");
             let mut norms = [1.0; 12];
             add_squared_norms(&inputs, &gradients, &mut norms);
-            prop_assert!((norms[11] - 1.0 - single).abs() <= 1e-12 * (1.0 + single));
+            prop_assert!((norms[11] - 1.0 - last_squared_norm).abs() <= 1e-12 * (1.0 + last_squared_norm));
         }
     }
 

@@ -56,7 +56,7 @@ pub(super) fn add_products<S: Simd>(
     }
 }
 
-/// Accumulates `ROWS` records into one 16-column panel of the output and returns `ROWS`. Their gradients stay in
+/// Accumulates `ROWS` records into one 16-column panel of the output and returns `ROWS`. Their rows of `right` stay in
 /// registers. `PARTS` is the number of SIMD registers per panel row.
 #[inline(always)]
 fn accumulate_rows<S: Simd, const ROWS: usize, const PARTS: usize>(

@@ -4,7 +4,7 @@
 //! Padding lanes beyond the last column start as zeros. Kernels also write these lanes, with values computed from the
 //! padding of their arguments.
 
-/// Columns of a panel: one register of 512 bits, two of 256.
+/// Number of columns per panel. In f32, a panel's row fills one 512-bit register or two 256-bit registers.
 pub(super) const LANES: usize = 16;
 
 /// One row of a panel.
@@ -12,7 +12,7 @@ pub(super) const LANES: usize = 16;
 #[repr(align(64))]
 pub(super) struct Lanes<T>(pub(super) [T; LANES]);
 
-/// A matrix: all rows of its first sixteen columns, then of the next.
+/// A matrix stored panel by panel: all rows of its first sixteen columns, then all rows of the next sixteen, and so on.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Panels<T> {
     values: Vec<Lanes<T>>,
@@ -162,7 +162,7 @@ impl<T: Copy + Default> Panels<T> {
         }
     }
 
-    /// Overwrites a row with all lanes of its panels.
+    /// Overwrites a row, including its padding lanes. `values` has `LANES` values per panel.
     #[inline(always)]
     pub(super) fn write_padded_row(&mut self, row: usize, values: &[T]) {
         for panel in 0..self.panel_count() {

@@ -196,7 +196,8 @@ impl Pass {
     }
 }
 
-/// Returns a layer's activation and output buffer: the next layer's inputs, or the last layer's gradient buffer.
+/// Returns a layer's activation function and the buffer for its outputs. That buffer is the next layer's inputs or, for
+/// the last layer, its own gradient buffer.
 fn outputs<'a>(
     current: &'a mut LayerPass,
     above: &'a mut [LayerPass],

@@ -115,8 +115,8 @@ impl Product<'_> {
                     let left = (left, first / LANES, row);
                     row += match out.len() {
                         n if n >= ROWS => tile::<S, ROWS, PARTS>(simd, left, right, start, out),
-                        // Each sum is latency bound, so one row takes as long as eight. Cover the remaining rows with
-                        // few tiles.
+                        // Each sum is limited by instruction latency, so a tile of one row takes as long as a tile of
+                        // eight. Cover the remaining rows with few tiles.
                         14.. if ROWS > 14 => tile::<S, 14, PARTS>(simd, left, right, start, out),
                         12.. if ROWS > 12 => tile::<S, 12, PARTS>(simd, left, right, start, out),
                         10.. if ROWS > 10 => tile::<S, 10, PARTS>(simd, left, right, start, out),

@@ -7,7 +7,8 @@ use std::fmt;
 use super::pass::Pass;
 use crate::numerics::mlp::MlpShape;
 
-/// Maximum bytes per thread that are kept between calls, or used for more than one microbatch.
+/// Maximum size in bytes of one thread's buffers. If a single microbatch needs more, the thread gets buffers for just
+/// that one, and they are freed after the call.
 const MAX_RETAINED_BYTES: usize = 1 << 22;
 
 /// Buffers for several microbatches. A clone is empty, and `Debug` hides the contents.

@@ -77,7 +77,8 @@ impl SparseLayer {
 }
 
 /// A kernel over one record's inputs and a fixed number of output panels, which stay in registers. The const parameters
-/// are the number of panels and the number of SIMD registers per panel.
+/// are the number of panels and the number of SIMD registers per panel. `row` is the record's index, and `first` is the
+/// index of the first panel.
 trait SparseKernel {
     fn run<S: Simd, const PANELS: usize, const PARTS: usize>(
         &mut self,

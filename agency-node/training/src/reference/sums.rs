@@ -38,6 +38,7 @@ pub(super) struct LayerSum {
 /// The range of a layer's strips that one thread sums.
 pub(super) struct SumPartition<'a> {
     pub(super) layer: usize,
+    /// Index of the first input strip in the range.
     first: usize,
     outputs: usize,
     strips: &'a mut [Strip],
@@ -263,6 +264,7 @@ mod tests {
                 let mut expected = vec![0.0; inputs * outputs];
                 for (a, g) in a.chunks(inputs).zip(g.chunks(outputs)) {
                     for (i, sum) in expected.iter_mut().enumerate() {
+                        // The factor is 2 because the microbatch is added twice below.
                         *sum += 2.0 * g[i / inputs] * f64::from(a[i % inputs]);
                     }
                 }

@@ -20,7 +20,7 @@ pub struct AttentionOptions {
     pub rotary_base: Option<f64>,
 }
 
-/// Self-attention: four projections and nothing else with parameters.
+/// A self-attention layer. Its only parameters are those of its four projections.
 #[derive(Debug, Clone)]
 pub struct Attention {
     /// Query projection.

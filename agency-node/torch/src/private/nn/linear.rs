@@ -27,7 +27,8 @@ pub struct Lora {
 }
 
 impl Linear {
-    /// Adds `NAME.weight` and optionally `NAME.bias`, uniform within `1 / sqrt(inputs)`.
+    /// Adds `NAME.weight` and optionally `NAME.bias`, initialised uniformly between `-1 / sqrt(inputs)` and
+    /// `1 / sqrt(inputs)`.
     ///
     /// # Errors
     /// Duplicate parameter names, or a failure of libtorch.

@@ -31,10 +31,10 @@ pub(crate) fn gradient_forms(
     gradient: &Tensor,
     (scale, shift): (bool, bool),
 ) -> Result<(Option<GradientForm>, Option<GradientForm>), PerSampleError> {
-    let sum_over_positions = |values: &Tensor| -> Result<GradientForm, PerSampleError> {
+    let vector_form = |values: &Tensor| -> Result<GradientForm, PerSampleError> {
         Ok(GradientForm::Vector { values: flatten_positions(values)? })
     };
-    let scale = if scale { Some(sum_over_positions(&normed.f_mul(gradient)?)?) } else { None };
-    let shift = if shift { Some(sum_over_positions(gradient)?) } else { None };
+    let scale = if scale { Some(vector_form(&normed.f_mul(gradient)?)?) } else { None };
+    let shift = if shift { Some(vector_form(gradient)?) } else { None };
     Ok((scale, shift))
 }

@@ -42,6 +42,7 @@ const ONEDNN_BATCH: i64 = 16;
 
 /// Reshapes rows into images, so that a 1x1 convolution computes the matrix product. This is faster on AMD processors,
 /// where oneDNN's convolution uses 512-bit instructions and MKL's product does not. On Intel processors, MKL is faster.
+/// Returns `None` unless the input is f32, is on the CPU and divides evenly into `ONEDNN_BATCH` images.
 fn as_images(input: &Tensor, weight: &Tensor) -> Result<Option<Tensor>, PerSampleError> {
     let (size, kind) = (input.size(), input.kind());
     let width = size.last().copied().unwrap_or(0).max(1);

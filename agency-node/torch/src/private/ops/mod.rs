@@ -1,7 +1,8 @@
 //! The operations with parameters: their forward passes and factored gradients.
 //!
-//! One file per kind. Whatever the kind, the gradient of a row is a sum over sequence or image positions of outer
-//! products, of table rows, or of vectors ([`GradientForm`]); clipping handles only these forms.
+//! Each kind of operation has its own module. The gradient of one row of a batch is always a sum over sequence or image
+//! positions, whose terms are outer products, rows of an embedding table, or vectors ([`GradientForm`]). Clipping needs
+//! to handle only these three forms.
 
 pub(crate) mod affine;
 pub mod conv;

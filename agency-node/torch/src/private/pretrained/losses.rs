@@ -31,9 +31,9 @@ impl PretrainedDecoder {
         tokens: &Tensor,
         targets: &Tensor,
     ) -> Result<Vec<TokenLosses>, PerSampleError> {
-        let context = tokens.size().last().map_or(1, |size| *size as usize).max(1);
+        let context_length = tokens.size().last().map_or(1, |size| *size as usize).max(1);
         let targets = Vec::<i64>::try_from(targets.f_flatten(0, -1)?)?;
-        let rows: Vec<&[i64]> = targets.chunks_exact(context).collect();
+        let rows: Vec<&[i64]> = targets.chunks_exact(context_length).collect();
         let longest = |rows: &[&[i64]]| {
             let ends = rows.iter().filter_map(|row| row.iter().rposition(|target| *target >= 0));
             ends.max().map(|last| last + 1)
@@ -47,11 +47,11 @@ impl PretrainedDecoder {
             let Some(min_length) = longest(rows) else { continue };
             let has_aligned_row_count =
                 |length: &usize| (length * rows.len()).is_multiple_of(ROW_MULTIPLE);
-            let length = (min_length..context).find(has_aligned_row_count).unwrap_or(context);
-            let selected =
+            let length = (min_length..context_length).find(has_aligned_row_count).unwrap_or(context_length);
+            let batch_tokens =
                 tokens.f_narrow(0, (batch_index * batch_size) as i64, rows.len() as i64)?;
             let value = self
-                .hidden_states(tape, &selected.f_narrow(1, 0, length as i64)?)?
+                .hidden_states(tape, &batch_tokens.f_narrow(1, 0, length as i64)?)?
                 .f_flatten(0, 1)?;
             let batch_targets = rows.iter().flat_map(|row| &row[..length]).copied();
             let (positions, targets): (Vec<i64>, Vec<i64>) =
@@ -59,16 +59,17 @@ impl PretrainedDecoder {
             for (position, (nats, is_correct)) in
                 positions.iter().zip(self.losses_at(tape, &value, &positions, &targets)?)
             {
-                let selected = &mut out[*position as usize / length];
-                selected.nats += nats;
-                selected.tokens += 1;
-                selected.correct += u64::from(is_correct);
+                let text_losses = &mut out[*position as usize / length];
+                text_losses.nats += nats;
+                text_losses.tokens += 1;
+                text_losses.correct += u64::from(is_correct);
             }
         }
         Ok(out)
     }
 
-    /// The cross-entropy at some rows of `value` `[.., width]`, and whether the target is the most probable token.
+    /// `positions` selects rows of the hidden states `value`, `[N, width]`. For each, returns the cross-entropy and
+    /// whether the target is the most probable token.
     fn losses_at(
         &self,
         tape: &Tape<'_>,

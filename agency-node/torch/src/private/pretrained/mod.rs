@@ -84,7 +84,7 @@ impl PretrainedDecoder {
         linear.chain(self.output).collect()
     }
 
-    /// Adds adapters to the target layers, in the order of the job's layout.
+    /// Adds adapters to the target layers, in the order of the job's parameter layout.
     ///
     /// # Errors
     /// As [`Linear::adapt`](super::nn::Linear::adapt), and targets that the network does not have.
@@ -138,7 +138,8 @@ impl PretrainedDecoder {
         self.norm.forward(tape, &value)
     }
 
-    /// Returns the cached input of the first block with adapters. Each text is computed separately.
+    /// Returns the output of the frozen blocks, which is the input of the first block with adapters. Each text that is
+    /// not yet cached is computed separately.
     fn frozen_outputs(
         &self,
         parameters: &Parameters,

@@ -14,8 +14,8 @@ proptest! {
     /// The sum over one unit is its clipped gradient.
     #[test]
     fn one_units_sum_is_within_the_clip(
-        seed in 0u64..1000, clip in 1e-6f64..10.0, scale in -3f64..3.0, rms in any::<bool>(),
-        terms in 1i64..7, width in 1i64..9,
+        seed in 0u64..1000, clip in 1e-6f64..10.0, log10_scale in -3f64..3.0, rms in any::<bool>(),
+        positions in 1i64..7, width in 1i64..9,
     ) {
         let mut p = Parameters::new(Kind::Float, seed);
         let linear = Linear::new(&mut p, "l", width, 5, true).unwrap();
@@ -27,17 +27,17 @@ proptest! {
             } else {
                 t.layer_norm(&value, weight, None, 1e-5)?
             };
-            let value = linear.forward(t, &value.narrow(2, 0, 1).expand([1, terms, width], false))?;
+            let value = linear.forward(t, &value.narrow(2, 0, 1).expand([1, positions, width], false))?;
             Ok(value.sin().flatten(1, -1).sum_dim_intlist(1, false, None::<Kind>))
         });
-        let x = values(&[1, terms, width], seed, Kind::Float) * 10f64.powf(scale);
+        let x = values(&[1, positions, width], seed, Kind::Float) * 10f64.powf(log10_scale);
         let inputs = [x];
                 let sum = clipped_tensor_sum(&network, &p, (&inputs, None), clip, 1).unwrap();
         let found = norm(&sum.sum);
         prop_assert!(found <= clip, "{found} > {clip}");
         let true_norm = norm(&naive_gradients(&network, &p, &inputs, &[1])[0]);
         // Clipping must not shrink the gradient more than necessary.
-        prop_assert!(found >= clip.min(true_norm) * (1.0 - 1e-4), "{found} of {true_norm}");
+        prop_assert!(found >= clip.min(true_norm) * (1.0 - 1e-4), "clipped norm {found}, unclipped norm {true_norm}");
     }
 }
 
@@ -58,16 +58,16 @@ fn cancelling_positions_do_not_escape_the_clip() {
         Tensor::cat(&[&half, &perturbed_half], 1) * 1e4,
         Tensor::cat(&[&weights, &(-&weights)], 1) * 1e4,
     ];
-    let sum =
+    let clipped_norm =
         |clip: f64| norm(&clipped_tensor_sum(&network, &p, (&inputs, None), clip, 1).unwrap().sum);
     // The huge clip norm leaves the computed gradient unclipped.
-    let (unclipped_norm, bound) = (sum(1e30), bounds(&network, &p, &inputs)[0]);
+    let (unclipped_norm, bound) = (clipped_norm(1e30), bounds(&network, &p, &inputs)[0]);
     assert!(
         unclipped_norm > 0.0 && (1.0..1.0 + 1e-12).contains(&(bound / unclipped_norm)),
         "{bound} {unclipped_norm}"
     );
     for clip in [1e-3, unclipped_norm / 2.0] {
-        assert!((1.0 - 1e-8..=1.0).contains(&(sum(clip) / clip)));
+        assert!((1.0 - 1e-8..=1.0).contains(&(clipped_norm(clip) / clip)));
     }
 }
 

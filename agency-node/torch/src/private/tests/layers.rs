@@ -108,7 +108,7 @@ fn lora_adapters_match_the_naive_loop() {
 }
 
 #[test]
-fn frozen_parameters_have_no_gradient_and_no_record_below_the_first_trained_one() {
+fn frozen_parameters_have_no_gradient_and_frozen_lower_layers_are_not_tracked() {
     let mut p = Parameters::new(Kind::Double, 1);
     let first = Linear::new(&mut p, "first", 6, 8, true).unwrap();
     p.freeze_all();
@@ -116,6 +116,8 @@ fn frozen_parameters_have_no_gradient_and_no_record_below_the_first_trained_one(
     p.freeze(second.bias.unwrap());
     let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
         let value = first.forward(t, &x[0])?.tanh();
+        // The frozen layer's output needs no gradient. Only the naive loop's tape is exempt; it has one autograd leaf,
+        // the second layer's weight.
         assert!(!value.requires_grad() || t.leaves().len() == 1);
         Ok(sine_loss(&second.forward(t, &value)?))
     });
@@ -123,7 +125,7 @@ fn frozen_parameters_have_no_gradient_and_no_record_below_the_first_trained_one(
 }
 
 #[test]
-fn layer_used_twice_is_summed_before_the_norm() {
+fn gradients_of_a_layer_used_twice_are_summed_before_clipping() {
     for kind in KINDS {
         let mut p = Parameters::new(kind, 1);
         let layer = Linear::new(&mut p, "l", 6, 6, true).unwrap();

@@ -88,7 +88,7 @@ pub(super) fn clipped_tensor_sum(
     )
 }
 
-/// Returns each unit's flattened gradient in f64, computed by ordinary autograd.
+/// Returns each unit's flattened gradient in f64, computed by ordinary autograd. `lengths` gives each unit's row count.
 pub(super) fn naive_gradients(
     network: &dyn Network,
     parameters: &Parameters,
@@ -156,7 +156,8 @@ pub(super) fn assert_matches_naive(
     assert_matches_naive_with(network, parameters, (inputs, None), &[rows, 2, rows + 3]);
 }
 
-/// As `assert_matches_naive`, for persons with `lengths` rows each. Their gradients are computed only in f32.
+/// As `assert_matches_naive`, for persons with `lengths` rows each. Per-person gradients are supported only in f32, so
+/// this does nothing for other data types.
 pub(super) fn assert_matches_naive_by_person(
     network: &dyn Network,
     parameters: &Parameters,
@@ -204,7 +205,7 @@ pub(super) fn sine_loss(value: &Tensor) -> Tensor {
 pub(super) const KINDS: [Kind; 2] = [Kind::Float, Kind::Double];
 
 #[test]
-fn the_naive_loop_itself_is_right() {
+fn naive_loop_matches_a_closed_form_gradient() {
     // y = w x, loss y^2 / 2: gradient w x^2, clipped to 1.
     let mut parameters = Parameters::new(Kind::Double, 0);
     let w = parameters.add("w", &[1, 1], super::Init::Ones).unwrap();

@@ -133,8 +133,8 @@ fn bfloat16_products_change_the_clipped_sum_slightly() {
     let options =
         BlockOptions { attention: ATTENTION, hidden: 12, gated: true, rms: true, eps: 1e-5 };
     let inputs = [indices(&[6, 5], 11, 2), indices(&[6, 5], 11, 3)];
-    let sum = |products| {
-        let mut p = Parameters::new(Kind::Float, 1).with_device(Device::Cpu, products);
+    let sum = |matmul_kind| {
+        let mut p = Parameters::new(Kind::Float, 1).with_device(Device::Cpu, matmul_kind);
         let network = models::decoder(&mut p, 11, 2, options).unwrap();
         let sum = clipped_tensor_sum(&network, &p, (&inputs, None), 0.5, 4).unwrap();
         assert_eq!(sum.non_finite, 0);

@@ -10,7 +10,7 @@ use crate::private::nn::Linear;
 use crate::private::{Geometry, Init, Parameters, Tape, models, probe_independence};
 
 #[test]
-fn persons_are_summed_before_the_norm_by_every_kind_of_operation() {
+fn every_operation_sums_a_persons_rows_before_clipping() {
     let kind = Kind::Float;
     let mut p = Parameters::new(kind, 1);
     let w = p.add("conv", &[3, 1, 2, 2], Init::Uniform(0.5)).unwrap();
@@ -36,7 +36,7 @@ fn classifier() -> (Parameters, models::EmbeddingClassifier, [Tensor; 2]) {
 }
 
 #[test]
-fn the_microbatch_does_not_change_the_sum() {
+fn microbatch_size_does_not_change_the_sum() {
     let (p, network, inputs) = classifier();
     let sum_with = |microbatch| {
         clipped_tensor_sum(&network, &p, (&inputs, None), 0.5, microbatch).unwrap().sum
@@ -51,7 +51,7 @@ fn the_microbatch_does_not_change_the_sum() {
 }
 
 #[test]
-fn no_rows_give_exact_zeros() {
+fn empty_batch_gives_exact_zeros() {
     let (p, network, inputs) = classifier();
     let no_rows = inputs.map(|input| input.narrow(0, 0, 0));
     let sum = clipped_tensor_sum(&network, &p, (&no_rows, None), 1.0, 4).unwrap();

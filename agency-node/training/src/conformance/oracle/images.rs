@@ -4,6 +4,7 @@ use tributary_job::spec::ImageShape;
 
 /// The dimensions of a convolutional network.
 pub(in crate::conformance) struct Images {
+    /// The input's channels, height and width.
     image: [usize; 3],
     filters: Vec<usize>,
     kernel: usize,
