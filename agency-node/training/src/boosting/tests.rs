@@ -68,7 +68,7 @@ fn survival_times_are_learned_and_report_the_standard_loss() {
     };
     let text = (0..4000).map(row).collect::<String>();
     let dataset = Dataset::read_csv(format!("x,days,y\n{text}").as_bytes(), &spec).unwrap();
-    let parts = [0..3000, 3000..3500, 3500..4000].map(|quasi_random| quasi_random.collect::<Vec<u32>>());
+    let parts = [0..3000, 3000..3500, 3500..4000].map(|part| part.collect::<Vec<u32>>());
     let [training, validation] =
         [&parts[0], &parts[1]].map(|rows| [Source { dataset: &dataset, rows }]);
     let model = BoostedTrees::fit((&spec, &[2.0, 5.0, 10.0]), &training, &validation, 7).unwrap();
@@ -92,7 +92,7 @@ fn random_labels_are_not_overfitted() {
     let row = |row| format!("{},{}\n", quasi_random(row, 0.618_034), u8::from(quasi_random(row, 0.414_214) < 0.3));
     let text = (0..2000).map(row).collect::<String>();
     let dataset = Dataset::read_csv(format!("x,y\n{text}").as_bytes(), &spec).unwrap();
-    let parts = [0..1800, 1800..2000].map(|quasi_random| quasi_random.collect::<Vec<u32>>());
+    let parts = [0..1800, 1800..2000].map(|part| part.collect::<Vec<u32>>());
     let [training, validation] =
         [&parts[0], &parts[1]].map(|rows| [Source { dataset: &dataset, rows }]);
     let model = BoostedTrees::fit((&spec, &[]), &training, &validation, 7).unwrap();

@@ -156,7 +156,7 @@ pub(super) fn bits_do_not_depend_on_other_units(config: &SuiteConfig<'_>) {
                         let change = distance(&found, &expected);
                         assert!(
                             change <= tolerance,
-                            "position {position}: other units changed the gradient of a {length}-record unit by {change}"
+                            "position {position}: other units changed a {length}-record unit's gradient by {change}"
                         );
                     }
                 }
