@@ -73,8 +73,8 @@ impl BudgetAccount {
     }
 
     /// Returns an upper bound on what each study has committed since an earlier state of this account. If
-    /// `reservations_counted` is set, everything committed in that state is already accounted for; otherwise only its
-    /// closed jobs are.
+    /// `reservations_counted` is set, the result excludes that state's closed jobs and open reservations; otherwise it
+    /// excludes only its closed jobs.
     pub(super) fn studies_since(
         &self,
         earlier: Option<&Self>,
@@ -96,6 +96,7 @@ impl BudgetAccount {
             .collect()
     }
 
+    /// Returns an upper bound on what a study has spent or reserved.
     fn committed_by(&self, study: &str) -> Spent {
         let sum = self.study_total(study);
         // A written-off account has lost ledger entries, which may have belonged to this study.

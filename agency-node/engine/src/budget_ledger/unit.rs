@@ -36,9 +36,10 @@ impl ProtectedUnit {
     /// Returns whether a job with this unit may be charged to an account with the unit `registered`. The units must be
     /// equal.
     ///
-    /// A guarantee for a smaller unit is too weak for a larger one. The converse fails too: adding one record can move
-    /// a person's clipped sum between two vectors of norm C that are 2 C apart, whereas adding a person changes it by
-    /// C. That is a replacement, which costs as much as a group of two units.
+    /// A guarantee for a smaller unit is too weak for a larger one. A guarantee for a larger unit does not cover a
+    /// smaller one either. Adding a person changes the sum by at most the clip norm, but adding one record can reverse
+    /// the direction of a person's clipped vector, which changes the sum by twice the clip norm. This amounts to
+    /// replacing a person, which costs as much as a group of two persons.
     pub fn covers(self, registered: Self) -> bool {
         self == registered
     }

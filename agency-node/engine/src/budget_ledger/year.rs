@@ -1,7 +1,8 @@
-//! An account's spending over the last year, which limits the rate of spending in addition to the permanent limit.
+//! An account's spending over the last year. A yearly limit on it applies in addition to the account's permanent limit.
 //!
-//! The account's additive privacy filter is also applied to the charges of the last 365 days plus all open
-//! reservations. Earlier releases are bounded only by the account's limit. The caller supplies the current time.
+//! The account's privacy filter, which adds up costs and compares the sum with a limit, is also applied to the charges
+//! of the last 365 days plus all open reservations. Earlier releases are bounded only by the account's limit. The
+//! caller supplies the current time.
 
 use std::collections::BTreeSet;
 
@@ -24,11 +25,11 @@ pub struct YearlySpending {
     pub committed_with_job: f64,
     /// Epsilon of the smallest possible release.
     pub min_epsilon: f64,
-    /// Delta of these epsilons.
+    /// The delta at which these epsilons are computed.
     pub delta: f64,
 }
 
-/// A charge with its time.
+/// A charge with its time, its job and its Renyi cost (`rdp`).
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Charge {
     /// `None` if the timestamp cannot be parsed. Such a charge counts in every yearly window.

@@ -1,5 +1,5 @@
-//! Decides whether enough data stewards have approved a job or study. Every valid approval counts, regardless of who
-//! gave it and how many exist.
+//! Decides whether enough data stewards have approved a job or study. Any set of valid approvals of the required size
+//! is enough, even if other approvals are invalid.
 
 use std::collections::BTreeSet;
 
@@ -42,7 +42,7 @@ pub struct ApprovalSummary {
 
 impl ApprovalSubject<'_> {
     /// Returns the approvals that authorise the job or study. With `with_networks`, only approvals that cover custom
-    /// networks count.
+    /// neural networks count.
     ///
     /// # Errors
     /// Returns the reason why there are too few valid approvals.
@@ -78,22 +78,23 @@ impl ApprovalSubject<'_> {
         if let Some(counted) = valid.get(..required)
             && let Some(first_to_expire) = counted.last()
         {
-            let names: Vec<&str> = counted.iter().map(|one| one.steward.as_str()).collect();
-            let mut versions = counted.iter().map(|one| &one.dataset_version);
+            let names: Vec<&str> = counted.iter().map(|approval| approval.steward.as_str()).collect();
+            let mut versions = counted.iter().map(|approval| &approval.dataset_version);
             let version = versions.find(|version| *version != ANY_VERSION);
             return Ok(ApprovalSet {
                 names: names.join(" and "),
                 expires: first_to_expire.expires.clone(),
                 dataset_version: version.map_or_else(|| ANY_VERSION.to_owned(), Clone::clone),
-                own_networks: counted.iter().all(|one| one.own_networks),
+                own_networks: counted.iter().all(|approval| approval.own_networks),
             });
         }
+        // The approvals in `unreadable` are valid except that the dataset cannot be read to check its version.
         if valid.len() + unreadable.len() >= required
             && let Some((reason, expires)) = unreadable.into_iter().next()
         {
             return Err(ApprovalLapse::Unreadable { why: reason, expires });
         }
-        let names: Vec<&str> = valid.iter().map(|one| one.steward.as_str()).collect();
+        let names: Vec<&str> = valid.iter().map(|approval| approval.steward.as_str()).collect();
         if !names.is_empty() {
             problems.insert(0, self.describe_missing(policy, &names, required));
         }

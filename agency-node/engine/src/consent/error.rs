@@ -1,4 +1,4 @@
-//! Errors for invalid approvals and for unreadable names, dataset cards and dataset versions.
+//! Errors for invalid approvals, steward names and fingerprints, and for unreadable dataset cards and dataset versions.
 
 use serde::{Serialize, Serializer};
 use tributary_job::catalogue::CardError;
@@ -36,7 +36,7 @@ pub enum ApprovalError {
         expected: String,
     },
     /// The dataset card now hides columns that were visible at the time of approval and that the approved work reads.
-    #[error("the card of {dataset} hides {}, which is a change since {steward} approved the {what} that reads it: approve \
+    #[error("the card of {dataset} was changed to hide {} since {steward} approved the {what} that reads it: approve \
      the {what} again, or unhide the column", .columns.join(", "))]
     ColumnsHidden {
         /// The dataset.
@@ -100,7 +100,7 @@ pub enum ApprovalError {
     /// The dataset cannot be read, so its version is unknown. The approval is otherwise valid.
     #[error(
         "the dataset {dataset} cannot be read now: {problem}. Restore it: approved work then resumes automatically, \
-         after a restart if the node was started meanwhile"
+         but a node that was started while the dataset was unreadable must be restarted"
     )]
     DatasetUnreadable {
         /// The dataset.

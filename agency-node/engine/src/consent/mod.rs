@@ -39,8 +39,8 @@ pub use validity::{ANY_VERSION, SHOW_HINT};
 /// offers.
 pub const MAX_WAITING: usize = 100;
 
-/// The actor recorded when a study ends before its last day. No user account or steward can have this name. It is
-/// stored and read back: never reword it.
+/// The name in a decision's `by` field when a study ends before its end date. No user account or steward can have this
+/// name. It is stored and read back: never reword it.
 pub(crate) const AGGREGATOR: &str = "the aggregator";
 
 /// The stewards, decisions and pinned keys of this agency.
@@ -52,8 +52,9 @@ pub struct Consent {
     pub passkeys: BTreeMap<String, Passkey>,
     /// The newest decision about each job and each study, by its hash in hex.
     pub decisions: BTreeMap<String, Decision>,
-    /// The latest refusal, by job or study hash. A refusal ends a job permanently. For a study it remains on record
-    /// after later approvals: its jobs then need enough approvals, and automatic approval no longer applies.
+    /// The latest refusal (a denial or revocation), by job or study hash. A refusal ends a job permanently. A study's
+    /// refusal is kept even if the study is approved later: the study's jobs then need enough approvals, and automatic
+    /// approval no longer applies.
     pub refusals: BTreeMap<String, Decision>,
     /// Each steward's latest approval that has not been revoked, by job or study hash and steward name.
     pub approvals: BTreeMap<String, BTreeMap<String, SignedApproval>>,
@@ -186,7 +187,7 @@ impl Consent {
         self.refusal(hash).filter(|_| !is_approved || self.has_ended(hash))
     }
 
-    /// Returns whether a study ended before its last day, because the requester closed it or lost access. No approval
+    /// Returns whether a study ended before its end date, because the requester closed it or lost access. No approval
     /// can reopen it.
     pub fn has_ended(&self, hash: &str) -> bool {
         use Decision::{Denied, Revoked};

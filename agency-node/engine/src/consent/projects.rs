@@ -1,8 +1,8 @@
 //! Decides whether this agency has joined a project, and whether the project covers a job or study that names it.
 //!
 //! An agency joins with one dataset by approving the project's charter (its epsilon limit, end date and agencies),
-//! which is stored and approved like a study (a data access request). Joining authorises no job; it is an additional
-//! requirement. Only the aggregator knows which users are members.
+//! which is stored and approved like a study (a data access request). Joining authorises no job: it is required in
+//! addition to the job's own approval. Only the aggregator knows which users are members.
 
 use time::OffsetDateTime;
 use tributary_job::catalogue::Study;
@@ -22,7 +22,8 @@ struct MembershipContext<'a> {
     dataset_version: &'a dyn Fn() -> Result<String, VersionError>,
 }
 
-/// Returns a project's charters for a dataset, with their hashes. A node accepts only one.
+/// Returns a project's charters for a dataset, with their hashes. A node accepts only one charter per project and
+/// dataset.
 pub fn charters<'a>(
     consent: &'a Consent,
     project: &str,
@@ -117,8 +118,8 @@ pub(super) fn study_restriction(
     })
 }
 
-/// Returns a project's charter and its status. If there are several, the most restrictive status wins, so an approval
-/// cannot override a refusal.
+/// Returns a project's charter and its status. If the node has several charters for the project, the most restrictive
+/// status wins, so an approval cannot override a refusal.
 fn membership<'a>(
     policy: &policy::Approval,
     consent: &'a Consent,

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use tributary_job::spec::printable;
 use tributary_wire::{Text, session};
 
-/// The person behind a request.
+/// The person who submitted a job or study.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Requester {
     /// The user's role and name at the aggregator, or `local` for a command run on the aggregator's own host.

@@ -2,7 +2,7 @@
 //! request) and the policy's automatic approval are both given without seeing the job.
 //!
 //! Each field of a job is either bounded by some other rule or needs human review, in which case a data steward must
-//! read that specific job. The approval guide has the same list.
+//! read that specific job. `docs/agency/approve.md` has the same list.
 
 use std::fmt;
 
@@ -25,9 +25,10 @@ pub(super) enum ReviewReason {
     AgencyEffects,
     /// The job's feature bounds and category values were read from a data table, so epsilon does not cover them.
     TableBounds,
-    /// The model's documents name the agencies.
+    /// The documents released with the model, such as its model card, name the agencies.
     AgencyNames,
-    /// The model's documents contain free text by the job's author.
+    /// The documents released with the model contain free text by the job's author: an intended use, limitations, or a
+    /// description that mentions an agency.
     FreeText,
 }
 
@@ -103,7 +104,7 @@ pub(super) fn find_review_reason(
         names_agencies = *name_agencies;
     }
     let has_unreviewed_network = !is_network_approved && model.family().custom_network().is_some();
-    let objections = [
+    let reasons = [
         (has_unreviewed_network, ReviewReason::Network),
         (spec.may_reveal_targets(), ReviewReason::ExactTargets),
         (spec.may_reveal_labels(), ReviewReason::ExactLabels),
@@ -119,7 +120,7 @@ pub(super) fn find_review_reason(
         (names_agencies, ReviewReason::AgencyNames),
         (has_agency_text, ReviewReason::FreeText),
     ];
-    objections.into_iter().find_map(|(applies, objection)| applies.then_some(objection))
+    reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
 }
 
 /// Returns whether a text contains a name as a whole word, ignoring case. Single-letter names never match, because they

@@ -33,11 +33,11 @@ pub struct Approval {
     pub dataset_version: String,
     /// The steward.
     pub steward: String,
-    /// When it was signed, RFC 3339.
+    /// Time of signing, in RFC 3339 format.
     pub issued: String,
     /// Expiry time, in RFC 3339 format.
     pub expires: String,
-    /// For a study, whether its jobs may supply custom networks that no steward has seen.
+    /// For a study, whether its jobs may supply custom neural networks that no steward has seen.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own_networks: bool,
     /// For a job, the columns that it reads and that the dataset card hid at signing time, which the approval therefore
@@ -110,7 +110,7 @@ impl Approval {
     /// Signs the statement.
     ///
     /// # Errors
-    /// If it cannot be written as JSON.
+    /// Fails if the statement cannot be serialised as JSON.
     pub fn sign(&self, key: &Identity) -> Result<SignedApproval, StatementError> {
         let statement = self.to_canonical()?;
         let signature = hex::encode(key.sign(&digest(&statement).0));
@@ -120,7 +120,7 @@ impl Approval {
     /// Returns the statement's hash, which is the WebAuthn challenge that a passkey signs.
     ///
     /// # Errors
-    /// If it cannot be written as JSON.
+    /// Fails if the statement cannot be serialised as JSON.
     pub fn challenge(&self) -> Result<[u8; 32], StatementError> {
         Ok(digest(&self.to_canonical()?).0)
     }
@@ -128,7 +128,7 @@ impl Approval {
     /// Attaches a passkey's assertion to the statement, without verifying it.
     ///
     /// # Errors
-    /// If it cannot be written as JSON.
+    /// Fails if the statement cannot be serialised as JSON.
     pub fn with_assertion(
         &self,
         data: SignedData,
@@ -146,7 +146,7 @@ impl SignedApproval {
     /// Parses the statement without verifying the signature.
     ///
     /// # Errors
-    /// If it is not an approval, or not in canonical form.
+    /// Fails if the statement is too long, malformed, of another format version or not in canonical form.
     pub fn read(&self) -> Result<Approval, StatementError> {
         let malformed = |e: &dyn std::fmt::Display| StatementError::Malformed(e.to_string());
         if self.statement.len() > MAX_STATEMENT_BYTES {

@@ -1,5 +1,5 @@
 //! A round of a statistical analysis. Each privacy unit's contribution is clipped to norm 1, the contributions are
-//! summed and rounded, and noise is added.
+//! summed and quantised, and noise is added.
 
 use tributary_dp::{PreparedNoise, SecretRng};
 use tributary_job::analyses::{Table, sum_units};

@@ -61,7 +61,8 @@ pub struct RecordInfluence {
     pub weight: f64,
 }
 
-/// Scores each training record of a table. The result is only for the table's owner.
+/// Scores each training record of a table. The scores have no noise, so they must stay at the agency that owns the
+/// table.
 ///
 /// # Errors
 /// Fails if the job has had no direction round, or the table does not match the job.

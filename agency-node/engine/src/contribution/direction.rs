@@ -23,6 +23,8 @@ impl Contribution for Direction {
                 let group_sums::PredictedRecord { groups, label, inputs, probability, is_kept } =
                     *record;
                 if is_kept {
+                    // `add_training` adds the record to the Hessian, and `add_held_out` adds it to the gap's gradient.
+                    // Despite their names, both apply to training and held-out records.
                     direction.add_training(label, inputs, probability, out);
                 }
                 direction.add_held_out(groups, label, inputs, probability, out);

@@ -52,7 +52,7 @@ pub enum ContributionError {
     /// The trainer's gradient sums have different lengths.
     #[error("the trainer's gradient sums differ in length")]
     GradientLength,
-    /// A query was treated as a round over records.
+    /// A round tried to compute a query's sums from the records, although they are computed before the round.
     #[error("a query's sums are computed before its round, not during it")]
     QueryAsRound,
     /// The vector does not have the planned length.

@@ -58,7 +58,8 @@ pub(super) fn sum_chunks(
 ) -> Result<LocalSum, ContributionError> {
     let clip_norm = operation.clip_norm_at(state);
     let mut selected = SelectedUnits::default();
-    // Trainers that cannot sum a whole table receive the rows chunk by chunk below.
+    // Some trainers compute the sum directly from the table (`table_sum`). The others receive the rows chunk by chunk
+    // below.
     let table_sum_chunks = chunks.iter().filter(|_| trainer.supports_table_sums());
     table_sum_chunks.for_each(|chunk| selected.append(&chunk.rows, chunk.lengths.as_deref()));
     let table_sum =

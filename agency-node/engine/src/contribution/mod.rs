@@ -40,13 +40,13 @@ pub(crate) trait Contribution {
     ///
     /// # Errors
     /// Fails if the inputs are inconsistent or the trainer fails.
-    fn sum(&self, at: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError>;
+    fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError>;
 
     /// Describes the data that leaves this node, for the steward who approves the job.
     fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String;
 
-    /// Returns the number of rows to which each attempt is padded, so that its duration hides the sample size. Returns
-    /// 0 if the duration reveals nothing about a sample.
+    /// Returns the number of rows to which each attempt's computation is padded, so that its duration hides the sample
+    /// size. Returns 0 if the duration reveals nothing about a sample.
     fn constant_time_rows(&self, _: &JobSpec, _: &OperationPlan, _table_rows: u64) -> usize {
         0
     }
@@ -176,12 +176,12 @@ pub(crate) fn compute_lanes<'a>(
     Ok(MaskableVector { lanes, non_finite, rows, client_state })
 }
 
-/// Computes the contribution and consumes the noise. The plan's privacy unit is sampled and clipped; if it is a person,
-/// the table needs a person column. An empty sample still gives zeros plus noise, which hides that it was empty.
-/// SCAFFOLD and personalised models need `client_state`.
+/// Computes the contribution and consumes the noise. Sampling and clipping apply to the plan's privacy units. If the
+/// unit is a person, the table needs a person column. An empty sample still gives zeros plus noise, which hides that it
+/// was empty. SCAFFOLD and personalised models need `client_state`.
 ///
 /// # Errors
-/// If plan, state, table and noise do not fit together, or the trainer fails.
+/// Fails if the plan, state, table and noise are inconsistent, or if the trainer fails.
 pub(crate) fn compute_vector(
     AttemptContext { operation, training_rounds_before: round, job, cached_rows }: AttemptContext<
         '_,
@@ -208,9 +208,10 @@ pub(crate) fn compute_vector(
     }
     let persons = unit_grouping(operation, data)?;
     // Truncating to the declared count would let an added unit displace another, which doubles the sensitivity. A
-    // private sum therefore includes all units that a node may hold, which the rounding bound covers. Beyond the
-    // declared count, clamping or lane overflow may cost accuracy but not privacy. Without noise, only the lane width
-    // sets the limit.
+    // private sum therefore includes all units that a node may hold, and the plan's bound on the sum's floating-point
+    // error (`FLOAT_ERROR`) is valid for that many. Beyond the declared count, clamping or lane overflow may cost
+    // accuracy but not privacy. Without noise, the sum is limited to the largest declared count, for which the lanes
+    // are sized.
     let max_units = match operation.release() {
         Some(_) => data.max_records(),
         None => operation.max_records.min(data.max_records()),
@@ -334,13 +335,14 @@ pub(crate) fn unit_grouping<'a>(
     }
 }
 
-/// Returns the decomposition of the model's predictions that attribution uses.
+/// Returns the view of the model that fairness attribution uses, which computes each record's last-layer inputs and
+/// predicted probability.
 fn attribution_model(spec: &JobSpec) -> ExplainableModel<'_> {
     ExplainableModel::new(&spec.model, &spec.data)
 }
 
-/// Averages an agency's moments so that the agency counts as one privacy unit. The norm of the mean is at most the
-/// maximum norm of one record.
+/// Turns a sum over an agency's records into their mean, so that the agency counts as one privacy unit. The norm of the
+/// mean is at most the maximum norm of one record.
 fn mean(mut sum: Vec<f64>, records: usize) -> Vec<f64> {
     let divisor = records.max(1) as f64;
     sum.iter_mut().for_each(|v| *v /= divisor);

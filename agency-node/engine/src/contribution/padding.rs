@@ -1,8 +1,8 @@
 //! Pads the computation of a sampled round to a fixed number of rows, to prevent a timing side channel.
 //!
-//! A row that the trainer has cached costs a fraction of one that it has not. The table is therefore padded in two
-//! strata, its cached first rows and the rest, so that the duration shows neither the size of the sample nor how it is
-//! split.
+//! A row that the trainer has cached costs a fraction of one that it has not. The computation is therefore padded
+//! separately in two strata, the table's cached first rows and its other rows, so that the duration shows neither the
+//! size of the sample nor how the sample is split between the strata.
 
 use std::ops::Range;
 

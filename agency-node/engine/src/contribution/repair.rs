@@ -2,8 +2,8 @@
 //! in each group.
 //!
 //! The probability of keeping a record is public and depends only on its group and label. A record's sampling rate is
-//! therefore at most the planned one, and the privacy cost is unchanged. This module is independent of the sample and
-//! the model.
+//! therefore at most the planned one, and the privacy cost is unchanged. Whether a record is kept depends neither on
+//! the rest of the sample nor on the model.
 
 use rand_core::RngCore as _;
 use tributary_data::Dataset;
@@ -15,6 +15,7 @@ use tributary_job::JobSpec;
 pub(super) struct Repair<'a> {
     /// Index of the repair column among the job's group columns.
     column: usize,
+    /// For each group, the probabilities of keeping a record with a negative label and one with a positive label.
     keep_probabilities: &'a [[f64; 2]],
 }
 
@@ -91,6 +92,7 @@ mod tests {
             0.5 * expected_kept
         );
         assert!((unrepaired - 0.5 * records).abs() < 3.5, "{unrepaired} of {}", 0.5 * records);
+        // The samples of all five agencies together have about the planned batch size.
         assert!((5.0 * repaired / job.plan().batch - 1.0).abs() < 0.12, "{repaired}");
     }
 

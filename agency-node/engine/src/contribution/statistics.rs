@@ -1,4 +1,5 @@
-//! The round of statistics: count, sum and sum of squares of each standardised feature.
+//! The statistics round, which computes the count, sum and sum of squares of each feature that is to be standardised.
+//! For tree models, it counts records by column, range of values and outcome instead.
 
 use tributary_dp::Unit;
 use tributary_job::{OperationPlan, Plan};

@@ -19,7 +19,8 @@ impl Contribution for Training {
     fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
         let RoundInput { operation, job, data, persons, unit_count: units, state, .. } = *input;
         let sample: Vec<u32> = match (&operation.local, operation.release()) {
-            // If the privacy unit is the agency, it trains on all its records.
+            // Local training with differential privacy has the agency as its privacy unit, so the agency trains on all
+            // its records.
             (Some(_), Some(_)) => input.retain_release_subset((0..units as u32).collect()),
             _ => input.sample()?,
         };
@@ -106,11 +107,10 @@ fn local_update(
     let shift = variates.map(scaffold::ControlVariates::shift);
     let correction = variates.zip(shift.as_deref());
     let correction = correction.map(|(v, shift)| Correction { shift, steps: v.steps });
-    let (norm, full_parameters) = (&state.normalisation, full_parameters.to_vec());
+    let (normalisation, full_parameters) = (&state.normalisation, full_parameters.to_vec());
     let trained_parameters = match train_corrected(
         input.trainer,
-        &sources,
-        norm,
+        &sources, normalisation,
         full_parameters,
         &settings,
         correction,

@@ -22,8 +22,8 @@ use crate::contribution::{self, AttemptContext};
 /// bits are significant.
 ///
 /// # Errors
-/// If the model, the state and the operation do not fit together, or if the operation is private and
-/// there is no sampler.
+/// Fails if the model, the state and the operation are inconsistent, or if the operation is private and there is no
+/// sampler.
 pub fn vector(
     operation: &OperationPlan,
     data: &Dataset,

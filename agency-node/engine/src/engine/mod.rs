@@ -85,7 +85,7 @@ pub type DatasetLoader = Box<dyn Fn(&DataSpec) -> Result<Dataset, DatasetProblem
 
 /// A registered dataset.
 pub struct DatasetSource {
-    /// The declared, public record count N_i.
+    /// The declared, public record count.
     pub declared_records: u64,
     /// Loads the rows for a job. The result determines the reply to the aggregator, so no cell value may cause a
     /// failure ([`Dataset::load_tolerant`]). The error text stays at the agency.
@@ -99,8 +99,8 @@ pub struct DatasetSource {
     pub version: DatasetVersion,
 }
 
-/// Computes a query's sums as integer multiples of the quantisation step (`Grid`). The listed columns are treated as
-/// missing.
+/// Computes a query's sums as integer multiples of the quantisation step (`Grid`). The string slice lists the hidden
+/// columns, which are treated as missing.
 pub type QuerySumComputer = Box<
     dyn Fn(&QuerySpec, &[String], Grid, &mut SecretRng) -> Result<Vec<i64>, DatasetProblem> + Send,
 >;
@@ -130,7 +130,7 @@ pub struct Engine {
     unresumable_jobs: Vec<UnresumableJob>,
     /// The agency's stewards, decisions and pinned keys.
     consent: Consent,
-    /// Offers that wait for an approval, a permitted hour or a trainer.
+    /// Offers that wait for an approval, for an hour of the day that the policy permits, or for a trainer.
     waiting: Vec<admission::offer::PendingOffer>,
     /// The trainer being created for an otherwise acceptable offer, with the job's hash.
     trainer: Option<([u8; 32], TrainerHandle)>,
@@ -471,8 +471,8 @@ impl Engine {
         &self.ledger
     }
 
-    /// Applies the budget ledger entries and dataset changes made by a command. Running jobs keep the records that they
-    /// have loaded, as when a file changes.
+    /// Applies the budget ledger entries and dataset changes that an `agency-node` command made while the daemon was
+    /// running. Running jobs keep the records that they have loaded, as they do when a dataset's file changes.
     ///
     /// # Errors
     /// Fails if the entries do not extend the engine's ledger. The engine must not be used afterwards.
@@ -672,6 +672,7 @@ impl Engine {
             // The end of a job that could not be resumed unblocks this node.
             None if self.unresumable_jobs.iter().any(|unresumable| unresumable.job == end.job) => {
                 outcome += "; this node could not resume it and cannot check that";
+                // This phrase takes the place of the job's name in the log message.
                 "that could not be resumed".to_owned()
             }
             None => return,

@@ -99,7 +99,7 @@ fn renyi_only_account_keeps_renyi_accounting() {
 /// Checks a grant written by version 0.1.0. Each addition is rounded up, so the total matches only if the kinds of
 /// release are summed in the same order.
 #[test]
-fn grant_of_the_first_release_has_a_bit_identical_total() {
+fn grant_of_version_0_1_has_a_bit_identical_total() {
     let grant: Grant = serde_json::from_value(json!({
         "plan": "static", "unit": "record", "rdp": 0.15699838674315075,
         "lines": { "statistics": { "each": 0.00875000000000001, "releases": 3 },

@@ -121,18 +121,18 @@ fn early_end_refunds_the_unused_releases() {
 }
 
 /// Many small jobs, which cost more under Gaussian accounting, continue under Renyi accounting. A job that fits under
-/// only one method exhausts the other.
+/// only one method is still charged under both, and so exhausts the budget of the other method.
 #[test]
 fn jobs_fit_while_either_accounting_method_has_budget() {
     let identity = identity();
     let (mut ledger, mut entries) = new_ledger(&identity, 4.0);
-    let release = JobCost::from_privacy(&privacy(2.0, 1), ProtectedUnit::Record, 0).unwrap();
-    let curve = &release.releases[&Operation::Training].curve;
+    let job_cost = JobCost::from_privacy(&privacy(2.0, 1), ProtectedUnit::Record, 0).unwrap();
+    let curve = &job_cost.releases[&Operation::Training].curve;
     let gaussian_limit = ledger.account("d").unwrap().limit.gaussian.unwrap().mu_squared;
     let (mut jobs, mut jobs_within_gaussian_limit) = (0, 0);
     loop {
         let job = format!("job {jobs}");
-        let Ok(entry) = ledger.reserve("d", &job, &release, AT, &identity) else { break };
+        let Ok(entry) = ledger.reserve("d", &job, &job_cost, AT, &identity) else { break };
         entries.extend(entry);
         entries.push(ledger.charge("d", charge(&job, 0), Some(curve), AT, &identity).unwrap());
         entries.extend(ledger.close(&job, AT, &identity).unwrap());
@@ -231,7 +231,7 @@ fn an_unused_reservation_gives_its_part_of_delta_back() {
     assert!(ledger.status("d").unwrap().delta_share > before.delta_share);
     ledger.close("a", AT, &identity).unwrap();
     assert_eq!(ledger.status("d").unwrap().delta_share, before.delta_share);
-    // A job's delta terms are those of its guarantee, without its own factor 1 + e^epsilon.
+    // A job's delta terms are those of its guarantee, before the statistical distance is multiplied by 1 + e^epsilon.
     let terms = JobCost::from_privacy(&privacy(2.0, 50), ProtectedUnit::Record, 0).unwrap().delta;
     // With a complete masking graph, masking has no failure probability.
     let min_distance = DeltaCost::DEFAULT_PER_JOB.distance;
@@ -299,8 +299,8 @@ fn open_job_stops_at_a_lowered_limit() {
     assert!(ledger.status("d").unwrap().spent <= 4.0 + 1e-6);
 }
 
-/// If several jobs have reserved more than a lowered limit allows, they wait, because they would compete for the
-/// remainder.
+/// If several jobs have reserved more than a lowered limit allows, their charges are refused until only one job is
+/// open, because they would compete for the remaining budget.
 #[test]
 fn open_jobs_over_a_lowered_limit_wait_until_one_remains() {
     let identity = identity();

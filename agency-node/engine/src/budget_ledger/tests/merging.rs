@@ -111,7 +111,7 @@ fn merge_with_an_unused_account_keeps_the_accounting_method() {
         assert!((merged.limit.rdp / expected.rdp - 1.0).abs() < 1e-9);
         assert!((merged.status().spent - before.spent).abs() < 1e-9);
     }
-    // Without a charge the terms are those of a new account.
+    // If neither account has a charge, the merged terms are those of a new account.
     let (mut ledger, _) = ledger_with_two_accounts(&identity, renyi_limit(8.0), renyi_limit(2.0));
     ledger.merge_accounts("d", "e", AT, &identity).unwrap();
     assert_eq!(ledger.account("d").unwrap().limit, limit(2.0));

@@ -14,12 +14,14 @@ use tributary_dp::account::{best_order, conversion_cost};
 use super::*;
 use crate::fixtures::{charge, cost as plan};
 
+/// The timestamp of the tests' ledger entries.
 pub(super) const AT: &str = "2026-01-01T00:00:00Z";
 
 pub(super) fn identity() -> Identity {
     Identity::generate().unwrap()
 }
 
+/// Returns a ledger in which the dataset `d` has the limit `epsilon`, and the entries written so far.
 pub(super) fn new_ledger(identity: &Identity, epsilon: f64) -> (BudgetLedger, Vec<Entry>) {
     let mut ledger = BudgetLedger::replay(&[]).unwrap();
     let limit = BudgetLimit::new(epsilon, 1e-6).unwrap();
@@ -276,32 +278,32 @@ proptest! {
         restart_at in 0usize..120,
     ) {
         let identity = identity();
-        let (mut book, mut entries) = new_ledger(&identity, 3.0);
-        let unit = gaussian(9.0);
+        let (mut ledger, mut entries) = new_ledger(&identity, 3.0);
+        let curve = gaussian(9.0);
         let jobs = ["a", "b", "c", "e", "f", "g", "h", "i"];
         let mut charged = 0u32;
-        for (i, (what, job, count)) in steps.into_iter().enumerate() {
+        for (i, (action, job, count)) in steps.into_iter().enumerate() {
             if i == restart_at {
-                book = BudgetLedger::replay(&entries).unwrap();
+                ledger = BudgetLedger::replay(&entries).unwrap();
             }
             let job = jobs[job];
-            let entry = match what {
-                0 => book.reserve("d", job, &cost(9.0, count), AT, &identity).ok().flatten(),
+            let entry = match action {
+                0 => ledger.reserve("d", job, &cost(9.0, count), AT, &identity).ok().flatten(),
                 1..=4 => {
-                    let entry = book.charge("d", charge(job, i as u32), Some(&unit), AT, &identity).ok();
+                    let entry = ledger.charge("d", charge(job, i as u32), Some(&curve), AT, &identity).ok();
                     charged += u32::from(entry.is_some());
                     entry
                 }
-                5 => book.mark_sent(job, ((i as u32).saturating_sub(1), 0), AT, &identity).unwrap(),
-                _ => book.close(job, AT, &identity).unwrap(),
+                5 => ledger.mark_sent(job, ((i as u32).saturating_sub(1), 0), AT, &identity).unwrap(),
+                _ => ledger.close(job, AT, &identity).unwrap(),
             };
             entries.extend(entry);
-            let status = book.status("d").unwrap();
+            let status = ledger.status("d").unwrap();
             prop_assert!(status.committed <= 3.0 && status.spent <= status.committed);
         }
         // A restart recovers the same state.
         let replayed = BudgetLedger::replay(&entries).unwrap();
-        prop_assert_eq!(replayed.status("d"), book.status("d"));
+        prop_assert_eq!(replayed.status("d"), ledger.status("d"));
         // The true cost of what was charged is within the limit.
         let mechanism = tributary_dp::LossMechanism::Gaussian { noise_multiplier: 9.0 };
         prop_assert!(tributary_dp::pld_epsilon(&[(mechanism, charged)], 1e-6).unwrap() <= 3.0);

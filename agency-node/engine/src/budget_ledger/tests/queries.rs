@@ -100,6 +100,7 @@ fn budget_share_falls_back_to_renyi_accounting() {
     entries.extend(renyi_only_ledger.reserve("d", "a", &cost, AT, &identity).unwrap());
     let charge = ChargeEntry { kind: Operation::Query, ..charge("a", 0) };
     entries.push(renyi_only_ledger.charge("d", charge, Some(&curve), AT, &identity).unwrap());
+    // The absorbed charge has no Gaussian cost, so the account can no longer use Gaussian accounting.
     ledger.absorb(&[], &entries, AT, &identity).unwrap();
     let limit = ledger.account("d").unwrap().limit;
     let renyi = curve.at(limit.order).unwrap() / limit.rdp;

@@ -96,9 +96,10 @@ fn spending_of_a_copied_ledger_is_absorbed_exactly_once() {
     spend(&mut copy, "there", &mut other_entries);
     let absorbed = original.absorb(&entries, &other_entries, AT, &identity).unwrap();
     entries.extend(absorbed);
+    // Returns the charged Renyi cost as a number of releases.
     let charged = |ledger: &BudgetLedger| ledger.account("d").unwrap().charged().rdp / release_rdp;
     assert!((charged(&original) - 3.0).abs() < 1e-9 && charged(&original) >= 3.0);
-    assert!(original.absorb(&entries, &other_entries, AT, &identity).unwrap().is_empty(), "once");
+    assert!(original.absorb(&entries, &other_entries, AT, &identity).unwrap().is_empty(), "the same spending must not be absorbed twice");
     // The copy's later spending is absorbed too, even after a restart.
     spend(&mut copy, "later", &mut other_entries);
     let mut original = BudgetLedger::replay(&entries).unwrap();
@@ -121,9 +122,10 @@ fn spending_of_a_copied_ledger_is_absorbed_exactly_once() {
     let before = charged(&original);
     assert_eq!(original.absorb(&entries, &other_entries, AT, &identity).unwrap().len(), 1);
     assert!((charged(&original) - before - 2.0).abs() < 1e-9);
-    let (mut new, initial_entries) = new_ledger(&identity, 2.0);
+    // An account with a smaller epsilon uses a higher Renyi order, at which the copy's costs are not upper bounds.
+    let (mut stricter_ledger, initial_entries) = new_ledger(&identity, 2.0);
     assert!(matches!(
-        new.absorb(&initial_entries, &other_entries, AT, &identity),
+        stricter_ledger.absorb(&initial_entries, &other_entries, AT, &identity),
         Err(BudgetError::IncompatibleTerms(_))
     ));
 }
@@ -145,10 +147,10 @@ fn evaluation_that_runs_in_both_copies_is_charged_twice() {
     entries.push(release(&mut original, 0, ""));
     let release_rdp = original.account("d").unwrap().charged().rdp;
     let (mut copy, mut other_entries) = (BudgetLedger::replay(&entries).unwrap(), entries.clone());
-    for (ledger, entries, noise) in
+    for (ledger, entries, payload) in
         [(&mut original, &mut entries, "a"), (&mut copy, &mut other_entries, "b")]
     {
-        entries.push(release(ledger, 1, noise));
+        entries.push(release(ledger, 1, payload));
         entries.extend(ledger.close("job", AT, &identity).unwrap());
     }
     original.absorb(&entries, &other_entries, AT, &identity).unwrap();

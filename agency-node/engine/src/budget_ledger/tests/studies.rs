@@ -64,7 +64,8 @@ fn jobs_of_a_study_add_up_and_no_others_count() {
     assert_eq!(ledger.committed_by_study("none", STUDY), None);
 }
 
-/// Entries for jobs without a study keep their original fields, and therefore their hashes.
+/// Entries for jobs without a study have the same fields, and therefore the same hashes, as before studies were
+/// introduced.
 #[test]
 fn grant_entry_omits_the_study_field_if_there_is_none() {
     let identity = identity();

@@ -15,7 +15,7 @@ const TARGET_NOTE: &str = "; the target";
 /// Warning for any model that learns numeric targets without noise.
 const EXACT_TARGET_WARNING: &str = "without noise, a column that singles out one record exposes that record's target values in the sum";
 
-/// Warning for a model that learns other labels without noise.
+/// Warning for a model that learns class labels without noise.
 const EXACT_LABEL_WARNING: &str =
     "without noise, a column that singles out one record reveals that record's label";
 
@@ -126,12 +126,12 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
     let duration = duration.map(|column| format!("{column} (the time to the event)"));
     let exposure = data.label.exposure.iter();
     let exposure = exposure.map(|column| format!("{column} (the exposure of the count)"));
-    let duration = duration.chain(exposure);
+    let duration_and_exposure = duration.chain(exposure);
     let person =
         data.person_column.iter().map(|column| format!("{column} (the person identifier)"));
     let groups = data.groups.iter().map(|groups| describe_group_column(spec, groups));
     let features = spec.feature_uses().into_iter().map(feature);
-    features.chain(text).chain(label).chain(duration).chain(person).chain(groups).collect()
+    features.chain(text).chain(label).chain(duration_and_exposure).chain(person).chain(groups).collect()
 }
 
 /// Describes a column with a sensitive attribute, such as sex.
@@ -247,8 +247,8 @@ mod tests {
         let sex = "sex (read to count records by group: f, m";
         assert!(columns(&text).contains(&format!("{sex}; the model never sees it)")));
         let input = "features = [{ kind = \"category\", column = \"sex\", values = [\"f\"] }, ";
-        let input = text.replace("features = [", input);
-        assert!(columns(&input).contains(&format!("{sex})")), "{}", columns(&input));
+        let job_with_input = text.replace("features = [", input);
+        assert!(columns(&job_with_input).contains(&format!("{sex})")), "{}", columns(&job_with_input));
         let with_escape_sequence = columns(&text.replace("\"f\"", "\"f\\u001b[2J\""));
         assert!(
             with_escape_sequence.contains("f [2J, m") && !with_escape_sequence.contains('\u{1b}'),

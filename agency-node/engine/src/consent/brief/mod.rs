@@ -53,7 +53,7 @@ pub struct JobBrief {
     pub data: DataSummary,
     /// The privacy guarantee.
     pub privacy: PrivacySummary,
-    /// The effect on the privacy budget. Absent in mode `none`.
+    /// The effect on the privacy budget. Absent in privacy mode `none`.
     pub budget: Option<BudgetImpact>,
     /// The participating agencies.
     pub roster: Vec<RosterMember>,
@@ -150,7 +150,7 @@ pub struct PrivacySummary {
     pub promise: String,
     /// The privacy unit. Absent in mode `none`.
     pub unit: Option<String>,
-    /// Delta.
+    /// The delta at which the epsilons are computed.
     pub delta: f64,
     /// Each adversary's description with its epsilon. Empty in mode `none`.
     pub epsilon: Vec<(String, f64)>,
@@ -176,9 +176,9 @@ pub struct BudgetImpact {
     pub year: f64,
     /// Epsilon committed in the last 365 days, including this job.
     pub year_would_be: f64,
-    /// The policy's limit for a year.
+    /// The policy's epsilon limit for 365 days.
     pub year_limit: f64,
-    /// Delta of all these epsilons.
+    /// The delta at which these epsilons are computed.
     pub delta: f64,
     /// For a query, the fraction of the dataset's budget that it may use.
     #[serde(skip_serializing_if = "Option::is_none")]

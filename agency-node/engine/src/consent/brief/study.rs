@@ -111,7 +111,7 @@ impl StudyBrief {
         }
     }
 
-    /// Returns whether the study's jobs may train models, and so may supply custom networks.
+    /// Returns whether the study's jobs may train models, and so may supply custom neural networks.
     pub fn may_train(&self) -> bool {
         !self.asks.charter && self.asks.operations.iter().any(|kind| kind.is_training())
     }
@@ -120,6 +120,7 @@ impl StudyBrief {
 /// Evaluates a study against each code of the terms separately.
 fn fit_by_code(terms: &Terms, study: &Study) -> Vec<TermFit> {
     let single_code_terms = |index: usize, code: &str| match index {
+        // The first code is the permission, and the others are its modifiers.
         0 => Terms { permission: code.to_owned(), modifiers: Vec::new() },
         // `NRES` (no restriction) permits every purpose, so pairing it with a modifier code evaluates that modifier
         // alone.

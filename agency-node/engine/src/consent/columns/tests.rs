@@ -106,6 +106,7 @@ fn columns_read_lists_exactly_the_columns_that_readers_select() {
     }
 }
 
+/// Like a table, a dataset card matches a column name regardless of letter case and trailing spaces.
 #[test]
 fn card_lookup_folds_column_names_like_table_lookup() {
     for spec in jobs() {

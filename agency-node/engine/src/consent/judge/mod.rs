@@ -26,12 +26,12 @@ pub struct JobCase<'a> {
     pub spec: &'a JobSpec,
     /// The kinds of release that the job makes.
     pub releases: &'a [Operation],
-    /// The planned epsilon. `None` in mode `none`.
+    /// The planned epsilon. `None` in privacy mode `none`.
     pub epsilon: Option<f64>,
     /// Number of secure aggregation rounds.
     pub rounds: u32,
-    /// Returns the account's epsilon over the last 365 days including this job, or `None` if the job is already
-    /// accounted for. Called only if the policy sets a yearly bound.
+    /// Returns the account's epsilon over the last 365 days including this job, or `None` if the job is already in the
+    /// budget ledger. Called only if the policy sets a yearly bound.
     pub yearly_epsilon: &'a dyn Fn() -> Option<f64>,
     /// The latest time that this node has observed. If it is `None`, nothing with an expiry time is valid.
     pub now: Option<OffsetDateTime>,
@@ -40,7 +40,7 @@ pub struct JobCase<'a> {
     /// The dataset's card.
     pub card: &'a dyn Fn() -> CardLookup,
     /// Given the ledger key of a study or project, returns its committed epsilon including this job, or `None` if the
-    /// job is already accounted for. Called only for known studies and projects.
+    /// job is already in the budget ledger. Called only for known studies and projects.
     pub study_epsilon: &'a dyn Fn(&str) -> Option<f64>,
 }
 
@@ -91,7 +91,7 @@ pub enum ApprovalBasis {
         expires: String,
         /// The approved version of the dataset, or `None` for all versions.
         dataset_version: Option<String>,
-        /// Whether the approval covers jobs with a custom network.
+        /// Whether the approval covers jobs with a custom neural network.
         own_networks: bool,
     },
 }
@@ -188,7 +188,7 @@ impl JobCase<'_> {
 /// Decides whether a job may run.
 pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verdict {
     // The verdict to return if none of the grounds for approval below applies.
-    let mut withheld_verdict = None;
+    let mut fallback_verdict = None;
     // A refusal overrides later approvals: the job has ended, or ends as soon as the daemon sees the refusal.
     if let Some(refusal) = consent.refusal(case.job) {
         return Verdict::Refused(refusal);
@@ -215,9 +215,9 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
             // A steward, if there is one, may still approve this specific job.
             Some(hidden) if subject.has_stewards(rules, consent) => {
                 let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
-                withheld_verdict = Some(Verdict::Pending(format!("{awaited_stewards}; {hidden}")));
+                fallback_verdict = Some(Verdict::Pending(format!("{awaited_stewards}; {hidden}")));
             }
-            Some(hidden) => withheld_verdict = Some(Verdict::HiddenColumn(hidden)),
+            Some(hidden) => fallback_verdict = Some(Verdict::HiddenColumn(hidden)),
         }
     }
     if consent.approvals_of(case.job).next().is_some() {
@@ -229,15 +229,15 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
                     dataset_version,
                 });
             }
-            Err(ApprovalLapse::Void(problem)) => withheld_verdict = Some(Verdict::Pending(problem)),
+            Err(ApprovalLapse::Void(problem)) => fallback_verdict = Some(Verdict::Pending(problem)),
             Err(ApprovalLapse::Unreadable { why: problem, .. }) => {
-                withheld_verdict = Some(Verdict::Unreadable(problem))
+                fallback_verdict = Some(Verdict::Unreadable(problem))
             }
         }
     }
     match by_steward {
         Some(Ok(basis)) => return Verdict::Granted(basis),
-        Some(Err(problem)) => withheld_verdict = withheld_verdict.or(Some(problem)),
+        Some(Err(problem)) => fallback_verdict = fallback_verdict.or(Some(problem)),
         None => {}
     }
     let planned = (case.releases, case.rounds);
@@ -247,12 +247,12 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
             review::find_review_reason(case.spec, policy.lists_network(case.spec))
         {
             let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
-            return withheld_verdict
+            return fallback_verdict
                 .unwrap_or_else(|| Verdict::Pending(format!("{awaited_stewards}; {objection}")));
         }
         if let Some(unshown) = columns.review_reason() {
             let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
-            return withheld_verdict.unwrap_or_else(|| {
+            return fallback_verdict.unwrap_or_else(|| {
                 if is_query {
                     // Refuse the query instead of waiting for a steward: the dataset card does not show this column,
                     // so an honest researcher would not query it.
@@ -269,12 +269,12 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
             return Verdict::Granted(ApprovalBasis::Automatic);
         };
         let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
-        withheld_verdict = withheld_verdict.or(Some(Verdict::Pending(format!(
+        fallback_verdict = fallback_verdict.or(Some(Verdict::Pending(format!(
             "{awaited_stewards}; with this job {} would spend more than epsilon {max_epsilon} a year, the limit for automatic approval",
             case.spec.dataset
         ))));
     }
-    withheld_verdict
+    fallback_verdict
         .unwrap_or_else(|| Verdict::Pending(subject.describe_awaited_stewards(rules, consent)))
 }
 

@@ -21,7 +21,7 @@ struct ApprovalFixture {
     rules: Rules,
     consent: Consent,
     spec: JobSpec,
-    /// Hashes of the custom networks that the policy allows.
+    /// Hashes of the custom neural networks that the policy allows.
     graphs: Option<Vec<String>>,
     releases: Vec<Operation>,
     jane: Identity,
@@ -120,20 +120,20 @@ fn job_without_approval_is_pending_unless_none_is_required() {
 #[test]
 fn approval_does_not_apply_to_another_job_hash() {
     let fixture = approved_fixture();
-    // Changing one number in the approved job changes its hash, so the approval does not apply.
+    // The approval is for the job hash `j`. Any change to the job gives it another hash, here `k`.
     assert!(matches!(fixture.verdict_for("k", 1.0), Verdict::Pending(_)));
 }
 
 #[test]
 fn an_approval_of_another_job_agency_dataset_or_version_is_refused() {
     type Change = fn(&mut Approval);
-    let change: [(Change, &str); 4] = [
+    let changes: [(Change, &str); 4] = [
         (|a| a.job = "k".into(), "for job k, not for j"),
         (|a| a.agency = "b".into(), "for agency b, not for a"),
         (|a| a.dataset = "e".into(), "for dataset e, not for d"),
         (|a| a.dataset_version = "v0".into(), "it was version v0, and is now version v1"),
     ];
-    for (change, expected_message) in change {
+    for (change, expected_message) in changes {
         let (mut fixture, mut other) = (new_fixture(), approval());
         change(&mut other);
         let signed = other.sign(&fixture.jane).unwrap();
@@ -325,8 +325,8 @@ fn automatic_approval_requires_every_bound_to_hold() {
     }
 }
 
-/// Policies that predate queries and fairness rounds list no operations for automatic approval, and must not cover
-/// them.
+/// Policies that predate queries and fairness rounds list no operations for automatic approval, and must not approve
+/// those two kinds of release automatically.
 #[test]
 fn queries_and_fairness_are_auto_approved_only_if_listed() {
     let mut fixture = new_fixture();
@@ -413,6 +413,7 @@ fn training_without_noise_is_never_auto_approved() {
 fn unpublished_columns_need_a_stewards_approval_of_the_job() {
     let mut fixture = new_fixture();
     let full_card = card_for(&fixture.spec);
+    // Returns a card that hides the column if `hidden` is set, and otherwise omits it.
     let card = |column: &str, hidden: bool| {
         let mut card = full_card.clone();
         let mut column = card.columns.remove_entry(column).unwrap();
@@ -440,7 +441,8 @@ fn unpublished_columns_need_a_stewards_approval_of_the_job() {
             "{}",
             fixture.pending_reason()
         );
-        // If the policy requires no approval, a hidden column is reported to other parties as missing.
+        // If the policy requires no approval, a job that reads a hidden column still waits for a steward. If no steward
+        // is registered, the job is refused.
         fixture.rules.required = false;
         fixture.card = card(column, true);
         assert!(
@@ -598,7 +600,7 @@ fn two_person_rule_needs_two_distinct_valid_approvals() {
     assert!(matches!(fixture.verdict(), Verdict::Refused(_)));
 }
 
-/// The node may have been stopped between the refusal and the approval, with the job in progress.
+/// A node that was stopped during a job may find both a refusal and a later approval when it restarts.
 #[test]
 fn later_approval_does_not_revive_a_refused_job() {
     for required in [true, false] {

@@ -58,7 +58,7 @@ pub enum PasskeyError {
     /// The key is invalid or uses an unsupported algorithm.
     #[error("the passkey has no valid ES256, Ed25519 or RS256 key")]
     Key,
-    /// The response is for a different challenge or ceremony.
+    /// The response is for a different challenge or WebAuthn ceremony (registration or authentication).
     #[error("the passkey's response belongs to a different request")]
     Challenge,
     /// The origin or the relying party ID does not match, or the page was in a frame.
@@ -89,7 +89,7 @@ impl Passkey {
     /// only that the passkey is usable. The node's operator identifies its owner by the fingerprint.
     ///
     /// # Errors
-    /// The first check that fails.
+    /// Returns the first check that fails.
     pub fn check_creation(
         &self,
         challenge: &[u8; 32],
@@ -104,7 +104,7 @@ impl Passkey {
     /// hex.
     ///
     /// # Errors
-    /// The first check that fails.
+    /// Returns the first check that fails.
     pub fn verify(
         &self,
         challenge: &[u8; 32],

@@ -35,7 +35,7 @@ pub struct StudyCase<'a> {
     pub now: Option<OffsetDateTime>,
     /// Returns the dataset's current version; see [`JobCase::dataset_version`].
     pub dataset_version: &'a dyn Fn() -> Result<String, VersionError>,
-    /// Whether to count only approvals that cover custom networks.
+    /// Whether to count only approvals that cover custom neural networks.
     pub with_networks: bool,
 }
 
@@ -102,14 +102,15 @@ pub enum StudyStatus {
 pub(super) struct JobAccess {
     /// Whether the policy may authorise the job without a steward's approval.
     pub(super) by_policy: bool,
-    /// The basis on which the study's approval authorises the job, or the verdict with which the job waits.
+    /// The basis on which the study's approval authorises the job, or the verdict with which the job waits. `None` if
+    /// the job has no study and the terms of use require no approval.
     pub(super) by_steward: Option<Result<ApprovalBasis, Verdict>>,
 }
 
 /// Reads the terms of use from a dataset card. `cards` maps each dataset to the canonical text of its published card.
 ///
 /// # Errors
-/// If the card cannot be read.
+/// Fails if the card cannot be parsed.
 pub fn read_terms(cards: &BTreeMap<String, String>, dataset: &str) -> CardTerms {
     Ok(read_card(cards, dataset)?.map(|card| card.terms))
 }
@@ -117,7 +118,7 @@ pub fn read_terms(cards: &BTreeMap<String, String>, dataset: &str) -> CardTerms 
 /// Parses a dataset card. `cards` is the same map as in [`read_terms`].
 ///
 /// # Errors
-/// If it cannot be read.
+/// Fails if the card cannot be parsed.
 pub fn read_card(cards: &BTreeMap<String, String>, dataset: &str) -> CardLookup {
     let card = cards.get(dataset).map(|text| DatasetCard::from_canonical(text)).transpose();
     card.map_err(|problem| UnreadableCard { dataset: dataset.to_owned(), problem })
@@ -227,18 +228,18 @@ pub(super) fn check_access(
         }
     }
     let (now, dataset_version) = (case.now, case.dataset_version);
-    let status_case = |with_networks| {
+    let compute_status = |with_networks| {
         let (agency, terms) = (case.agency, &terms);
-        let status_case =
+        let study_case =
             StudyCase { agency, hash, study, terms, now, dataset_version, with_networks };
-        study_status(&policy.approval, consent, &status_case)
+        study_status(&policy.approval, consent, &study_case)
     };
     // For a job with a custom network, first count only the approvals that cover custom networks. Otherwise another
     // steward's longer-lasting approval, which does not cover them, could be selected instead.
-    let status_with_networks = case.spec.model.family().custom_network().map(|_| status_case(true));
+    let status_with_networks = case.spec.model.family().custom_network().map(|_| compute_status(true));
     let status =
         status_with_networks.filter(|status| matches!(status, StudyStatus::Approved { .. }));
-    let by_steward = match status.unwrap_or_else(|| status_case(false)) {
+    let by_steward = match status.unwrap_or_else(|| compute_status(false)) {
         StudyStatus::Approved { grounds, .. } => {
             let uncovered_reason = match grounds {
                 ApprovalBasis::Study { own_networks, .. } => {
@@ -248,14 +249,13 @@ pub(super) fn check_access(
                 }
                 _ => columns.describe_hidden().or_else(|| columns.describe_outside_study(study)),
             };
-            let awaiting_approval = uncovered_reason.map(|uncovered_reason| {
-                let awaiting_approval =
-                    case.subject(Vec::new()).describe_awaited_stewards(&policy.approval, consent);
+            let pending_verdict = uncovered_reason.map(|uncovered_reason| {
+                let awaited_stewards = case.subject(Vec::new()).describe_awaited_stewards(&policy.approval, consent);
                 Verdict::Pending(format!(
-                    "{awaiting_approval}; {uncovered_reason}, so its study {short_hash} does not cover it"
+                    "{awaited_stewards}; {uncovered_reason}, so its study {short_hash} does not cover it"
                 ))
             });
-            awaiting_approval.map_or(Ok(grounds), Err)
+            pending_verdict.map_or(Ok(grounds), Err)
         }
         StudyStatus::Pending(reason) => {
             Err(Verdict::Pending(format!("study {short_hash}: {reason}")))

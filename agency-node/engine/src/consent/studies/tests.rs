@@ -135,8 +135,8 @@ impl StudyFixture {
             Verdict::Refused(why) => ("refused", why),
             Verdict::Excluded(why) => ("excluded", why),
             Verdict::NotCovered(why) => ("not covered", why),
-            Verdict::OutsideProject(why) => ("outside", why),
-            Verdict::HiddenColumn(why) => ("concealed", why),
+            Verdict::OutsideProject(why) => ("outside project", why),
+            Verdict::HiddenColumn(why) => ("hidden column", why),
         }
     }
 
@@ -154,7 +154,7 @@ type VerdictCase = (fn(&mut StudyFixture), &'static str, &'static str);
 
 #[test]
 fn an_approved_study_covers_only_jobs_within_its_scope() {
-    let change: [VerdictCase; 11] = [
+    let cases: [VerdictCase; 11] = [
         (|_| {}, "granted", "its study 77ab77ab77ab is approved by jane"),
         (|s| s.spec.study = Some("88cd".into()), "not covered", "not known here"),
         (|s| s.consent.studies.clear(), "not covered", "not known here"),
@@ -171,14 +171,14 @@ fn an_approved_study_covers_only_jobs_within_its_scope() {
         (|s| study_mut(s).commercial = true, "excluded", "NCU: no commercial use"),
         (|s| s.version = "v2", "waits", "approve the study again"),
     ];
-    for (change, expected_verdict, reason_part) in change {
+    for (change, expected_verdict, reason_part) in cases {
         let mut fixture = StudyFixture::approved();
         change(&mut fixture);
         fixture.assert_verdict(expected_verdict, reason_part);
     }
 }
 
-/// The steward who approved the study has not seen the network.
+/// The steward who approved the study has not seen the custom neural network that a job supplies later.
 #[test]
 fn custom_network_waits_unless_the_study_approval_covers_it() {
     let text =
@@ -299,7 +299,9 @@ fn individually_approved_job_must_stay_within_its_study() {
 fn without_required_approval_the_terms_of_use_decide() {
     type Row<'a> = (&'a str, &'a [&'a str], &'a str, &'a str);
     // Each row has the Data Use Ontology permission and modifiers, the verdict with a study, and the verdict without
-    // one.
+    // one. The permissions are `NRES` (no restriction), `GRU` (general research use), `HMB` (health research only) and
+    // `POA` (ancestry research only). The modifiers are `NCU` (non-commercial use), `TS` (time limit in months), `IRB`
+    // (ethics approval required), `COL` (collaboration required) and `NPU` (not-for-profit organisations only).
     let rows: [Row<'_>; 10] = [
         ("NRES", &[], "granted", "granted"),
         ("GRU", &[], "granted", "granted"),

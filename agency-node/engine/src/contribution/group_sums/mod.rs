@@ -24,12 +24,12 @@ pub(super) struct PredictedRecord<'a> {
 ///
 /// A unit with several records contributes their mean, so it counts once. Clipping their sum instead would underweight
 /// people with a high predicted probability and bias every rate. `add` must itself keep a record within the release's
-/// clip norm: single-record units are not clipped, which would be slow because the vector may have a thousand times
-/// more elements than a record. Chunks of records are summed separately, as the bound on the sum's floating-point error
-/// (`table_float_error`) assumes.
+/// clip norm: single-record units are not clipped. Clipping them would be slow, because the vector may have a thousand
+/// times more elements than one record contributes to. Chunks of records are summed separately, as the bound on the
+/// sum's floating-point error (`table_float_error`) assumes.
 ///
 /// # Errors
-/// From `predict`.
+/// Returns the errors of `predict` and of clipping.
 pub(super) fn sum_units(
     input: &mut RoundInput<'_>,
     units: &[u32],

@@ -111,7 +111,7 @@ fn each_person_has_weight_one_in_group_sums() {
             "{actual} {expected}"
         );
     }
-    // The per-record scores that a steward sees pass the same check.
+    // In the per-record scores that a steward sees, the weights also add up to the number of persons in training.
     let scores = score_records(job, &state_before(job, &states, "attribution"), &data).unwrap();
     let total_weight: f64 = scores.iter().map(|scored| scored.weight).sum();
     assert!((total_weight - training_persons).abs() < 1e-9, "{total_weight} {training_persons}");
@@ -138,6 +138,7 @@ fn one_unit_changes_group_sums_by_at_most_the_sensitivity() {
             let mut max_distance = 0.0_f64;
             // Tries several added units, so that some are held out and others are trained on.
             for i in 0..12 {
+                // One of the units has a missing feature value.
                 let x = if i == 7 { String::new() } else { i.to_string() };
                 let unit = format!("n{i},{},{x},{}\n", ["f", "m", "x"][i % 3], i % 2);
                 let sum = |data: &Dataset| {

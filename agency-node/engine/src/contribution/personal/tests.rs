@@ -23,6 +23,7 @@ fn job() -> String {
         .replace("[privacy]", local)
 }
 
+/// One agency's job, data and trainer.
 struct Silo {
     job: Job,
     data: Dataset,
@@ -59,8 +60,8 @@ fn vector_contains_only_the_update_of_shared_tensors() {
             &mut seeded(),
         )
         .unwrap();
-        // Recompute it manually: the personalised tensors affect the vector only through the update of the shared
-        // ones.
+        // Recompute the vector step by step: the personalised tensors affect the vector only through the update of the
+        // shared ones.
         let mut rng = seeded();
         let rows = tributary_dp::poisson_sample(data.len(), 1.0, &mut rng).unwrap();
         let settings = LocalTraining {
@@ -117,7 +118,7 @@ fn evaluation_uses_the_personalised_model() {
     assert_eq!(
         (positive_bins.len(), negative_bins.len()),
         (2, 2),
-        "one bin, with records of both labels"
+        "each label's histogram must have exactly one non-empty bin"
     );
     assert!(
         positive_bins.iter().all(|bin| !negative_bins.contains(bin)),

@@ -42,7 +42,7 @@ impl<'a> ControlVariates<'a> {
         }
     }
 
-    /// Returns the correction `c - c_i` that is added to each step's mean gradient (line 10).
+    /// Returns the correction `c - c_i` that is added to each step's mean gradient (Algorithm 1, line 10).
     pub(super) fn shift(&self) -> Vec<f64> {
         let pairs = self.shared.iter().zip(self.client);
         pairs.map(|(c, client)| f64::from(*c) - f64::from(*client)).collect()
@@ -54,8 +54,9 @@ impl<'a> ControlVariates<'a> {
         self.shift().iter().map(|shift| self.total_step_size * shift).collect()
     }
 
-    /// Returns the c_i that applies once the vector is in a certified sum: `c_i + (x - y) / (K eta) - c` (line 12,
-    /// option II). It uses the quantised `x - y`, so that rounding and clipping keep the mean of all c_i equal to c.
+    /// Returns the c_i that applies once the vector is in a certified sum: `c_i + (x - y) / (K eta) - c` (Algorithm 1,
+    /// line 12, option II). It uses the quantised `x - y`, so that rounding and clipping keep the mean of all c_i equal
+    /// to c.
     pub(super) fn updated_variate(&self, change: &[i64], scale: f64) -> Vec<f32> {
         let divisor = scale * self.total_step_size;
         let update = |((c, client), quantised_change): ((&f32, &f32), &i64)| {

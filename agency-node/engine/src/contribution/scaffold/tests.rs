@@ -9,7 +9,8 @@ use tributary_training::{ReferenceTrainer, Trainer};
 use super::super::{ContributionError, compute_lanes};
 use crate::fixtures::{Federation, job_without_noise};
 
-/// The probability of y rises with x at every agency, but around different values of x.
+/// Records as pairs of feature x and label y. The probability that y is 1 rises with x at every agency, but around
+/// different values of x.
 const LOW_X_RECORDS: [(u8, u8); 8] =
     [(1, 0), (2, 0), (3, 1), (4, 0), (5, 1), (6, 1), (2, 1), (5, 0)];
 const HIGH_X_RECORDS: [(u8, u8); 8] =
@@ -39,6 +40,7 @@ fn job(scaffold: bool) -> String {
     job.replace("[privacy]", &local)
 }
 
+/// The agencies of a simulated federation, with their shared model state.
 struct Silos {
     job: Job,
     data: Vec<Dataset>,
@@ -197,7 +199,7 @@ fn first_round_sets_the_control_variate_to_the_mean_gradient() {
             tributary_training::local::train(trainer, &source, normalisation, start, &settings)
                 .unwrap();
         let mean_gradients = before.parameters.iter().zip(&after).map(|(x, y)| (x - y) / 10.0);
-        // The tolerance corresponds to one quantisation step of the vector, which is 1/35.
+        // The tolerance covers one quantisation step of the vector (1/35) divided by `K eta`, which is 10.
         for (client_variate, mean) in client_variate.as_ref().unwrap().iter().zip(mean_gradients) {
             assert!((client_variate - mean).abs() < 0.004, "{client_variate} {mean}");
         }

@@ -145,10 +145,11 @@ fn mean_ratio(job: &Job, state: &ModelState) -> f64 {
             .sum::<f64>()
 }
 
+/// Returns the model settings and label settings of each combination that the tests train.
 fn tasks() -> Vec<(String, &'static str)> {
     let labels = [BINARY_LABEL, MULTICLASS_LABEL, CONTINUOUS_LABEL, COUNT_LABEL].into_iter();
-    let tables = labels.flat_map(|label| [TREES, NETWORK].map(|model| (model.to_owned(), label)));
-    tables
+    let non_survival_tasks = labels.flat_map(|label| [TREES, NETWORK].map(|model| (model.to_owned(), label)));
+    non_survival_tasks
         .chain(
             [TREES, "family = \"cox\""]
                 .map(|model| (format!("{model}, {INTERVALS}"), SURVIVAL_LABEL)),
@@ -219,6 +220,7 @@ fn greedy_trees_predict_the_right_mean_and_find_an_interaction() {
 #[test]
 fn no_unit_moves_a_sum_by_more_than_the_clip_norm() {
     let outliers = ["p,1,1,0,w2,0,0,0,0,0,5,0\n", "p,0,0,,other,1,3,40,30,1,0,1\n"];
+    // Each case has the privacy settings, the person column setting, and the number of records in the added unit.
     let persons = (RECORD_PRIVACY.replace("record", "person"), "person_column = \"who\"\n", 4);
     for (privacy, person_column, copies) in [(RECORD_PRIVACY.to_owned(), "", 1), persons] {
         for (model, label) in tasks() {

@@ -24,9 +24,9 @@ fn planned_float_error_covers_every_summation_order() {
     // Text windows are summed one by one within a chunk, and then over chunks.
     let windows = MAX_WINDOWS_PER_NODE as f64;
     // The standard bound on summation error: the longest chain of additions times the unit roundoff.
-    let depth =
+    let relative_error =
         (SUM_GROUP_ROWS as f64 + windows / SUM_GROUP_ROWS as f64 + 16.0) * f64::EPSILON / 2.0;
-    assert!(2.0 * windows * depth / (1.0 - depth) <= FLOAT_ERROR);
+    assert!(2.0 * windows * relative_error / (1.0 - relative_error) <= FLOAT_ERROR);
 }
 
 #[test]
@@ -157,16 +157,16 @@ fn large_batch_is_chunked_and_gives_the_same_sum() {
     );
 }
 
-/// Returns a table of 600 persons with 1 to 16 records each. A person's records are identical, so their gradients do
-/// not cancel.
+/// Returns a table of 600 persons with 1 to 16 records each: the text has up to 20, and the reader drops those beyond
+/// the per-person maximum. A person's records are identical, so their gradients do not cancel.
 fn table_of_persons() -> (Dataset, DataSpec) {
     let numeric = FeatureSpec::numeric("x", 0.0, 600.0, Transform::Identity);
     let mut spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![numeric]);
     spec.person_column = Some("who".into());
     let mut text = String::from("who,x,y\n");
-    for round in 0..20 {
+    for copy in 0..20 {
         for person in 0..600 {
-            if person % 20 >= round {
+            if person % 20 >= copy {
                 text += &format!("p{person},{person},{}\n", person % 2);
             }
         }
@@ -237,6 +237,7 @@ fn the_unit_decides_what_is_summed_and_persons_need_a_column() {
     let records = count(Unit::Record, &data, &statistics).unwrap();
     assert!((records - data.len() as f64).abs() < 1.0);
     let persons = count(Unit::Person, &data, &statistics).unwrap();
+    // After clipping, each person adds between 1 and sqrt(3), the clip norm, to the count.
     assert!(persons > 600.0 && persons < 600.0 * 3f64.sqrt() + 1.0, "{persons}");
     let capped_plan = OperationPlan { max_records: 10, ..statistics.clone() };
     assert!(
@@ -297,6 +298,7 @@ fn person_chunks_keep_addition_depth_within_the_bound() {
     for records in [1, 255, 5000, 100_000, MAX_RECORDS_PER_NODE as usize] {
         let depth_within_chunk = 2 * SUM_GROUP_ROWS.min(records).div_ceil(MICROBATCH) + 1;
         let depth_across_chunks = 2 * records.div_ceil(SUM_GROUP_ROWS) + 1;
+        // The number of additions that `unit_float_error` allows after a microbatch's own sum.
         let allowed = 2 * records.div_ceil(MICROBATCH) + 64;
         assert!(
             depth_within_chunk + depth_across_chunks <= allowed + 1,
@@ -396,6 +398,7 @@ fn adaptive_clipping_scales_with_the_clip_norm_and_counts_units() {
     };
     let small_clip_vector = contribution(&state);
     assert_eq!(small_clip_vector.len(), layout.total() + 1);
+    // The last element is the count: -1/2 for each clipped unit, times the count scale of 100.
     assert_eq!(small_clip_vector[2], -450 * 100, "all 900 were clipped");
     // Every unit is still clipped, so the integers are unchanged up to rounding.
     state.clip_factor = Some(3.0);
