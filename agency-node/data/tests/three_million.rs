@@ -84,6 +84,7 @@ fn three_million_rows_are_streamed() {
     print_progress("every cell counted for the report", start);
     println!("{}", report.display(false));
 
+    // `part` hashes its first argument into one of three buckets, so this filter keeps about a third of the rows.
     let third = format!("rows = \"part(concat(origin, destination, date), 3) == 1\"\n{MAPPING}");
     let third = Mapping::parse(&third).unwrap();
     let start = Instant::now();

@@ -3,8 +3,8 @@
 //!
 //! A node reports to the aggregator whether it accepts a job. If one invalid cell could change that answer, a job offer
 //! with a crafted specification would be an exact query about that cell at no privacy cost. Tolerant mode therefore
-//! rejects only the header or the file. An invalid row or cell affects only itself, which depends on that row alone and
-//! so preserves the sensitivity of one record.
+//! fails only if the header or the file as a whole is unusable. Whether a row is skipped or a cell is treated as
+//! missing depends on that row alone, so the sensitivity to one record is preserved.
 
 use std::fmt;
 
@@ -47,11 +47,12 @@ pub(crate) enum RowProblem {
     Defect(Defect),
     /// A cell that the job uses is not UTF-8.
     NotUtf8,
-    /// The label is not one of the values.
+    /// The label is not one of the job's label values, or a numeric label is missing or invalid.
     UnknownLabel,
     /// The person identifier is missing.
     MissingPersonId,
-    /// The follow-up time is missing or invalid. The flag is set if it derives from an invalid date.
+    /// The follow-up time is missing or invalid. `is_invalid_date` is set if the time is computed from a date that is
+    /// invalid.
     NoDuration { is_invalid_date: bool },
     /// The exposure is missing or invalid.
     NoExposure,
@@ -158,7 +159,7 @@ impl Skipped {
         self.ragged + self.malformed + self.not_utf8
     }
 
-    /// Whether anything was left out.
+    /// Whether any data was skipped or altered.
     pub fn any(&self) -> bool {
         *self != Self::default()
     }

@@ -12,8 +12,8 @@ pub(crate) struct TypedRow {
     pub person: Vec<u8>,
     /// For text data, whether this token window continues the text of the previous one.
     pub continues: bool,
-    /// Scaled cells `u` in `[-1, 1]` that are not yet standardised; `None` is missing. A numeric label and its exposure
-    /// follow the features.
+    /// The numeric features that will later be standardised, scaled to `[-1, 1]` by their bounds. `None` is a missing
+    /// value. A numeric label and its exposure follow the features.
     pub numerics: Vec<Option<f32>>,
     /// Inputs that are scaled by public bounds alone, 0 where missing.
     pub plain: Vec<f32>,
@@ -32,6 +32,6 @@ pub(crate) struct TypedRow {
 pub(crate) struct BadNumbers<'a> {
     /// The number of such cells.
     pub count: u64,
-    /// The column of the first, and whether it derives from an invalid date.
+    /// The column name of the first such cell, and whether that cell is computed from an invalid date.
     pub first: Option<(&'a str, bool)>,
 }

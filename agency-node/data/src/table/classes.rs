@@ -24,6 +24,7 @@ impl Classes {
             }
             LabelValues::Classes(values) => {
                 let values = (0..).zip(values.iter().map(String::as_str));
+                // The order is reversed so that, of two classes that differ only in white space, the later one matches.
                 (values.collect::<Vec<_>>().into_iter().rev().collect(), None)
             }
             LabelValues::Number { .. } | LabelValues::Count { .. } | LabelValues::NextToken => {
@@ -33,9 +34,9 @@ impl Classes {
         Self { listed: ValueIndex::new(values), unlisted_class }
     }
 
-    /// The class of a cell's text.
+    /// Returns the class of a cell's text. Equivalent spellings match too: a positive value of `1` matches `TRUE`.
     pub(crate) fn find(&self, text: &[u8]) -> Option<u32> {
-        // A positive value of `1` also matches TRUE.
+        // An empty cell or a missing-value marker never falls into the class of unlisted values.
         let unlisted_class = self.unlisted_class.filter(|_| !text.is_empty() && !is_missing(text));
         self.listed.find(text).or(unlisted_class)
     }

@@ -169,7 +169,7 @@ impl<'a> Columns<'a> {
         );
         out.categories.clear();
         out.unlisted.clear();
-        for (number, (at, listed)) in (0..).zip(&self.categories) {
+        for (category_feature_index, (at, listed)) in (0..).zip(&self.categories) {
             // An empty cell is missing even where a specification lists the empty value.
             let text = row.cell(*at).text(&mut scratch);
             let index = if text.is_empty() { None } else { listed.find(text) };
@@ -177,7 +177,7 @@ impl<'a> Columns<'a> {
                 && !text.is_empty()
                 && (!is_missing(text) || row.cell(*at).is_invalid())
             {
-                out.unlisted.push(number);
+                out.unlisted.push(category_feature_index);
             }
             out.categories.push(index);
         }

@@ -26,12 +26,14 @@ pub(crate) fn open(path: &Path) -> Result<File, DataError> {
     File::open(path).map_err(|source| DataError::Io { path: path.to_owned(), source })
 }
 
-/// Reads a table and calls `on_row` for each usable row, until the callback has accepted `limit` rows. White space
-/// around cells and around the specification's values is ignored.
+/// Reads a table and calls `on_row` for each usable row, until the callback has accepted `limit` rows. The callback
+/// returns `false` to reject a row that exceeds the per-person limit. White space around cells and around the
+/// specification's values is ignored.
 ///
 /// Rows beyond the limit are not read, which is reported to the operator. At the limit, inserting one record displaces
 /// another, so neighbouring files differ in two records, which exceeds the sensitivity that the noise is calibrated to.
-/// Registration rejects such a file, so a node encounters one only if it has grown since.
+/// Registration rejects a file that exceeds the limit, so a node encounters one only if the file has grown since
+/// registration.
 pub(crate) fn read_table(
     table: &mut dyn Table,
     spec: &DataSpec,

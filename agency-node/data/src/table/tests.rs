@@ -41,7 +41,8 @@ fn cells_are_trimmed_scaled_and_indexed_in_any_column_order() {
     let rows = rows(text).unwrap();
     assert_eq!(rows[0].numerics, [Some(0.0), Some(-1.0)]);
     assert_eq!((rows[0].label, &rows[0].categories[..]), (1, &[Some(0)][..]));
-    assert_eq!(rows[1].numerics[0], Some(1.0), "clamped");
+    assert_eq!(rows[1].numerics[0], Some(1.0), "an age of 120 must be clamped to the upper bound");
+    // The gain is e^2 - 1, so its `log1p` is 2, which is then scaled from `[0, 3]` to `[-1, 1]`.
     assert!((rows[1].numerics[1].unwrap() - (2.0 * 2.0 / 3.0 - 1.0)).abs() < 1e-6);
     assert_eq!(rows[1].categories, [Some(1)]);
     assert_eq!(rows[2].numerics, [None, None]);
@@ -89,6 +90,7 @@ fn bytes_that_are_not_utf8_are_refused_where_they_are_read_and_ignored_elsewhere
 #[test]
 fn bounds_with_zero_or_infinite_range_are_rejected() {
     let mut spec = spec();
+    // The first two bounds are equal after `log1p`, and the difference of the second two overflows.
     for (min, max) in [(1e16, 1e16 + 2.0), (-f64::MAX, f64::MAX)] {
         let transform = if min > 0.0 { Transform::Log1p } else { Transform::Identity };
         spec.features[0] = FeatureSpec::numeric("age", min, max, transform);

@@ -1,5 +1,5 @@
-//! Archives, workbooks and fixed-width text: which table is read, and the errors for damaged, oversized or misnamed
-//! files.
+//! Tests of archives, workbooks and fixed-width text: which table is read, and the errors for damaged, oversized or
+//! misnamed files.
 //!
 //! `python/tests/test_files.py` compares the cells with pandas and openpyxl.
 
@@ -42,6 +42,7 @@ fn assert_refused(result: Result<String, String>, expected: &str) {
     assert!(result.as_ref().is_err_and(|error| error.contains(expected)), "{expected}: {result:?}");
 }
 
+/// Parses a table that has `|` between rows and `,` between cells.
 fn rows(text: &str) -> Vec<Vec<String>> {
     text.split('|').map(|row| row.split(',').map(str::to_owned).collect()).collect()
 }
@@ -147,7 +148,8 @@ fn files_that_expand_too_far_are_refused() {
         read("t.xlsx", &oversized_workbook, ""),
         "200 times its size, which is the limit: save the sheet as CSV",
     );
-    // A directory entry that understates the size does not get past the limit.
+    // Understating the size does not bypass the limit. Bytes 24 to 27 of a ZIP central directory entry are the member's
+    // uncompressed size.
     let entry = archive.windows(4).rposition(|bytes| bytes == b"PK\x01\x02").unwrap();
     archive[entry + 24..entry + 28].copy_from_slice(&1000u32.to_le_bytes());
     assert_refused(read("t.zip", &archive, ""), "corrupt");
@@ -159,6 +161,7 @@ fn unsupported_file_error_names_the_format() {
     let entry = encrypted.windows(4).rposition(|bytes| bytes == b"PK\x01\x02").unwrap();
     // Set the encryption flag in the member's local header and in its directory entry.
     (encrypted[6], encrypted[entry + 8]) = (1, 1);
+    // The signature of an OLE compound file, which both `.xls` files and encrypted workbooks have.
     let compound = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1\0\0".to_vec();
     for (name, content, expected) in [
         ("t.zip", encrypted, "is encrypted: unpack it with its password"),

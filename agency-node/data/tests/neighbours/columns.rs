@@ -84,6 +84,7 @@ pub const OUTLIER_CELLS: [&str; 12] = [
 /// One row; the fields are the columns of the table.
 #[derive(Debug, Clone)]
 pub struct Row {
+    /// A category, `a` or `b`, which is the query's grouping key and the training label.
     pub port: &'static str,
     /// The column under test.
     pub x: &'static str,

@@ -123,7 +123,8 @@ fn parquet(path: &Path, rows: &[Row]) {
     parquet_file(path, rows, false);
 }
 
-/// Some rows whose `x` is a plain number go into a file with a typed column, and all others into small files of texts.
+/// Writes a folder of Parquet files. Rows with `port` equal to `b` and a plain number in `x` go into a file where `x`
+/// is a double. All other rows go into small files with only text columns.
 fn parquet_folder(path: &Path, rows: &[Row]) {
     _ = fs::remove_dir_all(path);
     fs::create_dir(path).unwrap();

@@ -155,6 +155,8 @@ struct Outcome {
 }
 
 impl Outcome {
+    /// Records a failure if the vectors before and after adding `row` differ by more than the sensitivity, or if either
+    /// table is unreadable. `case` names the situation and the kind of column.
     fn compare(
         &mut self,
         case: (&'static str, &'static str),

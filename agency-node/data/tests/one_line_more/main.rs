@@ -186,7 +186,7 @@ fn format_cell(cell: &str, writer: Writer, delimiter: &str) -> String {
     }
 }
 
-/// Counts, and sums of x, by port.
+/// Returns a query for the row count and the sums of `x`, grouped by the category column `port`.
 fn query() -> QuerySpec {
     let x = Moments { columns: vec!["x".into()], products: vec![[1, 0], [2, 0]] };
     let rows = Output { name: "n".into(), formula: Formula::Rows { table: 0 } };
@@ -263,7 +263,7 @@ fn outcome(writer: Writer, has_line_breaks: bool) -> Outcome {
         };
         let Some(mapping) = mapping else { continue };
         let before = sums(&path, &mapping, &spec);
-        // The first sum of each of the four groups (a, b, other, missing) is its row count.
+        // The first sum of each of the four groups (a, b, other, missing) is its row count, at 4 grid steps per row.
         let counted = before.iter().step_by(before.len() / 4).sum::<i64>() as u64;
         // If the writer does not escape quotes, row boundaries depend on the reader.
         if writer != Writer::Careless {
@@ -303,9 +303,9 @@ fn added_line_changes_the_sums_by_at_most_the_sensitivity() {
         // Every table has texts with special characters, so a writer that does not escape quotes makes most tables
         // invalid.
         let min_registered = if writer == Writer::Careless { 1 } else { TABLES - 2 };
-        let is_usable =
+        let exercises_the_bound =
             found.registered >= min_registered && found.max_squared_distance == squared_sensitivity;
-        assert!(is_usable, "{writer:?}, {has_line_breaks}: {found:?}");
+        assert!(exercises_the_bound, "{writer:?}, {has_line_breaks}: {found:?}");
     }
 }
 
@@ -345,8 +345,8 @@ fn two_stray_quotes_absorb_no_rows_if_every_text_is_quoted() {
     assert_eq!(rows(&path, &mapping), 41);
 }
 
-/// An adversary may control a text cell. No character in it may inject a row, and neither may its lines if every text
-/// is quoted.
+/// An adversary may control a text cell. The cell must not inject rows through characters whose UTF-16 bytes imitate a
+/// row. If every text is quoted, it must not inject rows through line breaks either.
 #[test]
 fn adversarial_text_cannot_inject_extra_rows() {
     let folder = tempfile::tempdir().unwrap();

@@ -14,7 +14,7 @@ use tributary_job::query::{Person, QuerySpec};
 
 use super::{distance, query, register, sums};
 
-/// Rows of a table.
+/// The number of rows in each table before the change.
 const ROWS: i64 = 300;
 
 /// The cells of a column, in the type that it has in the file.
@@ -72,7 +72,8 @@ fn ports(rows: i64) -> Cells {
     Cells::Text((0..rows).map(|i| if i % 3 == 0 { "a" } else { "b" }.to_owned()).collect())
 }
 
-/// Returns the squared change of the sums between two states of a table, and asserts that all rows count in the first.
+/// Returns the squared change of the sums between two states of a table, and asserts that every row is counted in the
+/// first state, at 4 grid steps per row. `write(false)` writes the first state and `write(true)` the second.
 fn squared_change_of_sums(
     path: &Path,
     owner_mapping: &str,
@@ -100,7 +101,8 @@ fn a_row_that_changes_the_type_of_a_column_changes_no_other_row() {
     let folder = tempfile::tempdir().unwrap();
     let path = &folder.path().join("t.parquet");
     let squared_sensitivity = query().norm_squared(Version::NEWEST);
-    // A nonexistent date, and one with day and month swapped. Only a declared pattern can read 03/04/2024.
+    // The added cell turns the date column into text. It is a nonexistent date, a date with day and month swapped, or a
+    // word. The mapping declares a pattern, because a text such as 03/04/2024 is otherwise ambiguous.
     for (separator, outlier) in [("/", "31/02/2024"), ("/", "12/31/2024"), ("-", "unknown")] {
         let squared_distance =
             squared_change_of_sums(path, &month_mapping(separator), &query(), |is_changed| {
@@ -182,9 +184,9 @@ fn integers_rewritten_as_decimals_are_read_unchanged() {
     let folder = tempfile::tempdir().unwrap();
     let path = &folder.path().join("t.csv");
     let squared_sensitivity = query().norm_squared(Version::NEWEST);
-    let part = "[columns.x]\nexpr = \"part(x, 9)\"\n";
+    let hashing_mapping = "[columns.x]\nexpr = \"part(x, 9)\"\n";
     // The cases cover files that already have decimals in another column, and files that have none.
-    for (separator, dose, zero) in [
+    for (separator, dose, zero_fraction) in [
         (";", "12,5", ",0"),
         (";", "12", ",0"),
         ("\t", "12", ",0"),
@@ -192,12 +194,12 @@ fn integers_rewritten_as_decimals_are_read_unchanged() {
         (",", "12.5", ".0"),
         (";", "12", ".00"),
     ] {
-        for owner_mapping in ["", part] {
+        for owner_mapping in ["", hashing_mapping] {
             let write = |is_changed: bool| {
                 let x = |row: i64| match (is_changed, separator) {
                     (false, _) => (row % 17).to_string(),
-                    (true, ",") if zero == ",0" => format!("\"{}{zero}\"", row % 17),
-                    (true, _) => format!("{}{zero}", row % 17),
+                    (true, ",") if zero_fraction == ",0" => format!("\"{}{zero_fraction}\"", row % 17),
+                    (true, _) => format!("{}{zero_fraction}", row % 17),
                 };
                 let port = |row: i64| if row % 3 == 0 { "a" } else { "b" };
                 let line = |x: &str, port: &str, dose: &str| [x, port, dose].join(separator) + "\n";
@@ -213,7 +215,7 @@ fn integers_rewritten_as_decimals_are_read_unchanged() {
                     });
                 assert!(
                     squared_distance <= squared_sensitivity,
-                    "{separator:?}, {dose}, {zero}, {owner_mapping}, {is_removal}: {squared_distance}"
+                    "{separator:?}, {dose}, {zero_fraction}, {owner_mapping}, {is_removal}: {squared_distance}"
                 );
             }
         }
@@ -261,8 +263,8 @@ fn timestamp_or_word_in_a_date_column_affects_no_other_row() {
     }
 }
 
-/// One missing person identifier makes exporters write the column as floats, in Parquet and in JSON lines. The other
-/// persons must still count.
+/// One missing person identifier makes exporters write the column as floats, in Parquet and in JSON lines. The rows of
+/// the other persons must still be included in the sums.
 #[test]
 fn missing_identifier_does_not_invalidate_other_identifiers() {
     let folder = tempfile::tempdir().unwrap();

@@ -110,7 +110,7 @@ impl Event {
             Self::Operator { command, outcome, by } => format!("{by}, {command}: {outcome}"),
             Self::RecordGap { lost, reason, by } => {
                 format!(
-                    "{by} continued the log after {} entries, of which some are lost: {reason}",
+                    "{by} continued the audit log although some of its {} entries are lost: {reason}",
                     lost.length
                 )
             }

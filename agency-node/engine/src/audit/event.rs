@@ -95,7 +95,7 @@ pub enum Event {
         round: u32,
         /// The attempt number within the round.
         attempt: u16,
-        /// The kind of release.
+        /// The name of the operation whose noisy result is released, such as a training step or an evaluation.
         operation: String,
         /// The dataset.
         dataset: String,
@@ -289,7 +289,7 @@ pub enum Event {
     },
     /// Entries of this log were lost, and the log continues without them.
     RecordGap {
-        /// The latest known head of the lost entries.
+        /// The latest head that the log is known to have had before the entries were lost.
         lost: Head,
         /// The reason that the operator gave.
         reason: String,

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::Event;
 use crate::consent::{Passkey, SignedApproval};
 
-/// A signed statement with the passkey that has signed it.
+/// A signed approval statement, with the public key of the passkey that signed it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PasskeyProof {

@@ -21,14 +21,14 @@ impl BudgetLedger {
         &mut self,
         local_entries: &[Entry],
         other_entries: &[Entry],
-        at: &str,
+        timestamp: &str,
         identity: &Identity,
     ) -> Result<Vec<Entry>, BudgetError> {
         let common_prefix_length =
             local_entries.iter().zip(other_entries).take_while(|(a, b)| a.hash == b.hash).count();
-        let absorbed = |entry: &Entry| self.absorbed.iter().any(|head| head.hash == entry.hash);
-        let absorbed = other_entries.iter().rposition(absorbed).map_or(0, |at| at + 1);
-        let counted_entries = absorbed.max(common_prefix_length);
+        let is_absorbed_head = |entry: &Entry| self.absorbed.iter().any(|head| head.hash == entry.hash);
+        let absorbed_length = other_entries.iter().rposition(is_absorbed_head).map_or(0, |index| index + 1);
+        let counted_entries = absorbed_length.max(common_prefix_length);
         if counted_entries == other_entries.len() {
             return Ok(Vec::new());
         }
@@ -43,7 +43,7 @@ impl BudgetLedger {
             })
             .collect();
         let already_counted_spending = |prefix_account: &BudgetAccount| {
-            if absorbed > common_prefix_length {
+            if absorbed_length > common_prefix_length {
                 (prefix_account.committed(), prefix_account.delta_terms())
             } else {
                 // A job with no further release in the other ledger consumes no further delta.
@@ -60,29 +60,29 @@ impl BudgetLedger {
         let mut entries = Vec::new();
         for (dataset, account) in &other_ledger.accounts {
             let prefix_account = counted_prefix.accounts.get(dataset);
-            let (spent, already_counted) =
+            let (counted_spending, counted_delta) =
                 prefix_account.map(already_counted_spending).unwrap_or_default();
             let (additional, delta_terms) =
-                (account.committed().since(spent), account.delta_terms());
+                (account.committed().since(counted_spending), account.delta_terms());
             let delta = DeltaCost {
-                additive: (delta_terms.additive - already_counted.additive).max(0.0),
-                distance: (delta_terms.distance - already_counted.distance).max(0.0),
+                additive: (delta_terms.additive - counted_delta.additive).max(0.0),
+                distance: (delta_terms.distance - counted_delta.distance).max(0.0),
             };
             let is_new = |job: &&String| {
                 prefix_account
-                    .is_none_or(|already_counted| !already_counted.unprotected.contains(*job))
+                    .is_none_or(|prefix_account| !prefix_account.unprotected.contains(*job))
             };
             let unprotected: Vec<_> = account.unprotected.iter().filter(is_new).cloned().collect();
             // If the other account was written off since the counted prefix, its lost entries may hold any charges, so
             // it counts as having new spending.
             let newly_written_off = account.written_off
                 && !prefix_account.is_some_and(|prefix_account| prefix_account.written_off);
-            let spent = additional != Spent::default() || newly_written_off;
-            if !spent && delta == DeltaCost::default() && unprotected.is_empty() {
+            let has_new_spending = additional != Spent::default() || newly_written_off;
+            if !has_new_spending && delta == DeltaCost::default() && unprotected.is_empty() {
                 continue;
             }
             let study_spending =
-                account.studies_since(prefix_account, absorbed > common_prefix_length);
+                account.studies_since(prefix_account, absorbed_length > common_prefix_length);
             for name in self.corresponding_accounts(dataset, &other_ledger)? {
                 let local_account = self.account(&name).ok_or_else(|| unknown_dataset(&name))?;
                 // Renyi divergence grows with the order, so a cost at a lower order is no bound at this account's
@@ -100,7 +100,7 @@ impl BudgetLedger {
                     })
                 };
                 let gaussian = local_gaussian_cost(additional.gaussian)
-                    .map(|price| if spent { price } else { 0.0 });
+                    .map(|cost| if has_new_spending { cost } else { 0.0 });
                 let study_cost = |(study, spent): (&String, &Spent)| {
                     (
                         study.clone(),
@@ -120,7 +120,7 @@ impl BudgetLedger {
                 });
             }
         }
-        entries.into_iter().map(|entry| self.write(entry, at, identity)).collect()
+        entries.into_iter().map(|entry| self.write(entry, timestamp, identity)).collect()
     }
 
     /// Returns this ledger's accounts for all datasets that share one account in the other ledger, since they may all

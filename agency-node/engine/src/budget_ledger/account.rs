@@ -67,8 +67,9 @@ impl BudgetAccount {
         self.open.values().map(Reservation::reserved).fold(self.settled, Spent::plus)
     }
 
-    /// Like [`Self::charged`], but omits the given open jobs wherever their later releases cost as much as a separate
-    /// job. That always applies in Gaussian DP. In Renyi DP it applies to a job that is charged the maximum of its
+    /// Like [`Self::charged`], but omits the charges of an open job in `jobs` if they cannot be subtracted from that
+    /// job's later total to bound the releases in between. Absorbing another ledger then counts such a job in full. In
+    /// Gaussian DP, all of `jobs` are omitted. In Renyi DP, a job is omitted only if it is charged the maximum of its
     /// costs on two disjoint parts of the data: the more expensive part may change later, so the difference between two
     /// totals bounds neither part.
     pub(super) fn charged_without(&self, jobs: &BTreeSet<String>) -> Spent {
@@ -114,10 +115,10 @@ impl BudgetAccount {
         &mut self,
         dataset: &str,
         (job, scope_keys): (&str, Vec<String>),
-        g: &Grant,
+        grant: &Grant,
     ) -> Result<(), BudgetError> {
-        let method = self.check_grant(dataset, job, g)?;
-        let mut open = Reservation::new(Some(g.clone()));
+        let method = self.check_grant(dataset, job, grant)?;
+        let mut open = Reservation::new(Some(grant.clone()));
         open.scope_keys = scope_keys;
         self.open.insert(job.to_owned(), open);
         if method == AccountingMethod::Renyi {
@@ -269,8 +270,8 @@ impl BudgetAccount {
         unprotected: &[String],
         timestamp: &str,
     ) {
-        // This label takes the place of a job hash in the spending history. "Book" means budget ledger.
-        const ABSORBED_LABEL: &str = "another book";
+        // This label takes the place of a job hash in the spending history.
+        const ABSORBED_LABEL: &str = "other ledger";
         self.settled = self.settled.plus(spent);
         self.settled_delta = self.settled_delta.plus(delta);
         self.unprotected.extend(unprotected.iter().cloned());

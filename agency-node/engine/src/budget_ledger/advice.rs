@@ -97,7 +97,8 @@ fn find_noise_multiplier(
         if used_fraction <= 1.0 {
             break;
         }
-        // The cost falls roughly with the square of the noise, or faster.
+        // The cost falls roughly with the square of the noise, or faster. The clamp makes each step raise the noise by
+        // a factor of about 1.1 to 10.
         (low, high) =
             (high, round_up_to_thousandths(high * used_fraction.clamp(1.2, 100.0).sqrt()));
         if high > MAX_NOISE_MULTIPLIER {

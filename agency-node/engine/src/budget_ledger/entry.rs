@@ -40,7 +40,7 @@ pub enum BudgetEntry {
         gaussian: Option<f64>,
         /// The delta that the other ledger's jobs consumed in addition to the delta of their noise mechanism.
         delta: DeltaCost,
-        /// The other ledger's jobs without differential privacy.
+        /// The hashes of the other ledger's jobs without differential privacy.
         unprotected: Vec<String>,
         /// The head (length and last hash) of the other ledger, up to which its spending is absorbed.
         until: Head,
@@ -109,8 +109,8 @@ pub enum BudgetEntry {
         /// The charged attempt.
         charge: ChargeEntry,
     },
-    /// A charged attempt was sent completely. If this entry is missing after a crash or disconnection, the charge still
-    /// stands.
+    /// A charged attempt was sent completely. If this entry is missing after a crash or disconnection, the attempt
+    /// remains charged.
     Sent {
         /// The dataset.
         dataset: String,
@@ -140,7 +140,7 @@ pub enum BudgetEntry {
     /// Newer entries of this ledger are permanently lost. Their charges are unknown, so every account is treated as
     /// fully spent.
     WrittenOff {
-        /// The latest known head of the lost entries.
+        /// The latest head that the ledger is known to have had before the entries were lost.
         lost: Head,
     },
 }

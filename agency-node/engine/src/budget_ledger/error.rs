@@ -42,7 +42,7 @@ pub enum BudgetError {
     IncompatibleTerms(String),
     /// The new limit is not lower, or leaves nothing to spend.
     #[error(
-        "the limit is {limit}: a new one must be lower, and above {min_epsilon:.3}, at which nothing is left to spend"
+        "the limit is {limit}: a new one must be lower, and above {min_epsilon:.3}, the epsilon of the smallest release"
     )]
     NotTighter {
         /// The current epsilon limit.
@@ -50,10 +50,10 @@ pub enum BudgetError {
         /// Epsilon of the smallest possible release, which a new limit must exceed.
         min_epsilon: f64,
     },
-    /// The job's privacy unit differs from the account's.
+    /// The job's privacy unit does not cover the account's, as with a record-level job on a person-level budget.
     #[error(
         "dataset {dataset}: its budget is kept per {registered}, and this job protects per {job}: costs cannot be \
-         converted between privacy units; it needs a mode that protects a {registered}"
+         converted between privacy units; the job needs a mode that protects a {registered}"
     )]
     UnitMismatch {
         /// The dataset.
@@ -66,13 +66,13 @@ pub enum BudgetError {
     /// A charge exceeds the job's reservation, or the job has no reservation.
     #[error("job {0}: no budget reservation covers another attempt")]
     NotReserved(String),
-    /// A reservation cannot be released once an attempt is charged to it.
-    #[error("job {0} has charged an attempt, so its reservation stands until the job ends")]
+    /// A reservation cannot be freed once an attempt is charged to it.
+    #[error("job {0} has charged an attempt, so its reservation cannot be freed until the job ends")]
     InUse(String),
     /// A second charge for one attempt, or for one round of a job without noise.
     #[error(
-        "job {job}: round {round}, attempt {attempt}: this node has already uploaded in that attempt, or a different \
-         vector in that round"
+        "job {job}: round {round}, attempt {attempt}: this node has already uploaded in that attempt, or has uploaded \
+         a different vector in that round"
     )]
     AlreadyCharged {
         /// The job's hash, hex.
@@ -185,7 +185,7 @@ pub enum MergeError {
          budgets cannot be merged. Retire one of the datasets (`agency-node dataset retire`)"
     )]
     DifferentUnits(ProtectedUnit, ProtectedUnit),
-    /// The entry's terms are weaker than those of one of the accounts.
+    /// The merged terms in a `Joined` ledger entry are weaker than those of one of the accounts.
     #[error("the merged budget's limits are weaker than those of one of the original budgets")]
     LooserTerms,
 }

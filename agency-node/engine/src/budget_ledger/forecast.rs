@@ -115,6 +115,7 @@ impl BudgetLedger {
 impl BudgetAccount {
     /// Returns whether a job fits the remaining budget.
     pub fn fits(&self, cost: &JobCost) -> bool {
+        // The dataset name only appears in errors, and the empty job hash matches no open or closed job.
         cost.grant(&self.limit).is_some_and(|grant| self.check_grant("", "", &grant).is_ok())
     }
 
@@ -143,16 +144,16 @@ impl BudgetAccount {
 
     /// Returns how many consecutive runs of a job fit the remaining budget.
     pub fn count_affordable_runs(&self, cost: &JobCost) -> u32 {
-        let jobs = if self.fits(cost) {
+        let runs = if self.fits(cost) {
             (1.0 / self.fraction_of_remaining(cost)).max(1.0) as u32
         } else {
             0
         };
         let consumed_delta = self.delta_terms();
-        largest_fitting(jobs, |jobs| {
-            let total_over_jobs = |per_job: f64| per_job * f64::from(jobs);
+        largest_fitting(runs, |runs| {
+            let total_over_runs = |per_run: f64| per_run * f64::from(runs);
             let (additive, distance) =
-                (total_over_jobs(cost.delta.additive), total_over_jobs(cost.delta.distance));
+                (total_over_runs(cost.delta.additive), total_over_runs(cost.delta.distance));
             self.limit.delta_share(&consumed_delta.plus(&DeltaCost { additive, distance })) <= 1.0
         })
     }

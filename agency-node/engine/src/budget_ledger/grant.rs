@@ -162,7 +162,8 @@ impl JobCost {
                 stated: kind.clone(),
                 derived: "none that the budget ledger supports".to_owned(),
             })?;
-            // The number of spare attempts is only used for the main releases.
+            // The `spare` argument applies to the main kind of release (training or the query). For other kinds, every
+            // release after the first counts as spare.
             let spare = if *kind == privacy.main.kind { spare } else { count.saturating_sub(1) };
             releases.insert(operation, planned(release, *count, spare, *part)?);
         }
@@ -219,8 +220,8 @@ impl JobCost {
 }
 
 impl Grant {
-    /// Converts a reservation of version 0.1, in which charges carried the prices and sums were compared with a
-    /// tolerance.
+    /// Converts a reservation of version 0.1, in which each charge entry stated its own cost. That version compared the
+    /// total charges to the reservation with a tolerance, so the reservation is slightly enlarged here.
     pub(super) fn from_v1(rdp: f64, lines: BTreeMap<Operation, u32>) -> Self {
         let rdp = rdp * (1.0 + 1e-9);
         Self {

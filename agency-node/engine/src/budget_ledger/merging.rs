@@ -21,13 +21,13 @@ impl BudgetLedger {
         &mut self,
         dataset: &str,
         target_dataset: &str,
-        at: &str,
+        timestamp: &str,
         identity: &Identity,
     ) -> Result<Entry, BudgetError> {
         let (source, target) = self.mergeable_accounts(dataset, target_dataset)?;
         let limit = merged_limit(source, target);
         let (dataset, target_dataset) = (dataset.to_owned(), target_dataset.to_owned());
-        self.write(BudgetEntry::Joined { dataset, with: target_dataset, limit }, at, identity)
+        self.write(BudgetEntry::Joined { dataset, with: target_dataset, limit }, timestamp, identity)
     }
 
     /// Returns the accounts of two datasets if they can be merged.
@@ -117,10 +117,11 @@ impl BudgetLedger {
 /// Returns the merged terms of two accounts with the same privacy unit.
 fn merged_limit(source: &BudgetAccount, target: &BudgetAccount) -> BudgetLimit {
     let [source_terms, target_terms] = [source, target].map(|account| account.limit.terms());
-    // An account without charges is compatible with any accounting method.
-    let with_limits_of = |old: AccountTerms, new: &AccountTerms| {
-        let AccountTerms { epsilon, delta, reserved_delta_share: reserved_share, .. } = *new;
-        AccountTerms { epsilon, delta, reserved_delta_share: reserved_share, ..old }
+    // An account without charges is compatible with any accounting method. It therefore contributes only its epsilon,
+    // delta and reserved share of delta, and takes the remaining terms from the account with charges.
+    let with_limits_of = |charged_terms: AccountTerms, unused_terms: &AccountTerms| {
+        let AccountTerms { epsilon, delta, reserved_delta_share: reserved_share, .. } = *unused_terms;
+        AccountTerms { epsilon, delta, reserved_delta_share: reserved_share, ..charged_terms }
     };
     let merged = match (source.has_spent(), target.has_spent()) {
         (true, true) => source_terms.joined(&target_terms),

@@ -4,9 +4,10 @@
 //! One ledger covers all jobs and restarts. Each account's privacy unit, delta and accounting method are fixed at
 //! registration, which makes the limit a valid privacy filter for adaptively chosen jobs. Spending is accounted both by
 //! each job's privacy loss distribution ([`tributary_dp::GaussianLimit`]) and by Renyi divergence at one order (Feldman
-//! and Zrnic 2021); see [`tributary_dp::account`]. Datasets about the same people share an account. The steps are
-//! always reserve, charge, persist, send, and mark as sent. Only the unused part of a reservation is ever refunded.
-//! Every kind of release (one invocation of the privacy mechanism) is charged.
+//! and Zrnic 2021); see [`tributary_dp::account`]. Datasets about the same people share an account. A node first
+//! reserves a job's cost. For each attempt it then charges the cost, persists the charge, sends the vector and marks it
+//! as sent, always in that order. Only the unused part of a reservation is ever refunded. Every kind of release (one
+//! invocation of the privacy mechanism) is charged.
 //!
 //! Several jobs may be open, and their releases may interleave. Each job reserves its maximum cost, and both accounting
 //! methods act as filters on each release, whichever job it belongs to.
@@ -200,8 +201,8 @@ impl BudgetLedger {
     }
 
     /// Permanently lowers an account's epsilon limit. A lower limit is a stronger guarantee for everything that the
-    /// account has ever released. It also reduces the delta consumed by the jobs' statistical distance terms, whose
-    /// weight grows with epsilon.
+    /// account has ever released. It also reduces the delta consumed by the jobs' statistical distance terms
+    /// (`DeltaCost::distance`), whose weight grows with epsilon.
     ///
     /// # Errors
     /// If the dataset has no budget of its own, or the limit is not lower or leaves nothing to spend.
@@ -220,7 +221,7 @@ impl BudgetLedger {
     /// datasets that may contain the same people.
     ///
     /// # Errors
-    /// If the dataset has a budget already, or the other has none.
+    /// If the dataset has a budget already, or `account_owner` has none.
     pub fn share(
         &mut self,
         dataset: &str,
@@ -378,10 +379,10 @@ impl BudgetLedger {
         let damaged =
             |problem: String| BudgetError::Damaged { at: self.chain.head().length, problem };
         let body = ledger_entry.to_body().map_err(|error| damaged(error.to_string()))?;
-        let head = self.chain.head().length;
+        let sequence = self.chain.head().length;
         self.chain
             .append(timestamp, ledger_entry.kind(), body, |bytes| identity.sign(bytes))
-            .map_err(|e| BudgetError::Damaged { at: head, problem: e.to_string() })
+            .map_err(|e| BudgetError::Damaged { at: sequence, problem: e.to_string() })
     }
 
     /// Validates an entry and updates the accounts. New and replayed entries pass the same checks.

@@ -1,7 +1,8 @@
-//! Releases an unused reservation, so that another job can use the budget first.
+//! Frees an unused reservation, so that another job can use the budget first. "Release" in this module's names means
+//! freeing a reservation, not invoking the privacy mechanism.
 //!
 //! This is equivalent to closing a job without charges, except that the job may reserve again. The later reservation
-//! passes the same checks as any other, so the account's limit holds in any order.
+//! passes the same checks as any other, so the account's limit holds whichever job runs first.
 
 use tributary_ledger::Entry;
 use tributary_secagg::Identity;

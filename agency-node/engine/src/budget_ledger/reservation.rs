@@ -110,7 +110,8 @@ impl Reservation {
                     PlanKind::Adaptive => Ok(release_rdp),
                 }
             }
-            // A release has a cost if and only if it has noise. A mismatch means that the caller did not compute it.
+            // A release has a cost if and only if it has noise. A mismatch means that the caller did not compute the
+            // cost for the job's privacy mode.
             _ => Err(BudgetError::BadCost),
         }
     }

@@ -58,7 +58,7 @@ pub(super) enum Order {
 /// The number of classes: 14 without parameters, and `OrderedDate` with 2 separators and 4 orders.
 const CLASSES: usize = 22;
 
-/// Longest text, in bytes, that is examined as a date without a pattern.
+/// Longest text, in bytes, that is tested for being a `StandardDate`.
 const MAX_DATE_LENGTH: usize = 96;
 
 impl Class {

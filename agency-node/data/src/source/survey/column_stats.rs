@@ -21,7 +21,8 @@ pub(super) struct ColumnStats {
     has_reals: bool,
     /// The pattern, with the day first, of dates whose year has two digits, and how many were found.
     short_years: Option<(String, u64)>,
-    /// Whether the first or the second number of such a date was above 12.
+    /// Whether the first number of a date with a two-digit year was above 12, and so must be the day. `month_first`
+    /// records the same for the second number.
     day_first: bool,
     month_first: bool,
     /// Whether any timestamp has a UTC offset.
@@ -32,11 +33,11 @@ impl ColumnStats {
     /// Records a text; `missing` are the texts that mean a missing value.
     pub(super) fn add(&mut self, text: &[u8], missing: &[String]) {
         let class = Class::from_text(text);
-        let is_plain = matches!(class, Class::Small | Class::Unmarked | Class::Point);
+        let is_plain_number = matches!(class, Class::Small | Class::Unmarked | Class::Point);
         // Dashes and spreadsheet errors (#NV, #DIV/0!) are placeholders for missing values.
         let is_placeholder = || text.starts_with(b"#") || text.iter().all(u8::is_ascii_punctuation);
-        let is_code = || missing.iter().any(|code| code.as_bytes() == text);
-        if (!is_plain && (is_placeholder() || is_missing(text))) || is_code() {
+        let is_missing_value_code = || missing.iter().any(|code| code.as_bytes() == text);
+        if (!is_plain_number && (is_placeholder() || is_missing(text))) || is_missing_value_code() {
             return;
         }
         self.counts[class] += 1;

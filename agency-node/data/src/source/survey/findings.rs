@@ -45,7 +45,7 @@ pub struct Findings {
     pub long_numbers: Vec<String>,
     /// The count and first line of rows whose multi-line cells cannot be distinguished from other rows.
     pub lost_texts: Option<(u64, u64)>,
-    /// Rows with text that is not UTF-8, and the line of the first.
+    /// The number of rows with text that is not UTF-8, and the line of the first.
     pub non_utf8_rows: Option<(u64, u64)>,
     /// Whether the non-UTF-8 text seems to use an MS-DOS code page.
     pub is_dos_text: bool,
@@ -90,10 +90,12 @@ fn toml_key(name: &str) -> String {
 }
 
 impl Ambiguity {
-    /// The advice to declare the decimal mark. Commands without a mapping replace it with their option.
+    /// The advice to declare the decimal mark. Commands that take no mapping replace this text with the equivalent
+    /// command-line option.
     pub const SET_DECIMAL: &'static str = "set decimal = \".\" or \",\"";
 
-    /// The advice to declare the order of day and month. Commands without a mapping replace it with their option.
+    /// The advice to declare the order of day and month. Commands that take no mapping replace this text with the
+    /// equivalent command-line option.
     pub const SET_DATE_ORDER: &'static str = "set date = \"M/D/YYYY\" or \"D/M/YYYY\"";
 
     /// Returns the mapping section that resolves the ambiguity.
@@ -110,7 +112,7 @@ impl Findings {
         semicolons: bool,
     ) -> Self {
         let file = FileEvidence::new(columns.iter().map(|stats| &stats.counts), semicolons);
-        // Names that differ only in spelling share one stored format, so their columns must agree on it.
+        // Names that normalise to the same `column_key` share one stored format, so their columns must agree on it.
         let mut formats_by_key: BTreeMap<String, Vec<Option<Inferred>>> = BTreeMap::new();
         let results: Vec<_> = columns.iter().map(|stats| infer(&stats.counts, file)).collect();
         for ((stats, name), result) in columns.iter().zip(names).zip(&results) {

@@ -92,7 +92,8 @@ impl FileEvidence {
     }
 }
 
-/// Whether some cells support a format, and few contradict it.
+/// Whether at least one cell supports a format, and at most one cell per `EVIDENCE_RATIO` supporting cells contradicts
+/// it.
 fn has_consensus(supporting: u64, contrary: u64) -> bool {
     supporting > 0 && is_rare(contrary, supporting)
 }
@@ -122,7 +123,7 @@ pub(super) fn consists_of(cells: u64, counts: &Counts) -> bool {
 pub(super) fn infer(counts: &Counts, file: FileEvidence) -> Result<Inferred, UnresolvedSetting> {
     let proposed = propose(counts, file)?;
     // Cells that the file format types as numbers are affected only if the column is inferred to hold dates, which
-    // requires a majority of other cells.
+    // requires a majority of other cells. The `+ 2` is the margin for a neighbouring table.
     let has_few_typed = counts[Class::Typed] > 0 && 2 * counts[Class::Typed] <= counts.total() + 2;
     if !is_format_sensitive(counts) && !has_few_typed {
         return Ok(proposed);
@@ -166,8 +167,8 @@ pub(super) fn infer(counts: &Counts, file: FileEvidence) -> Result<Inferred, Unr
 /// Returns the setting that a column needs if the privacy unit is a person.
 ///
 /// A person may have any number of rows, so no margin around the thresholds is wide enough. Without a setting, each
-/// cell class is therefore accepted only with its usual US interpretation, so that any two accepted tables parse their
-/// common cells identically.
+/// cell class is therefore accepted only with its usual US interpretation (decimal point, month first), so that any two
+/// accepted tables parse their common cells identically.
 pub(super) fn unresolved_for_persons(
     inferred: Inferred,
     counts: &Counts,

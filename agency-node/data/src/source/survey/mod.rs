@@ -24,7 +24,8 @@ use super::row::{Cell, Defect, Row};
 use super::{Notes, Table};
 use crate::error::DataError;
 
-/// Maximum number of keys that are tracked in a format without fixed columns. Some programs write values as keys.
+/// Maximum number of keys that are tracked in a format without fixed columns. Some programs use data values as JSON
+/// keys, so the number of keys can grow with the number of rows.
 pub(crate) const MAX_KEYS: usize = 10_000;
 
 /// Selects all usable columns, skipping those with a duplicate name or an unsupported type.
@@ -84,6 +85,7 @@ pub struct ColumnSurvey {
     /// For each column, whether it has an integer too large for an f64 to represent exactly.
     long_numbers: Vec<bool>,
     rows: u64,
+    /// The number of rows with text that is not UTF-8, and the line of the first.
     non_utf8_rows: Option<(u64, u64)>,
     is_dos_text: bool,
 }

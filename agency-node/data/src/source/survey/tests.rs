@@ -5,18 +5,19 @@ use super::*;
 use crate::mapping::Mapping;
 use crate::source::{CsvDialect, CsvTable, JsonLines};
 
+/// Surveys a CSV text, with `-99,0` as its missing-value code.
 fn from_csv(text: &str) -> Findings {
     let table = CsvTable::with_dialect(text.as_bytes(), CsvDialect::default(), None);
     survey(&mut table.unwrap(), &["-99,0".to_owned()]).unwrap()
 }
 
-/// Surveys a column of `(cell, count)` pairs. Returns the inferred settings or, for an ambiguous column, `open`
+/// Surveys a column of `(cell, count)` pairs. Returns the inferred settings or, for an ambiguous column, `ambiguous`
 /// followed by the setting that must be declared.
 fn inferred(cells: &[(&str, usize)]) -> String {
     let rows: String = cells.iter().map(|(cell, n)| format!("\"{cell}\",a\n").repeat(*n)).collect();
     let found = from_csv(&format!("x,y\n{rows}"));
     match found.ambiguous.first() {
-        Some(ambiguity) => format!("open {:?}", ambiguity.setting),
+        Some(ambiguity) => format!("ambiguous {:?}", ambiguity.setting),
         None => found.written_toml().replace("[written.\"x\"]", "").trim().replace('"', "'"),
     }
 }
@@ -53,16 +54,16 @@ fn a_format_is_inferred_where_many_cells_agree_and_few_disagree() {
 #[test]
 fn weak_or_contradictory_evidence_requires_a_setting() {
     for (cells, expected) in [
-        (&[("1,234", 2)][..], "open Decimal"),
-        (&[("1,234", 4000), ("1,5", 3)], "open Decimal"),
-        (&[("7.412", 4000), ("7,4", 400)], "open Decimal"),
-        (&[("12,5", 50), ("12.5", 50)], "open Decimal"),
-        (&[("3/4/2020", 1)], "open Date"),
-        (&[("3/1/2024", 4000), ("3/15/2024", 1)], "open Date"),
-        (&[("13/1/2020", 9), ("1/13/2020", 9)], "open Date"),
-        (&[("f", 4000), ("t", 1)], "open Truth"),
-        (&[("250.0", 94), ("V17", 5)], "open Type"),
-        (&[("10-MAR-24", 1), ("1-APR-24", 2000)], "open FirstYear"),
+        (&[("1,234", 2)][..], "ambiguous Decimal"),
+        (&[("1,234", 4000), ("1,5", 3)], "ambiguous Decimal"),
+        (&[("7.412", 4000), ("7,4", 400)], "ambiguous Decimal"),
+        (&[("12,5", 50), ("12.5", 50)], "ambiguous Decimal"),
+        (&[("3/4/2020", 1)], "ambiguous Date"),
+        (&[("3/1/2024", 4000), ("3/15/2024", 1)], "ambiguous Date"),
+        (&[("13/1/2020", 9), ("1/13/2020", 9)], "ambiguous Date"),
+        (&[("f", 4000), ("t", 1)], "ambiguous Truth"),
+        (&[("250.0", 94), ("V17", 5)], "ambiguous Type"),
+        (&[("10-MAR-24", 1), ("1-APR-24", 2000)], "ambiguous FirstYear"),
     ] {
         assert_eq!(inferred(cells), expected, "{cells:?}");
     }

@@ -129,6 +129,7 @@ impl Table for Folder {
         let find = |column: &String| {
             self.column(column).ok_or_else(|| {
                 let names = self.names().unwrap_or_default();
+                // Only `file`, `label` and the first content column are suggested, not every pixel column.
                 let near = nearest(column.trim(), names.iter().take(3).map(String::as_str));
                 DataError::MissingColumn {
                     column: column.clone(),

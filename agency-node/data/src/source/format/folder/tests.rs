@@ -1,4 +1,4 @@
-//! Folders of texts and images, with files in them that are neither.
+//! Tests of reading folders of texts or images, including folders that contain unusable files.
 
 use png::{BitDepth, ColorType, Encoder};
 use tributary_job::Normalisation;
@@ -84,7 +84,7 @@ fn png((width, height): (u32, u32), colours: ColorType, depth: BitDepth, values:
     out
 }
 
-/// A JPEG of 40 by 20 pixels, the upper half of shade 200 and the lower one of 100.
+/// A JPEG of 40 by 20 pixels, in hexadecimal. Its upper half has grey level 200 and its lower half 100.
 const HALVES: &str = "\
     ffd8ffe000104a46494600010100000100010000ffdb0043000d090a0b0a080d0b0a0b0e0e0d0f13201513121213271c\
     1e17202e2931302e292d2c333a4a3e333646372c2d405741464c4e525352323e5a615a50604a51524fffc0000b080014\
@@ -176,7 +176,7 @@ fn every_kind_of_png_is_read() {
     use ColorType::{Grayscale, GrayscaleAlpha, Rgb, Rgba};
     let single_pixel_shape = |channels| Shape { width: 1, height: 1, channels };
     let to_big_endian = |value: u16| value.to_be_bytes();
-    // 0x8081 is just above the middle between the levels 128 and 129.
+    // 0x8081 must become level 128 (0x8081 / 257). Dividing by 256 and rounding would give 129.
     let sixteen_bit_values: Vec<u8> =
         [0xffff, 0x8081, 0].iter().flat_map(|v| to_big_endian(*v)).collect();
     for (colours, depth, values, grey, coloured) in [

@@ -1,8 +1,9 @@
 //! The JSON lines reader: one object per line, whose keys are the columns.
 //!
-//! An absent key is a missing cell in any row. The set of keys depends on the records, so no outcome may depend on
-//! whether a column exists. Nested keys are addressed with a dot (`visit.date`). Arrays are not cells, and only
-//! conversation jobs read them.
+//! An absent key is a missing cell in any row. A single record can add a key, so a column that never occurs is not an
+//! error: the error would reveal something about the records. Nested keys are addressed with a dot (`visit.date`). An
+//! array reads as a missing cell. Its JSON text is available through `Row::list`, which only jobs that train on
+//! conversations use.
 
 mod texts;
 
@@ -28,7 +29,7 @@ const MAX_LINE_WITH_LISTS: usize = 4 << 20;
 /// Deepest nesting of objects.
 const MAX_DEPTH: usize = 16;
 
-/// 2^63, from which a float no longer fits an `i64`.
+/// 2^63, the smallest positive floating-point number that does not fit in an `i64`.
 const I64_LIMIT: f64 = 9_223_372_036_854_775_808.0;
 
 /// The message for column-oriented JSON, which pandas writes by default.
@@ -54,7 +55,7 @@ struct Columns {
     width: usize,
     /// The cell positions of each selected column, by exact name.
     exact: HashMap<String, Vec<usize>>,
-    /// The exact name for each folded name, or `None` if two selected names fold to it.
+    /// The exact name for each name as normalised by `fold`, or `None` if two selected names fold to it.
     folded: HashMap<String, Option<String>>,
     /// Cached lookups of keys that are not exact names.
     cache: RefCell<HashMap<String, Option<String>>>,

@@ -7,10 +7,10 @@ use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess,
 
 use super::MAX_DEPTH;
 
-/// Calls `found` with each column name and trimmed text. Returns `false` if the line is not a valid JSON object.
-pub(super) fn visit(line: &[u8], found: &mut dyn FnMut(&str, &[u8])) -> bool {
+/// Calls `on_text` with each column name and trimmed text. Returns `false` if the line is not a valid JSON object.
+pub(super) fn visit(line: &[u8], on_text: &mut dyn FnMut(&str, &[u8])) -> bool {
     let mut reader = serde_json::Deserializer::from_slice(line);
-    let root_visitor = TextVisitor { column: "", depth: 0, found };
+    let root_visitor = TextVisitor { column: "", depth: 0, on_text };
     root_visitor.deserialize(&mut reader).and_then(|()| reader.end()).is_ok()
 }
 
@@ -44,7 +44,7 @@ pub(super) fn is_column_oriented(line: &[u8]) -> bool {
 struct TextVisitor<'a> {
     column: &'a str,
     depth: usize,
-    found: &'a mut dyn FnMut(&str, &[u8]),
+    on_text: &'a mut dyn FnMut(&str, &[u8]),
 }
 
 impl<'de> DeserializeSeed<'de> for TextVisitor<'_> {
@@ -86,16 +86,16 @@ impl<'de> Visitor<'de> for TextVisitor<'_> {
     }
 
     fn visit_str<E>(self, text: &str) -> Result<(), E> {
-        let Self { column, found, .. } = self;
+        let Self { column, on_text, .. } = self;
         let text = text.as_bytes().trim_ascii();
         if !text.is_empty() {
-            found(column, text);
+            on_text(column, text);
         }
         Ok(())
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        let Self { column: prefix, depth, found } = self;
+        let Self { column: prefix, depth, on_text } = self;
         while let Some(key) = map.next_key::<Cow<'de, str>>()? {
             if depth >= MAX_DEPTH {
                 map.next_value::<IgnoredAny>()?;
@@ -108,7 +108,7 @@ impl<'de> Visitor<'de> for TextVisitor<'_> {
             map.next_value_seed(TextVisitor {
                 column: &column,
                 depth: depth + 1,
-                found: &mut *found,
+                on_text: &mut *on_text,
             })?;
         }
         Ok(())

@@ -80,12 +80,11 @@ impl Chunk {
                 let read = page.read(rows, (&mut self.levels, &mut self.present), |index| {
                     let (index, code) = (index as usize, dictionary_codes.get_mut(index as usize)?);
                     if *code == MISSING {
-                        let found = |found| *code = found;
+                        let store_code = |new_code| *code = new_code;
                         dictionary_values.codes(
                             index..index + 1,
                             (dictionary, new_cells),
-                            &put,
-                            found,
+                            &put, store_code,
                         );
                     }
                     Some(*code)
@@ -104,11 +103,11 @@ impl Chunk {
             if self.present.len() == rows {
                 codes.extend_from_slice(&self.present);
             } else {
-                let (mut next, level) = (0, self.column.max_def_level());
-                codes.extend(self.levels.iter().map(|found| {
+                let (mut next, max_level) = (0, self.column.max_def_level());
+                codes.extend(self.levels.iter().map(|row_level| {
                     let code = self.present.get(next).copied().unwrap_or(MISSING);
-                    next += usize::from(*found == level);
-                    std::hint::select_unpredictable(*found == level, code, MISSING)
+                    next += usize::from(*row_level == max_level);
+                    std::hint::select_unpredictable(*row_level == max_level, code, MISSING)
                 }));
             }
         }

@@ -356,8 +356,8 @@ fn unsupported_compression(compression: Compression) -> Option<String> {
     ))
 }
 
-/// Runs a step of the decoder. The library returns errors for most damage and panics over some
-/// (negative offsets in the metadata); neither may stop a node.
+/// Runs a step of the decoder. The `parquet` crate returns an error for most corrupt files but panics on some, such as
+/// those with negative offsets in the metadata. Both become a `DataError`, so that a corrupt file cannot stop a node.
 fn catch_decoder_panic<T>(step: impl FnOnce() -> Result<T, ParquetError>) -> Result<T, DataError> {
     let text = match catch_unwind(AssertUnwindSafe(step)) {
         Ok(Ok(value)) => return Ok(value),

@@ -57,7 +57,9 @@ pub struct ParquetFolder {
     /// For each selected column, whether the open file provides it.
     available: Vec<bool>,
     rows: u64,
+    /// The selected columns that contain UTC timestamps in any file that has been opened.
     instants: Vec<String>,
+    /// The buffer for a row of the open file, without the partition columns. `inner_batch` is the buffer for a batch.
     inner: Row,
     inner_batch: Batch,
 }
@@ -70,7 +72,8 @@ struct FolderListing {
     other_folders: Vec<PathBuf>,
 }
 
-/// The files of a table that is a folder of Parquet files, by name; none for any other path.
+/// Returns the Parquet files of a folder and its partitions in name order. The list is empty if the path is not such a
+/// folder.
 pub fn parquet_parts(folder: &Path) -> Vec<PathBuf> {
     let mut found = FolderListing::default();
     // Listing errors are reported when the table is opened.
@@ -211,7 +214,7 @@ impl ParquetFolder {
     }
 }
 
-/// The names in their order, each once.
+/// Removes duplicate names, keeping the first occurrence of each.
 fn distinct(names: impl Iterator<Item = String>) -> Vec<String> {
     let mut seen = HashSet::new();
     names.filter(|name| seen.insert(name.clone())).collect()
@@ -385,18 +388,18 @@ mod tests {
     fn folder_is_one_table_with_partition_columns() {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().join("visits");
-        for (name, who) in
+        for (name, row_count) in
             [("year=2025/ward=a%2Fb/part-0.parquet", 3), ("year=2024/ward=c/part-1.parquet", 2)]
         {
-            let rows: Vec<_> = (0..who).map(|who| (who, Some(1.5), None, None, 1)).collect();
+            let rows: Vec<_> = (0..row_count).map(|who| (who, Some(1.5), None, None, 1)).collect();
             parquet(&path(&root, name), &rows);
         }
         let null_partition_file = "year=__HIVE_DEFAULT_PARTITION__/ward=c/part-2.parquet";
         parquet(&path(&root, null_partition_file), &[(9, None, None, None, 0)]);
-        for note in
+        for metadata_file in
             ["_SUCCESS", "year=2024/ward=c/.part-1.parquet.crc", "_temporary/0/part-9.parquet"]
         {
-            std::fs::write(path(&root, note), "x").unwrap();
+            std::fs::write(path(&root, metadata_file), "x").unwrap();
         }
         assert_eq!(parquet_parts(&root).len(), 3);
         let mut table = open(&root, ReadOptions::from_path(&root)).unwrap();
@@ -421,8 +424,8 @@ mod tests {
         let text = "required binary a (UTF8); optional binary b (UTF8);";
         for (columns, requested, expected_message) in [
             ("optional binary b (UTF8); required double a;", "a", None),
-            // pandas adds an index column when a row is dropped, and writes a numeric column as text if it contains a
-            // code.
+            // pandas adds an index column when a row is dropped, and writes a numeric column as text if one of its
+            // values is not a number.
             (
                 "required int64 a; optional binary b (UTF8); optional int64 __index_level_0__;",
                 "b",

@@ -36,7 +36,8 @@ enum Run {
 const WORD: usize = size_of::<u64>();
 
 impl IndexPage {
-    /// Opens a dictionary-encoded data page of a flat column. Returns `None` for any other page.
+    /// Opens a dictionary-encoded data page of a scalar column whose maximum definition level is `level`. Returns
+    /// `None` for any other page.
     pub(super) fn from_page(page: &Page, level: i16) -> Option<Self> {
         let ((levels, values), nulls) = match page {
             Page::DataPage { buf, .. } if level == 0 => (buf.split_at_checked(0)?, 0),
@@ -136,8 +137,8 @@ impl Runs {
         let (header, rest) = rest.split_at_checked(length)?;
         let header = header.iter().rev().fold(0, |all, byte| all << 7 | u64::from(byte & 0x7f));
         let (is_packed, start) = (header & 1 == 1, self.next + length);
-        // Some writers pad pages with zeros.
-        // A bit-packed run's header counts groups of eight values.
+        // A bit-packed run's header counts groups of eight values. A header of 0 ends the data, because some writers
+        // pad pages with zeros.
         let count = u32::try_from(if is_packed { header / 2 * 8 } else { header / 2 });
         let count = count.ok().filter(|_| header > 0)? as usize;
         let size =
@@ -198,6 +199,8 @@ mod tests {
     #[test]
     fn damaged_runs_are_refused() {
         let too_long = [0xff, 0xff, 0xff, 0xff, 0x7f, 1];
+        // In order: no header, a header of 0, a run without its value, a value that exceeds 3 bits, a truncated header,
+        // a header that never ends, and a count that exceeds 32 bits.
         for bytes in [&[][..], &[0, 2, 1], &[2], &[2, 8], &[0x82], &[0x80; 12], &too_long] {
             assert_eq!(numbers(bytes, 3, 1), None, "{bytes:?}");
         }

@@ -39,7 +39,8 @@ struct ColumnStats {
     /// supported.
     rows: u64,
     readable_rows: u64,
-    /// The column's common type in all files that declare one.
+    /// The column's common type across the files. It is `None` until a file declares a supported type, and `Some(None)`
+    /// if the types are incompatible or one has no corresponding `ColumnType`.
     kind: Option<Option<ColumnType>>,
     /// The first file that has the column. The next fields are the first that lacks it, and the first with an
     /// unsupported type.

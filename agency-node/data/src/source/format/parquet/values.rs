@@ -1,4 +1,4 @@
-//! Parquet's physical and logical types as cells.
+//! Converts values of Parquet's physical and logical types to cells.
 
 use std::ops::Range;
 
@@ -20,7 +20,7 @@ pub(super) enum Kind {
     Plain,
     /// An unsigned integer.
     Unsigned,
-    /// A whole number times a negative power of ten.
+    /// A fixed-point decimal with this many digits after the decimal point.
     Decimal(u32),
     /// Days since 1970-01-01.
     Date,
@@ -49,11 +49,11 @@ impl Kind {
                 Self::Decimal(scale())
             }
             (Some(LogicalType::Date), _) | (None, ConvertedType::DATE) => Self::Date,
-            (Some(LogicalType::Time(time)), _) => Self::Time(per_second(time.unit)),
+            (Some(LogicalType::Time(time)), _) => Self::Time(unit_ticks_per_second(time.unit)),
             (Some(LogicalType::Timestamp(time)), _) if time.is_adjusted_to_u_t_c => {
-                Self::Instant(per_second(time.unit))
+                Self::Instant(unit_ticks_per_second(time.unit))
             }
-            (Some(LogicalType::Timestamp(time)), _) => Self::Timestamp(per_second(time.unit)),
+            (Some(LogicalType::Timestamp(time)), _) => Self::Timestamp(unit_ticks_per_second(time.unit)),
             (None, ConvertedType::TIME_MILLIS) => Self::Time(1000),
             (None, ConvertedType::TIME_MICROS) => Self::Time(1_000_000),
             // The legacy converted types always denote UTC.
@@ -114,7 +114,7 @@ impl ColumnClass {
     }
 }
 
-fn per_second(unit: TimeUnit) -> i64 {
+fn unit_ticks_per_second(unit: TimeUnit) -> i64 {
     match unit {
         TimeUnit::MILLIS => 1000,
         TimeUnit::MICROS => 1_000_000,
@@ -189,19 +189,19 @@ impl Values {
         }
     }
 
-    /// Calls `found` with the dictionary code of each value in this range. `put` converts a value to a cell.
+    /// Calls `on_code` with the dictionary code of each value in this range. `put` converts a value to a cell.
     #[inline(never)]
     pub(super) fn codes(
         &self,
-        places: Range<usize>,
-        (dictionary, fresh): (&mut Dictionary, &mut Row),
+        indices: Range<usize>,
+        (dictionary, new_cells): (&mut Dictionary, &mut Row),
         put: &impl Fn(&Self, usize, (&mut Row, usize)),
-        mut found: impl FnMut(u32),
+        mut on_code: impl FnMut(u32),
     ) {
         macro_rules! codes {
             ($values:expr, $code:ident, |$value:ident| $key:expr) => {
-                for (at, $value) in places.clone().zip($values.get(places).unwrap_or_default()) {
-                    found(dictionary.$code($key, fresh, |row, cell| put(self, at, (row, cell))));
+                for (at, $value) in indices.clone().zip($values.get(indices).unwrap_or_default()) {
+                    on_code(dictionary.$code($key, new_cells, |row, cell| put(self, at, (row, cell))));
                 }
             };
         }
@@ -223,7 +223,7 @@ impl Values {
         }
     }
 
-    /// Writes a value into a row's cell; missing if there is none.
+    /// Writes the value at index `at` to a row's cell. The cell stays missing if the index is out of range.
     pub(super) fn put(&self, at: usize, kind: Kind, (row, cell): (&mut Row, usize), zone: &Zone) {
         match self {
             Self::Bool(values) => {
@@ -450,6 +450,7 @@ mod tests {
     fn possibly_rounded_f32_is_not_a_valid_person_identifier() {
         let mut row = Row::default();
         row.start(1, 3);
+        // From 2^24 = 16,777,216 on, different integers can round to the same f32.
         let values = Values::Float(vec![16_777_215.0, 16_777_216.0, f32::NAN]);
         (0..3).for_each(|at| values.put(at, Kind::Plain, (&mut row, at), &Zone::default()));
         let mut copy = Row::default();

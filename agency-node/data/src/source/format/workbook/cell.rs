@@ -1,4 +1,4 @@
-//! The value of one worksheet cell, from its own type and number format alone.
+//! Converts one worksheet cell to a value, using only that cell's type and number format.
 
 use calamine::{DataRef, ExcelDateTime};
 use tributary_value::calendar::{Moment, SECONDS_PER_DAY};
@@ -13,7 +13,7 @@ const EPOCH_1900: i64 = -25_569;
 /// Day 0 of the 1904 date system, 1904-01-01.
 const EPOCH_1904: i64 = -24_107;
 
-/// The days from 0001-01-01 to 9999-12-31, since 1970-01-01.
+/// The dates from 0001-01-01 to 9999-12-31, in days since 1970-01-01.
 const VALID_DAYS: std::ops::RangeInclusive<i64> = -719_162..=2_932_896;
 
 /// A cell that is not empty.

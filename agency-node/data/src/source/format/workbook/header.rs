@@ -17,7 +17,7 @@ pub(super) const SAMPLE_ROWS: usize = 2 * MAX_TITLE_ROWS;
 /// The zero-based index of the header among the first rows of a sheet.
 ///
 /// # Errors
-/// If there are no rows, or the rows below the candidate contradict it.
+/// If there are no rows, or the first row below the titles does not look like a header for the rows that follow it.
 pub(super) fn detect(rows: &[SheetRow]) -> Result<u32, DataError> {
     let rows = rows.get(..SAMPLE_ROWS).unwrap_or(rows);
     let first = rows.first().ok_or(DataError::Empty)?;

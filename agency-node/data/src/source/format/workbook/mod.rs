@@ -1,7 +1,8 @@
 //! One worksheet of an Excel workbook (`.xlsx`, `.xlsm`) as a table.
 //!
-//! Every cell has its own type in the file, so no cell depends on another. The sheet and the position of its header are
-//! detected at registration and stored. Rows are streamed; only the workbook's distinct texts and styles are held in memory.
+//! Every cell has its own type in the file, so the way a cell is read never depends on other cells. The sheet and the
+//! position of its header are detected at registration and stored. Rows are streamed; only the workbook's distinct
+//! texts and styles are held in memory.
 
 mod cell;
 mod header;

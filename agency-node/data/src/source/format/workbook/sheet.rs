@@ -78,8 +78,8 @@ fn open(path: &Path, wanted: Option<&str>) -> Result<(Workbook, String), DataErr
     std::panic::catch_unwind(load).unwrap_or_else(panicked)
 }
 
-/// Checks the size limits, then every part's size and checksum. The `calamine` parser stops reading a part before its
-/// checksum is verified.
+/// Checks the size limits, then the size and checksum of every file in the workbook's ZIP archive. This needs a
+/// separate pass, because the `calamine` parser stops reading a file before its checksum is verified.
 fn verify(path: &Path) -> Result<(), DataError> {
     let mut archive = archive::open(path, "workbook")?;
     let size = path.metadata().map_err(io_error(path))?.len();

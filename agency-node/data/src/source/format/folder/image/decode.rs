@@ -1,4 +1,4 @@
-//! PNG and JPEG files as pixels of 8 bits a channel, without their transparency.
+//! Decodes PNG and JPEG files to 8 bits per channel. The alpha channel is discarded.
 
 use std::io::Cursor;
 
