@@ -25,6 +25,7 @@ pub(crate) struct Column {
     temporal: Option<Temporal>,
     /// Value labels, keyed by their code as text. Labels of missing-value codes are omitted.
     labels: HashMap<String, String>,
+    /// Inclusive `(low, high)` ranges of the values that the file declares missing. An open end is null.
     missing_ranges: Vec<(Value, Value)>,
     /// A SAS format whose labels were not found.
     unknown_format: Option<String>,

@@ -16,7 +16,7 @@ const MILLIS_PER_DAY: i64 = SECONDS_PER_DAY * 1000;
 /// The days from 0001-01-01 to 9999-12-31.
 const VALID_DAYS: std::ops::RangeInclusive<i64> = -719_162..=2_932_896;
 
-/// Year and month of each day that followed a leap second. Stata's `%tC` counts them.
+/// Year and month of each day that followed a leap second. Stata's `%tC` counts leap seconds.
 #[rustfmt::skip]
 const AFTER_LEAP_SECONDS: [(i64, u32); 27] = [
     (1972, 7), (1973, 1), (1974, 1), (1975, 1), (1976, 1), (1977, 1), (1978, 1), (1979, 1), (1980, 1), (1981, 7), (1982, 7),

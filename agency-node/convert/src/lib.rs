@@ -35,7 +35,7 @@ impl ConvertError {
     }
 }
 
-// The arguments of the conversion commands. A doc comment here would replace the command's own.
+// The arguments of the conversion commands. A doc comment here would replace the command's description in `--help`.
 #[allow(missing_docs, reason = "clap would show it as the description of the command")]
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {

@@ -124,14 +124,14 @@ impl Reader {
             .stderr(errors.try_clone()?)
             .spawn()?;
         let output = BufReader::new(child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?);
-        let subject = (options.file.clone(), input.format.description());
+        let path_and_format = (options.file.clone(), input.format.description());
         let has_catalog = input.catalog.is_some();
         Ok(Self {
             child,
             output,
             errors,
             line: String::new(),
-            path_and_format: subject,
+            path_and_format,
             has_catalog,
         })
     }
@@ -139,10 +139,10 @@ impl Reader {
     /// The raw values of the next rows, column by column; `None` after the last.
     pub(crate) fn next_chunk(
         &mut self,
-        width: usize,
+        column_count: usize,
     ) -> Result<Option<Vec<Vec<Value>>>, ConvertError> {
-        let mut chunk: Vec<Vec<Value>> = Vec::with_capacity(width);
-        while chunk.len() < width {
+        let mut chunk: Vec<Vec<Value>> = Vec::with_capacity(column_count);
+        while chunk.len() < column_count {
             match self.parse_line::<Option<Vec<Value>>>() {
                 Some(None) if chunk.is_empty() => return Ok(None),
                 Some(Some(values))

@@ -8,7 +8,8 @@ use std::path::Path;
 /// The fixed record length of a SAS transport file.
 const RECORD_BYTES: usize = 80;
 
-/// Checks that a file of Stata 13 or later has its closing tag. Value labels come last, and would be lost without an error.
+/// Checks that a file of Stata 13 or later has its closing tag. Value labels come last, so a truncated file would
+/// otherwise lose them silently.
 pub(crate) fn check_stata(path: &Path) -> Result<(), String> {
     const END: &[u8] = b"</stata_dta>";
     let is_complete = || -> io::Result<bool> {

@@ -5,9 +5,9 @@
 //! ```
 //!
 //! Rows have four numbers, two categories and a label. The largest file takes 2 GB in the system's folder for temporary
-//! files (`TMPDIR`) while it is read. For each size a line reports how long it took to read it, to prepare the inputs
-//! of a small sample, to sum the statistics of all records and to find which are held out; and the peak memory that the
-//! process has had so far, so sizes should ascend. Nothing is trained.
+//! files (`TMPDIR`) while it is read. For each size, the output shows how long it took to read the file, to prepare the
+//! inputs of a small sample, to sum the statistics of all records and to find which are held out. Peak memory is
+//! measured from the start of the process, so give the sizes in ascending order. Nothing is trained.
 
 use std::error::Error;
 use std::fs::File;

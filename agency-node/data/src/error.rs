@@ -1,5 +1,5 @@
-//! Errors in tables, rows and mappings. They must stay local, because the lines and columns that they name depend on
-//! the data. They never include a cell's value.
+//! Errors in tables, rows and mappings. They must not leave the agency, because the lines and columns that they name
+//! depend on the data. They never include a cell's value.
 
 use std::path::PathBuf;
 
@@ -16,7 +16,7 @@ pub(crate) const UNCLOSED_QUOTE: &str =
 /// Advice on declaring the date format. Commands without a mapping replace it with their own advice.
 pub const DATE_ADVICE: &str = "set the file's date format in the mapping (date = \"DD.MM.YYYY\")";
 
-/// An error reading a table. It must stay local, because line numbers depend on the data.
+/// An error reading a table. It must not leave the agency, because line numbers depend on the data.
 #[derive(Debug, thiserror::Error)]
 pub enum DataError {
     /// The file cannot be opened or read.
@@ -248,7 +248,7 @@ impl DataError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("mapping: {rule}: {problem}")]
 pub struct MappingError {
-    /// The rule, as it is written: `columns.age`.
+    /// The rule's key in the mapping file, such as `columns.age`.
     pub rule: String,
     /// The problem and its remedy.
     pub problem: String,

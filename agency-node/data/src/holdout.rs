@@ -109,6 +109,7 @@ impl ContentHash {
 
 /// Returns whether a unit with this split key is held out when the holdout fraction is `share`.
 pub(crate) fn is_held_out(split_key: u32, share: f64) -> bool {
+    // A split key is a fraction of 2^32.
     f64::from(split_key) < share * 4_294_967_296.0
 }
 

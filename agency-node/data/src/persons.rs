@@ -32,7 +32,7 @@ impl Persons {
     /// Returns a person's records in file order: at least one, and at most the specification's limit.
     ///
     /// # Panics
-    /// If there is no such person (numbers come from this process's own sampler).
+    /// If there is no such person (which would be a bug, because person indices come from this process's own sampler).
     pub fn rows_of(&self, person: u32) -> &[u32] {
         let person = person as usize;
         &self.rows[self.starts[person] as usize..self.starts[person + 1] as usize]
@@ -101,7 +101,8 @@ impl Grouping {
         }
     }
 
-    /// Returns whether the next row is kept, which depends only on the same person's earlier rows.
+    /// Registers the next row, whose person identifier is `cell`, and returns whether it is kept. That depends only on
+    /// the same person's earlier rows.
     pub(crate) fn admit(&mut self, cell: &[u8]) -> bool {
         let next = self.counts.len() as u32;
         let person = *self.indices.entry(PersonKey::new(cell)).or_insert(next);

@@ -13,7 +13,7 @@ use crate::source::{self, ReadOptions, Row, Table};
 /// header's, or that is not a JSON object), and at most [`MAX_RECORDS_PER_NODE`] rows. Returns the number of rows.
 ///
 /// # Errors
-/// [`DataError`], which must stay local.
+/// [`DataError`], which must not leave the agency.
 pub fn check_structure(path: &Path) -> Result<u64, DataError> {
     let mut table = source::open(path, ReadOptions::from_path(path))?;
     check_table(table.as_mut(), 0).map_err(|error| error.with_file(path))
@@ -24,7 +24,7 @@ pub fn check_structure(path: &Path) -> Result<u64, DataError> {
 /// all its rows.
 ///
 /// # Errors
-/// [`DataError`], which must stay local.
+/// [`DataError`], which must not leave the agency.
 pub fn check_table(table: &mut dyn Table, declared: u64) -> Result<u64, DataError> {
     count_valid_rows(table, row_limit(declared))
 }
@@ -99,10 +99,10 @@ mod tests {
         assert_eq!(counted(b"a\n", 7).unwrap(), 7);
         assert!(matches!(counted(b"a\n", 0), Err(DataError::Empty)));
         assert!(matches!(counted(b"a,\xff\n1,2\n", 1), Err(DataError::Malformed(_))));
-        let limit = MAX_RECORDS_PER_NODE + 1;
-        assert!(matches!(counted(b"a\n", limit), Err(DataError::TooManyRows { .. })));
-        let declared = |rows| check_counted(&CsvTable::new(&b"a\n"[..], b',')?, limit, rows);
-        assert!(declared(limit).is_ok() && declared(limit - 1).is_err());
+        let over_limit = MAX_RECORDS_PER_NODE + 1;
+        assert!(matches!(counted(b"a\n", over_limit), Err(DataError::TooManyRows { .. })));
+        let declared = |rows| check_counted(&CsvTable::new(&b"a\n"[..], b',')?, over_limit, rows);
+        assert!(declared(over_limit).is_ok() && declared(over_limit - 1).is_err());
     }
 
     #[test]

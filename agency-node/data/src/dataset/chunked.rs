@@ -64,8 +64,8 @@ impl<T: Copy> ChunkedRows<T> {
     }
 
     /// Returns a chunk's values. A caller that removes them must store those rows itself.
-    pub(crate) fn chunk_mut(&mut self, number: usize) -> &mut Vec<T> {
-        &mut self.chunks[number]
+    pub(crate) fn chunk_mut(&mut self, chunk_index: usize) -> &mut Vec<T> {
+        &mut self.chunks[chunk_index]
     }
 
     /// All values in order.

@@ -19,7 +19,7 @@ impl Dataset {
     /// a row that holds the cells of `columns`.
     ///
     /// # Errors
-    /// As [`Dataset::read_table_tolerant`], also about `columns`.
+    /// As [`Dataset::read_table_tolerant`]. The errors for a missing or ambiguous column also apply to `columns`.
     pub fn read_table_with_extra_columns(
         table: &mut dyn Table,
         spec: &DataSpec,

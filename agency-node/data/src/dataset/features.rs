@@ -20,8 +20,8 @@ impl Dataset {
     /// - Categories are one-hot encoded over the listed values.
     /// - Text is a window's exact token IDs, followed by [`PADDING`](crate::PADDING).
     ///
-    /// Models that read unstandardised cells pass a normalisation without these features, and get the scaled cell `u`
-    /// itself, or NaN if it is missing.
+    /// If `norm` has fewer entries than there are standardised features, standardisation is skipped: each such input is
+    /// `u` itself, or NaN if it is missing. Models that read unstandardised cells rely on this.
     ///
     /// # Panics
     /// If a row index is out of range. Indices come from this process's own sampler, never from outside.
@@ -54,6 +54,7 @@ impl Dataset {
     fn write(&self, row: usize, norm: &Normalisation, out: &mut impl Output) {
         let (numerics, inputs) = (self.numerics.row(row), self.plain.row(row));
         let skips_standardisation = norm.mean.len() < self.numeric_count;
+        // The next index to read in `numerics`, `inputs` and `self.categories`.
         let (mut numeric, mut plain, mut category) = (0, 0, row * self.category_count);
         for feature in &self.features {
             match feature {
@@ -81,11 +82,11 @@ impl Dataset {
 }
 
 /// Standardises and clamps a scaled cell. A missing cell becomes 0.
-fn standardised(u: f32, numeric: usize, norm: &Normalisation) -> f32 {
+fn standardised(u: f32, feature_index: usize, norm: &Normalisation) -> f32 {
     if u.is_nan() {
         return 0.0;
     }
-    let value = (u - norm.mean[numeric]) * norm.inverse_sd[numeric];
+    let value = (u - norm.mean[feature_index]) * norm.inverse_sd[feature_index];
     value.clamp(-STANDARDISED_LIMIT, STANDARDISED_LIMIT)
 }
 

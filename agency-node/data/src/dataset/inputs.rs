@@ -132,6 +132,7 @@ mod tests {
     /// Covers wide sparse, wide dense and narrow rows, across chunk boundaries.
     #[test]
     fn rows_round_trip_in_dense_and_sparse_storage() {
+        // One value in every `step` is non-zero.
         for (width, step, is_sparse) in [(100, 4, true), (100, 1, false), (5, 4, false)] {
             let value = |row: usize, i: usize| match (row + i) % step {
                 0 => (row * 31 + i) as f32 + 1.0,

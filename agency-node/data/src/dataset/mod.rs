@@ -2,7 +2,7 @@
 //! standardisation), and the grouping of records by person.
 //!
 //! This module turns records into model inputs and into contributions to the statistics round. It must not depend on
-//! trainers, noise or peers, and its data must never be sent.
+//! trainers, noise or peers, and its data must never leave the node.
 
 mod builder;
 pub(crate) mod chunked;

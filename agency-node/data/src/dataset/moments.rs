@@ -14,7 +14,7 @@ impl Dataset {
     /// One record adds `(1, u, u^2)`, or zeros for a missing cell, so its vector has an L2 norm of at most `sqrt(3 F)`
     /// by construction. That is the round's clip norm, so no record needs to be scaled down.
     pub fn statistics_contribution(&self, rows: &[u32]) -> Vec<f64> {
-        self.sum_in_groups(rows, |block, sum| self.add_moments(block, sum))
+        self.sum_in_groups(rows, |microbatch, sum| self.add_moments(microbatch, sum))
     }
 
     /// As [`Dataset::statistics_contribution`], with persons as privacy units: each person's rows are
@@ -27,7 +27,7 @@ impl Dataset {
     /// [`ClipNormError`].
     ///
     /// # Panics
-    /// If there is no such person (numbers come from this process's own sampler).
+    /// If there is no such person (which would be a bug, because person indices come from this process's own sampler).
     pub fn statistics_contribution_of_persons(
         &self,
         persons: &[u32],
@@ -36,8 +36,8 @@ impl Dataset {
         check_clip_norm(clip_norm)?;
         let mut person_sum = vec![0.0; 3 * self.numeric_count];
         let Some(grouped) = &self.persons else { return Ok(person_sum) };
-        Ok(self.sum_in_groups(persons, |block, sum| {
-            for person in block {
+        Ok(self.sum_in_groups(persons, |microbatch, sum| {
+            for person in microbatch {
                 person_sum.fill(0.0);
                 self.add_moments(grouped.rows_of(*person), &mut person_sum);
                 let squared = person_sum.iter().map(|v| v * v).sum();
@@ -50,13 +50,13 @@ impl Dataset {
     /// Sums over `units` hierarchically. `add` accumulates one microbatch.
     fn sum_in_groups(&self, units: &[u32], mut add: impl FnMut(&[u32], &mut [f64])) -> Vec<f64> {
         let mut total = vec![0.0; 3 * self.numeric_count];
-        let (mut group_sum, mut block_sum) = (total.clone(), total.clone());
+        let (mut group_sum, mut microbatch_sum) = (total.clone(), total.clone());
         for group in units.chunks(SUM_GROUP_ROWS) {
             group_sum.fill(0.0);
-            for block in group.chunks(MICROBATCH) {
-                block_sum.fill(0.0);
-                add(block, &mut block_sum);
-                group_sum.iter_mut().zip(&block_sum).for_each(|(sum, v)| *sum += v);
+            for microbatch in group.chunks(MICROBATCH) {
+                microbatch_sum.fill(0.0);
+                add(microbatch, &mut microbatch_sum);
+                group_sum.iter_mut().zip(&microbatch_sum).for_each(|(sum, v)| *sum += v);
             }
             total.iter_mut().zip(&group_sum).for_each(|(sum, v)| *sum += v);
         }

@@ -17,13 +17,13 @@ use crate::table::bad_rows::{ReadMode, Skipped};
 use crate::table::cells::TypedRow;
 
 impl Dataset {
-    /// Reads and checks a CSV file: one header line, comma separated, UTF-8 in the columns that the
-    /// job uses. Numeric cells out of bounds are clamped, empty cells are missing, unlisted
-    /// category values are all zeros. Rows of a person beyond the specification's maximum are left
-    /// out, the first in file order are kept. `assets` are the public files that the specification may name.
+    /// Reads and checks a CSV file: one header line, comma separated, UTF-8 in the columns that the job uses. Numeric
+    /// cells out of bounds are clamped, empty cells are missing, unlisted category values are all zeros. Rows of a
+    /// person beyond the specification's maximum are left out; the first ones in file order are kept. `assets` are the
+    /// public files that the specification may name.
     ///
     /// # Errors
-    /// [`DataError`], which must stay local.
+    /// [`DataError`], which must not leave the agency.
     pub fn load_csv(path: &Path, spec: &DataSpec, assets: &Assets) -> Result<Self, DataError> {
         Self::load_csv_with_counts(path, spec, assets).map(|(data, _)| data)
     }
@@ -31,7 +31,7 @@ impl Dataset {
     /// Like [`Dataset::load_csv`], but also returns the counts of truncated and skipped texts.
     ///
     /// # Errors
-    /// [`DataError`], which must stay local.
+    /// [`DataError`], which must not leave the agency.
     pub fn load_csv_with_counts(
         path: &Path,
         spec: &DataSpec,
@@ -45,7 +45,7 @@ impl Dataset {
     /// As [`Dataset::load_csv`], from any source of bytes and without public files.
     ///
     /// # Errors
-    /// [`DataError`], which must stay local.
+    /// [`DataError`], which must not leave the agency.
     pub fn read_csv(source: impl Read, spec: &DataSpec) -> Result<Self, DataError> {
         Self::read_table(&mut open_csv_table(source)?, spec, &Assets::none())
     }
@@ -79,7 +79,7 @@ impl Dataset {
     /// Reads and validates a table of any format. Cells are interpreted identically in all formats.
     ///
     /// # Errors
-    /// [`DataError`], which must stay local.
+    /// [`DataError`], which must not leave the agency.
     pub fn read_table(
         table: &mut dyn Table,
         spec: &DataSpec,

@@ -119,12 +119,12 @@ mod tests {
     use crate::holdout::SplitKeyGenerator;
     use tributary_job::spec::{DataSpec, FeatureSpec, GroupSpec, LabelSpec, Transform};
 
-    fn table(person: bool) -> Dataset {
+    fn table(has_person_column: bool) -> Dataset {
         let numeric = FeatureSpec::numeric("a", 0.0, 8.0, Transform::Identity);
         let values = vec!["r".into(), "g".into()];
         let category = FeatureSpec::Category { column: "c".into(), values };
         let mut spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![numeric, category]);
-        spec.person_column = person.then(|| "who".into());
+        spec.person_column = has_person_column.then(|| "who".into());
         let mut text = String::from("who,a,c,y\n");
         for i in 0..200_u32 {
             let a = if i % 5 == 0 { String::new() } else { (i % 3 * 4).to_string() };
@@ -173,9 +173,9 @@ mod tests {
                     is_held_out(key_with_duplicate_index, share),
                     "{i}"
                 );
-                let first = Version::new(1).unwrap();
+                let version_1 = Version::new(1).unwrap();
                 assert_eq!(
-                    data.is_held_out_in(first, i, share),
+                    data.is_held_out_in(version_1, i, share),
                     is_held_out(content_only_key, share),
                     "{i}"
                 );
@@ -192,6 +192,7 @@ mod tests {
         let groups = vec![GroupSpec { column: "sex".into(), values, edges: Vec::new() }];
         let label = LabelSpec::binary("y", "1", "0");
         let spec = DataSpec { groups, ..DataSpec::new(label, vec![numeric]) };
+        // Returns whether each man is held out when the rows `first` are inserted at the top of the table.
         let men = |first: &str| -> Vec<bool> {
             let text = format!("sex,a,y\n{first}{}", "f,1,1\nm,1,1\n".repeat(100));
             let data = Dataset::read_csv(text.as_bytes(), &spec).unwrap();
@@ -209,6 +210,7 @@ mod tests {
             vec![FeatureSpec::numeric("a", 0.0, 9.0, Transform::Identity)],
         );
         let rows: Vec<String> = (0..60).map(|i| format!("{},{}\n", i * 7 % 5, i % 2)).collect();
+        // For the holdout set and then the training set: the records' sorted contents, and column `a` in file order.
         let parts = |rows: &[String]| {
             let data = Dataset::read_csv(format!("a,y\n{}", rows.concat()).as_bytes(), &spec);
             let data = data.unwrap();
@@ -233,8 +235,8 @@ mod tests {
             let after = parts(&extended_rows);
             let same = [0, 1].map(|part| before[part].0 == after[part].0);
             assert!(same == [true, false] || same == [false, true], "{at}: {same:?}");
-            let other = usize::from(same[1]);
-            reordered_cases += usize::from(before[other].1 != after[other].1);
+            let unchanged_side = usize::from(same[1]);
+            reordered_cases += usize::from(before[unchanged_side].1 != after[unchanged_side].1);
         }
         assert!(
             reordered_cases > 0,

@@ -102,6 +102,7 @@ proptest! {
         for row in 0..data.len() as u32 {
             let squared: f64 =
                 data.statistics_contribution(&[row]).iter().map(|v| v * v).sum();
+            // The clip norm is `sqrt(3 F)`, with `F = 2` numeric features.
             prop_assert!(squared.sqrt() <= 6f64.sqrt());
             data.features(&[row], &identity, &mut inputs);
             prop_assert!(inputs.iter().all(|v| v.is_finite() && v.abs() <= 1.0));

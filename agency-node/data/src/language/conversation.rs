@@ -60,6 +60,7 @@ fn parse_message(item: &Value) -> Result<Message, ConversationError> {
 pub(crate) struct ConversationEncoder {
     format: ChatFormat,
     end_marker: String,
+    /// The context length in tokens.
     context: usize,
     /// The tokens of each fixed text of the chat format, tokenized in isolation.
     template_tokens: HashMap<String, Vec<u32>>,
@@ -113,6 +114,7 @@ impl ConversationEncoder {
         );
         let cuts_prompt = prompt_tokens > prompt_limit;
         if cuts_prompt {
+            // Tokenizes the first `count` messages, with each message before the first answer truncated to `bytes`.
             let shortened = |bytes: usize, count: usize| {
                 let mut messages: Vec<_> = messages.iter().copied().take(count).collect();
                 messages
@@ -152,14 +154,14 @@ impl ConversationEncoder {
     ) -> Vec<(ChatRole, &'a str)> {
         let max_bytes = self.context.saturating_mul(MAX_TOKEN_BYTES);
         let (mut messages, mut bytes, mut previous_role) = (Vec::new(), 0, None);
-        for (number, (role, content)) in all_messages.iter().enumerate() {
+        for (index, (role, content)) in all_messages.iter().enumerate() {
             if bytes > max_bytes {
                 break;
             }
             messages.push((*role, prefix(content, max_bytes)));
-            let fixed = self.format.between(previous_role, *role).map_or(0, str::len)
+            let template_bytes = self.format.between(previous_role, *role).map_or(0, str::len)
                 + self.end_marker.len();
-            bytes += if number < first { 0 } else { fixed + content.len() };
+            bytes += if index < first { 0 } else { template_bytes + content.len() };
             previous_role = Some(*role);
         }
         let last = messages.iter().rposition(|(role, _)| *role == ChatRole::Assistant);
@@ -241,6 +243,7 @@ mod tests {
     use super::*;
     use crate::language::prompts::tests::render_tokens;
 
+    /// Encodes a conversation by bytes and renders it, with input-only tokens in upper case and padding as `_`.
     fn encode(
         context: usize,
         messages: &[(&str, &str)],
@@ -327,8 +330,8 @@ mod tests {
                               "after_assistant": {} },
         }))
         .unwrap();
-        let form = crate::language::token_file::TextLayout::Windows;
-        let tokenizer = Tokenizer::new(&text, form, &crate::Assets::new(folder.path())).unwrap();
+        let layout = crate::language::token_file::TextLayout::Windows;
+        let tokenizer = Tokenizer::new(&text, layout, &crate::Assets::new(folder.path())).unwrap();
         let conversations = ConversationEncoder::from_spec(&text, &tokenizer).unwrap();
         let tokens = |answer| {
             conversations

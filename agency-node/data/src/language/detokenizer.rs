@@ -36,7 +36,7 @@ impl Detokenizer {
     /// Decodes tokens, dropping any that do not form valid characters.
     ///
     /// # Errors
-    /// [`DataError::Tokenizer`] where a file's tokenizer fails.
+    /// [`DataError::Tokenizer`] if a tokenizer that was loaded from a file cannot decode the tokens.
     pub fn decode(&self, tokens: &[u32]) -> Result<String, DataError> {
         match &self.tokenizer {
             Tokenizer::Bytes => {

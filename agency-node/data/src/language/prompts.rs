@@ -28,7 +28,8 @@ pub(crate) enum PromptSegment {
 pub(crate) struct AnswerEncoder {
     context: usize,
     prompt: Vec<PromptSegment>,
-    /// The space between prompt and answer: tokenizers keep it with the word that follows.
+    /// The prompt's trailing space, which is moved to the start of the answer because tokenizers attach a space to the
+    /// word that follows. Empty if the prompt has none, or if the tokenizer adds the space itself.
     space: &'static str,
     end_tokens: Vec<u32>,
     /// Whether an overlong record is shortened in its prompt first, to keep more of its answer. See
@@ -206,7 +207,7 @@ pub(super) mod tests {
     use super::*;
     use crate::Dataset;
 
-    /// Renders a row of byte tokens as text, with input-only tokens in upper case.
+    /// Renders a row of byte tokens as text, with input-only tokens in upper case and padding as `_`.
     pub(in crate::language) fn render_tokens(row: &[f32]) -> String {
         let letter = |v: &f32| match *v {
             PADDING => '_',

@@ -133,8 +133,8 @@ impl Tokenizer {
     }
 }
 
-/// Cuts tokens into windows of `context + 1`: each token but the first is the label of exactly one
-/// position, and two neighbouring windows share one token. The last is padded with [`PADDING`].
+/// Cuts tokens into windows of `context + 1`: each token but the first is the label of exactly one position, and two
+/// neighbouring windows share one token. The last window is padded with [`PADDING`].
 pub(crate) fn windows(tokens: &[u32], context: usize, mut window: impl FnMut(&[f32])) {
     let mut row = Vec::with_capacity(context + 1);
     let mut start = 0;

@@ -9,7 +9,7 @@ use crate::source::{ColumnType, ColumnTypes, column_key};
 impl Mapping {
     /// Returns the name and declared format of each source column that has one, keyed by [`column_key`]. A `[written]`
     /// section takes precedence over rules and expressions. If rules and expressions disagree, the returned format is
-    /// empty, and each applies its own.
+    /// empty, and each rule or expression applies its own format.
     pub(crate) fn declared_formats(&self) -> BTreeMap<String, (String, ColumnFormat)> {
         let rule_formats = self.columns.values().flat_map(|rule| rule.declared_formats());
         let filter_formats = self.row_filter.iter().flat_map(|rows| rows.declared_formats());

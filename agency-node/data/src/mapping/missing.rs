@@ -78,8 +78,8 @@ impl MissingCodes {
     }
 }
 
-/// Returns whether a text can be compared with codes numerically. `007` may be an identifier, and `99 %` and `yes`
-/// parse as numbers but never match a code.
+/// Returns whether a text can be compared with codes numerically. This excludes `007`, which may be an identifier, and
+/// texts such as `99 %` and `yes`, although they parse as numbers.
 fn is_number(text: &[u8]) -> bool {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     text.last().is_some_and(u8::is_ascii_digit) && !matches!(digits, [b'0', b'0'..=b'9', ..])
@@ -90,8 +90,8 @@ fn first_non_digit(text: &[u8]) -> Option<u8> {
     text.iter().copied().find(|byte| !byte.is_ascii_digit() && *byte != b'-')
 }
 
-/// Returns whether a text could be an integer in a non-plain notation. This pre-check rules out most cells; parsing
-/// each again would take a tenth of the time for a large table.
+/// Returns whether a text could be an integer that is not written as plain digits, such as `-99.0` or `-9.9e1`. This
+/// pre-check rules out most cells; parsing each again would cost a tenth of the time needed to read a large table.
 fn may_be_integer(text: &[u8]) -> bool {
     match first_non_digit(text) {
         None => false,

@@ -1,9 +1,9 @@
 //! Mappings, which translate an agency's table to the one that a job describes: names, units, codes, dates, missing
 //! values, derived columns and a row filter.
 //!
-//! Agencies have different conventions, while a job is the same for all. The data's owner writes the mapping, and it is
-//! never sent. A mapping transforms each row independently, so adding or removing a record affects no other and
-//! sensitivity bounds still hold. This module uses only a job's column names, and does no file access.
+//! Agencies have different conventions, while a job is the same for all. The data's owner writes the mapping, and it
+//! never leaves the agency. A mapping transforms each row independently, so adding or removing a record affects no
+//! other and sensitivity bounds still hold. This module uses only a job's column names, and does no file access.
 
 mod declared;
 mod expression;
@@ -49,6 +49,8 @@ pub struct Mapping {
     folder_columns: Option<Vec<String>>,
     infer_formats: Option<bool>,
     detected: DetectedFormat,
+    /// The encoding that was detected at registration (`found.encoding`). `encoding` is the one declared under
+    /// `[file]`.
     stored_encoding: Option<&'static Encoding>,
     types: ColumnTypes,
     encoding: Option<&'static Encoding>,

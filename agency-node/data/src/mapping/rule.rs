@@ -18,7 +18,7 @@ use tributary_value::number::parse_with_decimal_comma;
 pub(super) struct Rule {
     origin: Origin,
     missing: MissingCodes,
-    /// The date pattern, and the first year of the century in which two-digit years are interpreted.
+    /// The date pattern, and the first year of the 100-year window in which two-digit years are interpreted.
     date: Option<(String, Option<u16>)>,
     codes: Option<CodeTable>,
     decimal: Option<char>,
@@ -182,8 +182,8 @@ impl Rule {
         self.codes.is_some()
     }
 
-    /// Applies the rule to the cells of `row` at `positions` and writes the result to `out`. Calls `on_unlisted` with a
-    /// code that is not in the code table.
+    /// Applies the rule to the cells of `row` at `positions` and writes the result to `out`, which is a row and a
+    /// position in it. Calls `on_unlisted` with a code that is not in the code table.
     pub(super) fn apply(
         &self,
         row: &Row,
@@ -321,8 +321,8 @@ impl CodeTable {
         if let Some(value) = self.values.get(code) {
             return Some(value);
         }
-        if let Some(number) = self.listed.find(code.as_bytes()) {
-            return self.targets.get(number as usize).map(String::as_str);
+        if let Some(index) = self.listed.find(code.as_bytes()) {
+            return self.targets.get(index as usize).map(String::as_str);
         }
         if matches!(self.unlisted, Unlisted::Missing) && is_missing(code.as_bytes()) {
             return None;

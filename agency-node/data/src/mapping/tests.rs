@@ -75,7 +75,8 @@ fn every_kind_of_rule_transforms_its_column() {
         [
             "69 male 100 1234.5 2020-06-14 1950-06-15 east A 3 x",
             "~ ~ ~ 70.25 2020-06-14 ~ other b ~ y",
-            // The status is missing, so the "not a draft" filter is unknown and the row is excluded.
+            // The filter excludes the third row, whose status is missing, and the fourth, which is a draft. The fifth
+            // row has too few cells.
             "defect",
         ]
     );
@@ -149,7 +150,7 @@ fn two_agencies_that_name_things_differently_have_the_same_table() {
     }
     assert_eq!(north.0[2..4], [1.0, 0.0], "sex is one-hot encoded as female");
     assert_eq!(north.0[5..8], [0.0, 0.0, 1.0], "weight is missing, and sex is male");
-    assert_eq!(north.0[10..], [0.0, 0.0], "neither");
+    assert_eq!(north.0[10..], [0.0, 0.0], "an unlisted sex code is encoded as all zeros");
 }
 
 #[test]

@@ -23,7 +23,8 @@ use crate::source::{Row, Table};
 /// local log; its `sums` is empty.
 ///
 /// # Errors
-/// As [`Table::select`] for the analysis' columns, or if the file cannot be read to its end. Neither depends on a cell.
+/// As [`Table::select`] for the analysis' columns, or if the file cannot be read to its end. Neither error depends on a
+/// cell's value.
 pub fn read_analysis_table(
     table: &mut dyn Table,
     spec: &QuerySpec,

@@ -29,7 +29,8 @@ pub(super) enum CellValue {
     Other,
 }
 
-/// Four 16-bit cell counters for one column, packed so that one addition updates all. Covers fewer than 2^16 cells.
+/// Four 16-bit cell counters for one column, packed so that one addition updates all. One value must count fewer than
+/// 2^16 cells, or a counter would overflow into the next.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Counts(u64);
 
@@ -109,8 +110,8 @@ impl CellDecoder {
         &self.values
     }
 
-    /// Interprets cell `at` of `row` as a value of `column`. Also returns the counter increments for each row that
-    /// contains it.
+    /// Interprets cell `at` of `row` as a value of `column`. Also returns the counter increments, which the caller adds
+    /// once for each row that contains this cell.
     #[inline(always)]
     pub(super) fn cell(&mut self, column: usize, row: &Row, at: usize) -> (CellValue, Counts) {
         let Self { columns, zone, scratch, .. } = self;
@@ -122,7 +123,8 @@ impl CellDecoder {
                     texts.find(cell.text(scratch), cell.is_invalid()),
                     row.number_override(at),
                 ) {
-                    // For example `1,5` in a column with a decimal comma.
+                    // An unlisted text is looked up again by its numeric value, so that `1,5` in a column with a
+                    // decimal comma matches `1.5`.
                     (CellValue::Other, Some(Number::Finite(number))) => {
                         texts.find(Cell::Real(number).text(scratch), false)
                     }
@@ -238,20 +240,20 @@ impl Times {
 }
 
 impl Texts {
-    fn find(&mut self, text: &[u8], is_bad: bool) -> CellValue {
+    fn find(&mut self, text: &[u8], is_invalid: bool) -> CellValue {
         if text.is_empty() {
             return CellValue::Missing;
         }
         // An invalid computed value is formatted like a literal text such as `NaN`, but is interpreted differently. If
         // they shared a cache entry, one row could change how others are read.
-        let is_cacheable = !is_bad && text.len() <= MAX_CACHED_TEXT_BYTES;
+        let is_cacheable = !is_invalid && text.len() <= MAX_CACHED_TEXT_BYTES;
         if let Some(value) = self.cache.get(text).filter(|_| is_cacheable) {
             return *value;
         }
         // A listed text is a value even if it looks like a missing-value marker.
         let value = match self.listed.find(text) {
             Some(number) => CellValue::Listed(number as usize),
-            None if is_missing(text) && !is_bad => CellValue::Missing,
+            None if is_missing(text) && !is_invalid => CellValue::Missing,
             None => CellValue::Other,
         };
         if is_cacheable && self.cache.len() < MAX_CACHED_TEXTS {

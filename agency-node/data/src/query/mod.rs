@@ -84,7 +84,7 @@ pub(crate) fn is_clamped(spec: &QuerySpec, column: &str) -> bool {
 /// stochastic rounding to it.
 ///
 /// # Errors
-/// As [`Table::select`] for the query's columns, or if reading the file fails. Neither depends on a cell.
+/// As [`Table::select`] for the query's columns, or if reading the file fails. Neither error depends on a cell's value.
 pub fn compute_sums<R: RngCore + CryptoRng + ?Sized>(
     table: &mut dyn Table,
     spec: &QuerySpec,

@@ -5,11 +5,11 @@
 //! identifier, and the row's ordinal among that person's rows. When distinct persons are counted, the row's result cell
 //! replaces the ordinal, so that all rows in one cell count as one. Without knowledge of the key, ranks are independent
 //! of each other and of the rows' content. Every subset of rows (or cells) of the allowed size is therefore equally
-//! likely, regardless of position in the table.
+//! likely, regardless of position in the dataset.
 //!
 //! **Adding a person does not affect any other person.** Neither the key nor a rank depends on other persons' rows,
-//! their number, or a row's position in the table. So for every key, not only on average, the sums with and without a
-//! person differ by that person's own rows, at most `max_rows` in each table.
+//! their number, or a row's position in the dataset. So for every key, not only on average, the sums with and without a
+//! person differ by that person's own rows, at most `max_rows` in each table of sums.
 //! [`QuerySpec::norm`](tributary_job::query::QuerySpec::norm) relies on this. Privacy does not depend on the key being
 //! secret.
 //!
@@ -55,6 +55,7 @@ struct PersonState {
 /// A reference to a person within one scan.
 #[derive(Clone, Copy)]
 pub(super) struct PersonRef {
+    /// The person's index, in order of first appearance.
     pub(super) number: u32,
     /// False for rows without an identifier. They are processed as one person but contribute nothing.
     pub(super) is_identified: bool,
@@ -74,6 +75,7 @@ pub(super) struct PersonRow {
 
 /// The sampled rows of one table of sums, each in a slot of its person.
 struct TableSample {
+    /// One entry per slot: the row's rank and result cell, packed as `CELL_MASK` describes.
     ranked_entries: Vec<u64>,
     /// Columns that the table sums.
     columns: Vec<usize>,
@@ -125,7 +127,8 @@ impl RowSampler {
             (usize::from_ne_bytes(state.first_slot), capacity(state.rows));
         if new_capacity > old_capacity {
             let old = first..first + old_capacity;
-            // If the table is sorted by person, the slots grow in place.
+            // The slots move to the end of the storage unless they are already there. If the dataset is sorted by
+            // person, they therefore grow in place.
             if old.end != self.slot_count {
                 first = self.slot_count;
             }
@@ -186,7 +189,8 @@ impl TableSample {
         }
     }
 
-    /// Replaces the highest-ranked row in these slots if the new row ranks lower and is not already present.
+    /// Replaces the row with the largest rank in these slots if the new row has a smaller rank and is not already
+    /// present.
     fn offer(&mut self, slots: Range<usize>, ranked: u64, row: &[CellValue]) {
         let first = slots.start;
         let Some(stored) = self.ranked_entries.get_mut(slots) else { return };

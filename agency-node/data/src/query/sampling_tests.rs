@@ -1,6 +1,7 @@
 //! Tests that per-person row sampling is bounded, uniform and independent of other persons.
 //!
-//! Sums are fixed-point with 4 grid steps per unit, so counts are scaled by 4 and squared norms by 16.
+//! Sums are fixed-point with 4 grid steps per unit, so counts are scaled by 4 and squared norms by 16. Test rows have
+//! the columns `who,port,x,y`.
 
 use proptest::prelude::*;
 use tributary_job::Version;
@@ -26,6 +27,7 @@ fn rows_per_person_are_bounded_in_each_table() {
         vec![row_count_tally(), Tally { filter: Some(x_above_3), ..row_count_tally() }, persons];
     let table =
         ["p,a,1,0", "p,b,1,0", "p,a,5,0", "q,a,5,0", "q,a,5,0", "q,a,5,0", ",a,5,0", "p,c,5,0"];
+    // Each case is the row limit per person, and the expected count of each of the three tables, summed over ports.
     for (records, expected) in [(1, [2, 2, 2]), (2, [4, 4, 3]), (3, [6, 5, 4]), (9, [7, 5, 4])] {
         let spec = person_level_query(records, tables.clone());
         for key in 0..50 {
@@ -77,6 +79,8 @@ fn sampling_is_uniform_over_rows_or_distinct_cells() {
     let mut found = [0; 4];
     for key in 0..KEYS {
         let sums = sums_with_key(&spec, &table, key);
+        // The sums are the row count, the count of missing `x` and the sum of `x`. `at` is the index of p's sampled
+        // row.
         let at = match sums[..] {
             [8, 4, -4] => 3,
             // Subtract the other person's contribution, whose rows are all -1.
@@ -109,12 +113,12 @@ proptest! {
             let (who, port) = (["p", "q", ""][who], ["a", "b", "c", ""][port]);
             format!("{who},{port},{},{}", ["", "0", "4", "6", "8"][x], ["", "-1", "0.5", "1"][y])
         }).collect();
-        let of = |who: &dyn Fn(&str) -> bool| {
-            let rows: Vec<&str> = table.iter().map(String::as_str).filter(|row| who(row)).collect();
+        let sums_where = |keep_row: &dyn Fn(&str) -> bool| {
+            let rows: Vec<&str> = table.iter().map(String::as_str).filter(|row| keep_row(row)).collect();
             sums_with_key(&spec, &rows, key)
         };
-        let (all, alone) = (of(&|_| true), of(&|row| row.starts_with('p')));
-        let others = of(&|row| !row.starts_with('p'));
+        let (all, alone) = (sums_where(&|_| true), sums_where(&|row| row.starts_with('p')));
+        let others = sums_where(&|row| !row.starts_with('p'));
         let sum: Vec<i64> = others.iter().zip(&alone).map(|(a, b)| a + b).collect();
         prop_assert_eq!(&all, &sum);
         let bound = 16 * spec.norm_squared(Version::NEWEST);
@@ -128,6 +132,7 @@ fn person_level_sensitivity_bound_is_tight() {
     let port = |port: &str| Filter::In { column: "port".into(), values: vec![port.into()] };
     let tables = ["a", "b"].map(|name| Tally { filter: Some(port(name)), ..row_count_tally() });
     let persons = Tally { persons: true, ..row_count_tally() };
+    // Each case is the tables of sums, the number of grouping keys, and the expected squared sensitivity.
     for (tables, groups, expected) in
         [(tables.to_vec(), 0, 18), (vec![persons.clone()], 0, 1), (vec![persons], 1, 3)]
     {

@@ -146,6 +146,7 @@ mod tests {
     fn numeric_dates_in_one_table_do_not_hide_dates_in_another() {
         let digits = merged_kind(&["x\n20130210\n20130211\n20130212\n", "x\n2013-02-10\n"]);
         assert!(matches!(&digits, Kind::Dates(span) if span.values.as_ref().unwrap().len() == 3));
+        // These numbers are Excel's serial day numbers for the same dates.
         let serial = merged_kind(&["x\n41315\n41316\n41317\n", "x\n2013-02-10\n"]);
         assert!(matches!(serial, Kind::Texts { days: Some(_), .. }), "{serial:?}");
         assert!(matches!(merged_kind(&["x\n20130210\n5\n"]), Kind::Numbers { .. }));

@@ -63,12 +63,14 @@ pub(crate) fn read_table(
     mode.finish(out.kept, limit, out.skipped)
 }
 
-/// The resolved columns of a specification in one table, and the encoders for its texts.
+/// The resolved columns of a specification in one table, and the encoders for its texts. Each `usize` is an index into
+/// the selected columns, of which column 0 is the text.
 struct Reader<'a> {
     text: &'a TextSpec,
     person: Option<usize>,
     label: Option<(usize, Classes)>,
     groups: GroupColumns<'a>,
+    /// The column with the second text of a text pair.
     pair: Option<usize>,
     tokenizer: Tokenizer,
     answers: Option<AnswerEncoder>,
@@ -84,7 +86,7 @@ impl<'a> Reader<'a> {
         text: &'a TextSpec,
         assets: &Assets,
     ) -> Result<Self, DataError> {
-        // Column order: text, person, label, groups.
+        // Column order: text, person, label, groups, second text of a pair, prompt columns.
         let mut columns = vec![text.column.clone()];
         let person = spec.person_column.as_ref().map(|column| push_column(&mut columns, column));
         let label =
@@ -232,6 +234,7 @@ impl WindowSink<'_> {
 #[derive(Default)]
 struct PersonTexts {
     indices: HashMap<Vec<u8>, usize>,
+    /// Each person's identifier and tokens. `indices` maps an identifier to its position in this list.
     tokens_by_person: Vec<(Vec<u8>, Vec<u32>)>,
 }
 

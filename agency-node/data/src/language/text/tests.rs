@@ -27,6 +27,7 @@ fn spec(context: u32, person: Option<(&str, u32)>) -> DataSpec {
     }
 }
 
+/// Renders each window of byte tokens as text, with padding as `_`.
 fn rows(data: &Dataset) -> Vec<String> {
     let (all, mut out): (Vec<u32>, _) = ((0..data.len() as u32).collect(), Vec::new());
     data.features(&all, &Normalisation::identity(0), &mut out);
@@ -220,6 +221,7 @@ fn two_texts_of_a_row_share_the_context() {
     let (data, skipped) = Dataset::read_tolerant(table.as_bytes(), &spec).unwrap();
     let mut out = Vec::new();
     data.features(&[0, 1], &Normalisation::identity(0), &mut out);
+    // The second text is encoded as input-only tokens.
     let second = |text: &str| text.bytes().map(|byte| -2.0 - f32::from(byte)).collect::<Vec<_>>();
     let first = |text: &str| text.bytes().map(f32::from).collect::<Vec<_>>();
     let wanted = [

@@ -56,13 +56,13 @@ fn growth(part: &Value) -> f64 {
     component_growth.max(1.0) * inner.flatten().map(growth).product::<f64>()
 }
 
-/// Returns the longest replacement in SentencePiece's table, which holds the length of an index, the index, and
-/// zero-terminated texts.
+/// Returns the length in bytes of the longest replacement in SentencePiece's normalisation table, which consists of the
+/// length of an index, the index, and zero-terminated texts.
 // The index's length is a little-endian u32, and the whole table is Base64-encoded.
 fn longest_replacement(table: &str) -> usize {
     let table = BASE64_STANDARD.decode(table).unwrap_or_default();
-    let Some((index, rest)) = table.split_first_chunk::<4>() else { return 0 };
-    let texts = rest.get(u32::from_le_bytes(*index) as usize..).unwrap_or_default();
+    let Some((index_length, rest)) = table.split_first_chunk::<4>() else { return 0 };
+    let texts = rest.get(u32::from_le_bytes(*index_length) as usize..).unwrap_or_default();
     texts.split(|byte| *byte == 0).map(<[u8]>::len).max().unwrap_or(0)
 }
 
@@ -75,7 +75,7 @@ mod tests {
     fn excessive_text_expansion_and_bpe_dropout_are_rejected() {
         let replace =
             |by: &str| json!({ "type": "Replace", "pattern": { "String": "a" }, "content": by });
-        let file = |steps: Vec<Value>, dropout: Value| {
+        let check_file = |steps: Vec<Value>, dropout: Value| {
             let normalizer = json!({ "type": "Sequence", "normalizers": steps });
             check(
                 json!({ "normalizer": normalizer, "model": { "dropout": dropout } })
@@ -84,19 +84,20 @@ mod tests {
             )
         };
         // Llama's tokenizers replace a space with a three-byte marker.
-        assert_eq!(file(vec![replace("\u{2581}")], Value::Null), Ok(()));
-        assert!(file(vec![replace("aaaa"); 10], Value::Null).unwrap_err().contains("times longer"));
-        assert!(file(Vec::new(), json!(0.1)).unwrap_err().contains("dropout"));
+        assert_eq!(check_file(vec![replace("\u{2581}")], Value::Null), Ok(()));
+        assert!(check_file(vec![replace("aaaa"); 10], Value::Null).unwrap_err().contains("times longer"));
+        assert!(check_file(Vec::new(), json!(0.1)).unwrap_err().contains("dropout"));
         // Collapsing runs of spaces is allowed. A regex that matches between characters lengthens the text at each
         // step.
         let expression = |pattern: &str| json!({ "type": "Replace", "pattern": { "Regex": pattern }, "content": "~" });
-        assert_eq!(file(vec![expression(" {2,}")], Value::Null), Ok(()));
-        assert!(file(vec![expression("(?=~)"); 34], Value::Null).is_err());
+        assert_eq!(check_file(vec![expression(" {2,}")], Value::Null), Ok(()));
+        assert!(check_file(vec![expression("(?=~)"); 34], Value::Null).is_err());
+        // A SentencePiece table with a two-byte index and one replacement of `longest` bytes.
         let table = |longest: usize| {
             let table = [&[2, 0, 0, 0, 1, 1][..], &vec![b'a'; longest], &[0]].concat();
             json!({ "type": "Precompiled", "precompiled_charsmap": BASE64_STANDARD.encode(table) })
         };
-        assert_eq!(file(vec![table(33)], Value::Null), Ok(()));
-        assert!(file(vec![table(1000)], Value::Null).unwrap_err().contains("times longer"));
+        assert_eq!(check_file(vec![table(33)], Value::Null), Ok(()));
+        assert!(check_file(vec![table(1000)], Value::Null).unwrap_err().contains("times longer"));
     }
 }

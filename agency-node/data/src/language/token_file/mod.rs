@@ -163,7 +163,8 @@ impl TokenizerFile {
         self.mask
     }
 
-    /// The special tokens that a masked window has before and after its text.
+    /// Returns the special tokens that the tokenizer adds before and after a text. They are loaded only for jobs with
+    /// masking, answers or conversations, and are otherwise empty.
     pub(crate) fn frame_tokens(&self) -> [&[u32]; 2] {
         let [before, after] = &self.frame;
         [before, after]
@@ -200,6 +201,7 @@ impl TokenizerFile {
         let mut tokens = Vec::new();
         self.encode("a", &mut tokens);
         let first = tokens.first().and_then(|token| self.tokenizer.id_to_token(*token));
+        // SentencePiece writes a space as U+2581.
         first.is_some_and(|token| token.starts_with('\u{2581}'))
     }
 

@@ -26,8 +26,8 @@ pub(super) fn value<'a>(node: &'a Node, row: &'a Row, inputs: Inputs<'_>) -> Val
         Node::Text(text) => Value::Text(Cow::Borrowed(text)),
         Node::Column(column) => {
             let Some(position) = inputs.positions.get(*column) else { return Value::Missing };
-            // Prefer the number that the column's declared format yields. A single character such as `t` (true) stays
-            // a text, because mappings compare it as text.
+            // Use the number that the column's declared format yields. A single character such as `t` (true) stays a
+            // text, because mappings compare it as text.
             match (row.number_override(*position), row.cell(*position)) {
                 (Some(Number::Missing), _) => Value::Missing,
                 (Some(Number::Finite(number)), Cell::Text(text)) if text.len() > 1 => {
@@ -225,6 +225,7 @@ fn call<'a>(
         if normalises_dates { to_text(value).map(canonical_date) } else { to_text(value) }
     };
     let argument = |i: usize| arguments.get(i).map_or(Value::Missing, &evaluate);
+    // `count` is the literal second argument of `round`, `first`, `last` and `part`.
     let (mut argument_values, count) =
         (arguments.iter().map(&evaluate), integer_literal(arguments.get(1)));
     let owned = |text: String| Value::Text(Cow::Owned(text));
@@ -295,7 +296,7 @@ fn zip_operands<'a, T>(
     }
 }
 
-/// Returns the optional argument that gives the first year of the century for two-digit years.
+/// Returns the optional argument that gives the first year of the 100-year window for two-digit years.
 pub(super) fn first_year(node: Option<&Node>) -> Option<u16> {
     match node {
         Some(Node::Number(year)) if year.fract() == 0.0 && (0.0..=9999.0).contains(year) => {

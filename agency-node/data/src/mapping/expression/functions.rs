@@ -113,8 +113,8 @@ impl Signature {
 
 /// Validates the pattern and year arguments of `date`.
 fn check_date(pattern: Option<&Node>, year: Option<&Node>) -> Result<(), String> {
-    let has_year = year.is_none() || first_year(year).is_some();
-    let (Some(Node::Text(pattern)), true) = (pattern, has_year) else {
+    let is_year_absent_or_valid = year.is_none() || first_year(year).is_some();
+    let (Some(Node::Text(pattern)), true) = (pattern, is_year_absent_or_valid) else {
         let problem = "the second argument of date must be a pattern like 'DD.MM.YYYY', and the third a year like 1930";
         return Err(problem.into());
     };

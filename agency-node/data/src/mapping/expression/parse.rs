@@ -69,7 +69,8 @@ fn tokens(text: &str) -> Result<Vec<(Token, usize)>, String> {
     }
 }
 
-/// The text up to the closing quote, and the byte offset of that quote. A doubled quote stands for itself, as in SQL.
+/// The text up to the closing quote, and the byte offset of that quote. A doubled quote is one literal quote, as in
+/// SQL.
 fn read_quoted(inside: &str, quote: char) -> Option<(String, usize)> {
     let (mut text, mut letters) = (String::new(), inside.char_indices().peekable());
     while let Some((at, letter)) = letters.next() {
@@ -188,6 +189,7 @@ impl Parser {
 
 /// Binding power (precedence) of the comparison operators. A higher power binds more tightly.
 const COMPARISON_POWER: u8 = 3;
+/// Binding power of the unary minus.
 const NEGATION_POWER: u8 = 6;
 
 /// The operator of a token and how tightly it binds.

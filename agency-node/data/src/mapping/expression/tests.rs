@@ -4,7 +4,8 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Evaluates an expression over a row of `(column name, cell)` pairs, and renders the result as text.
+/// Evaluates an expression over a row of `(column name, cell)` pairs, and renders the result as text. The time zone is
+/// UTC+1, and an invalid result is rendered as `bad`.
 fn evaluate_with(text: &str, cells: &[(&str, &str)]) -> Result<String, String> {
     let expression = Expression::parse(text)?;
     let mut row = Row::default();
@@ -166,8 +167,8 @@ proptest! {
             let mut row = Row::default();
             row.start(1, 1);
             row.set_text(0, cell.as_bytes());
-            let places = vec![0; expression.columns().len()];
-            if let Value::Number(number) = expression.value(&row, &places, &Zone::default()) {
+            let positions = vec![0; expression.columns().len()];
+            if let Value::Number(number) = expression.value(&row, &positions, &Zone::default()) {
                 prop_assert!(number.is_finite());
             }
         }

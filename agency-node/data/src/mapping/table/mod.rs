@@ -40,10 +40,13 @@ pub struct MappedTable<'a> {
 
 /// The source of one selected column.
 struct ColumnSource<'a> {
-    /// `None` if a column of the file is taken as it is.
+    /// The mapped column's name and rule, or `None` if a column of the file is passed through unchanged.
     rule: Option<(&'a str, &'a Rule)>,
+    /// The positions of the column's inputs in a source row.
     positions: Vec<usize>,
+    /// Number of cells whose code is not in the rule's code table.
     unlisted: u64,
+    /// The number of cells with each unlisted code, if recording is enabled.
     codes: BTreeMap<String, u64>,
 }
 
@@ -286,12 +289,12 @@ fn write_mapped_cell(
     rule: Option<(&str, &Rule)>,
     (input, positions): (&Row, &[usize]),
     (row, at): (&mut Row, usize),
-    unlisted: impl FnOnce(&str),
+    on_unlisted: impl FnOnce(&str),
 ) {
     let Some((_, rule)) = rule else {
         return positions.iter().for_each(|position| row.copy(at, input, *position));
     };
-    rule.apply(input, positions, (&mut *row, at), unlisted);
+    rule.apply(input, positions, (&mut *row, at), on_unlisted);
     if let [position] = positions {
         row.keep_precision(at, input, *position);
     }
