@@ -1,5 +1,5 @@
-//! The model description that is sent to the transformers trainer. It is the same for every family that this trainer
-//! serves.
+//! The model description that is sent to the transformers trainer. It is the same for every model family that this
+//! trainer serves.
 
 use std::path::PathBuf;
 
@@ -22,7 +22,7 @@ pub struct AdapterRequest {
     /// The base model's safetensors files, whose hashes have been checked.
     pub weights: Vec<PathBuf>,
     /// The architecture that the job declares, which the trainer compares with `config.json`; `None` if the caller has
-    /// done that.
+    /// already compared them.
     pub architecture: Option<Architecture>,
     /// The linear layers that have adapters.
     pub maps: Vec<AdaptedLinearLayer>,
@@ -40,6 +40,6 @@ pub struct AdapterRequest {
     pub checkpointing: bool,
     /// The estimated device memory use in bytes. The trainer refuses a GPU with less free memory.
     pub device_bytes: u64,
-    /// Maximum size in bytes of the cache of a frozen base's outputs.
+    /// Maximum size in bytes of the cache of the frozen base model's outputs.
     pub cache_bytes: u64,
 }

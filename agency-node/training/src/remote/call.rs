@@ -62,7 +62,7 @@ pub struct Network {
     pub inputs: usize,
     /// Number of outputs.
     pub outputs: usize,
-    /// The same model as the transformers trainer reads it; absent for the libtorch trainer.
+    /// The model's description in the format that the transformers trainer reads; absent for the libtorch trainer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adapters: Option<Box<AdapterRequest>>,
 }
@@ -72,7 +72,7 @@ pub struct Network {
 pub struct Usage {
     /// Resident bytes of the process.
     pub host_bytes: u64,
-    /// Bytes reserved on its GPU, if it uses one and can measure them.
+    /// Bytes reserved on the GPU, if the program uses one and can measure its memory.
     pub gpu_bytes: Option<u64>,
 }
 
@@ -124,7 +124,7 @@ pub(super) enum Method {
     Usage,
 }
 
-/// The header of a response, which its values follow.
+/// The header of a response. The response's values, if any, follow it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) enum Answer {
     Opened {
@@ -143,7 +143,8 @@ pub(super) enum Answer {
     Numbers {
         length: usize,
     },
-    /// Followed by `length` triples of f64: loss in nats, tokens and correct tokens.
+    /// Followed by `length` triples of f64: the loss in nats, the number of tokens and the number of correctly
+    /// predicted tokens.
     Losses {
         length: usize,
     },

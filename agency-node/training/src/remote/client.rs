@@ -1,7 +1,7 @@
 //! A trainer that delegates to another process.
 //!
-//! It validates arguments before sending them and responses before returning them: the norm of a clipped sum cannot
-//! exceed the number of privacy units times the clip norm. Process management is in `program`.
+//! It validates arguments before sending them and responses before returning them. For example, the norm of a clipped
+//! sum cannot exceed the number of privacy units times the clip norm. Process management is in `program`.
 
 use std::io::{self, ErrorKind, Read};
 use std::num::NonZeroUsize;
@@ -24,13 +24,14 @@ use super::descent::PackedBatches;
 use super::program::Process;
 use super::{NAME, frame};
 
-/// Relative tolerance on the norm bound of a sum. It exceeds all rounding errors.
+/// Relative tolerance for the check that the norm of a clipped sum is at most the number of privacy units times the
+/// clip norm. Rounding errors stay below this tolerance.
 const NORM_TOLERANCE: f64 = 1e-3;
 
 /// Number of frames allowed per call in addition to one progress report per row.
 const MAX_LOADING_REPORTS: usize = 16;
 
-/// The client for one network in a trainer program.
+/// The client for one neural network in a trainer program.
 #[derive(Debug)]
 pub struct RemoteTrainer {
     process: Arc<Process>,
@@ -80,7 +81,7 @@ impl RemoteTrainer {
         )
     }
 
-    /// As [`Self::open`], for either trainer program.
+    /// Like [`Self::open`], but takes a complete `Network`, so it also works with the transformers trainer.
     ///
     /// # Errors
     /// The network cannot be built, or the process fails.
@@ -286,7 +287,7 @@ impl Trainer for RemoteTrainer {
         let units = batch.units().map_or(batch.len(), <[u32]>::len);
         let limit = units as f64 * clip_norm * (1.0 + NORM_TOLERANCE);
         let norm = sum.sum.iter().map(|v| v * v).sum::<f64>().sqrt();
-        // The comparison below also rejects a NaN norm.
+        // The check `norm <= limit` below also rejects a NaN norm.
         let counts_are_valid = sum.unclipped.saturating_add(sum.non_finite) <= units;
         if counts_are_valid && sum.sum.len() == self.dimension && norm <= limit {
             return Ok(sum);

@@ -1,7 +1,7 @@
 //! The sandbox restrictions that take effect before a trainer program receives a record. Both trainer programs apply
 //! these lists.
 //!
-//! They are compiled into the libtorch trainer. The transformers trainer receives them in its first frame.
+//! The lists are compiled into the libtorch trainer. The transformers trainer receives them in its first frame.
 
 use std::path::PathBuf;
 
@@ -91,7 +91,7 @@ mod calls {
     #[cfg(not(target_arch = "x86_64"))]
     pub(super) const REFUSED_LEGACY: [libc::c_long; 0] = [];
 
-    /// System calls whose first argument is a process, which must be the calling one.
+    /// System calls whose first argument is a process ID. They are allowed only on the calling process.
     pub(super) const SELF_ONLY: [libc::c_long; 2] = [libc::SYS_tgkill, libc::SYS_prlimit64];
 }
 
@@ -140,14 +140,14 @@ pub struct Confinement {
     pub refused_calls: Vec<i64>,
     /// Numbers of the system calls that may only be aimed at the process itself.
     pub own_calls: Vec<i64>,
-    /// System files and folders that a program may read if it loads libraries while it works.
+    /// System files and folders that a program may read so that it can still load libraries inside the sandbox.
     pub readable: Vec<PathBuf>,
     /// Files on which the program may also use `write` and `ioctl`, such as the GPU's device files.
     pub devices: Vec<PathBuf>,
 }
 
 impl Confinement {
-    /// The restrictions on this machine, for a program that computes on a GPU or on the CPU.
+    /// Returns the restrictions on this machine, for a program that computes on a GPU or on the CPU.
     pub fn new(uses_gpu: bool) -> Self {
         let mut readable: Vec<PathBuf> = LIBRARIES.map(PathBuf::from).into();
         let mut devices = vec![PathBuf::from("/dev/null")];

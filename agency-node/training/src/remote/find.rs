@@ -13,7 +13,7 @@ pub const TRANSFORMERS_PROGRAM: &str = "tributary-transformers-trainer";
 /// The environment variable that overrides the transformers trainer's path.
 const TRANSFORMERS_VARIABLE: &str = "TRIBUTARY_TRANSFORMERS_TRAINER";
 
-/// The library that every libtorch has.
+/// The shared library that every libtorch distribution contains.
 const CPU_LIBRARY: &str = "libtorch_cpu.so";
 
 /// The libtorch library for CUDA devices.

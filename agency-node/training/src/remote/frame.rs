@@ -8,13 +8,13 @@ use std::io::{self, ErrorKind, Read, Write};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Maximum header size in bytes: a network's description and a few numbers.
+/// Maximum header size in bytes. A header contains only a neural network's description and a few numbers.
 const MAX_HEADER_BYTES: usize = 1 << 20;
 
 /// Writes a header followed by its numeric arrays.
 ///
 /// # Errors
-/// From the stream, or a header that is too long.
+/// Fails on an I/O error, or if the header is too long.
 pub(super) fn write(
     stream: &mut impl Write,
     header: &impl Serialize,
@@ -58,7 +58,7 @@ pub(super) fn read<H: DeserializeOwned>(stream: &mut impl Read) -> io::Result<Op
 /// Reads `count` numbers. The caller must have validated `count`.
 ///
 /// # Errors
-/// From the stream.
+/// Fails on an I/O error, or if the stream ends early.
 pub(super) fn read_numbers<T: bytemuck::Pod>(
     stream: &mut impl Read,
     count: usize,
@@ -98,7 +98,7 @@ mod tests {
         for end in 1..stream.len() {
             assert!(read::<String>(&mut &stream[..end]).is_err(), "{end} bytes");
         }
-        assert!(read::<u32>(&mut stream.as_slice()).is_err(), "another type");
+        assert!(read::<u32>(&mut stream.as_slice()).is_err(), "a header of the wrong type must be rejected");
         assert!(read::<String>(&mut &b"GET / HTTP/1.1\r\n"[..]).is_err());
         assert!(read_numbers::<f64>(&mut &[0u8; 64][..], 9).is_err());
         assert!(write(&mut stream, &"x".repeat(MAX_HEADER_BYTES), &[]).is_err());

@@ -42,7 +42,7 @@ static THREAD_OVERRIDE: Mutex<Option<NonZeroUsize>> = Mutex::new(None);
 /// Returns the path of the libtorch trainer next to the current executable.
 ///
 /// # Errors
-/// The program is missing. The message gives the searched location and how to install it.
+/// Fails if the program is missing. The message gives the searched location and how to install it.
 pub fn installed_program() -> Result<PathBuf, String> {
     find::program(None)
 }

@@ -69,7 +69,7 @@ pub struct Program {
 }
 
 impl Program {
-    /// Whether there is a program to start.
+    /// Returns whether the trainer's executable exists.
     pub fn is_installed(&self) -> bool {
         self.find().is_ok()
     }
@@ -93,7 +93,8 @@ pub struct TrainerStatus {
     pub gpus: usize,
 }
 
-/// A pool of processes of one trainer program, by default one. Each process serves one call at a time.
+/// A pool of processes that all run the same trainer program. The default pool size is one. Each process serves one
+/// call at a time.
 #[derive(Debug)]
 pub struct Process {
     program: Program,
@@ -234,7 +235,7 @@ impl State {
 impl Connection {
     fn start(program: &Program) -> Result<Self, String> {
         let path = program.find()?;
-        let (libtorch, gpu, limit) = match program.library {
+        let (libtorch, gpu, start_timeout) = match program.library {
             Library::Libtorch => (Libtorch::locate(&path), 0, START_TIMEOUT.min(program.timeout)),
             // PyTorch finds its own libraries.
             Library::Transformers { gpu } => (None, gpu, PYTHON_START_TIMEOUT),
@@ -260,7 +261,7 @@ impl Connection {
         let set_timeouts = |stream: &UnixStream, time| {
             stream.set_read_timeout(Some(time)).and_then(|()| stream.set_write_timeout(Some(time)))
         };
-        let answer = set_timeouts(&stream, limit)
+        let answer = set_timeouts(&stream, start_timeout)
             .and_then(|()| frame::write(&mut stream, &start, &[]))
             .and_then(|()| frame::read::<Started>(&mut stream))
             .and_then(|answer| answer.ok_or_else(|| ErrorKind::UnexpectedEof.into()))
@@ -288,8 +289,8 @@ impl Connection {
         }
     }
 
-    /// Kills the process and returns its exit status, which is the original one if it was already exiting. A background
-    /// thread reaps a process that hangs in the kernel.
+    /// Kills the process and returns its exit status. A process that was already exiting keeps its own status. A
+    /// background thread reaps a process that hangs in the kernel.
     fn terminate(mut self) -> Option<ExitStatus> {
         let mut child = self.child.take()?;
         let _ = child.kill();
@@ -311,9 +312,9 @@ impl Drop for State {
     }
 }
 
-/// Replaces this process with the trainer program, in the environment that [`Process`] would give it. This serves
-/// callers on other machines. Standard input and output must be the program's sockets. Returns only on failure, with
-/// the error message.
+/// Replaces this process with the trainer program, in the environment that [`Process`] would give it.
+/// `simulate trainer` uses this to provide a trainer to a caller on another machine. Standard input and output must be
+/// the program's sockets. Returns only on failure, with the error message.
 pub fn exec_trainer(compute: &Compute) -> String {
     let path = match find::program(None) {
         Ok(path) => path,
@@ -347,7 +348,7 @@ fn command(path: &Path, compute: &Compute, libtorch: Option<&Libtorch>) -> Comma
 }
 
 /// Describes a process failure as a phrase that follows the program's name. The exit status is used only if the process
-/// closed the socket, because otherwise it was killed here.
+/// closed the socket, because otherwise the status only shows that `Connection::terminate` killed the process.
 fn describe_failure(status: Option<ExitStatus>, error: &io::Error) -> String {
     use ErrorKind::{BrokenPipe, ConnectionReset, TimedOut, UnexpectedEof, WouldBlock};
     match error.kind() {

@@ -16,7 +16,7 @@ pub(super) struct Queue {
 pub(super) struct Permit<'a>(&'a Queue);
 
 impl Queue {
-    /// Waits until fewer than `capacity` earlier arrivals remain.
+    /// Waits until fewer than `capacity` of the threads that arrived earlier still hold or await a permit.
     pub(super) fn enter(&self, capacity: usize) -> Permit<'_> {
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         let ticket = counts.0;

@@ -16,7 +16,7 @@ use super::call::{Answer, Call, Method, Network, Refusal, Start, Started, VERSIO
 use super::descent::ReceivedBatches;
 use super::frame;
 
-/// Maximum number of cached networks. In a simulation, all agencies share one network.
+/// Maximum number of cached networks. In a simulation, all agencies share one neural network.
 const MAX_CACHED_NETWORKS: usize = 4;
 
 /// The tensor library behind the serving loop.
@@ -25,7 +25,7 @@ pub trait Backend {
     /// restrictions.
     ///
     /// # Errors
-    /// A requirement is missing. The message gives the remedy.
+    /// Fails if something that the backend needs is unavailable. The message gives the remedy.
     fn start(&mut self, compute: &Compute, assets: &Assets) -> Result<(String, String), String>;
 
     /// Builds a trainer for a network.

@@ -88,7 +88,8 @@ fn split_into_shards(batch: &Batch<'_>, count: usize) -> Vec<Shard> {
     shards
 }
 
-/// FNV-1a over the values' bits, with the high half folded in, because tokens as f32 have zeros in their low bits.
+/// FNV-1a over the values' bits, with the hash's upper 32 bits XORed into the lower ones, because token ids stored as
+/// f32 have zeros in their low bits.
 fn hash(values: &[f32]) -> u64 {
     let bytes = values.iter().flat_map(|value| value.to_le_bytes());
     let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
@@ -113,7 +114,7 @@ impl<T: Trainer> Trainer for SplitTrainer<T> {
         self.first.window_tokens()
     }
 
-    /// A model whose trainer has a cache is never split.
+    /// A model whose trainer has a cache is never split over several trainers, so only the first trainer can have one.
     fn cache_status(&mut self) -> Result<Option<crate::cache::CacheStatus>, TrainerError> {
         self.first.cache_status()
     }

@@ -36,7 +36,7 @@ impl Backend for ReferenceBackend {
     }
 }
 
-/// Returns a process whose socket is served by `peer`, after the handshake.
+/// Returns a process whose socket is served by `peer`. The startup handshake is skipped.
 fn with_peer(peer: impl FnOnce(UnixStream) + Send + 'static) -> Arc<Process> {
     let (client_socket, server_socket) = UnixStream::pair().unwrap();
     thread::spawn(move || peer(server_socket));
@@ -97,6 +97,8 @@ fn protocol_version_mismatch_is_reported() {
 /// Responses are validated before use.
 #[test]
 fn impossible_sums_and_wrong_response_types_are_errors() {
+    // Each case is a response header and its values. The cases are: too large a norm, a NaN, too few values, too many
+    // values, and the wrong response type.
     let answers: [(call::Answer, Vec<f64>); 5] = [
         (call::Answer::Sum { length: 2, non_finite: 0, within: 1 }, vec![3.0, 0.2]),
         (call::Answer::Sum { length: 2, non_finite: 0, within: 1 }, vec![f64::NAN, 0.0]),

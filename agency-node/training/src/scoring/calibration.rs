@@ -1,8 +1,9 @@
-//! An agency's contribution to a calibration round: label totals or residuals of the adjusted model.
+//! An agency's contribution to a calibration round: label totals, or the model's residuals after the adjustment that
+//! earlier calibration rounds have fitted.
 //!
 //! [`tributary_job::calibration`] defines the rounds and their statistics. A record's vector has an L2 norm of at most
 //! 1 by construction, so nothing is clipped and the sums are unbiased. A person contributes the mean of their records'
-//! vectors. The result is sensitive and leaves an agency only in a release. The caller adds the noise.
+//! vectors. The result is sensitive and leaves an agency only through the privacy mechanism. The caller adds the noise.
 
 use tributary_job::calibration::{
     Adjustment, DERIVATIVE_GAIN, DERIVATIVE_WEIGHT, NUMBER_RANGE, Response, SLOPE_WEIGHT, Statistic,

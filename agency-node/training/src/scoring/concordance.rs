@@ -19,6 +19,7 @@ pub fn concordance(risks: &[f32], labels: &[f32]) -> Option<f64> {
     // Compare numerically, as `rank` does, so that -0 ties with 0.
     sorted.dedup_by(|a, b| a == b);
     let rank = |risk: f32| sorted.partition_point(|other| *other < risk);
+    // Each record is (time, whether the event occurred, rank of the risk).
     let mut records: Vec<(f32, bool, usize)> = risks
         .iter()
         .zip(labels)
@@ -27,7 +28,8 @@ pub fn concordance(risks: &[f32], labels: &[f32]) -> Option<f64> {
     // Sort by descending time. At equal times, censored records come first because they count as surviving longer.
     records.sort_unstable_by(|a, b| b.0.total_cmp(&a.0).then(a.1.cmp(&b.1)));
     let mut at_risk = FenwickTree::new(sorted.len());
-    // Count twice the concordant pairs, so that ties stay integers, and all comparable pairs.
+    // `twice_concordant` counts 2 for a concordant pair and 1 for tied risks, so that it stays an integer. `pairs`
+    // counts all comparable pairs.
     let (mut twice_concordant, mut pairs) = (0u128, 0u128);
     for tied in records.chunk_by(|a, b| a.0 == b.0 && a.1 == b.1) {
         for (_, event, rank) in tied {
@@ -42,7 +44,7 @@ pub fn concordance(risks: &[f32], labels: &[f32]) -> Option<f64> {
     (pairs > 0).then(|| twice_concordant as f64 / (2.0 * pairs as f64))
 }
 
-/// Counts by rank with prefix sums (Fenwick 1994).
+/// The number of records at each risk rank, with fast prefix sums (Fenwick 1994).
 struct FenwickTree {
     tree: Vec<u64>,
     total: u64,
@@ -108,6 +110,7 @@ mod tests {
         #[test]
         fn concordance_is_the_fraction_of_ordered_pairs(records in
             proptest::collection::vec((0u8..5, 0u8..6, any::<bool>()), 2..40)) {
+            // Each record is (risk, time, whether the event occurred).
             let risks: Vec<f32> = records.iter().map(|r| f32::from(r.0)).collect();
             let labels: Vec<f32> = records
                 .iter()

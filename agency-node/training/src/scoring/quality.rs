@@ -26,8 +26,8 @@ const UNITS_PER_GROUP: usize = 4096;
 ///
 /// The more similar a unit's predictions are, the larger its vector's norm, and the more clipping reduces its weight.
 /// With `average_per_unit`, a unit contributes the mean of its records, which is never clipped, so all units have equal
-/// weight. Averaging leaves a half to a quarter of the signal for the same noise, and is better only with very many
-/// held-out units (a test below compares the errors).
+/// weight. For the same noise, the averaged sum is only a half to a quarter as large as the clipped one, so averaging
+/// is better only with very many held-out units (a test below compares the errors).
 ///
 /// A record contributes zeros if its prediction is not finite or its label is not a class.
 ///
@@ -84,8 +84,8 @@ pub fn contribution(
     })
 }
 
-/// A fast, bit-identical [`clipped_sum`] for a classifier whose units are single records. A record's vector has two
-/// nonzero values among up to 2,001, and only those are visited.
+/// A fast, bit-identical [`clipped_sum`] for a classifier whose units are single records. A record's vector has up to
+/// 2,001 values, but only its bin count and its loss are nonzero, and only those two are visited.
 fn sum_of_single_records(
     rows: &[u32],
     dataset: &Dataset,
@@ -121,7 +121,8 @@ pub(crate) fn clipped_sum<A: Fn(usize, &mut [f64])>(
     let clip = ClipNorm::new(RECORD_NORM)?;
     let (mut total, mut unit_vector) = (vec![0.0; length], vec![0.0; length]);
     for group in units.chunks(UNITS_PER_GROUP) {
-        // Sum each group separately, as the rounding error bounds assume.
+        // Sum each group separately before adding it to the total, as the bound on the sum's floating-point error
+        // (`FLOAT_ERROR`) assumes.
         let (add, mut record_indices, mut sum) =
             (evaluate_group(&group.concat())?, 0.., vec![0.0; length]);
         for unit in group {
@@ -153,8 +154,9 @@ fn record_adder<const N: usize>(records: Vec<[f64; N]>) -> impl Fn(usize, &mut [
     }
 }
 
-/// Returns a window's wrong tokens, correct tokens and loss, as fractions of a window with `full_window_tokens` target
-/// tokens. The mean loss per token is capped at [`LOSS_CAP`]. The norm is at most [`RECORD_NORM`].
+/// Returns a window's incorrectly predicted tokens, correct tokens and loss, as fractions of a window with
+/// `full_window_tokens` target tokens. The mean loss per token is capped at [`LOSS_CAP`]. The norm is at most
+/// [`RECORD_NORM`].
 fn window_contribution(window: &TokenLosses, full_window_tokens: usize) -> [f64; TOKENS_LEN] {
     if !window.nats.is_finite() {
         return [0.0; TOKENS_LEN];
@@ -183,7 +185,7 @@ fn add_record(row: &[f32], label: f32, bins: (Bins, usize), out: &mut [f64]) {
 fn coordinate_and_loss(
     row: &[f32],
     label: f32,
-    (bins, count): (Bins, usize),
+    (bins, bin_count): (Bins, usize),
 ) -> Option<(usize, f64)> {
     let (probability, in_second_half, true_class_probability) = match row {
         [p] => (*p, label > 0.5, if label > 0.5 { *p } else { 1.0 - *p }),
@@ -196,9 +198,9 @@ fn coordinate_and_loss(
     if row.iter().any(|p| !p.is_finite()) || !(0.0..=1.0).contains(&probability) {
         return None;
     }
-    let bin = bins.bin(f64::from(probability), count);
+    let bin = bins.bin(f64::from(probability), bin_count);
     let loss = (-f64::from(true_class_probability).max(1e-7).ln()).clamp(0.0, LOSS_CAP) / LOSS_CAP;
-    Some((bin + if in_second_half { count } else { 0 }, loss))
+    Some((bin + if in_second_half { bin_count } else { 0 }, loss))
 }
 
 #[cfg(test)]
@@ -270,6 +272,7 @@ mod tests {
             contribution(&mut trainer, &parameters, &data, &units, &normalisation, bins, false)
                 .unwrap()
         });
+        // The loss is at index 80, after two counts for each of the 40 bins.
         assert!(fast_path_sum == general_path_sum && fast_path_sum[80] > 0.0);
     }
 
@@ -306,8 +309,8 @@ mod tests {
         assert!(sum.iter().all(|v| *v == 0.0));
     }
 
-    /// Estimates the error of the accuracy when the noise is 8 times a unit's contribution. People with similar
-    /// predictions are classified correctly more often, but clipping reduces their weight.
+    /// Estimates the root-mean-square error of the measured accuracy at a noise multiplier of 8. People whose records
+    /// have similar predictions are classified correctly more often, but clipping reduces their weight.
     #[test]
     fn per_person_averaging_beats_clipping_only_on_large_holdouts() {
         const BIN_COUNT: usize = 40;
@@ -330,6 +333,7 @@ mod tests {
             add_clipped(&unit_vector, clip, &mut clipped);
             averaged.iter_mut().zip(&unit_vector).for_each(|(sum, v)| *sum += v / RECORDS as f64);
         }
+        // Returns the weighted counts of correct predictions and of all predictions.
         let correct = |sum: &[f64]| {
             let (negative, positive) = sum[..2 * BIN_COUNT].split_at(BIN_COUNT);
             let correct =

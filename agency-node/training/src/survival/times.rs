@@ -8,7 +8,7 @@
 use crate::survival::follow_up::{FollowUp, Intervals};
 use crate::trainer::EventLosses;
 
-/// Lower bound on a record's expected events, because its event may occur at time zero.
+/// Lower bound on a record's expected events. It keeps their logarithm finite if the event occurs at time zero.
 const MIN_EXPECTED_EVENTS: f64 = 1e-6;
 
 /// The time intervals of a survival job.

@@ -1,6 +1,7 @@
 //! Estimates the transformers trainer's device memory from the model dimensions in a job.
 //!
-//! `python/tests/test_transformers_trainer.py` compares the estimate with the tensors that a pass allocates.
+//! `python/tests/test_transformers_trainer.py` compares the estimate with the tensors that a forward and backward pass
+//! allocate.
 
 use tributary_job::family::transformers::Task;
 use tributary_job::spec::{DataSpec, ModelSpec};
@@ -38,10 +39,13 @@ pub struct Footprint {
 /// The model dimensions on which the estimate depends.
 struct Sizes {
     parameters: u64,
+    /// Number of parameters in linear layers, the only ones that 4-bit quantisation applies to.
     linear_parameters: u64,
     /// Number of transformer blocks, model width, feed-forward width and number of attention heads.
     blocks: [u32; 4],
+    /// Whether each block stores its full attention matrices for the backward pass.
     dense_attention: bool,
+    /// Number of logits per position: the vocabulary size, or 0 for a model with a classification head.
     logits: u32,
     positions: u32,
 }

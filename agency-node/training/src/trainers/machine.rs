@@ -11,8 +11,8 @@ use super::footprint::Footprint;
 use super::transformers::model_types;
 use crate::compute::{Compute, Precision, has_cuda};
 
-/// Parameter count of a base model from which the transformers trainer is preferred. It needs less memory, because the
-/// libtorch trainer first allocates the base model in 32-bit floats and stores all activations.
+/// The transformers trainer is preferred for base models with at least this many parameters. That trainer needs less
+/// memory, because the libtorch trainer first allocates the base model in 32-bit floats and stores all activations.
 const LARGE_BASE_MODEL_PARAMETERS: u64 = 2_000_000_000;
 
 /// Main memory of a transformers trainer whose model is on a GPU: Python, CUDA's libraries, and tensors in transfer.
@@ -92,7 +92,7 @@ impl Machine {
     }
 }
 
-/// Counts the GPUs that have a device file, returning at least 1. Fewer GPUs may be visible to a process.
+/// Counts the GPUs that have a device file, returning at least 1. A process may see only some of them.
 fn gpu_count() -> usize {
     (0..64).filter(|number| Path::new(&format!("/dev/nvidia{number}")).exists()).count().max(1)
 }

@@ -61,7 +61,7 @@ impl FromStr for TrainerKind {
             "auto" | "torch" => Ok(Self::Auto),
             "reference" => Ok(Self::Reference),
             "transformers" => Ok(Self::Transformers),
-            _ => Err(format!("{name:?} is not a trainer: auto, reference or transformers")),
+            _ => Err(format!("{name:?} is not a trainer: use auto, reference or transformers")),
         }
     }
 }
@@ -203,6 +203,7 @@ mod tests {
         let bytes = bytes_per_thread(&ModelSpec::Cnn(model), 36, 1);
         assert_eq!(bytes, (4 * 10 + 17) * 12 + 4 * (16 * (16 + 16) + 6 * 4 * 16));
         let eight = NonZeroUsize::new(8).unwrap();
+        // `sums` is the memory limit, in bytes, for the threads after the first.
         let threads = |sums| {
             let compute = Compute { threads: eight, sums, ..Compute::default() };
             compute.threads_within_memory(bytes).get()

@@ -113,8 +113,9 @@ pub fn check_decoder_config(
     Err(error_with_path("the job's model.resolved.network does not match this file".into()))
 }
 
-/// Starts `processes` trainers, by default one for each GPU or one on the CPU, and loads the model in each. They share
-/// the program's threads. Returns them with the first process's reported status.
+/// Starts `processes` trainers, by default one for each GPU or one on the CPU, and loads the model in each. If
+/// `processes` is given, the configured threads are divided among them. Returns the trainers with the first process's
+/// reported status.
 ///
 /// # Errors
 /// The program fails or refuses the model. The message gives the remedy.
@@ -140,7 +141,7 @@ pub fn open(
     let first = start(0);
     let mut status = first.ensure_running()?;
     // The policy check estimated main memory on the assumption of a GPU, so falling back to the CPU could exceed the
-    // limit.
+    // node's memory limit.
     if status.gpus == 0 && has_cuda(program.compute.device) {
         return Err("this machine has a GPU driver, but PyTorch finds no GPU: fix the installation, or set device = \"cpu\"".into());
     }

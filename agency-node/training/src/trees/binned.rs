@@ -8,11 +8,12 @@ use tributary_job::family::trees::{Split, bin, bins};
 
 use crate::batch::Rows;
 
-/// A whole row range is evaluated if it has at most this many rows per selected record.
+/// Leaves are computed for the whole row range that encloses a selection, rather than record by record, if that range
+/// has at most this many rows per selected record.
 const MAX_SPAN_PER_RECORD: usize = 4;
 
 /// Selections smaller than this, such as one person's records, are evaluated record by record.
-const MIN_SPAN: usize = 32;
+const MIN_RECORDS_FOR_SPAN: usize = 32;
 
 /// Maximum number of runs of consecutive right-going bins for which range comparisons are faster than a lookup table.
 const MAX_COMPARED_RUNS: usize = 3;
@@ -161,7 +162,7 @@ impl<'a> Selection<'a> {
             rows.iter().fold((u32::MAX, 0), |(low, high), row| (low.min(*row), high.max(*row)));
         let span = Some(first as usize..last as usize + 1);
         let span = span.filter(|span| {
-            rows.len() >= MIN_SPAN && span.len() <= MAX_SPAN_PER_RECORD * rows.len()
+            rows.len() >= MIN_RECORDS_FOR_SPAN && span.len() <= MAX_SPAN_PER_RECORD * rows.len()
         });
         Self { rows, span, is_whole_span: rows.iter().copied().eq(first..=last) }
     }
@@ -170,6 +171,7 @@ impl<'a> Selection<'a> {
 /// Sets `bit` in the leaf of every record whose bin goes right. A threshold split sends one run of consecutive bins
 /// right, which a vectorised comparison tests many times as fast as a lookup table.
 fn mark_right(bin_indices: &[u8], goes_right: &[bool], bit: u16, leaves: &mut [u16]) {
+    // Each run of right-going bins is stored as (first bin, length - 1).
     let (mut runs, mut start) = (Vec::new(), 0);
     for run in goes_right.chunk_by(|a, b| a == b) {
         runs.extend(run[0].then_some((start as u8, (run.len() - 1) as u8)));

@@ -11,11 +11,13 @@ use crate::numerics::softmax;
 use crate::selected_units::SelectedUnits;
 use crate::survival::times::SurvivalTimes;
 
-/// Sums clipped counts over privacy units. The layout is: counts per outcome; per bin for each numeric column, or per
-/// bin and outcome for each categorical one; then count, sum and sum of squares of a numeric label, or the follow-up
-/// moments of a survival label.
+/// Sums clipped counts over privacy units. The result starts with one count per outcome. Each column follows: a numeric
+/// column has one count per group of adjacent bins and one for missing values, and a categorical column has one per bin
+/// and outcome. Last come the count, sum and sum of squares of a numeric label, or the follow-up moments of a survival
+/// label.
 ///
-/// Numeric and survival labels are split between two outcomes. Records without a valid label are skipped.
+/// In classification, the outcomes are the classes. A record with a numeric or survival label divides its weight
+/// between a low and a high outcome. Records without a valid label are skipped.
 pub(super) fn sum_counts(
     trees: &Trees,
     (kind, survival_times): (Outcomes, Option<&SurvivalTimes>),

@@ -24,7 +24,8 @@ pub(super) struct HistogramSum<'a> {
     target: &'a Target,
     weighting: Weighting,
     layout: Histograms,
-    /// The projection of multiclass gradients, `[width - 1][outputs]`.
+    /// The matrix that projects multiclass gradients to fewer dimensions, `[width - 1][outputs]`. `width` is the number
+    /// of values per bucket.
     sketch: Vec<f32>,
     stages: Vec<Stage>,
     /// The splits of the completed tree, whose leaf values this round determines.
@@ -43,7 +44,8 @@ struct Block {
     rows: Vec<u32>,
     /// `[rows][2 * outputs]`: each record's contribution to a leaf of the complete tree.
     derivatives: Vec<i64>,
-    /// `[rows][width]`: each record's contribution to a bucket. Empty with one output, where it equals `derivatives`.
+    /// `[rows][width]`: each record's contribution to a bucket. Empty for a model with one output, which uses
+    /// `derivatives` instead.
     sketches: Vec<i64>,
 }
 
@@ -127,14 +129,11 @@ impl<'a> HistogramSum<'a> {
             |values: &[f32]| values.iter().map(|v| f64::from(*v) * f64::from(*v)).sum::<f64>();
         let (histograms_per_record, width) = (self.layout.per_record() as f64, self.layout.width());
         let record_squared_norm = |index: usize| {
-            let record_part = sum_of_squares(&derivatives[index * 2 * outputs..][..2 * outputs]);
-            record_part
-                + histograms_per_record
+            let leaf_squared_norm = sum_of_squares(&derivatives[index * 2 * outputs..][..2 * outputs]);
+            leaf_squared_norm + histograms_per_record
                     * if outputs > 1 {
                         sum_of_squares(&sketches[index * width..][..width])
-                    } else {
-                        record_part
-                    }
+                    } else { leaf_squared_norm }
         };
         let mut factors = Vec::with_capacity(rows.len());
         for unit in units {
@@ -150,7 +149,7 @@ impl<'a> HistogramSum<'a> {
             counts.unclipped += usize::from(factor == Some(1.0));
             factors.extend(std::iter::repeat_n(factor.unwrap_or(0.0), unit.len()));
         }
-        // A value that is not finite has the factor 0, and their product, NaN, becomes 0 in fixed point.
+        // A unit with a non-finite value has the factor 0. That value times 0 is NaN, which becomes 0 in fixed point.
         let clipped = |values: &[f32], width: usize| {
             let mut clipped = vec![0; values.len()];
             for ((clipped, values), factor) in
@@ -179,13 +178,13 @@ impl<'a> HistogramSum<'a> {
     ) -> Vec<f32> {
         let outputs = self.target.outputs();
         let mut all = vec![0.0; rows.len() * 2 * outputs];
-        for ((record_part, row), label) in
+        for ((record_derivatives, row), label) in
             all.chunks_exact_mut(2 * outputs).zip(rows).zip(labels.chunks_exact(label_width))
         {
             self.target.derivatives(
                 &records.outputs[*row as usize * outputs..][..outputs],
                 label,
-                record_part,
+                record_derivatives,
             );
         }
         all
@@ -196,7 +195,7 @@ impl<'a> HistogramSum<'a> {
     fn sketches(&self, derivatives: &[f32]) -> Vec<f32> {
         let (outputs, mut all) = (self.target.outputs(), Vec::new());
         for (gradients, curvatures) in
-            derivatives.chunks_exact(2 * outputs).map(|record_part| record_part.split_at(outputs))
+            derivatives.chunks_exact(2 * outputs).map(|record_derivatives| record_derivatives.split_at(outputs))
         {
             let project = |row: &[f32]| row.iter().zip(gradients).map(|(a, b)| a * b).sum::<f32>();
             all.extend(self.sketch.chunks_exact(outputs).map(project));
@@ -230,9 +229,9 @@ impl<'a> HistogramSum<'a> {
         let mut leaves = Vec::new();
         binned_table.leaves(&self.completed_splits, &Selection::new(&block.rows), &mut leaves);
         let (width, sums) = (2 * self.target.outputs(), &mut sums[self.layout.leaves()]);
-        for (leaf, record_part) in leaves.iter().zip(block.derivatives.chunks_exact(width)) {
+        for (leaf, record_derivatives) in leaves.iter().zip(block.derivatives.chunks_exact(width)) {
             let sums = &mut sums[usize::from(*leaf) * width..][..width];
-            sums.iter_mut().zip(record_part).for_each(|(sum, value)| *sum += value);
+            sums.iter_mut().zip(record_derivatives).for_each(|(sum, value)| *sum += value);
         }
     }
 

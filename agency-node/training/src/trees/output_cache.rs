@@ -17,7 +17,8 @@ use crate::trainer::MAX_CACHE_BYTES;
 /// Maximum size in bytes of the splits that are decoded at once.
 const MAX_SPLIT_BYTES: usize = 1 << 24;
 
-/// A least-recently-used cache of tables, because a simulation uses one trainer for many agencies.
+/// A least-recently-used cache with one entry per table. It needs several entries, because a simulation uses one
+/// trainer for many agencies.
 #[derive(Debug, Default)]
 pub(super) struct OutputCache(Vec<CachedRecords>);
 
@@ -25,7 +26,7 @@ pub(super) struct OutputCache(Vec<CachedRecords>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Key {
     Table(TableId),
-    /// Rows of model inputs, by their number and a hash.
+    /// Rows of model inputs, identified by the row count and a hash of the values.
     Rows(usize, [u64; 2]),
 }
 

@@ -14,13 +14,13 @@ pub(super) fn map_ranges<T: Send>(
     threads: NonZeroUsize,
     compute: impl Fn(Range<usize>) -> T + Sync,
 ) -> Vec<T> {
-    let part = units.div_ceil(threads.get()).max(1).next_multiple_of(UNITS_PER_BLOCK);
-    if part >= units {
+    let units_per_thread = units.div_ceil(threads.get()).max(1).next_multiple_of(UNITS_PER_BLOCK);
+    if units_per_thread >= units {
         return vec![compute(0..units)];
     }
     std::thread::scope(|scope| {
         let compute = &compute;
-        let ranges = (0..units).step_by(part).map(|from| from..(from + part).min(units));
+        let ranges = (0..units).step_by(units_per_thread).map(|from| from..(from + units_per_thread).min(units));
         let parts: Vec<_> = ranges.map(|range| scope.spawn(move || compute(range))).collect();
         let results = parts.into_iter().map(|part| part.join());
         results

@@ -1,9 +1,9 @@
 //! Predictions of a forest for a sample of rows in which one column is replaced, for permutation importance and partial
 //! dependence.
 //!
-//! Trees are oblivious (they have one split per level), so each bit of a leaf index depends on one column. Giving a row
-//! another row's cell copies those bits from the other row's leaf index, and trees that do not split on the column are
-//! skipped.
+//! Trees are oblivious (they have one split per level), so each bit of a leaf index depends on one column. Replacing a
+//! row's value in a column with another row's value therefore amounts to copying that column's bits from the other
+//! row's leaf index. Trees that do not split on the column are skipped.
 
 use tributary_data::Dataset;
 use tributary_job::family::Trees;

@@ -18,7 +18,8 @@ use crate::trainer::ClippedSum;
 /// cannot overflow.
 pub(super) const FIXED_POINT_SCALE: f64 = (1u64 << 28) as f64;
 
-/// A unit's maximum contribution to one value: 1 for each record that a unit may have.
+/// A unit's maximum contribution to one value of the sum. It allows 1 per record for a unit with the maximum number of
+/// records.
 const MAX_CONTRIBUTION: f64 = 256.0;
 
 /// The candidate trees and settings of one round's sum.
@@ -38,7 +39,9 @@ pub(super) struct LeafSum<'a> {
 enum Projection {
     /// The leaf sums are used unchanged.
     Leaves,
+    /// Fixed contrasts, which depend only on the trees' depth.
     Contrasts(Vec<LeafContrast>),
+    /// Contrasts that are centred on the fraction of records in each branch.
     Centred {
         contrasts: CentredContrasts,
         /// The squared norm of each leaf's features (its coefficients in the contrasts), `[tree][leaf]`.
@@ -159,29 +162,29 @@ impl<'a> LeafSum<'a> {
     /// Returns the derivatives that each record adds to its leaves. An invalid label or a non-finite model gives NaN.
     fn derivatives(&self, records: &CachedRecords, rows: &[u32], labels: &Labels<'_>) -> Vec<f32> {
         let outputs = self.target.outputs();
-        let mut told = Vec::with_capacity(rows.len() * self.values_per_record);
+        let mut derivatives = Vec::with_capacity(rows.len() * self.values_per_record);
         for (row, label) in rows.iter().zip(labels.values.chunks_exact(labels.width)) {
             let record_outputs =
                 &records.outputs[*row as usize * outputs..(*row as usize + 1) * outputs];
-            let start = told.len();
-            told.extend_from_slice(record_outputs);
+            let start = derivatives.len();
+            derivatives.extend_from_slice(record_outputs);
             if let Projection::Centred { gain, .. } = self.projection {
-                self.target.normalised_gradient(&mut told[start..], label);
-                told[start..].iter_mut().for_each(|gradient| *gradient *= gain);
+                self.target.normalised_gradient(&mut derivatives[start..], label);
+                derivatives[start..].iter_mut().for_each(|gradient| *gradient *= gain);
             } else {
-                self.target.gradient(&mut told[start..], label);
+                self.target.gradient(&mut derivatives[start..], label);
             }
             if let Projection::Leaves = self.projection {
-                let start = told.len();
-                told.extend_from_slice(record_outputs);
-                self.target.curvature(&mut told[start..], label);
+                let start = derivatives.len();
+                derivatives.extend_from_slice(record_outputs);
+                self.target.curvature(&mut derivatives[start..], label);
             }
         }
-        told
+        derivatives
     }
 
     /// Adds single-record privacy units. A record's vector is its gradient times its leaves' coefficients in the
-    /// contrasts (the leaf features), so its norm is the product of their norms.
+    /// contrasts (the leaf features), so its norm is the gradient's norm times the leaf features' norm.
     fn add_single_record_units(
         &self,
         records: &CachedRecords,
@@ -197,13 +200,13 @@ impl<'a> LeafSum<'a> {
         };
         let leaves: Vec<Vec<u16>> = self.candidates.iter().map(leaves_of).collect();
         let mut clipped = Vec::with_capacity(derivatives.len());
-        for (contribution, weight) in derivatives
+        for (contribution, squared_feature_norm) in derivatives
             .chunks_exact(self.values_per_record)
             .zip(self.squared_feature_norms(&leaves, rows.len()))
         {
             let squared_norm: f64 =
                 contribution.iter().map(|v| f64::from(*v) * f64::from(*v)).sum();
-            let factor = total.clip_factor(self.weighting, squared_norm * weight);
+            let factor = total.clip_factor(self.weighting, squared_norm * squared_feature_norm);
             clipped.extend(
                 contribution
                     .iter()

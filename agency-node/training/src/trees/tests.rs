@@ -90,6 +90,8 @@ fn naive_output(forest: &Forest<'_>, row: &[f32]) -> f32 {
     output
 }
 
+/// Returns the leaf of a record whose values of `x` and `k` are `cells`. `[0, 3]` lists the category counts of these
+/// columns, where 0 marks a numeric column.
 fn leaf_index(splits: &[tributary_job::family::trees::Split], cells: &[f32; 2]) -> usize {
     let right = |split: &tributary_job::family::trees::Split| {
         let bin = tributary_job::family::trees::bin([0, 3][split.column], cells[split.column]);
@@ -168,6 +170,7 @@ fn a_greedy_round_sums_histograms_and_leaves_whatever_the_threads() {
             for (index, query) in forest.queries(stage).iter().enumerate() {
                 let bin =
                     tributary_job::family::trees::bin([0, 3][query.column], cells[query.column]);
+                // Each leaf has 16 buckets, each with a gradient and a curvature.
                 add(layout.histogram(stage, index).start
                     + 2 * (16 * leaf + usize::from(forest.buckets(query)[bin])));
             }
@@ -261,11 +264,11 @@ fn training_improves_on_the_baseline_hazard() {
             crate::evaluate(trainer, parameters, &table, &rows, &Normalisation::identity(0))
                 .unwrap()
         };
-        let (mut before, norm) = (None, Normalisation::identity(0));
+        let (mut before, normalisation) = (None, Normalisation::identity(0));
         while let Some(operation) = job.plan().next(&state) {
             let clip = operation.clip_norm();
             let sum = if operation.operation.is_training() {
-                let sum = trainer.table_sum(&state.parameters, (&table, &norm), &units, clip);
+                let sum = trainer.table_sum(&state.parameters, (&table, &normalisation), &units, clip);
                 sum.unwrap().unwrap().sum
             } else {
                 trainer.table_counts(&table, &units, clip).unwrap().unwrap()
@@ -295,7 +298,7 @@ fn removing_a_unit_changes_the_sum_by_at_most_the_clip_norm() {
         [JOB.to_owned(), without_noise(JOB), survival_toml.clone(), without_noise(&survival_toml)]
     {
         let (job, mut trainer, parameters) = train_four_rounds(&text, 300);
-        let norm = job.plan().main().clip_norm();
+        let planned_clip_norm = job.plan().main().clip_norm();
         let (inputs, mut labels) = rows(300);
         if job.spec().data.label.duration.is_some() {
             labels = to_survival_labels(&labels);
@@ -316,7 +319,7 @@ fn removing_a_unit_changes_the_sum_by_at_most_the_clip_norm() {
             let batch = Batch::with_units(Rows::new(&x, 4).unwrap(), &y, &unit_lengths).unwrap();
             trainer.clipped_gradient_sum(&parameters, &batch, clip).unwrap().sum
         };
-        for clip in [norm, norm / 3.0] {
+        for clip in [planned_clip_norm, planned_clip_norm / 3.0] {
             let full_sum = sum(&mut trainer, None, clip);
             for unit in [0, 4, 57, 99] {
                 let rest = sum(&mut trainer, Some(unit), clip);
@@ -330,7 +333,7 @@ fn removing_a_unit_changes_the_sum_by_at_most_the_clip_norm() {
         }
         // A single record is never clipped, whatever its prediction.
         let batch = Batch::new(Rows::new(&inputs, 4).unwrap(), &labels).unwrap();
-        assert_eq!(trainer.clipped_gradient_sum(&parameters, &batch, norm).unwrap().unclipped, 300);
+        assert_eq!(trainer.clipped_gradient_sum(&parameters, &batch, planned_clip_norm).unwrap().unclipped, 300);
     }
 }
 
@@ -343,6 +346,7 @@ fn attribution_features_are_directions_of_the_last_splits() {
         .compute_last_layer(&parameters, rows)
         .unwrap();
     assert_eq!(last_layer.probabilities, trainer.predict(&parameters, rows).unwrap());
+    // The job has 6 rounds, 4 trees per round and 3 splits per tree.
     assert_eq!(last_layer.width, 6 * 4 * 3);
     let forest = Forest::new(trees(&job), 1, &parameters).unwrap();
     let last = forest.tree(forest.tree_count() - 1).0;
@@ -388,8 +392,9 @@ fn the_first_round_counts_every_record_once_in_each_column() {
     // Counts of negative and positive records for the categories p, q and r, and for all other values.
     assert_eq!(categories, [0.0, 1.0, 1.0, 0.0, 1.0, 0.0, 0.0, 1.0]);
     let contribution = trainer.table_counts(&table, &units, 1.0).unwrap().unwrap();
-    let norm: f64 = contribution.iter().sum();
-    assert!(norm < 12.0 / 3.0f64.sqrt() + 1e-6, "each record is clipped: {norm}");
+    // Each of the 4 records adds 1 to 3 counts, so clipping to a norm of 1 scales it by 1 / sqrt(3).
+    let total_count: f64 = contribution.iter().sum();
+    assert!(total_count < 12.0 / 3.0f64.sqrt() + 1e-6, "each record is clipped: {total_count}");
 }
 
 #[test]

@@ -97,7 +97,8 @@ impl Archive {
         Ok(())
     }
 
-    /// Returns the selected jobs, newest first, so that each precedes the job whose model it continues.
+    /// Returns the selected jobs, newest first, so that a job that starts from another job's model is archived before
+    /// that job.
     async fn select(&self, store: &Store) -> anyhow::Result<Vec<String>> {
         let mut requested_ids = BTreeSet::new();
         for name in &self.jobs {

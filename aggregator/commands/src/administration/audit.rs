@@ -101,7 +101,7 @@ fn split_restored_branches(
     }
     lines.extend(stored_log.into_iter().flat_map(|stored_log| stored_log.lines.iter().cloned()));
     let branches = Branches::split(&lines, &key)?;
-    // Restores do not explain a stored log that was truncated in another way.
+    // The stored log must equal the current branch. Otherwise something other than a restore has truncated it.
     stored_log
         .is_none_or(|stored_log| stored_log.lines == branches.current)
         .then_some((key, branches))

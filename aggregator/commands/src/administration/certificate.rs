@@ -131,6 +131,7 @@ impl Ca {
                     Some(next) => unready_members(&store, &next.fingerprint().to_string()).await?,
                     None => Vec::new(),
                 };
+                // Only agencies can block the retirement. A name with a slash (`role/name`) is a user's.
                 let agencies: Vec<&str> = unready
                     .iter()
                     .filter(|(member, _)| !member.contains('/'))
@@ -144,10 +145,10 @@ impl Ca {
                         agencies.join(", ")
                     );
                 }
-                let now = authorities::retire(&dir)?;
-                let event = AuditEvent::AuthorityRetired { authority: now.to_string() };
+                let remaining = authorities::retire(&dir)?;
+                let event = AuditEvent::AuthorityRetired { authority: remaining.to_string() };
                 Actor::local(&dir)?.log_event(&store, event).await?;
-                println!("authority {now} is now the only trusted certificate authority");
+                println!("authority {remaining} is now the only trusted certificate authority");
                 let locked_out = unready.iter().filter(|(_, why)| why.locks_out());
                 let locked_out: Vec<_> = locked_out.map(|(member, _)| member.as_str()).collect();
                 if !locked_out.is_empty() {
@@ -190,10 +191,11 @@ async fn status(dir: &DataDir) -> anyhow::Result<()> {
 enum MissingPrerequisite {
     Certificate,
     NewCertificate,
-    /// The member received the new authority together with a certificate from it, but has not confirmed this yet.
+    /// The member received the new authority together with a certificate from it, but has not yet confirmed that it
+    /// trusts that authority.
     Confirmation,
-    /// The member has not confirmed the new authority, and did not receive it with a certificate, because its
-    /// certificates come from the agency's own authority.
+    /// The member has not confirmed that it trusts the new authority. Nor did it receive that authority with a renewed
+    /// certificate, because the member's certificates come from the agency's own authority.
     Authority,
 }
 

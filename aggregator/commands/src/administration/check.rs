@@ -124,7 +124,7 @@ pub async fn check_stores(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<
     Ok(warnings)
 }
 
-/// Whether the database file can be opened. [`check`] reports the cause if it cannot.
+/// Whether the data directory and the database file are writable. [`check`] reports the cause if they are not.
 fn is_writable(dir: &DataDir) -> bool {
     probe_write_error(dir.path()).is_none()
         && OpenOptions::new().write(true).open(dir.database()).is_ok()
@@ -135,7 +135,8 @@ pub fn is_address_in_use(address: SocketAddr) -> bool {
     TcpListener::bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
 }
 
-/// Tests that the service could bind `address`. Returns a warning if this user lacks permission to bind it.
+/// Tests that the service could bind `address`, the value of the setting named `key`. Returns a warning if this user
+/// lacks permission to bind it.
 fn check_port(key: &str, address: SocketAddr) -> anyhow::Result<Option<String>> {
     match TcpListener::bind(address) {
         Ok(_) => Ok(None),

@@ -76,7 +76,8 @@ impl Init {
         Ok(())
     }
 
-    /// The section that the options add to the settings, if any.
+    /// Returns the `[cluster]` section that `--cluster-address` adds to the settings, or an empty string without that
+    /// option.
     fn cluster_section(&self) -> anyhow::Result<String> {
         let Some(address) = self.cluster_address.clone() else { return Ok(String::new()) };
         let section = ClusterConfig { address, listen: self.cluster_listen };
@@ -112,8 +113,8 @@ impl Init {
         let dir = DataDir::create(&self.data_dir)?;
         let identity = Identity::generate()?;
         dir.save_identity(&identity)?;
-        // Create the store before saving the settings, so that the command can be repeated if the database server
-        // refuses.
+        // Create the store before saving the settings, so that the command can be repeated if the store cannot be
+        // created on the database server.
         let settings = Config::parse(text).map_err(anyhow::Error::msg)?.store;
         dir.new_store(&settings).await?.close().await;
         tributary_files::save(&dir.config_file(), text.as_bytes(), false)?;

@@ -21,21 +21,24 @@ const NO_POSITION: u32 = u32::MAX;
 /// Activations and gradients of one image.
 pub(super) struct Pass {
     blocks: Vec<BlockPass>,
-    /// The head's input and output, one row each.
+    /// The input and output of the final linear layer (the head), one row each.
     head_input: Panels<f32>,
     logits: Panels<f32>,
     /// Gradients with respect to a layer's output, `[outputs, positions]`, and their transpose.
     gradients: SparseMatrix,
     by_position: SparseMatrix,
+    /// The values that pass between layers: activations in the forward pass, and their gradients in the backward pass.
     row: Vec<f32>,
+    /// Scratch buffer for one patch.
     patch: Vec<f32>,
+    /// The logits. The backward pass replaces them with the gradient of the loss with respect to them.
     pub(super) output: Vec<f32>,
 }
 
 struct BlockPass {
     /// The block's input image.
     image: Vec<f32>,
-    /// `[positions, inputs]`.
+    /// The unfolded patches of `image`, `[positions, inputs]`.
     patches: Panels<f32>,
     /// The convolution's output, `[positions, filters]`.
     convolved: Panels<f32>,
@@ -77,12 +80,12 @@ impl Pass {
         {
             std::mem::swap(&mut block_pass.image, &mut self.row);
             block.unfold(&block_pass.image, &mut self.patch, &mut block_pass.patches);
-            let (start, positions) = (Some(&layer.bias), block.positions());
+            let (bias, positions) = (Some(&layer.bias), block.positions());
             let (patches, filters) = (&block_pass.patches, &layer.forward);
             product(
                 patches,
                 filters,
-                start,
+                bias,
                 Epilogue::Identity,
                 positions,
                 &mut block_pass.convolved,
@@ -237,8 +240,8 @@ impl Block {
         let (filters, pixels) = (self.map.outputs, self.pooled[0] * self.pooled[1]);
         image.clear();
         image.resize(self.pooled_len(), 0.0);
-        for (number, panel) in convolved.panels().enumerate() {
-            let lanes = number * LANES..filters.min((number + 1) * LANES);
+        for (panel_index, panel) in convolved.panels().enumerate() {
+            let lanes = panel_index * LANES..filters.min((panel_index + 1) * LANES);
             for pixel in 0..pixels {
                 let (y, x) = (pixel / self.pooled[1], pixel % self.pooled[1]);
                 let first = (y * self.convolved[1] + x) * self.pool;
@@ -268,25 +271,25 @@ impl Block {
                     Some(to) => *to = best,
                     None => to.copy_from_slice(&best[..to.len()]),
                 }
-                argmax[number * pixels + pixel] = best_positions;
+                argmax[panel_index * pixels + pixel] = best_positions;
             }
         }
     }
 
-    /// Backpropagates through pooling. The gradient, `[filters, positions]`, goes to each window's maximum if that is
-    /// positive.
+    /// Backpropagates through pooling. The gradient, `[filters, positions]`, goes to each window's maximum, provided
+    /// that the maximum is positive.
     fn pool_backward(
         &self,
-        image: &[f32],
+        pooled_gradients: &[f32],
         argmax: &[[u32; LANES]],
         output_gradients: &mut SparseMatrix,
     ) {
         let (filters, pixels) = (self.map.outputs, self.pooled[0] * self.pooled[1]);
-        output_gradients.clear(image.len());
+        output_gradients.clear(pooled_gradients.len());
         for filter in 0..filters {
             let argmax = &argmax[filter / LANES * pixels..][..pixels];
-            let image = image[filter..].iter().step_by(filters);
-            output_gradients.push(argmax.iter().zip(image).map(|(positions, derivative)| {
+            let pooled_gradients = pooled_gradients[filter..].iter().step_by(filters);
+            output_gradients.push(argmax.iter().zip(pooled_gradients).map(|(positions, derivative)| {
                 let position = positions[filter % LANES];
                 ((position != NO_POSITION).then_some(position), *derivative)
             }));

@@ -1,6 +1,7 @@
 //! The dimensions of a convolutional network and its layout in the flat parameter vector.
 //!
-//! Images are channels-last here, as in tables. The flat vector has PyTorch's channels-first order.
+//! Images are channels-last here, as they are in a dataset's feature rows. The flat parameter vector has PyTorch's
+//! channels-first order.
 
 use std::ops::Range;
 
@@ -14,6 +15,7 @@ pub(super) struct LinearMap {
     pub(super) inputs: usize,
     /// Number of outputs per position.
     pub(super) outputs: usize,
+    /// The index ranges of the weights and the bias in the flat parameter vector.
     weight: Range<usize>,
     bias: Range<usize>,
     /// For each input in channels-last order, its channels-first index within a filter of the flat vector.
@@ -38,6 +40,7 @@ pub(super) struct Block {
 pub(super) struct Shape {
     pub(super) blocks: Vec<Block>,
     pub(super) head: LinearMap,
+    /// Number of parameters.
     pub(super) dimension: usize,
     /// Number of values per image.
     pub(super) inputs: usize,

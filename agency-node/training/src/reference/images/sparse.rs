@@ -25,7 +25,8 @@ impl WithSimd for Product<'_> {
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) {
-        // The const generic arguments are the panels held in registers and the registers per panel row.
+        // The const generic arguments are the number of panels accumulated at once, and the number of registers that
+        // one panel row fills.
         match S::F32_LANES {
             16 => self.run::<S, 10, 1>(simd),
             8 => self.run::<S, 5, 2>(simd),
@@ -95,7 +96,8 @@ fn accumulate_panels<S: Simd, const PANELS: usize, const PARTS: usize>(
     PANELS
 }
 
-/// The layout of the patch that one convolution position reads. Each line is a segment of one image row.
+/// The layout of the patch that one convolution position reads. The patch consists of lines, each of which is a segment
+/// of one image row.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PatchLines {
     /// Number of values in each line.

@@ -13,6 +13,7 @@ fn model(height: u32, width: u32, input_channels: u32, channels: &[u32], kernel:
 
 #[test]
 fn passes_the_conformance_suite() {
+    // Each case is (model, values per image, logits).
     let models = [
         (model(6, 6, 2, &[4], 3), 72, 3),
         (model(8, 7, 1, &[3], 3), 56, 1),
@@ -21,7 +22,7 @@ fn passes_the_conformance_suite() {
     ];
     let models = models.map(|(model, inputs, outputs)| (ModelSpec::Cnn(model), inputs, outputs));
     let make = |model: &ModelSpec, inputs, outputs| {
-        let ModelSpec::Cnn(model) = model else { panic!("images") };
+        let ModelSpec::Cnn(model) = model else { panic!("expected a convolutional network") };
         image_trainer(model, inputs, outputs, NonZeroUsize::MIN).unwrap()
     };
     conformance::suite_for_models(&make, &models);

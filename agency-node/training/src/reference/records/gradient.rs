@@ -2,7 +2,7 @@
 
 use crate::reference::panels::Panels;
 
-/// One number for each parameter, matrix by matrix. Padding up to whole registers is zero.
+/// One number for each parameter, matrix by matrix. Rows are padded with zeros to fill whole SIMD registers.
 pub(in crate::reference) struct Gradient<T>(pub(in crate::reference) Vec<Panels<T>>);
 
 impl<T: Copy + Default> Gradient<T> {
@@ -26,7 +26,8 @@ impl<T: Copy + Default> Gradient<T> {
 }
 
 impl Gradient<f32> {
-    /// Returns an upper bound on the squared norm, allowing for the rounding of a sum of `dimension` exact terms.
+    /// Returns an upper bound on the squared norm. The square of an f32 is exact in f64, so the bound only has to allow
+    /// for the rounding error of adding up the `dimension` squares.
     pub(super) fn squared_norm(&self, dimension: usize) -> f64 {
         let mut sums = [0.0_f64; 16];
         for row in self.values() {

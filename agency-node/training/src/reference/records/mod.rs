@@ -48,7 +48,7 @@ pub(super) trait Network: Send + Sync {
     /// [`Trainer::allow_cache_writes`].
     fn allow_cache_writes(&mut self, _allowed: bool) {}
 
-    /// The logits of a record.
+    /// Computes the logits of a record.
     fn forward<'a>(
         &self,
         weights: &Self::Weights,
@@ -65,7 +65,7 @@ pub(super) trait Network: Send + Sync {
         out: &mut Gradient<f32>,
     );
 
-    /// Adds a gradient to the weights, times a factor.
+    /// Adds `factor` times `gradient` to the weights.
     fn step(&self, weights: &mut Self::Weights, gradient: &Gradient<f32>, factor: f32);
 
     /// Writes weights back into the flat parameter vector.
@@ -96,12 +96,14 @@ struct Worker<P> {
     pass: P,
     unit_gradient: Gradient<f32>,
     sum: Gradient<f64>,
+    /// Number of privacy units in the last microbatch that were left out because their gradient is not finite.
     non_finite: usize,
+    /// Number of privacy units in the last microbatch whose gradient was not scaled down.
     unclipped: usize,
 }
 
 impl<N: Network> RecordTrainer<N> {
-    /// Creates a trainer that uses up to `threads` per call. Results are bit-identical for any number.
+    /// Creates a trainer that uses up to `threads` per call. Results are bit-identical for any thread count.
     pub(super) fn new(network: N, threads: NonZeroUsize) -> Self {
         let sizes = network.sizes();
         Self { network, sizes, threads, workers: Vec::new() }

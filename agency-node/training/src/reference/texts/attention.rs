@@ -97,7 +97,7 @@ fn extract_columns(from: &Panels<f32>, first: usize, width: usize, to: &mut Pane
     }
 }
 
-/// Copies all columns into those of `to`, starting at `first`.
+/// Copies all columns of `from` into `to`, starting at column `first` of `to`.
 fn insert_columns(from: &Panels<f32>, first: usize, to: &mut Panels<f32>) {
     for panel in 0..from.panel_count() {
         let (start, count) = (first + panel * LANES, LANES.min(from.width() - panel * LANES));
@@ -114,7 +114,7 @@ fn insert_columns(from: &Panels<f32>, first: usize, to: &mut Panels<f32>) {
     }
 }
 
-/// Replaces `to` by the transpose.
+/// Replaces `to` with the transpose of `from`.
 fn transpose(from: &Panels<f32>, to: &mut Panels<f32>) {
     to.resize(from.width(), from.rows());
     for panel in 0..from.panel_count() {

@@ -43,7 +43,7 @@ pub(super) struct Block {
 
 /// The frozen base encoder.
 pub(super) struct Base {
-    /// Embeddings of tokens, positions and token types, row major; every token has the first type.
+    /// Embeddings of tokens, positions and token types, row major; all tokens use token type 0.
     tables: [Vec<f32>; 3],
     norm: Norm,
     pub(super) blocks: Vec<Block>,
@@ -129,23 +129,24 @@ impl Base {
             norms: std::array::from_fn(|_| Norm::new(&next(), &next(), epsilon)),
         });
         let blocks = blocks.collect();
-        let (heads, tokens) = (size(model.heads), size(model.vocabulary));
+        let (heads, vocabulary_size) = (size(model.heads), size(model.vocabulary));
         Ok(Self {
             tables,
             norm,
             blocks,
             width,
             heads,
-            vocabulary_size: tokens,
+            vocabulary_size,
             cache: RecordCache::default(),
         })
     }
 
-    /// The input of the first block, `[tokens, width]`.
+    /// Writes the input of the first block, `[tokens, width]`, to `out`.
     pub(super) fn embed(&self, tokens: &[u32], out: &mut Panels<f32>) {
         let (width, [words, positions, type_embedding]) = (self.width, &self.tables);
         out.resize(tokens.len(), width);
-        // Write the padding lanes too: a previous text may have left NaN there, and the sums read them.
+        // Write the padding lanes too: a previous text may have left NaN there, and layer normalisation includes them
+        // in its row sums.
         let mut row = vec![0.0; out.panel_count() * LANES];
         for (position, token) in tokens.iter().enumerate() {
             let word = &words[*token as usize * width..][..width];
@@ -158,8 +159,8 @@ impl Base {
         self.norm.forward(out, &mut NormState::default());
     }
 
-    /// Returns the output of the first `blocks` blocks for a text, from the cache or from `compute`. With `writes` it
-    /// is cached if there is room.
+    /// Returns the output of the first `blocks` blocks for a text, from the cache or from `compute`. If `writes` is
+    /// set, a computed output is added to the cache, provided that there is room.
     pub(super) fn cached_output(
         &self,
         (blocks, tokens): (usize, &[u32]),

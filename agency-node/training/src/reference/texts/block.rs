@@ -29,7 +29,7 @@ pub(super) struct BlockPass {
     attended: Panels<f32>,
     middle: Panels<f32>,
     hidden: Panels<f32>,
-    /// Each adapter's low-rank activations, between A and B.
+    /// Each adapter's low-rank activations: the output of its matrix A, which is the input of its matrix B.
     low_rank: [Panels<f32>; 6],
     /// Derivatives of GELU.
     gelu_derivatives: Panels<f32>,
@@ -75,8 +75,8 @@ impl BlockPass {
     }
 
     /// Adds the adapters' gradients to `out`. On entry, `gradient` is the gradient with respect to [`Self::output`]. If
-    /// `needs_input_gradient` is set, it is replaced by the gradient with respect to [`Self::input`]. Call this after
-    /// [`Self::forward`].
+    /// `needs_input_gradient` is set, `gradient` is replaced by the gradient with respect to [`Self::input`]. Call this
+    /// after [`Self::forward`].
     pub(super) fn backward(
         &mut self,
         block: &Block,

@@ -61,7 +61,8 @@ pub(super) fn multiply(values: &mut Panels<f32>, by: &Panels<f32>) {
 
 /// `exp(x)` with a relative error below 3e-7 for x from -87 to 88; x is clamped to these bounds. NaN stays NaN.
 ///
-/// As `expf` of the Cephes library: a power of two times a polynomial of the remainder.
+/// The method is that of `expf` in the Cephes library: with `x = n ln 2 + r` for an integer n, the result is `2^n`
+/// times a polynomial in r.
 #[inline(always)]
 fn exp<S: Simd>(simd: S, x: S::f32s) -> S::f32s {
     // Adding 1.5 * 2^23 rounds a value to an integer, which ends up in the low bits of the mantissa.
@@ -124,8 +125,8 @@ fn softmax_rows<S: Simd>(simd: S, values: &mut Panels<f32>) {
     let (count, width) = (values.panel_count(), values.width());
     for row in 0..values.rows() {
         // Exclude the padding lanes of the last panel.
-        let rest = &mut values.lanes_mut(count - 1, row)[width - (count - 1) * LANES..];
-        rest.fill(f32::NEG_INFINITY);
+        let padding = &mut values.lanes_mut(count - 1, row)[width - (count - 1) * LANES..];
+        padding.fill(f32::NEG_INFINITY);
         let mut maxima = [f32::NEG_INFINITY; LANES];
         for panel in 0..count {
             let (numbers, _) = S::as_simd_f32s(values.lanes(panel, row));

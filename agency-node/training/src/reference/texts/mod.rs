@@ -120,11 +120,11 @@ impl TextClassifier {
     fn flatten_gradient<T: Copy + Default>(&self, gradient: &Gradient<T>, out: &mut [T]) {
         let mut rest = out;
         // Each adapter's matrix B is stored transposed; its matrix A and the head are not.
-        let head = gradient.0.len().saturating_sub(2);
+        let head_start = gradient.0.len().saturating_sub(2);
         for (index, matrix) in gradient.0.iter().enumerate() {
             let (rows, width) = (matrix.rows(), matrix.width());
             let (matrix_values, after) = std::mem::take(&mut rest).split_at_mut(rows * width);
-            if index < head && index % 2 == 1 {
+            if index < head_start && index % 2 == 1 {
                 matrix.read_transposed(matrix_values);
             } else {
                 let rows = matrix_values.chunks_exact_mut(width).enumerate();
@@ -156,7 +156,8 @@ impl Network for TextClassifier {
         self.writes_cache = allowed;
     }
 
-    /// For each adapter A, `[rank, inputs]`, and the transpose of B, `[rank, outputs]`; then the head and its bias.
+    /// Each adapter has two matrices: A, `[rank, inputs]`, and the transpose of B, `[rank, outputs]`. The head's
+    /// weights and bias come last.
     fn matrices(&self) -> Vec<[usize; 2]> {
         let (width, rank) = (self.base.width, self.lora.rank as usize);
         // Layer 4 is the first feed-forward layer, whose output width is the hidden size.
@@ -201,6 +202,7 @@ impl Network for TextClassifier {
         pass.read_tokens(text, self.base.vocabulary_size);
         pass.mean.clear_row(0);
         if pass.is_valid_text {
+            // Reuse the gradient buffer, which also gives it the shape that the backward pass needs.
             let mut activations = std::mem::take(&mut pass.output_gradient);
             self.run_frozen_blocks(&pass.tokens, &mut activations);
             let blocks = self.base.blocks[self.frozen_blocks..].iter().zip(&weights.blocks);
@@ -270,7 +272,7 @@ impl Network for TextClassifier {
     }
 }
 
-/// Adds the mean of all rows to one row.
+/// Adds the mean of `rows` to the single row of `out`.
 fn add_mean(rows: &Panels<f32>, out: &mut Panels<f32>) {
     let inverse_count = 1.0 / rows.rows() as f32;
     for panel in 0..rows.panel_count() {
@@ -282,7 +284,7 @@ fn add_mean(rows: &Panels<f32>, out: &mut Panels<f32>) {
 }
 
 impl Pass {
-    /// Reads the tokens of a record, for a vocabulary of `vocabulary_size`.
+    /// Reads the token ids of a record and sets `is_valid_text`.
     fn read_tokens(&mut self, row: &[f32], vocabulary_size: usize) {
         let is_token =
             |v: &&f32| **v >= 0.0 && v.fract() == 0.0 && (**v as usize) < vocabulary_size;

@@ -1,4 +1,4 @@
-//! Tests of the text trainer on a synthetic base model, including the independence of texts.
+//! Tests of the text trainer on a synthetic base model, including that one text cannot affect the result of another.
 
 use std::path::Path;
 
@@ -69,7 +69,7 @@ fn sum(trainer: &mut dyn Trainer, parameters: &[f32], texts: &[[f32; CONTEXT]]) 
 /// A thread reuses its buffers from one text to the next.
 #[test]
 fn invalid_text_does_not_affect_the_next_text() {
-    const NONE: f32 = PADDING;
+    const PAD: f32 = PADDING;
     let huge = OVERFLOWING_TOKEN as f32;
     let folder = tempfile::tempdir().unwrap();
     let (all_blocks, assets) = (model(folder.path()), Assets::new(folder.path()));
@@ -83,18 +83,20 @@ fn invalid_text_does_not_affect_the_next_text() {
         let make = || text_trainer(&model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap();
         let (parameters, mut trainer) = (parameters(&model), make());
         for text in
-            [[1.0, NONE, NONE, NONE, NONE], [1.0, 2.0, 4.0, NONE, NONE], [5.0, 4.0, 2.0, 1.0, 0.0]]
+            [[1.0, PAD, PAD, PAD, PAD], [1.0, 2.0, 4.0, PAD, PAD], [5.0, 4.0, 2.0, 1.0, 0.0]]
         {
             let alone = sum(&mut *make(), &parameters, &[text]);
             assert!(alone.non_finite == 0 && alone.sum.iter().any(|value| *value != 0.0));
+            // The cases are: no tokens, NaN, infinity, a token outside the vocabulary, a token after padding, and three
+            // texts whose activations overflow.
             for invalid_text in [
-                [NONE; CONTEXT],
+                [PAD; CONTEXT],
                 [f32::NAN; CONTEXT],
-                [f32::INFINITY, 1.0, NONE, NONE, NONE],
-                [6.0, 1.0, NONE, NONE, NONE],
-                [1.0, NONE, 2.0, NONE, NONE],
-                [huge, NONE, NONE, NONE, NONE],
-                [1.0, huge, 2.0, NONE, NONE],
+                [f32::INFINITY, 1.0, PAD, PAD, PAD],
+                [6.0, 1.0, PAD, PAD, PAD],
+                [1.0, PAD, 2.0, PAD, PAD],
+                [huge, PAD, PAD, PAD, PAD],
+                [1.0, huge, 2.0, PAD, PAD],
                 [5.0, 4.0, huge, 1.0, 0.0],
             ] {
                 let found = sum(&mut *trainer, &parameters, &[invalid_text, text]);
@@ -105,7 +107,7 @@ fn invalid_text_does_not_affect_the_next_text() {
     }
 }
 
-/// This also tests the serving loop of a trainer program, in which several jobs may share one loaded network.
+/// The remote case tests the serving loop of a trainer program, in which several jobs may share one loaded network.
 #[test]
 fn the_cache_of_frozen_blocks_grows_only_while_writes_are_allowed() {
     for is_remote in [false, true] {
@@ -186,6 +188,7 @@ fn head_only_training_caches_one_pooled_row_per_text() {
     model.lora.iter_mut().for_each(|lora| lora.layers = Some(0));
     let mut head_trainer = text_trainer(&model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap();
     let head = parameters(&model);
+    // Freshly initialised adapters have no effect, so both trainers must give the same predictions.
     let adapters_and_head =
         [&initial_parameters[..initial_parameters.len() - head.len()], &head].concat();
     let rows = Rows::new(&[5.0, 4.0, 2.0, 1.0, 0.0], CONTEXT).unwrap();

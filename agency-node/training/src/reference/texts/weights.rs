@@ -17,7 +17,7 @@ pub(super) struct Adapter {
     /// A and the transpose of B, `[rank, inputs]` and `[rank, outputs]`.
     a: Panels<f32>,
     b: Panels<f32>,
-    /// `s` times the transpose of A, and `s B`.
+    /// The transposes of the fields `a` and `b`, each multiplied by `scale`: `[inputs, rank]` and `[outputs, rank]`.
     a_transposed: Panels<f32>,
     b_transposed: Panels<f32>,
     scale: f32,

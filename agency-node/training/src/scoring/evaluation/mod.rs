@@ -25,8 +25,8 @@ pub struct Evaluation {
     /// `None` for regression.
     pub accuracy: Option<f64>,
     /// Mean loss: cross-entropy in nats per record or token, negative log-likelihood for survival (with time in
-    /// intervals), squared error for a continuous target, or Poisson deviance for counts. The last two use the label's
-    /// unit.
+    /// intervals), squared error for a continuous target, or Poisson deviance for counts. The last two are computed on
+    /// the label's original scale.
     pub log_loss: Option<f64>,
     /// Regression errors, for numeric and count targets.
     pub errors: Option<RegressionErrors>,
@@ -174,7 +174,7 @@ fn evaluate_survival(
     Ok(Evaluation::from_event_losses(&total, &risks, &dataset.labels(rows)))
 }
 
-/// Evaluates a language model, or a model that predicts values of the row itself.
+/// Evaluates a language model, or a model that predicts values of its own input row.
 fn evaluate_tokens(
     trainer: &mut dyn Trainer,
     parameters: &[f32],

@@ -64,6 +64,7 @@ fn noiseless_sums_match_direct_evaluation() {
     let mut visits = LabelSpec::count("visits", 40.0);
     let visits_without_exposure = visits.clone();
     visits.exposure = Some("days".into());
+    // Each case is a label and whether it is a count.
     for (label, counts) in [
         (LabelSpec::number("weight", 0.0, 150.0), false),
         (visits_without_exposure, true),

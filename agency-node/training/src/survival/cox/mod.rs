@@ -1,17 +1,17 @@
 //! [`Trainer`] for times to an event: proportional hazards in the piecewise-exponential form, in plain
 //! Rust.
 //!
-//! Cox's partial likelihood compares each event with all records still at risk, so one record is part of
-//! the terms of all others: no record has a gradient of its own to clip, and agencies' sums do not add
-//! up. The full likelihood with a baseline hazard that is constant within each of the job's intervals
-//! has neither problem. It is that of independent Poisson counts (Holford 1980, "The analysis of rates
-//! and of survivorship using log-linear models", section 2; Friedman 1982, "Piecewise exponential models
-//! for survival data with covariates", section 2), so each record's loss depends on that record alone.
+//! Cox's partial likelihood compares each event with all records still at risk, so one record is part of the terms of
+//! all others: no record has a gradient of its own to clip, and the agencies' gradients do not add up to the gradient
+//! on the pooled data. The full likelihood with a baseline hazard that is constant within each of the job's intervals
+//! has neither problem. It equals the likelihood of independent Poisson counts (Holford 1980, "The analysis of rates
+//! and of survivorship using log-linear models", section 2; Friedman 1982, "Piecewise exponential models for survival
+//! data with covariates", section 2), so each record's loss depends on that record alone.
 //!
 //! With x the features, beta the coefficients, alpha_j the log of the baseline's cumulative hazard over interval j, e_j
-//! the share of interval j for which the record was followed, and d_j 1 if its event fell into j:
-//! `loss = sum_j e_j exp(alpha_j + beta x) - d_j (alpha_j + beta x)`. Everything is f64; a privacy unit's gradient is
-//! materialised, clipped, and added. The trainer must not depend on data sources, noise or peers.
+//! the share of interval j for which the record was followed, and d_j equal to 1 if its event fell into interval j and
+//! 0 otherwise: `loss = sum_j e_j exp(alpha_j + beta x) - d_j (alpha_j + beta x)`. Everything is f64; a privacy unit's
+//! gradient is materialised, clipped, and added. The trainer must not depend on data sources, noise or peers.
 
 use tributary_data::Dataset;
 use tributary_job::Normalisation;
@@ -129,11 +129,11 @@ impl Trainer for CoxTrainer {
     fn table_scores(
         &mut self,
         parameters: &[f32],
-        (table, norm): (&Dataset, &Normalisation),
+        (table, normalisation): (&Dataset, &Normalisation),
         rows: &[u32],
     ) -> Result<Option<Vec<f32>>, TrainerError> {
         let mut inputs = Vec::new();
-        table.features(rows, norm, &mut inputs);
+        table.features(rows, normalisation, &mut inputs);
         check_call(
             self.dimension(),
             self.inputs,

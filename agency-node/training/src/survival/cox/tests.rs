@@ -164,15 +164,15 @@ fn coefficients_are_those_of_the_partial_likelihood() {
     let ends: Vec<f64> = (1..=12).map(|i| f64::from(i) * 16.0 / 12.0).collect();
     let mut trainer = CoxTrainer::new(&model(&ends), 3).unwrap();
     let rows: Vec<u32> = (0..4000).collect();
-    let norm = Normalisation::identity(0);
+    let normalisation = Normalisation::identity(0);
     let mut parameters = model(&ends).layout(3, 1).initial_parameters(1);
-    let before = evaluate(&mut trainer, &parameters, &data, &rows, &norm).unwrap();
+    let before = evaluate(&mut trainer, &parameters, &data, &rows, &normalisation).unwrap();
     for learning_rate in [0.05, 0.01, 0.002] {
         let optimiser = Optimiser::Adam { learning_rate };
         let settings =
             LocalTraining { epochs: 30, batch_size: 1000, optimiser, seed: 1, proximal: 0.0 };
         let source = [Source { dataset: &data, rows: &rows }];
-        parameters = train(&mut trainer, &source, &norm, parameters, &settings).unwrap();
+        parameters = train(&mut trainer, &source, &normalisation, parameters, &settings).unwrap();
     }
     for ((found, cox), truth) in parameters.iter().zip(cox).zip(TRUE_COEFFICIENTS) {
         let found = f64::from(*found);
@@ -184,7 +184,7 @@ fn coefficients_are_those_of_the_partial_likelihood() {
     }
     // The fitted baseline hazard increases over time, like the true Weibull hazard.
     assert!(parameters[3] < parameters[7] && parameters[7] < parameters[11], "{parameters:?}");
-    let after = evaluate(&mut trainer, &parameters, &data, &rows, &norm).unwrap();
+    let after = evaluate(&mut trainer, &parameters, &data, &rows, &normalisation).unwrap();
     assert_eq!(before.auc, Some(0.5), "the initial model gives all records the same hazard");
     assert!(after.auc.unwrap() > 0.6 && after.auc.unwrap() < 0.75, "{after:?}");
     assert!(after.log_loss.unwrap() < before.log_loss.unwrap() - 0.03, "{after:?}");
