@@ -3,8 +3,8 @@
 //!
 //! An event is appended after its action, so a crash between the two leaves an action without an event, although its
 //! effect is in the database. Asynchronous events, such as the end of a job, are detected in the database and appended
-//! later ([`crate::notices`]). The log contains no secrets, and no events that a caller without a valid token can
-//! cause.
+//! later ([`crate::notices`]). The log contains no secrets, and a caller without a valid token or other credential
+//! cannot add events to it.
 
 use std::sync::Arc;
 
@@ -402,7 +402,7 @@ impl Actor {
     /// Appends an event to the audit log, unless its deduplication key shows that it is logged already.
     ///
     /// # Errors
-    /// The event cannot be written to the database.
+    /// If the event cannot be written to the database.
     pub async fn log_event(&self, store: &Store, event: AuditEvent) -> Result<(), StoreError> {
         let dedup_key = event.dedup_key();
         self.log_event_once(store, event, dedup_key).await.map(drop)
@@ -446,7 +446,7 @@ impl Actor {
 /// Verifies an audit log's hash chain and signatures, and that it contains `known_head`.
 ///
 /// # Errors
-/// At the first invalid line, or if the head is missing.
+/// At the first invalid line, or if the log does not contain `known_head`.
 pub fn verify_log(
     lines: &[String],
     key: &VerifyingKey,
@@ -499,7 +499,7 @@ mod tests {
         let entry: Entry = serde_json::from_str(&lines[0]).unwrap();
         assert_eq!(entry.kind, "token-issued");
         assert_eq!(entry.body["member"], "nih");
-        // The log contains an earlier head, but a truncated log lacks the latest one.
+        // The full log contains the head of its first 20 entries, but a log truncated to 19 entries does not.
         let earlier_head = verify_log(&lines[..20], &key, None).unwrap();
         assert_eq!(verify_log(&lines, &key, Some(&earlier_head)).unwrap(), head);
         assert!(verify_log(&lines[..19], &key, Some(&earlier_head)).is_err());

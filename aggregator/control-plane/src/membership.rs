@@ -37,7 +37,7 @@ enum WorkId {
 /// Applies the settings to the stored accounts when the service starts, and returns the task that keeps checking open work.
 ///
 /// # Errors
-/// If credentials that the settings no longer justify cannot be ended.
+/// If the certificates and sessions of a role that the settings no longer grant cannot be invalidated.
 pub async fn start(
     store: Store,
     settings: Option<SignInConfig>,
@@ -56,7 +56,7 @@ pub async fn start(
 /// Returns the roles that the settings grant an account, based on the identity provider's claims at its last sign-in.
 ///
 /// # Errors
-/// The database query fails.
+/// If the database query fails.
 pub async fn current_roles(
     store: &Store,
     settings: Option<&SignInConfig>,
@@ -107,6 +107,7 @@ async fn end_lost_credentials(
         let roles = current_roles(store, settings, &account).await?;
         for lost_role in Role::ALL.into_iter().filter(|role| !roles.contains(role)) {
             let member = format!("{lost_role}/{}", account.name);
+            // The store invalidates the role's credentials in the transaction that logs an event with this key.
             let dedup_key = PendingEvent::RoleEnd(member.clone(), unix_now());
             if service
                 .log_event_once(
@@ -181,6 +182,7 @@ async fn end_work_of(
                 }
             }
             WorkId::Study(hash) => {
+                // The store ends the study in the transaction that logs an event with this key.
                 let (study, dedup_key) =
                     (hex::encode(hash), PendingEvent::StudyEnd(hash, unix_now()));
                 if service

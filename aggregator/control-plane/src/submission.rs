@@ -220,8 +220,8 @@ async fn allowances(view: &View, spec: &JobSpec) -> Result<Vec<Allowance>, Opera
     Ok(all)
 }
 
-/// Formats a single refusal unchanged, or several under a heading. The message travels in an HTTP header, so its lines
-/// are bounded.
+/// Formats a single refusal unchanged, or several under a heading. The message travels in an HTTP header, so the number
+/// and the length of its lines are limited.
 fn refusal_message(refusals: &[String]) -> String {
     if let [only] = refusals {
         return only.clone();

@@ -19,15 +19,15 @@ pub fn join_truncated<T: AsRef<str>>(
 /// Replaces unprintable characters, except newlines, with spaces in all keys and strings, so that they cannot control a
 /// terminal.
 pub fn sanitize_json(value: &mut Value) {
-    let text =
+    let sanitize =
         |text: &str| text.replace(|letter: char| letter != '\n' && !is_printable(letter), " ");
     match value {
-        Value::String(string) => *string = text(string),
+        Value::String(string) => *string = sanitize(string),
         Value::Array(items) => items.iter_mut().for_each(sanitize_json),
         Value::Object(fields) => {
             let cleaned = std::mem::take(fields).into_iter().map(|(name, mut value)| {
                 sanitize_json(&mut value);
-                (text(&name), value)
+                (sanitize(&name), value)
             });
             *fields = cleaned.collect();
         }

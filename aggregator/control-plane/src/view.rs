@@ -169,16 +169,16 @@ impl View {
 
     /// Loads the datasets hidden from the viewer.
     pub(crate) async fn hidden_datasets(&self) -> Result<HiddenDatasets, StoreError> {
-        let (visibility, mut found) = (self.project_visibility().await?, HiddenDatasets::default());
+        let (visibility, mut hidden) = (self.project_visibility().await?, HiddenDatasets::default());
         for stored in visibility.projects.iter().filter(|stored| stored.closed_at.is_none()) {
             let project = Project::from_stored(stored)?;
             if visibility.sees(&stored.name) {
-                found.visible_projects.push(project);
+                hidden.visible_projects.push(project);
             } else if project.hide_datasets {
-                found.hiding_projects.push(project);
+                hidden.hiding_projects.push(project);
             }
         }
-        Ok(found)
+        Ok(hidden)
     }
 
     /// Returns the visible projects, ordered by name, each with whether the viewer is a member.

@@ -23,7 +23,8 @@ use tributary_wire::reasons::{PauseReason, WaitReason};
 
 use crate::administration::{check, store};
 
-/// Maximum number of finished jobs in the text output. The newest are shown.
+/// Maximum number of finished jobs in the text output. The newest are shown. It also limits the warnings about lost
+/// objects.
 const MAX_FINISHED_JOBS: usize = 10;
 
 /// The data that the command displays.
@@ -277,8 +278,8 @@ impl Overview {
                 (omitted_count > 0)
                     .then(|| format!("{omitted_count} earlier jobs: `aggregator job list`")),
             );
-        let newest = self.jobs.iter().filter(is_finished);
-        let shown = newest.chain(self.jobs.iter().filter(|job| !is_finished(job)));
+        let finished = self.jobs.iter().filter(is_finished);
+        let shown = finished.chain(self.jobs.iter().filter(|job| !is_finished(job)));
         [self.with_processes(service), self.agencies_section(), jobs]
             .into_iter()
             .chain(shown.map(JobStatus::section))
@@ -390,7 +391,7 @@ mod tests {
             issued_at: 0,
             revoked_at,
         };
-        // An older expired certificate is ignored, but a valid one counts.
+        // At time 10, nasa has only a revoked and an expired certificate. nih has a revoked one and a valid one.
         let certificates = [
             certificate("nasa", 99, Some(5)),
             certificate("nasa", 9, None),

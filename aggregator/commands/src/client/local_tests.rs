@@ -1,4 +1,4 @@
-//! A client on the aggregator's own machine, with and without a running service.
+//! Tests of a client on the aggregator's own machine, with and without a running service.
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -19,6 +19,7 @@ async fn local_client_works_with_and_without_a_running_service() {
     let path = folder.path().join("a");
     let dir = init_data_dir(&path).await;
     let spec = JobSpec::from_toml(JOB).unwrap();
+    // Submits a job. Returns whether the client sees a running service, and whether the reply notes that none runs.
     let submit = async || {
         let mut client = Client::open_local(dir.clone()).await.unwrap();
         let (job, notes) = client.submit(&spec, None).await.unwrap();

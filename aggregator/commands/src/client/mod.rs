@@ -62,7 +62,7 @@ impl Client {
     /// process.
     ///
     /// # Errors
-    /// The service is unreachable and the data directory cannot be opened.
+    /// If the service is unreachable and the data directory cannot be opened.
     pub async fn open_local(dir: DataDir) -> anyhow::Result<Self> {
         #[cfg(unix)]
         let running = local::connect_to_socket(&dir).await;
@@ -191,8 +191,8 @@ fn status_to_error(status: Status) -> anyhow::Error {
     }
 }
 
-/// Returns an error mapper like `status_to_error` for calls that older aggregators lack. `missing_feature` describes
-/// that feature.
+/// Returns an error mapper like `status_to_error` for calls that older aggregators lack. `missing_feature` completes
+/// the sentence "the aggregator ...", for example with "does not support studies".
 fn explain_unsupported(missing_feature: &'static str) -> impl FnOnce(Status) -> anyhow::Error {
     move |status| match status.code() {
         Code::Unimplemented => anyhow::anyhow!(

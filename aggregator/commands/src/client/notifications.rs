@@ -10,7 +10,7 @@ impl Client {
     /// Changes the caller's mail settings, and returns their notifications.
     ///
     /// # Errors
-    /// The aggregator's error message.
+    /// If the call fails.
     pub async fn notifications(&mut self, change: MailChange) -> anyhow::Result<Inbox> {
         let reply = self.client.notifications(v1::NotificationsRequest::from(change)).await;
         Ok(Inbox::from_remote_json(

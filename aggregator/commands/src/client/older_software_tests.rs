@@ -19,7 +19,8 @@ const NETWORK: &str = "family = \"mlp\"\nhidden = [8]";
 const PRIVATE: &str = "mode = \"record\"\nepsilon = 2.0\ndelta = 1e-6";
 const NOT_PRIVATE: &str = "mode = \"none\"";
 
-/// Returns the toy job with these sections and 50 rounds. All other settings are left to their defaults.
+/// Returns the toy job with the given `[model]` and `[privacy]` sections and 50 rounds. All other settings are left to
+/// their defaults.
 fn job_with_defaults(model: &str, privacy: &str) -> JobSpec {
     let (data, _) = TOY.split_once("[model]").unwrap();
     let text = format!("{data}[model]\n{model}\n[training]\nrounds = 50\n[privacy]\n{privacy}\n");

@@ -46,6 +46,7 @@ impl Portal {
             return Ok(());
         }
         match browser::open_link(&link) {
+            // `_page` is the temporary file that the browser opens. Keep it until the browser has started.
             Ok(_page) => tokio::time::sleep(browser::STARTUP_TIME).await,
             Err(problem) => eprintln!("note: {problem}: open the link yourself"),
         }

@@ -41,6 +41,7 @@ pub enum FairnessCommand {
 
 /// A job's fairness results and its job file.
 struct JobFairness {
+    /// The same results as `fairness`, in the sanitised JSON form that `--json` prints.
     json: Value,
     fairness: Fairness,
     specification: String,

@@ -100,7 +100,7 @@ pub enum JobCommand {
     },
     /// Cancel a waiting or running job. The privacy cost of its rounds so far stays charged.
     Cancel(JobArg),
-    /// Hold a waiting job until `resume`. Later jobs may overtake it.
+    /// Keep a waiting job from starting until `resume`. Later jobs may overtake it.
     Hold(JobArg),
     /// Return a held job to the queue.
     #[command(alias = "release")]

@@ -12,7 +12,8 @@ use crate::view::LOCAL;
 /// The gRPC metadata key in which a local command states its account.
 const ACCOUNT_KEY: &str = "account-bin";
 
-/// Maximum length in characters of an account name, including the login user.
+/// Maximum length in characters of the claimed account name. Under `sudo`, it names both the login account and the
+/// effective one.
 const MAX_ACCOUNT_CHARS: usize = 200;
 
 /// The caller's account. This extension is present only in requests that arrived through [`crate::api::local`].

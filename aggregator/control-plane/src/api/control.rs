@@ -169,10 +169,10 @@ impl Control for ControlService {
 
     async fn cancel_job(&self, request: Request<v1::JobRequest>) -> Reply<v1::CancelJobReply> {
         let (caller, id): (_, JobName) = parse_request(request)?;
-        let caller_id =
+        let cancelled_by =
             caller.member().map_or_else(|| "the operator".to_owned(), Member::to_string);
         let (required_owner, actor) = (caller.required_owner(), self.actor(&caller));
-        cancellation::cancel(&self.store, id.as_str(), &caller_id, required_owner, &actor).await?;
+        cancellation::cancel(&self.store, id.as_str(), &cancelled_by, required_owner, &actor).await?;
         Ok(Response::new(v1::CancelJobReply {}))
     }
 
@@ -188,8 +188,8 @@ impl Control for ControlService {
         &self,
         request: Request<v1::IssueTokenRequest>,
     ) -> Reply<v1::IssueTokenReply> {
-        let (caller, ask): (_, IssueToken) = parse_request(request)?;
-        if matches!(ask.member, Member::Person(Role::Operator, _)) && caller.member().is_some() {
+        let (caller, parsed): (_, IssueToken) = parse_request(request)?;
+        if matches!(parsed.member, Member::Person(Role::Operator, _)) && caller.member().is_some() {
             // Operator tokens are issued only on the aggregator's machine. Otherwise one stolen operator certificate
             // could be turned into permanent access.
             return Err(Status::permission_denied(
@@ -201,11 +201,11 @@ impl Control for ControlService {
         let authorities = Authorities::load(&self.dir).map_err(data_dir_error)?;
         let authority = authorities.serving().fingerprint();
         let actor = self.actor(&caller);
-        let notes = admission::name_reuse_warnings(&self.store, &ask.member).await?;
+        let notes = admission::name_reuse_warnings(&self.store, &parsed.member).await?;
         let token =
-            admission::issue_token(&self.store, authority, &ask.member, ask.valid_hours, &actor);
+            admission::issue_token(&self.store, authority, &parsed.member, parsed.valid_hours, &actor);
         let token = Zeroizing::new(token.await?.to_string());
-        tracing::info!(%caller, member = %ask.member, "a token was issued");
+        tracing::info!(%caller, member = %parsed.member, "a token was issued");
         Ok(Response::new(IssuedToken { token, notes }.into()))
     }
 
@@ -476,7 +476,7 @@ fn json(value: &impl Serialize) -> Result<String, Status> {
 }
 
 fn job_report(status: &JobStatus) -> Result<serde_json::Value, Status> {
-    status.to_wire().map_err(|e| Status::internal(e.to_string()))
+    status.to_wire().map_err(|error| Status::internal(error.to_string()))
 }
 
 /// Streams each item as JSON in a separate message.
@@ -493,7 +493,7 @@ fn stream_items<T: Send + 'static>(items: Vec<T>) -> Response<ReplyStream<T>> {
 
 /// Streams files in chunks, at the pace of the connection.
 fn stream_files(files: FileSender) -> Response<ReplyStream<v1::FileChunk>> {
-    let send = |chunk: anyhow::Result<FileChunk>| -> Result<v1::FileChunk, Status> {
+    let to_message = |chunk: anyhow::Result<FileChunk>| -> Result<v1::FileChunk, Status> {
         chunk.map(v1::FileChunk::from).map_err(|error| {
             tracing::error!("a download failed: {error:#}");
             match error.downcast_ref() {
@@ -506,5 +506,5 @@ fn stream_files(files: FileSender) -> Response<ReplyStream<v1::FileChunk>> {
             }
         })
     };
-    Response::new(Box::pin(files.stream().map(send)))
+    Response::new(Box::pin(files.stream().map(to_message)))
 }

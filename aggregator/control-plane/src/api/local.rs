@@ -1,8 +1,8 @@
-//! Local access to the control service through a Unix socket in the data directory. If no running service has the
+//! Local access to the control service through a Unix socket in the data directory. If no service listens on the
 //! socket, a command starts the control service in its own process.
 //!
 //! Only root and the service's account may connect. They can read the keys anyway, so they may do everything. This
-//! module must stay independent of the individual calls.
+//! module only provides the connection, and must contain no code for a specific API method.
 
 use hyper_util::rt::TokioIo;
 use tokio::io::DuplexStream;

@@ -1,7 +1,7 @@
 //! Describes a dataset as JSON-LD in Croissant 1.1, the metadata format for machine learning datasets.
 //!
-//! The file's URL cannot be opened, because the records stay at the agency. The dataset is therefore marked as live,
-//! which needs no content hash.
+//! The URL that the description gives for the data file (`node://...`) cannot be opened, because the records stay at
+//! the agency. The dataset is therefore marked as live, which needs no content hash.
 
 use serde_json::{Map, Value, json};
 use tributary_job::catalogue::{ColumnCard, DatasetCard};
@@ -81,6 +81,7 @@ pub fn dataset(entry: &Entry, card: &DatasetCard) -> Value {
         put("keywords", json!(card.keywords));
     }
     if let Some(first) = card.period.first() {
+        // In an ISO 8601 interval, `..` marks an open end.
         let last = card.period.get(1).map_or("..", String::as_str);
         put("temporalCoverage", json!(format!("{first}/{last}")));
     }
@@ -126,13 +127,13 @@ fn field(name: &str, column: &ColumnCard) -> Value {
 
 /// Escapes a name for use in an identifier. Croissant readers fail on percent-encoding such as `%20`.
 fn escaped(name: &str) -> String {
-    let byte = |byte: u8| match byte {
+    let escape_byte = |byte: u8| match byte {
         b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'-' | b'.' | b'_' => {
             char::from(byte).to_string()
         }
         other => format!("~{other:02X}"),
     };
-    name.bytes().map(byte).collect()
+    name.bytes().map(escape_byte).collect()
 }
 
 fn context() -> Value {

@@ -1,7 +1,8 @@
 //! The catalogue in DCAT-US 3.0, the vocabulary in which agencies of the United States list their data, as JSON.
 //!
 //! Each dataset of an agency is a `Dataset` of its own. Access restrictions are part of its `Distribution`, in the
-//! National Archives' vocabulary. Datasets without a card have no contact, which is mandatory: they are left out.
+//! National Archives' vocabulary. Datasets without a dataset card are left out, because DCAT-US requires a contact and
+//! only the card has one.
 
 use serde_json::{Value, json};
 use tributary_job::catalogue::DatasetCard;
@@ -35,6 +36,7 @@ pub fn dataset(entry: &Entry, card: &DatasetCard, service: &str) -> Value {
         "hasEmail": format!("mailto:{}", card.contact.email),
     });
     let identifier = json!({"@type": "Identifier", "notation": name, "schemaAgency": agency});
+    // This sentence gives the version number and the date of the dataset card. Its wording is fixed.
     let version = format!("The description is number {} of {}.", facts.version, facts.date);
     let mut out = json!({
         "@type": "Dataset",
@@ -64,6 +66,7 @@ pub fn dataset(entry: &Entry, card: &DatasetCard, service: &str) -> Value {
     out
 }
 
+/// Converts a dataset card's period, which is a first day and optionally a last day.
 fn period(days: &[String]) -> Value {
     let mut period = json!({"@type": "PeriodOfTime", "startDate": days.first()});
     if let (Some(last), Some(fields)) = (days.get(1), period.as_object_mut()) {
@@ -74,6 +77,7 @@ fn period(days: &[String]) -> Value {
 
 fn distribution(entry: &Entry, card: &DatasetCard, contact: &Value, service: &str) -> Value {
     let agency = entry.report.agency.as_str();
+    // `NRES` is the Data Use Ontology's code for "no restriction".
     let uses = card.terms.uses().into_iter().map(|data_use| {
         json!({
             "@type": "UseRestriction",
@@ -105,6 +109,7 @@ fn distribution(entry: &Entry, card: &DatasetCard, contact: &Value, service: &st
             "publisher": {"@type": "Agent", "name": agency},
         }],
     });
+    // CUI is Controlled Unclassified Information, and POC is the point of contact.
     if card.marking.starts_with("CUI")
         && let Some(fields) = out.as_object_mut()
     {

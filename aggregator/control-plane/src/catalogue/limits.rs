@@ -12,11 +12,12 @@ use tributary_store::StoreError;
 use crate::project_file::Project;
 use crate::view::View;
 
-/// The limits that one reader sees.
+/// The published policy limits that one user may see.
 #[derive(Debug, Default)]
 pub(super) struct VisibleLimits {
     /// The limits, keyed by agency and then by dataset.
     published: BTreeMap<String, BTreeMap<String, Limits>>,
+    /// The projects that are hidden from the user.
     unseen_projects: Vec<Project>,
 }
 
@@ -43,6 +44,7 @@ impl VisibleLimits {
     pub(super) fn json_for_dataset(&self, agency: &str, dataset: &str) -> Option<Vec<u8>> {
         let mut limits = self.published.get(agency)?.get(dataset)?.clone();
         if let Some(Budget { remaining, .. }) = &mut limits.budget {
+            // A budget that several datasets share may be spent through any of the agency's datasets.
             let is_shared = remaining.is_some_and(|remaining| remaining.is_shared);
             let may_use_budget = |project: &Project| {
                 let mut datasets = project.datasets.iter();
@@ -111,7 +113,7 @@ pub fn summary(limits: &Limits) -> String {
     )
 }
 
-/// Describes the remaining budget, if it is visible to the reader.
+/// Describes the remaining budget, if it is visible to the user.
 pub fn describe_remaining_budget(limits: &Limits) -> Option<String> {
     let budget = limits.budget?;
     let remaining_budget = budget.remaining?;

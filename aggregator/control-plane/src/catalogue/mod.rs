@@ -43,12 +43,12 @@ pub async fn find(view: &View, criteria: &CatalogueSearch) -> Result<Vec<Entry>,
     // The semaphore is never closed, so this cannot fail.
     let _permit = SEARCH_PERMITS.acquire().await;
     let mut offers = view.offered_datasets().await?;
-    let entry = entry_builder(view).await?;
+    let to_entry = entry_builder(view).await?;
     match criteria {
         CatalogueSearch::Words(words) => {
             let words = words.clone();
             let search = move || {
-                let entries: Vec<Entry> = offers.into_iter().filter_map(entry).collect();
+                let entries: Vec<Entry> = offers.into_iter().filter_map(to_entry).collect();
                 search::rank_entries(entries, words.as_str())
             };
             let found = tokio::task::spawn_blocking(search).await;
@@ -56,7 +56,7 @@ pub async fn find(view: &View, criteria: &CatalogueSearch) -> Result<Vec<Entry>,
         }
         CatalogueSearch::Dataset(agency, dataset) => {
             offers.retain(|o| o.agency == agency.as_str() && o.dataset == dataset.as_str());
-            let entries: Vec<Entry> = offers.into_iter().filter_map(entry).collect();
+            let entries: Vec<Entry> = offers.into_iter().filter_map(to_entry).collect();
             if entries.is_empty() {
                 return Err(OperationError::Unknown(format!(
                     "{agency} does not offer a dataset {dataset}; `aggregator catalogue search` lists the available datasets"
@@ -70,15 +70,15 @@ pub async fn find(view: &View, criteria: &CatalogueSearch) -> Result<Vec<Entry>,
 /// Returns all visible datasets. This verifies every card's signature, so call it at most once per portal request.
 ///
 /// # Errors
-/// From the store.
+/// If the store cannot be read.
 pub async fn all(view: &View) -> Result<Vec<Entry>, OperationError> {
     find(view, &CatalogueSearch::Words(Default::default())).await
 }
 
-/// The entries of one dataset at all agencies, by agency.
+/// The entries of one dataset at all agencies, ordered by agency.
 ///
 /// # Errors
-/// From the store.
+/// If the store cannot be read.
 pub async fn dataset_entries(view: &View, dataset: &str) -> Result<Vec<Entry>, OperationError> {
     let offered =
         view.offered_datasets().await?.into_iter().filter(|offer| offer.dataset == dataset);

@@ -44,6 +44,7 @@ fn search_ranks_title_above_keyword_column_and_description() {
              [columns.{column}]\n"
         )
     };
+    // Each agency is named after the field of its dataset card that contains "delay".
     let entries = || {
         vec![
             entry("text", "d", Some(&card("a", "b", "c", "Delays of trains"))),

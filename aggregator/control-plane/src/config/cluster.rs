@@ -49,13 +49,13 @@ mod tests {
 
     #[test]
     fn cluster_address_must_be_reachable_by_other_processes() {
-        let endpoint = |address: &str| ClusterConfig { address: address.to_owned(), listen: None };
+        let config_with = |address: &str| ClusterConfig { address: address.to_owned(), listen: None };
         for good in ["10.1.0.11:7444", "[fd00::1]:7444", "aggregator-0.internal:1"] {
-            assert_eq!(endpoint(good).check(true), Ok(()));
-            assert!(endpoint(good).check(false).unwrap_err().contains("PostgreSQL"));
+            assert_eq!(config_with(good).check(true), Ok(()));
+            assert!(config_with(good).check(false).unwrap_err().contains("PostgreSQL"));
         }
         for bad in ["0.0.0.0:7444", "[::]:1", "host", ":1", "host:0", "https://host:1", ""] {
-            assert!(endpoint(bad).check(true).unwrap_err().contains("such as"), "{bad}");
+            assert!(config_with(bad).check(true).unwrap_err().contains("such as"), "{bad}");
         }
     }
 }

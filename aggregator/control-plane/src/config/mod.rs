@@ -148,8 +148,8 @@ pub struct TimeoutConfig {
     pub step_seconds: u32,
     /// Timeout for a step in which nodes train, upload or fetch the sum. Each new chunk of an upload resets the
     /// timeout, up to twenty times for each group of `capacity.uploads` agencies. A node that is still training also
-    /// resets it, up to twenty times. Once a quorum has confirmed the new state, the other agencies get the same time
-    /// again, and at least `step_seconds`.
+    /// resets it, up to twenty times. Once a quorum has confirmed the new state, the other agencies get as much further
+    /// time as the quorum took to confirm, and at least `step_seconds`.
     pub train_seconds: u32,
     /// Time for enough agencies to reconnect.
     pub rejoin_seconds: u32,
@@ -286,7 +286,7 @@ mod tests {
         assert!(Config::parse(&sample.replace("step_seconds = 30", "step_seconds = 0")).is_err());
         let lifetime = sample.replace("\"30d\"", "\"30 days\"");
         assert!(Config::parse(&lifetime).unwrap_err().contains("36h"));
-        // The commented-out settings are valid too.
+        // The settings that the sample comments out with `#= ` are valid too.
         let pki: String =
             sample.lines().map(|l| format!("{}\n", l.trim_start_matches("#= "))).collect();
         assert_eq!(Config::parse(&pki).unwrap().pki.len(), 1);

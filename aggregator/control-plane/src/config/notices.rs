@@ -3,7 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The kinds of notification that the aggregator sends.
+/// The kinds of notification that the aggregator sends, by their names in `[[follow]]`. The first four concern jobs,
+/// `revoked` and `enrolled` concern members, and `withdrawn` concerns a dataset.
 pub const NOTICE_KINDS: [&str; 14] = [
     "waits",
     "ended",

@@ -171,6 +171,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let error = settings("").bucket_access(dir.path(), &|_| None).unwrap_err().to_string();
         assert!(error.contains("no credentials") && error.contains("AWS_ACCESS_KEY_ID"), "{error}");
+        // Every environment variable is set to its own name in lower case.
         let variables = |name: &str| Some(name.to_lowercase());
         let access = settings("").bucket_access(dir.path(), &variables).unwrap();
         assert_eq!(access.region, "aws_region");
@@ -220,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kms_key_implies_its_encryption_and_excludes_another() {
+    fn kms_key_implies_kms_encryption_and_conflicts_with_aes256() {
         let key = "objects_kms_key = 'alias/models'";
         assert_eq!(settings(key).encryption().unwrap().algorithm, "aws:kms");
         assert_eq!(settings("").encryption(), None);

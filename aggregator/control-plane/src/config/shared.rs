@@ -107,7 +107,7 @@ impl SharedSettings {
 mod tests {
     use super::*;
 
-    const FIRST: &str = r#"
+    const RUNNING_CONFIG: &str = r#"
         listen = "127.0.0.1:7443"
         hosts = ["a.example"]
         store = { database = "postgres://t@localhost/t", objects = "/srv/objects" }
@@ -116,9 +116,10 @@ mod tests {
         pki = [{ agency = "nih", authority = "nih.pem", name = "DNS:nih.example" }]
     "#;
 
+    /// Returns the conflict when process `b`, configured with `second`, joins the running process `a`.
     fn conflict(second: &str) -> Option<String> {
         let shared = |text| SharedSettings::new(&Config::parse(text).unwrap(), Path::new("/"));
-        shared(second).unwrap().conflict("b", &[("a".into(), shared(FIRST).unwrap().to_json())])
+        shared(second).unwrap().conflict("b", &[("a".into(), shared(RUNNING_CONFIG).unwrap().to_json())])
     }
 
     #[test]
@@ -132,7 +133,7 @@ mod tests {
             ("nih.pem", "/etc/nih.pem"),
             ("hosts =", "log_json = true\nportal = { listen = '127.0.0.1:80' }\nhosts ="),
         ] {
-            assert_eq!(conflict(&FIRST.replace(old, new)), None, "{new}");
+            assert_eq!(conflict(&RUNNING_CONFIG.replace(old, new)), None, "{new}");
         }
         for (old, new, key) in [
             ("/srv/objects", "/srv/objekts", "store.objects"),
@@ -142,7 +143,7 @@ mod tests {
             ("hosts =", "certificate_lifetime = '2d'\nhosts =", "certificate_lifetime"),
             ("hosts =", "notices = { waits_seconds = 7 }\nhosts =", "notices.waits_seconds"),
         ] {
-            let message = conflict(&FIRST.replace(old, new)).unwrap();
+            let message = conflict(&RUNNING_CONFIG.replace(old, new)).unwrap();
             assert!(message.contains(&format!("process a: {key}. ")), "{message}");
         }
     }

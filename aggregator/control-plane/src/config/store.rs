@@ -59,7 +59,8 @@ pub struct StoreConfig {
     /// the region if the bucket is Amazon's, or the bucket's server if `objects_token_file` is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_sts_endpoint: Option<String>,
-    /// The server-side encryption that each write requests; `aws:kms` if a key is named, else the bucket's default.
+    /// The server-side encryption that each write requests. Default: `aws:kms` if `objects_kms_key` is set, else the
+    /// bucket's default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_encryption: Option<ObjectEncryption>,
     /// The KMS key for server-side encryption: its ID, ARN or alias.

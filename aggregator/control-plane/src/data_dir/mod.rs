@@ -106,7 +106,7 @@ impl DataDir {
     /// Stores a new signing identity.
     ///
     /// # Errors
-    /// From the file system.
+    /// If the key file cannot be written.
     pub fn save_identity(&self, identity: &Identity) -> anyhow::Result<()> {
         signing_key::save(&self.signing_key(), identity)
     }
@@ -129,7 +129,7 @@ impl DataDir {
     /// Opens the store that the configuration names.
     ///
     /// # Errors
-    /// If it is missing, and as [`Store::open`] or [`Store::connect`].
+    /// If the database is missing, and as [`Store::open`] or [`Store::connect`].
     pub async fn store(&self) -> anyhow::Result<Store> {
         self.store_with(&self.store_settings()?).await
     }
@@ -168,7 +168,7 @@ impl DataDir {
     /// it. Closes `from`, and returns a summary and the path to which the old file was renamed.
     ///
     /// # Errors
-    /// As [`Store::copy_to`], and from the file system.
+    /// As [`Store::copy_to`], or if a file cannot be renamed.
     pub async fn rewrite_file(
         &self,
         from: &Store,
@@ -204,7 +204,7 @@ impl DataDir {
     /// destination of that copy, or `None` if there was no marker.
     ///
     /// # Errors
-    /// If it is missing, and as [`Store::reopen`].
+    /// If the database is missing, and as [`Store::reopen`].
     pub async fn reopen_state(&self) -> anyhow::Result<Option<String>> {
         Ok(match self.store_settings()?.server(self.path())? {
             Some(server) => Store::reopen(&server, &self.identity()?.verifying_key().0).await?,

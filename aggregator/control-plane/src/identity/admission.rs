@@ -29,7 +29,7 @@ const SHORT_HASH_DIGITS: usize = 12;
 /// Rejects a token validity of zero hours.
 ///
 /// # Errors
-/// [`OperationError::Invalid`].
+/// [`OperationError::Invalid`] if `valid_hours` is zero.
 pub fn check_token_validity(valid_hours: u32) -> Result<(), OperationError> {
     if valid_hours == 0 {
         let problem =
@@ -67,7 +67,7 @@ pub async fn issue_token(
 /// Returns warnings for a token's issuer if the name is in use or was used before.
 ///
 /// # Errors
-/// From the store.
+/// If the store cannot be read.
 pub async fn name_reuse_warnings(
     store: &Store,
     member: &Member,
@@ -118,7 +118,7 @@ pub async fn name_reuse_warnings(
 /// user of the organisation's sign-in is revoked in all roles.
 ///
 /// # Errors
-/// [`OperationError::Unknown`].
+/// [`OperationError::Unknown`] if there is no such member or certificate.
 pub async fn revoke(
     store: &Store,
     revocation: &Revoke,
@@ -299,7 +299,7 @@ mod tests {
         assert!(refused.unwrap_err().contains("ended on"));
         let refused = cancel(&store, &job_id, name, Some(&ada), &actor).await.map_err(to_message);
         assert!(refused.unwrap_err().contains("was submitted by researcher/ada (revoked "));
-        // The same text on the same day gives the same study.
+        // The same text on the same day has the hash of the ended study, so the request is refused.
         let refused =
             submission::request_study(&store, STUDY, name, &actor).await.map_err(to_message);
         assert!(refused.unwrap_err().contains("change the title"));

@@ -11,7 +11,7 @@ use crate::unix_now;
 /// All agencies, each with its newest certificate that is valid.
 ///
 /// # Errors
-/// From the store.
+/// If the store cannot be read.
 pub async fn all(store: &Store) -> Result<Vec<AgencyReport>, OperationError> {
     let mut certificates = store.certificates().await?;
     let now = unix_now();
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_revoked_certificate_is_not_shown_as_good() {
+    async fn a_revoked_certificate_is_not_shown_as_valid() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         let certificate = NewCertificate {

@@ -169,7 +169,8 @@ impl DoctorContext<'_> {
                         file.map(|file| quoted(self.dir.path().join(file))).unwrap_or_default();
                     ("portal", format!("cp NEW-CERTIFICATE {file}"))
                 }
-                // A user's certificate is renewed by any command that uses the identity.
+                // A name of the form `role/name` is a user's. Any command that uses the identity renews that
+                // certificate.
                 Holder::Member(name) if name.contains('/') => {
                     (name.as_str(), "aggregator job list --identity DIR".to_owned())
                 }

@@ -124,8 +124,8 @@ impl<R: Args + Request> RemoteAnalysis<R> {
     }
 }
 
-/// Computes the result of a verified analysis. `agency_count` is the number of agencies that have the dataset, and
-/// `suffix` is appended to the footer.
+/// Computes the result of a verified analysis. `agency_count` is the number of agencies that have the dataset, `suffix`
+/// is appended to the footer, and `report` builds the report from the analysis's outcome.
 pub(super) fn finish(
     verified_answer: &VerifiedAnswer,
     agency_count: Option<usize>,

@@ -29,9 +29,9 @@ pub(super) struct QueryOutcome {
     pub(super) agency_count: usize,
 }
 
-/// Runs a query, or reuses the answer of an identical one. If an agency refuses or disconnects, the query is
-/// resubmitted without it; no budget has been charged at that point. `target_option` selects this aggregator in
-/// suggested commands.
+/// Runs a query, or reuses the answer of an identical one unless `again` is set. If an agency refuses or disconnects,
+/// the query is resubmitted without it; no budget has been charged at that point. `target_option` selects this
+/// aggregator in suggested commands.
 pub(super) async fn run_query(
     client: &mut Client,
     target_option: &str,
@@ -67,7 +67,7 @@ pub(super) async fn run_query(
             }
             ensure!(
                 is_reused_job,
-                "{id} differs from the query that was submitted: tell the agencies"
+                "{id} differs from the query that was submitted. The aggregator may be faulty or dishonest, so tell the agencies"
             );
             continue;
         };
@@ -78,10 +78,10 @@ pub(super) async fn run_query(
             }
             client.cancel(&id).await?;
         }
-        let removed_agencies = prepared_query.leave_out(&agencies, &why);
-        ensure!(removed_agencies || is_reused_job, "no answer: {}: {why}", agencies.join(", "));
+        let has_removed_agencies = prepared_query.leave_out(&agencies, &why);
+        ensure!(has_removed_agencies || is_reused_job, "no answer: {}: {why}", agencies.join(", "));
         // The remaining agencies may have a stored answer from an earlier run that the same agency refused.
-        if removed_agencies && matches!(outcome, WaitOutcome::Refused(_)) {
+        if has_removed_agencies && matches!(outcome, WaitOutcome::Refused(_)) {
             reuse = requested_reuse;
         }
     }
@@ -204,7 +204,8 @@ fn resume_hint(job: &str, target_option: &str) -> String {
     format!("the query continues: `aggregator query {target_option} --job {job}` shows its answer")
 }
 
-/// Polls a job until it ends, and reports what it is waiting for.
+/// Polls a job until it ends, and reports what it is waiting for. After `timeout`, it also returns if the job is
+/// waiting for disconnected or outdated agencies.
 async fn poll_until_ended(
     client: &mut Client,
     target_option: &str,

@@ -44,7 +44,7 @@ pub struct Query {
     /// The query: one SELECT over one dataset of the catalogue.
     #[arg(value_name = "SQL", required_unless_present = "job")]
     sql: Option<String>,
-    /// The output format; in csv and json the columns NAME_low and NAME_high have the intervals.
+    /// The output format; in csv and json the columns NAME_low and NAME_high have the ends of the confidence intervals.
     #[arg(long, value_enum, default_value_t = AnswerFormat::Table)]
     format: AnswerFormat,
     /// Noise multiplier: the noise relative to the effect of one row. Doubling it reduces the privacy cost to a

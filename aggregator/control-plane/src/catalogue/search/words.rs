@@ -64,8 +64,8 @@ mod tests {
     use super::*;
 
     fn finds(words: &str, text: &str) -> bool {
-        let term = index_terms(text);
-        search_terms(words).iter().all(|word| term.iter().any(|term| matches_term(term, word)))
+        let terms = index_terms(text);
+        search_terms(words).iter().all(|word| terms.iter().any(|term| matches_term(term, word)))
     }
 
     #[test]

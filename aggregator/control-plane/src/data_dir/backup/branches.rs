@@ -14,15 +14,16 @@ const ROLLBACK_KINDS: [&str; 2] = ["backup-restored", "state-reopened"];
 /// A copy of the audit log, split at its restores.
 #[derive(Debug)]
 pub struct Branches {
-    /// The lines of the audit log as it was at the copy's end.
+    /// The lines of the branch that leads to the copy's last entry.
     pub current: Vec<String>,
     /// The entries that restores have dropped, in the order of the copy.
     pub lost: Vec<Entry>,
 }
 
 impl Branches {
-    /// Splits a copy. Returns `None` unless every line is signed and follows an earlier one, and every branch begins
-    /// with a restore. Lines may be repeated, because the aggregator resends some entries after a restore.
+    /// Splits a copy. Returns `None` if it contains no restore, if a line lacks a valid signature or its predecessor in
+    /// the hash chain, or if a branch begins with anything but a restore. Lines may be repeated, because the aggregator
+    /// resends some entries after a restore.
     pub fn split(lines: &[String], key: &VerifyingKey) -> Option<Self> {
         let mut entries: Vec<(Entry, &String)> = Vec::new();
         let mut by_hash = HashMap::new();

@@ -18,8 +18,8 @@ pub(super) const INDEX: &str = "index.json";
 /// The [`BaseReference`] of an incremental backup.
 pub(super) const BASE: &str = "base.json";
 
-/// Maximum number of backups in one chain. The next one is a full backup again, which bounds the time and the risk of a
-/// restore.
+/// Maximum number of backups in one chain. The next one is a full backup again, which bounds the duration of a restore
+/// and the number of files that must be intact for it.
 const MAX_CHAIN_LENGTH: usize = 500;
 
 /// The base of an incremental backup.

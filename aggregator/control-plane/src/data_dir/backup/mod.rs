@@ -69,7 +69,7 @@ fn parts(dir: &DataDir, is_rotating: bool) -> Vec<BackupPart> {
 /// backups, it is incremental where that is possible.
 ///
 /// # Errors
-/// If the file is there already, or something cannot be read or written; then there is no file.
+/// If `out` exists already, or reading or writing fails. No partial backup is left behind.
 pub async fn create(
     dir: &DataDir,
     (out, base): (&Path, Option<&Path>),
@@ -117,7 +117,7 @@ pub async fn create(
     Ok(CreatedBackup { contents, index, base, why_full })
 }
 
-/// Checks every hash of a backup and of its bases. Returns them, the full backup first.
+/// Checks every hash of a backup and of its bases. Returns these backups, the full one first.
 ///
 /// # Errors
 /// If one is missing or damaged.
@@ -129,13 +129,14 @@ pub fn verify(file: &Path) -> anyhow::Result<Vec<BackupFile>> {
 /// backup omits them. Keys that are already in the directory are kept.
 ///
 /// # Errors
-/// The backup or one of its bases is damaged, or the directory has conflicting files. Nothing is changed in either
+/// If the backup or one of its bases is damaged, or the directory has conflicting files. Nothing is changed in either
 /// case.
 pub async fn restore(file: &Path, dir: &DataDir, keys: Option<&Path>) -> anyhow::Result<Contents> {
     let backup = BackupFile::open(file)?;
     let parts = parts_to_restore(dir, &backup.contents);
     let chain = backup.chain()?;
-    // Refuse a directory that has a database before the slow merge.
+    // A full backup needs no merge. If the directory has a database, skip the slow merge too: `archive::restore`
+    // refuses that directory.
     if chain.len() == 1 || dir.database().exists() {
         return Ok(archive::restore(file, dir.path(), &parts, keys)?);
     }

@@ -4,6 +4,7 @@ use std::fs;
 
 use super::*;
 
+/// Creates a data directory whose database has one job. Every other file contains its own name.
 async fn populated_data_dir(path: &Path) -> DataDir {
     let dir = DataDir::new_unchecked(path);
     fs::create_dir_all(path).unwrap();
@@ -101,6 +102,7 @@ async fn a_chain_is_restored_from_its_newest_file_and_a_broken_one_is_not_contin
     fs::rename(path_of("backups"), path_of("moved")).unwrap();
     fs::rename(path_of("moved/1.tar"), path_of("moved/renamed")).unwrap();
     assert_eq!(verify(&path_of("moved/3.tar")).unwrap().len(), 3);
+    // Each case is a backup and its number of jobs: the initial job, and one more for each backup so far.
     for (name, count) in [("2", 3), ("3", 4)] {
         let restored_dir = DataDir::new_unchecked(&path_of(name));
         restore(&path_of(&format!("moved/{name}.tar")), &restored_dir, None).await.unwrap();
