@@ -1,5 +1,5 @@
-//! Tests query sums against manual results and SQL's NULL semantics, and checks the norm bound exhaustively on small
-//! tables.
+//! Tests query sums against known results and SQL's NULL semantics, and checks the L2 sensitivity bound exhaustively on
+//! small tables.
 
 use std::collections::BTreeMap;
 
@@ -55,12 +55,12 @@ fn sums(spec: &QuerySpec, rows: &[&str]) -> Vec<i64> {
     sums_with_key(spec, rows, 1)
 }
 
-/// Computes the sums with the given sampling key.
+/// Computes the sums with `key` as the seed of the random generator that samples each person's rows.
 pub(super) fn sums_with_key(spec: &QuerySpec, rows: &[&str], key: u64) -> Vec<i64> {
     // A query without a per-person bound fails validation.
     let is_bounded = spec.person.as_ref().is_none_or(|person| person.records < u32::MAX);
     assert_eq!(spec.validate().is_ok(), is_bounded);
-    // The extra column prevents rows of only separators, which would be skipped.
+    // The extra column `end` prevents rows of only separators, which would be skipped.
     let lines = rows.iter().map(|row| format!("{row},.\n"));
     let text = format!("who,port,x,y,end\n{}", lines.collect::<String>());
     let mut table = CsvTable::with_dialect(text.as_bytes(), CsvDialect::default(), None).unwrap();
@@ -85,11 +85,13 @@ fn row_adds_the_requested_measures_to_its_group() {
     }]);
     spec.groups = vec![Key::Values { column: "port".into() }];
     let found = sums(&spec, &["p,a,8,0", "p,a,2,0", "p,b,,1", "p,zz,4,1", "p,,99,1", "p,B,-9,1"]);
-    // Row count, count of missing x, and sum of x scaled from [0, 8] to [-1, 1], each in quarters.
+    // The groups are port a, port b, unlisted ports and a missing port. Each has three sums, in units of 1/4: the row
+    // count, the count of missing x, and the sum of x scaled from [0, 8] to [-1, 1].
     assert_eq!(found, [8, 0, 2, 8, 4, -4, 4, 0, 0, 4, 0, 4]);
 }
 
-/// An invalid result of a mapping expression is formatted like a literal text, but must not be confused with it.
+/// An invalid result of a mapping expression (the float NaN) is formatted like the text `NaN`, which marks a missing
+/// value. The decoder must distinguish them, whichever it reads first.
 #[test]
 fn cell_decoding_is_independent_of_earlier_rows() {
     let spec = query_with_tables(vec![row_count_tally()]);
@@ -117,8 +119,10 @@ fn quantile_histogram_bins_are_nested_within_groups() {
     ]);
     spec.groups = vec![Key::Numbers { column: "y".into(), values: vec![0.0, 1.0] }];
     let found = sums(&spec, &["p,a,1,0", "p,a,7,0", "p,a,7,1", "p,a,,1", "p,a,8,0.5", "p,a,1,"]);
-    let quarters = [2, 1, 1, 0, 2, 0, 1, 1, 1, 0, 1, 0, 1, 1, 0, 0].map(|rows| 4 * rows);
-    assert_eq!(found, quarters);
+    // The groups are y = 0, y = 1, any other y and a missing y. Each has four counts: all rows, x < 4, x >= 4 and a
+    // missing x.
+    let expected = [2, 1, 1, 0, 2, 0, 1, 1, 1, 0, 1, 0, 1, 1, 0, 0].map(|rows| 4 * rows);
+    assert_eq!(found, expected);
 }
 
 #[test]
@@ -128,6 +132,7 @@ fn conditions_follow_sql_null_semantics() {
     let port = || Filter::In { column: "port".into(), values: vec!["a".into()] };
     let not = |filter| Not(Box::new(filter));
     let table = ["p,a,1,0", "p,a,5,0", "p,b,5,0", "p,c,,0", "p,,5,0", "p,,,0"];
+    // Each case is a filter and the number of rows that match it. A row adds 4 grid steps to a count.
     for (filter, expected) in [
         (above(3.0), 3),
         (not(above(3.0)), 1),
@@ -192,13 +197,13 @@ pub(super) fn query_with_all_measures() -> QuerySpec {
 
 /// Returns `port,x,y` rows with every combination of representative values, including missing ones.
 fn representative_rows() -> Vec<String> {
-    let mut kinds = Vec::new();
+    let mut rows = Vec::new();
     for port in ["a", "b", "c", ""] {
         for x in ["", "0", "4", "6", "8"] {
-            kinds.extend(["", "-1", "0.5", "1"].map(|y| format!("{port},{x},{y}")));
+            rows.extend(["", "-1", "0.5", "1"].map(|y| format!("{port},{x},{y}")));
         }
     }
-    kinds
+    rows
 }
 
 /// In every two-row table, no row changes the sums by more than the L2 sensitivity bound, and some row attains the
@@ -261,8 +266,8 @@ fn person_level_sensitivity_bound_holds_for_any_rows() {
             }
         }
     }
-    // The largest change comes from two rows in one result cell. They count as one distinct person, so it is slightly
-    // below the bound.
+    // The largest change comes from two rows in one result cell. They count as one distinct person, so the change is
+    // slightly below the bound.
     assert!(
         largest > bound * 9 / 10,
         "the bound is not tight: the largest squared distance is {largest}, the bound {bound}"
@@ -300,6 +305,7 @@ fn clamped_columns_are_reported_only_if_they_affect_the_answer() {
         let rng = &mut ChaCha20Rng::from_seed([1; 32]);
         compute_sums(&mut table, spec, Grid::finest(1 << 60), rng).unwrap().clamped_columns
     };
+    // Two of the three numbers in `x` (67%) are outside its bounds.
     let x = vec![("x".to_owned(), 67)];
     let mean = Tally { moments: vec![moments(&["x"], &[[1, 0]])], ..row_count_tally() };
     assert_eq!(clamped(&query_with_tables(vec![mean])), x);

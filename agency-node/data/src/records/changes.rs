@@ -101,7 +101,7 @@ impl Records {
         let stored = options.folder_columns.clone().unwrap_or_default();
         let strict = ReadOptions { is_registered: false, folder_columns: None, ..options };
         let problem = source::open(&self.path, strict).and_then(|mut table| table.select(&stored));
-        // A declared list may name columns that most files lack.
+        // If the mapping declares the folder's columns, it may name columns that most files lack.
         let is_declared = |error: &DataError| {
             self.mapping.declares_folder_columns()
                 && matches!(error, DataError::PartLacksColumn { .. })
@@ -177,6 +177,7 @@ impl Records {
 
 /// Whether an inferred format contradicts a stored one. `DD/MM/YYYY hh:mm` and `D/M/YYYY` agree.
 fn contradicts(inferred: &ColumnFormat, stored: &ColumnFormat) -> bool {
+    // A date pattern is compared by its first field (day, month or year) and its separator.
     let order =
         |pattern: &str| (pattern.chars().next(), pattern.chars().find(|c| !c.is_alphabetic()));
     let dates = inferred.date.as_deref().zip(stored.date.as_deref());

@@ -68,7 +68,7 @@ impl Records {
     }
 }
 
-/// Replaces line breaks in a column name with spaces. Column lookup accepts both forms.
+/// Replaces line breaks and tabs in a column name with spaces. Column lookup accepts both forms.
 fn on_one_line(name: &str) -> String {
     if name.contains(['\n', '\r', '\t']) {
         name.split_whitespace().collect::<Vec<_>>().join(" ")

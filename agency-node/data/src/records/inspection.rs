@@ -64,8 +64,8 @@ impl Records {
     ) -> Result<Inspection, DataError> {
         let with_path = |error: DataError| error.with_file(&self.path);
         let missing = self.mapping.missing();
-        let surveys = !numeric_columns.is_empty() && self.has_inferred_formats();
-        let mut observations = Observations { surveys, survey: None, first_defect: None };
+        let needs_survey = !numeric_columns.is_empty() && self.has_inferred_formats();
+        let mut observations = Observations { needs_survey, survey: None, first_defect: None };
         let observed = ObservedTable {
             table: table.as_mut(),
             observations: &mut observations,
@@ -100,7 +100,7 @@ impl Records {
 /// Observations of the rows before the mapping is applied.
 struct Observations {
     /// Whether the column formats (decimal marks, date patterns) must be inferred from the rows by a survey.
-    surveys: bool,
+    needs_survey: bool,
     survey: Option<ColumnSurvey>,
     /// The error for the first defective row.
     first_defect: Option<DataError>,
@@ -120,7 +120,7 @@ impl Table for ObservedTable<'_> {
 
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
         self.table.select(columns)?;
-        if self.observations.surveys {
+        if self.observations.needs_survey {
             // Messages use the column names as the file spells them.
             let names = self.table.names().unwrap_or_default();
             let keys: HashMap<String, &String> =

@@ -37,7 +37,7 @@ pub enum Source {
     File,
     /// A file of this format.
     Format(Format),
-    /// An external source, such as a database, that the file describes.
+    /// An external source, such as a database, that is described by the file at the dataset's path.
     Origin(Arc<dyn Origin>),
 }
 
@@ -103,7 +103,7 @@ impl Records {
         Ok(records)
     }
 
-    /// Loads the records for a job tolerantly.
+    /// Loads the records for a job. Invalid records are counted in `Skipped` instead of causing an error.
     ///
     /// # Errors
     /// [`DataError`], which must stay local. No error depends on a cell.
@@ -125,7 +125,7 @@ impl Records {
     /// `on_record`, for local use by the table's owner.
     ///
     /// # Errors
-    /// As [`Records::load`], also about `columns`.
+    /// As [`Records::load`], or if one of `columns` is missing.
     pub fn load_with_extra_columns(
         &self,
         spec: &DataSpec,
@@ -163,7 +163,8 @@ impl Records {
             .map_err(|e| e.with_file(&self.path))
     }
 
-    /// Reads the rows of a statistical analysis, with the counts for the agency's own log.
+    /// Reads the rows of a statistical analysis, with the counts of rows, skipped rows and invalid numbers for the
+    /// agency's own log.
     ///
     /// # Errors
     /// If the table cannot be read, or the analysis reads a column that is missing or `hidden`.
@@ -203,8 +204,8 @@ impl Records {
         self.check_with_row_count(None, 0)
     }
 
-    /// Like [`Records::check`], but reuses a row count from [`Records::survey`] instead of reading the file again. For
-    /// `declared`, see [`check_table`].
+    /// Like [`Records::check`], but reuses a row count from [`Records::survey`] instead of reading the file again.
+    /// `declared` is the dataset's declared record count; see [`check_table`].
     ///
     /// # Errors
     /// As [`Records::check`].
@@ -257,7 +258,7 @@ impl Records {
     /// sources give empty findings.
     ///
     /// # Errors
-    /// If it cannot be read, or no file of a folder can be used.
+    /// If the file or folder cannot be read, or no file of a folder can be used.
     pub fn survey(&self) -> Result<Findings, DataError> {
         let mut options = self.read_options();
         let has_file_per_record = matches!(options.format, Format::Texts | Format::Images);
@@ -279,8 +280,8 @@ impl Records {
         survey(table.as_mut(), &self.mapping.missing()).map_err(|e| e.with_file(&self.path))
     }
 
-    /// Returns a mapping section that records the worksheet or archive member that was selected automatically because
-    /// the mapping names none.
+    /// If the mapping names no worksheet or archive member, one is selected automatically. Returns the mapping section
+    /// that stores this choice.
     ///
     /// # Errors
     /// If the file cannot be opened, or has several tables.

@@ -9,7 +9,7 @@ use super::{ColumnReport, GroupReport, Report};
 /// Maximum unlisted values that are shown per column.
 const MAX_SHOWN_CODES: usize = 20;
 
-/// The fraction of a column's cells from which a problem is reported.
+/// A problem is reported if it affects at least this fraction of the rows, or of a column's cells.
 pub(crate) const NOTABLE_FRACTION: f64 = 0.05;
 
 /// The warning about missing cells in a column that is a training target.
@@ -22,7 +22,8 @@ pub struct ReportDisplay<'a> {
 }
 
 impl Report {
-    /// Returns a displayable report. `codes` includes the unlisted values, which only the data's owner may see.
+    /// Returns a displayable report. If `codes` is true, it includes the values that the job does not list, which only
+    /// the data's owner may see.
     pub fn display(&self, codes: bool) -> ReportDisplay<'_> {
         ReportDisplay { report: self, shows_codes: codes }
     }
@@ -47,8 +48,8 @@ impl Report {
                 remarks.push(format!("{:.0} % {description}", 100.0 * share(count, self.rows)));
             }
         }
-        // A single label can be legitimate at one agency, but may also mean that the job's value is spelled
-        // differently here.
+        // All rows of one agency may legitimately have the same label, but the cause may also be that the agency spells
+        // a label value differently from the job.
         remarks.extend(self.single_label_warning.clone());
         for column in &self.columns {
             let ColumnReport { column: name, cells, missing, invalid_dates, below, above, .. } =

@@ -20,9 +20,9 @@ pub struct GroupReport {
     pub groups: Vec<(String, u64)>,
     /// Number of rows in no group.
     pub other: u64,
-    /// The rows in no group whose cell is missing.
+    /// Number of rows that are in no group because the attribute is missing.
     pub missing: u64,
-    /// The values of the remaining rows in no group.
+    /// The attribute's values that belong to no group, with their frequencies.
     pub codes: Codes,
 }
 
@@ -83,7 +83,7 @@ impl ReportDisplay<'_> {
         if report.is_unmatched() {
             writeln!(f, "    no row is in any of the job's groups: is a code table missing?")?;
         }
-        let what = format!("cells of {column} in none of the job's groups");
-        self.write_unlisted_values(f, &what, other - missing, &codes.most_frequent())
+        let description = format!("cells of {column} in none of the job's groups");
+        self.write_unlisted_values(f, &description, other - missing, &codes.most_frequent())
     }
 }

@@ -37,7 +37,7 @@ const MAX_RECORDED_CODES: usize = 200;
 pub struct Report {
     /// Number of rows that pass the mapping's row filter.
     pub rows: u64,
-    /// Number of rows that the filter drops.
+    /// Number of rows that the mapping's row filter drops.
     pub filtered: u64,
     /// The rows that a job would skip, by reason.
     pub skipped: Skipped,
@@ -109,7 +109,7 @@ impl ColumnReport {
     }
 }
 
-/// The frequencies of the first 200 distinct texts.
+/// The frequencies of the first `MAX_RECORDED_CODES` distinct values that a job does not list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Codes(BTreeMap<String, u64>);
 
@@ -135,7 +135,7 @@ impl Report {
     /// Scans a table and builds the report for a job's data specification.
     ///
     /// # Errors
-    /// [`DataError`] if the file cannot be read or lacks a column; never for a cell.
+    /// [`DataError`] if the file cannot be read or lacks a column; an invalid cell is never an error.
     pub fn from_table(table: &mut dyn Table, spec: &DataSpec) -> Result<Self, DataError> {
         let columns = Columns::resolve(table, spec)?;
         let groups = GroupReport::for_all_attributes(columns.groups());

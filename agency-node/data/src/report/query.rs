@@ -15,7 +15,7 @@ impl Report {
     /// Scans a table and counts its rows and the cells of a query's columns.
     ///
     /// # Errors
-    /// [`DataError`] if the file cannot be read or lacks a column; never for a cell.
+    /// [`DataError`] if the file cannot be read or lacks a column; an invalid cell is never an error.
     pub fn from_query(table: &mut dyn Table, spec: &QuerySpec) -> Result<Self, DataError> {
         let columns: Vec<FeatureSpec> = spec.columns.iter().filter_map(as_feature).collect();
         let mut date_reports = date_columns(spec);
@@ -72,7 +72,7 @@ fn as_feature((name, column): (&String, &Column)) -> Option<FeatureSpec> {
     }
 }
 
-/// Creates one report per source date column, however many of its parts the query uses.
+/// Creates one report per source date column, however many of its parts (such as month or hour) the query uses.
 fn date_columns(spec: &QuerySpec) -> Vec<ColumnReport> {
     let columns = spec.columns.iter().filter(|(_, column)| is_time(column));
     let names: BTreeSet<&str> = columns.map(|(name, column)| column.source(name)).collect();
@@ -102,7 +102,7 @@ mod tests {
     use crate::source::CsvTable;
 
     fn remarks(table: &str) -> Vec<String> {
-        remarks_on(Vec::new(), table)
+        remarks_with_tallies(Vec::new(), table)
     }
 
     fn rows() -> Tally {
@@ -131,7 +131,7 @@ mod tests {
         }
     }
 
-    fn remarks_on(tables: Vec<Tally>, table: &str) -> Vec<String> {
+    fn remarks_with_tallies(tables: Vec<Tally>, table: &str) -> Vec<String> {
         let spec = spec(tables);
         let mut table = CsvTable::new(table.as_bytes(), b';').unwrap();
         Report::from_query(&mut table, &spec).unwrap().remarks()
@@ -166,7 +166,7 @@ mod tests {
     fn query_report_warns_about_clamped_numbers() {
         let moments = vec![Moments { columns: vec!["weight".into()], products: vec![[1, 0]] }];
         let mean = vec![Tally { moments, ..Tally::default() }];
-        let found = remarks_on(mean, "weight;port\n3.5;JFK\n-1;LGA\n12;EWR\n;EWR\n");
+        let found = remarks_with_tallies(mean, "weight;port\n3.5;JFK\n-1;LGA\n12;EWR\n;EWR\n");
         assert_eq!(found, ["weight: 67 % out of the job's bounds, and clamped to them"]);
     }
 }

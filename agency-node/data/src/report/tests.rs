@@ -129,6 +129,7 @@ fn valid_table_passes_and_an_empty_column_gives_a_warning() {
     let text = report.display(true).to_string();
     assert!(text.contains("empty in every row"), "{text}");
     report.verdict().unwrap();
+    // The first 22 bytes are the header line.
     let empty =
         Report::from_table(&mut CsvTable::new(&table[..22], b',').unwrap(), &spec()).unwrap();
     assert!(matches!(empty.verdict(), Err(DataError::Empty)));

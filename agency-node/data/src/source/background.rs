@@ -1,20 +1,20 @@
 //! Runs a streaming reader on its own thread and passes its output through a bounded queue.
 //!
-//! The readers of `zip` and `calamine` borrow the archive that they read, so a table cannot own both. A thread can hold
-//! both on its stack. The thread also turns a panic inside these libraries into an error.
+//! The readers of `zip` and `calamine` borrow the archive that they read, so one struct cannot own both the archive and
+//! its reader. A thread can hold both on its stack. The thread also turns a panic inside these libraries into an error.
 
 use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
-/// Items that may wait in the queue. This bounds the memory of a reader that is ahead of its consumer.
+/// Maximum number of items in the queue. This bounds the memory of a reader that is ahead of its consumer.
 const QUEUE_LENGTH: usize = 2;
 
 /// The output of a reader thread. Dropping it stops the thread at its next item.
 pub(super) struct Background<T> {
     queue: Receiver<T>,
     thread: Option<JoinHandle<io::Result<()>>>,
-    /// The reader's error, repeated on later calls so that a failure never looks like the end.
+    /// The reader's error, repeated on later calls so that a failure never looks like the end of the file.
     failure: Option<String>,
 }
 

@@ -1,5 +1,5 @@
-//! Dictionary-encoded column batches of a few thousand rows. Each row has a code per column, and each code stands for a
-//! cell.
+//! Dictionary-encoded column batches of a few thousand rows. Each row has a code per column, and each code identifies a
+//! cell value in that column's dictionary.
 //!
 //! A cell is delivered once, with the first batch that uses its code. Consumers process it then, exactly as they would
 //! in a row, and cache the result by code. Batches are independent of the file format.
@@ -33,7 +33,7 @@ pub(crate) struct EncodedColumn {
     pub(crate) new_cells: Row,
 }
 
-/// Maps columns to the cells of a [`Row`], so that the same code can transform rows and dictionary entries.
+/// Maps columns to the cells of a [`Row`], so that the same function can transform rows and dictionary entries.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum CellLayout {
     /// An ordinary row, with one cell per column.
@@ -54,7 +54,8 @@ impl CellLayout {
 }
 
 impl Batch {
-    /// Returns whether every row is readable and every new cell is UTF-8, including those of filtered rows.
+    /// Returns whether every row is readable and every new cell is UTF-8, including the cells of rows that a filter has
+    /// dropped.
     pub fn is_readable(&self) -> bool {
         self.defective == 0 && self.columns.iter().all(|column| column.new_cells.is_utf8())
     }

@@ -148,17 +148,17 @@ pub(super) fn normalise_text(bytes: Vec<u8>) -> Vec<u8> {
         _ = Utf8Reader::new(text.as_slice(), None).read_to_end(&mut decoded);
         text = decoded;
     }
-    let mut last = 0;
-    let ends: Vec<usize> = memchr::memmem::find_iter(&text, b"\r\n").collect();
-    if ends.is_empty() {
+    let mut copied_until = 0;
+    let crlf_positions: Vec<usize> = memchr::memmem::find_iter(&text, b"\r\n").collect();
+    if crlf_positions.is_empty() {
         return text;
     }
     let mut with_lf_endings = Vec::with_capacity(text.len());
-    for end in ends {
-        with_lf_endings.extend_from_slice(text.get(last..end).unwrap_or_default());
-        last = end + 1;
+    for end in crlf_positions {
+        with_lf_endings.extend_from_slice(text.get(copied_until..end).unwrap_or_default());
+        copied_until = end + 1;
     }
-    with_lf_endings.extend_from_slice(text.get(last..).unwrap_or_default());
+    with_lf_endings.extend_from_slice(text.get(copied_until..).unwrap_or_default());
     with_lf_endings
 }
 

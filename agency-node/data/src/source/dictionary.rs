@@ -1,8 +1,9 @@
 //! A bounded dictionary that assigns codes to the values of a column (see [`super::batch`]).
 //!
-//! Two values share a code only if they are bit-identical, so no row affects how another is read. A value that is not
-//! found again gets a new code, which only costs time. Probing stops after a few slots, so values that are crafted to
-//! collide are no slower than values that all differ. The dictionary does not interpret values.
+//! Two values share a code only if they are bit-identical, so no row affects how another is read. If a lookup misses a
+//! value that already has a code, the value gets a second code, which costs time but changes no result. Probing stops
+//! after a few slots, so values that are crafted to collide are no slower than values that all differ. The dictionary
+//! does not interpret values.
 
 use super::batch::{EncodedColumn, MAX_BATCH_ROWS};
 use super::row::Row;
@@ -32,7 +33,8 @@ const _: () = assert!(MAX_ENTRIES + MAX_BATCH_ROWS < CODE_MASK as usize);
 /// Maximum length of a text that is stored inline in its key, with its length in the last byte.
 const MAX_INLINE_BYTES: usize = 15;
 
-/// 2^64 over the golden ratio (Knuth, The Art of Computer Programming 3, 6.4).
+/// The multiplier for Fibonacci hashing: 2^64 divided by the golden ratio (Knuth, The Art of Computer Programming 3,
+/// 6.4).
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The codes of one column, whose values are either all numbers or all texts.
@@ -255,14 +257,14 @@ mod tests {
     use crate::source::Number;
 
     #[test]
-    fn a_code_stands_for_one_text_and_memory_is_bounded() {
+    fn each_code_identifies_one_text_and_memory_is_bounded() {
         let (mut dictionary, mut column) = (Dictionary::new(1000), EncodedColumn::default());
         let (mut texts, mut resets) = (Vec::new(), 0);
         for batch in 0..40 {
             dictionary.start(&mut column, false);
             resets += usize::from(column.known_codes == 0);
-            // Texts that share a prefix or suffix, or differ only in zero bytes, with lengths on both sides of the
-            // short-text limit.
+            // Texts that share a prefix or suffix, or differ only in zero bytes, with lengths on both sides of
+            // `MAX_INLINE_BYTES`.
             let text = |row: usize| match row % 4 {
                 0 => "\0".repeat(row % 41 + 1),
                 1 => format!("{}{}", "x".repeat(row % 19), row * batch),
@@ -306,6 +308,8 @@ mod tests {
             assert!(column.lookup_rows(&by_code, Number::Invalid).eq(expected));
             new_cells.push(column.new_cells.len());
         }
+        // The dictionary is empty at the start of batches 1, 4 and 5, so these also deliver the cell for the code
+        // `MISSING`.
         assert_eq!(new_cells, [101, 0, MAX_BATCH_ROWS - 100, MAX_BATCH_ROWS + 1, 101, 0]);
     }
 }

@@ -84,7 +84,8 @@ impl Format {
         }
     }
 
-    /// Returns the format's name as `--format` accepts it. A mapping file writes `images` instead of `pictures`.
+    /// Returns the format's name as `--format` accepts it. The image format is called `pictures` there, but `images` in
+    /// a mapping file.
     pub fn name(self) -> &'static str {
         match self {
             Self::Csv => "csv",
@@ -117,7 +118,7 @@ pub struct ReadOptions {
     pub format: Format,
     /// The table's location within the file.
     pub part: Part,
-    /// The known parts of the CSV dialect.
+    /// The settings of the CSV dialect that are declared or stored. The others are detected.
     pub csv: CsvDialect,
     /// The encoding of text that is not UTF-8 and has no byte order mark.
     pub encoding: Option<&'static encoding_rs::Encoding>,
@@ -130,7 +131,8 @@ pub struct ReadOptions {
     /// Whether CSV rows whose cells are all empty are kept. Prediction keeps them; nodes skip them when they read data
     /// for a job.
     pub keeps_blank_rows: bool,
-    /// The encoding that a file without a header had at registration. Its first bytes are then not examined.
+    /// The encoding that a file without a header had at registration. If this is set, the encoding is not detected from
+    /// the file's first bytes, which belong to a record.
     pub stored_encoding: Option<&'static encoding_rs::Encoding>,
     /// The columns of a folder of Parquet files, if they are declared or stored.
     pub folder_columns: Option<Vec<String>>,

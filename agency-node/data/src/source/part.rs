@@ -18,12 +18,12 @@ pub struct Part {
     pub member: Option<String>,
     /// The fields of fixed-width text.
     pub layout: Option<Layout>,
-    /// Rows above the header, or above the first record of fixed-width text.
+    /// Number of rows above the header, or above the first record of fixed-width text.
     pub lines_above: Option<usize>,
 }
 
 impl Part {
-    /// These settings, with those of `fallback` where these are not set.
+    /// Fills the unset fields of `self` from `fallback`.
     #[must_use]
     pub fn or(self, fallback: Self) -> Self {
         Self {
@@ -34,7 +34,7 @@ impl Part {
         }
     }
 
-    /// The settings that are set, as keys of `[file]`.
+    /// Returns the fields that are set, as keys of a mapping's `[file]` section.
     pub fn to_table(&self) -> toml::Table {
         toml::Table::try_from(self).unwrap_or_default()
     }

@@ -41,7 +41,8 @@ pub enum Defect {
         /// Number of cells in this row.
         found: u64,
     },
-    /// The row cannot be parsed. The message states the expected form, or the problem with a record's own file.
+    /// The row cannot be parsed. The message states the expected form, or, in a folder with one file per record, the
+    /// problem with that file.
     Malformed(&'static str),
 }
 
@@ -112,7 +113,7 @@ impl Row {
         self.set(at, StoredCell::Text { untrimmed, trimmed, number_override: None });
     }
 
-    /// Copies a cell from another row, including its white space.
+    /// Copies the cell at `position` of `from` to the cell `at`, including its white space.
     pub fn copy(&mut self, at: usize, from: &Self, position: usize) {
         match from.cell(position) {
             Cell::Text(_) => {
@@ -129,7 +130,7 @@ impl Row {
         }
     }
 
-    /// Keeps the JSON text of an array.
+    /// Sets a cell to an array, given as JSON text.
     pub(crate) fn set_list(&mut self, at: usize, json: &[u8]) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(json);
@@ -158,7 +159,8 @@ impl Row {
     pub fn override_number(&mut self, at: usize, number: Number) {
         match self.cells.get_mut(at) {
             Some(StoredCell::Text { number_override, .. }) => *number_override = Some(number),
-            // A non-text cell has only its numeric value, so it becomes missing.
+            // A non-text cell has no text to keep, so overriding it with `Number::Missing` makes the whole cell
+            // missing.
             Some(cell) if number == Number::Missing => *cell = StoredCell::Missing,
             _ => {}
         }
@@ -182,7 +184,7 @@ impl Row {
         self.set(at, StoredCell::Integer(value));
     }
 
-    /// Sets any number.
+    /// Sets a floating-point number, which may be non-finite.
     pub fn set_real(&mut self, at: usize, value: f64) {
         self.set(at, StoredCell::Real(value));
     }
@@ -281,15 +283,15 @@ impl Row {
         self.bytes.is_ascii() || (0..self.len()).all(|at| self.is_utf8_at(at))
     }
 
-    /// Returns whether a cell is valid UTF-8. Non-text cells are.
+    /// Returns whether a cell is valid UTF-8. A non-text cell always counts as valid.
     pub(crate) fn is_utf8_at(&self, at: usize) -> bool {
         std::str::from_utf8(self.untrimmed_text(at)).is_ok()
     }
 }
 
 impl<'a> Cell<'a> {
-    /// The cell as text, empty if missing. A number is written in its shortest form, a whole one
-    /// without a point; `scratch` holds it.
+    /// The cell as text, empty if missing. A number is written to `scratch` in its shortest form, without a decimal
+    /// point if it is an integer.
     pub fn text<'b>(self, scratch: &'b mut Vec<u8>) -> &'b [u8]
     where
         'a: 'b,

@@ -21,7 +21,7 @@ pub const CONVERT_COMMAND: &str = "agency-node dataset convert";
 pub const PARQUET: &str =
     "a Parquet file: its name should end in .parquet, or use --format parquet";
 
-/// Formats that are not read, by their first bytes, with the remedy.
+/// Formats that cannot be read as delimited text, as (first bytes, message with the format's name and the remedy).
 const UNSUPPORTED: [(&[u8], &str); 19] = [
     (b"PK\x03\x04", "a zip archive or an Excel workbook inside another archive: unpack it"),
     (GZIP, "a gzip file inside another archive: unpack it"),
@@ -55,10 +55,11 @@ const UNSUPPORTED: [(&[u8], &str); 19] = [
 
 const R_DATA: &str = "an R data file: write the table as Parquet or CSV";
 
-/// The message for JSON that is read as text. Commands without `--format` replace this and [`PARQUET`].
+/// The message for JSON that is read as text. Commands that have no `--format` option replace this message and
+/// [`PARQUET`] with their own advice.
 pub const JSON: &str = "JSON: its name should end in .jsonl, or use --format jsonl";
 
-/// A file format of a statistics package. These are converted once and not read directly.
+/// A file format of a statistics package. Such files are not read directly and must first be converted to Parquet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StatisticalFormat {
     /// A SAS data set, `.sas7bdat`.
@@ -128,7 +129,8 @@ impl StatisticalFormat {
 
 /// Returns a description and remedy if these first bytes belong to a known format other than delimited text.
 pub fn foreign_format(start: &[u8]) -> Option<&'static str> {
-    // "BZh" alone could begin a header. The block size and the magic number of the first block follow it.
+    // "BZh" alone could begin a CSV header. In a bzip2 file, the block size and the magic number of the first block
+    // follow it.
     if matches!(start, [b'B', b'Z', b'h', b'1'..=b'9', rest @ ..] if rest.starts_with(b"1AY&SY")) {
         return Some("compressed with bzip2: unpack it");
     }

@@ -27,7 +27,7 @@ pub trait Table {
 
     /// Reads the next rows as a column batch, which is an optional fast path. Returns `false` when there are no more
     /// batches. Any remaining rows then come from [`Table::next`], which must not be called earlier. Of the table's
-    /// [`Notes`], only the counts of filtered and blank rows cover batches.
+    /// [`Notes`], only the counts of filtered and blank rows include the rows that were read in batches.
     ///
     /// # Errors
     /// As [`Table::next`].
@@ -80,10 +80,10 @@ pub struct Notes {
     pub dialect: Option<CsvDialect>,
     /// Other detected properties of the file's structure.
     pub structure: Structure,
-    /// The count and first line of CSV rows whose multi-line cells the dialect's rule cannot distinguish from other
-    /// rows.
+    /// CSV rows with a multi-line cell whose lines the dialect's `TextRule` cannot distinguish from separate rows, as
+    /// (number of such rows, line number of the first).
     pub lost_texts: Option<(u64, u64)>,
-    /// The count and first line of all-empty CSV rows between other rows. They are skipped.
+    /// All-empty CSV rows between other rows, as (number of such rows, line number of the first). They are skipped.
     pub blank_rows: Option<(u64, u64)>,
     /// The selected columns that are typed as UTC timestamps.
     pub instants: Vec<String>,

@@ -35,7 +35,7 @@ fn spec() -> DataSpec {
     }
 }
 
-/// A row as any format holds it: person, age, site, dose, label.
+/// A format-independent test row: (person, age, site, dose, label).
 type Record = (i64, Option<f64>, Option<String>, Option<f64>, i64);
 
 fn csv(records: &[Record]) -> Vec<u8> {
@@ -251,7 +251,8 @@ fn rows_without_a_person_identifier_are_skipped() {
     let mut table = JsonLines::new(text.as_bytes());
     let (data, skipped) =
         Dataset::read_table_tolerant(&mut table, &spec(), &Assets::none()).unwrap();
-    // A rounded number still identifies a person, because the exporting program rounds all identifiers.
+    // Only `null` and the empty text are missing. `9007199254740993.5` is rounded to an integer when it is parsed, but
+    // still identifies a person, because a program that exports floats rounds all identifiers in the same way.
     assert_eq!((data.len(), data.persons().unwrap().len(), skipped.missing_person_ids), (4, 4, 2));
 }
 

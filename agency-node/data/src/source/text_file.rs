@@ -1,4 +1,5 @@
-//! Chooses the reader for a file that is not Parquet: by its container, its first bytes and the format that is named.
+//! Chooses the reader for a file that is not Parquet: by its container, its first bytes and the format in the read
+//! options.
 
 use std::path::Path;
 

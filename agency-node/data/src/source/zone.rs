@@ -115,8 +115,9 @@ impl Zone {
 
     /// Rewrites a timestamp with a UTC offset in this zone's local time. Returns `None` for any other text.
     pub(crate) fn localised(&self, text: &[u8]) -> Option<String> {
-        // Fast path: the length and last bytes rule out nearly all cells.
-        // The last byte of `Z`, `UTC`, `GMT`, or a zone name in brackets.
+        // Fast path: the length and last bytes rule out nearly all cells. The shortest such timestamp,
+        // `20240701T1200Z`, has 14 bytes. It must end with `Z`, `UTC`, `GMT`, a zone name in brackets, or an offset of
+        // at most 6 bytes such as `+05:30`.
         let ends_with_zone_name =
             || matches!(text.last(), Some(b'Z' | b'z' | b'C' | b'c' | b'T' | b't' | b']' | b')'));
         let is_sign = |byte: &u8| matches!(byte, b'+' | b'-');

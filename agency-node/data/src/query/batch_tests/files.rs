@@ -41,7 +41,8 @@ const TYPES: [&str; 24] = [
     "fixed_len_byte_array(2) _ (FLOAT16)",
 ];
 
-/// Texts with a special meaning, and near misses, separated by bars.
+/// Cell texts, separated by `|`: missing-value markers, numbers, booleans and dates in several notations, and texts
+/// that differ only slightly from each other.
 const TEXTS: &[u8] = b"a|b|A| a |a\0|| |NA|NaN|-99|-99.0|true|f|1|1.0|07|2,5|1.234|50,0|12 %|$5|1e3|inf|\xff|caf\xc3\xa9|\
     2024-01-31|2023-07-01T23:30:00Z|2024-03-01 08:00:00-04|31/01/2024|03/04/2024|20240131|12:30|\
     a text of more than fifteen bytes|a text of more than fifteen bytez";
@@ -125,6 +126,8 @@ pub(super) fn parquet(random: &mut CaseGenerator, path: &Path, types: &[&str], r
     writer.close().unwrap();
 }
 
+/// Writes random values to a column. `levels` has the Parquet definition level of each row: 1 for a value and 0 for
+/// NULL.
 fn write(random: &mut CaseGenerator, column: &mut ColumnWriter<'_>, levels: &[i16]) {
     let distinct_values = random.choose(&[3, 12, 12, 100_000]);
     macro_rules! write {

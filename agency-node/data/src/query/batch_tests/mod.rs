@@ -1,5 +1,5 @@
-//! Differential tests of batch against row execution. Random files, mappings and queries must give the same sums,
-//! counts and errors, and consume the same randomness.
+//! Differential tests that compare query execution in batches with execution row by row. Random files, mappings and
+//! queries must give the same sums, counts and errors, and consume the same randomness.
 
 mod files;
 mod queries;
@@ -64,7 +64,7 @@ impl Table for SingleModeTable<'_> {
     }
 }
 
-/// Runs a query both ways and returns the common result, or `None` if both reject the file.
+/// Runs a query row by row and in batches, and returns the common result, or `None` if both reject the file.
 fn compare(path: &Path, mapping: &str, spec: &QuerySpec, grid: Grid) -> Option<QuerySums> {
     let parsed = Mapping::parse(mapping).unwrap();
     let [rows, batches] = [false, true].map(|by_batches| {
@@ -152,13 +152,13 @@ fn batches_match_rows_for_damaged_parquet_files() {
         let (path, types) = (folder.join("t.parquet"), files::types(random, 2));
         files::parquet(random, &path, &types, 150);
         let intact_bytes = std::fs::read(&path).unwrap();
-        let footer =
+        let footer_length =
             u32::from_le_bytes(*intact_bytes[intact_bytes.len() - 8..].first_chunk().unwrap())
                 as usize;
         let query_damaged_copy = |_| {
             let mut bytes = intact_bytes.clone();
             let end =
-                if random.one_in(5) { intact_bytes.len() } else { intact_bytes.len() - footer };
+                if random.one_in(5) { intact_bytes.len() } else { intact_bytes.len() - footer_length };
             bytes[random.random_below(end)] ^= 1 << random.random_below(8);
             std::fs::write(&path, bytes).unwrap();
             run_random_queries(random, &path, &files::names(2), 1)
@@ -180,7 +180,8 @@ fn batches_match_rows_for_irregular_csv_files() {
     }));
 }
 
-/// Dictionary codes are reset and reassigned in the middle of a row group and of its dictionary.
+/// The table has so many distinct values that the batch's dictionary codes are reset and reassigned in the middle of a
+/// Parquet row group, while that row group's own dictionary is still in use.
 #[test]
 fn batches_match_rows_when_dictionaries_overflow() {
     let answers = cases(1, |_, folder| {
@@ -209,5 +210,7 @@ fn batches_and_rows_saturate_identically() {
     let rows = ["a,8,1\n".repeat(40_000), "a,0,1\n".repeat(100)].concat();
     std::fs::write(&path, format!("port,x,y\n{rows}")).unwrap();
     let sums = compare(&path, "", &tests::query_with_all_measures(), Grid::finest(1)).unwrap().sums;
+    // The first 40,000 rows saturate the sums. Each of the last 100 then subtracts 1 (2^48 grid steps) from the sum of
+    // x.
     assert!(sums.contains(&i64::MAX) && sums.contains(&(i64::MAX - (100 << 48))));
 }

@@ -27,8 +27,10 @@ const RULES: [&str; 12] = [
     "expr = '2 + 2'",
 ];
 
+/// Templates of a mapping's row filter, with the same placeholders as `RULES`.
 const FILTERS: [&str; 4] = ["# != 1", "not missing(#)", "# > 1 or missing(@) or @ < 4", "1 < 2"];
 
+/// Settings for a mapping's `written` section, which describes the notation of a source column.
 const COLUMN_FORMATS: [&str; 5] =
     ["decimal = ','", "decimal = '.'", "date = 'D/M/YYYY'", "date = 'YYYYMMDD'", "truth = true"];
 
@@ -107,6 +109,8 @@ pub(super) fn random_query(random: &mut CaseGenerator, sources: &[String]) -> Qu
 
 type Columns = BTreeMap<String, Column>;
 
+/// Returns the name and definition of a random query column. `at` is its index, which gives a time column a unique
+/// name.
 fn column(random: &mut CaseGenerator, sources: &[String], at: usize) -> (String, Column) {
     let (column, (min, max)) = (random.choose(sources), random.choose(&[(0.0, 7.0), (-3.0, 1e5)]));
     let values = ["a", "b", "1", "2.5", "true", "2024-01-31", "a text of more than fifteen bytes"];
@@ -171,7 +175,7 @@ fn random_tally(random: &mut CaseGenerator, columns: &Columns) -> Tally {
 }
 
 /// Returns a query over every column of [`write_long_table`](super::files::write_long_table), and over the mapped
-/// column `m`.
+/// column `m`. `person` is the column that identifies persons and the maximum number of rows per person.
 pub(super) fn long_table_query(person: Option<(&str, u32)>) -> QuerySpec {
     let joint_moments = moments(&["c0", "m"], &[[1, 0], [1, 1]]);
     let mut spec =

@@ -14,7 +14,7 @@ use crate::source::{Cell, Number, Row, Table, Zone};
 /// Maximum length in bytes of a text that a query can list.
 const MAX_LISTED_TEXT_BYTES: usize = 256;
 
-/// Number of failed date parses after which a column without any date is no longer probed.
+/// Number of failed date parses after which a column without any date is no longer checked for dates.
 const MAX_DATE_PROBES: u64 = 10_000;
 
 /// Limits on the distinct values collected per column. A column that exceeds its limit gets no list.
@@ -82,13 +82,13 @@ pub struct Profile {
     failed_date_probes: u64,
     /// Whether the column holds only dates in some table.
     has_date_only_table: bool,
-    /// Whether a number is written as a code: `007`.
+    /// Whether any number is written like an identifier (a *code*) rather than a quantity, such as `007`.
     has_numeric_codes: bool,
     /// The currencies of monetary amounts.
     currencies: BTreeSet<String>,
-    /// Whether a cell is empty.
+    /// Whether any cell is empty.
     has_blanks: bool,
-    /// Distinct texts of each table.
+    /// The distinct texts of each merged table, or `None` if there are too many or one is too long.
     texts: Option<Vec<HashSet<Box<[u8]>>>>,
     /// The conventional missing-value markers seen. They are kept because in a column of codes `NA` may be Namibia.
     missing_markers: HashSet<Box<[u8]>>,
@@ -212,7 +212,8 @@ impl Profile {
         self.has_date_only_table || (self.days.count > 0 && self.days.count == self.cells)
     }
 
-    /// Returns a missing-value marker that is treated as a value although the column also has empty cells.
+    /// Returns the first conventional missing-value marker, such as `NA`, if the column treats such markers as ordinary
+    /// values and also has empty cells.
     pub fn missing_markers(&self) -> Option<&[u8]> {
         let is_value =
             matches!(self.kind(), Kind::Texts { values: Some(_), numbers: None, days: None });
@@ -254,7 +255,7 @@ impl Profile {
         }
         let range = (2 * numbers.count > *cells).then_some((numbers.min, numbers.max));
         // Keep the date range if any one table holds only dates, even if most cells overall are not dates: other
-        // agencies may write theirs in an unrecognised format.
+        // agencies may write their dates in an unrecognised format.
         let days = span.filter(|_| self.holds_only_dates() || 2 * days.count >= *cells);
         let values = self.values();
         let equals_word = |text: &String, word: &str| text.eq_ignore_ascii_case(word);
@@ -302,8 +303,8 @@ fn sorted(mut values: Vec<String>) -> Vec<String> {
 
 /// Returns the currency of a monetary amount. Texts that begin and end with a digit, as most numbers do, have none.
 fn currency(text: &[u8]) -> Option<String> {
-    let is_plain = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_digit);
-    if is_plain(text.first()) && is_plain(text.last()) {
+    let is_digit = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_digit);
+    if is_digit(text.first()) && is_digit(text.last()) {
         return None;
     }
     money::currency(std::str::from_utf8(text).ok()?).map(str::to_owned)

@@ -11,7 +11,7 @@ pub(super) struct NumberStats {
     pub(super) count: u64,
     pub(super) min: f64,
     pub(super) max: f64,
-    /// The distinct values, as bit patterns.
+    /// The distinct values as bit patterns, or `None` if there are too many.
     pub(super) values: Option<HashSet<u64>>,
 }
 
@@ -88,6 +88,7 @@ impl DateStats {
     }
 }
 
+/// Returns the union, or `None` if either set was dropped because it had too many values.
 fn union_of_sets<T: Eq + std::hash::Hash>(
     a: Option<HashSet<T>>,
     b: Option<HashSet<T>>,

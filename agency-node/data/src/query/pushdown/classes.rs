@@ -37,7 +37,8 @@ pub(super) fn column_classes(reader: &Reader<'_>, spec: &QuerySpec) -> Vec<(usiz
     reader.selected.iter().map(|column| (*column, classes(*column))).collect()
 }
 
-/// Returns, for each query column, the database column that is summed because its values vary within a group.
+/// Returns, for each query column, the index of its database column if that is grouped by numeric ranges. The values of
+/// such a column vary within a group, so only the database can sum them.
 pub(super) fn summed_columns(
     reader: &Reader<'_>,
     classes: &[(usize, Classes)],
@@ -59,7 +60,7 @@ struct DirectColumn<'a> {
     is_summed: bool,
 }
 
-/// Returns the query columns that are the factors of each product.
+/// Returns, for each measure of the query, the indices of the query columns that it multiplies. A count has none.
 fn products(spec: &QuerySpec) -> Vec<Vec<usize>> {
     let factors = |measure| match measure {
         Measure::Product(columns, powers) => {
@@ -160,7 +161,8 @@ fn time_classes(
     Classes::Moments { offsets, periods }
 }
 
-/// Returns the longest unit (day, hour, minute or second) within which `part` is constant, with its length in seconds.
+/// Finds the longest unit (day, hour, minute or second) within which `part` is constant, and returns (its length in
+/// seconds, the unit).
 fn constant_unit(part: TimePart) -> (i64, TimeUnit) {
     match part {
         _ if part.is_date_part() => (SECONDS_PER_DAY, TimeUnit::Day),

@@ -108,6 +108,7 @@ mod tests {
             [band_3_start.next_down(), band_3_start].map(|x| key.cell_for_number(x)),
             [Some(2), Some(3)]
         );
+        // In floating point, 0.3 / 0.1 is slightly below 3, so 0.3 is still in band 2.
         assert!(band_3_start > 0.3);
         assert_eq!([true, false].map(|holds| first_number(|_| holds)), [f64::MIN, f64::INFINITY]);
     }

@@ -29,8 +29,8 @@ use crate::error::DataError;
 use crate::mapping::{MappedTable, Mapping};
 use crate::source::{Row, Table};
 
-/// Maximum number of products of column values (such as `x * y`) that a database sums. It computes each from scratch,
-/// so more would be slower than sending rows.
+/// Maximum number of products of column values (such as `x * y`) that a database sums. The database computes each
+/// product separately, so summing more would be slower than sending rows.
 const MAX_PRODUCTS: usize = 32;
 
 /// A table's contribution to a query, with execution statistics.

@@ -41,7 +41,7 @@ pub(super) struct Source {
 pub(super) struct TypedColumn {
     pub(super) column: usize,
     pub(super) cell_type: CellType,
-    /// The numbers, or Unix seconds, that may be missing-value codes of the mapping.
+    /// The values that the mapping may treat as missing, such as -99. Dates are given in Unix seconds.
     pub(super) codes: Vec<f64>,
 }
 
@@ -88,7 +88,7 @@ impl<'a> Reader<'a> {
         Ok(Self { selected, sources, filter_columns, zone, pending_row, table, cells, row, values })
     }
 
-    /// Reads a row that begins with the selected columns; `None` if the mapping drops it.
+    /// Decodes a row that begins with the selected columns. Returns `None` if the mapping's row filter excludes it.
     pub(super) fn read(&mut self, row: &Row) -> Result<Option<DecodedRow<'_>>, DataError> {
         {
             let mut pending = self.pending_row.borrow_mut();

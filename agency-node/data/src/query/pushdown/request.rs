@@ -23,7 +23,7 @@ pub trait Database {
     /// If the connection is lost.
     fn distinct_values(&mut self, column: usize) -> Result<Option<Vec<String>>, DataError>;
 
-    /// Starts the request. Only one request is made per database.
+    /// Starts the request. It is called at most once on each `Database` value.
     ///
     /// # Errors
     /// If the connection is lost.
@@ -54,7 +54,8 @@ pub enum CellType {
     Other,
 }
 
-/// A predicate for the rows that must be in the result. The result may also contain others.
+/// A predicate for the rows that must be in the result. The result may also contain other rows. Each `usize` is the
+/// index of a database column.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Selection {
     /// A conjunction. An empty one selects every row.
@@ -68,22 +69,23 @@ pub enum Selection {
     /// The column's text parses to a number in this inclusive range. An infinite end is unbounded, and an unbounded
     /// upper end includes NaN.
     Numbers(usize, f64, f64),
-    /// The column is a timestamp in this half-open range, in Unix seconds.
+    /// The column is a timestamp in this half-open range, in Unix seconds. An end that is `None` is unbounded.
     Moments(usize, Option<i64>, Option<i64>),
 }
 
 /// The shape of the requested result.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ResultShape {
-    /// These cells of each row, in the table's order.
+    /// Individual rows in the table's order, each with the columns at these indices.
     Rows(Vec<usize>),
     /// One row per combination of equivalence classes, with a representative cell for each class, the row count, and
     /// the sum of each product.
     Groups {
         /// The columns to group by, with their equivalence classes.
         columns: Vec<(usize, Classes)>,
-        /// Each row adds the product times [`FIXED_POINT_SCALE`], rounded to the nearest integer with ties downwards.
-        /// The contribution of a row with a non-finite factor is unspecified.
+        /// The products to sum, each as a list of factors. Each row adds the product times [`FIXED_POINT_SCALE`],
+        /// rounded to the nearest integer with ties downwards. The contribution of a row with a non-finite factor is
+        /// unspecified.
         products: Vec<Vec<Factor>>,
     },
 }
@@ -144,7 +146,7 @@ impl Selection {
 }
 
 impl Factor {
-    /// Maximum magnitude of a request's bounds. `half_range` must be at least its inverse, so that no intermediate
-    /// result overflows.
+    /// Maximum magnitude of a column's bounds in a request. `half_range` must be at least `1 / MAX_BOUND`, so that no
+    /// intermediate result overflows.
     pub const MAX_BOUND: f64 = 1e100;
 }

@@ -163,6 +163,7 @@ struct Ranges<'a> {
 }
 
 impl Ranges<'_> {
+    /// Selects the rows for which the comparison of the column with `operand` may evaluate to `expected`.
     fn select_comparison(&self, comparison: Comparison, operand: f64, expected: bool) -> Selection {
         let (below, above) = (operand.next_down(), operand.next_up());
         let range =
@@ -170,12 +171,13 @@ impl Ranges<'_> {
         let lower = range(below, (f64::NEG_INFINITY, below));
         let upper = range(above, (above, f64::INFINITY));
         let ranges = match range(operand, (operand, operand)) {
-            Some(at) => vec![(lower.unwrap_or(at).0, upper.unwrap_or(at).1)],
+            Some(equal) => vec![(lower.unwrap_or(equal).0, upper.unwrap_or(equal).1)],
             None => lower.into_iter().chain(upper).collect(),
         };
         disjunction(ranges.into_iter().map(|(low, high)| self.select_between(low, high)).collect())
     }
 
+    /// Selects the rows in which the query column may be between `low` and `high`, inclusive.
     fn select_between(&self, low: f64, high: f64) -> Selection {
         match self.query_column {
             Column::Time { part, .. } if cut_points::is_monotonic(*part) => {

@@ -49,8 +49,8 @@ enum Term {
     /// Counts the rows in which any of these columns is missing if `missing` is true, and otherwise the rows in which
     /// none is.
     Count { columns: Vec<usize>, missing: bool },
-    /// The product of the factors if all are numbers, with the index of the database sum that holds it. There is no
-    /// index if the product is constant within a group.
+    /// The product of the factors, or 0 if any is not a number. The second field is the product's index among the
+    /// database's sums, or `None` if the product is constant within a group and the node computes it.
     Product(Vec<Factor>, Option<usize>),
 }
 
@@ -83,8 +83,8 @@ impl<'a> Totals<'a> {
         })
     }
 
-    /// Adds a group. Its row count is in cell `at`, followed by the database's sums. A non-matching group adds zeros
-    /// and takes the same time.
+    /// Adds a group. Its row count is in cell `at`, followed by the database's sums. A group that fails the query's
+    /// conditions adds zeros, and takes as long as one that meets them.
     pub(super) fn add(
         &mut self,
         decoded: &DecodedRow<'_>,
@@ -131,7 +131,7 @@ impl<'a> Totals<'a> {
             let is_notable = share >= NOTABLE_FRACTION && is_clamped(self.spec, name);
             is_notable.then(|| (name.clone(), (100.0 * share).round() as u64))
         };
-        let out_of_bounds = self.spec.columns.keys().zip(&self.numbers).filter_map(share).collect();
+        let clamped_columns = self.spec.columns.keys().zip(&self.numbers).filter_map(share).collect();
         let sums = self
             .exact_sums
             .iter()
@@ -142,7 +142,7 @@ impl<'a> Totals<'a> {
             rows: self.rows,
             skipped_rows: 0,
             bad_numbers: self.bad_numbers,
-            clamped_columns: out_of_bounds,
+            clamped_columns,
         }
     }
 }
@@ -234,6 +234,7 @@ mod tests {
             coarser in 0..=48_u32,
             random: u64,
         ) {
+            // This grid has 2^(48 - coarser) steps per unit.
             let grid = Grid::finest(1 << (14 + coarser));
             let exact = value as f64 / FIXED_POINT_SCALE as f64 * grid.steps() as f64;
             let added = round_to_grid(others + i128::from(value), grid, random) - round_to_grid(others, grid, random);

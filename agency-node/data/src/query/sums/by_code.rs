@@ -35,8 +35,8 @@ impl<T: Copy> ByCode<T> {
         Self { column, results: Vec::new(), rows: Vec::new() }
     }
 
-    /// Evaluates each new dictionary entry, in a row whose other cells are missing, and returns the result for each
-    /// row. Must be called once for every batch.
+    /// Calls `evaluate` for each new dictionary entry, placed in a row whose other cells are missing, and returns the
+    /// result for each row of the batch. Must be called once for every batch.
     #[inline(never)]
     pub(super) fn update(
         &mut self,
@@ -58,7 +58,7 @@ impl<T: Copy> ByCode<T> {
             ));
             self.rows.extend(column.lookup_rows(&self.results, default));
         }
-        // A column that the query does not list is missing.
+        // If the query does not list the column, every row gets the result for a missing cell.
         self.rows.resize(batch.rows, default);
         &self.rows
     }

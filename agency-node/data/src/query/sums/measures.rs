@@ -21,8 +21,9 @@ pub(super) struct Measures {
     factors: BTreeMap<(usize, u8), (Factor, ByCode<f64>)>,
     /// Number of stochastic roundings per row.
     roundings: usize,
-    /// Four random bytes per rounding, row major. `used` counts the roundings consumed in each row.
+    /// Four random bytes per row and rounding, in row-major order.
     random: Vec<u8>,
+    /// Number of roundings per row that have been done for the current batch.
     used: usize,
     /// Per-row scratch buffers for the current measure.
     any_missing: Vec<bool>,
@@ -89,7 +90,8 @@ impl Measures {
         let steps_and_matches = steps.iter_mut().zip(holds);
         // A mask of all ones or all zeros avoids a data-dependent branch.
         let mask = |counts: bool| -i64::from(counts);
-        // Compiled for each instruction set, because newer ones have rounding instructions and wider vectors.
+        // Compiled for each instruction set, because newer instruction sets have rounding instructions and wider
+        // vectors.
         Arch::new().dispatch(
             #[inline(always)]
             || match term {
@@ -181,8 +183,8 @@ mod tests {
             within in -1.0..1.0_f64, bits in any::<u64>(), random in any::<u32>(), coarse in 0..63_u32,
         ) {
             let grid = Grid::finest(1 << coarse);
-            let ends = [0.0, 1e-300, 1.0_f64.next_down(), 1.0, f64::INFINITY, f64::NAN];
-            for value in ends.into_iter().chain([within, f64::from_bits(bits)]).flat_map(|x| [x, -x]) {
+            let edge_cases = [0.0, 1e-300, 1.0_f64.next_down(), 1.0, f64::INFINITY, f64::NAN];
+            for value in edge_cases.into_iter().chain([within, f64::from_bits(bits)]).flat_map(|x| [x, -x]) {
                 for random in [0, random, u32::MAX] {
                     let expected = grid.round(value, &mut FixedRng(random));
                     prop_assert_eq!(round_to_grid(value, grid.steps() as f64, random), expected);

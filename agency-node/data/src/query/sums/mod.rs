@@ -60,7 +60,7 @@ struct Table<'a> {
     /// The weight of each counted row or person.
     weight: i64,
     layout: TableLayout,
-    /// Number of sums per group.
+    /// Number of sums per group, over all tables.
     width: usize,
     terms: Vec<Term>,
 }
@@ -132,7 +132,7 @@ impl<'a> Sums<'a> {
         })
     }
 
-    /// The sums.
+    /// Returns the sums in grid steps, ordered by the query's layout.
     pub(super) fn finish(self) -> Vec<i64> {
         self.sums
     }
@@ -143,11 +143,11 @@ impl<'a> RowMatcher<'a> {
     fn matching(&self, row: &[CellValue]) -> impl Iterator<Item = (&Table<'a>, RowMatch)> {
         let selected = self.filter.evaluate(row);
         let group = self.groups.iter().fold(0, |group, key| group * key.cells + key.cell(row));
-        self.tables.iter().enumerate().map(move |(number, table)| {
+        self.tables.iter().enumerate().map(move |(index, table)| {
             let holds = selected.min(table.filter.evaluate(row)) == Truth::Yes;
             let band = table.bands.as_ref().map_or(0, |key| key.cell(row));
             let cell = group * table.layout.bands + band;
-            (table, RowMatch { table: number, cell, once_per_person: table.counts_persons, holds })
+            (table, RowMatch { table: index, cell, once_per_person: table.counts_persons, holds })
         })
     }
 }
@@ -192,9 +192,9 @@ impl<'a> Table<'a> {
         rng: &mut dyn CryptoRng,
         sums: &mut [i64],
     ) {
-        let TableLayout { offset: at, bands, measures } = self.layout;
+        let TableLayout { offset, bands, measures } = self.layout;
         let (group, band) = (cell / bands.max(1), cell % bands.max(1));
-        let first = group * self.width + at + band * measures;
+        let first = group * self.width + offset + band * measures;
         for (at, term) in (first..).zip(&self.terms) {
             let value = term.value(row, grid, rng);
             if let Some(sum) = sums.get_mut(at) {

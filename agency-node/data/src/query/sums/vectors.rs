@@ -1,7 +1,7 @@
 //! Adds the rows of a batch to the sums, a few measures (summed counts or products) at a time.
 //!
 //! Each sum receives the same values in the same order as in row-by-row execution, and each rounding uses the same
-//! randomness. A non-matching row likewise adds zeros.
+//! randomness. In both modes, a row that fails the conditions adds zeros instead of being skipped.
 
 use rand_core::CryptoRng;
 use tributary_job::query::Truth;
@@ -20,7 +20,7 @@ pub(in crate::query) struct BatchAccumulator {
     batch_matcher: BatchMatcher,
     measures: Measures,
     steps: [Vec<i64>; MEASURES_PER_PASS],
-    /// Rows so far.
+    /// Number of rows added so far, which determines whether a sum may overflow.
     rows_seen: i64,
 }
 
@@ -36,8 +36,10 @@ struct BatchMatcher {
 pub(in crate::query) struct BatchMatches {
     table: usize,
     once_per_person: bool,
-    /// For each row, the index of its result cell or of that cell's first sum. Every index fits in 32 bits.
+    /// For each row, the index of its result cell (in `match_batch`) or of that cell's first sum (in `add`). Every
+    /// index fits in 32 bits.
     cells: Vec<u32>,
+    /// For each row, whether it meets the conditions of both the query and the table.
     holds: Vec<bool>,
 }
 
@@ -166,8 +168,8 @@ impl BatchMatches {
     }
 }
 
-/// Adds each row's steps to `N` consecutive sums, starting at its index in `first`. The caller ensures that they cannot
-/// overflow.
+/// Adds each row's `N` contributions, in grid steps, to the `N` consecutive sums that start at `first[row]`. The caller
+/// ensures that the sums cannot overflow.
 #[inline(never)]
 fn add_to_consecutive_sums<const N: usize>(sums: &mut [i64], first: &[u32], steps: [&[i64]; N]) {
     // Checking the lengths once removes the per-row bounds checks.
@@ -183,7 +185,8 @@ fn add_to_consecutive_sums<const N: usize>(sums: &mut [i64], first: &[u32], step
     }
 }
 
-/// Multiplies each row's index by `outer`, and adds `inner` times its cell under `key`.
+/// Multiplies each row's index by `outer`, and adds `inner` times the index of the group or band to which `key` assigns
+/// the row.
 fn apply_key(
     indices: &mut [u32],
     (outer, inner): (usize, usize),

@@ -138,8 +138,8 @@ impl Records {
         missing_settings.into_error()
     }
 
-    /// Settles the header position, quoting, encoding and folder columns, and collects the settings that the owner must
-    /// declare.
+    /// Determines the header position, quoting, encoding and folder columns, and collects the settings that the owner
+    /// must declare.
     fn resolve_structure(&self, findings: &mut Findings, missing_settings: &mut MissingSettings) {
         if self.mapping.has_detected_format() {
             return;
@@ -197,8 +197,9 @@ impl Records {
     }
 }
 
-/// Infers the quoting convention of a CSV file. Returns `None` to keep the rule in `dialect` if every row has a quoted
-/// cell, because a continuation line of a cell then cannot be mistaken for a row.
+/// Infers the quoting convention of a CSV file. Returns `None` if every row has a quoted cell, because a continuation
+/// line of a cell then cannot be mistaken for a row. The caller then keeps `dialect.text_rule` for reading multi-line
+/// cells.
 fn infer_quoting(
     dialect: CsvDialect,
     findings: &Findings,
@@ -242,8 +243,8 @@ fn resolve_columns(
     let is_inferred =
         |name: &String| mapping.infers_formats() && !declared.contains_key(&column_key(name));
     let Findings { column_formats, types, typed, optional, ambiguous, outliers, .. } = findings;
-    // A format in `optional` is dropped because the column's stored type suffices to read the cells. It is therefore
-    // kept for a column without a stored type.
+    // A format in `optional` is dropped if the column has a stored type, which suffices to read the cells. Otherwise it
+    // is kept.
     let has_type =
         |name: &String| !mapping.has_column_types() || mapping.column_type(name).is_some();
     column_formats
@@ -262,7 +263,7 @@ fn resolve_columns(
         if has_numbers && !typed.contains(&key) {
             types.insert(name.clone(), ColumnType::Numbers);
         }
-        // A format that one rule declares also applies to the other rules that read the column.
+        // A format that one mapping rule declares also applies to the other rules that read the column.
         let date = format.date.filter(|pattern| orders_day_and_month(pattern));
         let shared_format =
             ColumnFormat { decimal: format.decimal, date, ..ColumnFormat::default() };

@@ -54,6 +54,7 @@ fn numbers(path: &Path, mapping: &str, column: &str) -> Vec<Option<f64>> {
 #[test]
 fn refusal_suggests_mapping_lines_that_resolve_it() {
     let notes = format!("1,\"a\n{}b\",1\n", "2,ok,1\n".repeat(500));
+    // Each case is a file, a mapping line that the refusal must suggest, and the first value of `x` with that mapping.
     for (table, line, first) in [
         ("x;y\n7.412;1\n7.389;2\n".to_owned(), "decimal = \",\"  # or \".\"", Some(7412.0)),
         (format!("x,y\n{}t,1\n", "f,1\n".repeat(99)), "truth = true", Some(0.0)),
@@ -71,6 +72,7 @@ fn refusal_suggests_mapping_lines_that_resolve_it() {
         let export = Export::new("t.csv", &table);
         let lines = register(&export.path, "").unwrap_err();
         assert!(lines.contains(line), "{table:.60}: {lines}");
+        // In the last case, replace the line that has only one cell, so that every row can be read.
         export.write(table.replace("\nnote\n", "\n;2\n"));
         let mapping = register(&export.path, &lines).unwrap();
         assert_eq!(numbers(&export.path, &mapping, "x")[0], first, "{table:.60}");
@@ -139,6 +141,7 @@ fn added_multiline_text_or_stray_quote_affects_only_its_row() {
     let rows = "2,ok\n".repeat(500);
     let export = Export::new("t.csv", format!("x,note\n{rows}"));
     let mapping = register(&export.path, "").unwrap();
+    // Each case is the text inserted before the 500 registered rows, and the number of rows that are then readable.
     for (added_rows, count) in [
         (format!("1,\"she wrote:\n{rows}2,ok\"\n"), 501),
         (format!("1,\"a\\\"\"\n{rows}Regards,\"\n3,\"\nb\"\n"), 502),
@@ -196,7 +199,7 @@ fn parquet_folder_stays_readable_when_bad_files_are_added() {
         std::fs::create_dir(root.join(name)).unwrap();
         parquet(&root.join(name).join("2.parquet"), &rows[..1]);
     }
-    // The empty mapping is that of a folder that was registered without a list of columns.
+    // The empty mapping represents a folder that was registered without a list of columns.
     for mapping in [mapping.as_str(), ""] {
         assert_eq!(numbers(root, mapping, "who"), [Some(1.0), Some(2.0), Some(1.0)]);
         let records = Records::new(root.to_owned(), Source::File, Some(mapping)).unwrap();

@@ -1,4 +1,4 @@
-//! One reader for each file format, and the containers around them.
+//! One reader for each file format, and the unpacking of gzip and zip containers.
 
 pub(crate) mod container;
 pub(crate) mod csv;

@@ -24,14 +24,15 @@ const COMPANIONS: [&str; 16] = [
 /// An open archive.
 pub(in crate::source) type Archive = ZipArchive<BufReader<File>>;
 
-/// Reads the directory of an archive. `what` names the file in messages.
-pub(in crate::source) fn open(path: &Path, what: &str) -> Result<Archive, DataError> {
+/// Reads the directory of an archive. `file_kind`, such as "workbook" or "zip archive", describes the file in error
+/// messages.
+pub(in crate::source) fn open(path: &Path, file_kind: &str) -> Result<Archive, DataError> {
     let file = File::open(path).map_err(io_error(path))?;
     ZipArchive::new(BufReader::new(file)).map_err(|error| match error {
         ZipError::Io(error) if error.raw_os_error().is_some() => io_error(path)(error),
         // The directory is at the end of the file, so it is the first thing that a truncated file lacks.
         error => DataError::Unsupported(format!(
-            "the {what} is truncated or corrupt ({error}): copy or export it again"
+            "the {file_kind} is truncated or corrupt ({error}): copy or export it again"
         )),
     })
 }
@@ -69,27 +70,27 @@ pub(super) fn kind(path: &Path) -> Result<Container, DataError> {
 pub(in crate::source) fn unpack(
     archive: &mut Archive,
     index: usize,
-    what: &str,
+    file_kind: &str,
     mut consume: impl FnMut(Vec<u8>) -> bool,
 ) -> io::Result<()> {
     if archive.by_index_data(index).is_ok_and(|entry| entry.encrypted()) {
         let remedy = "unpack it with its password, and use the unpacked file";
-        return Err(io::Error::other(format!("the {what} is encrypted: {remedy}")));
+        return Err(io::Error::other(format!("the {file_kind} is encrypted: {remedy}")));
     }
     let mut member = archive.by_index(index).map_err(|error| match error {
         ZipError::UnsupportedArchive(_) | ZipError::CompressionMethodNotSupported(_) => {
             let problem = "uses a compression method other than deflate: unpack it";
-            io::Error::other(format!("the {what} {problem}"))
+            io::Error::other(format!("the {file_kind} {problem}"))
         }
-        error => decompression_error(what, error.into()),
+        error => decompression_error(file_kind, error.into()),
     })?;
     let wrong_size =
-        || decompression_error(what, io::Error::other("a member does not have its declared size"));
+        || decompression_error(file_kind, io::Error::other("a member does not have its declared size"));
     let mut remaining = member.size();
     loop {
         let mut chunk = Vec::with_capacity(remaining.min(CHUNK_BYTES) as usize);
         let read = (&mut member).take(CHUNK_BYTES).read_to_end(&mut chunk);
-        let count = read.map_err(|error| decompression_error(what, error))? as u64;
+        let count = read.map_err(|error| decompression_error(file_kind, error))? as u64;
         // The size limits were checked only against the member's declared size, so the member must not unpack to more
         // than that.
         remaining = remaining.checked_sub(count).ok_or_else(wrong_size)?;

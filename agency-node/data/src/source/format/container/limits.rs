@@ -5,7 +5,8 @@ const MIB: u64 = 1 << 20;
 /// Largest unpacked table: over 1,000 bytes for each of the 52 million rows that a job can use.
 const MAX_ARCHIVE_BYTES: u64 = 64 << 30;
 
-/// Largest ratio of unpacked to packed size. Tables reach 5 to 50, and deflate at most 1,032.
+/// Largest ratio of unpacked to packed size. Typical tables have a ratio of 5 to 50, and the deflate algorithm cannot
+/// exceed 1,032.
 const MAX_EXPANSION: u64 = 200;
 
 /// Unpacked size up to which any ratio is accepted.
@@ -17,16 +18,17 @@ const MAX_WORKBOOK_BYTES: u64 = 2048 * MIB;
 /// Largest shared-string table of a workbook. It has each distinct text once, and is held in memory.
 const MAX_SHARED_STRINGS_BYTES: u64 = 256 * MIB;
 
-/// Largest of the other workbook parts that are held in memory: styles, the list of sheets, relationships.
+/// Maximum size of each other workbook part that is held in memory: styles, the list of sheets, relationships.
 const MAX_METADATA_BYTES: u64 = 32 * MIB;
 
-/// Checks the sizes of a gzip file or zip member, in bytes. The error is the message.
+/// Checks the sizes of a gzip file or zip member, in bytes. The error is a message for the user.
 pub(super) fn check_archive(packed: u64, unpacked: u64) -> Result<(), String> {
     check(packed, unpacked, MAX_ARCHIVE_BYTES)
         .map_err(|excess| format!("the archive {excess}: unpack it, and use the unpacked file"))
 }
 
-/// Checks the size of a workbook's file against the names and unpacked sizes of its parts. The error is the message.
+/// Checks a workbook against the size limits. `packed` is the size of its file, and `parts` has the name and unpacked
+/// size of each zip member. The error is a message for the user.
 pub(in crate::source) fn check_workbook(
     packed: u64,
     parts: &[(String, u64)],

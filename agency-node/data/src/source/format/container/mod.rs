@@ -86,8 +86,8 @@ fn first_bytes(source: &mut dyn Read) -> io::Result<Vec<u8>> {
     Ok(start)
 }
 
-/// A decompressor's error with its cause and remedy. Errors of the operating system stay as they are.
-fn decompression_error(what: &str, error: io::Error) -> io::Error {
+/// Rewrites a decompressor's error to state its cause and remedy. Operating system errors are returned unchanged.
+fn decompression_error(file_kind: &str, error: io::Error) -> io::Error {
     if error.raw_os_error().is_some() {
         return error;
     }
@@ -95,10 +95,11 @@ fn decompression_error(what: &str, error: io::Error) -> io::Error {
         io::ErrorKind::UnexpectedEof => "truncated".to_owned(),
         _ => format!("corrupt ({error})"),
     };
-    io::Error::other(format!("the {what} is {cause}: copy or export it again"))
+    io::Error::other(format!("the {file_kind} is {cause}: copy or export it again"))
 }
 
-/// The content of a gzip file. gzip declares no reliable size, so the limits are checked while it is read.
+/// The content of a gzip file. gzip declares no reliable size, so the limits against decompression bombs are checked
+/// while it is read.
 struct Gunzip {
     /// `Take` counts the compressed bytes down from `u64::MAX`.
     decoder: MultiGzDecoder<BufReader<io::Take<File>>>,

@@ -5,7 +5,8 @@
 
 use super::multiline::{LineShape, TextRule};
 
-/// A rule under which no row affects how others are read is preferred even if it loses up to one row in this many.
+/// A rule under which no row affects how others are read (`whole_rows`) is preferred even if it loses up to one row in
+/// this many.
 const ROWS_PER_TOLERATED_LOSS: u64 = 1000;
 
 /// The number of lost rows, and the line of the first.
@@ -69,7 +70,7 @@ impl Evidence {
         }
     }
 
-    /// Adds a row without a text in quotation marks.
+    /// Adds a row without a quoted cell.
     pub(super) fn add_unquoted(&mut self, line_number: u64) {
         count_lost_row(&mut self.unquoted, line_number);
     }

@@ -80,7 +80,8 @@ pub(super) fn read<R: Read>(
     }
 }
 
-/// Detects the number of lines above the header, and the delimiter, from the file's first lines.
+/// Detects the number of lines above the header, and the delimiter, from the file's first lines. `fixed` is the
+/// declared delimiter, if any.
 fn detect(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
     let lines = lines.get(..2 * MAX_TITLE_LINES).unwrap_or(lines);
     let found = find_header_candidate(lines, fixed);
@@ -115,7 +116,7 @@ pub(super) fn declared_delimiter(line: &[u8]) -> Option<u8> {
     }
 }
 
-/// Returns the number of lines above the header, and the delimiter.
+/// Finds the first line that looks like a header, and returns the number of lines above it and its delimiter.
 fn find_header_candidate(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
     // `title` is the first line with a single name: its index, its delimiter, and whether it is padded with
     // delimiters.
@@ -207,12 +208,12 @@ pub(super) fn split_cells(line: &[u8], delimiter: u8) -> Vec<&[u8]> {
     split.map(|cell| cell.trim_ascii()).collect()
 }
 
-/// Whether a quotation mark opens a text that the line does not close.
+/// Whether a quotation mark opens a quoted cell that the line does not close.
 pub(super) fn has_open_quote(line: &[u8]) -> bool {
     line.iter().filter(|byte| **byte == b'"').count() % 2 == 1
 }
 
-/// Returns whether cells look like column names: short, distinct and not numeric.
+/// Returns whether cells look like column names: short, distinct and not starting with a digit.
 pub(super) fn are_names(cells: &[&[u8]]) -> bool {
     let mut names: Vec<_> = cells.iter().filter(|name| !name.is_empty()).collect();
     let name_count = names.len();
@@ -226,6 +227,7 @@ pub(super) fn are_names(cells: &[&[u8]]) -> bool {
 mod tests {
     use super::*;
 
+    /// Returns the number of the line after the header, the delimiter and the column names.
     fn header(text: &str) -> (u64, u8, Vec<String>) {
         let mut records = RecordReader::new(text.as_bytes(), b',').unwrap();
         let (header, HeaderPosition { above, lines, .. }) =

@@ -33,7 +33,8 @@ pub(super) enum AfterQuote {
 /// The quoting properties of a parsed line.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Line {
-    /// Set if the line leaves a quoted cell open, to the content that follows its opening mark.
+    /// What follows the opening quotation mark of the cell that the line leaves open, or `None` if it leaves no cell
+    /// open.
     pub(super) open: Option<AfterQuote>,
     /// Whether all quotation marks are in valid positions.
     pub(super) is_proper: bool,
@@ -42,7 +43,8 @@ pub(super) struct Line {
     /// Whether the line contains a complete quoted cell that has content other than quotation marks and [is not a
     /// gap](is_gap_between_texts).
     pub(super) has_quoted_cell: bool,
-    /// Whether such a cell would not have needed quoting.
+    /// Whether a complete quoted cell has no delimiter, quotation mark or surrounding white space, and so would not
+    /// have needed quoting.
     pub(super) quotes_needlessly: bool,
 }
 

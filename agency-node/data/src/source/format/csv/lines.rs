@@ -10,7 +10,7 @@ pub(super) const CHUNK: usize = 1 << 18;
 /// Maximum line length in bytes. The remainder is treated as the next line.
 const MAX_LINE_BYTES: usize = 64 << 20;
 
-/// Reads lines.
+/// A line reader. Its methods take and return byte offsets relative to the start of the next line.
 pub(super) struct Lines<R> {
     source: R,
     buffer: Vec<u8>,
@@ -23,7 +23,7 @@ pub(super) struct Lines<R> {
 }
 
 impl<R: Read> Lines<R> {
-    /// Reads the first bytes.
+    /// Creates a reader, and detects the line terminator from the first chunk of input.
     ///
     /// # Errors
     /// If reading the source fails.
@@ -60,7 +60,7 @@ impl<R: Read> Lines<R> {
         self.line_end
     }
 
-    /// Returns whether the input is exhausted.
+    /// Returns whether all input has been consumed.
     pub(super) fn is_exhausted(&mut self) -> io::Result<bool> {
         Ok(self.buffered().is_empty() && !self.fill()?)
     }

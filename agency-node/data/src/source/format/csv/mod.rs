@@ -34,7 +34,7 @@ fn unwrap_excel_text(cell: &[u8]) -> &[u8] {
     text.filter(|text| !text.contains(&b'"')).unwrap_or(cell)
 }
 
-/// Adds a row to a batch. Each cell is a slice that starts with its text, and the text's length.
+/// Adds a row to a batch. Each cell is a pair `(bytes, length)`, whose text is the first `length` of the bytes.
 #[inline(always)]
 fn push_batch_row<'a>(
     dictionaries: &mut [Dictionary],
@@ -72,11 +72,12 @@ pub struct CsvTable<R> {
     header: Record,
     /// The position of the header.
     header_position: HeaderPosition,
+    /// The index of each selected column in the header.
     positions: Vec<usize>,
     record: Record,
-    /// The count and first line of all-empty rows between other rows. `blank_since` holds the same for the empty rows
-    /// since the last non-empty row.
+    /// The all-empty rows between other rows, as (number of rows, line number of the first).
     blank: (u64, u64),
+    /// Like `blank`, for the all-empty rows since the last non-empty row.
     blank_since: (u64, u64),
     keeps_blank_rows: bool,
     /// One dictionary per selected column, once batches are read.
@@ -186,7 +187,7 @@ impl<R: Read> Table for CsvTable<R> {
             let found = self.records.next(record);
             match found.map_err(|source| DataError::Io { path: Default::default(), source })? {
                 None => return Ok(false),
-                // Empty lines, and the rows of separators that spreadsheets add.
+                // Empty lines, and the rows of only delimiters that spreadsheets add.
                 Some(_) if record.is_blank() => {
                     let is_row = record.len() > 1 || width == 1;
                     if is_row && self.keeps_blank_rows {

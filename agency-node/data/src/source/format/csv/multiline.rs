@@ -142,7 +142,8 @@ impl TextRule {
         self.begins_row(shape) || (shape.line.open.is_none() && !(self.whole_rows && shape.is_row))
     }
 
-    /// Returns whether an open quoted cell, which would have `lines` lines, is cut off unclosed before this line.
+    /// Returns whether an open quoted cell must end before this line although it has no closing mark. `lines` is the
+    /// number of lines that the cell would have with this one.
     pub(super) fn ends_text(&self, shape: &LineShape, lines: u64) -> bool {
         self.begins_row(shape) || (!self.whole_rows && lines > self.lines)
     }
@@ -156,7 +157,8 @@ pub(super) struct LineShape {
     cells: usize,
     /// Whether the line has all cells of a row, not all of them empty.
     pub(super) is_row: bool,
-    /// Whether the line has fewer cells than a row, so that its open quoted cell could belong to one.
+    /// Whether the line has fewer cells than a row, so that the quoted cell that it leaves open could be the row's next
+    /// cell.
     is_narrower: bool,
 }
 

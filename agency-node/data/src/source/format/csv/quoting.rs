@@ -45,7 +45,8 @@ pub struct QuoteEvidence {
     pub backslash: Option<u64>,
     /// A row that would be read differently if a backslash were an escape.
     pub literal_backslash: Option<u64>,
-    /// Under a stored [`Quoting`], a row whose lines all look like rows, as they do between two stray marks.
+    /// A multi-line row whose lines all look like rows, as they do between two stray marks. It is recorded only when
+    /// the file is read with a stored [`Quoting`].
     pub row_like_text: Option<u64>,
 }
 

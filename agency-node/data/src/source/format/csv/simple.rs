@@ -1,4 +1,5 @@
-//! A zero-copy fast path for *simple* lines, which are a row under every quoting rule. Nearly all lines are simple.
+//! A zero-copy fast path for *simple* lines, each of which is one row under every quoting rule. Nearly all lines are
+//! simple.
 //!
 //! A simple line has as many cells as the header, not all of them empty, and quotation marks only around whole cells.
 //! All other lines are left to [`super::records`].
@@ -13,7 +14,7 @@ const BLOCK: usize = 64;
 pub(super) struct RowFormat {
     pub(super) delimiter: u8,
     pub(super) line_end: u8,
-    /// Cells of a row.
+    /// Number of cells in a row.
     pub(super) width: usize,
     /// Whether every row must contain a quoted cell.
     pub(super) quoted: bool,

@@ -1,7 +1,7 @@
 //! Detects titles that could be mistaken for the header: those directly above it, and those that contain a delimiter.
 //!
-//! A later line is taken as the header only if it does not fit the title's width, so a readable table keeps its header.
-//! The evidence for a header is a line of names with numbers below them.
+//! A later line is taken as the header only if its number of cells differs from that of the supposed title, so a table
+//! that is readable as it is keeps its header. The evidence for a header is a line of names with numbers below them.
 
 use super::header::{
     MAX_TITLE_LINES, are_names, declared_delimiter, has_open_quote, header_delimiter, split_cells,
@@ -31,11 +31,11 @@ pub(super) fn header_below(
         if has_open_quote(line) {
             return None;
         }
-        let separator = fixed.unwrap_or_else(|| header_delimiter(ahead));
-        let names = split_cells(line, separator);
+        let candidate_delimiter = fixed.unwrap_or_else(|| header_delimiter(ahead));
+        let names = split_cells(line, candidate_delimiter);
         if !fits(line, delimiter, width) || (width == 1 && names.len() > 1) {
-            if is_header(&names, separator, rest) {
-                return Some((at, separator));
+            if is_header(&names, candidate_delimiter, rest) {
+                return Some((at, candidate_delimiter));
             }
         } else if width > 1 && split_cells(line, delimiter).into_iter().any(is_number) {
             // One line of the title's width that contains a number may be a note (`as of, 2024`). Several such lines
@@ -68,16 +68,16 @@ pub(super) fn line_with<'a>(
 
 /// Returns whether `names` look like column names and at least one column below them is mostly numeric. The first line
 /// below, and most other lines, must have the same width.
-fn is_header(names: &[&[u8]], separator: u8, below: &[&[u8]]) -> bool {
+fn is_header(names: &[&[u8]], candidate_delimiter: u8, below: &[&[u8]]) -> bool {
     let width = names.len();
     let non_empty_names = names.iter().filter(|name| !name.is_empty()).count();
     if non_empty_names < 2 || !are_names(names) || names.iter().copied().any(is_number) {
         return false;
     }
     let below: Vec<&[u8]> = below.iter().copied().filter(|line| !line.is_empty()).collect();
-    let is_row = |line: &&[u8]| fits(line, separator, width);
+    let is_row = |line: &&[u8]| fits(line, candidate_delimiter, width);
     let rows: Vec<_> =
-        below.iter().copied().filter(is_row).map(|line| split_cells(line, separator)).collect();
+        below.iter().copied().filter(is_row).map(|line| split_cells(line, candidate_delimiter)).collect();
     let has_numbers = |at: usize| {
         let numbers = rows.iter().filter(|row| row.get(at).copied().is_some_and(is_number));
         2 * numbers.count() > rows.len()
@@ -93,8 +93,8 @@ fn fits(line: &[u8], delimiter: u8, width: usize) -> bool {
     has_all_cells && cells.iter().skip(width).all(|cell| cell.is_empty())
 }
 
-/// Returns whether a line looks like prose: it has a space after a delimiter, or a number. Any other line stays the
-/// header, regardless of the rows below.
+/// Returns whether a line looks like prose: it has a space after a delimiter, or a number. A header candidate with
+/// several cells that does not look like prose is never treated as a title, regardless of the rows below.
 fn looks_like_prose(line: &[u8], delimiter: u8) -> bool {
     line.windows(2).any(|pair| pair == [delimiter, b' '])
         || split_cells(line, delimiter).into_iter().any(is_number)
@@ -153,7 +153,7 @@ mod tests {
             // Single-column texts, including multiline ones.
             ("text\nyou; me\nthem; us\n", 1, 2),
             ("text\n\"Results:\na,b\n1,2\n3,4\"\n", 1, 1),
-            // Separators at the end of lines.
+            // Delimiters at the end of lines.
             ("name,town,age\nAnna,Ulm,,\nBob,Bonn,33,\nEve,Ulm,44,\n", 3, 3),
             ("name\ttown\t\nAnna\tUlm\tx\nBob\tBonn\t33\nEve\tUlm\t44\n", 3, 3),
             // A line of column names stays the header, whatever follows it.

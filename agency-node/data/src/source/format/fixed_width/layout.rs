@@ -94,7 +94,7 @@ impl Layout {
         fields.try_into()
     }
 
-    /// The position of the last character of any field.
+    /// Returns the length of a complete record in characters, which is the largest end position of any field.
     pub(super) fn record_length(&self) -> usize {
         self.0.iter().map(|span| span.range.end).max().unwrap_or(0)
     }

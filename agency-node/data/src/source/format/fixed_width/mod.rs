@@ -1,6 +1,7 @@
-//! Fixed-width text: one record a line, with each field at the positions that a [`Layout`] gives.
+//! Fixed-width text: one record per line, with each field at the positions that a [`Layout`] gives.
 //!
-//! Positions count characters. A line may end early, because many programs trim trailing blanks: its other fields are missing.
+//! Positions count characters. A line may end early, because many programs trim trailing blanks. The fields beyond its
+//! end are then missing.
 
 mod layout;
 
@@ -29,7 +30,7 @@ pub(crate) struct FixedWidthTable<R> {
     layout: Layout,
     selected: Vec<Span>,
     text: Vec<u8>,
-    /// The byte offset of each character of `text` and of its end. Empty where each character is one byte.
+    /// The byte offset of each character of `text` and of its end. Empty if each character is one byte.
     offsets: Vec<usize>,
     line: u64,
     lines_above: u64,
@@ -56,7 +57,8 @@ impl<R: Read> FixedWidthTable<R> {
         }
     }
 
-    /// Reads the next line into `text` without its line break. Returns `None` at the end, and otherwise the line's defect.
+    /// Reads the next line into `text` without its line break. Returns `None` at the end, `Some(None)` for a valid
+    /// line, and `Some(Some(message))` for a defective line.
     fn read_line(&mut self) -> io::Result<Option<Option<&'static str>>> {
         let limit = MAX_RECORD_BYTES + "\r\n".len();
         self.text.clear();

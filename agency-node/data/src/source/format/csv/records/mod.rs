@@ -32,7 +32,8 @@ pub(crate) enum RecordStatus {
 /// The treatment of quoted cells that span lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MultilineMode {
-    /// RFC 4180 with at most this many lines. The file's owner uses this mode to detect the dialect.
+    /// Cells may span lines as in RFC 4180, with at most this many lines per record. This mode collects the evidence
+    /// for detecting the dialect, and applies to the header and to files without a stored dialect.
     Detect(u64),
     /// Every cell ends with its line.
     SingleLine,
@@ -70,7 +71,7 @@ fn suggests_stray_quote(rows: u64, width: usize) -> bool {
 }
 
 impl<R: Read> RecordReader<R> {
-    /// Reads the first bytes.
+    /// Creates a reader and buffers the first chunk of input.
     ///
     /// # Errors
     /// If reading the source fails.
@@ -258,9 +259,9 @@ impl<R: Read> RecordReader<R> {
         let (delimiter, width, mode) = (self.delimiter, self.width, self.multiline);
         let (mut last, mut open) = (end, Some(open));
         let (mut shapes, mut scratch) = (vec![first], Record::default());
-        // `rows` counts the continuation lines that are valid rows, for detecting a stray quotation mark.
+        // `valid_row_lines` counts the continuation lines that are valid rows, for detecting a stray quotation mark.
         // `row_like_lines` is checked against the stored rule's limit.
-        let (mut lines, mut rows, mut row_like_lines) = (1, 0, 0);
+        let (mut lines, mut valid_row_lines, mut row_like_lines) = (1, 0, 0);
         let mut is_proper = first.line.is_proper;
         let quotes_all = self.evidence.quotes_every_row();
         while open.is_some() {
@@ -277,9 +278,9 @@ impl<R: Read> RecordReader<R> {
                 MultilineMode::Detect(max_lines) => {
                     let is_row =
                         shape.is_proper_row() && (shape.line.has_quoted_cell || !quotes_all);
-                    rows += u64::from(is_row);
+                    valid_row_lines += u64::from(is_row);
                     shapes.push(shape);
-                    lines > max_lines || (rows + 1 == lines && suggests_stray_quote(rows, width))
+                    lines > max_lines || (valid_row_lines + 1 == lines && suggests_stray_quote(valid_row_lines, width))
                 }
                 MultilineMode::SingleLine | MultilineMode::Standard(_) => true,
             };
@@ -309,7 +310,8 @@ impl<R: Read> RecordReader<R> {
     }
 }
 
-/// Returns the offset after a line that ends at `end`, or at the end of the source.
+/// Returns the offset after the line terminator at `end`. Without a terminator it returns `usize::MAX`, so that all
+/// buffered input is consumed.
 fn next_line_start(end: Option<usize>) -> usize {
     end.map_or(usize::MAX, |end| end + 1)
 }
@@ -319,6 +321,7 @@ mod tests {
     use super::super::lines::CHUNK;
     use super::*;
 
+    /// Reads a two-column file without a header, and returns the line number, status and cells of each record.
     fn read(text: &str, mode: MultilineMode) -> Vec<(u64, RecordStatus, Vec<String>)> {
         let mut records = RecordReader::new(text.as_bytes(), b',').unwrap();
         (records.multiline, records.width) = (mode, 2);

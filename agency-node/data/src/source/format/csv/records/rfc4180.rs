@@ -56,7 +56,7 @@ impl<R: Read> RecordReader<R> {
                 let is_valid = parsed.is_proper && open.is_some() && record.fits(self.width);
                 return Ok(is_valid.then_some(line));
             }
-            // The line break belongs to the text, with its carriage return.
+            // The line break, including any carriage return, is part of the quoted cell.
             record.add(self.buffered().get(line.start + text.len()..=line.end).unwrap_or_default());
             let start = line.end + 1;
             let end = self.lines.find_line_end(start)?.unwrap_or(self.buffered().len());
