@@ -204,7 +204,7 @@ fn parse_outputs(
                 source_texts.get(index).cloned().unwrap_or_else(|| format!("column {}", index + 1))
             }
         };
-        // CSV and JSON output add columns for the interval bounds.
+        // CSV and JSON output add columns for the interval bounds, whose names must be unique too.
         let with_interval =
             |name: &str| [name.to_owned(), format!("{name}_low"), format!("{name}_high")];
         let taken = outputs
@@ -317,6 +317,7 @@ fn parse_order_by(query: &Query, outputs: &[Output], scope: &Scope) -> Result<Ve
     exprs.iter().map(order).collect()
 }
 
+/// Returns the `LIMIT`, if there is one, and the `OFFSET`, which defaults to 0.
 fn parse_limit(query: &Query) -> Result<(Option<u64>, u64), Refusal> {
     let parse_whole_number =
         |expr: &Expr| match parse_number(expr).filter(|n| *n >= 0.0 && n.fract() == 0.0) {

@@ -1,4 +1,5 @@
-//! Formats answers as text tables, CSV and JSON, and formats forecasts. Other renderers can use the table cells.
+//! Formats answers as text tables, CSV and JSON, and formats the forecast of a query's cost and accuracy. Other
+//! renderers can use the table cells.
 
 use std::iter::once;
 
@@ -100,6 +101,7 @@ pub fn widths(forecast: &Forecast) -> Cells {
             let digits = decimals(*width);
             format!("± {}", format_thousands(format!("{width:.digits$}")))
         }
+        // A group of this size has too few rows for an estimate.
         None => "too few".to_owned(),
     };
     let row = |(name, widths): &(String, [Option<f64>; 3])| {
@@ -201,6 +203,7 @@ fn rounded_number(value: f64, interval: Option<(f64, f64)>) -> Value {
         Some((low, high)) => format!("{value:.*}", decimals((high - low) / 2.0) + 2),
         None => format!("{value:.*e}", DIGITS - 1),
     };
+    // Adding 0.0 turns -0.0 into 0.0.
     let value = text.parse::<f64>().unwrap_or(value) + 0.0;
     // Emit whole numbers as integers while `f64` represents them exactly (below about 2^53).
     if value.fract() == 0.0 && value.abs() < 9e15 {
@@ -219,7 +222,7 @@ fn decimals(width: f64) -> usize {
     }
 }
 
-/// Formats a value and its interval, which may be empty.
+/// Returns the formatted value and the formatted interval. The second string is empty if there is no interval to show.
 pub fn format_figure(figure: &Figure) -> (String, String) {
     match *figure {
         Figure { value: None, within: Some((_, high)) } => {

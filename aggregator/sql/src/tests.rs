@@ -53,7 +53,7 @@ fn norm_and_width(text: &str) -> (u64, usize) {
 
 #[test]
 fn query_compiles_to_the_minimal_sums_and_norm() {
-    for (columns, norm, width) in [
+    for (columns, squared_norm, sums_per_group) in [
         ("COUNT(*)", 1, 1),
         ("COUNT(*), COUNT(*) * 2 AS twice", 1, 1),
         ("COUNT(dep_delay)", 1, 2),
@@ -72,7 +72,7 @@ fn query_compiles_to_the_minimal_sums_and_norm() {
         ("COUNT(*), COUNT(*) FILTER (WHERE distance > 500)", 2, 2),
     ] {
         let text = format!("SELECT {columns} FROM flights");
-        assert_eq!(norm_and_width(&text), (norm, width), "{text}");
+        assert_eq!(norm_and_width(&text), (squared_norm, sums_per_group), "{text}");
     }
     // A median uses histogram bins, unless the column lists only a few values.
     assert_eq!(norm_and_width("SELECT MEDIAN(dep_delay) FROM flights"), (1, 130));
@@ -158,7 +158,7 @@ fn conditions_compile_to_the_expected_filters() {
         ("dep_delay IS NOT DISTINCT FROM NULL", "dep_delay is missing"),
         ("origin IS DISTINCT FROM 'JFK'", "not (origin is JFK and not (origin is missing))"),
         ("TRUE", "anything is"),
-        // Numbers among other values are compared as numbers.
+        // The numeric values of a text column are compared as numbers, even if the column has other values too.
         ("grade BETWEEN 2 AND 10", "grade is 10, 12, 2, 9 and grade is 1, 10, 2, 9"),
         ("grade >= 9", "grade is 10, 12, 9"),
         ("grade = 9 OR grade = 'k'", "grade is 9, K"),
@@ -193,7 +193,7 @@ fn conditions_compile_to_the_expected_filters() {
     ] {
         assert_eq!(filter(text), description, "{text}");
     }
-    // An unlisted constant is added to the values that the query distinguishes.
+    // The schema lists no values for `tail`, so the constants in the query become the values of the compiled column.
     let spec = compile_valid("SELECT COUNT(*) FROM flights WHERE tail IN ('N1', 'N2')");
     assert_eq!(spec.columns["tail"], Column::Text { values: vec!["N1".into(), "N2".into()] });
     assert!(matches!(&spec.filter, Some(Filter::In { values, .. }) if values.len() == 2));
@@ -207,7 +207,7 @@ fn dates_and_date_parts_are_grouping_keys() {
         let name = |cell| format!("{:?}", spec.groups[0].label(cell, &spec.columns));
         (values.len(), name(0))
     };
-    for (group, count, first) in [
+    for (group, group_count, first_label) in [
         ("day", 365, "Text(\"2013-01-01\")"),
         ("DATE_TRUNC('month', day)", 12, "Text(\"2013-01-01\")"),
         ("DATE_TRUNC('week', landed)", 53, "Text(\"2012-12-31\")"),
@@ -215,7 +215,7 @@ fn dates_and_date_parts_are_grouping_keys() {
         ("MONTH(day)", 12, "Number(1.0)"),
         ("EXTRACT(HOUR FROM landed)", 24, "Number(0.0)"),
     ] {
-        assert_eq!(key(group), (count, first.to_owned()), "{group}");
+        assert_eq!(key(group), (group_count, first_label.to_owned()), "{group}");
     }
     // A column keeps its name alongside the columns that are derived from it.
     let spec = compile_valid(

@@ -11,7 +11,8 @@ use crate::refusal::{Refusal, refuse};
 /// Maximum query length in bytes.
 const MAX_QUERY_BYTES: usize = 64 * 1024;
 
-/// Maximum tokens, excluding list values. Each may add a level to the syntax tree.
+/// The maximum number of tokens, since each may add a level to the syntax tree. Commas, numbers and strings are not
+/// counted, so that long `IN` lists are allowed.
 const MAX_TOKENS: usize = 2000;
 
 /// Stack size of the parser thread in bytes, far more than the deepest allowed tree needs.
@@ -98,7 +99,7 @@ impl<'a> SqlText<'a> {
 
     /// Suggests quoting a column that is named like a keyword, if that alone fixes the syntax error.
     fn keyword_hint(&self) -> Option<String> {
-        let quoted = |quoted: &str| {
+        let parser_with_quoted = |quoted: &str| {
             let tokens = self.tokens.iter().cloned().map(|mut token| {
                 if let Token::Word(word) = &mut token.token
                     && word.quote_style.is_none()
@@ -110,7 +111,7 @@ impl<'a> SqlText<'a> {
             });
             Parser::new(&DuckDbDialect).with_tokens_with_locations(tokens.collect())
         };
-        let is_column = |word: &&str| quoted(word).parse_statements().is_ok();
+        let is_column = |word: &&str| parser_with_quoted(word).parse_statements().is_ok();
         let words = self.tokens.iter().filter_map(|token| match &token.token {
             Token::Word(word) if AMBIGUOUS_KEYWORDS.contains(&word.keyword) => {
                 Some(word.value.as_str())

@@ -53,7 +53,7 @@ pub(crate) fn parse_column(expr: &Expr, scope: &Scope) -> Option<ColumnRef> {
         let name = parse_column(operand, scope)?;
         return match (name.part, part) {
             (None, part) => Some(ColumnRef { part: Some(part), ..name }),
-            // A value truncated to a day or month is already a date.
+            // A value truncated to a day or a longer unit is already a date, so casting it to one has no effect.
             (Some(operand @ TimePart::Unit(_)), TimePart::Unit(TimeUnit::Day))
                 if operand.is_date_part() =>
             {
@@ -231,12 +231,12 @@ fn arguments(function: &Function) -> Result<Vec<&Expr>, Refusal> {
             "clauses within an aggregate are not supported; conditions go into FILTER (WHERE ...)";
         return refuse(location, problem);
     }
-    let each = list.args.iter().filter_map(|argument| match argument {
+    let expressions = list.args.iter().filter_map(|argument| match argument {
         FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(Ok(expr)),
         FunctionArg::Unnamed(FunctionArgExpr::Wildcard) => None,
         _ => Some(refuse(location, "a condition within an aggregate goes into FILTER (WHERE ...)")),
     });
-    each.collect()
+    expressions.collect()
 }
 
 fn parse_aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal> {
@@ -283,6 +283,7 @@ fn parse_aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal>
         },
         "WEIGHTED_AVG" | "WAVG" => Aggregate::WeightedMean(argument(0)?, argument(1)?),
         "AVG" | "MEAN" => Aggregate::Mean(argument(0)?),
+        // The flag is `true` for the sample variance and `false` for the population variance.
         "VAR_SAMP" | "VARIANCE" | "STDDEV_SAMP" | "STDDEV" => {
             Aggregate::Variance(argument(0)?, true)
         }

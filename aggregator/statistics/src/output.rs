@@ -57,6 +57,7 @@ impl AnalysisOutput {
         let forecast = Forecast { analysis: analysis.clone(), context, noise, rows };
         let mut report = analysis_request.request.forecast(schema, &forecast)?;
         let cost = plan.map(Cost::from_plan).transpose()?.flatten();
+        // `cost` is displayed as a percentage of a reference budget, which "That budget" refers to.
         let cost_line = match cost {
             Some(cost) => format!(
                 "Cost to each agency: {cost}. That budget pays for {:.0} such analyses.",

@@ -33,7 +33,7 @@ impl<'a> AnalysisQuestion<'a> {
         ensure!(
             request.needs_rounds()
                 || (options.epsilon.is_none() && options.condition.is_none() && !options.plan),
-            "this request measures nothing and costs nothing: leave out --epsilon, --where and --plan"
+            "this request reads no records and spends no privacy budget: leave out --epsilon, --where and --plan"
         );
         let condition = options.condition.as_deref().map(ParsedQuery::from_condition);
         let condition = condition.transpose().map_err(locate_in_condition).context("--where")?;
@@ -57,6 +57,7 @@ impl<'a> AnalysisQuestion<'a> {
     }
 
     /// Converts the SQL schema to the analysis schema, and returns it with a note that lists any unusable columns.
+    /// `agencies` has each agency's name and declared number of rows.
     ///
     /// # Errors
     /// If the request names a column that is unknown or unusable.
@@ -179,12 +180,13 @@ fn check_compatible_definitions(
             Ok(())
         }
         _ => bail!(
-            "--where reads {name} in another way than the analysis does: compare it only with its listed values, or with whole days"
+            "--where and the analysis would parse {name} differently: compare it only with its listed values, or with whole days"
         ),
     }
 }
 
 /// Converts a position in the SQL that `ParsedQuery::from_condition` builds to one in the text that the user typed.
+/// That SQL has one extra line before the condition.
 fn locate_in_condition(refusal: Refusal) -> Refusal {
     Refusal { line: refusal.line.saturating_sub(1), ..refusal }
 }

@@ -36,7 +36,7 @@ impl FailureCause {
             Some(13) => Self::Full,
             Some(3 | 8 | 14) => Self::ReadOnly,
             Some(10) => Self::Io,
-            // Locked, out of memory or interrupted: the operation itself is not at fault.
+            // BUSY, LOCKED, NOMEM, INTERRUPT and PROTOCOL (a locking race): the operation itself is not at fault.
             Some(5 | 6 | 7 | 9 | 15) => Self::Busy,
             Some(11 | 26) => Self::Damaged,
             _ => Self::Operation,

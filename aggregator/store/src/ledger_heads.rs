@@ -54,8 +54,8 @@ impl Store {
         })
     }
 
-    /// Records since when (Unix seconds) a node has refused to connect because its ledger is outdated. `None`, or the
-    /// next reported head, clears this.
+    /// Records since when (Unix seconds) a node has refused to connect because its ledger is an outdated copy, such as
+    /// one from a backup. The time is stored in `away_since`. Passing `None` clears it, as does the next reported head.
     pub async fn set_ledger_outdated(
         &self,
         agency: &str,
@@ -87,7 +87,8 @@ mod tests {
                 mark: [entries as u8; 32],
             };
             store.put_ledger_heads(&[head("nasa", 5), head("nih", 9)]).await.unwrap();
-            // A shorter ledger is stored too, because the agency has accepted it.
+            // A head with fewer entries also replaces the stored one, because an agency may decide to continue from a
+            // shorter ledger.
             store.put_ledger_heads(&[head("nih", 7)]).await.unwrap();
             assert_eq!(store.ledger_heads().await.unwrap(), [head("nasa", 5), head("nih", 7)]);
             for agency in ["nasa", "nih"] {

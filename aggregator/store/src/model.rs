@@ -45,7 +45,7 @@ pub struct Person {
     pub revoked_at: Option<i64>,
 }
 
-/// A certificate about to be issued, or an external one that was presented.
+/// A certificate that is about to be issued, or one from an agency's own authority that a member has presented.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewCertificate {
     /// The member who holds the certificate.
@@ -78,7 +78,7 @@ pub struct Certificate {
 pub struct TrustedAuthorities {
     /// The member.
     pub member: String,
-    /// Fingerprints, separated by spaces.
+    /// The authorities' fingerprints, separated by spaces.
     pub authorities: String,
     /// Time of the report, in Unix seconds.
     pub reported_at: i64,
@@ -89,7 +89,7 @@ pub struct TrustedAuthorities {
 pub struct RevokedIdentities {
     /// Members that are revoked.
     pub members: Vec<String>,
-    /// Keys of revoked certificates that have not expired.
+    /// Public key hashes of revoked certificates that have not expired.
     pub keys: Vec<[u8; 32]>,
     /// When each member enrolled last, Unix seconds.
     pub enrolled: Vec<(String, i64)>,
@@ -122,7 +122,7 @@ pub struct Job {
     pub specification: String,
     /// When it was submitted, Unix seconds.
     pub submitted_at: i64,
-    /// The submitter's role and name, or `local`.
+    /// The submitter's role and name, or `local` for a command on the aggregator's own machine.
     pub submitter: String,
     /// The job whose model this job continues training.
     pub from_job: Option<String>,
@@ -132,13 +132,13 @@ pub struct Job {
     pub reason: String,
     /// The typed form of `reason`, as JSON; `None` if older software wrote the row.
     pub reason_code: Option<String>,
-    /// Progress as JSON, for `status`.
+    /// Progress as JSON, for the job's status display.
     pub progress: String,
     /// The fixed manifest in canonical form.
     pub manifest: Option<String>,
     /// The coordinator's snapshot, for resuming after a restart.
     pub snapshot: Option<Vec<u8>>,
-    /// A summary, as JSON, if its job log, sums and model were moved to an archive.
+    /// A summary of the job as JSON, if its job log, sums and model were moved to an archive.
     pub archive: Option<String>,
 }
 

@@ -45,7 +45,7 @@ impl Store {
         tx.commit().await
     }
 
-    /// Returns the connected agencies by name. With PostgreSQL, only processes with a valid lease count.
+    /// Returns the connected agencies, ordered by name. With PostgreSQL, only processes with a valid lease count.
     pub async fn connected(&self) -> Result<Vec<ConnectedAgency>, StoreError> {
         Ok(self
             .connected_with_process()
@@ -62,6 +62,7 @@ impl Store {
         let process_condition = if self.is_shared() {
             format!("IN (SELECT name FROM process WHERE until > {})", self.pool.clock())
         } else {
+            // With SQLite there is only one process, whose name is empty.
             "= ''".to_owned()
         };
         let select = format!(
@@ -100,7 +101,7 @@ mod tests {
             if !store.is_shared() {
                 return;
             }
-            // The agency connects to the second process before the first reports its disconnection.
+            // The agency connects to the second process before the first process reports the agency's disconnection.
             store.change_connected("b", &[connected("nih")], Some(&[])).await.unwrap();
             store.change_connected("a", &[], Some(&["nih".to_owned()])).await.unwrap();
             assert_eq!(

@@ -67,7 +67,7 @@ impl Store {
         Ok(query(update).bind(at).bind(name).execute(&self.pool).await?.rows_affected() > 0)
     }
 
-    /// All projects, by name.
+    /// Returns all projects, ordered by name.
     pub async fn projects(&self) -> Result<Vec<StoredProject>, StoreError> {
         let select = "SELECT name, text, closed_at FROM project";
         let rows: Vec<(String, String, Option<i64>)> =
@@ -112,7 +112,7 @@ impl Store {
     }
 }
 
-/// Removes a member from all projects, so that a later holder of the name inherits none.
+/// Removes a member from all projects, so that a later holder of the name inherits no membership.
 pub(crate) async fn remove_from_all_projects(
     tx: &mut Transaction,
     member: &str,

@@ -1,6 +1,6 @@
 //! Studies (data access requests) and the agencies' answers to them.
 //!
-//! Both are opaque to this module.
+//! This module stores both without interpreting them.
 
 use crate::Store;
 use crate::model::StoreError;
@@ -17,7 +17,7 @@ pub struct StoredStudy {
     pub hash: [u8; 32],
     /// The study in canonical JSON.
     pub text: String,
-    /// The requester's role and name, or `local`.
+    /// The requester's role and name, or `local` for a command on the aggregator's own machine.
     pub submitter: String,
     /// Time of the request, in Unix seconds.
     pub at: i64,
@@ -56,8 +56,8 @@ impl Store {
         Ok(result.rows_affected() > 0)
     }
 
-    /// Returns two change counters that are cheap to poll. The first grows with each new study, and one of them changes
-    /// whenever a study ends early.
+    /// Returns two change counters that are cheap to poll: the largest row identifier, and the number of stored studies
+    /// that ended early. The pair changes whenever a study is added or ends early.
     pub async fn study_changes(&self) -> Result<(u64, u64), StoreError> {
         // Row identifiers only increase, so the largest one serves as a change counter for new studies.
         let count = query_as("SELECT coalesce(max(rowid), 0), count(ended_at) FROM study");

@@ -9,7 +9,7 @@ use tributary_analyses::{
 
 use crate::{ColumnInfo, ColumnKind, Outcome, Request, Schema};
 
-/// A row: `time`, `event`, `arm` (a, b), `stage` (I, II, III) and `weight`.
+/// A row: `time`, `event`, `arm` (a, b), `stage` (I, II, III) and `weight`. A category is stored as its index.
 pub(crate) type Row = [f64; 5];
 
 pub(crate) fn schema(is_exact: bool) -> Schema {

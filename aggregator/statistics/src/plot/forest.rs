@@ -116,6 +116,7 @@ pub fn forest(plot: &Forest) -> Figure {
 /// Returns round values on the axis, in order of preference. `range` is logarithmic for ratios.
 fn candidate_ticks(range: (f64, f64), is_ratio: bool) -> Vec<f64> {
     let (low, high) = if is_ratio { (range.0.exp(), range.1.exp()) } else { range };
+    // The value that means no effect comes first: 1 for ratios, and 0 otherwise.
     let mut ticks = vec![f64::from(is_ratio)];
     if is_ratio && high / low > 4.0 {
         let mut powers: Vec<i32> = (-300..=300).collect();

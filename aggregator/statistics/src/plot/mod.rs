@@ -1,7 +1,8 @@
 //! Figures for publication, as standalone SVG: forest plots and survival curves.
 //!
 //! A figure is drawn in dark colours on its own white background and has no style sheet, so that word processors and
-//! converters draw it as browsers do. The portal's style sheet recolours it by its classes for dark mode.
+//! converters draw it as browsers do. For dark mode, the portal's style sheet recolours the figure through the `class`
+//! attributes of its elements.
 
 mod canvas;
 mod forest;

@@ -21,6 +21,7 @@ fn coordinates(svg: &str, marker: &str) -> Vec<f64> {
 #[test]
 fn reciprocal_ratios_lie_equally_far_from_one() {
     let svg = ratio_plot_svg(vec![row("age", Some([1.0, 0.25, 4.0])), row("rare", None)]);
+    // The interval is the line of width 2, as `[x1, y1, x2, y2]`. The reference line at 1 is the dashed one.
     let (interval, reference_x) =
         (coordinates(&svg, "stroke-width=\"2\""), coordinates(&svg, "\"4 3\"")[0]);
     assert!(
@@ -67,6 +68,7 @@ fn a_step_curve_stays_level_until_its_next_time() {
             .step_by(2)
             .collect()
     };
+    // The y coordinates 62, 222 and 382 are survival probabilities of 1, 0.5 and 0.
     assert_eq!(heights(&plot), [62.0, 62.0, 222.0, 222.0, 382.0]);
     assert_eq!(heights(&SurvivalPlot { is_step: false, ..plot }), [62.0, 222.0, 382.0]);
 }

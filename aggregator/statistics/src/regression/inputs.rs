@@ -217,6 +217,7 @@ fn apply_category_options(
     };
     if let Some(reference) = reference {
         let index = find_level(&input.levels, &reference, &label)?;
+        // Move the reference level to the front.
         input.levels[..=index].rotate_right(1);
     }
     Ok(input)

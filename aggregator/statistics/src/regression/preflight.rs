@@ -52,6 +52,7 @@ pub(super) fn check(model: &Regression, schema: &Schema) -> Result<()> {
     if model.inputs.iter().any(|input| input.quantity.operations.iter().any(is_comparison)) {
         return Ok(());
     }
+    // The encoded levels that the model lists for a column. Random rows draw from them, if there are any.
     let choices = |variable: &Variable| -> Vec<f64> {
         let inputs = model.inputs.iter().filter(|input| input.quantity.column == variable.name);
         let levels = inputs.flat_map(|input| &input.levels);

@@ -24,8 +24,8 @@ const CSV_COLUMNS: [&str; 10] = [
     "withheld",
 ];
 
-/// The report warns if there are fewer events than this factor times the number of terms times one round's noise
-/// standard deviation. The normal approximation is unreliable below that.
+/// The report warns if the number of events per term is below this many standard deviations of one round's noise. The
+/// normal approximation is unreliable below that.
 const EVENTS_PER_TERM_AND_NOISE: f64 = 4.5;
 
 /// One row of the result.
@@ -112,6 +112,7 @@ pub(super) fn to_csv(columns: &[&str], objects: &[Value]) -> Vec<Vec<String>> {
 fn fitted_terms(fit: &Fit) -> Vec<Term<'_>> {
     let terms = fit.terms.iter().enumerate().map(|(index, term)| {
         let std_error = fit.covariance[(index, index)].max(0.0).sqrt();
+        // The reasons are values in the JSON and CSV output, so their wording is fixed. "It" is the term.
         let result = match term.withheld {
             None if term.value.is_finite() && std_error.is_finite() => Ok((term.value, std_error)),
             Some(Withheld::NoiseDominates) => {

@@ -86,6 +86,7 @@ pub(super) fn parse(formula: &str) -> Result<(Expression, Expression)> {
     }
 }
 
+/// Splits a formula into tokens, each with its 1-based character position.
 fn tokenise(formula: &str) -> Result<Vec<(usize, Token)>> {
     let (mut tokens, mut rest) = (Vec::new(), formula.trim_start());
     while let Some(first) = rest.chars().next() {

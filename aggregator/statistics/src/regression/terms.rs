@@ -199,6 +199,7 @@ impl Expansion<'_> {
             "-" => Ok(left.into_iter().filter(|effect| !right.contains(effect)).collect()),
             ":" => interact(&left, &right),
             "*" => union(union(left.clone(), right.clone())?, interact(&left, &right)?),
+            // `/` is R's nesting operator: `a/b` means `a + a:b`.
             _ => union(left.clone(), interact(&[left.concat()], &right)?),
         }
     }
@@ -240,6 +241,8 @@ fn encode_contrasts(
     let mut terms = Vec::new();
     for (position, effect) in effects.iter().enumerate() {
         let mut products = vec![Vec::new()];
+        // Whether the effect's columns add up to 1 in every row. If the model already has a constant, the first of them
+        // is redundant and is dropped.
         let mut spans_constant = true;
         for &input in effect {
             let margin: Effect = effect.iter().copied().filter(|other| *other != input).collect();

@@ -120,7 +120,7 @@ fn mistakes_are_found_before_any_round() {
 }
 
 #[test]
-fn a_two_by_two_table_gives_the_odds_ratio_with_woolfs_error() {
+fn a_two_by_two_table_gives_the_odds_ratio_with_woolfs_standard_error() {
     let mut rows = two_by_two();
     rows.push([1.0, f64::NAN, 0.0, 0.0, 1.0]);
     let report = run(&["event ~ arm", "--family=logistic"], &rows, 0.0).unwrap();
@@ -150,7 +150,7 @@ fn an_empty_level_is_an_error_without_noise_and_withheld_with_noise() {
 }
 
 #[test]
-fn a_mistake_in_the_condition_has_its_position_in_the_option() {
+fn syntax_error_position_is_relative_to_the_text_of_the_where_option() {
     let request: RegressArgs = parse(&["time ~ arm"]).unwrap();
     // `parse` appends the table's name, which becomes the value of `--person`.
     let options: crate::Options = parse(&["--where", "time > 1 AND )", "--person"]).unwrap();

@@ -15,7 +15,8 @@ pub(super) const CLASSES: usize = 512;
 /// The range of the number of optimiser steps. Less noisy counts allow more steps before the fit reproduces the noise.
 const STEP_RANGE: (f64, f64) = (260.0, 500.0);
 
-/// Upper limit on the number of steps times the total number of cells. It keeps the largest fit to a few seconds.
+/// Upper limit on the number of steps times the total number of cells in the marginal tables. It keeps the largest fit
+/// to a few seconds.
 const MAX_WORK: f64 = 2e7;
 
 const LEARNING_RATE: f32 = 0.05;

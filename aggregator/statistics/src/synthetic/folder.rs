@@ -86,7 +86,8 @@ impl OutputFolder {
         self.write(self.table_path(agency), content)
     }
 
-    /// Removes the unchanged files that an earlier run wrote for other agencies, which would mix two synthetic tables.
+    /// Removes the unchanged files that an earlier run wrote for agencies that are not in `agencies`. Keeping them
+    /// would mix the rows of two runs in one table.
     pub(super) fn remove_stale_tables(&mut self, agencies: &[(String, u64)]) -> anyhow::Result<()> {
         let earlier: Vec<String> = self
             .checksums

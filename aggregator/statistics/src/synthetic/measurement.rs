@@ -11,7 +11,7 @@ use tributary_analyses::{Context, VariableKind};
 
 use crate::{ColumnInfo, ColumnKind, Schema};
 
-/// The version of the saved file.
+/// The version of the saved file's format.
 const FORMAT: u32 = 1;
 
 /// Maximum size of a saved file. This and the next two limits guard against untrusted files; a real measurement stays
@@ -35,7 +35,7 @@ const FALLBACK_ROWS: f64 = 1000.0;
 pub(super) struct Measurement {
     format: u32,
     pub(super) table: String,
-    /// Each agency with its declared rows.
+    /// Each agency's name and declared number of rows.
     pub(super) agencies: Vec<(String, u64)>,
     pub(super) person_column: Option<String>,
     /// Whether bounds and values were read from local files.

@@ -152,7 +152,8 @@ impl Request for SynthesizeArgs {
 }
 
 impl SynthesizeArgs {
-    /// Returns the columns in the schema's order, so that the order in `--columns` does not make a new analysis.
+    /// Returns the columns in the schema's order, so that every order of the names in `--columns` compiles to the same
+    /// analysis.
     fn chosen_columns<'a>(&self, schema: &'a Schema) -> anyhow::Result<Vec<&'a ColumnInfo>> {
         let names = Request::columns(self)?;
         for name in

@@ -55,8 +55,9 @@ pub(super) struct RowWriter<'a> {
     sampler: Sampler<'a>,
     /// The indices of the rows that are still to be written, in random order.
     remaining: std::vec::IntoIter<u32>,
+    /// The distribution of the number of rows per person. Index 0 means one row.
     person_sizes: Discrete,
-    last_person: u32,
+    last_person_id: u32,
     random: Random,
 }
 
@@ -72,7 +73,7 @@ impl<'a> RowWriter<'a> {
             sampler: Sampler::new(&measurement.counts, mixture, &mut random),
             remaining: random.permutation(rows).into_iter(),
             person_sizes: Discrete::new(measurement.counts.person_sizes.iter().copied()),
-            last_person: 0,
+            last_person_id: 0,
             random,
         }
     }
@@ -88,10 +89,10 @@ impl<'a> RowWriter<'a> {
             if person_column.is_some() {
                 if rows_left_of_person == 0 {
                     rows_left_of_person = self.person_sizes.locate(self.random.uniform()).0 + 1;
-                    self.last_person += 1;
+                    self.last_person_id += 1;
                 }
                 rows_left_of_person -= 1;
-                file.write_field(self.last_person.to_string())?;
+                file.write_field(self.last_person_id.to_string())?;
             }
             for (value, column) in self.sampler.row(number).zip(columns) {
                 text.clear();

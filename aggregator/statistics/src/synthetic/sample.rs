@@ -11,7 +11,7 @@ use super::random::{Discrete, Random};
 /// Significant digits, relative to the width of its value range, of a number whose decimal places are unknown.
 const CONTINUOUS_DIGITS: f64 = 4.0;
 
-/// One cell of a synthetic row.
+/// One value of a synthetic row.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Value {
     Missing,
@@ -65,7 +65,7 @@ impl<'a> Sampler<'a> {
         Self { columns: columns.collect(), classes: random.permutation(CLASSES as u32) }
     }
 
-    /// Returns the cells of the row with this number. A table of n rows should use the numbers below n.
+    /// Returns the values of the row with this number. A table of n rows should use the numbers below n.
     pub(super) fn row(&self, number: u32) -> impl Iterator<Item = Value> {
         let class = self.classes[number as usize % CLASSES] as usize;
         let position = f64::from(number / CLASSES as u32);

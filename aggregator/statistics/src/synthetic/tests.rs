@@ -11,6 +11,7 @@ use tributary_analyses::{
 
 use super::*;
 
+/// Category labels that need quoting in CSV.
 const WARDS: [&str; 3] = ["heart, lung", "say \"ah\"", "two\nlines"];
 
 fn schema() -> Schema {
@@ -113,6 +114,7 @@ fn rows_from_cards_have_only_allowed_values_and_persons_stay_at_one_agency() {
     assert!(report.warnings[0].contains("not protected"));
     let (north, south) = (read_rows(out.path(), "north"), read_rows(out.path(), "south"));
     assert!(north.len() + south.len() == 400 && south.len().abs_diff(100) <= 1);
+    // The columns are patient, ward, age, seen and dose.
     let distinct = |rows: &[csv::StringRecord], column: usize| {
         rows.iter().map(|row| row[column].to_owned()).collect::<BTreeSet<_>>()
     };
@@ -166,6 +168,8 @@ fn measured_rows_keep_relations_and_can_be_made_again_from_the_saved_counts() {
         40
     );
 
+    // A damaged measurement is rejected: a column or category index out of range, an agency name that is a path, and
+    // invalid JSON.
     let text = fs::read_to_string(&saved).unwrap();
     for (old, new) in [
         ("\"columns\":[0,1]", "\"columns\":[0,9]"),

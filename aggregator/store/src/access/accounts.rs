@@ -1,4 +1,5 @@
-//! Single sign-on accounts. Each is identified by an issuer and a subject, and has the same name in all roles.
+//! Single sign-on accounts. Each is identified by an issuer and a subject, and has the same name in all roles. The
+//! column `shown` stores the display name.
 //!
 //! This module is independent of the sign-in protocol and of the mapping from groups to roles.
 
@@ -62,8 +63,8 @@ pub struct AccountStatus {
 }
 
 impl Store {
-    /// Updates an account from the provider's claims. Returns `None` and stores nothing for a new user who is not
-    /// admitted.
+    /// Updates an account from the provider's claims. Returns `None` and stores nothing for a new user without a
+    /// `sign_in_role`.
     pub async fn record_sign_in(
         &self,
         claims: &ProviderClaims<'_>,
@@ -206,7 +207,7 @@ fn in_any_role(name: &str) -> String {
     format!("%/{name}")
 }
 
-/// Updates a user's account, or creates one if the user is admitted, and returns its name.
+/// Updates a user's account, or creates one if the user has a `sign_in_role`, and returns the account's name.
 async fn upsert_account(
     tx: &mut Transaction,
     claims: &ProviderClaims<'_>,
@@ -221,6 +222,7 @@ async fn upsert_account(
         return Ok(existing_name);
     }
     for name in claims.names {
+        // The column `token.agency` stores the name of any invited member, including users.
         let holders = "SELECT name FROM account WHERE name = $1
              UNION ALL SELECT member FROM person WHERE member LIKE $2
              UNION ALL SELECT agency FROM token WHERE agency LIKE $2";

@@ -1,7 +1,8 @@
 //! Device codes for command-line sign-in. A command waits until the user enters its code at the portal, and each step
 //! from code to certificate succeeds only once.
 //!
-//! Secrets, codes and tokens are stored only as hashes.
+//! The user enters the *code*, the command polls with its *secret*, and an approved command receives an enrolment
+//! *token*. All three are stored only as hashes.
 
 use crate::Store;
 use crate::access::accounts::name_of;
@@ -157,7 +158,8 @@ impl Store {
     }
 
     /// Consumes a code's token and stores its certificate; exactly one caller succeeds. Unlike [`Store::enrol`], this
-    /// keeps the user's other certificates and sessions, because the provider has confirmed their identity.
+    /// keeps the user's other certificates and sessions, because the identity provider has confirmed the user's
+    /// identity.
     pub async fn enrol_by_code(
         &self,
         token_hash: &[u8; 32],

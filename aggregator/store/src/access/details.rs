@@ -13,7 +13,9 @@ pub const OPERATOR: &str = "operator";
 /// One party's description of a person. Unknown fields are empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PersonDetails {
-    /// A member or `local` if the source is [`OPERATOR`]; otherwise the name of an account, which covers all its roles.
+    /// The person who is described. If the source is [`OPERATOR`], this is a member name, or `local` for the person who
+    /// runs commands on the aggregator's own machine. Otherwise it is the name of an account, which covers all its
+    /// roles.
     pub subject: String,
     /// [`OPERATOR`], or the identity provider's issuer identifier.
     pub source: String,
@@ -33,7 +35,8 @@ impl PersonDetails {
 }
 
 impl Store {
-    /// Replaces one source's details of a person. If all three fields are empty, the row is deleted.
+    /// Replaces one source's details of a person. If the full name, organisation and email address are all empty, the
+    /// row is deleted.
     pub async fn put_details(&self, details: &PersonDetails) -> Result<(), StoreError> {
         let PersonDetails { subject, source, full_name, organisation, email } = details;
         if [full_name, organisation, email].iter().all(|text| text.is_empty()) {

@@ -71,7 +71,7 @@ impl Store {
         })
     }
 
-    /// All people with a role, by name.
+    /// Returns all people with a role, ordered by member name.
     pub async fn persons(&self) -> Result<Vec<Person>, StoreError> {
         let rows = query("SELECT member, enrolled_at, revoked_at FROM person ORDER BY member")
             .fetch_all(&self.pool)
@@ -111,7 +111,7 @@ impl Store {
 }
 
 /// Stores another certificate for an enrolled member, unless the certificate that it renews is revoked, its key was
-/// used before, or the member has too many.
+/// used before, or the member has too many valid certificates.
 pub(crate) async fn renew(
     tx: &mut Transaction,
     certificate: &NewCertificate,

@@ -7,8 +7,8 @@ use crate::model::StoreError;
 use crate::sql::{query, query_as};
 
 impl Store {
-    /// Registers a user without a certificate, so that they can be revoked, or readmits a revoked one. Active users are
-    /// unchanged.
+    /// Registers a user who has no certificate, so that the user can later be revoked. A revoked user is readmitted.
+    /// Active users are unchanged.
     pub async fn admit_person(&self, member: &str, now: i64) -> Result<(), StoreError> {
         let insert = "INSERT INTO person (member, enrolled_at) VALUES ($1, $2)
              ON CONFLICT (member) DO UPDATE SET enrolled_at = excluded.enrolled_at, revoked_at = NULL

@@ -25,7 +25,8 @@ impl Store {
         Ok(())
     }
 
-    /// Members that have an unused token, by name, each with the latest expiry in Unix seconds. Expired tokens are included.
+    /// Returns the members that have an unused token, ordered by name, each with the latest expiry in Unix seconds.
+    /// Expired tokens are included.
     pub async fn open_invitations(&self) -> Result<Vec<(String, i64)>, StoreError> {
         let select = "SELECT agency, max(expires_at) FROM token WHERE used_at IS NULL GROUP BY agency ORDER BY agency";
         map_rows(&query(select).fetch_all(&self.pool).await?, |(member, expires_at)| {
@@ -122,7 +123,7 @@ impl Store {
         Ok(renewed)
     }
 
-    /// All agencies by name.
+    /// Returns all agencies, ordered by name.
     pub async fn agencies(&self) -> Result<Vec<Agency>, StoreError> {
         let rows =
             query("SELECT name, signing_key, enrolled_at, revoked_at FROM agency ORDER BY name")

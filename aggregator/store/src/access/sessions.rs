@@ -18,7 +18,8 @@ pub struct StoredSession {
     pub since: i64,
     /// Expiry time, in Unix seconds.
     pub ends_at: i64,
-    /// Whether the user signed in through the identity provider rather than with a one-time link.
+    /// Whether the user signed in through the identity provider rather than with a one-time link. It is stored in the
+    /// column `vouched`.
     pub is_single_sign_on: bool,
 }
 

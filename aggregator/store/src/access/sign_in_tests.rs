@@ -10,7 +10,7 @@ use crate::{CertificateRefusal, NewCertificate, Store};
 
 const ADA: &str = "researcher/ada-1";
 
-/// Signs a user in with the first of `roles`. Each role comes from a group of the same name.
+/// Signs a user in with the first of `roles`. Each role comes from a group named `fl-ROLE`.
 async fn sign_in(
     store: &Store,
     issuer_and_subject: (&str, &str),
@@ -169,10 +169,10 @@ async fn device_code_and_token_are_single_use_and_expire() {
         // Signing in from a second machine leaves the first one's certificate valid.
         issue_code_token(&store, 7).await;
         store.enrol_by_code(&[7; 32], &certificate(7), 20).await.unwrap().unwrap();
-        let refused = store.revoked_identities(21).await.unwrap();
+        let revocations = store.revoked_identities(21).await.unwrap();
         assert!(
-            refused.keys.is_empty() && refused.enrolled == [(ADA.to_owned(), 5)],
-            "{refused:?}"
+            revocations.keys.is_empty() && revocations.enrolled == [(ADA.to_owned(), 5)],
+            "{revocations:?}"
         );
     })
     .await;

@@ -34,7 +34,8 @@ pub(super) struct Point {
     pub(super) time: f64,
     /// The number at risk at the start of the interval.
     pub(super) at_risk: f64,
-    /// The events in the interval. With noise they can be negative, so that sums over intervals are unbiased.
+    /// The number of events in the interval. Noise can make it negative. It is not clamped at 0, so that sums over
+    /// intervals are unbiased.
     pub(super) events: f64,
     pub(super) censored: f64,
     pub(super) survival: f64,
@@ -160,14 +161,15 @@ pub(super) fn estimate_curve(intervals: &[Interval], ends: &[f64], noise: f64) -
         hazards.push(hazard);
         lows.push(low);
         highs.push(high);
-        let count = |count: f64| {
+        let round_count = |count: f64| {
             if noise > 0.0 { round_float_error(count) } else { (count * 1e6).round() / 1e6 }
         };
+        // `survival`, `low` and `high` are placeholders and `std_error` is the hazard's, until the last loop sets them.
         points.push(Point {
             time: round_float_error(*end),
-            at_risk: count(interval.entering().sum),
-            events: count(interval.events.sum),
-            censored: count(interval.observed.sum + interval.unobserved.sum),
+            at_risk: round_count(interval.entering().sum),
+            events: round_count(interval.events.sum),
+            censored: round_count(interval.observed.sum + interval.unobserved.sum),
             survival: 1.0,
             std_error: variance.sqrt(),
             low: 1.0,

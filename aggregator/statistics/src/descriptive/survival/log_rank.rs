@@ -18,7 +18,8 @@ pub(super) struct LogRank {
     pub(super) p_value: f64,
 }
 
-/// Tests whether the groups have the same hazard. Returns `None` unless two groups are at risk when an event occurs.
+/// Tests whether the groups have the same hazard. Returns `None` unless at least two groups are at risk when an event
+/// occurs. `noise` is the standard deviation of the noise in one cell.
 pub(super) fn log_rank(groups: &[&[Interval]], noise: f64, is_weighted: bool) -> Option<LogRank> {
     let group_count = groups.len();
     let (mut scores, mut covariance) = (vec![0.0; group_count], Matrix::diagonal(group_count, 0.0));

@@ -89,6 +89,7 @@ fn event_value(formula: &Formula, schema: &Schema) -> Result<f64> {
                 Some(level) => {
                     values.iter().position(|value| value == level).or_else(|| position(level))
                 }
+                // If the formula names no event value, the column must be binary, and its true value is the event.
                 None => [("true", "false"), ("1", "0"), ("yes", "no")].into_iter().find_map(
                     |(yes, no)| {
                         position(yes)

@@ -43,7 +43,7 @@ struct Estimates<'a> {
     labelled_times: Vec<f64>,
 }
 
-/// Computes the curves and the test from the published sum.
+/// Computes the curves and the log-rank test from the published sum.
 pub(crate) fn report(survival: &Survival, outcome: &Outcome) -> Result<Report> {
     let context = &outcome.context;
     let totals = Totals::decode(&survival.encoding(context)?, &outcome.sums)?;
@@ -151,7 +151,8 @@ impl<'a> Estimates<'a> {
         self.curves.iter().filter(|curve| !curve.points.is_empty())
     }
 
-    /// Returns the number at risk at a time, and the survival with its band; `None` beyond the curve's end.
+    /// Returns the number at risk at a time, and the survival as `[estimate, low, high]`; `None` beyond the curve's
+    /// end.
     fn at_time(&self, curve: &Curve, time: f64) -> Option<(f64, [f64; 3])> {
         let next = curve.points.iter().find(|point| point.time >= time)?;
         let last_point = curve.points.iter().take_while(|point| point.time <= time).last();

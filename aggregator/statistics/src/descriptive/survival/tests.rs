@@ -83,11 +83,11 @@ fn bands_cover_and_the_log_rank_test_keeps_its_level_under_noise() {
             }
             rejected += u32::from(json["log_rank"]["p_value"].as_f64().unwrap() < 0.05);
         }
-        let (coverage, level) =
+        let (coverage, false_positive_rate) =
             (f64::from(covered) / f64::from(4 * REPEATS), f64::from(rejected) / f64::from(REPEATS));
         assert!(
-            (0.92..0.98).contains(&coverage) && (0.02..0.085).contains(&level),
-            "{options:?}: {coverage}, {level}"
+            (0.92..0.98).contains(&coverage) && (0.02..0.085).contains(&false_positive_rate),
+            "{options:?}: {coverage}, {false_positive_rate}"
         );
     }
 }
@@ -95,6 +95,7 @@ fn bands_cover_and_the_log_rank_test_keeps_its_level_under_noise() {
 #[test]
 fn a_group_that_noise_dominates_is_withheld() {
     let mut rows = cohort(&mut Random(2));
+    // Keep all of arm a, but only the 2.5 % of arm b whose weight is below 0.1.
     rows.retain(|row| row[2] == 0.0 || row[4] < 0.1);
     let report = analyse(&["Surv(time, event) ~ arm"], &rows, 5.0, &mut Random(3)).unwrap();
     let small_group = &report.json["curves"][1];

@@ -13,6 +13,7 @@ const MIN_VARIANCE_DEVIATIONS: f64 = 4.0;
 /// covariate balance.
 const MAX_NOISE: f64 = 0.25;
 
+// The reasons for withholding a statistic. They are values in the JSON output, so their wording is fixed.
 pub(super) const TOO_FEW_RECORDS: &str = "too few records";
 const TOO_MUCH_NOISE: &str = "noise dominates it";
 const NO_VARIATION: &str = "the column does not vary within the groups";
@@ -53,8 +54,9 @@ pub(super) fn compare_means(group: &Moments, reference: &Moments) -> Difference 
 /// Returns the standardised difference of a categorical column, from the cells of its levels and of its unlisted values.
 /// With two levels it has the sign of the second level's difference; with more it is not negative.
 pub(super) fn compare_categories(group: &[Cell], reference: &[Cell], noise: f64) -> Difference {
-    // A level whose count is dominated by noise would give a denominator near zero. Such levels are merged, and
-    // dropped if still too rare.
+    // A level whose count is dominated by noise would give a denominator near zero. Such levels are merged, and dropped
+    // if still too rare. Each level is a tuple of the group's cell, the reference group's cell, and the noise variance
+    // of either cell.
     let is_common = |(a, b, variance): &(Cell, Cell, f64)| {
         a.sum + b.sum > MIN_COUNT_DEVIATIONS * (2.0 * variance).sqrt()
     };
@@ -127,6 +129,7 @@ fn compare_many_levels(group: &Shares, reference: &Shares) -> Difference {
     if noise_trace.sqrt() > MAX_NOISE {
         return Err(TOO_MUCH_NOISE);
     }
+    // `Q` has its maximum of 4 when no level occurs in both groups. `D` is then infinite.
     if quadratic > 4.0 - 1e-9 {
         return Err("the groups have no value in common");
     }

@@ -56,7 +56,7 @@ impl Moments {
         );
         // The count is `records - missing / sqrt(2)`, so its noise variance is 1 + 1/2 times that of one cell.
         let count_noise = noise * 1.5_f64.sqrt();
-        // Without noise, the count of a column that is always missing is a rounding error.
+        // Without noise, the count of a column that is always missing is 0 only up to floating-point error.
         if count <= (MIN_DENOMINATOR_DEVIATIONS * count_noise).max(1e-7 * records.sum.abs()) {
             return None;
         }
@@ -98,7 +98,7 @@ impl Moments {
             // Fall back to the moments of a normal distribution.
             (2.0 * variance * variance * squared_weights, 0.0)
         };
-        let variance_by_count = (2.0 * mean * mean - chebyshev / 2.0) * count_noise;
+        let count_noise_effect = (2.0 * mean * mean - chebyshev / 2.0) * count_noise;
         Some(Self {
             count: if noise > 0.0 { count } else { (count * 1e4).round() / 1e4 },
             mean: min + half_range * (1.0 + mean.clamp(-1.0, 1.0)),
@@ -113,7 +113,7 @@ impl Moments {
             sampling_covariance: half_range.powi(3) * bessel_correction * products
                 / (count * count),
             mean_noise: [noise, 0.0, -mean * count_noise].map(|effect| effect * half_range / count),
-            variance_noise: [-2.0 * mean * noise, noise / 2.0, variance_by_count]
+            variance_noise: [-2.0 * mean * noise, noise / 2.0, count_noise_effect]
                 .map(|effect| effect * half_range * half_range / count),
         })
     }
@@ -133,7 +133,7 @@ impl Moments {
 }
 
 /// Returns the sums of the second, third and fourth powers of `x - mean`, from the sums of the four polynomials of `x`
-/// that a numeric column releases.
+/// that are released for a numeric column: `x`, `2x² - 1`, `3x - 3x³` and `4x⁴ - 5x² + 1`.
 fn sum_central_powers(count: f64, [first, second, third, fourth]: [f64; 4], mean: f64) -> [f64; 3] {
     let squares = f64::midpoint(second, count);
     let (cubes, fourth_powers) = (first - third / 3.0, (fourth - count + 5.0 * squares) / 4.0);

@@ -27,6 +27,7 @@ pub(super) fn report(summary: &Summary, forecast: &Forecast) -> Result<Report> {
     for characteristic in &summary.characteristics {
         let (statistic, variance) = match characteristic {
             Characteristic::Number { min, max, .. } => {
+                // Values are scaled to `[-1, 1]`, where a quarter of the way between the bounds is -0.5.
                 let moments = Moments::new(
                     cell(1.0),
                     [-0.5, 0.0, 0.0, 0.0, 0.0].map(cell),

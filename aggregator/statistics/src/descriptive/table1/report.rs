@@ -88,6 +88,7 @@ fn pair_count(statistics: &Table1Statistics) -> usize {
 fn listed_differences(
     statistics: &Table1Statistics,
 ) -> Vec<(&CharacteristicBlock, &Group, &Group, Difference)> {
+    // `statistics.groups` also has the "Overall" column, which is not compared.
     let lists_all = statistics.groups.len() <= MAX_GROUPS_FOR_ALL_PAIRS + 1;
     let mut listed = Vec::new();
     for block in &statistics.blocks {

@@ -1,5 +1,5 @@
 //! Computes all statistics of a Table 1 (the summary of a study population by group) from the published sum, in long
-//! format.
+//! format: one entry for each column, level and group.
 
 use std::f64::consts::SQRT_2;
 
@@ -43,6 +43,7 @@ pub(super) struct Entry {
     pub(super) high: Option<f64>,
     /// The half-width that noise alone would give that interval.
     pub(super) noise: Option<f64>,
+    /// The number of records without a value in the column; `None` if it is indistinguishable from noise.
     pub(super) missing: Option<f64>,
     /// The reason why a statistic is withheld.
     pub(super) withheld: Option<&'static str>,
@@ -75,6 +76,7 @@ impl Table1Statistics {
         } else {
             group_names(&summary.groups, context)
         };
+        // The sum has one chunk of cells per group, and a last chunk for the records that are in no listed group.
         let group_cells: Vec<&[Cell]> =
             totals.cells.chunks(totals.cells.len() / (names.len() + 1)).collect();
         let add = |total: Vec<Cell>, part: Vec<Cell>| {
@@ -180,6 +182,7 @@ fn numeric_block(
         )
     };
     let moments: Vec<Option<Moments>> = groups.iter().map(estimate).collect();
+    // The column's third cell is the number of missing values times `sqrt(2)`.
     let entries = groups.iter().zip(&moments).map(|(group, moments)| {
         let entry = group.entry(
             column,

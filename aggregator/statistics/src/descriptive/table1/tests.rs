@@ -59,7 +59,7 @@ fn a_column_that_is_constant_in_each_group_has_no_difference() {
 #[test]
 fn a_weight_counts_like_copies_of_its_record() {
     let weighted: Vec<Row> =
-        fixed_rows().into_iter().map(|[a, b, c, d, _]| [a, b, c, d, d + 1.0]).collect();
+        fixed_rows().into_iter().map(|[time, event, arm, stage, _]| [time, event, arm, stage, stage + 1.0]).collect();
     let copies: Vec<Row> = weighted.iter().flat_map(|row| vec![*row; row[4] as usize]).collect();
     let rows = |options, rows: &[Row]| {
         analyse(options, rows, 0.0, &mut Random(0)).unwrap().json["rows"]
@@ -92,7 +92,7 @@ fn intervals_cover_sampling_error_and_noise() {
         let (mut random, mut covered) = (Random(4), [0_u32; 5]);
         for _ in 0..REPEATS {
             let row = |index: u32| {
-                let [arm, a, b, c, d] = [
+                let [arm, time_draw, event_draw, stage_draw, weight_draw] = [
                     f64::from(index % 2),
                     random.uniform(),
                     random.uniform(),
@@ -100,11 +100,11 @@ fn intervals_cover_sampling_error_and_noise() {
                     random.uniform(),
                 ];
                 [
-                    30.0 * a + 5.0 * arm,
-                    f64::from(b < 0.3 + 0.2 * arm),
+                    30.0 * time_draw + 5.0 * arm,
+                    f64::from(event_draw < 0.3 + 0.2 * arm),
                     arm,
-                    ((3.0 + arm) * c).floor() % 3.0,
-                    4.0 * d,
+                    ((3.0 + arm) * stage_draw).floor() % 3.0,
+                    4.0 * weight_draw,
                 ]
             };
             let rows: Vec<Row> = (0..1600).map(row).collect();
@@ -118,11 +118,13 @@ fn intervals_cover_sampling_error_and_noise() {
             .json;
             let differences =
                 (0..3).map(|index| covers(&json["differences"][index], true_differences[index]));
+            // Rows 1 and 7 are arm a's mean time and its percentage of events.
             let hits =
                 differences.chain([covers(&json["rows"][1], 15.0), covers(&json["rows"][7], 30.0)]);
             covered.iter_mut().zip(hits).for_each(|(count, is_hit)| *count += u32::from(is_hit));
         }
         assert!(
+            // A 95 % interval should cover the true value in 285 of 300 repeats, ± 3 standard deviations.
             covered.iter().all(|count| (273..=296).contains(count)),
             "noise {noise}{weight}: {covered:?} of {REPEATS}"
         );
