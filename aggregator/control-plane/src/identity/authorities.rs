@@ -50,7 +50,7 @@ impl Authorities {
         Ok(Self { current, next })
     }
 
-    /// Returns the authority that issues the service's own certificate, and that tokens pin.
+    /// Returns the authority that issues the service's own certificate, and whose fingerprint enrolment tokens contain.
     pub fn serving(&self) -> &CertificateAuthority {
         &self.current
     }

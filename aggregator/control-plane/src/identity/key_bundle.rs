@@ -36,7 +36,8 @@ pub struct KeyBundle {
 }
 
 impl KeyBundle {
-    /// Reads a directory's keys. The release key is made if there is none yet, so that all processes share one.
+    /// Reads a directory's keys. The key that signs model releases is generated if there is none yet, so that all
+    /// processes share one.
     ///
     /// # Errors
     /// If a key is missing, malformed or readable by others.

@@ -19,8 +19,8 @@ pub const IMMEDIATE_VALIDITY: Duration = Duration::from_secs(60);
 /// Validity of a link that an operator passes to another user.
 pub const HANDOVER_VALIDITY: Duration = Duration::from_secs(3600);
 
-/// Allows one link redemption at a time. Unauthenticated requests can attempt redemptions, and each writes to the store
-/// that rounds also use.
+/// Allows one link redemption at a time. Unauthenticated requests can attempt redemptions, and each writes to the
+/// store, so a flood of them could delay the rounds of running jobs.
 static REDEMPTIONS: Semaphore = Semaphore::const_new(1);
 
 /// Creates a single-use link that signs a browser in as `member`. `address` is the portal's base URL, if a portal is

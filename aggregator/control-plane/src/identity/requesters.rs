@@ -12,7 +12,7 @@ use crate::audit::{Actor, AuditEvent};
 use crate::error::OperationError;
 use crate::view::LOCAL;
 
-/// The fields that an operator changes. `None` keeps a field, and an empty text deletes it.
+/// The fields that an operator changes. `None` keeps a field, and an empty string clears it.
 #[derive(Debug, Default)]
 pub struct Description {
     /// The full name.
@@ -139,7 +139,7 @@ mod tests {
             [&shown_details.provider, &shown_details.full_name, &shown_details.email]
                 .map(Text::as_str);
         assert_eq!(shown_details, ["", "Central team", "team@example.gov"]);
-        // A person who is called `local` does not get the machine's description.
+        // A person who is called `local` does not get the details stored for requests from the aggregator's machine.
         assert_eq!(store.details_of("researcher/local").await.unwrap(), []);
     }
 }

@@ -45,6 +45,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         let later = unix_now() + 3600;
+        // Each token is (member, expiry time). `nih` enrols and has a second, unused token, `va` enrols and is revoked,
+        // `doe` is only invited, and the token of `hhs` has expired.
         let tokens = [
             ("nih", later),
             ("va", later),

@@ -1,8 +1,8 @@
 //! The running service's TLS trust state: certificate authorities, revocations and its own certificate.
 //!
-//! Commands change the files and the database while the service runs. `Trust::watch` polls for changes and applies them
-//! without a restart, and renews the service's certificate. Sessions continue unless their certificate is no longer
-//! accepted. A problem with the files of an agency's own authority locks out only that agency.
+//! CLI commands change the files and the database while the service runs. `Trust::watch` polls for changes and applies
+//! them without a restart, and renews the service's certificate. Sessions continue unless their certificate is no
+//! longer accepted. A problem with the files of an agency's own authority locks out only that agency.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -42,6 +42,7 @@ pub struct Trust {
 /// The service's current certificate, with the state of the watched files at the last reload.
 struct ServerCertificateState {
     credentials: ServerCredentials,
+    /// The authority that issued the certificate.
     authority: Fingerprint,
     renewal_due: SystemTime,
     files: FileStamps,
@@ -262,7 +263,7 @@ fn load_client_trust(
 }
 
 /// Loads an agency's own authority, and returns any read error beside it. An unreadable file counts as empty, so no
-/// certificate is accepted.
+/// certificate from that authority is accepted.
 fn load_foreign_authority(
     dir: &DataDir,
     pki: &PkiConfig,
@@ -368,12 +369,12 @@ mod tests {
         };
         store.enrol(&[1; 32], None, &certificate, 10).await.unwrap().unwrap();
         let ada: Member = "auditor/ada".parse().unwrap();
-        let ends = async |since: u64| {
-            let since = SystemTime::UNIX_EPOCH + Duration::from_secs(since);
-            revocation_set(&store).await.unwrap().ends_session(&ada, since)
+        let is_session_ended = async |started_at: u64| {
+            let started_at = SystemTime::UNIX_EPOCH + Duration::from_secs(started_at);
+            revocation_set(&store).await.unwrap().ends_session(&ada, started_at)
         };
-        assert!(!ends(15).await);
+        assert!(!is_session_ended(15).await);
         assert_eq!(store.revoke_certificate("01", 20).await.unwrap(), 1);
-        assert!(ends(15).await && ends(20).await && !ends(21).await);
+        assert!(is_session_ended(15).await && is_session_ended(20).await && !is_session_ended(21).await);
     }
 }

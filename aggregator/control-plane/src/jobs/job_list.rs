@@ -44,6 +44,7 @@ pub struct JobFilter {
 
 /// The fields of a job that a filter examines.
 struct FilterFields<'a> {
+    /// The fields that are searched for words: identifier, name, dataset, purpose and submitter.
     texts: [&'a str; 5],
     dataset: &'a str,
     submitter: &'a str,
@@ -183,8 +184,9 @@ pub async fn with_statuses(
         .collect())
 }
 
-/// Formats a job for `job list`: its date, state, topic and, unless it is done, its reason.
+/// Formats a job for `job list`: its date, state, topic and, unless it is done, the reason for its state.
 pub fn format_entry(job: &JobStatus) -> String {
+    // The first 16 characters of the RFC 3339 timestamp are the date, hour and minute.
     let minute = job.submitted_at.get(..16).unwrap_or_default().replace('T', " ");
     let mut out = format!("{minute:<16}  {}", job.to_line());
     for text in [&job.dataset, &job.submitter] {
@@ -270,7 +272,7 @@ mod tests {
         );
         assert!(text.ends_with("\n                  Who comes back within 30 days?"), "{text}");
 
-        // A revoked user's jobs are still found by the former name.
+        // Revocation adds a suffix to the stored submitter, but the user's jobs are still found by the plain name.
         store.revoke("researcher/ada", None, 1_800_090_000).await.unwrap();
         assert_eq!(
             ids(&store, &JobFilter { by: "ada".into(), ..no_filter() }).await,

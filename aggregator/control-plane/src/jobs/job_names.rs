@@ -7,7 +7,7 @@ use crate::error::OperationError;
 use crate::jobs::StoredJob;
 use crate::view::View;
 
-/// Minimum length of a hash prefix. Shorter prefixes would soon select the wrong job.
+/// Minimum length of a hash prefix. A shorter prefix is too likely to match the wrong job.
 const MIN_HASH_DIGITS: usize = 8;
 
 /// Returns the job with this identifier.

@@ -11,7 +11,7 @@ use tributary_job::spec::PLACEHOLDER_RECORDS;
 /// An agency, one of its datasets, and how many records it declares for it.
 pub type DeclaredCount = (String, String, u64);
 
-/// Maximum length of a list of agencies in a note, which the protocol cuts off at 256 characters.
+/// Maximum length of a list of agencies in a note. The protocol truncates a whole note to 256 characters.
 const MAX_LIST_CHARS: usize = 80;
 
 /// Joins as many names as fit into a note, at least one, and appends the number of omitted names.
@@ -64,8 +64,7 @@ pub fn choose_defaults(
         )
     });
     let choice_note = spec.resolve_defaults(&declared_records);
-    // Mention the record counts that were assumed for agencies that declare none only if a chosen default depended on
-    // them.
+    // Report the assumed record counts only if a chosen default depended on them.
     let choice_note =
         choice_note.map(|choice_note| [assumption_note, Some(format!("note: {choice_note}"))]);
     choice_note.into_iter().flatten().flatten().collect()

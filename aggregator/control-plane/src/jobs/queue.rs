@@ -23,7 +23,8 @@ const INITIAL_STATUS_POLLS: (u32, Duration) = (15, Duration::from_millis(100));
 pub struct QueuePositions {
     queue: Vec<QueuedJob>,
     retired: BTreeSet<String>,
-    /// For each job, the names of its stored values (model or sums) that have a lost object.
+    /// For each job, the names of its stored values (model or sums) whose data in the object store is missing or
+    /// changed.
     lost: BTreeMap<String, Vec<String>>,
     /// Jobs that cannot store a round now, with the cause.
     stalled: BTreeMap<String, String>,
@@ -34,7 +35,8 @@ pub struct QueuePositions {
 }
 
 impl QueuePositions {
-    /// Loads the snapshot. Call this after loading the jobs, so that it can redact every job that their messages name.
+    /// Loads the snapshot. Call this after loading the jobs, so that the snapshot knows every job that their status
+    /// messages name, and can redact those that the viewer may not see.
     ///
     /// # Errors
     /// From the store.

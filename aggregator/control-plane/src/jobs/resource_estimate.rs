@@ -21,9 +21,10 @@ pub struct ResourceEstimate {
 impl ResourceEstimate {
     /// Estimates a job's use with `uploads` concurrent uploads.
     ///
-    /// A round holds the packed sum, and the encoded state while an agency fetches it. The peak is usually at a
-    /// restart, which holds both the encoded and the decoded state.
+    /// During a round, memory contains the packed sum, plus the encoded state while an agency fetches it. The peak is
+    /// usually at a restart, when both the encoded and the decoded state are in memory.
     pub fn from_plan(plan: &Plan, training: &TrainingSpec, uploads: NonZeroUsize) -> Self {
+        // `Plan::state_bytes` returns the minimum and the maximum size. The estimate uses the maximum.
         let (main_operation, state_bytes) = (plan.main(), plan.state_bytes(training).1 as u64);
         let packed_sum_bytes =
             main_operation.lanes().packed_bytes(main_operation.vector_len as usize) as u64;
@@ -79,10 +80,11 @@ mod tests {
         let uploads = NonZeroUsize::new(uploads).unwrap();
         let ResourceEstimate { memory, disk } =
             ResourceEstimate::from_plan(plan, &job.spec().training, uploads);
+        // One sum per round, two more copies of the sum that is being stored, and one vector per upload.
         let vectors = f64::from(plan.rounds + 2) + uploads.get() as f64;
-        let sums = vectors * f64::from(plan.main().lane_bits()) / 8.0;
+        let vector_bytes_per_parameter = vectors * f64::from(plan.main().lane_bits()) / 8.0;
         let memory = (memory as f64 / parameters).round() as u64;
-        (memory, (disk as f64 / parameters - sums).round() as u64)
+        (memory, (disk as f64 / parameters - vector_bytes_per_parameter).round() as u64)
     }
 
     #[test]

@@ -67,7 +67,8 @@ async fn query_driver_decides_alike_for_legacy_and_reworded_reasons() {
     let failed = |reason: EndReason| (JobState::Failed, reasons::encode(&reason));
     let refused = |code, detail| failed(EndReason::Refused(refusal(code, detail)));
     let mut decisions = Vec::new();
-    for (sentence, (state, reason_code)) in [
+    // Each case has a message exactly as older software stored it, and the equivalent state and reason code.
+    for (legacy_message, (state, reason_code)) in [
         (
             "waiting for agencies with dataset d: wn, dl (not connected: wn, dl)",
             waits(WaitReason::AgenciesMissing { agencies: agencies() }),
@@ -94,17 +95,17 @@ async fn query_driver_decides_alike_for_legacy_and_reworded_reasons() {
     ] {
         let row =
             |text: &str| Commit { state: Some((state, text.to_owned())), ..Commit::default() };
-        let legacy_status = status_after_commit(row(sentence)).await;
+        let legacy_status = status_after_commit(row(legacy_message)).await;
         assert_eq!(
             legacy_status.to_wire().unwrap()["reason"],
-            sentence,
+            legacy_message,
             "legacy messages are sent unchanged"
         );
         let expected = decision(&legacy_status);
         for status in
             status_per_reader(status_after_commit(Commit { reason_code, ..row(REWORDED) }).await)
         {
-            assert_eq!(decision(&status), expected, "{sentence}");
+            assert_eq!(decision(&status), expected, "{legacy_message}");
         }
         assert!(
             !decisions.contains(&expected),

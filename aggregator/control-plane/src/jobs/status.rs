@@ -102,7 +102,7 @@ pub struct JobStatus {
     /// When the job's log, sums and model were moved to an archive, if they were.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archived_at: Option<String>,
-    /// The job's stored values that have a missing or changed object, such as `sum of round 3`.
+    /// The job's stored values (such as `sum of round 3`) whose data in the object store is missing or changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_objects: Vec<String>,
     /// The job whose model this job continues.
@@ -225,12 +225,12 @@ impl JobStatus {
             for ((name, current_text_field), text) in
                 LEGACY_TEXT_FIELDS.into_iter().zip([reason, step].map(Value::from))
             {
-                let original_text = fields
+                let current_text = fields
                     .insert(name.to_owned(), text.clone())
-                    .filter(|original_text| *original_text != text);
+                    .filter(|current_text| *current_text != text);
                 fields.extend(
-                    original_text
-                        .map(|original_text| (current_text_field.to_owned(), original_text)),
+                    current_text
+                        .map(|current_text| (current_text_field.to_owned(), current_text)),
                 );
             }
         }
@@ -271,7 +271,7 @@ impl JobStatus {
     /// If this is not a status.
     pub fn from_remote_json(json: &str) -> Result<Self, serde_json::Error> {
         let mut status: Value = serde_json::from_str(json)?;
-        // The job file keeps its newlines, tabs and joining characters.
+        // The job file keeps its newlines, tabs and zero-width joiners and non-joiners.
         let file = status.get("specification").and_then(Value::as_str).map(|text| {
             text.replace(|letter: char| letter.is_control() && !"\n\t".contains(letter), " ")
         });
@@ -286,8 +286,8 @@ impl JobStatus {
         for ((_, current_text_field), text) in
             LEGACY_TEXT_FIELDS.into_iter().zip([&mut parsed.reason, &mut parsed.step])
         {
-            if let Some(original_text) = status.get(current_text_field).and_then(Value::as_str) {
-                original_text.clone_into(text);
+            if let Some(current_text) = status.get(current_text_field).and_then(Value::as_str) {
+                current_text.clone_into(text);
             }
         }
         Ok(parsed)
@@ -456,7 +456,8 @@ mod tests {
         assert_eq!(status.reason, "waiting for agencies with dataset toy:  [2Jnih ");
         assert_eq!(status.sits_out["va "], "late ");
         assert_eq!(JobStatus::from_remote_json(LEGACY_STATUS_JSON).unwrap().id, "toy-1");
-        // The job file is preserved exactly, because changing a character in a value would name a different group.
+        // The job file keeps its zero-width non-joiner (U+200C), because a value without it would name a different
+        // fairness group. Only the escape character is replaced.
         let file = r#""specification":"a = \"\u0645\u200c\"\n\u001b","id""#;
         let status =
             JobStatus::from_remote_json(&LEGACY_STATUS_JSON.replacen("\"id\"", file, 1)).unwrap();

@@ -57,7 +57,7 @@ impl StoredJob {
         self.spec().is_ok_and(JobSpec::is_query)
     }
 
-    /// The dataset and the purpose, for lists. The purpose of a damaged job says that it is damaged.
+    /// The dataset and the purpose, for lists. A damaged job has no dataset and the purpose `UNKNOWN_PURPOSE`.
     pub fn topic(&self) -> Topic {
         match self.spec() {
             Ok(spec) => topic(spec),

@@ -24,7 +24,7 @@ use crate::models::{export, lineage, predecessor};
 use crate::unix_now;
 use crate::view::View;
 
-/// The job's status and its file, for people who look through an archive.
+/// The file with the job's status and specification, for people who look through an archive.
 const DESCRIPTION_FILE: &str = "job.json";
 
 /// The folder with the last certified state of a job whose evidence cannot rebuild it.
@@ -76,11 +76,11 @@ pub async fn archive(
             Err(why) => defect = Some(why),
         }
         let attendance = lineage::attendance_to_archive(store, job).await;
-        let (rounds, by_agency) = attendance.context("its lineage could not be kept")?;
-        let runs = |(agency, agency_rounds): (_, Vec<u32>)| {
+        let (rounds, by_agency) = attendance.context("cannot determine the rounds in which each agency took part")?;
+        let to_ranges = |(agency, agency_rounds): (_, Vec<u32>)| {
             (agency, ArchiveSummary::compress_to_ranges(&agency_rounds))
         };
-        (summary.rounds, summary.attendance) = (rounds, by_agency.into_iter().map(runs).collect());
+        (summary.rounds, summary.attendance) = (rounds, by_agency.into_iter().map(to_ranges).collect());
     }
     let status =
         JobStatus { specification: Some(job.specification.clone()), ..JobStatus::from_job(job) };
@@ -181,8 +181,8 @@ async fn check_archived_job_log(
     Ok(())
 }
 
-/// Writes and verifies the evidence beside `folder`, and then moves it there. Returns the head of the job log, or its
-/// defect if `allow_incomplete` is set.
+/// Writes and verifies the evidence beside `folder`, and then moves it there. Returns the head of the job log, or, if
+/// verification fails and `allow_incomplete` is set, the reason as the inner error.
 async fn place_evidence(
     store: &Store,
     job: &StoredJob,

@@ -17,7 +17,8 @@ use crate::identity::authorities::Authorities;
 /// Warning period for the authority. It is long because a rotation involves every member.
 const AUTHORITY_WARNING_PERIOD: Duration = Duration::from_secs(90 * 24 * 3600);
 
-/// A user's certificate with at most this lifetime causes no warning, because the user simply signs in again.
+/// A user's certificate with at most this lifetime is treated as coming from a sign-in. Its expiry causes no warning,
+/// because the user simply signs in again.
 const MAX_SIGN_IN_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The party that a certificate identifies.
@@ -86,6 +87,7 @@ pub async fn in_use(
             (member, (from_unix_seconds(begins), from_unix_seconds(ends)))
         })
         .collect();
+    // Only users' member names contain a slash, so agencies' certificates are always kept.
     validity_by_member.retain(|member, (begins, ends)| {
         !member.contains('/')
             || ends.duration_since(*begins).is_ok_and(|lifetime| lifetime > MAX_SIGN_IN_LIFETIME)

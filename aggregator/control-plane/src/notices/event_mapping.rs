@@ -12,6 +12,7 @@ pub fn describe_event(entry: &Entry) -> EventSummary {
         |field: &str| entry.body.get(field).and_then(|text| text.as_str()).unwrap_or_default();
     let [by, job, agency, dataset, reason] =
         ["by", "job", "agency", "dataset", "reason"].map(text_field);
+    // A study is displayed as the first 12 hex digits of its hash.
     let study = text_field("study").get(..12).unwrap_or_default();
     let is_complete = entry.body.get("complete").is_some_and(|value| *value == true);
     let (kind, text) = match entry.kind.as_str() {

@@ -57,7 +57,7 @@ pub async fn run(
     }
 }
 
-/// The mail server for notifications of individual people, if there is one.
+/// Returns the mailer that sends notifications to individual users, or `None` if `[mail]` is not configured.
 pub fn mailer(dir: &DataDir, config: &Config) -> anyhow::Result<Option<Mailer>> {
     let mailer = config.mail.as_ref().map(|mail| Mailer::new(mail, dir.path(), sender(config)));
     mailer.transpose().map_err(anyhow::Error::msg)

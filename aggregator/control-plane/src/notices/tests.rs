@@ -150,6 +150,7 @@ async fn conditions_are_logged_once_and_only_after_their_delay() {
     fixture.add_job("a", JobState::Waiting, "not connected: nih").await;
     fixture.add_job("held", JobState::Waiting, "").await;
     fixture.store.hold("held", true).await.unwrap();
+    // By default, a waiting job is logged after 300 seconds and a disconnected agency after 600.
     let start = Instant::now();
     let poll = async |watcher: &mut EventWatcher, seconds: i64| {
         let now = start + Duration::from_secs(seconds.unsigned_abs());
@@ -194,7 +195,7 @@ async fn conditions_are_logged_once_and_only_after_their_delay() {
 }
 
 #[tokio::test]
-async fn wait_event_requires_no_progress_and_gives_the_cause() {
+async fn wait_event_is_logged_with_its_cause_only_if_the_job_makes_no_progress() {
     use tributary_coordinator::{JobPhase, Progress};
     use tributary_store::{Outage, OutageKind};
     use tributary_wire::reasons::PauseReason;

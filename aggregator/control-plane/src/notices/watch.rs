@@ -1,7 +1,8 @@
 //! Detects events that the audit log lacks: changes without an entry, for example after a crash, and conditions (a
 //! waiting job, a disconnected agency or an expiring certificate) that have lasted long enough.
 //!
-//! Only the start times of conditions are kept in memory, so after a restart agencies get the full delay to reconnect.
+//! The start times of conditions are not persisted, so after a restart an agency has the full `away_seconds` to
+//! reconnect before its absence is logged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -33,7 +34,7 @@ pub(super) struct EventWatcher {
     config: Config,
     store: Store,
     service: Actor,
-    /// The current conditions, each with its event and time when first observed.
+    /// The current conditions by deduplication key, each with the event and the time of its first observation.
     observed_conditions: BTreeMap<String, (AuditEvent, Instant)>,
     /// Certified rounds of each open job at the last check.
     rounds: BTreeMap<String, u32>,

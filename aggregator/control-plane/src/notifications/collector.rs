@@ -13,7 +13,7 @@ use crate::studies::{self, ApprovalState};
 use crate::unix_now;
 use crate::view::View;
 
-/// A query that finishes within this many seconds is not mailed, because its author is still waiting for it.
+/// No mail is sent about a query that finishes within this many seconds, because its author is still waiting for it.
 const QUICK_QUERY_SECONDS: i64 = 60;
 
 /// The agency responses that decide a study: approval, refusal, or a conflict with the dataset's terms of use.

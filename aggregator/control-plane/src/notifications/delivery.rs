@@ -1,4 +1,5 @@
-//! Mails notifications and confirmation codes, one person at a time, so that one bad mailbox holds up no other.
+//! Mails notifications and confirmation codes, separately for each user, so that a failing mailbox does not block other
+//! users' mail.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -18,7 +19,7 @@ use crate::unix_now;
 /// message.
 const MIN_MAIL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The pause after the server was unavailable or deferred a message.
+/// The pause after the mail server was unavailable or deferred a message.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// Seconds after which a notification that could not be mailed is no longer retried. It stays in the user's list of

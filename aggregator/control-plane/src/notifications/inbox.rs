@@ -1,4 +1,4 @@
-//! A person's list of notifications and their mail settings, for the command and the portal.
+//! A person's list of notifications and their mail settings, for the `notifications` command and the portal.
 
 use serde::{Deserialize, Serialize};
 use tributary_daemon::notifications::is_mail_address;
@@ -171,6 +171,7 @@ impl MailStatus {
 
     /// Returns the output of `describe`, followed by the command that the user most likely needs next.
     pub fn describe_with_next_step(&self) -> String {
+        // Each text starts with a subcommand, and closes the backtick that the format string below opens.
         let command = match (&self.pending_address, &self.address) {
             _ if !self.is_available => return self.describe(),
             (Some(_), _) => "confirm CODE` confirms the address",

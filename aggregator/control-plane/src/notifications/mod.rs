@@ -1,4 +1,4 @@
-//! Notifies users, in a list and by mail, when their study is decided or their job ends.
+//! Notifies users, in their notification inbox and by mail, when their study is decided or their job ends.
 //!
 //! Project isolation is checked when a notification is created, listed and mailed, so a user who has left a project
 //! receives nothing more about it.
@@ -26,13 +26,13 @@ use crate::view::{LOCAL, View};
 /// Interval between polls of the store.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Background task that makes notifications and mails them, until it is dropped. All of its state is in the store.
+/// Background task that creates notifications and mails them, until it is dropped. All of its state is in the store.
 pub async fn run(store: &Store, config: &Config, mailer: Option<Mailer>) -> Infallible {
     let collecting = async {
         let mut has_failed = false;
         loop {
             let result = collector::collect(store, config).await;
-            log_first_failure(result, &mut has_failed).await;
+            log_first_failure_and_sleep(result, &mut has_failed).await;
         }
     };
     // Send mail concurrently, so that a slow mail server cannot delay the creation of notifications.
@@ -40,7 +40,7 @@ pub async fn run(store: &Store, config: &Config, mailer: Option<Mailer>) -> Infa
         let Some(mailer) = mailer else { return std::future::pending().await };
         let (mut delivery, mut has_failed) = (Delivery::new(store, config, mailer), false);
         loop {
-            log_first_failure(delivery.send_due().await, &mut has_failed).await;
+            log_first_failure_and_sleep(delivery.send_due().await, &mut has_failed).await;
         }
     };
     tokio::select! {
@@ -50,7 +50,7 @@ pub async fn run(store: &Store, config: &Config, mailer: Option<Mailer>) -> Infa
 }
 
 /// Logs a failure unless the last pass failed too, and waits for the next pass.
-async fn log_first_failure(result: Result<(), impl std::fmt::Display>, has_failed: &mut bool) {
+async fn log_first_failure_and_sleep(result: Result<(), impl std::fmt::Display>, has_failed: &mut bool) {
     if let (Err(error), false) = (&result, *has_failed) {
         tracing::warn!("notifications will be retried: {error}");
     }

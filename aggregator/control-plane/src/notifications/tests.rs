@@ -67,7 +67,7 @@ impl Fixture {
         Self { _dir: dir, store, config: Config::parse(&settings).unwrap(), mailbox }
     }
 
-    /// Runs both background tasks once, and returns the new messages.
+    /// Runs one pass of notification collection and of mail delivery, and returns the new messages.
     async fn deliver_mail(&self) -> Vec<String> {
         collector::collect(&self.store, &self.config).await.unwrap();
         let sender = Sender { program: "test", name: "here".into() };
@@ -148,13 +148,13 @@ async fn stewards_reason_is_mailed_without_header_or_link_injection() {
     let study =
         crate::submission::request_study(&fixture.store, FILE, ADA, &actor()).await.unwrap();
     let message = "No\r\nBcc: eve@example.gov =?utf-8?q?=0A?= https://evil.example".to_owned();
-    for (answer, mails) in [("waits", 0), ("refused", 1)] {
+    for (answer, expected_mail_count) in [("waits", 0), ("refused", 1)] {
         let (agency, answer, message) = ("nih".to_owned(), answer.to_owned(), message.clone());
         let answer = StoredAnswer { agency, answer, until: 0, at: 5, message };
         fixture.store.put_answer(&study.hash.0, &answer).await.unwrap();
-        let items = fixture.deliver_mail().await;
-        assert_eq!(items.len(), mails);
-        for mail in items {
+        let delivered = fixture.deliver_mail().await;
+        assert_eq!(delivered.len(), expected_mail_count);
+        for mail in delivered {
             assert!(mail.contains("Bcc: eve@") && mail.contains("https[:]//evil"), "{mail}");
             assert!(!mail.lines().any(|line| line.starts_with("Bcc")), "{mail}");
         }

@@ -123,6 +123,7 @@ async fn change_members(
     all.retain(|member| !removed.contains(member));
     check_members(&all).map_err(OperationError::Invalid)?;
     let leaving = MembershipChange { before: &before, after: &all };
+    // This text follows "cancelled by" in each job's end reason.
     let cancelled_by = format!("its submitter's leaving project {name}");
     // End the removed members' jobs and studies before storing the new member list: once they are off the list, an
     // interrupted removal cannot be repeated. End them again afterwards, to cover work submitted in between.

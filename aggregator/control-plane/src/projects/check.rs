@@ -38,8 +38,8 @@ pub async fn check_job(view: &View, spec: &JobSpec) -> Result<Vec<String>, Opera
 }
 
 /// Checks a study against its project, and limits its end date to the project's. A study without agencies gets the
-/// project's agencies or, if some datasets are hidden, those visible to the requester, so that no other agency receives
-/// it.
+/// project's agencies. If it has no project and some datasets are hidden, it gets the agencies whose dataset the
+/// requester can see, so that no other agency receives the study.
 ///
 /// # Errors
 /// As [`check_job`].

@@ -21,7 +21,7 @@ pub use change::change;
 pub use check::{check_job, check_study, hidden_from};
 pub use status::{ProjectStatus, choose_project, find_by_name};
 
-/// Returns all visible projects by name, with the agencies' decisions.
+/// Returns all visible projects, sorted by name, with the agencies' decisions.
 ///
 /// # Errors
 /// Fails if the store cannot be read.

@@ -132,8 +132,8 @@ pub fn find_by_name<'a>(
 /// matching open project.
 ///
 /// # Errors
-/// As [`find_by_name`], and [`OperationError::Invalid`] if several fit, or if those with the dataset lack one of the
-/// agencies.
+/// As [`find_by_name`], and [`OperationError::InvalidField`] if several projects match, or if every project with the
+/// dataset lacks one of the agencies.
 pub fn choose_project<'a>(
     all: &'a [ProjectStatus],
     wanted: Option<&str>,

@@ -24,7 +24,8 @@ pub const POLL_PATH: &str = "/connect/answer";
 /// Validity of a code, in seconds.
 pub const VALID_SECONDS: u32 = 600;
 
-/// Validity of the resulting token, in seconds. The command checks it against its own clock.
+/// Validity of the resulting token, in seconds. The command checks the token's expiry against its own clock, so the
+/// validity must allow for clock skew.
 const TOKEN_SECONDS: u32 = 300;
 
 /// The code alphabet has no vowels, to avoid words, and no look-alike characters (RFC 8628, 6.1). Eight letters give
@@ -35,9 +36,9 @@ const CODE_LENGTH: usize = 8;
 /// Maximum length of a command's description of its machine.
 const MAX_MACHINE_CHARS: usize = 100;
 
-/// Delay before each code is issued. Unauthenticated clients can request codes, and each is a row in the store that
-/// rounds also use. Issuing them one at a time bounds the rows to 6,000 per process, and a flood never evicts another
-/// user's code.
+/// Delay before each code is issued. Unauthenticated clients can request codes, and each is a row in the store, on
+/// which running jobs depend. Issuing them one at a time bounds the rows to 6,000 per process (ten per second for
+/// `VALID_SECONDS`), without evicting another user's code during a flood.
 const ISSUE_DELAY: Duration = Duration::from_millis(100);
 static ISSUE_PERMIT: Semaphore = Semaphore::const_new(1);
 

@@ -2,8 +2,9 @@
 //! permanent name.
 //!
 //! A user is identified by issuer and subject. The member name is the display name at first sign-in plus digits derived
-//! from those two, so users cannot choose all of it, and it survives renaming. No token or link is issued for such a
-//! name, so all its access originates at the provider.
+//! from those two, so users cannot choose the whole name. It stays the same if the display name changes. Operators
+//! cannot issue an enrolment token or sign-in link for such a member, so all of the member's access originates at the
+//! provider.
 
 use tributary_daemon::sign_in::subject_key;
 use tributary_store::Store;
@@ -35,7 +36,8 @@ pub struct SignedInUser {
 }
 
 /// Signs a user in, in the requested role or else in the most privileged one. Sessions and certificates of lost roles
-/// end, even if the sign-in is refused. The caller ends the user's work with `membership::end_lost_work`.
+/// end, even if the sign-in is refused. The caller ends the jobs and studies that depend on a lost role with
+/// `membership::end_lost_work`.
 ///
 /// The audit log is append-only, so refusals are logged only for known users, once a day per reason.
 ///
@@ -50,7 +52,7 @@ pub async fn sign_in_user(
 ) -> Result<SignedInUser, Refusal> {
     let groups = claims.groups.as_deref().unwrap_or_default();
     // If the user has too many groups for the provider to list, membership is unknown: the sign-in is refused, but the
-    // user's work continues.
+    // user's jobs and studies continue.
     let groups_are_unknown = has_unlisted_groups(settings, claims);
     let roles = if groups_are_unknown {
         Vec::new()
@@ -128,7 +130,8 @@ pub async fn sign_in_user(
     outcome
 }
 
-/// Refuses a token or link for a user of the provider, because it could outlast the access that the provider grants.
+/// Refuses an enrolment token or sign-in link for a single sign-on user, because it could outlast the access that the
+/// provider grants.
 ///
 /// # Errors
 /// [`OperationError::Refused`].

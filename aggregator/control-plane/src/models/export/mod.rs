@@ -110,8 +110,8 @@ pub struct TrainedModel {
     pub card: ModelCard,
 }
 
-/// Builds a job's model file and model card from the newest certified state, or from the best evaluation if the job
-/// keeps that one. Personalised tensors, which stay at the agencies, are not included.
+/// Builds a job's model file and model card from the newest certified state, or from the parameters with the best
+/// evaluation if the job sets `keep = "best"`. Personalised tensors, which stay at the agencies, are not included.
 ///
 /// # Errors
 /// If there is no model, the job has not ended, or the model failed its fairness gate and has no waiver.
@@ -218,7 +218,7 @@ fn held_out_quality(
 ) -> Option<Quality> {
     let plan = job.plan();
     let (_, sum) = sums.get(plan.model_selection(state).evaluation? as usize)?;
-    // Assume that every agency of the roster added noise, which gives a conservative interval.
+    // Assume that every agency of the roster added noise, which gives conservative confidence intervals.
     job.quality(sum, usize::from(plan.thresholds.n))
 }
 

@@ -66,6 +66,7 @@ async fn local_and_remote_exports_include_the_same_companion_files() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
     let base = format!("positions = 32\nbase = \"{}\"", "0".repeat(64));
+    // Turn the masked language model job into a classification job that trains a LoRA adapter on a base model.
     let adapters = MASKED_LANGUAGE_MODEL_JOB
         .replace(
             "[data.text]",
@@ -118,7 +119,7 @@ async fn model_export_needs_a_finished_job_but_evidence_does_not() {
         evidence(&store, &job).await.unwrap();
     }
     assert!(store.exports(None).await.unwrap().is_empty());
-    // A cancelled job also has a latest model.
+    // The newest model of a cancelled or failed job can be exported too.
     trained_model(&store, &Job { state: JobState::Failed, ..finished }).await.unwrap();
 }
 

@@ -28,8 +28,8 @@ use crate::models::lineage;
 use crate::unix_now;
 use crate::view::{LOCAL, View};
 
-/// Adds the stored waiver, and the number of earlier jobs with a fairness evaluation for the same label and dataset, to
-/// the fairness results computed from the published sums.
+/// Completes the fairness results with the stored waiver and, if the model passed, the number of earlier jobs with a
+/// fairness evaluation for the same label and dataset.
 pub(super) async fn with_stored_facts(
     store: &Store,
     id: &str,

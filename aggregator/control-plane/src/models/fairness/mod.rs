@@ -23,8 +23,7 @@ use crate::models::{lineage, published_sums};
 use crate::studies;
 use crate::view::View;
 
-/// Limits concurrent computations of results. Each derives a plan and solves equations, and must leave processor time
-/// for running rounds.
+/// Limits concurrent computations of fairness results. They are CPU-intensive, and must not starve running rounds.
 static COMPUTATION_PERMITS: Semaphore = Semaphore::const_new(2);
 
 /// Loads a job's fairness results and waiver, or returns `None` if it compares no groups. The state may be gigabytes,
@@ -58,8 +57,9 @@ async fn clip_factor(store: &Store, id: &str, plan: &Plan) -> Result<Option<f64>
     Ok(state.clip_factor)
 }
 
-/// Loads the fairness results if `member` may see them. Like its model, a study's results are restricted to its
-/// requester. Also returns `None` while the comparison is pending.
+/// Loads the fairness results if `member` may see them. If the job belongs to a study, its results, like its model, are
+/// hidden from researchers other than the job's submitter and the study's requester. Returns `None` for hidden results,
+/// and while an unfinished job has not compared its groups yet.
 ///
 /// # Errors
 /// If what is stored cannot be read, or from the store.

@@ -19,7 +19,7 @@ const MAX_NAME_CHARS: usize = 63;
 /// The suffix of the repair job's name.
 const SUFFIX: &str = "-repaired";
 
-/// Rates are rounded to four decimals, because the counts are no more precise.
+/// Rates are rounded to four decimals, because the noisy counts do not justify more precision.
 const RATE_SCALE: f64 = 1e4;
 
 /// If all keep rates are at least this high, omitting records changes the model less than the privacy noise does.

@@ -1,5 +1,6 @@
 //! Tests of models that the fairness gate blocks: their export, waivers by an operator, and repair jobs that rebalance
-//! the training records.
+//! the training records. The pair of numbers passed to `add_finished_job` is the true positive rate of women and of
+//! men, which the gate allows to differ by 0.1.
 
 use maud::Render as _;
 use tributary_job::JobSpec;
@@ -98,7 +99,7 @@ async fn attribution_uses_the_adaptive_clip_norm_of_the_state() {
     );
 }
 
-/// All local users submit as `local`.
+/// All local users submit as `local`, so the check must find the submitter's system user in the audit log.
 #[tokio::test]
 async fn submitter_cannot_waive_through_another_role_or_locally() {
     let (_dir, store) = store().await;
@@ -239,11 +240,11 @@ fn failed_gate(women: [f64; 2], men: [f64; 2]) -> Fairness {
 /// Covers the chart, the table and the text.
 #[test]
 fn bidi_controls_are_removed_from_group_names() {
-    let mut unusual_results = failed_gate([1000.0, 200.0], [1000.0, 400.0]);
-    let checked = unusual_results.checked.as_mut().unwrap();
+    let mut results = failed_gate([1000.0, 200.0], [1000.0, 400.0]);
+    let checked = results.checked.as_mut().unwrap();
     checked.lines[0].line.metric = Metric::TruePositiveRate;
     checked.figures[0].groups[0].name = "fe\u{202e}male".into();
-    let page = unusual_results
+    let page = results
         .sections()
         .iter()
         .map(|part| part.render().into_string())
@@ -284,7 +285,7 @@ fn repair_job_equalises_label_rates_between_groups() {
     assert_eq!(JobSpec::from_toml(&next).unwrap().repair.unwrap().by, "sex");
 
     // With noise, a group's positive count can exceed its total count.
-    let (original_file, unusual_results) =
+    let (original_file, excess_positives) =
         (job_file_with_gate(), failed_gate([1000.0, 1200.0], [1000.0, 400.0]));
     for (file, results, expected) in [
         (
@@ -292,7 +293,7 @@ fn repair_job_equalises_label_rates_between_groups() {
             failed_gate([1000.0, 200.0], [1000.0, 400.0]),
             "already left records out by sex",
         ),
-        (original_file.as_str(), unusual_results, "too few negative records of female"),
+        (original_file.as_str(), excess_positives, "too few negative records of female"),
         (
             original_file.as_str(),
             failed_gate([1000.0, 50.0], [1000.0, 400.0]),

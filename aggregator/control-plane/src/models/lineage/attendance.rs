@@ -120,8 +120,8 @@ mod tests {
     async fn read(lines: &[String], mode: ReadMode) -> Result<Arc<Attendance>, StoreError> {
         let (_dir, store) = store().await;
         store.submit(ID, "toy", "", "local", 1, None).await.unwrap();
-        let record = (0..).zip(lines.iter().cloned()).collect();
-        store.commit(ID, &Commit { log_entries: record, ..Commit::default() }).await.unwrap();
+        let numbered_lines = (0..).zip(lines.iter().cloned()).collect();
+        store.commit(ID, &Commit { log_entries: numbered_lines, ..Commit::default() }).await.unwrap();
         Attendance::load(&store, ID, mode).await
     }
 
@@ -145,7 +145,7 @@ mod tests {
         let mut corrupted = job_log.clone();
         corrupted[1] = "this text does not parse".to_owned();
         assert!(read(&corrupted, ReadMode::Whole).await.is_err());
-        // Concurrent tests may have evicted this job from the cache.
+        // Try several times, because concurrent tests may evict this job from the cache between the two reads.
         let mut used_cache = false;
         for _ in 0..5 {
             assert_eq!(

@@ -42,7 +42,8 @@ const MAX_REPORT_BYTES: usize = MAX_MESSAGE_BYTES - 1024;
 pub struct LineageReport {
     /// The job's identifier.
     pub id: String,
-    /// The lineage. Its dataset cards omit their columns, which the catalogue and signed releases have.
+    /// The lineage. Its dataset cards omit the column descriptions. The catalogue and signed releases have the full
+    /// cards.
     pub lineage: Lineage,
     /// The model's exports, oldest first.
     pub given: Vec<ExportEntry>,
@@ -84,7 +85,7 @@ pub async fn report(view: &View, subject: &LineageSubject) -> Result<String, Ope
 /// Builds the report for an API reply, within the limits on concurrency and message size.
 ///
 /// # Errors
-/// As [`report`], and [`OperationError::Refused`] for one that is too long to be sent.
+/// As [`report`], and [`OperationError::Refused`] for a report that is too long to be sent.
 pub async fn report_for_api(
     view: &View,
     subject: &LineageSubject,
@@ -199,8 +200,8 @@ async fn extend_lineage(
     .map_err(|error| OperationError::Refused(format!("job {}: {error}", job.id)))
 }
 
-/// Returns the data that a lineage needs from a job's log and sums: the number of rounds behind its model, and each
-/// agency's rounds.
+/// Returns the data that a lineage needs from a job's log and sums: the number of rounds that contributed to its model,
+/// and those in which each agency took part.
 pub(super) async fn attendance_to_archive(
     store: &Store,
     job: &Job,

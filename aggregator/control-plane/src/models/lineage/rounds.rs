@@ -1,4 +1,4 @@
-//! The certified rounds behind a job's model or answer, with the agencies whose vectors are in each.
+//! The certified rounds that contributed to a job's model or answer, with the agencies whose vectors are in each.
 
 use tributary_coordinator::record::{KIND_ROUND, RoundEntry};
 use tributary_job::Job;
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_last_round_is_found_without_the_lines_before_it() {
+    async fn last_round_is_found_without_parsing_earlier_lines() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         let line = |kind: &str, round: u32| {

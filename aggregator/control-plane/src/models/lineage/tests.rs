@@ -42,6 +42,7 @@ pub(crate) async fn add_job_with_rounds(
     let roster = (0..).zip(&spec.agencies).map(entry).collect();
     let start =
         from.map(|(_, job)| Start { job: job.hash().to_string(), state_hash: "00".repeat(32) });
+    // A manifest that continues another job's model (`start`) needs version 4.
     let (version, aggregator_key) = (if start.is_some() { 4 } else { 3 }, "63".repeat(32));
     let manifest = Manifest { version, spec, roster, aggregator_key, nonce: "00".into(), start };
     let job = Planned::new(manifest).unwrap();
@@ -222,7 +223,7 @@ async fn mistyped_dataset_is_an_error_with_a_suggestion() {
 }
 
 #[tokio::test]
-async fn a_withdrawn_dataset_marks_the_models_that_have_it_and_no_other() {
+async fn withdrawal_affects_only_models_trained_on_the_dataset() {
     let (_dir, store) = store().await;
     add_job_with_rounds(&store, "old", None, &[&["north", "east"]]).await;
     let job = store.job("old").await.unwrap().unwrap();

@@ -1,7 +1,7 @@
 //! The release signing key, and the aggregator's certification of it.
 //!
-//! The key is separate because other software cannot verify signatures of the key with which the aggregator signs
-//! protocol messages. A party that has pinned the aggregator's key trusts this one through the signature in
+//! The key is separate because third-party verification tools do not support the key with which the aggregator signs
+//! protocol messages. A party that has pinned the aggregator's key trusts the release key through the signature in
 //! `release-key.json`.
 
 use std::path::Path;
@@ -26,7 +26,7 @@ impl Signer {
     /// Loads the key from a file, or creates it if the file is missing.
     ///
     /// # Errors
-    /// If it cannot be read or made, or others may read it.
+    /// If the file cannot be read or created, or is readable by other users.
     pub fn open(key: &Path, identity: Arc<Identity>) -> anyhow::Result<Self> {
         Ok(Self { key: ReleaseKey::load_or_create(key)?, identity })
     }

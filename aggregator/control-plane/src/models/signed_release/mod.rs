@@ -26,11 +26,11 @@ use key::Signer;
 /// Builds a job's signed release for `member`: the exported model, its provenance documents, and a signature over all
 /// files. `key` is the path of the release key, which is created if missing; `identity` certifies that key.
 ///
-/// The model is held in memory once until it is sent. Adapters are held a second time, in the format that other
-/// software loads. All other files are small.
+/// One copy of the model stays in memory until it is sent. An adapter has a second copy, in the Hugging Face PEFT
+/// format. All other files are small.
 ///
 /// # Errors
-/// If the job is not over or has no model, and from the store or the key's file.
+/// If the job has not ended or has no model, and from the store or the key's file.
 pub async fn files(
     store: &Store,
     job: &Job,

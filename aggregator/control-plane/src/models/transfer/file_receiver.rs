@@ -101,15 +101,15 @@ impl FileReceiver {
         is_wanted: impl Fn(&str) -> bool,
     ) -> anyhow::Result<Vec<String>> {
         let mut paths: Vec<String> = Vec::new();
-        let (mut last, mut file) = (String::new(), None);
+        let (mut current_path, mut file) = (String::new(), None);
         while let Some(FileChunk { path, data, .. }) = self.next_chunk().await? {
-            if path != last {
+            if path != current_path {
                 file = None;
                 if is_wanted(&path) {
                     file = Some(staging_area.create(&path)?);
                     paths.push(path.clone());
                 }
-                last = path;
+                current_path = path;
             }
             if let Some(file) = &mut file {
                 let error_context = || format!("writing into {}", staging_area.0.display());
@@ -119,7 +119,8 @@ impl FileReceiver {
         Ok(paths)
     }
 
-    /// Writes an exported model, with its card and the files beside it by which other software loads it.
+    /// Writes an exported model, and beside it the model card and any companion files that Hugging Face libraries need
+    /// to load it.
     ///
     /// # Errors
     /// As for [`Self::save_evidence`].
@@ -202,8 +203,9 @@ impl StagingArea {
         File::create_new(&path).with_context(|| format!("creating {}", path.display()))
     }
 
-    /// Moves the staged files to `out`. The manifest or signature goes last: a folder is invalid without it, so a
-    /// mixture of two downloads is never accepted. Nothing is synced, because readers verify every byte.
+    /// Moves the staged files to `out`. The file named `last` (the manifest or the signature) is moved last: a folder
+    /// is invalid without it, so a mixture of two downloads is never accepted. Nothing is synced, because readers
+    /// verify every byte.
     fn put_in_place(self, mut paths: Vec<String>, out: &Path, last: &str) -> anyhow::Result<()> {
         ensure!(paths.iter().any(|path| path == last), "the download lacks {last}");
         paths.sort_by_key(|path| path == last);
@@ -280,6 +282,8 @@ mod tests {
             (names(&out), read("sums/0000.bin")),
             (vec![MANIFEST.into(), "sums".into()], "ab".into())
         );
+        // The downloads are, in order: shorter than announced, interrupted, without a manifest, and with the manifest
+        // sent twice.
         let failed_downloads = [
             vec![chunk(MANIFEST, "{1}", Some(9)), chunk("sums/0000.bin", "x", None)],
             vec![chunk(MANIFEST, "{1}", None), Err(anyhow::anyhow!("the line is gone"))],

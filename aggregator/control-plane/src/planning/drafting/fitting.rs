@@ -15,12 +15,12 @@ use super::{DraftRequest, Scope, dataset_entries};
 use crate::planning::forecast::{self, Allowance, Finding};
 use crate::studies::catalogue_text::group_by_key;
 
-/// The fraction of a shared epsilon limit that one draft may use. The margin is needed because agencies account for a
-/// job at their own delta, and charge slightly above its plan.
+/// The fraction of a study's, project's or privacy budget's epsilon limit that one draft may use. The margin is needed
+/// because agencies account for a job at their own delta, and charge slightly more than the job's planned epsilon.
 const HEADROOM: f64 = 0.9;
 
 /// The smallest epsilon to which a draft is lowered. An agency with less budget remaining is excluded instead, because
-/// it would degrade the model.
+/// such a small epsilon would degrade the model.
 const MIN_EPSILON: f64 = 0.05;
 
 /// Maximum number of adjustment passes over a draft. Two or three are typical.
@@ -88,7 +88,8 @@ impl<'a> Fitting<'a> {
         fitting
     }
 
-    /// The family that was asked for, or else the one that the most agencies allow.
+    /// Returns the requested model family. If none was requested, returns the default family, unless more agencies
+    /// allow `mlp` (or `cox`, for a survival target).
     pub(super) fn family(&self) -> &str {
         let alternative_family = if self.request.duration.is_some() { "cox" } else { "mlp" };
         let count_allowing_agencies = |family: &str| {
@@ -145,7 +146,7 @@ impl<'a> Fitting<'a> {
         Ok(Attempt::Fits(text, self.notes().into_iter().chain(notes).collect()))
     }
 
-    /// Adds the project, the study and the fitted sections to a draft's text.
+    /// Adds the project, the study and any adjusted `[training]` and `[secure_aggregation]` sections to a draft's text.
     pub(super) fn complete(&self, draft: &str) -> String {
         let mut text = String::new();
         text.extend(self.scope.project.map(|status| format!("project = \"{}\"\n", status.name())));
@@ -308,7 +309,7 @@ impl<'a> Fitting<'a> {
         ))
     }
 
-    /// Lowers epsilon to fit the tightest budget, study or project that still allows a useful value. Returns whether it
+    /// Lowers epsilon to fit the tightest budget, study or project that still allows `MIN_EPSILON`. Returns whether it
     /// changed.
     fn shrink_epsilon(&mut self, findings: &[Finding]) -> bool {
         let Some(epsilon) = self.epsilon else { return false };
@@ -337,7 +338,8 @@ impl<'a> Fitting<'a> {
         is_lowered
     }
 
-    /// Lowers the training rounds to the tightest limit that still allows any. Returns whether they changed.
+    /// Lowers the training rounds to the tightest limit that still allows at least one training round. Returns whether
+    /// they changed.
     fn shrink_rounds(&mut self, spec: &JobSpec, plan: &Plan) -> bool {
         let scaled = |limits: &Limits| {
             u64::from(spec.training.rounds) * u64::from(limits.max_rounds) / u64::from(plan.rounds)

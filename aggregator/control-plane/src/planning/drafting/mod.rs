@@ -33,7 +33,7 @@ const MIN_AGENCIES: usize = 3;
 /// A researcher's options for a drafted job.
 #[derive(Debug, Clone, Default)]
 pub struct DraftRequest {
-    /// The dataset, by the name that agencies have for it.
+    /// The name under which agencies offer the dataset.
     pub dataset: String,
     /// The column to predict.
     pub target: String,
@@ -42,8 +42,8 @@ pub struct DraftRequest {
     pub duration: Option<String>,
     /// With `duration`, the value of the target that means that the event happened.
     pub event: Option<String>,
-    /// The class whose probability is predicted. The default: the value that means yes, or else the second value on the
-    /// dataset cards.
+    /// The class whose probability is predicted. The default is the value that means yes (such as `yes` or `true`), or
+    /// else the second value on the dataset cards.
     pub positive: Option<String>,
     /// The target's kind, if its bounds or values are ambiguous.
     pub kind: Option<Kind>,
@@ -53,8 +53,8 @@ pub struct DraftRequest {
     pub person: Option<String>,
     /// Columns that are left out.
     pub ignore: Vec<String>,
-    /// Privacy parameter epsilon, or `none` for a model without differential privacy. The default is the largest value
-    /// that fits, up to 2.
+    /// Privacy parameter epsilon, or `none` for a model without differential privacy. The default is 2, lowered as
+    /// needed to fit the agencies' policies and budgets, the study and the project.
     pub epsilon: Option<EpsilonTarget>,
     /// The only columns that may be features; all if it is empty.
     pub columns: Vec<String>,
@@ -74,7 +74,8 @@ pub struct Tuning {
     pub base: Option<String>,
     /// With `base`, the target holds answers to this prompt, which has columns in braces: "Summarize: {report}".
     pub prompt: Option<String>,
-    /// With `base`, the target holds conversations. The default: if it is called "messages".
+    /// With `base`, the target holds conversations. A target column called "messages" is read as conversations even if
+    /// this is false.
     pub conversations: bool,
     /// With `base`, the maximum number of tokens per record. The default: 256, or 512 for conversations.
     pub context: Option<u32>,
@@ -109,10 +110,11 @@ impl Tuning {
     }
 }
 
-/// Columns by lowercase name, each with its first spelling and every agency's description.
+/// Maps a column's lowercase name to its spelling on the first dataset card, and to a list of (agency, that agency's
+/// description of the column).
 type ColumnDescriptions<'a> = BTreeMap<String, (&'a str, Vec<(&'a str, &'a ColumnCard)>)>;
 
-/// The entries of a dataset, by the name that agencies have for it.
+/// Returns each agency's catalogue entry for the dataset `name`, ignoring case.
 pub fn dataset_entries<'a>(entries: &'a [Entry], name: &str) -> impl Iterator<Item = &'a Entry> {
     entries.iter().filter(move |e| e.report.dataset.as_str().eq_ignore_ascii_case(name))
 }
@@ -141,7 +143,7 @@ pub fn write(
             Some((agency.to_owned(), refusal_at(status, agency, entry.card.as_ref())?))
         }));
     }
-    // Each attempt that fails leaves out at least one more agency.
+    // The loop terminates, because each refused attempt excludes at least one more agency.
     loop {
         match attempt(request, &Scope { entries: &entries, ..*scope }, &refusal_reasons, &mut *ask)?
         {

@@ -14,6 +14,8 @@ const CARD: &str = "title = \"Flights\"\ndescription = \"x\"\ncontact = { name =
                     [columns.distance]\nnumber = { min = 50, max = 5000 }\n\
                     [columns.day]\ndate = { min = \"2013-01-01\", max = \"2013-12-31\" }\n";
 
+/// Returns an agency's catalogue entry with the privacy unit `unit`. `columns` is TOML that is appended to `CARD`, or
+/// `None` for an entry without a dataset card.
 fn entry(agency: &str, columns: Option<&str>, unit: &str) -> Entry {
     let facts = RegistrationFacts {
         agency: agency.into(),
@@ -46,6 +48,7 @@ fn draft_job(request: &DraftRequest, entries: &[Entry]) -> Result<(String, Vec<S
     write(request, &Scope { entries, ..Scope::default() }, &mut |_| None)
 }
 
+/// Returns dataset card TOML for a categorical column `port` with these values, and for a hidden column `tail`.
 fn port_column_toml(values: &str) -> String {
     format!("[columns.port]\ncategory = {{ values = [{values}] }}\n[columns.tail]\nhidden = true\n")
 }
@@ -232,7 +235,8 @@ fn base_model_yields_an_unpinned_fine_tuning_job() {
     assert!(notes.last().unwrap().contains("simulate pin"), "{notes:?}");
 }
 
-/// Entries of five agencies, of which the first ones publish these limits.
+/// Returns the catalogue entries of five agencies. Agency `i` publishes `limits[i]`, and the remaining agencies publish
+/// no limits.
 fn entries_with_limits(limits: &[Limits]) -> [Entry; 5] {
     let mut entries = ["ua", "aa", "b6", "wn", "dl"]
         .map(|agency| entry(agency, Some(&port_column_toml("'x', 'y'")), "record"));
@@ -300,7 +304,7 @@ fn a_draft_fits_the_remaining_budget_and_leaves_out_agencies_without_any() {
 }
 
 #[test]
-fn a_draft_keeps_to_its_study() {
+fn draft_stays_within_the_studys_epsilon_columns_and_agencies() {
     let (entries, mut status) = (entries_with_limits(&[]), approved(&["ua", "aa", "b6"]));
     (status.study.epsilon, status.study.columns) = (1.0, vec!["late".into(), "Distance".into()]);
     let scope = Scope { entries: &entries, study: Some(&status), ..Scope::default() };

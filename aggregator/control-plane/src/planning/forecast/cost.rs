@@ -34,7 +34,7 @@ impl<'a> Pricer<'a> {
     }
 
     /// Composes the job's cost with `earlier`, the cost of earlier jobs as mu squared of Gaussian differential privacy.
-    /// `limit` is an epsilon.
+    /// `limit` is the epsilon limit for which `ComposedCost::factor` is computed.
     pub(super) fn total(
         &mut self,
         budget: Budget,

@@ -21,7 +21,7 @@ use crate::jobs::open_settings::short_list;
 const DEFAULT_BUDGET: Budget = Budget { epsilon: 4.0, delta: 1e-6, remaining: None };
 
 /// A budget with a large delta, which gives a lower bound on a job's epsilon. A job that exceeds a limit even at this
-/// delta is refused by any sensible agency.
+/// delta also exceeds it at the smaller deltas that agencies use in practice.
 const LENIENT_BUDGET: Budget = Budget { delta: 1e-4, ..DEFAULT_BUDGET };
 
 /// Relative tolerance of a predicted privacy cost: an agency's budget may have been lowered, or the job may get an
@@ -46,7 +46,8 @@ pub struct Finding {
     pub agency: String,
     /// The limit, the job's value and the remedy.
     pub text: String,
-    /// False if the agency may accept the job all the same: the finding is an estimate, or its limits may be outdated.
+    /// False if the agency may accept the job all the same: the finding is an estimate, or the agency's published
+    /// limits may be outdated.
     pub is_certain: bool,
     /// If a smaller epsilon would avoid the refusal, the approximate factor to multiply the job's epsilon by.
     pub epsilon_factor: Option<f64>,

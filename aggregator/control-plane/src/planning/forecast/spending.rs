@@ -15,8 +15,8 @@ use tributary_store::{JobState, StoreError};
 use crate::jobs::StoredJob;
 use crate::view::View;
 
-/// Lower bound on the fraction of the planned cost of its rounds that a finished job was charged. It is below 1 because
-/// the plan also budgets for retries.
+/// A finished job is assumed to have been charged at least this fraction of the planned cost of its certified rounds.
+/// The fraction is below 1 because the plan also budgets for retries.
 const MIN_CHARGED_FRACTION: f64 = 0.8;
 
 /// Privacy cost by agency: a lower bound for the finished jobs, and an estimate for all jobs including unfinished ones.
@@ -73,7 +73,7 @@ impl Spending {
 }
 
 /// Returns a job's planned cost as mu squared. A training job that sets a noise multiplier instead of an epsilon counts
-/// as zero, because accounting for each one again would be slow.
+/// as zero, because running the privacy accountant for every such job would be slow.
 fn planned_cost(spec: &JobSpec, rounds: u32) -> f64 {
     match (&spec.query, spec.privacy.epsilon) {
         _ if !spec.privacy.mode.is_private() => 0.0,

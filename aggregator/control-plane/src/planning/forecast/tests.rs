@@ -43,7 +43,7 @@ fn forecast(entries: &[Entry], allowances: &[Allowance]) -> Vec<Finding> {
 }
 
 #[test]
-fn every_broken_limit_is_named_once_with_its_agencies() {
+fn every_violated_limit_is_reported_once_with_its_agencies() {
     assert_eq!(forecast(&[entry("nih", &generous())], &[]), []);
     let strict = Limits {
         project_required: true,
@@ -74,6 +74,8 @@ fn every_broken_limit_is_named_once_with_its_agencies() {
 
 #[test]
 fn study_overrun_is_certain_only_if_the_lower_bound_exceeds_the_limit() {
+    // Returns `is_certain` of each finding, for a study with the limit `epsilon`. `spent` is the lower bound and the
+    // estimate of what its earlier jobs cost at nih, as mu squared.
     let certainties = |epsilon, spent: (f64, f64)| -> Vec<bool> {
         let spending = Spending([("nih".to_owned(), spent)].into());
         let study = Allowance { name: "study 1234".into(), epsilon, spending };
@@ -84,8 +86,8 @@ fn study_overrun_is_certain_only_if_the_lower_bound_exceeds_the_limit() {
     // Only nih has published its budget's delta, so only its finding is certain.
     assert_eq!(certainties(1.9, (0.0, 0.0)), [true, false, false]);
     assert!(certainties(2.3, (0.0, 0.0)).is_empty());
-    assert_eq!(certainties(2.3, (0.2, 0.25)), [true], "finished jobs");
-    assert_eq!(certainties(2.3, (0.0, 0.25)), [false], "open jobs");
+    assert_eq!(certainties(2.3, (0.2, 0.25)), [true], "the cost of finished jobs is certain");
+    assert_eq!(certainties(2.3, (0.0, 0.25)), [false], "the cost of unfinished jobs is only an estimate");
 }
 
 #[test]
@@ -117,6 +119,8 @@ async fn remaining_budget_is_withheld_if_a_hidden_project_spends_it() {
     let [own, shared] = [false, true].map(|is_shared| with_remaining(0.5, is_shared));
     let json = serde_json::json!({ "flights": own, "own": own, "shared": shared }).to_string();
     store.put_limits("nih", Some(&json)).await.unwrap();
+    // Returns the number of datasets whose limits the viewer sees, and the names of those whose remaining budget is
+    // visible too.
     let visible_budgets = async |viewer: &str| {
         let all = catalogue::all(&View::for_submitter(&store, viewer)).await.unwrap();
         let remaining = |entry: &Entry| -> Option<Remaining> { entry.limits()?.budget?.remaining };
@@ -127,6 +131,8 @@ async fn remaining_budget_is_withheld_if_a_hidden_project_spends_it() {
         (all.iter().filter_map(Entry::limits).count(), names.join(" "))
     };
     assert_eq!(visible_budgets(EVE).await, (3, "flights own shared".to_owned()));
+    // The project has the member Ada and the datasets `flights` and `toy`. Eve must not see a remaining budget that it
+    // may spend: that of `flights`, or one that is shared with other datasets.
     create(&store, "delays", "").await.unwrap();
     assert_eq!(visible_budgets(EVE).await, (3, "own".to_owned()));
     for viewer in [ADA, "operator/joe", "auditor/kim"] {
