@@ -2,8 +2,8 @@
 //!
 //! A round is first tried as a whole-cohort attempt, whose noise assumes that no agency drops out. If that attempt
 //! fails, the retry is dropout-tolerant, and so are the following rounds until enough consecutive rounds had no
-//! dropout. That number doubles with each failure, so a job on an unreliable network loses few attempts and then runs
-//! with noise calibrated for the minimum number of survivors.
+//! dropout. The required number of rounds doubles with each failure, so a job on an unreliable network loses few
+//! attempts and then runs with noise calibrated for the minimum number of survivors.
 //!
 //! Where the plan charges privacy budget only once per round, a failed charged attempt is followed by an empty round,
 //! which leaves the model unchanged.
@@ -16,15 +16,16 @@ use tributary_job::{AttemptKind, AttemptPlan, Job, OperationPlan, PlanError};
 /// Dropout-free rounds required after the first failure before the next whole-cohort attempt.
 const INITIAL_BACKOFF_ROUNDS: u32 = 4;
 
-/// Minimum attempts per round for the first to be a whole-cohort attempt, so that two dropout-tolerant attempts remain.
+/// A round begins with a whole-cohort attempt only if the plan allows at least this many attempts per round, so that
+/// two dropout-tolerant attempts remain.
 const MIN_ATTEMPTS: u16 = 3;
 
 /// The history on which the choice of the next attempt depends. It is part of the coordinator's snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AttemptPolicy {
-    /// Whether agencies may have been charged for the current round's only charged attempt. It is set when the attempt
-    /// begins, so that it survives a crash.
+    /// Whether agencies may already have charged privacy budget for the current round, where the plan allows only one
+    /// charged attempt per round. It is set when the attempt begins, so that it survives a crash.
     is_paid: bool,
     /// The number of empty training rounds so far.
     empty_rounds: u32,

@@ -56,8 +56,8 @@ impl Bridge {
         Self { job: job.hash().0, offer, identity: identity.clone(), start: None }
     }
 
-    /// Adds the predecessor, whose model the job continues, to the offer. Its newest certified state is that of
-    /// `round`.
+    /// Adds the predecessor, whose model the job continues, to the offer. `state` is the predecessor's newest certified
+    /// state, which `round` produced.
     ///
     /// # Errors
     /// Fails if the two manifests together exceed the size limit of an offer.

@@ -25,7 +25,7 @@ pub struct Now {
 pub struct Timeouts {
     /// Time for all agencies of the roster to connect and accept.
     pub gather: u64,
-    /// Time for one step of the protocol without training.
+    /// Time for a protocol step that involves no training.
     pub step: u64,
     /// Time for training and upload.
     pub train: u64,
@@ -52,8 +52,8 @@ pub struct Capacity {
     /// The number of concurrent uploads, each of which is kept in scratch space until it is complete. If uploads stall,
     /// up to three times as many are admitted.
     pub uploads: NonZeroUsize,
-    /// More nodes may upload concurrently while their vectors total at most this many bytes, because each batch of
-    /// uploads costs a round trip.
+    /// More than `uploads` nodes may upload concurrently as long as their vectors total at most this many bytes,
+    /// because each batch of uploads costs a round trip.
     pub small_upload_bytes: u64,
 }
 
@@ -162,7 +162,7 @@ pub struct CertifiedOutcome {
     pub sum: Blob,
     /// The canonical encoding of the state after the round.
     pub state: Blob,
-    /// The result quorum's certificate.
+    /// The round certificate: a quorum's signatures on the sum and the state.
     pub certificate: Vec<u8>,
 }
 

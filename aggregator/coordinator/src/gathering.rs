@@ -165,7 +165,8 @@ mod tests {
 
     const JOB: &str = include_str!("../../../simulations/scenarios/demo/flights.toml");
 
-    /// Connects all agencies. The first supports manifest versions up to `max_version`.
+    /// Connects all agencies. The first supports manifest versions up to `max_version`, and the others support all
+    /// versions.
     fn gathered(gathering: Gathering, max_version: u32) -> Gathering {
         gathered_with_records(100, gathering, max_version)
     }

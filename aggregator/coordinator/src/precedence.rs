@@ -14,8 +14,8 @@ pub(crate) const FIRST_RANK: u64 = 0;
 /// Bits of a rank that hold the time of submission.
 const TIME_BITS: u32 = 40;
 
-/// The rank of a job by its position in the queue: `place` is 0, or negative for a job that was put first, and `submitted_at`
-/// is in Unix seconds. Every process derives the same rank, also after a restart.
+/// The rank of a job by its position in the queue: `place` is 0, or negative for a job that was moved to the front, and
+/// `submitted_at` is in Unix seconds. Every process derives the same rank, also after a restart.
 pub fn rank(place: i64, submitted_at: i64) -> u64 {
     let highest_place = (1 << (u64::BITS - TIME_BITS)) - 1;
     let place = place.saturating_add(highest_place).clamp(1, highest_place).unsigned_abs();
@@ -25,7 +25,7 @@ pub fn rank(place: i64, submitted_at: i64) -> u64 {
 /// The agencies at which a training job holds resources or waits for them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Claim {
-    /// The job's rank and hash. The job with the lower pair has priority.
+    /// The job's rank and hash. The job with the lower pair has priority, and this module calls it the older job.
     pub order: (u64, [u8; 32]),
     /// All of the job's agencies.
     pub agencies: Vec<String>,
@@ -122,6 +122,7 @@ mod tests {
 
     #[test]
     fn only_jobs_that_wait_for_each_other_are_a_deadlock() {
+        // Each case has the jobs' accepting and busy agencies, and the index of the job to end if there is a deadlock.
         for (answers, younger) in [
             (&[("a", "bc"), ("bc", "a")][..], Some(1)),
             (&[("a", "b"), ("b", "c"), ("c", "a")], Some(2)),
@@ -129,7 +130,7 @@ mod tests {
             (&[("a", "b"), ("b", "a"), ("c", "ab")], Some(1)),
             // The younger job waits for a data steward, and has a deadline.
             (&[("a", "b"), ("b", "")], None),
-            // A third job may be holding the capacity.
+            // The first job also holds agency b. It is not blocked, so it may free that agency.
             (&[("b", ""), ("a", "b"), ("b", "a")], None),
             // Agency c is busy for a local reason, not because of these jobs.
             (&[("a", "c"), ("b", "c")], None),

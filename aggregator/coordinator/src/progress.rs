@@ -16,7 +16,7 @@ pub enum JobPhase {
     Keying,
     /// A secure round runs.
     Round,
-    /// Between two attempts: [`Progress::pause`] says why.
+    /// The job is paused between two attempts, for the reason in [`Progress::pause`].
     Waiting,
     /// The job has ended.
     Ended,

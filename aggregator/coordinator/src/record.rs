@@ -43,7 +43,7 @@ pub struct RoundEntry {
     pub sum_root: String,
     /// Hash of the state after the round, hex.
     pub state_hash: String,
-    /// The result quorum's certificate, hex.
+    /// The round certificate, in hex.
     pub certificate: String,
     /// Bytes that all nodes sent in this round, protocol frames only.
     pub bytes_up: u64,
@@ -100,8 +100,8 @@ pub struct AgencyEntry {
     pub round: u32,
     /// The agency.
     pub agency: String,
-    /// `report` (the agency's reason, from the fixed list), `fault`, `evicted`, `refused`, or `left` (its
-    /// session ended while keys were agreed on).
+    /// The kind of incident: `report` (the agency abandoned an attempt and sent a `ReportCode`), `fault`, `evicted`,
+    /// `refused`, or `left` (its session ended while keys were agreed on).
     pub what: String,
     /// Details.
     pub text: String,

@@ -15,7 +15,7 @@ fn deferral(i: u16, why: &str) -> Event {
     Event::Refused(NodeIndex(i), Refusal::NotYet, parse_refusal(why))
 }
 
-/// Connects all agencies. One defers with this reason, and the others accept.
+/// Connects all agencies. The last one, `e`, defers with this reason, and the others accept.
 fn with_one_deferring(why: &str) -> Federation {
     let mut f = Federation::new();
     for i in [0, 1, 2, 3] {
@@ -88,7 +88,7 @@ fn busy_agency_is_not_reported_as_missing() {
 }
 
 #[test]
-fn an_approval_that_does_not_come_ends_the_job_with_the_reason() {
+fn approval_timeout_ends_the_job_and_reports_the_deferral() {
     let mut f = with_one_deferring("not-approved");
     f.advance_clock(TIMEOUTS.gather + 1);
     let Some((false, reason)) = &f.finished else { panic!("{:?}", f.finished) };
@@ -96,7 +96,7 @@ fn an_approval_that_does_not_come_ends_the_job_with_the_reason() {
 }
 
 #[test]
-fn a_denial_ends_the_job_that_waits() {
+fn refused_approval_ends_the_waiting_job() {
     let mut f = with_one_deferring("not-approved");
     f.queue_event(Event::Refused(NodeIndex(4), Refusal::Final, parse_refusal("approval-refused")));
     f.run(ALL_EVENTS);

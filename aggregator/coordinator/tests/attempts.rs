@@ -15,13 +15,14 @@ fn is_ready(message: &NodeMessage) -> bool {
     matches!(message, NodeMessage::Ready(_))
 }
 
+/// Returns a connected federation whose job adds noise and has one statistics round and `rounds` training rounds.
 fn connected_federation(rounds: u32, extra_settings: &str) -> Federation {
     let mut f = Federation::with_noise(rounds, extra_settings);
     f.connect_all();
     f
 }
 
-/// Runs until this round's attempt waits for one message of the first agency.
+/// Runs until, in this round, the first agency's node holds back a message that the predicate `message` selects.
 fn stall(f: &mut Federation, round: u32, message: fn(&NodeMessage) -> bool) {
     while f.coordinator.state().completed < round {
         if f.run(1) == 0 {
@@ -60,7 +61,7 @@ fn charged_attempts(f: &Federation) -> u64 {
 }
 
 #[test]
-fn without_dropouts_every_round_has_the_noise_of_its_whole_cohort() {
+fn without_dropouts_every_round_uses_a_whole_cohort_attempt() {
     assert_eq!(attempt_kinds(&mut connected_federation(6, "")), "WWWWWWW");
     for extra_settings in ["always_allow_dropouts = true", "max_attempts = 2"] {
         assert_eq!(
@@ -108,7 +109,7 @@ fn each_failure_doubles_the_rounds_that_stay_tolerant() {
 }
 
 #[test]
-fn after_a_restart_the_interrupted_round_counts_as_paid_until_the_spare_attempts_are_spent() {
+fn each_restart_leaves_a_round_empty_until_the_spare_attempts_are_spent() {
     let mut f = connected_federation(8, "");
     for round in [1, 3, 5, 7] {
         stall(&mut f, round, is_upload);

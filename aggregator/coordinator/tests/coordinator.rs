@@ -86,7 +86,7 @@ fn disconnected_agency_misses_rounds_and_rejoins() {
 }
 
 #[test]
-fn a_mute_agency_is_waited_for_once_per_step_and_left_out() {
+fn silent_agency_is_dropped_and_the_job_completes() {
     let mut f = Federation::new();
     f.connect_all();
     // Run until the first round is certified.
@@ -104,7 +104,7 @@ fn a_mute_agency_is_waited_for_once_per_step_and_left_out() {
 }
 
 #[test]
-fn too_few_agencies_are_waited_for_and_then_named() {
+fn job_with_too_few_agencies_waits_and_then_fails_naming_the_missing_ones() {
     let mut f = Federation::new();
     f.connect_all();
     while f.coordinator.state().completed == 0 {

@@ -102,7 +102,7 @@ fn a_missing_state_is_sent_again_whatever_attempt_the_report_names() {
         assert_done(&mut f);
         assert_eq!(f.states.iter().filter(|(node, _)| node.0 == 1).count(), expected_transfers);
         assert_eq!(f.states.len(), expected_transfers);
-        assert!(f.entries(KIND_AGENCY).is_empty(), "no entry for a late report");
+        assert!(f.entries(KIND_AGENCY).is_empty(), "a stale report must not be logged");
     }
 }
 

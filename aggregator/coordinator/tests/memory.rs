@@ -37,6 +37,7 @@ fn peak_memory_of_a_round_is_the_sum_plus_a_few_chunks() {
     f.advance_clock(TIMEOUTS.train);
     assert!(f.finished.clone().unwrap().0);
     assert_eq!(f.entries(KIND_ROUND)[1]["dropped"], serde_json::json!(["e"]));
+    // The allowance is ten chunks at four bytes per lane.
     let (peak, chunk_allowance_bytes) = (take_peak_bytes(), 10 * 4 * CHUNK_LANES);
     assert!(
         sum_bytes < peak && peak < sum_bytes + chunk_allowance_bytes,

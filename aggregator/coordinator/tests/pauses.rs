@@ -145,7 +145,7 @@ fn up_to_c_agencies_ahead_sit_out_and_more_halt_the_job() {
 }
 
 #[test]
-fn a_service_that_is_asked_to_stop_ends_its_attempt_and_begins_no_other() {
+fn draining_finishes_the_running_attempt_and_begins_no_other() {
     let mut f = in_the_middle_of_an_upload();
     f.coordinator.drain();
     assert!(f.coordinator.in_attempt());
@@ -185,7 +185,7 @@ fn noiseless_job_waits_for_all_agencies_without_using_attempts() {
     let mut f = Federation::with_newest_version();
     f.connect_all();
     f.run_to_round(1);
-    // More failures than a round allows when attempts are charged.
+    // Five failures would exceed a round's attempt limit in a job that charges privacy budget.
     for _ in 0..5 {
         f.disconnect(2);
         f.run(ALL_EVENTS);

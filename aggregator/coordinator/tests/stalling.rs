@@ -244,7 +244,7 @@ fn leaving_after_the_upload_grant_is_logged_and_suspends_the_node() {
     assert_eq!(names(&rounds[3]["cohort"]), ["a", "b", "c", "d", "e"]);
 }
 
-/// A late agency is suspended from the following attempts. An attempt that cannot start does not count towards that
+/// A late agency is suspended for the next attempt. An attempt that cannot start does not count towards that
 /// suspension.
 #[test]
 fn waiting_does_not_shorten_a_suspension() {
@@ -292,8 +292,8 @@ fn one_stall_admits_only_one_extra_upload() {
 
 #[test]
 fn a_node_that_is_still_computing_renews_the_deadline_up_to_a_limit() {
-    // Elapsed time in halves of the training timeout, the node that reports progress, and whether the round continues
-    // without node 0.
+    // Each case has the elapsed time in halves of the training timeout, the node that reports that it is computing, and
+    // whether the round continues without node 0. The limit is 20 timeouts, or 40 halves.
     for (halves, computing, round_continues) in [(30, 0, false), (4, 1, true), (42, 0, true)] {
         let mut f = Federation::new();
         f.connect_all();

@@ -104,8 +104,9 @@ fn cumulative_epsilons(
     Ok(epsilons)
 }
 
-/// Counts the possibly charged attempts of each certified round and the next: the highest logged attempt number plus
-/// one, minus those logged as uncharged (`unpaid`). The count is at most one where [`Plan::pays_once`] holds.
+/// Counts the possibly charged attempts of each certified round and of the round after the last certified one: the
+/// highest logged attempt number plus one, minus those logged as uncharged (`unpaid`). The count is at most one where
+/// [`Plan::pays_once`] holds.
 fn charged_attempts(log: &JobLog, plan: &Plan) -> Vec<u32> {
     let rounds = log.rounds.iter().map(|r| (r.entry.round, r.entry.attempt));
     let aborts = log.aborts.iter().map(|a| (a.round, a.attempt));
@@ -148,7 +149,8 @@ mod tests {
         Plan::expected(&spec, &[1000; 5], false).unwrap()
     }
 
-    /// Builds a job log with these successful attempt numbers. All earlier attempts were aborted.
+    /// Builds a job log from the number of each round's successful attempt. The round's earlier attempts were aborted.
+    /// If `total_attempts` is given, the log has an end entry with that total.
     fn job_log(successful_attempts: &[u16], total_attempts: Option<u32>) -> JobLog {
         let entry = |(round, attempt): (usize, &u16)| RoundEntry {
             late: Vec::new(),
@@ -220,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_statistics_round_is_paid_for() {
+    fn a_repeated_statistics_round_increases_epsilon() {
         let plan = plan();
         let epsilon =
             |statistics| charges(statistics, 10).privacy(&plan).unwrap().epsilon().unwrap().epsilon;

@@ -20,7 +20,7 @@ pub const SUMS: &str = "sums";
 /// Name of the folder with the predecessor's files, if the job continues another.
 pub const START: &str = "start";
 
-/// Name of the folder of the agencies' complete models, where a simulation has left them.
+/// Name of the folder of the agencies' complete models, which exists only if a simulation wrote them.
 pub const MODELS: &str = "models";
 
 /// The predecessor's files in a job's evidence.
@@ -28,7 +28,7 @@ pub const MODELS: &str = "models";
 pub struct StartFiles {
     /// Canonical manifest.
     pub manifest: Vec<u8>,
-    /// Its last certified state, canonical bytes.
+    /// The predecessor's last certified state, in its canonical encoding.
     pub state: Vec<u8>,
     /// The certificate of that state.
     pub certificate: Vec<u8>,

@@ -26,7 +26,7 @@ use crate::error::EvidenceError;
 pub struct EpochEntry {
     /// The key epoch's number.
     pub epoch: u32,
-    /// Transcript of the key agreement, hex.
+    /// The hash of the key agreement's transcript, in hex.
     pub transcript: String,
     /// The jointly generated random value that selects the sparse masking graph, in hex; zero for the complete graph.
     pub coin: String,
@@ -67,7 +67,7 @@ pub struct EndEntry {
 pub struct CertifiedRound {
     /// The entry.
     pub entry: RoundEntry,
-    /// Transcript of the epoch, hex.
+    /// The transcript hash of the key epoch, in hex.
     pub transcript: String,
 }
 
@@ -144,7 +144,7 @@ pub struct JobLogReader {
 /// Reads a job log that must begin with this manifest and be signed with this key.
 ///
 /// # Errors
-/// The first line that is changed, missing, out of order, forged or not understood.
+/// Fails at the first line that is changed, missing, out of order, forged or not understood.
 pub fn read(path: &Path, manifest: &str, key: &[u8; 32]) -> Result<JobLog, EvidenceError> {
     let file = File::open(path).map_err(EvidenceError::io(path))?;
     parse(&path.display().to_string(), BufReader::new(file), manifest, key)
@@ -213,8 +213,8 @@ impl JobLogReader {
     }
 
     fn add_entry(&mut self, entry: &Entry, manifest: &str) -> Result<(), String> {
-        let Self { log: record, epoch } = self;
-        record.last_entry_at.clone_from(&entry.at);
+        let Self { log: job_log, epoch } = self;
+        job_log.last_entry_at.clone_from(&entry.at);
         if entry.sequence == 0 {
             let recorded = canonical_json(&entry.body).map_err(|e| e.to_string())?;
             let mismatch_message =
@@ -222,12 +222,12 @@ impl JobLogReader {
             let matches_manifest = entry.kind == KIND_MANIFEST && recorded == manifest;
             return if matches_manifest { Ok(()) } else { Err(mismatch_message.into()) };
         }
-        if record.end.is_some() {
+        if job_log.end.is_some() {
             return Err(format!("line {}: an entry after the end", entry.sequence + 1));
         }
         match entry.kind.as_str() {
             KIND_UNMASKED if entry.sequence == 1 => {
-                record.unmasked = true;
+                job_log.unmasked = true;
                 *epoch = Some(EpochEntry::none());
             }
             KIND_EPOCH => *epoch = Some(parse_body(entry)?),
@@ -236,21 +236,21 @@ impl JobLogReader {
                 let transcript = transcript.ok_or_else(|| {
                     format!("line {}: a round before any epoch", entry.sequence + 1)
                 })?;
-                record.rounds.push(CertifiedRound { entry: parse_body(entry)?, transcript });
+                job_log.rounds.push(CertifiedRound { entry: parse_body(entry)?, transcript });
             }
-            KIND_ABORT => record.aborts.push(parse_body(entry)?),
+            KIND_ABORT => job_log.aborts.push(parse_body(entry)?),
             KIND_AGENCY => {
                 let incident: AgencyEntry = parse_body(entry)?;
                 if let Some(evidence) = incident.evidence.clone() {
                     let agency = incident.agency.clone();
-                    record.accusations.push(Accusation { agency, evidence });
+                    job_log.accusations.push(Accusation { agency, evidence });
                 }
-                record.incidents.push(incident);
+                job_log.incidents.push(incident);
             }
-            KIND_END => record.end = Some(parse_body(entry)?),
-            mismatch_message => {
+            KIND_END => job_log.end = Some(parse_body(entry)?),
+            unknown_kind => {
                 return Err(format!(
-                    "line {}: unknown kind {mismatch_message:?}",
+                    "line {}: unknown kind {unknown_kind:?}",
                     entry.sequence + 1
                 ));
             }
@@ -294,17 +294,17 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_sorted_by_kind() {
+    fn entries_are_grouped_by_kind() {
         let manifest = (KIND_MANIFEST, json!({"a": 1}));
         let abort =
             json!({"round": 0, "attempt": 0, "cohort": ["a"], "late": [], "reason": "lost"});
         let epoch = json!({"epoch": 1, "transcript": "00", "coin": "00"});
-        let record =
+        let log =
             reread(&[manifest, (KIND_EPOCH, epoch), (KIND_ABORT, abort), end()], r#"{"a":1}"#);
-        let record = record.unwrap();
-        assert_eq!((record.aborts.len(), record.head.length), (1, 4));
+        let log = log.unwrap();
+        assert_eq!((log.aborts.len(), log.head.length), (1, 4));
         assert_eq!(
-            (record.end.unwrap().attempts, record.last_entry_at.get(..10)),
+            (log.end.unwrap().attempts, log.last_entry_at.get(..10)),
             (2, Some("2026-01-01"))
         );
     }

@@ -1,4 +1,5 @@
-//! Tests of creating, changing, closing and using projects, on a store in which `nih` has `flights`.
+//! Tests of creating, changing, closing and using projects, on a store in which the agency `nih` offers the dataset
+//! `flights`.
 
 use tributary_job::JobSpec;
 use tributary_secagg::Identity;
@@ -67,8 +68,8 @@ async fn project_creation_is_idempotent_and_reports_invalid_fields() {
         ("\"flights\", \"toy\"", "", "datasets: 1 to"),
     ] {
         let text = project_toml("cardio", "").replace(from, to);
-        let response = apply_change(&store, ProjectChange::Create(text)).await.unwrap_err();
-        assert!(response.contains(expected), "{to}: {response}");
+        let error = apply_change(&store, ProjectChange::Create(text)).await.unwrap_err();
+        assert!(error.contains(expected), "{to}: {error}");
     }
     join(&store, "cardio", &["nih"]).await;
     let status = status(&View::unrestricted(&store), "cardio").await.unwrap();
@@ -85,9 +86,9 @@ async fn project_creation_is_idempotent_and_reports_invalid_fields() {
 async fn access_follows_membership_and_a_reused_name_inherits_none() {
     let (_dir, store) = store_with_flights().await;
     create(&store, "cardio", "").await.unwrap();
-    for (who, sees) in [(ADA, 1), ("operator/joe", 1), ("auditor/bob", 1), (EVE, 0), ("no name", 0)]
+    for (who, visible_count) in [(ADA, 1), ("operator/joe", 1), ("auditor/bob", 1), (EVE, 0), ("no name", 0)]
     {
-        assert_eq!(visible_project_names(&store, who).await.len(), sees, "{who}");
+        assert_eq!(visible_project_names(&store, who).await.len(), visible_count, "{who}");
     }
     let id = submit(&store, &job("cardio"), ADA).await.unwrap();
     assert!(
@@ -95,17 +96,17 @@ async fn access_follows_membership_and_a_reused_name_inherits_none() {
     );
     assert!(change_members(&store, &["nih"], &[]).await.unwrap_err().contains("neither"));
     change_members(&store, &[EVE], &[ADA]).await.unwrap();
-    let sees =
+    let sees_job =
         async |who| job_names::find_by_id(&View::for_submitter(&store, who), &id).await.is_ok();
     assert_eq!(
-        (sees(ADA).await, sees(EVE).await),
+        (sees_job(ADA).await, sees_job(EVE).await),
         (false, true),
         "a removed member cannot see even her own job"
     );
     store.admit_person(EVE, 1).await.unwrap();
     store.revoke(EVE, None, 2).await.unwrap();
     store.admit_person(EVE, 3).await.unwrap();
-    assert!(!sees(EVE).await, "a new user with a revoked user's name inherits no membership");
+    assert!(!sees_job(EVE).await, "a new user with a revoked user's name inherits no membership");
     let audit_log = store.audit_log().await.unwrap().join("\n");
     assert!(
         audit_log.contains("project-created") && audit_log.contains("project-changed"),
@@ -118,8 +119,8 @@ async fn group_membership_follows_the_last_sign_in() {
     let (_dir, store) = store_with_flights().await;
     create(&store, "cardio", "").await.unwrap();
     change_members(&store, &["group:hearts"], &[]).await.unwrap();
-    for (group, sees) in [("hearts", 1), ("lungs", 0), (ADA, 0)] {
-        let response = ProviderClaims {
+    for (group, visible_count) in [("hearts", 1), ("lungs", 0), (ADA, 0)] {
+        let claims = ProviderClaims {
             issuer: "https://login.example.gov",
             subject: "1",
             display_name: "Eve",
@@ -130,13 +131,13 @@ async fn group_membership_follows_the_last_sign_in() {
             sign_in_role: Some("researcher"),
             names: &["eve".to_owned()],
         };
-        store.record_sign_in(&response, 1).await.unwrap().unwrap();
-        assert_eq!(visible_project_names(&store, EVE).await.len(), sees, "{group}");
+        store.record_sign_in(&claims, 1).await.unwrap().unwrap();
+        assert_eq!(visible_project_names(&store, EVE).await.len(), visible_count, "{group}");
     }
 }
 
 #[tokio::test]
-async fn a_job_or_a_study_names_an_open_project_of_its_submitter_that_covers_it() {
+async fn job_or_study_needs_an_open_project_that_includes_its_submitter_dataset_and_agencies() {
     let (_dir, store) = store_with_flights().await;
     let unknown_project_error = submit(&store, &job("cardio"), EVE).await.unwrap_err();
     create(&store, "cardio", "").await.unwrap();
@@ -180,6 +181,7 @@ async fn a_job_or_a_study_names_an_open_project_of_its_submitter_that_covers_it(
 async fn the_one_project_that_fits_is_chosen() {
     let (_dir, store) = store_with_flights().await;
     create(&store, "narrow", "agencies = [\"nih\"]").await.unwrap();
+    // Returns the chosen project's name, `-` if no project is chosen, or the error message.
     let chosen = async |who, wanted, dataset, agency: &str| {
         let all = all(&View::for_submitter(&store, who)).await.unwrap();
         match choose_project(&all, wanted, dataset, &[agency.to_owned()]) {
@@ -203,6 +205,8 @@ async fn the_one_project_that_fits_is_chosen() {
 async fn hidden_dataset_is_indistinguishable_from_a_missing_one() {
     let (_dir, store) = store_with_flights().await;
     create(&store, "cardio", "hide_datasets = true").await.unwrap();
+    // Returns the results of five requests that could reveal the dataset. For a non-member, all but the keyword search
+    // fail.
     let response = async |who: &str| {
         let view = View::for_submitter(&store, who);
         let study = "title = \"a\"\npurpose = \"b\"\ndataset = \"flights\"\nepsilon = 2\nuntil = \"2999-01-01\"";

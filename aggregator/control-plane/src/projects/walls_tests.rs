@@ -31,7 +31,7 @@ async fn removing_a_member_ends_their_open_jobs_and_studies() {
     create(&store, "cardio", "").await.unwrap();
     create(&store, "other", "").await.unwrap();
     for name in ["bob", "cy"] {
-        let response = ProviderClaims {
+        let claims = ProviderClaims {
             issuer: "here",
             subject: name,
             display_name: name,
@@ -42,7 +42,7 @@ async fn removing_a_member_ends_their_open_jobs_and_studies() {
             sign_in_role: Some("researcher"),
             names: &[name.to_owned()],
         };
-        store.record_sign_in(&response, 1).await.unwrap().unwrap();
+        store.record_sign_in(&claims, 1).await.unwrap().unwrap();
     }
     change_members(&store, &["group:hearts", "researcher/cy", EVE], &[]).await.unwrap();
     let mut cases = Vec::new();
@@ -60,10 +60,10 @@ async fn removing_a_member_ends_their_open_jobs_and_studies() {
     for (id, study, should_end) in cases {
         let (job, study) =
             (store.job(&id).await.unwrap().unwrap(), study_status(&store, &study).await);
-        let (is_failed, named) =
+        let (is_failed, is_study_in_notes) =
             (job.state == JobState::Failed, notes.contains(study.short_hash()));
         assert_eq!(
-            [is_failed, study.is_over, notes.contains(&id), named],
+            [is_failed, study.is_over, notes.contains(&id), is_study_in_notes],
             [should_end; 4],
             "{study:?}"
         );
@@ -107,12 +107,13 @@ async fn non_members_study_does_not_reach_a_hidden_dataset() {
     create(&store, "cardio", "hide_datasets = true\nagencies = [\"nih\"]").await.unwrap();
     let study = request_study(&store, "", EVE).await.unwrap();
     assert_eq!(study_status(&store, &study).await.study.agencies, ["va"]);
-    let named = async |other: &str| {
+    let error_for_agency = async |other: &str| {
         let response =
             request_study(&store, &format!("agencies = [\"va\", \"{other}\"]"), EVE).await;
         response.unwrap_err().replace(other, "OTHER")
     };
-    assert_eq!(named("nih").await, named("cdc").await);
+    // The error is the same for `nih`, whose dataset is hidden, as for `cdc`, which does not exist.
+    assert_eq!(error_for_agency("nih").await, error_for_agency("cdc").await);
     let study = request_study(&store, "", ADA).await.unwrap();
     assert!(
         study_status(&store, &study).await.study.agencies.is_empty(),

@@ -17,7 +17,7 @@ const MAX_VALUE_BYTES: usize = 256;
 #[derive(Debug, Default)]
 pub struct Columns {
     merged: Vec<MergedColumn>,
-    /// Column indices by lowercase name, because SQL is case-insensitive.
+    /// Indices into `merged` by lowercase column name, because SQL is case-insensitive.
     indices: BTreeMap<String, Vec<usize>>,
 }
 
@@ -27,8 +27,9 @@ struct MergedColumn {
     name: String,
     /// The widest bounds.
     bounds: Option<(f64, f64)>,
-    /// The first and last date. `lacks_time` is set if any card has dates without a time of day.
+    /// The first and last date.
     days: Option<(Moment, Moment)>,
+    /// Whether any card has dates without a time of day.
     lacks_time: bool,
     /// The values that each card lists.
     value_lists: Vec<Vec<String>>,

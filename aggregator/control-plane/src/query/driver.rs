@@ -1,8 +1,9 @@
 //! Takes a query from its parsed text to a job: [`prepare_query`], then [`submit_or_reuse`]. `aggregator query` and the
 //! portal both go through these functions, each with its own [`QueryBackend`].
 //!
-//! Waiting is left to the caller, because a command polls while a page is reloaded. [`WaitOutcome`](super::WaitOutcome)
-//! tells both how a job has ended, and [`VerifiedAnswer`](super::VerifiedAnswer) verifies the answer.
+//! Waiting is left to the caller, because the command polls, whereas the portal relies on page reloads.
+//! [`WaitOutcome`](super::WaitOutcome) tells either caller how a job has ended, and
+//! [`VerifiedAnswer`](super::VerifiedAnswer) verifies the answer.
 
 use tributary_job::JobSpec;
 use tributary_job::query::Person;
@@ -53,7 +54,7 @@ pub trait QueryBackend {
     /// Queues the job of a prepared query and returns its identifier.
     fn submit(
         &mut self,
-        inquiry: &PreparedQuery,
+        prepared: &PreparedQuery,
         spec: &JobSpec,
     ) -> impl Future<Output = Result<String, Self::Error>> + Send;
 
@@ -71,7 +72,8 @@ pub struct QueryRequest<'a> {
     pub person: Option<Person>,
     /// A hash prefix of the study under which the query runs.
     pub study: Option<&'a str>,
-    /// The project, or `none`. The default is the study's project, and then the user's only project with the dataset.
+    /// The project, or `none`. The default is the study's project or, failing that, the user's only project with the
+    /// dataset.
     pub project: Option<&'a str>,
 }
 
@@ -118,13 +120,13 @@ pub enum NextStep {
 /// Resolves the study and the project of a request, and finds the agencies in the catalogue that can answer it.
 ///
 /// # Errors
-/// [`QueryError`], or from the backend.
+/// [`QueryError`], or an error from the backend.
 pub async fn prepare_query<B: QueryBackend>(
     backend: &mut B,
     request: QueryRequest<'_>,
     catalogue: &[Entry],
 ) -> Result<PreparedQuery, B::Error> {
-    let QueryRequest { query: question, noise, person, study, project } = request;
+    let QueryRequest { query, noise, person, study, project } = request;
     let study = match study {
         Some(hash) => Some(backend.study(hash).await?),
         None => None,
@@ -132,12 +134,12 @@ pub async fn prepare_query<B: QueryBackend>(
     let project_name =
         project.or(study.as_ref().and_then(|status| status.study.project.as_deref()));
     let visible = backend.projects().await?;
-    let project = projects::choose_project(&visible, project_name, question.table(), &[])
+    let project = projects::choose_project(&visible, project_name, query.table(), &[])
         .map_err(QueryError::Project)?;
     if let Some(project) = project.filter(|_| project_name.is_none()) {
         backend.on_default_project(project);
     }
-    let prepared = PreparedQuery::new(project, study.as_ref(), question, catalogue, person, noise);
+    let prepared = PreparedQuery::new(project, study.as_ref(), query, catalogue, person, noise);
     Ok(prepared.map_err(QueryError::Query)?)
 }
 
@@ -145,7 +147,7 @@ pub async fn prepare_query<B: QueryBackend>(
 /// that had refused the query then are left out of the prepared query.
 ///
 /// # Errors
-/// [`QueryError::Query`] if too few agencies are eligible, or from the backend.
+/// [`QueryError::Query`] if too few agencies are eligible, or an error from the backend.
 pub async fn next_step<B: QueryBackend>(
     backend: &mut B,
     prepared: &mut PreparedQuery,

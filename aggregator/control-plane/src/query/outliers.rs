@@ -5,11 +5,11 @@ use tributary_job::catalogue::DatasetCard;
 
 use super::columns::bounds;
 
-/// Bounds may exceed the median bounds by this multiple of their range. That admits seconds instead of minutes, but not
-/// milliseconds.
+/// Bounds may exceed the median bounds by this multiple of the median bounds' range. If most agencies measure a column
+/// in minutes, that admits a card in seconds, but not one in milliseconds.
 const MAX_RANGE_FACTOR: f64 = 100.0;
 
-/// The lowest and highest acceptable bound of each column.
+/// Each column's name with its lowest and highest acceptable bound.
 #[derive(Debug)]
 pub struct AcceptedBounds(Vec<(String, f64, f64)>);
 

@@ -178,11 +178,11 @@ impl PreparedQuery {
             // a misleading unknown column.
             bail!(too_few_message(0, &dataset, left_out.iter().map(OmittedAgency::to_string)));
         }
-        let protection = PrivacyUnit::from_cards(&dataset, &cards, person.is_some())?;
+        let privacy_unit = PrivacyUnit::from_cards(&dataset, &cards, person.is_some())?;
         cards.retain(|(entry, card)| {
-            let has_same_unit = card.facts.unit == protection.unit();
+            let has_same_unit = card.facts.unit == privacy_unit.unit();
             if !has_same_unit {
-                let (card_unit, query_unit) = (&card.facts.unit, protection.unit());
+                let (card_unit, query_unit) = (&card.facts.unit, privacy_unit.unit());
                 let why = format!(
                     "its budget protects each {card_unit}, but this query protects each {query_unit}"
                 );
@@ -255,8 +255,9 @@ impl PreparedQuery {
         self.agencies.len() < before
     }
 
-    /// Leaves out the connected agencies whose published limits refuse the query, and returns whether there were any.
-    /// The smaller roster may then violate other agencies' limits, so callers repeat the call until it returns false.
+    /// Leaves out the connected agencies that would refuse the query according to their published policy limits, and
+    /// returns whether there were any. The smaller roster may then violate other agencies' limits, so callers repeat
+    /// the call until it returns false.
     pub fn leave_out_refusing(&mut self) -> bool {
         if self.entries_with_limits.is_empty() {
             return false;
@@ -288,7 +289,8 @@ impl PreparedQuery {
             (0.1..=1e6).contains(&multiplier),
             UnreachableAccuracy { rows, multiplier, default_rows: count_margin }
         );
-        // Round to three digits without exceeding the requested noise.
+        // Round to three significant digits. Rounding adds at most 0.5 %, so the factor 0.995 keeps the result from
+        // exceeding the requested noise.
         let digits = format!("{:.2e}", 0.995 * multiplier);
         self.query.noise_multiplier = digits.parse().unwrap_or(multiplier).max(0.1);
         Ok(self)
@@ -452,12 +454,12 @@ pub struct UnreachableAccuracy {
 }
 
 impl UnreachableAccuracy {
-    /// The message without the name of the option, for a form.
+    /// Returns the message without the option name `--within`, for display in a web form.
     pub fn problem(&self) -> String {
-        let Self { rows, multiplier, default_rows: usual_rows } = self;
+        let Self { rows, multiplier, default_rows } = self;
         format!(
             "{rows}: this needs a noise multiplier of {multiplier:.3}, and only 0.1 to 1e6 is possible. With the \
-             default of {DEFAULT_NOISE}, a count is accurate to {usual_rows:.0} rows"
+             default of {DEFAULT_NOISE}, a count is accurate to {default_rows:.0} rows"
         )
     }
 }

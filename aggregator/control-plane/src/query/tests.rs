@@ -19,7 +19,8 @@ pub(super) const DELAY: &str = "[columns.delay]\nnumber = { min = 0, max = 60 }\
 
 const PORT: &str = "[columns.port]\ncategory = { values = [\"JFK\", \"EWR\"] }\n";
 
-/// An agency with a card that describes these columns, or with none.
+/// Returns an agency's catalogue entry for `flights`. Its dataset card has these columns (in TOML) and the privacy unit
+/// `unit`. If `columns` is `None`, the entry has no card.
 fn entry(agency: &str, columns: Option<&str>, unit: &str) -> Entry {
     let card = columns.map(|columns| {
         let text = format!(
@@ -87,8 +88,8 @@ fn merged_schema_has_widest_bounds_and_union_of_categories() {
 #[test]
 fn outlier_card_neither_inflates_noise_nor_blocks_a_query() {
     let mut entries = five_agencies(&format!("{DELAY}{PORT}"));
-    let minutes = "[columns.delay]\nnumber = { min = -600, max = 3600 }\n";
-    entries.push(entry("hp", Some(&format!("{minutes}{PORT}")), "record"));
+    let wide_bounds = "[columns.delay]\nnumber = { min = -600, max = 3600 }\n";
+    entries.push(entry("hp", Some(&format!("{wide_bounds}{PORT}")), "record"));
     // This card lists too many values for grouping, and one of them has extra whitespace.
     let many: Vec<String> = (0..999).map(|i| format!("\"{i}x\"")).collect();
     let oversized_list =
@@ -100,20 +101,20 @@ fn outlier_card_neither_inflates_noise_nor_blocks_a_query() {
     assert_eq!(job.query.unwrap().columns["delay"], Column::Number { min: -600.0, max: 3600.0 });
     let why: Vec<String> = prepared.omission_reasons(&job.agencies).collect();
     assert_eq!(why, ["zz: the bounds of delay on its card are far beyond those of others"]);
-    let one = job_for_connected(
+    let filtered = job_for_connected(
         &prepare("SELECT COUNT(*) FROM flights WHERE port = 'JFK'", &entries).unwrap(),
     );
-    assert_eq!(one.agencies.len(), 7);
-    assert_eq!(one.query.unwrap().columns["port"], Column::Text { values: vec!["JFK".into()] });
+    assert_eq!(filtered.agencies.len(), 7);
+    assert_eq!(filtered.query.unwrap().columns["port"], Column::Text { values: vec!["JFK".into()] });
 }
 
 #[test]
 fn mixed_measurement_units_cause_a_warning() {
-    let build =
+    let columns_with_unit =
         |unit: &str| format!("[columns.delay]\nnumber = {{ min = 0, max = 60{unit} }}\n{PORT}");
-    let mut entries = five_agencies(&build(", unit = \"min\""));
-    entries.push(entry("hp", Some(&build(", unit = \"s\"")), "record"));
-    entries.push(entry("zz", Some(&build("")), "record"));
+    let mut entries = five_agencies(&columns_with_unit(", unit = \"min\""));
+    entries.push(entry("hp", Some(&columns_with_unit(", unit = \"s\"")), "record"));
+    entries.push(entry("zz", Some(&columns_with_unit("")), "record"));
     let mut job = job_for_connected(&prepare("SELECT AVG(delay) FROM flights", &entries).unwrap());
     let message = mixed_units(&job, &entries).join("\n");
     let units =
@@ -166,7 +167,7 @@ fn spellings_of_a_category_value_are_merged() {
 /// One card's values never exclude another agency or merge two of its codes.
 #[test]
 fn one_cards_value_list_does_not_alter_the_others() {
-    let build = |lists: &[&str]| {
+    let merged_column = |lists: &[&str]| {
         let card = |list: &&str| format!("[columns.x]\ncategory = {{ values = [{list}] }}\n");
         let entries = ["aa", "b6", "dl", "ua"].iter().zip(lists);
         let entries: Vec<Entry> =
@@ -179,20 +180,20 @@ fn one_cards_value_list_does_not_alter_the_others() {
     };
     let values = |column: Column| column.values().to_vec();
     assert_eq!(
-        values(build(&["'TRUE', 'FALSE'", "'yes'", "'0', '1'", "'Y', 'N'"])),
+        values(merged_column(&["'TRUE', 'FALSE'", "'yes'", "'0', '1'", "'Y', 'N'"])),
         ["false", "true"]
     );
     assert_eq!(
-        values(build(&["'01001', '1001'", "'1001'", "'36061'"])),
+        values(merged_column(&["'01001', '1001'", "'1001'", "'36061'"])),
         ["01001", "1001", "36061"]
     );
     assert_eq!(
-        build(&["'0.5', '1', '1.5'", "'0,5', '1', '1,5'", "'1'"]),
+        merged_column(&["'0.5', '1', '1.5'", "'0,5', '1', '1,5'", "'1'"]),
         Column::Number { min: 0.5, max: 1.5 }
     );
-    let kinds =
-        build(&["'yes', 'no', 'unknown'", "'TRUE', 'FALSE', 'unknown'", "'1', '0', '9'", "'no'"]);
-    assert!(values(kinds).starts_with(&["yes", "no", "unknown"].map(str::to_owned)));
+    let mixed_spellings =
+        merged_column(&["'yes', 'no', 'unknown'", "'TRUE', 'FALSE', 'unknown'", "'1', '0', '9'", "'no'"]);
+    assert!(values(mixed_spellings).starts_with(&["yes", "no", "unknown"].map(str::to_owned)));
 }
 
 #[test]
@@ -205,6 +206,7 @@ fn date_columns_accept_bounds_or_value_lists() {
     let job = job_for_connected(&prepare(sql, &entries).unwrap());
     let query = job.query.clone().unwrap();
     assert!(query.reads_dates() && job.agencies.len() == 6);
+    // The bounds are 2013-01-01 and 2014-02-01, in days since 1970-01-01.
     assert!(matches!(query.columns["day"], Column::Time { min: 15706.0, max: 16102.0, .. }));
     assert_eq!(JobSpec::from_toml(&toml::to_string(&job).unwrap()).unwrap(), job);
     // A constant that no card covers is rejected before any budget is spent.
@@ -279,7 +281,7 @@ fn ineligible_agencies_are_omitted_with_reasons() {
 }
 
 #[test]
-fn persons_are_protected_where_the_cards_say_so() {
+fn person_level_cards_require_a_person_column() {
     let entries: Vec<Entry> =
         ["a", "b", "c"].map(|agency| entry(agency, Some(DELAY), "person")).into();
     let parsed = ParsedQuery::parse("SELECT AVG(delay) FROM flights").unwrap();
@@ -305,15 +307,16 @@ fn noise_multiplier_is_derived_from_the_target_accuracy() {
         assert_eq!(job.secure_aggregation.min_survivors, 5, "most policies require five survivors");
         (forecast.count_half_width, job.query.unwrap().noise_multiplier)
     };
-    let (usual, _) = half_width_and_multiplier(Noise::Multiplier(20.0));
-    let (narrow, multiplier) = half_width_and_multiplier(Noise::Within(usual / 2.0));
-    assert!(narrow <= usual / 2.0 && narrow > 0.48 * usual, "{narrow} {usual}");
-    assert!(multiplier.to_string().len() <= 4, "{multiplier} has few digits");
+    let (default_width, _) = half_width_and_multiplier(Noise::Multiplier(20.0));
+    let (narrow_width, multiplier) = half_width_and_multiplier(Noise::Within(default_width / 2.0));
+    assert!(narrow_width <= default_width / 2.0 && narrow_width > 0.48 * default_width, "{narrow_width} {default_width}");
+    assert!(multiplier.to_string().len() <= 4, "{multiplier} must be rounded to three digits");
     let error =
         PreparedQuery::new(None, None, &parsed, &entries, None, Noise::Within(0.001)).unwrap_err();
     assert!(error.to_string().contains("--within 0.001"), "{error}");
 }
 
+/// Returns the status of the query's job at the connected agencies, except those in `without`.
 fn job_status(
     prepared: &PreparedQuery,
     without: &[&str],
@@ -490,31 +493,31 @@ fn deferrals_are_reported_once_and_short_waits_not_at_all() {
 #[test]
 fn wait_outcome_is_an_answer_or_the_blocking_agencies() {
     let prepared = prepare("SELECT COUNT(*) FROM flights", &five_agencies(DELAY)).unwrap();
-    let build = |state, reason: &str, is_late| {
+    let outcome = |state, reason: &str, is_late| {
         let ended = WaitOutcome::from_status(&job_status(&prepared, &[], state, reason), is_late);
         ended.map_err(|error| error.to_string())
     };
-    assert_eq!(build(JobState::Done, "", false), Ok(Some(WaitOutcome::Done)));
-    assert_eq!(build(JobState::Training, "", true), Ok(None));
+    assert_eq!(outcome(JobState::Done, "", false), Ok(Some(WaitOutcome::Done)));
+    assert_eq!(outcome(JobState::Training, "", true), Ok(None));
     let waiting = "waiting for agencies with dataset flights: wn, dl (not connected: wn, dl)";
-    assert_eq!(build(JobState::Waiting, waiting, false), Ok(None));
+    assert_eq!(outcome(JobState::Waiting, waiting, false), Ok(None));
     let late = "not every agency accepted in time; missing: wn, dl";
     for (state, reason, agencies) in [
         (JobState::Waiting, waiting, vec!["wn", "dl"]),
         (JobState::Failed, late, vec!["wn", "dl"]),
         (JobState::Failed, "ua refuses the job: budget-spent", vec!["ua"]),
     ] {
-        let ended = build(state, reason, true).unwrap().unwrap();
+        let ended = outcome(state, reason, true).unwrap().unwrap();
         assert_eq!(ended.blocking_agencies().unwrap().0, agencies);
     }
     assert_eq!(
-        build(JobState::Failed, "cancelled by ada", true),
+        outcome(JobState::Failed, "cancelled by ada", true),
         Err("no answer: cancelled by ada".into())
     );
     // This refusal means only that the agency's node restarted. The agency can still answer, so a retry need not
     // exclude it.
     let closed = "ua refuses the job: unsupported: this job has ended here before";
-    let message = build(JobState::Failed, closed, true).unwrap_err();
+    let message = outcome(JobState::Failed, closed, true).unwrap_err();
     assert!(message.contains("ua restarted") && message.contains("ask again"), "{message}");
     assert_eq!(
         QueryRefusal::from_status(&job_status(&prepared, &[], JobState::Failed, closed)),
@@ -550,16 +553,16 @@ fn repeated_query_goes_to_agencies_that_are_still_eligible() {
 
 #[test]
 fn example_query_compiles_for_any_column_names() {
-    let build = |columns: &str| {
+    let example_sql = |columns: &str| {
         let entries = five_agencies(columns);
         let sql = example(entries[0].card.as_ref().unwrap()).unwrap();
         prepare(&sql, &entries).unwrap();
         sql
     };
     let usual = "SELECT port, COUNT(*), AVG(delay) FROM flights GROUP BY port";
-    assert_eq!(build(&format!("{DELAY}{PORT}")), usual);
+    assert_eq!(example_sql(&format!("{DELAY}{PORT}")), usual);
     let unusual_names = "[columns.\"from / to\"]\ncategory = { values = [\"a\", \"b\"] }\n\
                [columns.select]\nnumber = { min = 0, max = 1 }\n";
-    assert!(build(unusual_names).contains("GROUP BY \"from / to\""));
-    assert_eq!(build("[columns.port]\nhidden = true\n"), "SELECT COUNT(*) FROM flights");
+    assert!(example_sql(unusual_names).contains("GROUP BY \"from / to\""));
+    assert_eq!(example_sql("[columns.port]\nhidden = true\n"), "SELECT COUNT(*) FROM flights");
 }

@@ -120,8 +120,8 @@ impl VerifiedAnswer {
         self.replay.job_log.aborts.len()
     }
 
-    /// Describes how many agencies contributed and which dropped out. `all` is the number that have the table, and
-    /// defaults to the number queried.
+    /// Describes how many agencies contributed and which dropped out. `all` is the number of agencies that have the
+    /// table, and defaults to the number queried.
     pub fn describe_agencies(&self, all: Option<usize>) -> String {
         let queried = &self.spec().agencies;
         let survivors =

@@ -9,7 +9,7 @@ use super::refusals::restarted_agency;
 use super::{MissingAgencies, QueryRefusal};
 use crate::jobs::status::JobStatus;
 
-/// The time that a query waits for a newly disconnected agency before it is resubmitted without it.
+/// How long a query waits for a newly disconnected agency. After that, the query is resubmitted without the agency.
 pub const RECONNECT_GRACE: Duration = Duration::from_secs(2);
 
 /// The outcome of waiting for a query.

@@ -11,7 +11,8 @@ use crate::studies::{AgencyDecision, ApprovalState, StudyStatus};
 /// Maximum number of columns listed under a dataset.
 const MAX_COLUMNS: usize = 6;
 
-/// Maximum number of titles listed for a dataset that agencies title differently.
+/// Maximum number of titles listed for a dataset that agencies title differently. The same maximum applies to the lists
+/// of policy limits and remaining budgets.
 const MAX_TITLES: usize = 4;
 
 /// Maximum number of studies listed under a dataset.
@@ -20,8 +21,8 @@ const MAX_STUDIES: usize = 3;
 /// The Data Use Ontology permissions under which agencies require no study: no restriction, and general research use.
 const OPEN_PERMISSIONS: [&str; 2] = ["NRES", "GRU"];
 
-/// Formats search results: each dataset once, with its agencies, the columns that have one of the words, and the
-/// reader's own studies of it.
+/// Formats search results: each dataset once, with its agencies, the columns that match one of the search words, and
+/// the user's own studies of the dataset.
 pub fn search_sections(
     entries: &[Entry],
     words: &str,
@@ -77,8 +78,8 @@ pub fn needs_study(entry: &Entry) -> bool {
     })
 }
 
-/// Builds one search result. `own` holds the reader's own studies.
-fn dataset_section(name: &str, entries: &[&Entry], words: &str, own: &[StudyStatus]) -> Section {
+/// Builds one search result. `entries` are the dataset's catalogue entries, one per agency.
+fn dataset_section(name: &str, entries: &[&Entry], words: &str, user_studies: &[StudyStatus]) -> Section {
     let records =
         entries.iter().fold(0, |sum: u64, entry| sum.saturating_add(entry.report.declared_records));
     let agencies = match entries.len() {
@@ -114,7 +115,7 @@ fn dataset_section(name: &str, entries: &[&Entry], words: &str, own: &[StudyStat
         group_by_key(published().map(|(agency, policy)| (limits::summary(&policy), agency)));
     let remaining_budgets = group_by_key(
         published()
-            .filter_map(|(agency, own)| Some((limits::describe_remaining_budget(&own)?, agency))),
+            .filter_map(|(agency, policy)| Some((limits::describe_remaining_budget(&policy)?, agency))),
     );
     for (label, groups) in [("limits", summaries), ("remaining", remaining_budgets)] {
         facts.extend(groups.iter().take(MAX_TITLES).map(|group| (label, with_agencies(group))));
@@ -136,7 +137,7 @@ fn dataset_section(name: &str, entries: &[&Entry], words: &str, own: &[StudyStat
         columns.push(format!("and {more} more"));
     }
     facts.push(("columns", columns.join(", ")));
-    for study in own.iter().filter(|study| study.study.dataset == name).take(MAX_STUDIES) {
+    for study in user_studies.iter().filter(|study| study.study.dataset == name).take(MAX_STUDIES) {
         facts.push(("access", format!("study {}: {}", study.short_hash(), study.summary())));
     }
     let subject = format!("{name}  {agencies}, {} records{title}", format_thousands(records));

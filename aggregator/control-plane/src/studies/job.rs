@@ -12,12 +12,12 @@ use crate::error::OperationError;
 use crate::view::View;
 
 /// Checks that a job may use its study, if it has one, and returns notes for the submitter. `kinds` are the operations
-/// of its rounds.
+/// of the job's rounds.
 ///
 /// # Errors
 /// [`OperationError::Unknown`] for a study that is not known, [`OperationError::Invalid`] for one that does not cover
-/// the job, [`OperationError::Refused`] for one that is over, another person's or refused, and with a line each for
-/// several problems.
+/// the job, [`OperationError::Refused`] for one that has ended, belongs to another user or was refused by an agency.
+/// Several problems are combined into one `Refused` error, with a line for each.
 pub async fn check_job(
     store: &Store,
     spec: &JobSpec,

@@ -196,7 +196,7 @@ async fn check_resubmission(
     Err(OperationError::Refused(problem))
 }
 
-/// Returns the catalogue entries that a study addresses, by agency. Fails if there are none.
+/// Returns the catalogue entries that a study addresses, sorted by agency. Fails if there are none.
 async fn require_addressed_entries(
     view: &View,
     study: &Study,
@@ -229,7 +229,7 @@ async fn require_addressed_entries(
     Err(OperationError::InvalidField { field, problem, option: None })
 }
 
-/// Returns the catalogue entries that a study addresses, by agency. The list may be empty.
+/// Returns the catalogue entries that a study addresses, sorted by agency. The list may be empty.
 async fn addressed_entries(view: &View, study: &Study) -> Result<Vec<Entry>, OperationError> {
     let dataset = study.dataset.as_str();
     let mut entries =
@@ -301,7 +301,7 @@ fn submission_notes(study: &Study, entries: &[Entry], joined: &ProjectAgencies) 
 /// A snapshot of the agencies' datasets and connections, from which statuses are derived.
 struct AgencySnapshot {
     taken_at: i64,
-    /// Agencies by the datasets that they have.
+    /// For each dataset, the agencies that offer it.
     offered: BTreeMap<String, BTreeSet<String>>,
     connected: BTreeSet<String>,
     revoked: BTreeSet<String>,
@@ -346,7 +346,7 @@ impl AgencySnapshot {
         let answered = answers.iter().map(|answer| &answer.agency);
         let names: BTreeSet<&String> = addressed.chain(&study.agencies).chain(answered).collect();
         let names = names.into_iter().filter(|name| !self.revoked.contains(*name));
-        let standing = |agency: &String| {
+        let decision_of = |agency: &String| {
             let answer = answers.iter().find(|answer| answer.agency == *agency);
             let known = answer
                 .and_then(|answer| Some((answer, ApprovalState::from_answer(&answer.answer)?)));
@@ -372,7 +372,7 @@ impl AgencySnapshot {
             let message = message.filter(|message| !message.is_empty());
             AgencyDecision { agency: agency.clone(), standing, until, since, message }
         };
-        let agencies = names.map(standing).collect();
+        let agencies = names.map(decision_of).collect();
         let is_over = is_over(&study, self.taken_at) || stored.ended_at.is_some();
         let (hash, submitter) = (hex::encode(stored.hash), stored.submitter);
         let ended_on = stored.ended_at.map(format_utc_date);

@@ -33,7 +33,7 @@ pub fn propose(entries: &[Entry]) -> Proposal {
         let study = placeholder_study(research);
         terms().all(|terms| !matches!(fit(terms, &study), Fit::Excluded(_)))
     };
-    // Without a card nothing is known of the terms.
+    // If no entry has a dataset card, the terms are unknown, and this result is discarded below.
     let research =
         RESEARCH_CATEGORIES.map(str::to_owned).into_iter().chain(diseases).find(is_permitted);
     let months = terms().flat_map(|terms| &terms.modifiers);
@@ -104,7 +104,9 @@ mod tests {
     }
 
     #[test]
-    fn no_purpose_is_proposed_that_some_terms_exclude() {
+    fn proposal_satisfies_every_agencys_terms() {
+        // Each case has the agencies' Data Use Ontology permissions and the proposed category. GRU permits general
+        // research, HMB health research, DS research on one disease, and POA only ancestry research.
         for (permissions, expected) in [
             (&["GRU"][..], Some("general")),
             (&["GRU", "HMB"], Some("health")),

@@ -46,7 +46,7 @@ pub struct AgencyDecision {
     pub until: Option<i64>,
     /// The time of the answer, in Unix seconds; absent without an answer.
     pub since: Option<i64>,
-    /// The data steward's message to the requester with a refusal.
+    /// The message for the requester that the data steward attached to a refusal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
@@ -152,8 +152,8 @@ impl StudyStatus {
         self.hash.get(..SHORT_HASH_DIGITS).unwrap_or(&self.hash)
     }
 
-    /// Whether the study was closed deliberately. A study that ended with a revocation is stored under a changed
-    /// submitter name.
+    /// Whether the study was closed deliberately. A study also ends when its requester is revoked, but its stored
+    /// submitter name is then changed, which distinguishes the two cases.
     pub fn is_closed(&self) -> bool {
         self.ended_on.is_some() && member_of(&self.submitter) == self.submitter
     }
@@ -258,7 +258,7 @@ impl StudyStatus {
         let hash = study_digest(text.as_bytes()).to_string();
         ensure!(
             hash == status.hash,
-            "the aggregator shows another study under the hash {}: tell the agencies",
+            "the aggregator shows another study under the hash {}. It may be faulty or dishonest, so tell the agencies",
             status.short_hash()
         );
         Ok(status)

@@ -21,7 +21,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// The card of `nih` permits no commercial use.
+    /// Creates a store in which `nih` offers `flights`, with a dataset card that forbids commercial use.
     async fn new() -> Self {
         let key = Identity::generate().unwrap();
         let (dir, store) = store_with_agency(&key).await;
@@ -153,6 +153,7 @@ async fn closed_studies_count_towards_daily_quota_and_oldest_are_pruned() {
     let remaining = fixture.store.studies().await.unwrap();
     let titles: BTreeSet<String> =
         remaining.iter().map(|study| Study::from_canonical(&study.text).unwrap().title).collect();
+    // The two beyond the limit are the new open study and study 0, to which a job refers.
     assert_eq!(titles.len(), MAX_STUDIES_PER_DAY + 2);
     let is_retained = |i: usize| titles.contains(&i.to_string());
     assert!(
@@ -258,8 +259,8 @@ async fn a_job_names_an_open_study_of_its_submitter_about_its_dataset() {
     let flights = spec(&unrestricted_study, "flights");
     for who in ["researcher/ada", "operator/joe", LOCAL] {
         let notes = submit(&flights, who).await.unwrap();
-        let message = notes.iter().any(|note| note.contains("not approved at north, east, south"));
-        assert!(message, "{notes:?}");
+        let has_note = notes.iter().any(|note| note.contains("not approved at north, east, south"));
+        assert!(has_note, "{notes:?}");
     }
     for (spec, who, expected) in [
         (flights.clone(), "researcher/bob", "belongs to researcher/ada"),

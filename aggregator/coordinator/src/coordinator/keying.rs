@@ -78,8 +78,8 @@ impl Coordinator {
         self.apply_keying_outputs(now, outputs, effects);
     }
 
-    /// Handles a node that leaves during the key agreement. Early epochs restart when it returns, and later ones
-    /// continue without it. Excluded nodes are ignored.
+    /// Handles a node that leaves during the key agreement. Up to epoch `MAX_EPOCH_RESTARTS`, the key agreement
+    /// restarts when the node returns. In later epochs it continues without the node. Excluded nodes are ignored.
     pub(super) fn on_left_keying(&mut self, now: Now, node: NodeIndex, effects: &mut Vec<Effect>) {
         let is_excluded = self.member(node).is_none_or(|m| m.excluded.is_some());
         let Stage::Keying { left, .. } = &mut self.stage else { return };
@@ -93,8 +93,8 @@ impl Coordinator {
     }
 
     /// Handles a node that preempts this job for an older one just as the key agreement starts. This is not a fault,
-    /// and the job returns to the offer stage. After [`MAX_EPOCH_RESTARTS`] the node counts as having left, so that it
-    /// cannot use up the job's epochs.
+    /// and the job returns to the offer stage. After [`MAX_EPOCH_RESTARTS`] restarts, the node counts as having left,
+    /// so that it cannot use up the job's epochs.
     pub(super) fn on_busy_in_keying(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if matches!(self.stage, Stage::Keying { .. }) && self.epoch <= MAX_EPOCH_RESTARTS {
             self.stage = Stage::Offering { deadline: now.millis + self.timeouts.gather };

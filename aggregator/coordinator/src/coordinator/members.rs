@@ -136,8 +136,8 @@ impl Coordinator {
         self.epoch_members().iter().all(|n| self.member(n).is_some_and(has_reconnected))
     }
 
-    /// Shortens the wait to a tenth of the step timeout once enough agencies are connected, because a crashed node
-    /// would not return anyway.
+    /// Shortens the wait before the next attempt to a tenth of the step timeout once enough agencies are connected,
+    /// because a crashed node would not return anyway.
     fn shorten_rejoin_wait(&mut self, now: Now) {
         if self.cohort().len() < usize::from(self.job.plan().thresholds.u_min) {
             return;
@@ -170,7 +170,7 @@ impl Coordinator {
         excluded.collect::<Vec<_>>().join("; ")
     }
 
-    /// Returns the agencies that are not taking part for a reason other than their connection, with that reason.
+    /// Maps each agency that is not taking part to the reason. Agencies that are merely disconnected are omitted.
     pub(super) fn non_participants(&self) -> BTreeMap<String, String> {
         // Before the first key agreement no node has keys, so missing keys are not reported.
         let has_keys = self.epoch_facts.is_some();
@@ -397,9 +397,9 @@ impl Coordinator {
         self.log_incident(now, node, "evicted", (why, evidence), effects);
     }
 
-    /// Suspends a node for one attempt after a protocol violation, and excludes it after three. One violation proves
-    /// little, because the coordinator cannot tell which of two contradicting nodes is honest. `at_once` excludes it
-    /// immediately, for proven violations and those that would force a new key agreement.
+    /// Suspends a node for one attempt after a protocol violation, and excludes it after `MAX_STRIKES` violations. One
+    /// violation proves little, because the coordinator cannot tell which of two contradicting nodes is honest.
+    /// `at_once` excludes it immediately, for proven violations and those that would force a new key agreement.
     pub(super) fn penalise(&mut self, node: NodeIndex, why: &str, at_once: bool) {
         let Some(member) = self.member_mut(node) else { return };
         member.suspended_attempts = 1;

@@ -130,8 +130,8 @@ pub enum CoordinatorError {
 }
 
 impl Coordinator {
-    /// Begins a job, from the given model if the manifest names another job. The first effects persist the
-    /// manifest's entry.
+    /// Begins a job. If it continues another job, `start` is that job's model. The returned effects persist the
+    /// manifest as the first entry of the job log.
     ///
     /// # Errors
     /// If the model is missing, or the identity is not the manifest's aggregator.
@@ -182,8 +182,8 @@ impl Coordinator {
         })
     }
 
-    /// Resumes from the persisted data after a restart. The model that the job started from is needed until a round
-    /// is certified.
+    /// Resumes from the persisted data after a restart. `certified` is the newest certified state and its certificate,
+    /// both encoded. `start`, the model that the job started from, is needed only until a round is certified.
     ///
     /// # Errors
     /// If the stored parts do not belong together.
@@ -358,7 +358,7 @@ impl Coordinator {
         match &self.stage {
             Stage::Keying { .. } => self.on_keying_frame(now, node, frame, effects),
             Stage::Running(_) => self.on_round_frame(now, node, frame, effects),
-            // Late frames of an attempt that is over.
+            // Ignore late frames of an attempt that is over.
             _ => {}
         }
     }

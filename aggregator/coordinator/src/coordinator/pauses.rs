@@ -61,7 +61,7 @@ impl Coordinator {
         self.apply_round_outputs(now, outputs, effects);
     }
 
-    /// Removes nodes from the attempt whose time to reconnect has passed.
+    /// Removes paused nodes from the attempt once their time to reconnect has passed or the upload phase is over.
     pub(super) fn expire_pauses(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let Stage::Running(attempt) = &mut self.stage else { return };
         let uploading = attempt.round.phase() == ServerPhase::Uploading;

@@ -50,7 +50,7 @@ impl Coordinator {
     }
 
     /// Returns a reason to halt if more than C agencies (the collusion bound), and so at least one honest one, claim to
-    /// be ahead. Up to C may be lying, and are only left out.
+    /// be ahead. C or fewer agencies could all be lying, so they are only left out of the cohort.
     pub(super) fn rollback_reason(&self) -> Option<String> {
         self.rollback_reason_above(usize::from(self.job.plan().thresholds.corrupt))
     }

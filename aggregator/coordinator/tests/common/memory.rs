@@ -1,7 +1,7 @@
 //! Measures a coordinator's live allocations, including those passed on in effects, and provides a mock disk whose
 //! bytes are not counted. Counters are per thread, so that tests can run in parallel.
 
-#![expect(unsafe_code, reason = "an allocator")]
+#![expect(unsafe_code, reason = "implementing a global allocator requires unsafe code")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -10,24 +10,24 @@ use std::io::{self, Cursor, Read, Seek, SeekFrom, Write};
 use tributary_secagg::Scratch;
 
 thread_local! {
-    static COUNTS: Cell<bool> = const { Cell::new(false) };
-    static HELD: Cell<usize> = const { Cell::new(0) };
-    static PEAK: Cell<usize> = const { Cell::new(0) };
+    static IS_COUNTING: Cell<bool> = const { Cell::new(false) };
+    static LIVE_BYTES: Cell<usize> = const { Cell::new(0) };
+    static PEAK_BYTES: Cell<usize> = const { Cell::new(0) };
     /// Whether reads from this thread's mock disk fail.
     pub static UNREADABLE: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Runs `work` with allocation counting switched on or off.
 pub fn with_counting<T>(is_counted: bool, work: impl FnOnce() -> T) -> T {
-    let before = COUNTS.replace(is_counted);
+    let before = IS_COUNTING.replace(is_counted);
     let result = work();
-    COUNTS.set(before);
+    IS_COUNTING.set(before);
     result
 }
 
 /// Returns the peak number of live bytes since the last call.
 pub fn take_peak_bytes() -> usize {
-    PEAK.replace(HELD.get())
+    PEAK_BYTES.replace(LIVE_BYTES.get())
 }
 
 /// Returns scratch space on the mock disk for values of any length.
@@ -73,17 +73,17 @@ unsafe impl GlobalAlloc for CountingAllocator {
         let block = unsafe { System.alloc(with_marker_byte(layout)) };
         if !block.is_null() {
             // SAFETY: this offset is the extra byte, which lies within the block.
-            unsafe { block.add(layout.size()).write(u8::from(COUNTS.get())) };
-            HELD.set(HELD.get() + usize::from(COUNTS.get()) * layout.size());
-            PEAK.set(PEAK.get().max(HELD.get()));
+            unsafe { block.add(layout.size()).write(u8::from(IS_COUNTING.get())) };
+            LIVE_BYTES.set(LIVE_BYTES.get() + usize::from(IS_COUNTING.get()) * layout.size());
+            PEAK_BYTES.set(PEAK_BYTES.get().max(LIVE_BYTES.get()));
         }
         block
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        // SAFETY: `alloc` has made the block for this layout, and written that byte.
+        // SAFETY: `alloc` has made the block for this layout, and written its trailing marker byte.
         let is_counted = unsafe { block.add(layout.size()).read() };
-        HELD.set(HELD.get().saturating_sub(usize::from(is_counted) * layout.size()));
+        LIVE_BYTES.set(LIVE_BYTES.get().saturating_sub(usize::from(is_counted) * layout.size()));
         // SAFETY: as above.
         unsafe { System.dealloc(block, with_marker_byte(layout)) };
     }

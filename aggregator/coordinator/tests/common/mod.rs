@@ -112,12 +112,13 @@ pub struct Federation {
     pub job: Job,
     pub nodes: Vec<Node>,
     pub durable_updates: Vec<DurableUpdate>,
+    /// Set when the job has ended: whether it completed, and the reason.
     pub finished: Option<(bool, String)>,
     /// The coordinator's log lines.
     pub notes: Vec<String>,
     /// States that were sent to nodes that missed rounds.
     pub states: Vec<(NodeIndex, Bytes)>,
-    /// The predecessor's model.
+    /// The starting model, if this job continues another job.
     pub start: Option<StartModel>,
     /// The nodes that were sent that model.
     pub sent_start_model: Vec<NodeIndex>,
@@ -279,7 +280,7 @@ impl Federation {
         self.queue_event(Event::Connected(me, resume));
     }
 
-    /// Connects a node that claims to be ahead of the coordinator.
+    /// Connects a node that claims to be `rounds` rounds ahead of the coordinator.
     pub fn connect_ahead(&mut self, i: usize, rounds: u32) {
         self.nodes[i].round = None;
         let Keys::Ready(keys) = &self.nodes[i].keys else { panic!("the node has no epoch keys") };
@@ -392,13 +393,13 @@ impl Federation {
     fn carry_out(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
-                Effect::Persist(mut step) => {
+                Effect::Persist(mut update) => {
                     // Copy the blobs out of scratch space, as a real store would.
-                    for blob in step.certified.iter_mut().flat_map(|c| [&mut c.sum, &mut c.state]) {
+                    for blob in update.certified.iter_mut().flat_map(|c| [&mut c.sum, &mut c.state]) {
                         let bytes = std::mem::take(blob).to_vec().unwrap();
                         blob.push_bytes(bytes);
                     }
-                    self.durable_updates.push(*step);
+                    self.durable_updates.push(*update);
                 }
                 Effect::Offer(n) => {
                     let node = &mut self.nodes[usize::from(n.0)];
