@@ -1,8 +1,8 @@
 //! Replays a run from its evidence, verifying every certificate, sum and state.
 //!
-//! Only the manifest and its keys are trusted; the reader compares its hash with the one that the agencies approved.
-//! The replay starts from the initial state that the manifest fixes, by a seed or by the hash of another job's
-//! certified state, and recomputes each state from the published sums, as every node did.
+//! Only the manifest and its keys are trusted; the user who verifies the run must compare the manifest's hash with the
+//! one that the agencies approved. The replay starts from the initial state that the manifest fixes, by a seed or by
+//! the hash of another job's certified state, and recomputes each state from the published sums, as every node did.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -170,7 +170,8 @@ pub fn replay_with<E: From<EvidenceError>>(
     Ok(Replay { job, job_log, state, evaluations, remarks })
 }
 
-/// Returns the state before the first round. If the job continues another job, this is that job's verified model.
+/// Returns the state before the first round. If the job continues an earlier job, the state contains the earlier job's
+/// verified model.
 fn first_state(run: &RunDir, job: &Job) -> Result<ModelState, EvidenceError> {
     let refuse = |error: StartError| EvidenceError::refused(START, error);
     let start = match &job.manifest().start {
@@ -197,8 +198,9 @@ struct RoundReplay<'a> {
 }
 
 impl RoundReplay<'_> {
-    /// Verifies the round's certificate: a quorum of the roster signed exactly what the entry says, in the
-    /// context that follows from plan, state, keys and cohort.
+    /// Verifies the round's certificate: a quorum of the roster signed exactly the values in the job log entry, in the
+    /// context that follows from plan, state, keys and cohort. `previous` is the digest of the previous round's
+    /// certificate, or zero for the first round.
     fn verify_certificate(&self, previous: Digest) -> Result<ResultQc, String> {
         let entry = &self.round.entry;
         let operation = self.operation()?;
@@ -343,14 +345,15 @@ fn check_accusation(job: &Job, accusation: &Accusation) -> Result<(), String> {
     let bytes = hex::decode(&accusation.evidence).map_err(|e| e.to_string())?;
     let limits = Limits::for_members(job.roster().size());
     let evidence = Evidence::decode(&bytes, &limits).map_err(|e| e.to_string())?;
-    let (party, what) = evidence.verify(job.roster()).map_err(|e| e.to_string())?;
+    let (party, violation) = evidence.verify(job.roster()).map_err(|e| e.to_string())?;
     let index = job.manifest().index_of(&accusation.agency);
     if index.map(|index| Party::Node(NodeIndex(index))) != Some(party) {
-        return Err(format!("it implicates another party: {party} {what}"));
+        return Err(format!("it implicates another party: {party} {violation}"));
     }
     Ok(())
 }
 
+/// Checks that the job log's end entry, if there is one, agrees with the certified rounds and the final state.
 fn check_end(plan: &Plan, job_log: &JobLog, state: &ModelState) -> Result<(), EvidenceError> {
     let certified = job_log.rounds.len() as u32;
     let refuse = |problem: String| Err(EvidenceError::refused("job log", problem));

@@ -12,14 +12,14 @@ use crate::error::EvidenceError;
 use crate::files::RunDir;
 use crate::replay::Replay;
 
-/// Name of the file; jobs of earlier software have none.
+/// The file name. The file is absent for jobs that ran before source statements were introduced.
 pub const SOURCES: &str = "sources.jsonl";
 
 /// Reads and verifies the source statements of a replayed run, in order.
 ///
 /// # Errors
-/// [`EvidenceError::Refused`] for a line that no agency of the job has signed for it, and for a missing statement if
-/// the manifest version requires one from every agency.
+/// [`EvidenceError::Refused`] for a line that was not signed for this job by one of its agencies, and for a missing
+/// statement if the manifest version requires one from every agency.
 pub fn sources(run: &RunDir, replay: &Replay) -> Result<Vec<SignedSource>, EvidenceError> {
     let sources = read(&replay.job, &run.read_optional(SOURCES)?)?;
     let requires_all = replay.job.manifest().version().is_ok_and(Version::supports_studies);
@@ -34,8 +34,8 @@ pub fn sources(run: &RunDir, replay: &Replay) -> Result<Vec<SignedSource>, Evide
     }
 }
 
-/// Returns the participating agencies without a source statement, which means older software or an omitted line. Empty
-/// if no agency has one.
+/// Returns the participating agencies without a source statement: either their nodes ran an older version, or their
+/// lines were omitted. The result is empty if no agency has a statement.
 #[must_use]
 pub fn agencies_without_statement(replay: &Replay, sources: &[SignedSource]) -> Vec<String> {
     let survivors = survivors(replay);
@@ -103,7 +103,7 @@ pub(crate) mod tests {
         statement_line_for_study(None, job, agency, signer)
     }
 
-    /// Returns such a line with an approval for this study.
+    /// Like `statement_line`, but the statement names `study` as the study that was approved.
     fn statement_line_for_study(
         study: Option<String>,
         job: &Job,

@@ -1,4 +1,4 @@
-//! The later withdrawals of a job's datasets, one signed agency statement per line.
+//! The withdrawals of datasets that a job has used, one signed agency statement per line.
 //!
 //! The evidence cannot reveal an omitted withdrawal, but the agency has the same statement in its audit log.
 
@@ -14,7 +14,7 @@ pub const WITHDRAWALS: &str = "withdrawals.jsonl";
 /// Reads and verifies the dataset withdrawals in a job's evidence.
 ///
 /// # Errors
-/// [`EvidenceError::Refused`] for a line that no agency of the job has signed about its dataset.
+/// [`EvidenceError::Refused`] for a line that is not about the job's dataset or not signed by one of its agencies.
 pub fn withdrawals(run: &RunDir, job: &Job) -> Result<Vec<SignedWithdrawal>, EvidenceError> {
     let parse_line = |(line, text): (usize, &str)| {
         let refuse = |problem: String| {
@@ -52,6 +52,7 @@ mod tests {
             withdrawals(&RunDir::new(folder.path()), &job)
         };
         assert_eq!(read("north", "toy", 0).unwrap().len(), 1);
+        // Another agency's key, another dataset, and an agency outside the job.
         for (agency, dataset, signer) in
             [("north", "toy", 1), ("north", "t", 0), ("mars", "toy", 0)]
         {

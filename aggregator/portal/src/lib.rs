@@ -1,4 +1,4 @@
-//! The portal: the aggregator's web interface to the operations that the commands offer.
+//! The portal: the aggregator's web interface to the operations that the command line offers.
 //!
 //! Every page calls the same control-plane functions as the gRPC service, and shows no more than the same user could
 //! request there. The portal has no pages that enrol or revoke members. `request/access.rs` defines who may see each
@@ -52,10 +52,11 @@ pub struct Portal {
     identity: Arc<Identity>,
     revocations: RevocationList,
     sessions: Sessions,
-    /// Whether browsers reach the pages by TLS alone.
+    /// Whether browsers reach the pages only over HTTPS.
     is_secure: bool,
     /// Single sign-on through the organisation's identity provider, if configured.
     organisation: Option<Arc<Organisation>>,
+    /// Whether anonymous visitors may see the catalogue.
     public_catalogue: bool,
     /// The aggregator's address, for catalogue exports.
     service: String,
@@ -128,7 +129,8 @@ impl Portal {
         Self { submitted, ..self }
     }
 
-    /// Enables the organisation's sign-in. `authority` returns the current issuer of the service's certificate.
+    /// Enables single sign-on. `authority` returns the fingerprint of the certificate authority that issued the
+    /// aggregator's current server certificate.
     #[must_use]
     pub fn with_sign_in(
         self,

@@ -1,4 +1,5 @@
-//! The aggregator daemon: sessions of nodes over mutual TLS, a task for each job, and state that is durable before it is sent.
+//! The aggregator daemon. It serves node sessions over mutual TLS, runs one task per job, and stores a job's state
+//! durably before it sends the messages that depend on that state.
 //!
 //! It drives `tributary-coordinator`, which decides everything about rounds. [`serve`] also starts the control plane's gRPC
 //! service and the portal.

@@ -43,7 +43,7 @@ pub fn query_spec(job: &StoredJob) -> Result<&JobSpec, ErrorPage> {
     })
 }
 
-/// Loads a finished query's answer for a visitor, and writes the same audit event as the command does.
+/// Loads a finished query's answer for a visitor, and writes the same audit event as `aggregator query` does.
 ///
 /// # Errors
 /// If the evidence fails verification, or the store fails.

@@ -130,10 +130,10 @@ pub(crate) mod tests {
                 "dropped": [], "ctx": "", "sum_root": "", "state_hash": "", "certificate": "",
                 "bytes_up": 0, "millis": 0})
         };
-        let first: Value = serde_json::from_str(&manifest).unwrap();
+        let manifest_json: Value = serde_json::from_str(&manifest).unwrap();
         let epoch = json!({"epoch": 1, "transcript": "00", "coin": "00"});
         let entries = [
-            (KIND_MANIFEST, first),
+            (KIND_MANIFEST, manifest_json),
             (KIND_EPOCH, epoch),
             (KIND_ROUND, round(0)),
             (KIND_ROUND, round(1)),
@@ -144,14 +144,14 @@ pub(crate) mod tests {
             let entry = entry.unwrap();
             (entry.sequence, entry.to_line().unwrap())
         });
-        let step = Commit {
+        let commit = Commit {
             state: Some((state, String::new())),
             manifest: Some(manifest),
             log_entries: lines.collect(),
             certified: Some(CertifiedState { round: 1, bytes, certificate: vec![3] }),
             ..Commit::default()
         };
-        store.commit(id, &step).await.unwrap();
+        store.commit(id, &commit).await.unwrap();
     }
 
     /// Publishes a statistics sum in which every column has zero variance, for a job from `add_started_job`.

@@ -1,4 +1,4 @@
-//! The data that pages show and the forms that they accept, apart from their HTML layout.
+//! The data that pages show and the forms that they accept. The HTML layout is in `pages`.
 
 pub(crate) mod answers;
 pub(crate) mod charts;

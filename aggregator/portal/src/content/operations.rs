@@ -35,7 +35,7 @@ pub struct Operations {
     pub processes: Vec<Process>,
     /// The certificates in use, sorted by expiry.
     pub certificates: Vec<Expiry>,
-    /// Jobs that run or wait.
+    /// The running and waiting jobs.
     pub open_jobs: Vec<JobStatus>,
     /// Faults of the disk, the object store and the cluster, one sentence each.
     pub faults: Vec<String>,
@@ -61,15 +61,15 @@ pub struct AgencyState {
 /// A person in one role.
 #[derive(Debug)]
 pub struct PersonState {
-    /// Role and name.
+    /// The role and name, such as `researcher/ada`.
     pub member: String,
     /// Whether the role is still held.
     pub access: Access,
-    /// When the role was given, Unix seconds.
+    /// When the role was granted, in Unix seconds.
     pub enrolled_at: i64,
-    /// The full name and the organisation, as far as an operator or the sign-in has given them.
+    /// The full name and the organisation, if an operator or the identity provider has supplied them.
     pub description: String,
-    /// The account, for a person who signs in through the organisation.
+    /// The account, for a person who uses single sign-on.
     pub account: Option<Account>,
 }
 
@@ -78,14 +78,14 @@ pub struct PersonState {
 pub enum Access {
     /// The person holds the role.
     Enrolled,
-    /// The organisation's sign-in no longer gives the role.
+    /// The person's single sign-on account no longer grants the role.
     Ended,
     /// An operator has revoked the role.
     Revoked,
 }
 
 impl Operations {
-    /// Reads everything as it is at `now`, in Unix seconds.
+    /// Reads the state of the federation. `now` is the current time in Unix seconds.
     ///
     /// # Errors
     /// Fails if the store cannot be read.
@@ -179,7 +179,8 @@ async fn read_people(portal: &Portal, store: &Store) -> Result<Vec<PersonState>,
     Ok(people)
 }
 
-/// The first known full name and organisation. An account from before an upgrade has only its display name.
+/// Joins the first non-empty full name and organisation in `details`. The name falls back to the account's display
+/// name, because an account that an older version created has no details.
 fn describe(details: &[&PersonDetails], account: Option<&Account>) -> String {
     let names =
         details.iter().map(|one| &one.full_name).chain(account.map(|one| &one.display_name));

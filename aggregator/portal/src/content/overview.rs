@@ -27,9 +27,9 @@ const MAX_JOBS_PER_STATE: usize = 6;
 pub struct Overview {
     /// The user to whom the jobs and studies are restricted, if any.
     pub owner: Option<String>,
-    /// Jobs that run.
+    /// The running jobs.
     pub running: JobMatches,
-    /// Jobs that wait.
+    /// The waiting jobs.
     pub waiting: JobMatches,
     /// The number of other users' open jobs that are not listed.
     pub other_open_jobs: usize,
@@ -37,7 +37,7 @@ pub struct Overview {
     pub finished: Vec<(JobStatus, Option<String>)>,
     /// Studies, the newest first.
     pub studies: Vec<StudyStatus>,
-    /// Open projects: the reader's own, and all for operators.
+    /// The open projects of which the user is a member. Operators get all open projects.
     pub projects: Vec<ProjectStatus>,
     /// Datasets on offer.
     pub datasets: Vec<Entry>,

@@ -93,8 +93,8 @@ impl QueryForm {
     }
 }
 
-/// Returns the study in `own` that covers a query's dataset and columns. If several do, it returns the one with the
-/// most approvals.
+/// Returns the study in `own`, the user's open studies, that covers a query's dataset and columns. If several do, it
+/// returns the one with the most approvals.
 pub fn covering_study<'a>(
     own: &'a [StudyStatus],
     form: &QueryForm,
@@ -109,12 +109,12 @@ pub fn covering_study<'a>(
         if study.columns.is_empty() {
             return true;
         }
-        let person = form.person.trim();
-        let column = (!person.is_empty()).then(|| Person { column: person.to_owned(), records: 1 });
+        let person_column = form.person.trim();
+        let person = (!person_column.is_empty()).then(|| Person { column: person_column.to_owned(), records: 1 });
         let noise = Noise::Multiplier(DEFAULT_NOISE);
-        let prepared = PreparedQuery::new(None, Some(status), &parsed, entries, column, noise);
+        let prepared = PreparedQuery::new(None, Some(status), &parsed, entries, person, noise);
         let job = prepared.and_then(|prepared| prepared.job(&prepared.connected_agencies()));
-        job.is_ok_and(|job| study.uncovered_columns(&job, Some(person)).is_empty())
+        job.is_ok_and(|job| study.uncovered_columns(&job, Some(person_column)).is_empty())
     };
     own.iter().filter(covers).max_by_key(|status| status.approved().len())
 }
@@ -196,13 +196,14 @@ impl<'a> Backend<'a> {
         Self { visitor, view: visitor.view() }
     }
 
-    /// Runs submission's checks of project and study early, so that a form can show their errors beside its fields.
+    /// Checks the job against its project and study before it is submitted, so that a form can show their errors beside
+    /// its fields.
     async fn check_access(&self, spec: &JobSpec) -> Result<(), PortalError> {
-        let who = self.visitor.require_member()?.0.to_string();
+        let submitter = self.visitor.require_member()?.0.to_string();
         let operations: Vec<Operation> =
             Operation::ALL.into_iter().filter(|kind| kind.is_query()).collect();
         projects::check_job(&self.view, spec).await?;
-        studies::check_job(self.view.store(), spec, &operations, &who)
+        studies::check_job(self.view.store(), spec, &operations, &submitter)
             .await
             .map_err(study_field_error)?;
         Ok(())
@@ -234,20 +235,20 @@ impl QueryBackend for Backend<'_> {
         spec: &JobSpec,
     ) -> Result<String, PortalError> {
         let (portal, (member, _)) = (&self.visitor.portal, self.visitor.require_member()?);
-        let who = member.to_string();
+        let submitter = member.to_string();
         self.check_access(spec).await?;
         // Derive the plan before submitting, so that a planning error is shown beside the form field that caused it.
         prepared.forecast(&spec.agencies).map_err(query_field_error)?;
-        if let Some(job) = find_open_job(&self.view, &spec.name, &who).await? {
+        if let Some(job) = find_open_job(&self.view, &spec.name, &submitter).await? {
             return Ok(job);
         }
         if required_owner(member).is_some() {
-            submission::check_queue_quota(&portal.store, &who).await?;
+            submission::check_queue_quota(&portal.store, &submitter).await?;
         }
-        let done =
-            submission::submit(&portal.store, spec, None, &who, &self.visitor.actor()?).await?;
+        let queued =
+            submission::submit(&portal.store, spec, None, &submitter, &self.visitor.actor()?).await?;
         portal.submitted.notify_one();
-        Ok(done.id)
+        Ok(queued.id)
     }
 }
 
@@ -264,11 +265,11 @@ impl From<QueryError> for PortalError {
 async fn find_open_job(
     view: &View,
     name: &str,
-    who: &str,
+    submitter: &str,
 ) -> Result<Option<String>, OperationError> {
     let jobs = tributary_control_plane::jobs::job_list::list_jobs(view).await?;
     let is_open = |state| matches!(state, JobState::Waiting | JobState::Training);
-    let mut own = jobs.into_iter().rev().filter(|job| job.name == name && job.submitter == who);
+    let mut own = jobs.into_iter().rev().filter(|job| job.name == name && job.submitter == submitter);
     Ok(own.find(|job| is_open(job.state)).map(|job| job.id))
 }
 

@@ -17,15 +17,17 @@ pub struct StudyForm {
     pub agencies: String,
     /// Column names, separated by commas because they may contain spaces.
     pub columns: String,
-    /// Kind of research; `disease` for one that [`Self::disease`] names.
+    /// The kind of research. The value `disease` means research on the disease in [`Self::disease`].
     pub research: String,
     pub disease: String,
     /// `yes` or `no`.
     pub commercial: String,
+    /// The reference of the ethics approval, such as `IRB 2026-114`.
     pub ethics: String,
-    /// Names of operations.
+    /// The operations that the study's jobs may run, such as `query`.
     pub operations: Vec<String>,
     pub epsilon: String,
+    /// The end date, as `YYYY-MM-DD`.
     pub until: String,
     /// The study's project, or `none`. If empty, the user's only matching project is used.
     pub project: String,

@@ -38,11 +38,12 @@ const MAX_AGE_TO_POST_SECONDS: u64 = 900;
 #[serde(default)]
 pub struct CodeForm {
     code: String,
-    /// `allow`, `deny`, or nothing yet.
+    /// `allow` or `deny`. It is empty when the user has only entered the code.
     decision: String,
 }
 
-/// The form fields that a command posts.
+/// The form fields that `aggregator connect` posts: `machine` to request a device code, and `secret` to poll for the
+/// decision.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct CommandRequest {

@@ -1,5 +1,6 @@
-//! The pages that `[sign_in]` enables. `sign_in_flow.rs` redirects to the organisation's provider and back,
-//! `sign_out.rs` signs out there, and `connect.rs` approves certificates for the command line.
+//! The single sign-on pages, which the configuration section `[sign_in]` enables. `sign_in_flow.rs` redirects to the
+//! organisation's OpenID Connect identity provider and back, `sign_out.rs` signs out there, and `connect.rs` approves
+//! certificates for the command line.
 
 mod connect;
 mod sign_in_flow;
@@ -29,7 +30,7 @@ pub struct Organisation {
     /// The cookie that marks a browser whose last user signed out. It is `SameSite=Lax`, so that it is sent when
     /// another site links to the sign-in.
     signed_out: Cookie,
-    /// Returns the current issuer of the service's certificate.
+    /// Returns the fingerprint of the certificate authority that issued the aggregator's current server certificate.
     authority: Box<dyn Fn() -> Fingerprint + Send + Sync>,
 }
 
@@ -62,7 +63,7 @@ pub fn routes(organisation: Option<Arc<Organisation>>) -> Router {
 }
 
 /// Renders a link that signs in, optionally in a given role, and returns to `next`. It is not a form because the
-/// portal's forms may not lead to another site.
+/// portal's content security policy does not let forms redirect to another site.
 pub fn sign_in_link(next: &str, role: Option<Role>) -> Markup {
     html! { p { strong { a href=(sign_in_url(next, role)) { "Sign in with your organisation" } } } }
 }

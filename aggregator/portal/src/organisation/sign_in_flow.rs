@@ -44,13 +44,13 @@ pub async fn begin(
     let secret = Secret::generate().map_err(|problem| ErrorPage::internal(&problem))?;
     let cookie = Secret::new(format!("{}:{role}:{next}", secret.reveal()));
     let has_signed_out = organisation.signed_out.read(&headers).is_some();
-    let provider =
+    let provider_url =
         organisation.sign_in.provider.begin(Secret::new(cookie.reveal()), has_signed_out).await;
-    let provider = provider.map_err(|refusal| refusal_page(&organisation, &refusal, None, next))?;
+    let provider_url = provider_url.map_err(|refusal| refusal_page(&organisation, &refusal, None, next))?;
     Ok(organisation.pending_sign_in.set(
         cookie.reveal(),
         SIGN_IN_TIMEOUT_SECONDS,
-        Redirect::to(&provider),
+        Redirect::to(&provider_url),
     ))
 }
 
@@ -81,19 +81,19 @@ pub async fn callback(
         };
     let settings = organisation.sign_in.settings();
     let service = Actor::new(visitor.portal.identity.clone(), SERVICE);
-    let entered =
+    let user =
         people::sign_in_user(&visitor.portal.store, settings, &claims, role, &service).await;
     // Even a refused sign-in can reveal that a user has lost groups, so end the jobs and studies that depended on
     // them.
     membership::end_lost_work(&visitor.portal.store, Some(settings), &service).await;
-    let entered = match entered {
-        Ok(entered) => entered,
+    let user = match user {
+        Ok(user) => user,
         Err(refusal) => return Ok(refuse(refusal, Some(&claims.subject))),
     };
-    tracing::info!(member = %entered.member, "signed in by the provider");
+    tracing::info!(member = %user.member, "signed in by the provider");
     let method = SignInMethod::Provider(settings.certificate_seconds());
-    let page = welcome(&entered, &next);
-    let response = visitor.portal.sessions.sign_in(&headers, &entered.member, method, page).await?;
+    let page = welcome(&user, &next);
+    let response = visitor.portal.sessions.sign_in(&headers, &user.member, method, page).await?;
     let response = organisation.pending_sign_in.clear(response);
     Ok(organisation.after_sign_in(&headers, &id_token, settings.certificate_seconds(), response))
 }

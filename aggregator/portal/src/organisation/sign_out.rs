@@ -1,4 +1,5 @@
-//! Signing out at the provider (`/sign-out`), and by the provider (`/sign-in/logout`).
+//! Sign-out under single sign-on. `/sign-out` ends the user's session at the identity provider, and the provider calls
+//! `/sign-in/logout` to end a user's portal sessions.
 //!
 //! After a sign-out the browser keeps a cookie, so that the next sign-in prompts for credentials even if the provider's
 //! session has survived.
@@ -57,7 +58,8 @@ impl Organisation {
     }
 }
 
-/// Forwards to the provider's sign-out. This takes a page because the portal's forms may not redirect to another site.
+/// Forwards to the provider's sign-out. An intermediate page is needed because the content security policy does not let
+/// the sign-out form redirect to another site.
 pub async fn page(
     visitor: Visitor,
     Extension(organisation): Extension<Arc<Organisation>>,
@@ -88,7 +90,8 @@ pub async fn page(
     organisation.id_token.clear(response)
 }
 
-/// Takes a logout token from the provider (OpenID Connect Back-Channel Logout, 2.8).
+/// Ends the sessions of the user whom the provider's logout token names. See OpenID Connect Back-Channel Logout,
+/// section 2.8, for the response.
 pub async fn back_channel_logout(
     visitor: Visitor,
     Extension(organisation): Extension<Arc<Organisation>>,

@@ -140,10 +140,10 @@ fn summarise_columns<'a>(names: impl Iterator<Item = &'a str>, cards: usize) -> 
     names.for_each(|name| *counts.entry(name).or_default() += 1);
     let mut counts: Vec<(&str, usize)> = counts.into_iter().collect();
     counts.sort_by_key(|(_, count)| Reverse(*count));
-    let words = |(name, count): &(&str, usize)| {
+    let label = |(name, count): &(&str, usize)| {
         if *count == cards { (*name).to_owned() } else { format!("{name} (at {count} of {cards})") }
     };
-    join_truncated(counts.iter().map(words), MAX_LISTED_COLUMNS).unwrap_or_default()
+    join_truncated(counts.iter().map(label), MAX_LISTED_COLUMNS).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -68,13 +68,13 @@ fn job_list_url(overview: &Overview, state: &str) -> String {
 
 fn summary_tiles(overview: &Overview, undecided: usize) -> Markup {
     let owner_suffix = if overview.owner.is_some() { " of yours" } else { "" };
-    let tile = |count: usize, noun: &str, words: &str, address: String| {
+    let tile = |count: usize, noun: &str, suffix: &str, address: String| {
         let noun = match (count, noun.strip_suffix('y')) {
             (1, _) => noun.to_owned(),
             (_, Some(stem)) => format!("{stem}ies"),
             (_, None) => format!("{noun}s"),
         };
-        Tile { number: format_thousands(count), words: format!("{noun}{words}"), address }
+        Tile { number: format_thousands(count), words: format!("{noun}{suffix}"), address }
     };
     let datasets: BTreeSet<&str> =
         overview.datasets.iter().map(|entry| entry.report.dataset.as_str()).collect();
@@ -118,13 +118,13 @@ fn jobs(found: &JobMatches, full_list_url: &str) -> Markup {
     }
 }
 
-/// Renders the first `limit` items. `all` is the URL of the full list, and may be empty.
-fn list(items: &[Item], limit: usize, all: &str) -> Markup {
+/// Renders the first `limit` items. `full_list_url` is the URL of the full list, and may be empty.
+fn list(items: &[Item], limit: usize, full_list_url: &str) -> Markup {
     html! {
         @if !items.is_empty() {
             ul.items {
                 @for item in items.iter().take(limit) { li { (item) } }
-                (more_link(items.len().saturating_sub(limit), all))
+                (more_link(items.len().saturating_sub(limit), full_list_url))
             }
         }
     }

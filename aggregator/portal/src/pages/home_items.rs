@@ -121,8 +121,8 @@ fn agencies_in_states(status: &StudyStatus, states: &[ApprovalState]) -> Option<
     names(matching.map(|one| one.agency.as_str()))
 }
 
-/// Returns the items that need the visitor's action: agencies and stalled jobs for an operator, and expiries for a
-/// study's owner. `now` is in Unix seconds, and `owns` tests whether a submitter is the visitor.
+/// Returns the items that need the visitor's action: disconnected agencies and stalled jobs for an operator, and
+/// expiries for a study's owner. `now` is in Unix seconds, and `owns` tests whether a submitter is the visitor.
 pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> Vec<Item> {
     let mut all = Vec::new();
     if let Some(agencies) = &overview.agencies {

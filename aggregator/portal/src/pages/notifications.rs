@@ -18,7 +18,7 @@ use crate::request::visitor::Visitor;
 /// The path of the page and of its forms' action.
 pub const PATH: &str = "/notifications";
 
-/// The submitted form's field. Each of the page's forms sets only one.
+/// The fields of the page's three forms. Each form sets only one of them.
 #[derive(Debug, Default, Deserialize)]
 pub struct SettingsForm {
     address: Option<String>,
@@ -59,6 +59,7 @@ pub async fn change(
     }
 }
 
+/// Renders the page. `field_error` is the name of the invalid field and its error message.
 async fn render(
     visitor: &Visitor,
     submitted: &SettingsForm,

@@ -136,6 +136,7 @@ const SIGN_IN_PAGES: &[Rule] = &[
     unlisted("/connect/answer", Audience::Everybody),
 ];
 
+/// Creates the rule for a page that has no navigation entry.
 const fn unlisted(path: &'static str, audience: Audience) -> Rule {
     Rule { path, audience, section: None }
 }

@@ -1,4 +1,4 @@
-//! The types shared by all requests: its session and visitor, the access table, and the types of responses and errors.
+//! The types shared by all requests: sessions, visitors, access rules, responses and errors.
 
 pub mod access;
 pub(crate) mod error;

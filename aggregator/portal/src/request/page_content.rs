@@ -20,14 +20,14 @@ pub type PageContent = web::PageContent<Markup>;
 pub struct ErrorPage(PageContent);
 
 /// Returns a text response with this media type.
-pub fn file(kind: &'static str, text: String) -> Response {
-    ([(CONTENT_TYPE, kind)], text).into_response()
+pub fn file(media_type: &'static str, text: String) -> Response {
+    ([(CONTENT_TYPE, media_type)], text).into_response()
 }
 
 /// Returns a download with this media type and file name.
-pub fn download(kind: &'static str, name: &str, content: Body) -> Response {
+pub fn download(media_type: &'static str, name: &str, content: Body) -> Response {
     let headers = [
-        (CONTENT_TYPE, kind.to_owned()),
+        (CONTENT_TYPE, media_type.to_owned()),
         (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
     ];
     (headers, content).into_response()
@@ -113,8 +113,8 @@ mod tests {
             let (database, error) = ("at db.example".to_owned(), "no answer".to_owned());
             ErrorPage::from(StoreError::Server { database, cause, error }).0.main.into_string()
         };
-        let away = page(FailureCause::Unreachable);
-        assert!(away.contains("are stalled") && !away.contains("db.example"), "{away}");
+        let outage_page = page(FailureCause::Unreachable);
+        assert!(outage_page.contains("are stalled") && !outage_page.contains("db.example"), "{outage_page}");
         assert!(!page(FailureCause::Operation).contains("are stalled"));
     }
 }

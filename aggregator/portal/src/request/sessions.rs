@@ -1,5 +1,5 @@
 //! Portal sessions. They are stored under the hashes of their cookies, so they survive a restart and work at every
-//! process.
+//! process of an aggregator cluster.
 //!
 //! This module must stay independent of how users authenticate and of which users are revoked.
 
@@ -18,7 +18,7 @@ use tributary_transport::{Member, RevocationList};
 
 use super::page_content::ErrorPage;
 
-/// How long a session lasts at most, seconds.
+/// Maximum lifetime of a session, in seconds.
 const MAX_SESSION_SECONDS: i64 = 8 * 3600;
 
 /// The domain separator of a cookie's stored hash.
@@ -31,7 +31,7 @@ pub struct SessionUser {
     pub member: Member,
     /// When the session began.
     pub since: SystemTime,
-    /// Whether it began at the organisation's provider, and not by a link.
+    /// Whether the user signed in through the identity provider rather than with a sign-in link.
     pub is_single_sign_on: bool,
 }
 
@@ -55,9 +55,9 @@ impl SessionUser {
 /// The method by which a user signed in.
 #[derive(Debug, Clone, Copy)]
 pub enum SignInMethod {
-    /// By a link.
+    /// With a one-time sign-in link.
     Link,
-    /// By the provider, whose authentication is valid for this many seconds.
+    /// Through the identity provider, whose authentication is valid for this many seconds.
     Provider(i64),
 }
 
@@ -68,7 +68,7 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// Creates the session store. `is_secure` states that browsers use TLS, even if it ends at a proxy.
+    /// Creates the session store. `is_secure` states that browsers use TLS, even if a proxy terminates it.
     pub fn new(store: Store, is_secure: bool) -> Self {
         Self { store, cookie: Cookie::new("tributary-portal", "Strict", is_secure) }
     }
@@ -99,8 +99,8 @@ impl Sessions {
         let (member, since) = (member.to_string(), unix_now());
         let seconds = match method {
             SignInMethod::Provider(seconds) => seconds,
-            // A single sign-on user creates a link with a short-lived certificate, and the session must not outlast
-            // that certificate.
+            // A single sign-on user authenticates with a short-lived certificate to create a link, and the session must
+            // not outlast that certificate.
             SignInMethod::Link if self.store.has_account(&member).await? => {
                 self.store.certified_until(&member).await?.map_or(0, |until| until - since)
             }
@@ -114,7 +114,7 @@ impl Sessions {
         Ok(self.cookie.set(secret.reveal(), seconds, response))
     }
 
-    /// Signs out the session that these headers identify, with this response.
+    /// Ends the request's session and clears its cookie on `response`.
     pub async fn sign_out(
         &self,
         headers: &HeaderMap,

@@ -22,14 +22,14 @@ const MAX_BODY_BYTES: usize = 2 * MAX_JOB_BYTES + 64 * 1024;
 /// A larger body is read and discarded up to this size: a browser that is cut off while it sends shows no error page.
 const MAX_DISCARDED_BYTES: usize = 256 << 20;
 
-/// Maximum number of fields in a form. A card has at most 500 columns, each with a checkbox.
+/// Maximum number of fields in a form. A dataset card has at most 500 columns, each with a checkbox.
 const MAX_FIELDS: usize = 10_000;
 
 /// The fields of a multipart form whose CSRF token has been checked.
 #[derive(Debug, Clone, Default)]
 pub struct Upload(Vec<(String, Bytes)>);
 
-/// A form that is sent as `multipart/form-data`, with the session's token.
+/// Renders a form that is sent as `multipart/form-data`, with the session's CSRF token.
 pub fn form(action: &str, token: &str, fields: &Markup, button: &str) -> Markup {
     html! {
         form method="post" enctype="multipart/form-data" action=(action) {
@@ -113,8 +113,8 @@ impl Upload {
     }
 }
 
-/// The text of a job file with Unix line ends. Accepts UTF-8, and UTF-16 with a byte order mark, as Notepad and PowerShell
-/// write it.
+/// Decodes a job file and converts its line endings to LF. Accepts UTF-8, and UTF-16 with a byte order mark, as Notepad
+/// and PowerShell write it.
 ///
 /// # Errors
 /// The message states the problem and the remedy. Legacy code pages are refused, because a wrong guess would change the values
@@ -184,6 +184,8 @@ mod tests {
     fn other_files_are_refused_with_the_cause() {
         let largest = "#".repeat(MAX_JOB_BYTES);
         assert!(decode_job_file(largest.as_bytes()).is_ok());
+        // In order: Latin-1, a ZIP archive, UTF-32, UTF-16 of odd length, an unpaired surrogate, a blank file with a
+        // byte order mark, and a file that is one byte too large.
         for (bytes, cause) in [
             (&b"a = 1\r\nb = \"Gr\xf6\xdfe\""[..], "line 2 is not UTF-8"),
             (b"PK\x03\x04\0\0", "not a text file"),

@@ -50,7 +50,8 @@ impl Visitor {
         Ok((&session.user.member, &session.form_token))
     }
 
-    /// Whether the visitor is this submitter. The local operator's session owns the work submitted by local commands.
+    /// Whether the visitor is this submitter. Commands on the aggregator's own machine submit as `local`, and the
+    /// member `operator/local` owns their work.
     pub fn owns(&self, submitter: &str) -> bool {
         let name = self.member().map(Member::to_string).unwrap_or_default();
         name == submitter || (submitter == LOCAL && name.strip_prefix("operator/") == Some(LOCAL))

@@ -8,6 +8,7 @@ use crate::fixtures::fairness::{actor, add_finished_job};
 #[tokio::test]
 async fn pages_show_a_failed_fairness_gate_and_its_waiver() {
     let site = Site::start("").await;
+    // The fairness metric is 0.5 for women and 0.8 for men.
     add_finished_job(&site.store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
     let ada = site.sign_in("researcher/ada").await;
     let files = ["/models/unfair/model.safetensors", "/models/unfair/release.tar"];

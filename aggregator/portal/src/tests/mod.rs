@@ -123,7 +123,7 @@ impl Site {
         after.split('"').next().unwrap().to_owned()
     }
 
-    /// Sends a form of a session, with these fields.
+    /// Posts these form fields with the session's CSRF token.
     async fn post(&self, path: &str, cookie: &str, fields: &str) -> String {
         let form = format!("token={}&{fields}", self.token(cookie).await);
         self.send("POST", path, cookie, &form).await
@@ -287,7 +287,7 @@ async fn job_and_model_pages_show_their_status() {
     let positions =
         ["waits", "runs", "over"].map(|id| list.find(&format!("/jobs/{id}\"")).unwrap());
     assert!(positions.is_sorted(), "the newest first: {list}");
-    // The list shows the day, dataset and query, and the search finds the job by each.
+    // The list shows the day, dataset and query, and the search filters by words, dataset, state and submitter.
     let query_link = format!("/jobs/{}\"", site.answered_query);
     for part in ["1970-01-01 00:00", ">flights</span>", "Of all rows: ", &query_link] {
         assert!(list.contains(part), "{part}: {list}");
@@ -305,6 +305,7 @@ async fn job_and_model_pages_show_their_status() {
 
     let runs = site.get("/jobs/runs", &ada).await;
     assert_eq!(header(&runs, "refresh"), "10");
+    // `isle` is one of the job's agencies.
     for part in ["according to the job log", "Privacy spent by round", "isle", "?reload=no"] {
         assert!(runs.contains(part), "{part}: {runs}");
     }

@@ -11,8 +11,9 @@ fn section_under<'a>(page: &'a str, heading: &str) -> &'a str {
     after.split("</section>").next().unwrap()
 }
 
-/// Stores an agency's answer to the study of `researcher/ada`, given `ago` days ago and valid for `days` more.
-async fn store_answer(site: &Site, agency: &str, answer: &str, ago: i64, days: i64) {
+/// Stores an agency's decision on the study of `researcher/ada`, made `ago` days ago and valid until `days` days from
+/// now.
+async fn store_decision(site: &Site, agency: &str, answer: &str, ago: i64, days: i64) {
     let mut hash = [0; 32];
     hex::decode_to_slice(&site.study, &mut hash).unwrap();
     let (at, until) = (unix_now() - ago * 86_400, unix_now() + days * 86_400);
@@ -29,9 +30,9 @@ async fn store_answer(site: &Site, agency: &str, answer: &str, ago: i64, days: i
 #[tokio::test]
 async fn home_page_shows_open_work_and_recent_changes_for_each_role() {
     let site = Site::start("public_catalogue = true").await;
-    store_answer(&site, "nih", "approved", 1, 3).await;
-    store_answer(&site, "cdc", "approved", 40, 300).await;
-    store_answer(&site, "va", "refused", 2, 0).await;
+    store_decision(&site, "nih", "approved", 1, 3).await;
+    store_decision(&site, "cdc", "approved", 40, 300).await;
+    store_decision(&site, "va", "refused", 2, 0).await;
     let mut connected = site.store.connected().await.unwrap();
     connected.retain(|one| one.agency != "hud");
     site.store.change_connected("", &connected, None).await.unwrap();
@@ -127,7 +128,7 @@ async fn query_without_a_study_gets_a_study_suggestion() {
     assert!(suggestion(&bob, "").await.contains("require a study, and you have none"));
     assert!(suggestion(&ada, "").await.contains("No agency has approved your study"));
     for agency in ["nih", "va", "doe", "hud"] {
-        store_answer(&site, agency, "approved", 0, 99).await;
+        store_decision(&site, agency, "approved", 0, 99).await;
     }
     let covers = suggestion(&ada, "").await;
     assert!(covers.contains(&format!("name=\"study\" value=\"{}\"", site.study)), "{covers}");

@@ -1,4 +1,4 @@
-//! Tests project isolation on every page and call, for a member, a non-member, an operator and an auditor.
+//! Tests project isolation on every page and gRPC call, for a member, a non-member, an operator and an auditor.
 
 use std::path::Path;
 
@@ -70,6 +70,8 @@ async fn no_page_reveals_a_project_to_a_non_member() {
         let address = rule.path.replace("{agency}/{dataset}", "nih/flights");
         let address = address.replace("{format}", "card.json").replace("{file}", "answer.csv");
         let address = address.replace("{*file}", "model-card.json");
+        // Each placeholder has a value inside the project and one that does not exist. A non-member must get the same
+        // page for both.
         let placeholders = [
             ("{job}", job, "absent"),
             ("{study}", &study, &absent_study),
@@ -149,8 +151,8 @@ async fn members_queries_and_studies_default_to_their_project() {
     assert!(status(&several) == 400 && several.contains("name one of cardio, second"), "{several}");
 }
 
-/// Makes a call as `who` for this job and study, and returns the result as text. Returns `None` for calls unrelated to
-/// projects.
+/// Makes the gRPC call `name` as the member `who` for this job and study, and returns the result as text. Returns
+/// `None` for calls unrelated to projects.
 async fn call(
     service: &ControlService,
     (name, who): (&str, &str),
@@ -304,10 +306,10 @@ fn pages_and_calls_never_bypass_the_view() {
         let calls = calls.map(|rest| rest.split('(').next().unwrap_or_default());
         let is_name = |call: &&str| call.chars().all(|c| c.is_ascii_lowercase() || c == '_');
         let mut calls = calls.filter(is_name).filter(|call| !EXEMPT_FROM_ISOLATION.contains(call));
-        let other = ["View::whole", "Store::"].into_iter().find(|word| code.contains(word));
+        let other = ["View::unrestricted", "Store::"].into_iter().find(|word| code.contains(word));
         calls.next().or(other).map(str::to_owned)
     };
-    for code in ["portal.store.jobs().await", "view.store().job(id)", "View::whole(&store)"] {
+    for code in ["portal.store.jobs().await", "view.store().job(id)", "View::unrestricted(&store)"] {
         assert!(find_bypass(code).is_some(), "{code}");
     }
     let (root, mut found) = (Path::new(env!("CARGO_MANIFEST_DIR")), Vec::new());

@@ -10,7 +10,7 @@ use crate::pages::queries::ask::form_url;
 
 const COUNT: &str = "SELECT COUNT(*) AS n FROM flights WHERE dep_delay > 15";
 
-/// The fields of a form with this text in it.
+/// Returns the URL-encoded body of a query form that contains `sql`.
 fn fields(sql: &str) -> String {
     form_url(sql).split_once('?').unwrap().1.to_owned()
 }

@@ -66,7 +66,7 @@ pub(super) async fn enrol_other_agencies(store: &Store) {
     store.change_connected("", &all, None).await.unwrap();
 }
 
-/// Stores an answered query with valid evidence, and returns its job.
+/// Stores an answered query with valid evidence, and returns its job identifier.
 pub(super) async fn store_answered_query(store: &Store, aggregator: &Identity) -> String {
     store_answer_for_sql(store, aggregator, SQL).await
 }
@@ -125,7 +125,7 @@ fn certified_commit(job: &Planned, members: &[Identity], aggregator: &Identity) 
         previous: Digest::ZERO,
     };
     let ctx = context(job.roster(), &Digest::ZERO, &view, &everybody);
-    // The maximum contribution of one agency.
+    // As the sum, use the largest value that one agency can contribute to each lane.
     let sum = operation.to_lanes(&vec![operation.clamp(); operation.vector_len as usize]);
     let next = job.apply(&state, &operation.from_lanes(&sum), members.len()).unwrap();
     let ack = ResultAck {

@@ -5,7 +5,7 @@ use tributary_store::StoredAnswer;
 
 use super::*;
 
-/// Fields of a form as a browser sends them; blanks are written as plus signs.
+/// Fields of a form as a browser sends them; spaces are written as plus signs.
 const FORM: &str = "title=Delays+by+day&purpose=Find+out%0D%0Amore.&dataset=flights&agencies=&research=general\
                     &disease=&commercial=no&ethics=&operations=query&epsilon=0.5&until=2999-01-01";
 

@@ -7,7 +7,7 @@ use super::*;
 
 const TOY: &str = include_str!("../../../../simulations/scenarios/toy-job.toml");
 
-/// The form, filled in.
+/// The URL of the training form with the dataset, target and columns chosen.
 const CHOICES: &str =
     "/train?dataset=flights&target=dep_delay&columns=dep_delay&columns=origin+%2F+airport";
 
@@ -91,7 +91,7 @@ async fn the_form_shows_the_cost_and_submits_that_job_once() {
         "{review}"
     );
     assert!(!review.contains("<script"), "{review}");
-    assert_eq!(site.job_count().await, before, "a review stores nothing");
+    assert_eq!(site.job_count().await, before, "a review must not create a job");
 
     let (first, second) =
         tokio::join!(site.press_submit(&ada, &review), site.press_submit(&ada, &review));
@@ -103,7 +103,7 @@ async fn the_form_shows_the_cost_and_submits_that_job_once() {
     assert_eq!(job.privacy.epsilon, Some(0.5));
     assert!(
         job.evaluation.unwrap().every.unwrap() < job.training.rounds,
-        "a curve has several points"
+        "a learning curve needs more than one evaluation"
     );
 
     let page = site.get(header(&first, "location"), &ada).await;
@@ -152,7 +152,7 @@ async fn a_job_stays_within_its_project_and_study() {
     );
     assert!(
         !site.get(&choices, &eve).await.contains("/train/submit"),
-        "the study is another person's"
+        "a user must not be able to submit under another user's study"
     );
 
     fixtures::projects::create(&site.store, "ours", "").await.unwrap();
@@ -171,6 +171,7 @@ async fn a_refusal_that_arises_after_the_review_keeps_the_job_file() {
     let ada = site.sign_in("researcher/ada").await;
     let choices = format!("{CHOICES}&epsilon=1");
     let review = site.get(&choices, &ada).await;
+    // Use up Ada's queue quota.
     for number in 0..100 {
         add_queued_job(&site.store, &format!("toy-{number}")).await;
     }
@@ -238,6 +239,6 @@ async fn a_submission_needs_the_role_and_the_token_of_its_session() {
         let fields = [("token", token.as_bytes()), ("job", job.as_bytes())];
         assert_eq!(status(&site.multipart("/train/submit", cookie, &fields).await), code);
     }
-    assert_eq!(status(&site.post("/train/submit", &ada, "job=x").await), 403, "not multipart");
+    assert_eq!(status(&site.post("/train/submit", &ada, "job=x").await), 403, "a form that is not multipart must be refused");
     assert_eq!(site.job_count().await, before);
 }

@@ -1,5 +1,5 @@
-//! Builds a chart for each aggregate in an answer. Ordered groups, such as days, bands and hours, give line charts, and
-//! others bar charts. This module is independent of the pages.
+//! Builds a chart for each aggregate in an answer. Ordered groups, such as days, numeric ranges and hours, get line
+//! charts, and all other groups get bar charts. This module is independent of the pages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -188,7 +188,8 @@ fn label_marks(answer: &Answer, groupings: &[Grouping<'_>], axis: Option<&Axis<'
         Mark { group, series, position, ..Mark::default() }
     };
     let mut marks: Vec<Mark> = answer.rows.iter().map(mark).collect();
-    // Use headings only if each heading's rows are consecutive and some heading has several.
+    // A bar chart shows each `group` as a heading above its series. That needs the rows of each group to be
+    // consecutive, and helps only if some group has several rows. Otherwise, merge group and series into one label.
     let headings = marks.chunk_by(|a, b| a.group == b.group).count();
     let distinct_groups = marks.iter().map(|mark| &mark.group).collect::<BTreeSet<_>>().len();
     if axis.is_none() && (headings > distinct_groups || headings == marks.len()) {

@@ -68,6 +68,8 @@ fn only_ordered_groups_get_axis_positions() {
         Key::Bands { column: "delay".into(), width: 15.0, first: -2, count: 5, times: 15.0 };
     let months = Key::Numbers { column: "month".into(), values: vec![0.0, 1.0, 2.0, 4.0] };
     let at = |rank, at| Some(AxisPosition { rank, at });
+    // Each case is a grouping key, one of its groups, and that group's axis position. `port` is not numeric, `ward` has
+    // too few values for an axis, and the values of `zip` are not evenly spaced.
     for (key, group, place) in [
         (bands, "-15", at(1, -15.0)),
         (months, "1970-05-01", at(3, 4.0)),

@@ -17,7 +17,8 @@ use super::{JobText, attribute_to_field, find_study, non_blank};
 use crate::request::error::{FieldError, PortalError};
 use crate::request::visitor::Visitor;
 
-/// The training form as it was sent: a field's name and its value, once for each ticked checkbox.
+/// The training form as it was sent, as pairs of field name and value. A group of checkboxes has one pair per ticked
+/// box.
 #[derive(Debug, Clone, Default)]
 pub struct Choices(pub Vec<(String, String)>);
 
@@ -25,7 +26,7 @@ pub struct Choices(pub Vec<(String, String)>);
 pub struct DraftedJob {
     /// The job.
     pub job: JobText,
-    /// The positive class, and the agencies and columns that are left out.
+    /// Notes that name the positive class, and the agencies and columns that are left out.
     pub notes: Vec<String>,
 }
 
@@ -121,6 +122,8 @@ impl Choices {
             ));
         }
         let duration = text("duration");
+        // A duration column makes this a survival model, for which the field `positive` is the value that marks the
+        // event.
         let (event, positive) =
             if duration.is_some() { (text("positive"), None) } else { (None, text("positive")) };
         Ok(DraftRequest {

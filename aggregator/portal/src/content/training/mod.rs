@@ -40,7 +40,7 @@ pub struct Review {
     pub preview: Preview,
     /// The job's study, if it has one.
     pub study: Option<StudyStatus>,
-    /// The visitor's open job with the same settings.
+    /// The identifier of the visitor's waiting or running job with the same settings.
     pub duplicate: Option<String>,
 }
 
@@ -77,7 +77,8 @@ pub async fn review(visitor: &Visitor, job: &JobText) -> Result<Review, PortalEr
     Ok(Review { spec, preview, study, duplicate })
 }
 
-/// Queues a job and returns its identifier. If the visitor has the same job open, that one is returned instead.
+/// Queues a job and returns its identifier. If an identical job of the visitor is already waiting or running, its
+/// identifier is returned instead.
 ///
 /// # Errors
 /// As [`review`], and predicted refusals as a validation error for the field `job`.

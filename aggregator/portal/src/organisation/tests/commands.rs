@@ -1,4 +1,4 @@
-//! Tests of the device flow, from code to token.
+//! Tests of the device flow of `aggregator connect`, from the device code to the enrolment token.
 
 use serde_json::json;
 use tributary_control_plane::identity::sign_in::Secret;
@@ -51,6 +51,7 @@ async fn device_flow_issues_one_token_after_user_approval() {
     }
     poll(&fixture, &secret).await.assert_contains("\"waiting\"");
     enter_code(&fixture, &session, &code, "allow").await.assert_contains("is allowed");
+    // Polling needs the secret, so the code does not work. `over` means that no such request is pending.
     poll(&fixture, &code).await.assert_contains("\"over\"");
     let allowed = poll(&fixture, &secret).await;
     let token = EnrolmentToken::parse(allowed.text_after("\"token\":\"", '"')).unwrap();

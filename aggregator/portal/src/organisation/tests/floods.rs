@@ -46,6 +46,8 @@ async fn audit_log_has_each_refusal_of_a_known_user_once_a_day() {
     let fixture = SignInFixture::start(WITH_SECRET).await;
     let ada = fixture.sign_in("", json!({})).await;
     for _ in 0..3 {
+        // Subject 1 is Ada, who is refused for two different reasons. Subject 2 has no account, so it gets no audit
+        // event.
         for (subject, params) in [("1", ""), ("1", "role=auditor"), ("2", "")] {
             let page = fixture.sign_in(params, json!({"sub": subject, "groups": ["staff"]})).await;
             page.assert_refused("of your groups grants");
@@ -53,6 +55,7 @@ async fn audit_log_has_each_refusal_of_a_known_user_once_a_day() {
     }
     assert_eq!(fixture.audit_log().await.matches("sign-in-refused").count(), 2);
     let (refusal, now) = ((ada.member(), "no"), unix_now());
+    // A refusal is new unless the same one was recorded after `since`.
     for (since, is_new) in [(now - 1, true), (now - 1, false), (now, true)] {
         assert_eq!(fixture.store.is_new_refusal(refusal, since, now).await.unwrap(), is_new);
     }

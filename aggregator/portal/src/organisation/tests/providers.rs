@@ -160,6 +160,7 @@ async fn a_logout_token_of_the_provider_ends_the_sessions_of_its_subject() {
             .status()
     };
     let key = &fixture.provider.key;
+    // A forged key with the same key ID as the provider's key.
     assert_eq!(post(&Key::new("first"), "jti", json!("1")).await, 400);
     // While the provider is unavailable, a request that needs its keys is answered with 503.
     fixture.provider.responses().is_unavailable = true;

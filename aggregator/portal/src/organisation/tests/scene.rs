@@ -16,6 +16,7 @@ use tributary_transport::{Fingerprint, Revocations};
 use crate::fixtures::sign_in::{Mock, SECRET};
 use crate::{Portal, PortalListener};
 
+/// The `[sign_in]` setting with which the portal authenticates to the provider by a client secret.
 pub const WITH_SECRET: &str = "client_secret_file = \"secret\"";
 
 pub struct SignInFixture {
@@ -108,7 +109,8 @@ impl SignInFixture {
         (query, begun.cookie("tributary-sign-in").unwrap())
     }
 
-    /// Completes a sign-in with a token signed by the provider's key.
+    /// Completes a sign-in with a token signed by the provider's key. `params` is the query string of `/sign-in`, and
+    /// `changes` overrides the token's default claims, which describe Ada (subject 1, group `research`).
     pub async fn sign_in(&self, params: &str, changes: Value) -> Page {
         let (query, cookie) =
             self.visit_provider(params, &changes, |claims| self.provider.key.sign(claims)).await;
@@ -137,6 +139,8 @@ impl Page {
         self.0.contains(&header).then(|| format!("{name}={}", self.text_after(&header, ';')))
     }
 
+    /// Returns the session cookie. It panics if there is none, so tests also call it to assert that a sign-in
+    /// succeeded.
     pub fn session(&self) -> String {
         self.cookie("tributary-portal").unwrap_or_else(|| panic!("no session cookie: {}", self.0))
     }

@@ -49,13 +49,13 @@ pub async fn page(
     Path(id): Path<String>,
     Query(params): Query<RefreshParams>,
 ) -> Result<PageContent, ErrorPage> {
-    let (store, who) = (visitor.portal.store.clone(), visitor.member().cloned());
+    let (store, member) = (visitor.portal.store.clone(), visitor.member().cloned());
     let (view, job_logs) = (visitor.view(), visitor.portal.job_logs.clone());
     let loaded = run_throttled(async move {
         let job = job_names::find_by_id(&view, &id).await?;
         let status = queue::status_of(&view, &job).await?;
         let metrics = JobMetrics::load(&store, &job_logs, &job).await;
-        let fairness_results = fairness::results_visible_to(&store, &job, who.as_ref()).await?;
+        let fairness_results = fairness::results_visible_to(&store, &job, member.as_ref()).await?;
         Ok::<_, OperationError>((job, status, metrics, fairness_results))
     });
     let (job, status, metrics, fairness_results) = loaded.await??;
@@ -75,7 +75,7 @@ pub async fn page(
         (progress::section(&status, metrics.as_ref().ok(), is_query))
         // The page's title already names the job.
         (status.section().with_subject(&status.describe_state()))
-        @if let Err(damage) = &spec { p.problem.text { (damage.to_string()) } }
+        @if let Err(parse_error) = &spec { p.problem.text { (parse_error.to_string()) } }
         @if let Ok(spec) = spec {
             @if spec.is_query() { (Section::new("Query description").paragraphs(spec.describe_query())) }
             (progress::agencies(&spec.agencies, &status, metrics.as_ref().ok()))
@@ -130,8 +130,9 @@ fn costs(spec: &JobSpec, metrics: &anyhow::Result<JobMetrics>) -> Section {
         .drawings(drawing.map(|svg| ("Privacy spent by round".to_owned(), svg)))
 }
 
-/// Renders the learning curve with the first available metric of AUC, accuracy, share explained, mean absolute error
-/// and squared error. Warnings about features and unreliable metrics appear above it, even without evaluations.
+/// Renders the learning curve with the first available metric of AUC, accuracy, share of variance explained, mean
+/// absolute error and squared error. Warnings about features and unreliable metrics appear above it, even without
+/// evaluations. `awaits_curve` is true for an open job with evaluation rounds.
 fn quality(metrics: &JobMetrics, awaits_curve: bool) -> Markup {
     let measured = || metrics.evaluations.iter().filter_map(|point| point.measured.as_ref());
     let has_metric = |select_metric: fn(&EvaluationMetrics) -> Option<Interval>| {
@@ -149,6 +150,7 @@ fn quality(metrics: &JobMetrics, awaits_curve: bool) -> Markup {
                 Some(measured.misses?.absolute)
             })
         } else {
+            // For a regression model, the field `log_loss` contains the squared error.
             (SQUARED_ERROR, |measured| Some(measured.log_loss))
         };
     let to_point = |point: &EvaluationPoint| {

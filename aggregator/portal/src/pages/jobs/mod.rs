@@ -34,7 +34,7 @@ pub struct ListParams {
     dataset: String,
     state: String,
     by: String,
-    /// `yes` to include retired jobs.
+    /// `yes` to include retired jobs, which the list hides by default.
     all: String,
     /// The number of newer jobs to skip.
     after: String,

@@ -89,7 +89,7 @@ pub async fn file(
     send_model(&visitor, id, MODEL, bytes, files.stream().map(data)).await
 }
 
-/// The signed release as one file. Unpacked it is the folder that `aggregator model release` writes.
+/// Downloads the signed release as a tar archive of the folder that `aggregator model release` writes.
 ///
 /// # Errors
 /// If the model cannot be exported, or on a store error.

@@ -40,6 +40,7 @@ pub fn compact_status(job: &JobStatus) -> Markup {
         JobState::Training if job.rounds > 0 => {
             progress(&job.describe_state(), f64::from(job.round), f64::from(job.rounds))
         }
+        // `rounds: 0` keeps the round count out of the label.
         _ => badge(tone(job), &JobStatus { rounds: 0, ..job.clone() }.describe_state()),
     }
 }
@@ -175,6 +176,7 @@ mod tests {
         let metrics = JobMetrics { mean_round_millis: Some(4000), ..JobMetrics::default() };
         let running = job(JobState::Training, 25);
         let asked = vec!["va".to_owned()];
+        // Each case is a status, a fragment of its HTML, and whether the remaining time is estimated.
         for (job, part, has_time) in [
             (JobStatus { hash: None, ..job(JobState::Waiting, 0) }, "queue <small>now", false),
             (

@@ -63,6 +63,7 @@ fn in_queue(job: &JobStatus) -> String {
 
 fn while_running(job: &JobStatus) -> Vec<String> {
     let mut reasons = deferrals(job);
+    // Drops the agencies that have deferred the job, because `reasons` already names them.
     let unexplained = |agencies: &[String]| -> Vec<String> {
         let has_deferred = |name: &&String| job.deferrals.iter().any(|one| one.agency == **name);
         agencies.iter().filter(|name| !has_deferred(name)).cloned().collect()

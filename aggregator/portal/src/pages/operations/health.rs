@@ -23,6 +23,7 @@ const MAX_NAMES: usize = 12;
 /// Renders the problems that need an operator, each with its remedy.
 pub fn problems(state: &Operations, now: i64) -> Markup {
     let mut found: Vec<(Tone, &str, Markup)> = Vec::new();
+    // Adds a problem with the badge label `kind`. A `subject` of `None` means that nothing has this problem.
     let mut add = |tone, kind, subject: Option<String>, remedy: &str| {
         let text = |subject| html! { (subject) p.note { (Text::from_markdown(remedy)) } };
         found.extend(subject.map(|subject| (tone, kind, text(subject))));
@@ -135,7 +136,7 @@ fn renewal(holder: &Holder) -> &'static str {
     }
 }
 
-/// The software of the aggregator's processes and of the nodes.
+/// Renders the software versions of the aggregator's processes and of the nodes.
 pub fn versions(state: &Operations) -> Markup {
     let mut by_version = BTreeMap::<&str, Vec<&str>>::new();
     for session in state.agencies.iter().filter_map(|agency| agency.session.as_ref()) {

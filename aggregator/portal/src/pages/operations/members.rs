@@ -107,7 +107,7 @@ pub fn projects(all: &[ProjectStatus], search: &str) -> Markup {
     section("Projects", &columns, &found, row, "`aggregator project` creates and changes projects.")
 }
 
-/// Renders a note if a table of `total` rows was truncated. `remedy` is Markdown.
+/// Renders a note if a table of `total` rows was truncated. `remedy` explains, in Markdown, how to find the other rows.
 pub fn omitted(total: usize, remedy: &str) -> Markup {
     html! {
         @if total > MAX_ROWS { p { "These are the first " (MAX_ROWS) " of " (format_thousands(total)) ". " (Text::from_markdown(remedy)) } }

@@ -1,6 +1,6 @@
 //! `/operations`: the operator's page, with health, certificates, versions, agencies, people and projects.
 //!
-//! It changes nothing, and names the command for each change.
+//! The page is read-only. It names the commands with which an operator makes changes.
 
 mod health;
 mod members;

@@ -1,4 +1,4 @@
-//! The result of a statistical analysis on its page, and as files: tables, the plot, CSV and JSON.
+//! Renders the result of a statistical analysis as tables and a plot, and as CSV, JSON and SVG downloads.
 
 use maud::{Markup, html};
 use tributary_sql::show;
@@ -52,7 +52,8 @@ pub fn result(job: &str, outcome: &Outcome) -> (Markup, Markup) {
     };
     let figures = html! {
         @for warning in &report.warnings { p.problem { (warning) } }
-        // The plot is our own SVG, in which the researcher's and the cards' texts are escaped.
+        // The plot needs no escaping here: Tributary generates the SVG, and escapes the text that comes from the
+        // researcher and from dataset cards.
         @if let Some(figure) = &report.figure { figure { (maud::PreEscaped(&figure.svg)) } }
         @for section in &report.sections { (section) }
     };

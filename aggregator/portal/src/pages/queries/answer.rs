@@ -67,7 +67,7 @@ pub async fn page(
 /// Downloads the answer as data, or one of its charts as an image.
 ///
 /// # Errors
-/// As [`page`], and where there is no answer yet.
+/// As [`page`], and if there is no answer yet.
 pub async fn file(
     visitor: Visitor,
     Path((id, name)): Path<(String, String)>,
@@ -88,8 +88,8 @@ pub async fn file(
         }
         AnswerContent::Analysis(outcome) => analysis::file(&loaded, outcome, &name),
     };
-    let (kind, text) = file.ok_or_else(not_found)?;
-    Ok(page_content::download(kind, &format!("{id}-{name}"), Body::from(text)))
+    let (media_type, text) = file.ok_or_else(not_found)?;
+    Ok(page_content::download(media_type, &format!("{id}-{name}"), Body::from(text)))
 }
 
 /// Renders a finished query's answer, with the contributing agencies and the cost.

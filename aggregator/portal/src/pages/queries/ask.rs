@@ -49,20 +49,20 @@ pub async fn page(
     if is_empty {
         return render_page(&visitor, &own_studies, &input, None, &intro_note()).await;
     }
-    let (task_visitor, task_input, known) = (visitor.clone(), input.clone(), entries.clone());
+    let (task_visitor, task_input, task_entries) = (visitor.clone(), input.clone(), entries.clone());
     let prepared = run_throttled(async move {
-        let prepared_query = query_form::prepare_query(&task_visitor, &task_input, &known).await?;
-        query_form::preview_query(&task_visitor, prepared_query, &known, Reuse::Allowed).await
+        let prepared_query = query_form::prepare_query(&task_visitor, &task_input, &task_entries).await?;
+        query_form::preview_query(&task_visitor, prepared_query, &task_entries, Reuse::Allowed).await
     });
     let preview_markup = match prepared.await? {
         Ok(QueryPreview::Known { job, is_done: true }) => {
             let job = job_names::find_by_id(&visitor.view(), &job).await?;
-            let again = answer::repeat_button(&visitor, &job.id, answer::REPEAT_LABEL);
-            let known = answer::render_answer(&visitor, job, &entries).await?;
+            let repeat_button = answer::repeat_button(&visitor, &job.id, answer::REPEAT_LABEL);
+            let stored_answer = answer::render_answer(&visitor, job, &entries).await?;
             html! {
                 p { "This query was run before: here is the answer, at no further cost." }
-                (known)
-                (again)
+                (stored_answer)
+                (repeat_button)
             }
         }
         Ok(QueryPreview::Known { job, .. }) => html! {
@@ -244,7 +244,8 @@ fn form(
     }
 }
 
-/// Renders the study selector, with the visitor's approved studies, any study named in the request, and none.
+/// Renders the study selector, with the visitor's approved studies, any study named in the request, and the option
+/// "None".
 fn study(input: &str, problem: Option<&str>, own_studies: &[StudyStatus]) -> Markup {
     let mut choices = vec![("", "None".to_owned())];
     if input == ANY_STUDY {
@@ -284,8 +285,8 @@ fn highlight_error(sql: &str, (line, character): (u64, u64)) -> Option<Markup> {
 }
 
 /// Renders a query's cost and the submit button.
-fn costs(new_query: &NewQuery, typed: &QueryForm, token: &str) -> Markup {
-    let QueryForm { sql, within, noise, person, study, .. } = typed;
+fn costs(new_query: &NewQuery, form_values: &QueryForm, token: &str) -> Markup {
+    let QueryForm { sql, within, noise, person, study, .. } = form_values;
     let fields =
         [("sql", sql), ("within", within), ("noise", noise), ("person", person), ("study", study)];
     let hidden = html! {

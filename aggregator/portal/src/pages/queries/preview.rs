@@ -23,7 +23,7 @@ pub fn costs(new_query: &NewQuery) -> Markup {
     }
 }
 
-/// Renders the terminal output's cells as an HTML table.
+/// Renders as HTML the table cells that the command line prints as text.
 pub fn cells(caption: &str, cells: &Cells) -> Markup {
     let headings = cells.columns.iter().map(|column| match &column.interval_of {
         Some(figure) => format!("{} of {figure}", column.text),

@@ -14,7 +14,7 @@ use crate::content::charts;
 /// Maximum number of charts on a page. The others are available as downloads.
 const MAX_CHARTS: usize = 6;
 
-/// Maximum number of rows in a table below charts that is expanded by default.
+/// The table below the charts is expanded by default if it has at most this many rows.
 const MAX_EXPANDED_ROWS: usize = 24;
 
 /// The caption that explains the charts' intervals.
@@ -25,9 +25,9 @@ const INTERVAL_CAPTION: &str = "Whiskers and bands are 95 % intervals of the noi
 pub enum AnswerFile {
     /// Comma-separated values.
     Csv,
-    /// An object for each group.
+    /// JSON, with one object per group.
     Json,
-    /// The chart of the column with this number, from 1.
+    /// The chart of the column with this number, counted from 1, as an SVG image.
     Picture(usize),
 }
 
@@ -63,16 +63,17 @@ impl AnswerFile {
                 let (spec, agencies) = (verified.spec(), verified.describe_agencies(None));
                 let source =
                     format!("Dataset {} of {agencies}, on {}.", spec.dataset, verified.day());
-                let mut below = vec![source, spec.purpose().into_owned()];
-                below.extend(has_intervals(&chart).then(|| INTERVAL_CAPTION.to_owned()));
-                below.extend(warnings.iter().map(|warning| format!("Warning: {warning}.")));
-                Some(("image/svg+xml", chart.to_svg_file(&below)))
+                let mut caption_lines = vec![source, spec.purpose().into_owned()];
+                caption_lines.extend(has_intervals(&chart).then(|| INTERVAL_CAPTION.to_owned()));
+                caption_lines.extend(warnings.iter().map(|warning| format!("Warning: {warning}.")));
+                Some(("image/svg+xml", chart.to_svg_file(&caption_lines)))
             }
         }
     }
 }
 
-/// Renders an answer in two parts: its figures, and a footer with the download links and the charted data as a table.
+/// Renders an answer in two parts: its charts or values, and a footer with the download links and the charted data as a
+/// table.
 pub fn answer(verified: &VerifiedAnswer, answer: &Answer) -> (Markup, Markup) {
     let charts = charts(verified, answer);
     let address = |file: AnswerFile| format!("/answers/{}/{}", verified.job, file.name());

@@ -25,8 +25,8 @@ use crate::request::visitor::Visitor;
 /// An earlier query, prepared for resubmission.
 struct RepeatedQuery {
     query: PreparedQuery,
-    /// Whether a stored answer may be reused. It is not if the earlier job succeeded, because the user then wants a
-    /// fresh answer.
+    /// Whether a stored answer may be reused. Reuse is disabled if the earlier job succeeded, because the user then
+    /// wants a fresh answer.
     reuse: Reuse,
     /// Whether the earlier job is still waiting for an agency that is now omitted.
     is_waiting: bool,
@@ -47,6 +47,7 @@ impl RepeatedQuery {
         let mut prepared_query = PreparedQuery::from_earlier_job(spec, &entries, study.as_ref())
             .ok_or_else(not_found)?;
         let status = queue::status_of(view, &job).await?;
+        // `true` treats the grace period for disconnected agencies as over.
         let ended = WaitOutcome::from_status(&status, true).unwrap_or_default();
         if let Some((agencies, why)) = ended.as_ref().and_then(WaitOutcome::blocking_agencies) {
             prepared_query.leave_out(&agencies, &why);
@@ -66,11 +67,11 @@ impl RepeatedQuery {
 /// # Errors
 /// If the job is not a query or too few agencies remain, or on a store error.
 pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageContent, ErrorPage> {
-    let ((_, token), who, job_id) = (visitor.require_member()?, visitor.clone(), id.clone());
+    let ((_, token), task_visitor, job_id) = (visitor.require_member()?, visitor.clone(), id.clone());
     let prepared = run_throttled(async move {
         let RepeatedQuery { query: prepared_query, entries, reuse, .. } =
-            RepeatedQuery::load(&who.view(), &job_id).await?;
-        query_form::preview_query(&who, prepared_query, &entries, reuse).await
+            RepeatedQuery::load(&task_visitor.view(), &job_id).await?;
+        query_form::preview_query(&task_visitor, prepared_query, &entries, reuse).await
     });
     let main = match prepared.await?? {
         QueryPreview::Known { job, .. } => html! {
@@ -108,13 +109,13 @@ pub async fn submit(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect
 }
 
 fn costs(new: &NewQuery, id: &str, token: &str) -> Markup {
-    let (action, button) =
+    let (action, agency_count) =
         (format!("/answers/{id}/again"), format_agency_count(new.spec.agencies.len()));
     html! {
         section {
             h2 { "Privacy cost" }
             (preview::costs(new))
-            (forms::post(&action, token, &Markup::default(), &format!("Run query at {button}")))
+            (forms::post(&action, token, &Markup::default(), &format!("Run query at {agency_count}")))
         }
     }
 }

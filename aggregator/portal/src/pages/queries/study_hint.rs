@@ -1,5 +1,5 @@
-//! Suggests a study for a query that names none. Without it, the query may wait for data stewards who have already
-//! approved the study.
+//! Suggests a study for a query that names none. Such a query may have to wait for its own approval, even where data
+//! stewards have already approved a study that covers it.
 
 use maud::{Markup, html};
 use tributary_control_plane::catalogue::Entry;
@@ -16,22 +16,22 @@ use crate::request::visitor::Visitor;
 pub fn before_submission(
     visitor: &Visitor,
     spec: &JobSpec,
-    typed: &QueryForm,
+    form_values: &QueryForm,
     studies: &[StudyStatus],
     entries: &[Entry],
 ) -> Markup {
     if spec.study.is_some() {
         return Markup::default();
     }
-    let (approved, open) = own_studies(visitor, spec, studies.to_vec());
+    let (approved, pending) = own_studies(visitor, spec, studies.to_vec());
     let dataset_entries =
         entries.iter().filter(|entry| entry.report.dataset.as_str() == spec.dataset);
     let requiring_study = dataset_entries.filter(|entry| text::needs_study(entry));
     let requiring_study = requiring_study.map(|entry| entry.report.agency.to_string());
     let requiring_study: Vec<String> =
         requiring_study.filter(|agency| spec.agencies.contains(agency)).collect();
-    let QueryForm { sql, within, noise, person, project, .. } = typed;
-    let hint = if let Some(study) = query_form::covering_study(&approved, typed, entries) {
+    let QueryForm { sql, within, noise, person, project, .. } = form_values;
+    let hint = if let Some(study) = query_form::covering_study(&approved, form_values, entries) {
         html! {
             p { "Your study " (link(study)) " covers this query (" (study.summary()) "). Under the study, the query needs no further approval." }
             form action="/ask#costs" {
@@ -43,7 +43,7 @@ pub fn before_submission(
         }
     } else if let Some(study) = approved.first() {
         html! { p { "Your study " (link(study)) " does not cover this query: it allows no queries, or lists other columns." } }
-    } else if let Some(study) = open.first() {
+    } else if let Some(study) = pending.first() {
         html! { p { "No agency has approved your study " (link(study)) " yet. Until then data stewards may have to review this query separately." } }
     } else if !requiring_study.is_empty() && visitor.may_open("/studies/new") {
         html! {

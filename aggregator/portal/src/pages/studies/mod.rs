@@ -11,7 +11,7 @@ use tributary_render::{Table, Text};
 use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::visitor::Visitor;
 
-/// The page, with the visitor's own studies first.
+/// Renders the list, with the visitor's own studies first.
 ///
 /// # Errors
 /// Fails if the store cannot be read.

@@ -1,4 +1,4 @@
-//! `/studies/new`: asks agencies for access to a dataset, once for many jobs.
+//! The `/studies/new` page, which requests a study: access to a dataset that agencies approve once for many jobs.
 
 use axum::Form;
 use axum::extract::Query;
@@ -49,18 +49,18 @@ pub struct FormParams {
 /// Fails if the store cannot be read.
 pub async fn page(
     visitor: Visitor,
-    Query(about): Query<FormParams>,
+    Query(params): Query<FormParams>,
 ) -> Result<PageContent, ErrorPage> {
     let (_, token) = visitor.require_member()?;
     let view = visitor.view();
     let Proposal { research, until } =
-        propose(&catalogue::dataset_entries(&view, &about.dataset).await?);
+        propose(&catalogue::dataset_entries(&view, &params.dataset).await?);
     let research = research.unwrap_or_default();
     let (research, disease) = research.split_once(':').unwrap_or((&research, ""));
     let (research, disease) = (research.to_owned(), disease.to_owned());
     render_page(
         &view,
-        &StudyForm { research, disease, until, ..StudyForm::for_dataset(about.dataset) },
+        &StudyForm { research, disease, until, ..StudyForm::for_dataset(params.dataset) },
         &[],
         token,
     )

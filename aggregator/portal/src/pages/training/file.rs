@@ -1,6 +1,6 @@
 //! `/train/file`: a job file is uploaded or edited, and reviewed. `/train/submit` queues a reviewed job.
 //!
-//! The file is only parsed. Whatever it names, such as a base model's folder, is never opened here.
+//! The file is only parsed. The portal never opens a path that the file names, such as a base model's folder.
 
 use axum::Extension;
 use axum::http::StatusCode;
@@ -34,9 +34,9 @@ pub async fn check(
     Extension(form): Extension<Upload>,
 ) -> Result<PageContent, ErrorPage> {
     let checked = run_throttled(async move {
-        let (job, readable) = read(&form);
+        let (job, decode_result) = read(&form);
         let outcome = async {
-            readable?;
+            decode_result?;
             let checked = training::review(&visitor, &job).await?;
             Ok(review::section(&job, &checked, &[], visitor.require_member()?.1))
         };
@@ -54,9 +54,9 @@ pub async fn submit(
     Extension(form): Extension<Upload>,
 ) -> Result<Response, ErrorPage> {
     let submitted = run_throttled(async move {
-        let (job, readable) = read(&form);
+        let (job, decode_result) = read(&form);
         let queued = async {
-            readable?;
+            decode_result?;
             training::submit(&visitor, &job).await
         };
         Ok(match queued.await {
@@ -71,11 +71,11 @@ pub async fn submit(
 /// text.
 fn read(form: &Upload) -> (JobText, Result<(), FieldError>) {
     let field = if form.bytes("job").is_empty() { "file" } else { "job" };
-    let (toml, readable) = match decode_job_file(form.bytes(field)) {
+    let (toml, decode_result) = match decode_job_file(form.bytes(field)) {
         Ok(toml) => (toml, Ok(())),
         Err(problem) => (form.text("job"), Err(FieldError::new(field, problem))),
     };
-    (JobText { toml, project: form.text("project"), study: form.text("study") }, readable)
+    (JobText { toml, project: form.text("project"), study: form.text("study") }, decode_result)
 }
 
 async fn show(

@@ -32,10 +32,10 @@ const TITLE: &str = "Train a model";
 /// percent-encoded.
 const MAX_NAME_BYTES_IN_URL: usize = 4096;
 
-/// The fields that are folded away until one of them is used.
+/// The fields under "Further settings", which is collapsed by default.
 const FURTHER_FIELDS: [&str; 6] = ["family", "kind", "positive", "duration", "exposure", "person"];
 
-/// The form, and below it the review of the job once the form has been sent.
+/// Renders the form, and below it the review of the job once the form has been sent.
 ///
 /// # Errors
 /// Fails if the store cannot be read.
@@ -123,7 +123,8 @@ async fn draft_and_review(
     })
 }
 
-/// Fills a new form: the approved study that allows training, its columns or else all, and a learning curve.
+/// Sets the defaults of a new form. It selects the study named in the URL, or else the training study with the most
+/// approvals. It ticks the learning curve and that study's columns, or all columns if no study restricts them.
 fn preselect(choices: &mut Choices, columns: &[(&str, &ColumnCard)], studies: &[StudyStatus]) {
     let named = choices.value("study");
     let fits = |status: &&StudyStatus| {

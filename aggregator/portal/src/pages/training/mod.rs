@@ -1,6 +1,6 @@
 //! `/train`: trains a model from the browser. A form or a job file leads to a review, and the review submits the job.
 //!
-//! All forms that are posted here are multipart, because a job file is larger than other forms may be.
+//! All forms that are posted here are multipart, because a job file can exceed the size limit of ordinary forms.
 
 pub mod file;
 pub mod form;
@@ -20,16 +20,16 @@ use crate::request::visitor::Visitor;
 pub const FORM: &str = "/train";
 /// The page for job files.
 pub const FILE: &str = "/train/file";
-/// Where the review's button posts to.
+/// The route to which the review's submit button posts.
 pub const SUBMIT: &str = "/train/submit";
 
 /// A button that opens the training form with these fields set; empty for a visitor who may not submit jobs.
-pub fn button(visitor: &Visitor, fields: &[(&str, &str)], words: &str) -> Markup {
+pub fn button(visitor: &Visitor, fields: &[(&str, &str)], label: &str) -> Markup {
     html! {
         @if visitor.may_open(FORM) {
             form action=(FORM) {
                 @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
-                button type="submit" { (words) }
+                button type="submit" { (label) }
             }
         }
     }
@@ -42,7 +42,8 @@ fn problem_of<'a>(field_error: Option<&'a FieldError>, field: &str) -> Option<&'
         .map(|field_error| field_error.problem.as_str())
 }
 
-/// The fields `project` and `study`, each only where there is something to choose. `no_study` labels the empty choice.
+/// Renders the fields `project` and `study`, each only if there is something to choose. `no_study` labels the empty
+/// choice.
 async fn scope_fields(
     visitor: &Visitor,
     (project, study): (&str, &str),

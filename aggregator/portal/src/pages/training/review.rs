@@ -12,7 +12,7 @@ use crate::content::training::{JobText, Review};
 use crate::request::error::FieldError;
 use crate::request::upload;
 
-/// The identifier of the review, to which forms scroll.
+/// The HTML `id` of the review, to which forms scroll.
 pub const ANCHOR: &str = "review";
 
 /// Maximum number of agencies or columns that the summary names. The job file lists all of them.
@@ -29,7 +29,7 @@ pub fn error_section(field_error: &FieldError) -> Markup {
     }
 }
 
-/// The review. `draft_notes` are the decisions that were made when the job was drafted.
+/// Renders the review. `draft_notes` are the decisions that were made when the job was drafted.
 pub fn section(job: &JobText, review: &Review, draft_notes: &[String], token: &str) -> Markup {
     let (preview, spec) = (&review.preview, &review.preview.spec);
     let is_refused = !preview.refusals.is_empty() && review.duplicate.is_none();
